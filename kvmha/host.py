@@ -380,9 +380,8 @@ class Host:
 
     def write(self, path: str, text: str, mode: int = 0o644) -> None:
         """Replace a file as a whole and durably, its folder made if need be: readers see the old text or the new."""
-        import os
-
-        os.makedirs(os.path.dirname(path) or ".", exist_ok=True)
+        parent = _parent_of(path)
+        _make_folder(parent)
         draft = f"{path}.{posix.getpid()}.new"
         fd = posix.open(draft, posix.O_WRONLY | posix.O_CREAT | posix.O_TRUNC | posix.O_CLOEXEC, mode)
         try:
@@ -398,7 +397,7 @@ class Host:
             posix.unlink(draft)
             raise
         # The name is in the folder, which the power may otherwise take away after the text has reached the disk.
-        folder = posix.open(os.path.dirname(path) or ".", posix.O_RDONLY | posix.O_DIRECTORY | posix.O_CLOEXEC)
+        folder = posix.open(parent, posix.O_RDONLY | posix.O_DIRECTORY | posix.O_CLOEXEC)
         try:
             posix.fsync(folder)
         finally:
@@ -611,6 +610,24 @@ class Host:
             return bool(poll.poll(wait * 1000))
         finally:
             posix.close(fd)
+
+
+def _parent_of(path: str) -> str:
+    parent, slash, _ = path.rstrip("/").rpartition("/")
+    return parent or slash or "."
+
+
+def _make_folder(path: str) -> None:
+    """Make a folder and those above it, unless it exists: os.makedirs, whose import would delay a floating IP."""
+    if posix.access(path, posix.F_OK):
+        return
+    if _parent_of(path) != path:
+        _make_folder(_parent_of(path))
+    try:
+        posix.mkdir(path)
+    except FileExistsError:
+        # Another process was faster.
+        pass
 
 
 def _stdin_actions(given: str) -> tuple[list[tuple[Any, ...]], list[int]]:

@@ -49,6 +49,12 @@ class ArpPort:
         for operation, target in ((_REQUEST, _NOBODY), (_REPLY, _BROADCAST)):
             self._raw.send(arp_frame(self._mac, operation, _ipv4(address), target, _ipv4(address)))
 
+    def hand_back(self, address: str, owner: AddressClaim) -> None:
+        """Tell everybody the owner's Ethernet address. The frame has ours, or switches would learn a wrong port."""
+        mac = bytes.fromhex(owner.who.replace(":", ""))
+        frame = arp_frame(mac, _REQUEST, _ipv4(address), _NOBODY, _ipv4(address))
+        self._raw.send(frame[:6] + self._mac + frame[12:])
+
     def probe(self, address: str) -> None:
         """Ask who has an address without claiming it (RFC 5227, section 2.1.1: the sender's is all zero)."""
         self._raw.send(arp_frame(self._mac, _REQUEST, bytes(4), _NOBODY, _ipv4(address)))
@@ -89,6 +95,10 @@ class NdpPort:
         """Tell everybody (RFC 4861, section 7.2.6). A router says that it is one, or hosts would drop it as theirs."""
         message = icmp_message(_ADVERTISEMENT, self._flags, _ipv6(address), _TARGET_OPTION, self._mac)
         self._send(_ALL_NODES, _ipv6(address), message)
+
+    def hand_back(self, address: str, _owner: AddressClaim) -> None:
+        """Have the owner tell everybody: it answers a probe to all nodes (RFC 4861, section 7.2.4)."""
+        self.probe(address)
 
     def probe(self, address: str) -> None:
         """Ask who has an address without claiming it (RFC 4862, section 5.4.2: from the unspecified address)."""

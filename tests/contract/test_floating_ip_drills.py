@@ -9,6 +9,7 @@ import json
 import os
 import shutil
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -462,6 +463,28 @@ def test_a_neighbour_with_a_warm_cache_finds_the_address_at_its_new_node(lan, ip
         assert entry(client, ip) == one.mac(), "a probe, and a monitor that was told not to, announce nothing"
         assert two.codes("monitor", ip=ip, announce_time="0", arp_count_refresh="1") == [0]
         wait(lambda: entry(client, ip) == two.mac(), limit=5)
+    finally:
+        client.close()
+
+
+@both
+def test_neighbours_go_back_to_an_owner_that_answered_too_late(lan, ip):
+    switch, node, owner = lan
+    client = Machine()
+    try:
+        switch.plug(client, 3)
+        found(client)
+        assert owner.codes("start", ip=ip) == [0]
+        client.run(PYTHON, "-c", TALK, ip)
+        wait(lambda: entry(client, ip) == owner.mac())
+        switch.ip("link", "set", "port2", "nomaster")
+        with ThreadPoolExecutor() as pool:
+            start = pool.submit(node.says, "start", ip=ip, arp_count="100", arp_interval="150")
+            wait(lambda: entry(client, ip) == node.mac())
+            switch.ip("link", "set", "port2", "master", "sw0")
+            assert start.result() == (1, f"{ip} on eth0 is in use by another machine, {owner.mac()}")
+        assert not node.has(ip)
+        wait(lambda: entry(client, ip) == owner.mac(), limit=2)
     finally:
         client.close()
 

@@ -9,7 +9,7 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.policy.network_links import Address, Link
     from kvmha.resources.floating_ip import FloatingIP
-    from kvmha.tools.neighbour import ArpPort, NdpPort
+    from kvmha.tools.neighbour import AddressClaim, ArpPort, NdpPort
 
 PROBES = 3
 """The number of probes in RFC 5227 (section 1.1); the time between them is shorter here."""
@@ -38,29 +38,15 @@ def open_port(agent: FloatingIP, link: Link, ip: str) -> ArpPort | NdpPort | Non
     return neighbour.NdpPort(agent.host, link.name, link.index, link.mac, is_router=is_router)
 
 
-def find_owner(
-    agent: FloatingIP, link: Link, ip: str, seconds: float, open_ports: list[ArpPort | NdpPort] | None = None
-) -> str | None:
-    """Return the Ethernet address of another machine that has an address on a link, or None.
-
-    With ``open_ports`` the port is added there, and the caller closes it: the kernel takes 10 ms and more for that.
-    """
-    port = open_port(agent, link, ip)
-    if port is None:
-        return None
-    try:
-        for turn in range(PROBES):
-            port.probe(ip)
-            # The last probe has as much time for an answer as the others together.
-            share = 0.5 if turn == PROBES - 1 else 0.5 / (PROBES - 1)
-            owner = _hear_other_owner(agent, link, port, ip, seconds * share)
-            if owner:
-                return owner
-    finally:
-        if open_ports is None:
-            port.close()
-        else:
-            open_ports.append(port)
+def find_owner(agent: FloatingIP, link: Link, port: ArpPort | NdpPort, ip: str, seconds: float) -> AddressClaim | None:
+    """Return another machine that has an address on a link, or None. Raises OSError."""
+    for turn in range(PROBES):
+        port.probe(ip)
+        # The last probe has as much time for an answer as the others together.
+        share = 0.5 if turn == PROBES - 1 else 0.5 / (PROBES - 1)
+        owner = _hear_other_owner(agent, link, port, ip, seconds * share)
+        if owner:
+            return owner
     return None
 
 
@@ -68,10 +54,17 @@ def find_other_owner(agent: FloatingIP, place: Address) -> str | None:
     """Return which other machine has an address that is configured here; None also if the check fails."""
     link = agent.read_link(place.index)
     try:
-        return find_owner(agent, link, place.address, min(CONFLICT_WAIT, agent.time_left(ANNOUNCE_RESERVE)))
+        port = open_port(agent, link, place.address)
+        if port is None:
+            return None
+        try:
+            owner = find_owner(agent, link, port, place.address, min(CONFLICT_WAIT, agent.time_left(ANNOUNCE_RESERVE)))
+        finally:
+            port.close()
     except OSError as error:
         agent.report.log(f"{place.address}: cannot look for a duplicate on {link.name}: {error}", warning=True)
         return None
+    return owner.who if owner else None
 
 
 def defend(agent: FloatingIP, place: Address) -> None:
@@ -79,34 +72,39 @@ def defend(agent: FloatingIP, place: Address) -> None:
     announce_address(agent, place, 1)
 
 
-def announce_address(agent: FloatingIP, place: Address, count: int, *, asks_owner: bool = False) -> str | None:
-    """Announce an address and listen meanwhile; return another machine that claims it, or None.
-
-    With ``asks_owner`` each announcement is followed by a probe: Linux does not object to an announcement, but answers
-    a probe.
-
-    The address works without it: neighbours with an old entry find the new place when that ages.
-    """
-    interval = agent.param("arp_interval") / 1000
-    # The action has to end in its time, whatever the number of announcements.
-    count = min(count, 1 + int(agent.time_left(ANNOUNCE_RESERVE) / interval))
+def announce_address(agent: FloatingIP, place: Address, count: int) -> None:
+    """Announce an address. It works without that: neighbours with an old entry find the new place when that ages."""
     link = agent.read_link(place.index)
     try:
         port = open_port(agent, link, place.address)
         if port is None:
-            return None
+            return
         try:
-            for turn in range(count):
-                port.announce(place.address)
-                if asks_owner:
-                    port.probe(place.address)
-                owner = _hear_other_owner(agent, link, port, place.address, interval) if turn + 1 < count else None
-                if owner:
-                    return owner
+            send_announcements(agent, link, port, place.address, count)
         finally:
             port.close()
     except OSError as error:
         agent.report.log(f"{place.address}: cannot announce it on {link.name}: {error}", warning=True)
+
+
+def send_announcements(
+    agent: FloatingIP, link: Link, port: ArpPort | NdpPort, ip: str, count: int, *, asks_owner: bool = False
+) -> AddressClaim | None:
+    """Announce an address and listen meanwhile; return another machine that claims it, or None. Raises OSError.
+
+    With ``asks_owner`` each announcement is followed by a probe: Linux does not object to an announcement, but answers
+    a probe.
+    """
+    interval = agent.param("arp_interval") / 1000
+    # The action has to end in its time, whatever the number of announcements.
+    count = min(count, 1 + int(agent.time_left(ANNOUNCE_RESERVE) / interval))
+    for turn in range(count):
+        port.announce(ip)
+        if asks_owner:
+            port.probe(ip)
+        owner = _hear_other_owner(agent, link, port, ip, interval) if turn + 1 < count else None
+        if owner:
+            return owner
     return None
 
 
@@ -130,7 +128,9 @@ def gateway_error(agent: FloatingIP, place: Address) -> str | None:
     return f"check_gateway={gateway} does not answer on {link.name}"
 
 
-def _hear_other_owner(agent: FloatingIP, link: Link, port: ArpPort | NdpPort, ip: str, seconds: float) -> str | None:
+def _hear_other_owner(
+    agent: FloatingIP, link: Link, port: ArpPort | NdpPort, ip: str, seconds: float
+) -> AddressClaim | None:
     """Return the next other machine that has an address, or None when the time is up.
 
     This node's own frames may come back through another member of a bond. Of two machines that probe at the same time
@@ -144,4 +144,4 @@ def _hear_other_owner(agent: FloatingIP, link: Link, port: ArpPort | NdpPort, ip
             return None
         own_macs = own_macs or {other.mac.hex(":") for other in rtnetlink.links()}
         if claim.who not in own_macs and not (claim.is_probe and claim.who > link.mac.hex(":")):
-            return claim.who or "another machine that asks for it"
+            return claim.replace(who=claim.who or "another machine that asks for it")

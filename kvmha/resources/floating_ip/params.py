@@ -93,8 +93,8 @@ PARAMS = (
         shortdesc="Time to find another machine with the address, ms",
         longdesc="""Before start takes the address, it asks on the link for this many milliseconds whether another
         machine has it (RFC 5227 for IPv4, neighbour solicitations for IPv6). It keeps listening while it announces
-        the address. If another machine has the address, the start fails and names that machine's Ethernet address.
-        0: do not ask.""",
+        the address, for at least 100 ms. If another machine has the address, the start fails and names that machine's
+        Ethernet address; neighbours that were told already are sent back to that machine. 0: do not ask.""",
     ),
     Param(
         name="nodad", kind="boolean", default="false",

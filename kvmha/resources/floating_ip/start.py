@@ -14,13 +14,16 @@ from kvmha.tools import ip, rtnetlink
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.resources.floating_ip import FloatingIP
-    from kvmha.tools.neighbour import ArpPort, NdpPort
+    from kvmha.tools.neighbour import AddressClaim, ArpPort, NdpPort
 
 POLL = 0.05
 """Seconds between two checks while waiting."""
 
 NEGOTIATION = 5.0
 """Seconds that a network card has for its carrier after it was set up."""
+
+LATE_ANSWER = 0.1
+"""Seconds for which a start still listens for another owner after it has added the address."""
 
 SERVICE_POLL, SERVICE_RESERVE = 0.2, 5.0
 """Seconds between two probes of the service, and seconds of the start that are kept if it does not answer."""
@@ -39,34 +42,80 @@ def start_address(agent: FloatingIP) -> int:
     link, prefix = _choose_link(agent, address)
     _wait_for_service(agent)
     link = _bring_link_up(agent, link)
-    open_ports: list[ArpPort | NdpPort] = []
+    # One port for all that follows: it keeps a late answer, and the kernel takes 10 ms and more to close one.
+    port = _open_port(agent, link, address)
     try:
-        is_checked = _refuse_duplicate(agent, link, address, open_ports)
-        return _add_address(agent, link, _build_address(agent, link, address, prefix, is_checked=is_checked))
+        is_checked = _refuse_duplicate(agent, link, port, address)
+        return _add_address(agent, link, port, _build_address(agent, link, address, prefix, is_checked=is_checked))
     finally:
-        for port in open_ports:
+        if port is not None:
             port.close()
 
 
-def _add_address(agent: FloatingIP, link: Link, wanted: ip.AddressSettings) -> int:
+def _open_port(agent: FloatingIP, link: Link, address: str) -> ArpPort | NdpPort | None:
+    """Return a port on the link, or None: the address also works without a check and without announcements."""
+    try:
+        return announce.open_port(agent, link, address)
+    except OSError as error:
+        text = f"{address}: cannot look for a duplicate or announce it on {link.name}: {error}"
+        agent.report.log(text, warning=True)
+        return None
+
+
+def _add_address(agent: FloatingIP, link: Link, port: ArpPort | NdpPort | None, wanted: ip.AddressSettings) -> int:
     address = wanted.address
     # Written first: if the start is interrupted after this, even a stop without parameters finds the address.
     _record_start(agent, link)
     agent.host.run(*ip.add_argv(wanted), timeout=_command_timeout(agent))
     try:
-        place = _wait_until_usable(agent, link, address)
-        owner = announce.announce_address(agent, place, agent.param("arp_count"), asks_owner=_checks_duplicates(agent))
-        if owner:
-            raise OcfError(codes.ERR_GENERIC, f"{address} on {link.name} is in use by another machine, {owner}")
+        _wait_until_usable(agent, link, address)
     except OcfError:
-        from kvmha.resources.floating_ip import stop
-
-        for place in agent.places(address):
-            stop.remove_address(agent, place)
+        _withdraw_address(agent, address)
         raise
+    owner = _announce_and_listen(agent, link, port, address) if port is not None else None
+    if port is not None and owner is not None:
+        _withdraw_address(agent, address)
+        _hand_back(agent, port, address, owner)
+        raise _duplicate_error(link, address, owner)
     _finish_start(agent, address)
     agent.report.log(f"added {wanted.address}/{wanted.prefix} to {link.name}")
     return codes.SUCCESS
+
+
+def _announce_and_listen(agent: FloatingIP, link: Link, port: ArpPort | NdpPort, address: str) -> AddressClaim | None:
+    """Announce a new address; return another machine that claims it meanwhile, or None."""
+    asks_owner = _checks_duplicates(agent)
+    deadline = agent.host.now() + LATE_ANSWER
+    try:
+        owner = announce.send_announcements(agent, link, port, address, agent.param("arp_count"), asks_owner=asks_owner)
+        seconds = min(deadline - agent.host.now(), agent.time_left(announce.ANNOUNCE_RESERVE))
+        if owner is None and asks_owner and seconds > 0:
+            return announce.find_owner(agent, link, port, address, seconds)
+    except OSError as error:
+        agent.report.log(f"{address}: cannot announce it on {link.name}: {error}", warning=True)
+        return None
+    return owner
+
+
+def _withdraw_address(agent: FloatingIP, address: str) -> None:
+    from kvmha.resources.floating_ip import stop
+
+    for place in agent.places(address):
+        stop.remove_address(agent, place)
+
+
+def _hand_back(agent: FloatingIP, port: ArpPort | NdpPort, address: str, owner: AddressClaim) -> None:
+    """Undo the announcements: the neighbours would send the owner's packets to this node until their entries age."""
+    if owner.is_probe or not agent.param("arp_count"):
+        return
+    try:
+        port.hand_back(address, owner)
+    except OSError as error:
+        agent.report.log(f"{address}: cannot tell the neighbours that {owner.who} has it: {error}", warning=True)
+
+
+def _duplicate_error(link: Link, address: str, owner: AddressClaim) -> OcfError:
+    return OcfError(codes.ERR_GENERIC, f"{address} on {link.name} is in use by another machine, {owner.who}")
 
 
 def _adopt_address(agent: FloatingIP, places: tuple[Address, ...]) -> int:
@@ -162,19 +211,21 @@ def _bring_link_up(agent: FloatingIP, link: Link) -> Link:
     return link
 
 
-def _refuse_duplicate(agent: FloatingIP, link: Link, address: str, open_ports: list[ArpPort | NdpPort]) -> bool:
+def _refuse_duplicate(agent: FloatingIP, link: Link, port: ArpPort | NdpPort | None, address: str) -> bool:
     """Raise OcfError if another machine has the address; tell whether that could be checked."""
-    seconds = min(agent.param("duplicate_wait") / 1000, agent.time_left(announce.ANNOUNCE_RESERVE))
     if not _checks_duplicates(agent):
         return True
+    if port is None:
+        return False
+    seconds = min(agent.param("duplicate_wait") / 1000, agent.time_left(announce.ANNOUNCE_RESERVE))
     try:
-        owner = announce.find_owner(agent, link, address, seconds, open_ports)
+        owner = announce.find_owner(agent, link, port, address, seconds)
     except OSError as error:
         agent.report.log(f"{address}: cannot look for a duplicate on {link.name}: {error}", warning=True)
         return False
     if owner:
-        raise OcfError(codes.ERR_GENERIC, f"{address} on {link.name} is in use by another machine, {owner}")
-    return bool(link.mac)
+        raise _duplicate_error(link, address, owner)
+    return True
 
 
 def _checks_duplicates(agent: FloatingIP) -> bool:
@@ -200,8 +251,8 @@ def _build_address(agent: FloatingIP, link: Link, address: str, prefix: int, *, 
     )
 
 
-def _wait_until_usable(agent: FloatingIP, link: Link, address: str) -> Address:
-    """Return the address on its link, once the kernel has finished its duplicate detection. Raises OcfError."""
+def _wait_until_usable(agent: FloatingIP, link: Link, address: str) -> None:
+    """Wait until the kernel has finished its duplicate detection. Raises OcfError."""
     while True:
         places = [place for place in agent.places(address) if place.index == link.index]
         if not places:
@@ -210,7 +261,7 @@ def _wait_until_usable(agent: FloatingIP, link: Link, address: str) -> Address:
             reason = "is in use by another machine (duplicate address detection)"
             raise OcfError(codes.ERR_GENERIC, f"{address} on {link.name} {reason}")
         if not places[0].is_tentative:
-            return places[0]
+            return
         if agent.time_left(announce.ANNOUNCE_RESERVE) < POLL:
             raise OcfError(codes.ERR_GENERIC, f"{address} on {link.name} is still tentative")
         agent.host.sleep(POLL)

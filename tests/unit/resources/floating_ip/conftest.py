@@ -139,6 +139,10 @@ class FakePort:
     def announce(self, address):
         self.network.said.append(("announce", self.link.name, address))
 
+    def hand_back(self, address, owner):
+        assert not self.network.of(address)
+        self.network.said.append(("hand back", self.link.name, address))
+
     def probe(self, address):
         self.network.said.append(("probe", self.link.name, address))
         self.asked.add(address)

@@ -165,11 +165,19 @@ def test_nobody_is_asked_where_that_is_not_wished(network, call, ip, given):
     assert ("probe", "br0", ip) not in network.said
 
 
-def test_who_answers_while_the_address_is_announced_is_heard_and_the_address_goes_again(host, network, call, reason):
+@pytest.mark.parametrize("given", [{}, {"arp_count": "1"}, {"arp_interval": "1"}, {"arp_count": "0"}])
+def test_a_late_answer_is_heard_and_the_address_goes_back_to_its_owner(host, network, call, reason, given):
     host.after(0.06, lambda: network.owners.update({VIP: STRANGER}))
-    assert call("start") == codes.ERR_GENERIC
+    assert call("start", **given) == codes.ERR_GENERIC
     assert reason() == f"{VIP} on br0 is in use by another machine, {STRANGER}"
     assert network.of(VIP) == []
+    assert (("hand back", "br0", VIP) in network.said) == (("announce", "br0", VIP) in network.said)
+
+
+def test_neighbours_are_not_sent_to_a_machine_that_only_asks_for_the_address(host, network, call):
+    host.after(0.06, lambda: network.owners.update({VIP: AddressClaim(who=STRANGER, is_probe=True)}))
+    assert call("start") == codes.ERR_GENERIC
+    assert ("hand back", "br0", VIP) not in network.said
 
 
 def test_of_two_that_ask_at_one_time_one_goes_on(network, call):
