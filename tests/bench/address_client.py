@@ -1,7 +1,7 @@
 """Run in a lab's node: for how long a client with a warm neighbour cache misses an address that moves.
 
 The source of tests/contract/namespaces.py goes before this one on standard input. The arguments are the agent's path,
-the address, and how many times. It prints a JSON list with an object for each time:
+its parameters as JSON, and how many times. It prints a JSON list with an object for each time:
 
 moved    the agent stops the address on one node and starts it on another
 failed   the first node's cable is cut, as by its end, and the agent starts the address on the other at once
@@ -84,7 +84,7 @@ def watched(client, act):
     return None if found is None else [found[1] - begun, found[1] - found[0]]
 
 
-def once(ip):
+def once(params):
     switch, one, two, client = machines = [Switch(), Machine(), Machine(), Machine()]
     helpers = []
     try:
@@ -92,15 +92,15 @@ def once(ip):
             switch.plug(machine, number)
         for machine in (one, two, client):
             carrier(machine, "LOWER_UP")
-        one.agent("start", ip=ip)
+        one.agent("start", **params)
         for program, machine in ((ECHO, one), (ECHO, two), (ASK, client)):
-            helpers.append(machine.start(PYTHON, "-IS", "-c", program, ip))
+            helpers.append(machine.start(PYTHON, "-IS", "-c", program, params["ip"]))
             helpers[-1].stdout.readline()
         asking = helpers[-1]
         gap_around(asking, time.monotonic() + 0.5)
 
         def move():
-            one.agent("stop", ip=ip)
+            one.agent("stop", **params)
             return start(two)
 
         def fail():
@@ -109,7 +109,7 @@ def once(ip):
 
         def start(machine):
             begun = time.monotonic()
-            machine.agent("start", ip=ip)
+            machine.agent("start", **params)
             return begun
 
         moved = watched(asking, move)
@@ -124,9 +124,9 @@ def once(ip):
             machine.close()
 
 
-def main(program, ip, runs):
+def main(program, params, runs):
     Machine.program = (program,)
-    print(json.dumps([once(ip) for _ in range(int(runs))]))
+    print(json.dumps([once(json.loads(params)) for _ in range(int(runs))]))
 
 
 main(*sys.argv[1:])

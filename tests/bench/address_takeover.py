@@ -21,7 +21,12 @@ if TYPE_CHECKING:
     Seen = dict[str, Optional[list[float]]]
 
 EVENTS = {"failed": "its node died", "moved": "stopped and started elsewhere"}
-ADDRESSES = {"IPv4": "10.77.0.100", "IPv6": "2001:db8::100"}
+ADDRESSES = {
+    "IPv4": {"ip": "10.77.0.100"},
+    # The shell agent does not look for another machine with an IPv4 address, and ignores the parameter.
+    "IPv4, duplicate_wait=0": {"ip": "10.77.0.100", "duplicate_wait": "0"},
+    "IPv6": {"ip": "2001:db8::100"},
+}
 PER_RUN = 150.0
 """Seconds that one run may take in the worst of all cases."""
 
@@ -120,9 +125,9 @@ def measure(lab: Lab, node: str, *, runs: int, say: Callable[[str], None]) -> tu
     seen: dict[tuple[str, Side], list[Seen]] = {}
     say(f"address: a client with a warm neighbour cache, {runs} times each, both agents and families")
     for _ in range(runs):
-        for family, ip in ADDRESSES.items():
+        for family, params in ADDRESSES.items():
             for side in ADDRESS_SIDES:
-                seen.setdefault((family, side), []).extend(_once(lab, node, side, ip))
+                seen.setdefault((family, side), []).extend(_once(lab, node, side, params))
     return tuple(
         Takeover(
             family=family,
@@ -135,9 +140,9 @@ def measure(lab: Lab, node: str, *, runs: int, say: Callable[[str], None]) -> tu
     )
 
 
-def _once(lab: Lab, node: str, side: Side, ip: str) -> list[Any]:
+def _once(lab: Lab, node: str, side: Side, params: dict[str, str]) -> list[Any]:
     tests = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
     script = source(f"{tests}/contract/namespaces.py") + source(f"{tests}/bench/address_client.py")
-    done = lab.run(node, PYTHON, "-", side.file, ip, "1", given=script, timeout=PER_RUN)
+    done = lab.run(node, PYTHON, "-", side.file, json.dumps(params), "1", given=script, timeout=PER_RUN)
     found: list[Any] = json.loads(done.out.splitlines()[-1])
     return found
