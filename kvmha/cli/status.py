@@ -10,7 +10,7 @@ import time
 from kvmha.cli import cluster_options
 from kvmha.errors import UserError, cannot_write
 from kvmha.host import CommandError
-from kvmha.metrics.cluster_status import gather_status
+from kvmha.metrics.cluster_status import SchedulerAnswers, gather_status
 from kvmha.policy.protection import WELL
 from kvmha.record import plain
 
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
     from kvmha.host import Host
     from kvmha.policy.cluster_snapshot import ClusterSnapshot
-    from kvmha.policy.protection import ProtectionPoint, ProtectionStatus
+    from kvmha.policy.protection import ProtectionStatus
     from kvmha.policy.recovery_objectives import MeasuredRecovery
 
 NOT_WELL = 1
@@ -87,10 +87,10 @@ def _write_page(args: argparse.Namespace, host: Host) -> int:
 
 
 def _gather(
-    args: argparse.Namespace, host: Host, room_by_cib: dict[str, ProtectionPoint | None] | None = None
+    args: argparse.Namespace, host: Host, answers: SchedulerAnswers | None = None
 ) -> tuple[ClusterSnapshot, ProtectionStatus]:
     files = cluster_options.chosen_files(args)
-    return gather_status(host, files, losses=2 if args.pairs else 1, room_by_cib=room_by_cib)
+    return gather_status(host, files, losses=2 if args.pairs else 1, answers=answers)
 
 
 def _format_time(snapshot: ClusterSnapshot) -> str:
@@ -106,12 +106,12 @@ def _watch(args: argparse.Namespace, host: Host) -> int:
     from kvmha.cli.status_tables import render_status
 
     level = ""
-    room_by_cib: dict[str, ProtectionPoint | None] = {}
+    answers = SchedulerAnswers()
     try:
         with Live(Text("reading the cluster"), console=Console(), screen=True, auto_refresh=False) as live:
             while True:
                 try:
-                    snapshot, status = _gather(args, host, room_by_cib)
+                    snapshot, status = _gather(args, host, answers)
                     level = status.level
                     live.update(render_status(snapshot, status, taken_at=_format_time(snapshot)), refresh=True)
                 except (CommandError, UserError) as error:

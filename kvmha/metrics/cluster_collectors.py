@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 TIMEOUT_S = 3.0
 
-KEPT_S = 60.0
+KEPT_S = 300.0
 """Seconds for which an answer of crm_mon is kept: rules with a time change it, and not the CIB."""
 
 OWN_ATTRIBUTES = "kvmha-"

@@ -28,32 +28,47 @@ if TYPE_CHECKING:
 LIVE_CLUSTER = ClusterFiles()
 
 
+class SchedulerAnswers:
+    """What Pacemaker's scheduler has said of a cluster, kept from one status to the next while that is the same."""
+
+    def __init__(self) -> None:
+        self.cib, self.state = "", ""
+        self.room: list[ProtectionPoint | None] = []
+        """Empty until it is asked."""
+        self._status: ClusterStatus | None = None
+
+    def update(self, host: Host, source: Source, folder: str) -> None:
+        """Ask again if the cluster has changed; rules with a time change its status, and not its CIB."""
+        if (source.text, source.status) != (self.cib, self._status):
+            self.state = crm_simulate.query_state(host, source.text, folder=folder)
+            self.cib, self._status, self.room = source.text, source.status, []
+
+
 def gather_status(
     host: Host,
     files: ClusterFiles = LIVE_CLUSTER,
     *,
     losses: int = 1,
-    room_by_cib: dict[str, ProtectionPoint | None] | None = None,
+    answers: SchedulerAnswers | None = None,
     remedy: str = cluster_source.REMEDY,
 ) -> tuple[ClusterSnapshot, ProtectionStatus]:
     """Return a cluster as it is now, and its status. Raises UserError, CommandError.
 
-    ``losses`` is after how many nodes at a time there has to be room for the guests; ``room_by_cib`` keeps the
-    scheduler's answer for a CIB from one call to the next; ``remedy`` says what to do if no cluster answers.
+    ``losses`` is after how many nodes at a time there has to be room for the guests; ``answers`` are those of the
+    last call; ``remedy`` says what to do if no cluster answers.
     """
+    answers = answers or SchedulerAnswers()
     with crm_simulate.temporary_folder() as folder:
         source = cluster_source.load(files, host, folder, remedy=remedy)
         scheduler = _Scheduler(host, source, folder)
-        snapshot = source.read(source.text, "").replace(at=host.wall_clock())
+        answers.update(host, source, folder)
+        snapshot = source.read(source.text, answers.state).replace(at=host.wall_clock())
         snapshot = cluster_source.with_live_state(snapshot, source.status)
         starting = _starting_resources(scheduler, snapshot)
         status = protection.judge_protection(snapshot, now=snapshot.at, losses=losses, starting=starting)
         if any(point.name == ROOM and point.level == WELL for point in status.points):
-            room_by_cib = {} if room_by_cib is None else room_by_cib
-            if source.text not in room_by_cib:
-                room_by_cib.clear()
-                room_by_cib[source.text] = _check_room(scheduler, snapshot)
-            status = status.with_point(room_by_cib[source.text])
+            answers.room = answers.room or [_check_room(scheduler, snapshot)]
+            status = status.with_point(answers.room[0])
     if source.status is not None:
         own = find_own_definitions(host, cib.parse(source.text, cluster_source.LIVE), source.status)
         status = status.replace(points=(*status.points, *_local_drbd(host), *own))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import threading
 
 from kvmha.drill import drill_store, outage_history
@@ -105,9 +106,13 @@ def add_domains(domains: tuple[DomainStatistics, ...], samples: Samples) -> None
         for kind, devices in (("block", domain.disks), ("interface", domain.interfaces)):
             for device, counters in devices.items():
                 for name, value in counters.items():
-                    direction, _, last = name.rpartition("_")
-                    ending = "_".join(filter(None, (direction, UNITS[last])))
-                    samples.add(f"{prefix}{kind}_stats_{ending}", value, *guest, device)
+                    samples.add(_device_metric(kind, name), value, *guest, device)
+
+
+@functools.cache
+def _device_metric(kind: str, counter: str) -> str:
+    direction, _, last = counter.rpartition("_")
+    return "_".join(filter(None, ("libvirt_domain", kind, "stats", direction, UNITS[last])))
 
 
 class HistoryCollector:

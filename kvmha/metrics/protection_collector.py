@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import threading
+
 from kvmha.gather import cluster_source
 from kvmha.metrics.cluster_collectors import add_constraints
-from kvmha.metrics.cluster_status import gather_status
+from kvmha.metrics.cluster_status import SchedulerAnswers, gather_status
 from kvmha.metrics.samples import Samples
 from kvmha.policy import backup_plan, fencing_proof, placement, protection, recovery_objectives, stopped_resources
 from kvmha.policy.placement.host_fit import MEMORY
 from kvmha.policy.protection import BAD, REDUCED, UNKNOWN, WELL
+from kvmha.record import Record
 from kvmha.tools import cib
 
 TYPE_CHECKING = False
@@ -18,23 +21,35 @@ if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.policy.cluster_snapshot import ClusterSnapshot
     from kvmha.policy.placement import PlacementCluster
-    from kvmha.policy.protection import ProtectionPoint, ProtectionStatus
+    from kvmha.policy.protection import ProtectionStatus
     from kvmha.policy.recovery_objectives import MeasuredRecovery
 
 LEVELS = {WELL: 0, REDUCED: 1, BAD: 2, UNKNOWN: 3}
 
 MIB = 1024 * 1024
 
-KEPT_S = 60.0
-"""Seconds for which a status is shown while Pacemaker tells nothing new: it does not know of a quorum device that no
-longer votes, nor of files that are gone.
+RENEW_S, KEPT_S = 115.0, 180.0
+"""Seconds after which a status is gathered again behind a scrape, and after which a scrape waits for that, although
+Pacemaker tells nothing new: it does not know of a quorum device that no longer votes, nor of files that are gone.
 """
 
-QUERY_TIMEOUT_S = 3.0
+RENEW_DELAY_S = 2.0
+"""Seconds from a scrape to that gathering, which would slow down the other collectors."""
+
+
+class GatheredStatus(Record):
+    """The status of the cluster at one moment, and those of its metrics that are not ages."""
+
+    pacemaker: str
+    """What Pacemaker said just before."""
+    at: float
+    snapshot: ClusterSnapshot
+    status: ProtectionStatus
+    samples: Samples
 
 
 class ProtectionCollector:
-    """Adds what kvmha status says. The cluster is gathered again after a change: that costs most of a scrape.
+    """Adds what kvmha status says. To gather it costs several scrapes, so a scrape does that only after a change.
 
     ``query_pacemaker`` returns a text that is another one after each change of the cluster.
     """
@@ -44,25 +59,40 @@ class ProtectionCollector:
     ) -> None:
         self._query_pacemaker = query_pacemaker
         self._outages = outages
-        self._room_by_cib: dict[str, ProtectionPoint | None] = {}
-        self._pacemaker = ""
-        self._kept_until = 0.0
-        self._last: tuple[ClusterSnapshot, ProtectionStatus, Samples] | None = None
+        self._answers = SchedulerAnswers()
+        self._gathering = threading.Lock()
+        self._last: GatheredStatus | None = None
 
     def collect(self, host: Host, samples: Samples) -> None:
         """Add the status of the cluster, and its constraints. Raises CommandError, UserError."""
-        pacemaker = self._query_pacemaker()
-        if self._last is None or pacemaker != self._pacemaker or host.now() > self._kept_until:
-            snapshot, status = gather_status(host, room_by_cib=self._room_by_cib)
-            kept = Samples()
-            add_constraints(cib.parse(cib.query(host, timeout=QUERY_TIMEOUT_S), cluster_source.LIVE), kept)
-            add_status(snapshot, status, kept)
-            self._last, self._pacemaker, self._kept_until = (snapshot, status, kept), pacemaker, host.now() + KEPT_S
-        snapshot, status, kept = self._last
-        samples.extend(kept)
-        add_fence_proofs(snapshot, samples, now=host.wall_clock())
-        add_backups(snapshot, samples, now=host.wall_clock())
-        add_recoveries(status, self._outages(host), samples, now=host.wall_clock())
+        pacemaker, last = self._query_pacemaker(), self._last
+        if last is None or pacemaker != last.pacemaker or host.now() - last.at > KEPT_S:
+            with self._gathering:
+                last = self._last = self._gather(host, pacemaker)
+        elif host.now() - last.at > RENEW_S:
+            timer = threading.Timer(RENEW_DELAY_S, self._renew, (host, last))
+            timer.daemon = True
+            timer.start()
+        samples.extend(last.samples)
+        add_fence_proofs(last.snapshot, samples, now=host.wall_clock())
+        add_backups(last.snapshot, samples, now=host.wall_clock())
+        add_recoveries(last.status, self._outages(host), samples, now=host.wall_clock())
+
+    def _renew(self, host: Host, old: GatheredStatus) -> None:
+        with self._gathering:
+            if self._last is not old:
+                return
+            try:
+                self._last = self._gather(host, old.pacemaker)
+            except Exception:  # the next scrape gathers it, and reports the error
+                self._last = None
+
+    def _gather(self, host: Host, pacemaker: str) -> GatheredStatus:
+        at, samples = host.now(), Samples()
+        snapshot, status = gather_status(host, answers=self._answers)
+        add_constraints(cib.parse(self._answers.cib, cluster_source.LIVE), samples)
+        add_status(snapshot, status, samples)
+        return GatheredStatus(pacemaker=pacemaker, at=at, snapshot=snapshot, status=status, samples=samples)
 
 
 def add_status(snapshot: ClusterSnapshot, status: ProtectionStatus, samples: Samples) -> None:

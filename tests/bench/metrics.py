@@ -2,7 +2,8 @@
 
 In one lab with a real cluster of two nodes: both exporters are asked by turns, at rest and while another guest moves to
 and fro. It ends with 0 if ours answered every time; times gate nothing, and the aims are printed beside what was
-measured. The processor time is that of the exporter with all that it starts, as systemd counts it.
+measured. The processor time is that of the exporter
+with all that it starts, between scrapes too, as systemd counts it.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ from kvmha.lab.guest import CONFIG_FOLDER
 from kvmha.record import Record, plain
 from tests.bench import bench_runner
 from tests.bench.bench_guests import IDLE, RESOURCE
-from tests.bench.speed import Aim, median
+from tests.bench.speed import Aim, median, percentile
 from tests.bench.tables import aim_lines
 
 TYPE_CHECKING = False
@@ -55,17 +56,19 @@ ports, count, pause = json.loads(sys.argv[1])
 def used(unit):
     command = ["systemctl", "show", "--property=CPUUsageNSec", "--value", unit]
     return int(subprocess.run(command, capture_output=True, check=True).stdout) / 1e6
-scrapes = []
+scrapes, before = [], {unit: used(unit) for unit in ports}
 for _ in range(count):
     for unit, port in ports.items():
-        before, begun = used(unit), time.monotonic()
+        begun = time.monotonic()
         try:
             lines = urllib.request.urlopen(f"http://127.0.0.1:{port}/metrics", timeout=10).read().count(b"\\n")
         except OSError:
             lines = 0
-        seconds = time.monotonic() - begun
-        scrapes.append({"exporter": unit, "lines": lines, "seconds": seconds, "processor_ms": used(unit) - before})
+        scrapes.append({"exporter": unit, "lines": lines, "seconds": time.monotonic() - begun})
     time.sleep(pause)
+    for scrape in scrapes[-len(ports) :]:
+        now = used(scrape["exporter"])
+        scrape["processor_ms"], before[scrape["exporter"]] = now - before[scrape["exporter"]], now
 print(json.dumps(scrapes))
 """
 
@@ -100,7 +103,7 @@ def main(words: list[str]) -> int:
     """Run it and return the exit code: 2 if it could not be run."""
     parser = argparse.ArgumentParser(prog="./dev bench metrics", description=__doc__)
     parser.add_argument("--guests", type=int, default=30, help="guests on the node (default: 30)")
-    parser.add_argument("--scrapes", type=int, default=40, help="scrapes of each exporter at rest (default: 40)")
+    parser.add_argument("--scrapes", type=int, default=70, help="scrapes of each exporter at rest (default: 70)")
     parser.add_argument("--moves", type=int, default=20, help="migrations of another guest (default: 20)")
     bench_runner.add_lab_options(parser)
     return bench_runner.run(_run, parser.parse_args(words))
@@ -115,6 +118,7 @@ def _run(args: argparse.Namespace, host: Host) -> int:
         _start_exporters(host, lab, node)
         say(f"{args.scrapes} scrapes at rest")
         _scrape(lab, node, 1)
+        host.sleep(PAUSE_S)
         resting = _scrape(lab, node, args.scrapes, PAUSE_S)
         say(f"scrapes during {args.moves} migrations")
         moving = _scrape_during_moves(lab, node, args.moves)
@@ -196,12 +200,12 @@ def summarize(exporter: str, resting: list[Scrape], moving: list[Scrape]) -> Row
     """Return the figures of one exporter."""
     own = [scrape for scrape in resting if scrape.exporter == exporter]
     during_moves = [scrape for scrape in moving if scrape.exporter == exporter]
-    seconds = sorted(scrape.seconds for scrape in own)
+    seconds = [scrape.seconds for scrape in own]
     return Row(
         exporter=exporter,
         lines=max(scrape.lines for scrape in own),
         seconds=median(seconds),
-        seconds_95=seconds[int(0.95 * (len(seconds) - 1))],
+        seconds_95=percentile(seconds, 0.95),
         processor_ms=sum(scrape.processor_ms for scrape in own) / len(own),
         moving=len(during_moves),
         answered=sum(scrape.lines > 0 for scrape in during_moves),

@@ -88,7 +88,8 @@ def show(name: str):
 
 
 def hide(host: FakeHost) -> None:
-    """Let the scheduler fail."""
+    """Let the CIB change, and the scheduler fail."""
+    host.files["/cib.xml"] += b"\n"
     host.commands[crm_simulate.STATE_ARGV] = (1, "", "it failed")
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import functools
 
 from kvmha.record import Record
@@ -13,7 +14,9 @@ if TYPE_CHECKING:
     from typing import Any
 
 AT_ONCE = 3
-"""Calls at the same time. In one call libvirt asks one QEMU after the other; it allows five (max_client_requests)."""
+"""Calls for statistics at the same time. In one call libvirt asks one QEMU after the other; it allows five
+(max_client_requests).
+"""
 
 NS = 1e9
 KIB = 1024
@@ -68,7 +71,7 @@ class StatisticsReader(Connection):
 
         def query(libvirt: Any, connection: Any) -> tuple[DomainStatistics, ...]:
             wanted = 0
-            for name in ("STATE", "CPU_TOTAL", "BALLOON", "VCPU", "INTERFACE", "BLOCK"):
+            for name in ("STATE", "BALLOON", "VCPU", "INTERFACE", "BLOCK"):
                 wanted |= getattr(libvirt, f"VIR_DOMAIN_STATS_{name}")
             domains, flags = connection.listAllDomains(), libvirt.VIR_CONNECT_GET_ALL_DOMAINS_STATS_NOWAIT
             # A domain that has ended since is left out by libvirt.
@@ -76,19 +79,35 @@ class StatisticsReader(Connection):
                 functools.partial(connection.domainListGetStats, domains[first::AT_ONCE], wanted, flags)
                 for first in range(min(AT_ONCE, len(domains)))
             ]
-            answers: list[Any] = []
-            for part in self._host.call_in_parallel(calls, what="libvirt", timeout=self._left()):
+            calls.append(functools.partial(_query_cpu_times_ns, libvirt, domains))
+            parts: list[Any] = self._host.call_in_parallel(calls, what="libvirt", timeout=self._left())
+            for part in parts:
                 if isinstance(part, BaseException):
                     raise part
-                answers += part
+            cpu_ns = parts.pop()
             return tuple(
-                parse(domain.name(), domain.UUIDString().lower(), statistics) for domain, statistics in answers
+                parse(domain.name(), domain.UUIDString().lower(), statistics, cpu_ns.get(domain.name(), 0))
+                for part in parts
+                for domain, statistics in part
             )
 
         return self._call(query, limit=None)
 
 
-def parse(name: str, uuid: str, answer: Mapping[str, Any]) -> DomainStatistics:
+def _query_cpu_times_ns(libvirt: Any, domains: list[Any]) -> dict[str, int]:
+    """Return the processor time of domains by name; 0 for one that does not run.
+
+    virDomainGetInfo reads it from /proc. For the statistics CPU_TOTAL libvirt 9.0 also asks QEMU, ten times as long.
+    """
+    by_name = {}
+    for domain in domains:
+        # It may have ended since.
+        with contextlib.suppress(libvirt.libvirtError):
+            by_name[domain.name()] = domain.info()[4]
+    return by_name
+
+
+def parse(name: str, uuid: str, answer: Mapping[str, Any], cpu_ns: int) -> DomainStatistics:
     """Read what libvirt says of one domain: names such as ``block.0.rd.bytes``, and their numbers."""
     cpus = {
         str(number): _read(answer, f"vcpu.{number}", CPU)
@@ -99,7 +118,7 @@ def parse(name: str, uuid: str, answer: Mapping[str, Any]) -> DomainStatistics:
         name=name,
         uuid=uuid,
         state=answer.get("state.state", 0),
-        cpu_s=answer["cpu.time"] / NS if "cpu.time" in answer else None,
+        cpu_s=cpu_ns / NS or None,
         cpu_count=answer.get("vcpu.current"),
         memory={
             field: float(answer[f"balloon.{theirs}"] * KIB)

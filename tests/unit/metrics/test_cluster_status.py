@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.metrics.cluster_status import find_own_definitions
-from kvmha.tools import cib
+from kvmha.gather.cluster_source import Source
+from kvmha.metrics.cluster_status import SchedulerAnswers, find_own_definitions
+from kvmha.tools import cib, crm_simulate
 from kvmha.tools.crm_mon import ClusterStatus, ResourceStatus
 from tests.fakes import FakeHost
 
@@ -32,3 +33,19 @@ def test_a_definition_that_virsh_edit_left_is_named(definition, node, file, name
     status = ClusterStatus(is_quorate=True, nodes=(), resources=(seen,))
     points = find_own_definitions(host, cib.parse(GUEST.format(definition=definition)), status)
     assert [point.remedy.split()[3] for point in points] == names
+
+
+@pytest.mark.parametrize(
+    ("text", "is_quorate", "expected"),
+    [("<cib/>", True, ("old", [None])), ("<cib></cib>", True, ("new", [])), ("<cib/>", False, ("new", []))],
+)
+def test_the_scheduler_is_asked_again_after_a_change_of_the_cib_or_the_status(text, is_quorate, expected):
+    host, answers = FakeHost(), SchedulerAnswers()
+    status = ClusterStatus(is_quorate=True, nodes=(), resources=())
+    source = Source(text="<cib/>", read=None, bandwidth=None, status=status)
+    host.commands[crm_simulate.STATE_ARGV] = "old"
+    answers.update(host, source, "")
+    answers.room = [None]
+    host.commands[crm_simulate.STATE_ARGV] = "new"
+    answers.update(host, source.replace(text=text, status=status.replace(is_quorate=is_quorate)), "")
+    assert (answers.state, answers.room) == expected

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import threading
+
 import pytest
 
+from kvmha.errors import UserError
 from kvmha.metrics import protection_collector
-from kvmha.metrics.protection_collector import KEPT_S, MIB, ProtectionCollector, add_fence_proofs, add_status
+from kvmha.metrics.protection_collector import KEPT_S, MIB, RENEW_S, ProtectionCollector, add_fence_proofs, add_status
 from kvmha.metrics.samples import Samples
 from kvmha.policy.backup_plan import BackupSettings, ClusterBackups
 from kvmha.policy.backup_records import BackupRecord, ProofRecord
@@ -13,7 +16,6 @@ from kvmha.policy.cluster_snapshot import GUEST, ClusterSnapshot, Node, Resource
 from kvmha.policy.fencing_proof import DAY_S, ON, FencePath, FenceTrial
 from kvmha.policy.protection import judge_protection
 from kvmha.policy.recovery_objectives import MeasuredRecovery
-from kvmha.tools import cib
 from tests.fakes import FakeHost
 
 NOW = 100 * DAY_S
@@ -75,32 +77,71 @@ def test_proofs_of_fencing_have_their_ages():
     assert values["kvmha_power_cycle_age_seconds"] == {("n2",): DAY_S}
 
 
-def test_the_cluster_is_gathered_again_after_a_change_and_after_a_while(monkeypatch):
-    host, gathered = FakeHost(), []
-    snapshot = pair(guest("a", nodes=("n1",), limit_s=60.0))
+class Scraper:
+    """Scrapes a collector, and has its timers in hand."""
 
-    def gather(_host, *, room_by_cib):
-        gathered.append(1)
+    def __init__(self, monkeypatch):
+        self.host, self.pacemaker, self.limit_s, self.error = FakeHost(), "one", 60.0, None
+        self.gathered, self.timers = 0, []
+        monkeypatch.setattr(protection_collector, "gather_status", self.gather)
+        monkeypatch.setattr(threading.Timer, "start", lambda timer: self.timers.append(timer))
+        outage = MeasuredRecovery(guest="a", seconds=12.0, at=NOW, drill="power-cut")
+        self.collector = ProtectionCollector(lambda: self.pacemaker, lambda _host: (outage,))
+
+    def gather(self, _host, *, answers):
+        answers.cib = "<cib><configuration/></cib>"
+        self.gathered += 1
+        if self.error:
+            raise self.error
+        snapshot = pair(guest("a", nodes=("n1",), limit_s=self.limit_s))
         return snapshot, judge_protection(snapshot, now=NOW)
 
-    monkeypatch.setattr(protection_collector, "gather_status", gather)
-    host.commands[cib.query_argv()] = "<cib><configuration/></cib>"
-    outage = MeasuredRecovery(guest="a", seconds=12.0, at=NOW, drill="power-cut")
-    pacemaker = ["one"]
-    collector = ProtectionCollector(lambda: pacemaker[0], lambda _host: (outage,))
-
-    def count():
+    def scrape(self):
         samples = Samples()
-        collector.collect(host, samples)
+        self.collector.collect(self.host, samples)
         assert samples.values["kvmha_guest_recovery_seconds"]["a", "measured"] == 12
-        assert samples.values["kvmha_guest_recovery_limit_seconds"] == {("a",): 60}
-        return len(gathered)
+        return samples.values["kvmha_guest_recovery_limit_seconds"]["a",]
 
-    assert [count(), count()] == [1, 1]
-    pacemaker[0] = "two"
-    assert count() == 2
-    host.sleep(KEPT_S + 1)
-    assert count() == 3
+    def run_timers(self):
+        while self.timers:
+            timer = self.timers.pop()
+            timer.function(*timer.args)
+
+
+@pytest.fixture
+def scraper(monkeypatch):
+    """One that has scraped once; the guest's limit has changed since, and Pacemaker has not told of it."""
+    scraper = Scraper(monkeypatch)
+    assert scraper.scrape() == 60
+    scraper.limit_s = 30.0
+    return scraper
+
+
+def test_a_scrape_gathers_the_cluster_again_after_a_change(scraper):
+    assert (scraper.scrape(), scraper.timers) == (60, [])
+    scraper.pacemaker = "two"
+    assert scraper.scrape() == 30
+
+
+def test_an_old_status_is_renewed_once_and_no_scrape_waits_for_it(scraper):
+    scraper.host.sleep(RENEW_S + 1)
+    assert (scraper.scrape(), scraper.scrape(), scraper.gathered) == (60, 60, 1)
+    scraper.run_timers()
+    assert (scraper.scrape(), scraper.gathered, scraper.timers) == (30, 2, [])
+
+
+def test_a_status_is_not_shown_after_a_long_time_without_scrapes(scraper):
+    scraper.host.sleep(KEPT_S + 1)
+    assert scraper.scrape() == 30
+
+
+def test_the_error_of_a_renewal_is_that_of_the_next_scrape(scraper):
+    scraper.host.sleep(RENEW_S + 1)
+    scraper.scrape()
+    scraper.error = UserError("cannot reach the cluster")
+    scraper.run_timers()
+    with pytest.raises(UserError):
+        scraper.scrape()
 
 
 def test_a_backup_has_its_age_and_the_age_at_which_it_is_overdue():

@@ -16,9 +16,9 @@ def host():
 
 
 @pytest.mark.parametrize(
-    ("version", "seconds", "expected"), [("1", 59, "old"), ("2", 0, "new"), ("1", 61, "new"), ((1, "", ""), 0, "new")]
+    ("version", "seconds", "expected"), [("1", 299, "old"), ("2", 0, "new"), ("1", 301, "new"), ((1, "", ""), 0, "new")]
 )
-def test_the_answer_is_kept_for_a_minute_while_the_cib_is_the_same(host, version, seconds, expected):
+def test_the_answer_is_kept_for_five_minutes_while_the_cib_is_the_same(host, version, seconds, expected):
     query = StatusQuery(host).query
     host.commands.update({cib.VERSION_ARGV: "1", crm_mon.ARGV: "old"})
     query()
