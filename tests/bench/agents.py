@@ -20,6 +20,7 @@ from tests.bench import (
     bench_runner,
     cases,
     replica_cases,
+    replica_promotion,
     replicas,
     tables,
 )
@@ -35,9 +36,11 @@ if TYPE_CHECKING:
     from tests.bench.bench_runner import Say
 
 SPEED, ADDRESS, TAKEOVER, REPLICA, PROMOTION = "speed", "address", "takeover", "replica", "promotion"
+SETUPS = {f"{PROMOTION}-{way.key}": way for way in replica_promotion.WAYS}
 PARTS = (
     f"{SPEED} (guests), {ADDRESS} (cost and all cases of addresses), {TAKEOVER} (what clients miss of them), "
-    f"{REPLICA} (cost and all cases of DRBD, on kernels of its own), {PROMOTION} (of its replicas, after power cuts)"
+    f"{REPLICA} (cost and all cases of DRBD, on kernels of its own), {PROMOTION} (of its replicas, after power cuts; "
+    f"one setup of three: {', '.join(SETUPS)})"
 )
 NODES = 2
 MOST_TAKEOVERS = 10
@@ -82,7 +85,7 @@ def _parser() -> argparse.ArgumentParser:
 
 
 def _run(args: argparse.Namespace, host: Host) -> int:
-    parts = (SPEED, ADDRESS, TAKEOVER, REPLICA, PROMOTION)
+    parts = (SPEED, ADDRESS, TAKEOVER, REPLICA, PROMOTION, *SETUPS)
     known = {*parts, *replica_cases.NUMBERS}
     known |= {str(case.number) for case in (*cases.CASES, *address_cases.CASES)}
     if set(args.only or ()) - known or args.runs < 1:
@@ -92,11 +95,12 @@ def _run(args: argparse.Namespace, host: Host) -> int:
     only = set(args.only or ())
     # Its nodes and those of the cluster at one time would be too much for a small machine.
     found = Replicas()
-    on_replicas = {REPLICA, PROMOTION, *replica_cases.NUMBERS}
+    on_replicas = {REPLICA, PROMOTION, *SETUPS, *replica_cases.NUMBERS}
     if not only or only & on_replicas:
+        ways = tuple(way for part, way in SETUPS.items() if not only or only & {PROMOTION, part})
         found = replicas.measure(
             host, args.runs, say, suite=args.suite, name=f"{args.name}-drbd",
-            has_cost=not only or REPLICA in only, has_cuts=not only or PROMOTION in only,
+            has_cost=not only or REPLICA in only, ways=ways,
             numbers=only & set(replica_cases.NUMBERS), keep=args.keep,
         )  # fmt: skip
     is_all = bool(only) and only <= on_replicas

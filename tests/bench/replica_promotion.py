@@ -16,7 +16,7 @@ from kvmha.host import CommandError
 from kvmha.lab.plan import LabError
 from kvmha.record import Record
 from kvmha.tools import cluster_log
-from tests.bench.speed import median
+from tests.bench.speed import Aim, median
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -96,6 +96,9 @@ OURS = Way(key="ours", name="ocf:kvmha:DRBD, promotable clone", provider="kvmha"
 TEMPLATE = Way(key="template", name="ocf:kvmha:DRBD and DRBDPrimary, as in the templates")
 WAYS = (SHELL, OURS, TEMPLATE)
 
+AIM = 0.7
+"""Ours is to promote in at most this share of the shell agent's time, in both setups."""
+
 
 class Cut(Record):
     """One power cut of the promoted node, in seconds; None for what was not seen in time."""
@@ -124,8 +127,19 @@ class Promotion(Record):
         return median(seen) if seen else None
 
 
+def aims(promotions: tuple[Promotion, ...]) -> tuple[Aim, ...]:
+    """Return the aim for each of our setups that was measured beside the shell agent."""
+    seconds = {promotion.way: promotion.median("from_fenced") for promotion in promotions}
+    shell = seconds.pop(SHELL, None)
+    return tuple(
+        Aim(what=f"{way.name}: share of the shell agent's time, at most", aim=AIM, measured=ours / shell,
+            is_reached=ours / shell <= AIM)
+        for way, ours in seconds.items() if shell and ours is not None
+    )  # fmt: skip
+
+
 def measure(
-    host: Host, lab: Lab, runs: int, say: Callable[[str], None], *, put_back: bool = False
+    host: Host, lab: Lab, runs: int, say: Callable[[str], None], *, ways: tuple[Way, ...] = WAYS, put_back: bool = False
 ) -> tuple[Promotion, ...]:
     """Measure in a lab that is up with its cluster, which gets its own resources again if it is to be kept.
 
@@ -134,7 +148,7 @@ def measure(
     theatre = ReplicaCluster(host, lab)
     found: dict[str, list[Cut]] = {way.key: [] for way in WAYS}
     try:
-        for way in WAYS:
+        for way in ways:
             say(f"promotion: {way.name}")
             theatre.apply(way)
             for _ in range(min(runs, MOST_CUTS)):
@@ -225,6 +239,7 @@ class ReplicaCluster:
 
     def apply(self, way: Way) -> None:
         """Have the cluster take a setup up, with DRBD down in between. Raises LabError."""
+        self._wait_well()
         self._take_down()
         text = self._common
         for ours, theirs in SHELL_HANDLERS.items() if way is SHELL else ():
@@ -239,7 +254,6 @@ class ReplicaCluster:
         else:
             wanted = without_guest(self._resources)
         self._load(wanted)
-        self._wait_well()
 
     def restore(self) -> None:
         """Give the cluster the resources that it had. Raises LabError."""
@@ -282,6 +296,7 @@ class ReplicaCluster:
 
     def cut(self, way: Way) -> Cut:
         """Cut the power of the promoted node, and see when the other one is promoted. Raises LabError."""
+        self._wait_well()
         (victim,) = [node for node in self._nodes if "ro:Primary" in self._state(node)]
         survivor = next(node for node in self._nodes if node != victim)
         pid, fd = self._host.start_streaming(*self._lab.enter_argv(survivor, "python3", "-IS", "-c", WATCH))
@@ -296,7 +311,6 @@ class ReplicaCluster:
             self._host.end(pid)
         fenced = self._fenced(survivor, victim, begun)
         asked = self._asked(survivor, begun)
-        self._wait_well()
         cut = Cut(
             way=way.key,
             from_fenced=None if promoted is None or fenced is None else promoted - fenced,

@@ -9,7 +9,7 @@ from kvmha.lab.plan import LabError, make_plan
 from kvmha.record import Record
 from tests.bench import replica_cases, replica_promotion, replica_speed
 from tests.bench.case import Outcome
-from tests.bench.replica_promotion import Promotion
+from tests.bench.replica_promotion import Promotion, Way
 from tests.bench.replica_speed import REPLICA_SIDES
 from tests.bench.speed import Speed
 
@@ -28,8 +28,8 @@ class Replicas(Record):
 
 
 def measure(
-    host: Host, runs: int, say: Say, *, suite: str, name: str, has_cost: bool, has_cuts: bool, numbers: set[str],
-    keep: bool = False,
+    host: Host, runs: int, say: Say, *, suite: str, name: str, has_cost: bool, ways: tuple[Way, ...],
+    numbers: set[str], keep: bool = False,
 ) -> Replicas:  # fmt: skip
     """Measure what is wanted: cost with all cases, or the cases of these numbers, and promotions after power cuts.
 
@@ -47,7 +47,7 @@ def measure(
             cases = tuple(replica_cases.try_all(lab, REPLICA_SIDES, wanted, replica_speed.call, say))
             replica_speed.clear(lab)
             found = Replicas(speed=speed, cases=cases)
-        return found.replace(promotions=_promotions(host, lab, runs, say, keep)) if has_cuts else found
+        return found.replace(promotions=_promotions(host, lab, runs, say, ways, keep)) if ways else found
     except BaseException:
         lab.collect_logs("build/bench")
         raise
@@ -56,12 +56,12 @@ def measure(
             lab.down()
 
 
-def _promotions(host: Host, lab: Lab, runs: int, say: Say, keep: bool) -> tuple[Promotion, ...]:
+def _promotions(host: Host, lab: Lab, runs: int, say: Say, ways: tuple[Way, ...], keep: bool) -> tuple[Promotion, ...]:
     """Measure them in the cluster that two nodes are or become; what cannot be measured keeps nothing else from it."""
     say("promotion: a cluster of the two nodes")
     try:
         lab.up(_quiet)
-        return replica_promotion.measure(host, lab, runs, say, put_back=keep)
+        return replica_promotion.measure(host, lab, runs, say, ways=ways, put_back=keep)
     except (LabError, CommandError) as error:
         lab.collect_logs("build/bench")
         say(f"promotion: could not be measured: {error}")

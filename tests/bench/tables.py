@@ -7,7 +7,7 @@ import sys
 from rich.console import Console
 from rich.table import Table
 
-from tests.bench import address_takeover
+from tests.bench import address_takeover, replica_promotion
 from tests.bench.calls import ADDRESS_SIDES, OUR_ADDRESS, SHELL_ADDRESS, SIDES
 from tests.bench.replica_speed import REPLICA_SIDES
 
@@ -35,6 +35,8 @@ def show(result: Result) -> None:
     _show_agents(console, REPLICA_SIDES, result.replicas.speed, result.replicas.cases)
     if result.replicas.promotions:
         console.print(_promotion_table(result.replicas.promotions))
+        for line in aim_lines(replica_promotion.aims(result.replicas.promotions)):
+            console.print(line)
     if addresses.takeovers:
         console.print(_takeover_table(addresses.takeovers))
         for line in (

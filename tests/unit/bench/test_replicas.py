@@ -123,3 +123,12 @@ def test_the_player_keeps_the_score_that_either_agent_gives(player, words, score
 def test_the_player_says_what_drbd_was_recorded_to_say(player):
     assert player("drbdsetup", "events2", "--now", "bench") == "exists -"
     assert player("drbdadm", "-c", "/etc/drbd.conf", "sh-dev", "bench") == "/dev/drbd0"
+
+
+def test_our_setups_have_an_aim_only_beside_the_shell_agent():
+    shell, ours = (
+        Promotion(way=way, cuts=(Cut(way=way.key, from_fenced=seconds, from_cut=None),))
+        for way, seconds in ((SHELL, 10.0), (OURS, 8.0))
+    )
+    assert [(aim.measured, aim.is_reached) for aim in replica_promotion.aims((shell, ours))] == [(0.8, False)]
+    assert replica_promotion.aims((ours,)) == ()
