@@ -509,6 +509,10 @@ class Host:
 
     # --------------------------------------------------------------- processes
 
+    def lower_priority(self, niceness: int) -> None:
+        """Give this process, and all that it starts from now on, at least this nice value."""
+        posix.nice(max(niceness - posix.nice(0), 0))
+
     def pids(self) -> Iterator[int]:
         """Yield the ids of all processes."""
         return (int(name) for name in posix.listdir("/proc") if name.isdigit())

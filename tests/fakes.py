@@ -57,6 +57,7 @@ class FakeHost(Host):
 
     def __init__(self) -> None:
         self.clock = 1000.0
+        self.niceness = 0
         self.files: dict[str, bytes | OSError | str] = {}
         """What is in a file, or what becomes of reading it: an OSError, or HANGS."""
         self.permissions: dict[str, int] = {}
@@ -222,6 +223,9 @@ class FakeHost(Host):
 
     def unlock(self, lock: int | None) -> None:
         pass
+
+    def lower_priority(self, niceness: int) -> None:
+        self.niceness = niceness
 
     def name(self) -> str:
         try:

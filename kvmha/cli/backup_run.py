@@ -32,6 +32,9 @@ FAILED = 1
 NOT_BACKED_UP = "not backed up: "
 """What comes before the reason."""
 
+NICENESS = 15
+"""Guests and the cluster come first, also when a backup is started by hand; kvmha-backup.service has the same."""
+
 ALERT_TIMEOUT_S = 30.0
 
 REMOTE_TIMEOUT_S = 24 * 3600.0
@@ -42,6 +45,7 @@ def run_backups(args: argparse.Namespace, host: Host) -> int:
     """Make the backups, and print what came of each."""
     if bool(args.guests) + args.all + args.due + args.from_snapshot != 1:
         raise UserError("expected GUEST, --all or --due, and only one of them")
+    host.lower_priority(NICENESS)
     if args.from_snapshot:
         restic = repository.open_repository(host, cluster_records.read_known(host).settings)
         with Interruptible():

@@ -14,7 +14,7 @@ from tests.lab.drbd.test_story import boot_of, move
 from tests.lab.drbd.thin_pair import on_thin_volumes
 from tests.lab.drbd.writer import in_network, service
 
-ROUNDS, REST_S = 3, 20.0
+ROUNDS, REST_S = 3, 40.0
 
 WRITE = """\
 import socket, sys, time

@@ -9,6 +9,7 @@ import time
 
 import pytest
 
+import kvmha
 from kvmha.host import (
     OUTPUT_LIMIT,
     SIGKILL,
@@ -503,3 +504,10 @@ def test_a_watched_call_that_hangs_is_given_up():
     with pytest.raises(CommandTimeout, match="it did not answer"):
         Host().call_watched(lambda: time.sleep(5), lambda: looks.append(1), interval=0.02, what="it", timeout=0.2)
     assert looks
+
+
+def test_a_priority_is_lowered_and_never_raised():
+    script = "import os; from kvmha.host import Host\nfor to in 18, 3: Host().lower_priority(to); print(os.nice(0))"
+    path = os.path.dirname(os.path.dirname(kvmha.__file__))
+    printed = Host().run(sys.executable, "-c", script, env={"PYTHONPATH": path}, timeout=60).out
+    assert printed.split() == [str(max(os.nice(0), 18))] * 2

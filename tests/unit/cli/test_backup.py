@@ -188,6 +188,7 @@ def test_each_guest_is_backed_up_on_its_node(monkeypatch, capsys):
     assert "kvmha: there: not backed up: n2: nas: full\n" in shown.err
     assert "kvmha: moving: not backed up: it is on several nodes\n" in shown.err
     assert main(["backup", "run", "here"], host) == 0
+    assert host.niceness == 15
     assert main(["backup", "run", "web9"], host) == 2
     assert "no such guest: web9 (guests: here, there, off, moving)" in capsys.readouterr().err
 
