@@ -52,7 +52,7 @@ def test_every_case_ends_well_and_is_recorded_beside_what_the_shell_agent_makes_
 def test_clients_get_their_answers_back_and_the_shell_agent_is_measured_in_the_same_way(cluster):
     found = address_takeover.measure(cluster.lab, "n1", runs=1, say=lambda _: None)
     assert {(row.family, row.event) for row in found} == {
-        (family, event) for family in ("IPv4", "IPv6") for event in address_takeover.EVENTS
+        (family, event) for family in address_takeover.ADDRESSES for event in address_takeover.EVENTS
     }
     # Times are no matter here; that a client was answered at all within the patience of the measurement is.
     assert all(row.ours.runs == row.ours.answered == 1 for row in found)
