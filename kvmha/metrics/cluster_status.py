@@ -29,7 +29,7 @@ LIVE_CLUSTER = ClusterFiles()
 
 
 class SchedulerAnswers:
-    """What Pacemaker's scheduler has said of a cluster, kept from one status to the next while that is the same."""
+    """The scheduler's answers for a cluster, cached until its CIB or its status changes."""
 
     def __init__(self) -> None:
         self.cib, self.state = "", ""

@@ -41,7 +41,7 @@ class GatheredStatus(Record):
     """The status of the cluster at one moment, and those of its metrics that are not ages."""
 
     pacemaker: str
-    """What Pacemaker said just before."""
+    """The answer of crm_mon just before it was gathered."""
     at: float
     snapshot: ClusterSnapshot
     status: ProtectionStatus
