@@ -2,65 +2,21 @@
 
 from __future__ import annotations
 
-import json
-import re
-
 import pytest
 
 from kvmha.host import Host
 from tests.lab.drbd.pair import GUEST, Pair
 from tests.lab.drbd.test_story import boot_of, move
-from tests.lab.drbd.thin_pair import VOLUME, on_thin_volumes
-from tests.lab.drbd.writer import Customer, say
+from tests.lab.drbd.thin_pair import SIZE, back_up, kvmha, listed, on_thin_volumes, restore_backup, sha256, write
+from tests.lab.drbd.writer import Customer
 
 pytestmark = pytest.mark.slow
-
-SIZE = (128 * 1024 - 40) * 1024
-"""The volume without DRBD's metadata."""
 
 
 @pytest.fixture(scope="module")
 def thin(uml_lab):
     with on_thin_volumes(Pair(uml_lab, Host())) as pair:
         yield pair
-
-
-def kvmha(pair, node, *words, ok=(0,)):
-    return pair.run(node, "kvmha", *words, ok=ok, timeout=900)
-
-
-def write(pair, word, *mebibytes):
-    pair.wait("the guest answers", lambda: boot_of(pair))
-    for place in mebibytes:
-        assert say(pair, "write", str(place * 2048), word) == f"wrote {place * 2048}"
-
-
-def sha256(pair, node, path=VOLUME):
-    script = f"dd if={path} bs=4M count={SIZE} iflag=direct,count_bytes | sha256sum"
-    done = pair.run(node, "sh", "-c", script)
-    assert f"\n{SIZE} bytes" in done.err
-    return done.out
-
-
-def listed(pair, kind):
-    snapshots = json.loads(kvmha(pair, pair.nodes[0], "snapshot", "list", GUEST, "--json").out)
-    return [snapshot for snapshot in snapshots if snapshot["kind"] == kind]
-
-
-def back_up(pair):
-    """Make a backup; return how many pieces of 4 MiB were read, and the node that read them."""
-    home, _ = pair.sides()
-    kvmha(pair, home, "backup", "run", GUEST)
-    journal = pair.run(home, "journalctl", "--quiet", "--output=cat", "KVMHA_EVENT=backup").out
-    read, node = re.findall(r"backed up: (\d+) MiB read, .* by (\w+)", journal)[-1]
-    print(journal)
-    return int(read) // 4, node
-
-
-def restore_backup(pair):
-    pair.run(pair.nodes[0], "rm", "-rf", "/var/tmp/restored")
-    kvmha(pair, pair.nodes[0], "backup", "restore", GUEST, "--as", "/var/tmp/restored")
-    return "/var/tmp/restored/vda.img"
 
 
 def test_a_snapshot_is_restored_on_both_sides_and_the_guest_starts_from_it(thin):

@@ -1,0 +1,73 @@
+"""Either node loses its power during a backup that is read from thin snapshots.
+
+The first node has the repository, so it loses what it had not yet written to its disk too.
+"""
+
+from __future__ import annotations
+
+import pytest
+
+from kvmha.host import Host
+from tests.lab.cluster_backups import KEY
+from tests.lab.drbd.pair import GUEST, Pair
+from tests.lab.drbd.test_story import boot_of
+from tests.lab.drbd.thin_pair import REPOSITORY, back_up, listed, on_thin_volumes, restore_backup, sha256, write
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]
+
+HAS_METADATA_SNAPSHOT = "dmsetup status vg-pool-tpool | grep -qv ' - rw '"
+
+MOMENTS = {
+    "data are stored": ("repository", f"find {REPOSITORY}/data -type f -newer /run/begun | grep -qv tmp"),
+    "snapshots are compared": ("reader", HAS_METADATA_SNAPSHOT),
+    "the snapshot is made": ("reader", "pgrep -x lvcreate"),
+}
+"""By moment of a backup: the node on which it can be seen, and the command that sees it."""
+
+NEW_DATA = ("dd", "if=/dev/urandom", "of=/dev/drbd0", "bs=4M", "seek=1", "count=6", "oflag=direct")
+"""More than restic puts into one file."""
+
+
+@pytest.fixture(scope="module")
+def thin(uml_lab):
+    with on_thin_volumes(Pair(uml_lab, Host())) as pair:
+        back_up(pair)
+        yield pair
+        pair.restore()
+
+
+@pytest.mark.parametrize("role", ["reader", "home"])
+@pytest.mark.parametrize("moment", MOMENTS)
+def test_a_power_cut_spoils_no_backup_and_the_next_one_cleans_up(thin, moment, role, tmp_path):
+    (home, reader), server, log = thin.sides(), thin.nodes[0], tmp_path / "backup.txt"
+    nodes = {"home": home, "reader": reader, "repository": server}
+    older = sha256(thin, home)
+    write(thin, f"{moment} {role}".replace(" ", "-"), 0, 90)
+    thin.run(home, *NEW_DATA)
+    newer, boot = sha256(thin, home), boot_of(thin)
+
+    thin.run(server, "touch", "/run/begun")
+    pid = thin.host.start(*thin.lab.enter_argv(home, "kvmha", "backup", "run", GUEST), log=str(log))
+    observer, condition = MOMENTS[moment]
+    thin.run(nodes[observer], "sh", "-c", f"until {condition}; do sleep 0.1; done", timeout=300)
+    thin.lab.power(nodes[role], "off")
+
+    thin.wait("the node has power again", lambda: thin.lab.leader(nodes[role]))
+    thin.lab.wait_booted(nodes[role])
+    assert thin.host.wait(pid, timeout=600) is not None
+    print(nodes, log.read_text())
+    thin.wait("the pair is well", thin.is_well)
+    assert (thin.wait("the guest answers", lambda: boot_of(thin)) == boot) == (role == "reader")
+    home, reader = thin.sides()
+    assert sha256(thin, home) == sha256(thin, reader) == newer
+    assert sha256(thin, server, restore_backup(thin)) in (older, newer)
+
+    assert back_up(thin)[1] == reader
+    assert sha256(thin, server, restore_backup(thin)) == newer
+    check = ("restic", "check", "--read-data", "--no-lock", "--repo", REPOSITORY, "--password-file", KEY)
+    thin.run(server, *check, timeout=600)
+    assert len(listed(thin, "backup")) == 1
+    for node in thin.nodes:
+        assert thin.run(node, "sh", "-c", "pgrep -l restic; ls /dev/vg").out.split() == ["web1"]
+        assert thin.run(node, "lvs", "--noheadings").out.count("-kvmha-") <= 1
+        thin.run(node, "sh", "-c", HAS_METADATA_SNAPSHOT, ok=(1,))
