@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import contextlib
 
+from kvmha import system_log
 from kvmha.backup.disk_pieces import mounted_pieces
 from kvmha.backup.zero_parts import find_zero_parts
 from kvmha.policy.disk_pieces import count_pieces, piece_path, stamp_pieces
@@ -92,6 +93,7 @@ def store_picture(
     backup is left. Raises CommandError.
     """
     begun, at, tags = host.now(), host.wall_clock(), _format_tags(picture)
+    _repair_index(restic, watch)
     base, files = _find_base(restic, picture)
     now = max([int(at), *(file.changed_at + 1 for file in files.values())])
     stamps = {}
@@ -123,6 +125,17 @@ def store_picture(
     return backup, cost
 
 
+def _repair_index(restic: Restic, watch: Callable[[], object] = lambda: None) -> None:
+    """Take out of the index what the server has lost. Raises ResticError.
+
+    restic would go by its cache, and not store that data again: each later backup would succeed, and lack it.
+    """
+    if restic.can_lose_writes and restic.is_index_damaged(watch=watch):
+        restic.rebuild_index(watch=watch)
+        text = f"{restic.repository}: has lost files, as by a power cut; its index was rebuilt (run restic check)"
+        system_log.write("kvmha", text, priority=system_log.WARNING, fields={"EVENT": "backup"})
+
+
 def _find_base(restic: Restic, picture: GuestPicture) -> tuple[str, Mapping[str, StoredFile]]:
     """Return the id and the files of the backup before, or nothing for the first one.
 
@@ -131,7 +144,11 @@ def _find_base(restic: Restic, picture: GuestPicture) -> tuple[str, Mapping[str,
     for backup in reversed(find_backups(restic, picture.guest)):
         if picture.base not in (None, backup.id):
             continue
-        files = restic.list_files(backup.id)
+        try:
+            files = restic.list_files(backup.id)
+        except ResticError:
+            # The server may have lost its list of files. A base only saves reading.
+            continue
         if is_whole(backup, files):
             return backup.id, files
         with contextlib.suppress(RepositoryLockedError):
@@ -149,6 +166,8 @@ def is_whole(backup: Backup, files: Mapping[str, StoredFile]) -> bool:
 
 def copy_offsite(restic: Restic, offsite: Restic) -> None:
     """Copy the backups that the second repository does not have yet. Raises ResticError."""
+    for repository in (restic, offsite):
+        _repair_index(repository)
     offsite.copy_from(restic, tag=FORMAT)
 
 

@@ -18,7 +18,7 @@ from kvmha.record import Record
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Mapping
+    from collections.abc import Callable, Generator, Iterator, Mapping
     from typing import Any, TypeVar
 
     from kvmha.host import Host
@@ -53,6 +53,10 @@ READ_ONLY = "read-only file system"
 
 MOUNTED = b"Now serving the repository"
 """What ``mount`` says once it has mounted."""
+
+DAMAGE = re.compile(r"error loading index .*invalid data|^pack \w+: (unexpected file size|does not exist)")
+TREES_BEGIN = "check snapshots, trees and blobs"
+"""What ``check`` says of an index or a pack that is not whole; and before its last part, which takes longest."""
 
 TIME = re.compile(r"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(\.\d+)?(Z|[+-]\d\d:\d\d)", re.ASCII)
 
@@ -115,6 +119,8 @@ class Restic:
     ) -> None:
         self._host = host
         self.repository, self.password_file = repository, password_file
+        self.can_lose_writes = repository.startswith("sftp:")
+        """restic does not flush files there: a power cut of the server leaves the last ones empty."""
         self._cache = cache
         self._environment = {
             # rclone and the keys of clouds are found by it.
@@ -139,7 +145,11 @@ class Restic:
         """Return the snapshots of a host, or of all, with this tag; the oldest first."""
         words = [*(("--host", host) if host else ()), *(("--tag", tag) if tag else ())]
         # Without a lock: they are listed while another node cleans up, and from a full or read-only repository.
-        return parse_snapshots(self._run("--no-lock", "snapshots", *words, timeout=timeout))
+        return parse_snapshots(self._run("--no-lock", "snapshots", *words, *self._cache_options(), timeout=timeout))
+
+    def _cache_options(self) -> tuple[str, ...]:
+        """Return the options to list snapshots with: the cache would still have one that the server has lost."""
+        return ("--no-cache",) if self.can_lose_writes else ()
 
     def list_files(self, snapshot: str) -> dict[str, StoredFile]:
         """Return the files of a snapshot by path."""
@@ -177,9 +187,27 @@ class Restic:
         """Check that the repository is whole, without reading all data."""
         self._run("check", timeout=PRUNE_LIMIT)
 
+    def is_index_damaged(self, *, watch: Callable[[], object] = _nothing) -> bool:
+        """Tell whether a file of the index is not whole, or a pack that it names. No data is read."""
+        lines = []
+        output = self._lines("--no-lock", "--no-cache", "check", is_text=True, timeout=PRUNE_LIMIT, watch=watch)
+        try:
+            with contextlib.closing(output):
+                for line in output:
+                    if DAMAGE.search(line) or line == TREES_BEGIN:
+                        return line != TREES_BEGIN
+                    lines.append(line)
+        except ResticError:
+            raise parse_error(1, "\n".join(lines)) from None
+        return False
+
+    def rebuild_index(self, *, watch: Callable[[], object] = _nothing) -> None:
+        """Make the index anew from the packs that are whole. Nobody else can write to the repository meanwhile."""
+        self._run("--no-cache", "rebuild-index", timeout=PRUNE_LIMIT, watch=watch)
+
     def copy_from(self, source: Restic, *, tag: str, watch: Callable[[], object] = _nothing) -> None:
         """Copy the snapshots with this tag that are not yet here from another repository."""
-        self._run("copy", "--tag", tag, source=source, timeout=BACKUP_LIMIT, watch=watch)
+        self._run("copy", "--tag", tag, *self._cache_options(), source=source, timeout=BACKUP_LIMIT, watch=watch)
 
     # -------------------------------------------------------------------- data
 
@@ -312,9 +340,10 @@ class Restic:
                     list(repository._lines("unlock", timeout=QUERY_LIMIT))
             return run()
 
-    def _lines(self, *words: str, **how: Any) -> Iterator[str]:
+    def _lines(self, *words: str, is_text: bool = False, **how: Any) -> Generator[str, None, None]:
+        """Yield the lines of restic's JSON; with ``is_text`` those that it prints for people, and its errors."""
         rest = b""
-        for chunk in self._chunks("--json", *words, **how):
+        for chunk in self._chunks(*(() if is_text else ("--json",)), *words, with_errors=is_text, **how):
             *lines, rest = (rest + chunk).split(b"\n")
             for line in lines:
                 yield line.decode("utf-8", "replace")
@@ -326,6 +355,7 @@ class Restic:
         *words: str,
         prefix: tuple[str, ...] = (),
         source: Restic | None = None,
+        with_errors: bool = False,
         timeout: float,
         watch: Callable[[], object] = _nothing,
     ) -> Iterator[bytes]:
@@ -338,7 +368,7 @@ class Restic:
         argv = (*prefix, PROGRAM, "--cache-dir", self._cache, "--cleanup-cache", *words)
         deadline = self._host.now() + timeout
         with tempfile.NamedTemporaryFile(prefix="kvmha-restic-") as errors:
-            pid, fd = self._host.start_streaming(*argv, env=environment, log=errors.name)
+            pid, fd = self._host.start_streaming(*argv, env=environment, log="" if with_errors else errors.name)
             code = None
             try:
                 poll = select.poll()
@@ -400,6 +430,8 @@ def parse_error(code: int, errors: str) -> ResticError:
         return RepositoryLockedError(reason.partition("unable to create lock in backend: ")[2] or reason)
     if code == REPOSITORY_MISSING or "Is there a repository at the following location?" in errors:
         return RepositoryMissingError(f"no repository in this place ({text})")
+    if "<index/" in text and "invalid data" in text:
+        return ResticError(f"the repository's index is damaged (run restic rebuild-index): {text}")
     return ResticError(text)
 
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 import pytest
 
 from kvmha.host import Host
+from kvmha.tools.restic import CACHE
 from tests.lab.cluster_backups import KEY
 from tests.lab.drbd.pair import GUEST, Pair
 from tests.lab.drbd.test_story import boot_of
@@ -71,3 +72,29 @@ def test_a_power_cut_spoils_no_backup_and_the_next_one_cleans_up(thin, moment, r
         assert thin.run(node, "sh", "-c", "pgrep -l restic; ls /dev/vg").out.split() == ["web1"]
         assert thin.run(node, "lvs", "--noheadings").out.count("-kvmha-") <= 1
         thin.run(node, "sh", "-c", HAS_METADATA_SNAPSHOT, ok=(1,))
+
+
+def test_the_next_backup_is_whole_after_the_repository_has_lost_the_last_one(thin):
+    server = thin.nodes[0]
+    thin.run(thin.sides()[0], *NEW_DATA)
+    # The names of new files reach the disk within 5 s, and their data after this time: 30 s by default.
+    thin.run(server, "sh", "-c", "sync; sysctl vm.dirty_expire_centisecs=60000")
+    back_up(thin)
+    thin.host.sleep(10)
+    thin.lab.power(server, "off")
+    thin.wait("the node has power again", lambda: thin.lab.leader(server))
+    thin.lab.wait_booted(server)
+    thin.wait("the pair is well", thin.is_well)
+    assert thin.run(server, "find", f"{REPOSITORY}/index", "-type", "f", "-empty").out
+
+    # The locks that the power cuts before have left hold for half an hour.
+    thin.run(server, "restic", "unlock", "--remove-all", "--repo", REPOSITORY, "--password-file", KEY)
+    home, reader = thin.sides()
+    assert back_up(thin)[1] == reader
+    thin.run(server, "rm", "-rf", CACHE)
+    assert sha256(thin, server, restore_backup(thin)) == sha256(thin, home)
+
+    # As docs/backup.md has it.
+    thin.run(server, "find", REPOSITORY, "-type", "f", "-empty", "-delete")
+    for verb in ("rebuild-index", "check"):
+        thin.run(server, "restic", verb, "--repo", REPOSITORY, "--password-file", KEY, timeout=600)
