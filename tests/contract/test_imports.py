@@ -26,7 +26,7 @@ HEAVY = {
 # To find, read and run a module of a few lines takes a third of a millisecond; what all of these take together is half
 # of what the bare interpreter takes. Whoever adds one here adds to each monitor of each guest.
 OF_A_GUEST = {
-    "kvmha", "kvmha.record", "kvmha.host",
+    "kvmha", "kvmha.module_finder", "kvmha.record", "kvmha.host",
     "kvmha.ocf", "kvmha.ocf.agent", "kvmha.ocf.codes", "kvmha.ocf.env", "kvmha.ocf.spec",
     "kvmha.policy", "kvmha.policy.guest", "kvmha.policy.guest_state",
     "kvmha.tools", "kvmha.tools.qemu_process",
@@ -34,7 +34,7 @@ OF_A_GUEST = {
     "kvmha.resources.virtual_domain.started_domains",
 }  # fmt: skip
 OF_AN_ADDRESS = {
-    "kvmha", "kvmha.record", "kvmha.host",
+    "kvmha", "kvmha.module_finder", "kvmha.record", "kvmha.host",
     "kvmha.ocf", "kvmha.ocf.agent", "kvmha.ocf.codes", "kvmha.ocf.env", "kvmha.ocf.spec", "kvmha.ocf.state_file",
     "kvmha.policy", "kvmha.policy.network_links",
     "kvmha.tools", "kvmha.tools.rtnetlink",
@@ -42,7 +42,7 @@ OF_AN_ADDRESS = {
     "kvmha.resources.floating_ip.monitor",
 }  # fmt: skip
 OF_A_REPLICA = {
-    "kvmha", "kvmha.record", "kvmha.host",
+    "kvmha", "kvmha.module_finder", "kvmha.record", "kvmha.host",
     "kvmha.ocf", "kvmha.ocf.agent", "kvmha.ocf.codes", "kvmha.ocf.env", "kvmha.ocf.spec", "kvmha.ocf.state_file",
     "kvmha.policy", "kvmha.policy.replica", "kvmha.policy.peer_data", "kvmha.policy.promotion",
     "kvmha.tools", "kvmha.tools.drbd",

@@ -16,6 +16,7 @@ MAY_IMPORT = {
     "record": set(),
     "errors": set(),
     "interruption": set(),
+    "module_finder": set(),
     "host": {"record"},
     "system_log": set(),
     "policy": {"record"},
@@ -60,7 +61,7 @@ SHARED = {"kvmha.tools.domain_text", "kvmha.tools.guest_definitions"}
 
 # Loaded by every monitor, many times a second.
 HOT = {
-    "kvmha", "kvmha.record", "kvmha.host",
+    "kvmha", "kvmha.module_finder", "kvmha.record", "kvmha.host",
     "kvmha.ocf.codes", "kvmha.ocf.env", "kvmha.ocf.spec", "kvmha.ocf.agent", "kvmha.ocf.report",
     "kvmha.ocf.state_file",
     "kvmha.policy.guest", "kvmha.policy.promotion", "kvmha.policy.guest_state", "kvmha.policy.network_links",

@@ -1,0 +1,40 @@
+"""Find kvmha's own modules for an agent, which spends a third of its time on imports.
+
+Python lists every folder of a package and tries several file names for each module. Ours are source files, each with
+one known name. Python's own loader still reads them, and Python still searches for whatever is not found here.
+"""
+
+from __future__ import annotations
+
+import posix
+import sys
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+    from importlib.machinery import ModuleSpec, SourceFileLoader
+else:
+    # The same classes; to import importlib would cost more than this module saves.
+    ModuleSpec, SourceFileLoader = type(__spec__), type(__spec__.loader)
+
+
+class ModuleFinder:
+    """A finder for ``sys.meta_path``."""
+
+    def find_spec(self, name: str, path: Sequence[str] | None, _target: object = None, /) -> ModuleSpec | None:
+        """Return how a module of kvmha is loaded; None for any other."""
+        if not path or not name.startswith("kvmha."):
+            return None
+        stem = f"{path[0]}/{name.rpartition('.')[2]}"
+        # A package comes first, as with Python: an update may have left the module that it has replaced.
+        for file, folders in ((f"{stem}/__init__.py", [stem]), (f"{stem}.py", None)):
+            if posix.access(file, posix.F_OK):
+                spec = ModuleSpec(name, SourceFileLoader(name, file), origin=file)
+                spec.has_location, spec.submodule_search_locations = True, folders
+                return spec
+        return None
+
+
+def install() -> None:
+    """Use the finder for all later imports of this process."""
+    sys.meta_path.insert(0, ModuleFinder())
