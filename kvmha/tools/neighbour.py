@@ -222,9 +222,8 @@ def _wait_for_data(host: Host, source: _socket.socket, until: float) -> bool:
     import select
 
     left = until - host.now()
-    poll = select.poll()
-    poll.register(source.fileno(), select.POLLIN)
-    return left > 0 and bool(poll.poll(left * 1000))
+    # Not poll, which rounds up to milliseconds.
+    return left > 0 and bool(select.select([source], [], [], left)[0])
 
 
 def _solicited(address: str) -> bytes:

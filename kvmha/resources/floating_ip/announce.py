@@ -11,8 +11,8 @@ if TYPE_CHECKING:
     from kvmha.resources.floating_ip import FloatingIP
     from kvmha.tools.neighbour import AddressClaim, ArpPort, NdpPort
 
-PROBES = 3
-"""The number of probes in RFC 5227 (section 1.1); the time between them is shorter here."""
+PROBE_ENDS = (0.25, 0.5, 1.0)
+"""Three probes, as in RFC 5227 (section 1.1): the share of the whole time at which the wait after each one ends."""
 
 CONFLICT_WAIT = 0.5
 """Seconds for which a monitor listens for another owner."""
@@ -40,11 +40,11 @@ def open_port(agent: FloatingIP, link: Link, ip: str) -> ArpPort | NdpPort | Non
 
 def find_owner(agent: FloatingIP, link: Link, port: ArpPort | NdpPort, ip: str, seconds: float) -> AddressClaim | None:
     """Return another machine that has an address on a link, or None. Raises OSError."""
-    for turn in range(PROBES):
+    begun = agent.host.now()
+    for share in PROBE_ENDS:
         port.probe(ip)
-        # The last probe has as much time for an answer as the others together.
-        share = 0.5 if turn == PROBES - 1 else 0.5 / (PROBES - 1)
-        owner = _hear_other_owner(agent, link, port, ip, seconds * share)
+        # Counted from the beginning: each wait ends a little late, and that would add up.
+        owner = hear_other_owner(agent, link, port, ip, begun + seconds * share - agent.host.now())
         if owner:
             return owner
     return None
@@ -102,7 +102,7 @@ def send_announcements(
         port.announce(ip)
         if asks_owner:
             port.probe(ip)
-        owner = _hear_other_owner(agent, link, port, ip, interval) if turn + 1 < count else None
+        owner = hear_other_owner(agent, link, port, ip, interval) if turn + 1 < count else None
         if owner:
             return owner
     return None
@@ -128,7 +128,7 @@ def gateway_error(agent: FloatingIP, place: Address) -> str | None:
     return f"check_gateway={gateway} does not answer on {link.name}"
 
 
-def _hear_other_owner(
+def hear_other_owner(
     agent: FloatingIP, link: Link, port: ArpPort | NdpPort, ip: str, seconds: float
 ) -> AddressClaim | None:
     """Return the next other machine that has an address, or None when the time is up.

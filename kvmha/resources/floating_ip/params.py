@@ -89,12 +89,13 @@ PARAMS = (
         does not happen within its timeout. Empty: start does not wait.""",
     ),
     Param(
-        name="duplicate_wait", kind="integer", default="20", minimum=0, maximum=5_000,
+        name="duplicate_wait", kind="integer", default="5", minimum=0, maximum=5_000,
         shortdesc="Time to find another machine with the address, ms",
-        longdesc="""Before start takes the address, it asks on the link for this many milliseconds whether another
-        machine has it (RFC 5227 for IPv4, neighbour solicitations for IPv6). It keeps listening while it announces
-        the address, for at least 100 ms. If another machine has the address, the start fails and names that machine's
-        Ethernet address; neighbours that were told already are sent back to that machine. 0: do not ask.""",
+        longdesc="""Before start announces the address, it asks on the link for this many milliseconds whether another
+        machine has it (RFC 5227 for IPv4, neighbour solicitations for IPv6); it adds the address in the last 3 of
+        them. It keeps listening while it announces the address, for at least 100 ms. If another machine has the
+        address, the start fails and names that machine's Ethernet address; neighbours that were told already are sent
+        back to that machine. Raise it on a network with machines that answer slowly. 0: do not ask.""",
     ),
     Param(
         name="nodad", kind="boolean", default="false",

@@ -22,7 +22,10 @@ POLL = 0.05
 NEGOTIATION = 5.0
 """Seconds that a network card has for its carrier after it was set up."""
 
-LATE_ANSWER = 0.1
+ADD_TIME, LAST_CHECK = 0.003, 0.0002
+"""Seconds at the end of duplicate_wait in which the address is added, and for an answer that came meanwhile."""
+
+LATE_ANSWER = 0.115
 """Seconds for which a start still listens for another owner after it has added the address."""
 
 SERVICE_POLL, SERVICE_RESERVE = 0.2, 5.0
@@ -45,8 +48,11 @@ def start_address(agent: FloatingIP) -> int:
     # One port for all that follows: it keeps a late answer, and the kernel takes 10 ms and more to close one.
     port = _open_port(agent, link, address)
     try:
-        is_checked = _refuse_duplicate(agent, link, port, address)
-        return _add_address(agent, link, port, _build_address(agent, link, address, prefix, is_checked=is_checked))
+        seconds = min(agent.param("duplicate_wait") / 1000, agent.time_left(announce.ANNOUNCE_RESERVE))
+        announce_at = agent.host.now() + seconds
+        is_checked = _refuse_duplicate(agent, link, port, address, max(seconds - ADD_TIME, seconds / 2))
+        wanted = _build_address(agent, link, address, prefix, is_checked=is_checked)
+        return _add_address(agent, link, port, wanted, announce_at)
     finally:
         if port is not None:
             port.close()
@@ -62,7 +68,9 @@ def _open_port(agent: FloatingIP, link: Link, address: str) -> ArpPort | NdpPort
         return None
 
 
-def _add_address(agent: FloatingIP, link: Link, port: ArpPort | NdpPort | None, wanted: ip.AddressSettings) -> int:
+def _add_address(
+    agent: FloatingIP, link: Link, port: ArpPort | NdpPort | None, wanted: ip.AddressSettings, announce_at: float
+) -> int:
     address = wanted.address
     # Written first: if the start is interrupted after this, even a stop without parameters finds the address.
     _record_start(agent, link)
@@ -72,7 +80,7 @@ def _add_address(agent: FloatingIP, link: Link, port: ArpPort | NdpPort | None, 
     except OcfError:
         _withdraw_address(agent, address)
         raise
-    owner = _announce_and_listen(agent, link, port, address) if port is not None else None
+    owner = _announce_and_listen(agent, link, port, address, announce_at) if port is not None else None
     if port is not None and owner is not None:
         _withdraw_address(agent, address)
         _hand_back(agent, port, address, owner)
@@ -82,11 +90,17 @@ def _add_address(agent: FloatingIP, link: Link, port: ArpPort | NdpPort | None, 
     return codes.SUCCESS
 
 
-def _announce_and_listen(agent: FloatingIP, link: Link, port: ArpPort | NdpPort, address: str) -> AddressClaim | None:
-    """Announce a new address; return another machine that claims it meanwhile, or None."""
+def _announce_and_listen(
+    agent: FloatingIP, link: Link, port: ArpPort | NdpPort, address: str, announce_at: float
+) -> AddressClaim | None:
+    """Announce a new address; return another machine that claims it before that or meanwhile, or None."""
     asks_owner = _checks_duplicates(agent)
-    deadline = agent.host.now() + LATE_ANSWER
     try:
+        seconds = max(announce_at - agent.host.now(), LAST_CHECK)
+        owner = announce.hear_other_owner(agent, link, port, address, seconds) if asks_owner else None
+        if owner is not None:
+            return owner
+        deadline = agent.host.now() + LATE_ANSWER
         owner = announce.send_announcements(agent, link, port, address, agent.param("arp_count"), asks_owner=asks_owner)
         seconds = min(deadline - agent.host.now(), agent.time_left(announce.ANNOUNCE_RESERVE))
         if owner is None and asks_owner and seconds > 0:
@@ -211,13 +225,14 @@ def _bring_link_up(agent: FloatingIP, link: Link) -> Link:
     return link
 
 
-def _refuse_duplicate(agent: FloatingIP, link: Link, port: ArpPort | NdpPort | None, address: str) -> bool:
+def _refuse_duplicate(
+    agent: FloatingIP, link: Link, port: ArpPort | NdpPort | None, address: str, seconds: float
+) -> bool:
     """Raise OcfError if another machine has the address; tell whether that could be checked."""
     if not _checks_duplicates(agent):
         return True
     if port is None:
         return False
-    seconds = min(agent.param("duplicate_wait") / 1000, agent.time_left(announce.ANNOUNCE_RESERVE))
     try:
         owner = announce.find_owner(agent, link, port, address, seconds)
     except OSError as error:

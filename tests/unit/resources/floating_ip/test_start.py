@@ -9,6 +9,7 @@ from kvmha.ocf import codes
 from kvmha.policy.network_links import DAD_FAILED, TENTATIVE, Link
 from kvmha.tools import service_probe
 from kvmha.tools.neighbour import AddressClaim
+from tests.unit.resources.floating_ip.conftest import FakePort
 
 VIP, VIP6 = "10.77.0.100", "2001:db8::100"
 STRANGER = "02:00:00:00:00:99"
@@ -163,6 +164,26 @@ def test_nobody_is_asked_where_that_is_not_wished(network, call, ip, given):
     network.owners[ip] = STRANGER
     assert call("start", ip=ip, **given) == 0
     assert ("probe", "br0", ip) not in network.said
+
+
+def test_an_owner_that_answers_while_the_address_is_added_is_not_disturbed(host, network, call, monkeypatch):
+    def run(*argv, **how):
+        host.sleep(0.05)
+        network.owners[VIP] = STRANGER
+        return network.run(*argv, **how)
+
+    monkeypatch.setattr(host, "run", run)
+    assert call("start") == codes.ERR_GENERIC
+    assert network.of(VIP) == []
+    assert ("announce", "br0", VIP) not in network.said
+
+
+@pytest.mark.parametrize("wait_ms", [1, 5, 20, 1000])
+def test_the_address_is_announced_after_the_whole_wait(host, network, call, monkeypatch, wait_ms):
+    begun, times = host.clock, []
+    monkeypatch.setattr(FakePort, "announce", lambda _port, _address: times.append(host.clock - begun))
+    assert call("start", duplicate_wait=str(wait_ms)) == 0
+    assert times[0] == pytest.approx(wait_ms / 1000, abs=1e-5)
 
 
 @pytest.mark.parametrize("given", [{}, {"arp_count": "1"}, {"arp_interval": "1"}, {"arp_count": "0"}])
