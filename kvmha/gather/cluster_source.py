@@ -61,10 +61,10 @@ class Source(Record):
     """The status by crm_mon of the running cluster; None for a file."""
 
 
-def load(files: ClusterFiles, host: Host, folder: str, *, remedy: str = REMEDY) -> Source:
+def load(files: ClusterFiles, host: Host, folder: str, *, remedy: str = REMEDY, crm_mon_xml: str = "") -> Source:
     """Return a cluster. Raises UserError, CommandError.
 
-    ``remedy`` says what to do if none answers.
+    ``remedy`` says what to do if none answers; ``crm_mon_xml`` is the answer of crm_mon, if the caller has it.
     """
     wanted = description.read(host, files.description) if files.description else None
     conf = read_text_file(host, files.corosync_conf) if files.corosync_conf else None
@@ -75,7 +75,8 @@ def load(files: ClusterFiles, host: Host, folder: str, *, remedy: str = REMEDY) 
     else:
         source = LIVE
         cib_text, status = run_parallel(
-            lambda: _query_live_cib(host, remedy), lambda: crm_mon.query(host, timeout=QUERY_TIMEOUT_S)
+            lambda: _query_live_cib(host, remedy),
+            lambda: crm_mon.parse(crm_mon_xml) if crm_mon_xml else crm_mon.query(host, timeout=QUERY_TIMEOUT_S),
         )
         if conf is None and host.exists(corosync_conf.PATH):
             conf = host.read(corosync_conf.PATH)

@@ -25,6 +25,9 @@ TIMEOUT_S = 3.0
 KEPT_S = 300.0
 """Seconds for which an answer of crm_mon is kept: rules with a time change it, and not the CIB."""
 
+WITHOUT_TLS = {"GNUTLS_NO_IMPLICIT_INIT": "1"}
+"""Saves a tenth of what cibadmin costs: it needs no TLS to ask the CIB of its own node."""
+
 OWN_ATTRIBUTES = "kvmha-"
 """The beginning of the names of attributes that kvmha keeps for itself: their values are long, and change often."""
 
@@ -39,7 +42,7 @@ class StatusQuery:
     def query(self) -> str:
         """Return the answer of crm_mon. Raises CommandError."""
         # Without a cluster it prints nothing, and crm_mon says why.
-        version = self._host.run(*cib.VERSION_ARGV, timeout=TIMEOUT_S, ok=None).out
+        version = self._host.run(*cib.VERSION_ARGV, timeout=TIMEOUT_S, ok=None, env=WITHOUT_TLS).out
         if not version or version != self._version or self._host.now() > self._kept_until:
             self._version = ""
             self._xml = crm_mon.query_xml(self._host, timeout=TIMEOUT_S)

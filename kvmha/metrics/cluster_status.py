@@ -51,15 +51,16 @@ def gather_status(
     losses: int = 1,
     answers: SchedulerAnswers | None = None,
     remedy: str = cluster_source.REMEDY,
+    crm_mon_xml: str = "",
 ) -> tuple[ClusterSnapshot, ProtectionStatus]:
     """Return a cluster as it is now, and its status. Raises UserError, CommandError.
 
     ``losses`` is after how many nodes at a time there has to be room for the guests; ``answers`` are those of the
-    last call; ``remedy`` says what to do if no cluster answers.
+    last call; ``remedy`` and ``crm_mon_xml`` are those of ``cluster_source.load``.
     """
     answers = answers or SchedulerAnswers()
     with crm_simulate.temporary_folder() as folder:
-        source = cluster_source.load(files, host, folder, remedy=remedy)
+        source = cluster_source.load(files, host, folder, remedy=remedy, crm_mon_xml=crm_mon_xml)
         scheduler = _Scheduler(host, source, folder)
         answers.update(host, source, folder)
         snapshot = source.read(source.text, answers.state).replace(at=host.wall_clock())

@@ -37,6 +37,8 @@ OTHER_EXPORTER = 9177
 SEARCH_INTERVAL_S = 60.0
 """Seconds between two searches for such an exporter: the kernel goes through its whole table of connections."""
 
+NO_MIGRATIONS, NO_OUTAGES = MigrationTotals(), make_histogram(OUTAGE_BOUNDS_S)
+
 UNITS = {
     "bytes": "bytes_total", "requests": "requests_total", "time": "time_seconds_total", "packets": "packets_total",
     "errors": "errors_total", "drops": "drops_total", "capacity": "capacity_bytes",
@@ -131,9 +133,9 @@ class HistoryCollector:
                 continue
             samples.add("kvmha_guest_info", 1, resource, started.guest.name, started.guest.uuid)
             # Prometheus counts from a counter's first value on, so that has to be zero.
-            migrations.setdefault(resource, MigrationTotals())
+            migrations.setdefault(resource, NO_MIGRATIONS)
             samples.add("kvmha_outages_total", 0, resource, "failure")
-            samples.add("kvmha_outage_seconds", make_histogram(OUTAGE_BOUNDS_S), resource)
+            samples.add("kvmha_outage_seconds", NO_OUTAGES, resource)
         for resource, totals in migrations.items():
             for result in RESULTS:
                 samples.add("kvmha_migrations_total", totals.results.get(result, 0), resource, result)

@@ -51,7 +51,7 @@ class GatheredStatus(Record):
 class ProtectionCollector:
     """Adds what kvmha status says. To gather it costs several scrapes, so a scrape does that only after a change.
 
-    ``query_pacemaker`` returns a text that is another one after each change of the cluster.
+    ``query_pacemaker`` returns the answer of crm_mon, which is another one after each change of the cluster.
     """
 
     def __init__(
@@ -89,7 +89,7 @@ class ProtectionCollector:
 
     def _gather(self, host: Host, pacemaker: str) -> GatheredStatus:
         at, samples = host.now(), Samples()
-        snapshot, status = gather_status(host, answers=self._answers)
+        snapshot, status = gather_status(host, answers=self._answers, crm_mon_xml=pacemaker)
         add_constraints(cib.parse(self._answers.cib, cluster_source.LIVE), samples)
         add_status(snapshot, status, samples)
         return GatheredStatus(pacemaker=pacemaker, at=at, snapshot=snapshot, status=status, samples=samples)

@@ -50,6 +50,17 @@ DEVICES = f"""\
     <interface type='bridge'><source bridge='br0'/><model type='virtio'/><rom enabled='no'/></interface>
     <memballoon"""
 
+# Only a guest that the agent knows of has metrics of its migrations and outages.
+START = f"""\
+set -e
+truncate -s 1G {DISK}
+for name; do
+    export OCF_RESOURCE_INSTANCE="$name" OCF_RESKEY_config="{CONFIG_FOLDER}/$name.xml"
+    virsh create "$OCF_RESKEY_config"
+    /usr/lib/ocf/resource.d/kvmha/VirtualDomain start
+done
+"""
+
 SCRAPE = """\
 import json, subprocess, sys, time, urllib.request
 ports, count, pause = json.loads(sys.argv[1])
@@ -140,8 +151,7 @@ def _start_guests(lab: Lab, node: str, count: int) -> None:
         for each in lab.plan.nodes:
             lab.write_file(each.name, path, xml)
         resources += RESOURCE.format(name=name, provider="kvmha", config=path)
-    start = f'truncate -s 1G {DISK}; for name; do virsh create "{CONFIG_FOLDER}/$name.xml" || exit; done'
-    lab.run(node, "sh", "-c", start, "bench", *names, timeout=600)
+    lab.run(node, "sh", "-c", START, "bench", *names, timeout=600)
     lab.run(node, "cibadmin", "--modify", "--xml-text", f"<resources>{resources}</resources>", timeout=60)
     lab.run(node, "crm_resource", "--wait", "--timeout", "300s", timeout=330)
 

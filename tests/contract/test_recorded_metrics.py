@@ -73,6 +73,12 @@ def test_a_cluster_s_status_is_in_its_metrics(metrics):
     assert 'ha_cluster_scrape_success{collector="corosync"} 0.0' in lines
 
 
+def test_all_collectors_share_one_answer_of_crm_mon(metrics):
+    host = node("well")
+    assert "kvmha_protected" in metrics(host)
+    assert host.ran.count(crm_mon.ARGV) == 1
+
+
 def test_a_lost_node_shows(metrics):
     lines = metrics(node("node-lost")).splitlines()
     assert "kvmha_protected 0.0" in lines

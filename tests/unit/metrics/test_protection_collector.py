@@ -88,7 +88,8 @@ class Scraper:
         outage = MeasuredRecovery(guest="a", seconds=12.0, at=NOW, drill="power-cut")
         self.collector = ProtectionCollector(lambda: self.pacemaker, lambda _host: (outage,))
 
-    def gather(self, _host, *, answers):
+    def gather(self, _host, *, answers, crm_mon_xml):
+        assert crm_mon_xml == self.pacemaker
         answers.cib = "<cib><configuration/></cib>"
         self.gathered += 1
         if self.error:
