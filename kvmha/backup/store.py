@@ -148,7 +148,7 @@ def _find_base(restic: Restic, picture: GuestPicture) -> tuple[str, Mapping[str,
             files = restic.list_files(backup.id)
         except ResticError:
             # The server may have lost its list of files. A base only saves reading.
-            continue
+            break
         if is_whole(backup, files):
             return backup.id, files
         with contextlib.suppress(RepositoryLockedError):

@@ -28,6 +28,8 @@ def back_up_and_lose(workplace, kinds):
     for path in list_files(folder) - before:
         if path.relative_to(folder).parts[0] in kinds:
             path.write_bytes(b"")
+    if "locks" in kinds:
+        (folder / "locks" / ("ab" * 32)).touch()
     return first, second
 
 
@@ -36,7 +38,7 @@ def test_only_sftp_is_checked(workplace):
     assert [Restic(workplace.host, address, "").can_lose_writes for address in addresses] == [True, True, False, False]
 
 
-@pytest.mark.parametrize("kinds", ["data", "index", "snapshots", "index snapshots", "data index snapshots"])
+@pytest.mark.parametrize("kinds", ["data", "index", "snapshots", "index snapshots", "data index snapshots locks"])
 def test_the_next_backup_is_whole_also_for_a_node_without_the_cache(workplace, kinds):
     first, second = back_up_and_lose(workplace, kinds.split())
     third, _ = workplace.back_up(second, [])
