@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import os
 
-from kvmha.host import SIGKILL, CommandError
+from kvmha.host import SIGKILL, CommandError, CommandTimeout
 from kvmha.lab import container, network
 from kvmha.lab.plan import CONTAINER, MARK, VAGRANT
 
@@ -143,7 +143,11 @@ def wait_booted(host: Host, plan: LabPlan, node: NodePlan, *, timeout: float) ->
         pid = leader(host, plan, node)
         if pid is not None:
             argv = enter_argv(plan, node, pid, ("systemctl", "is-system-running", "--wait"))
-            done = host.run(*argv, timeout=max(deadline - host.now(), 1.0), ok=None)
+            try:
+                done = host.run(*argv, timeout=max(deadline - host.now(), 1.0), ok=None)
+            except CommandTimeout:
+                answer = "systemd does not answer"
+                break
             answer = f"systemd reports {(done.out or done.err).strip()}"
             if done.out.strip() in ("running", "degraded"):
                 return

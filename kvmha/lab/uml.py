@@ -165,7 +165,8 @@ def kernel_arguments(node: NodePlan) -> tuple[str, ...]:
     """Return the command line of a node's kernel."""
     # fmt: off
     return (
-        f"mem={MEMORY_MIB}M", f"umid={node.name}", "uml_dir=memory/", "hostfs=.", "initrd=initrd",
+        # The hostfs of Linux 6.12 finds nothing below a relative path.
+        f"mem={MEMORY_MIB}M", f"umid={node.name}", "uml_dir=memory/", "hostfs=/mnt", "initrd=initrd",
         "ubd0=disk.img", "ubd1=data.img", "con=null", "con0=null,fd:1",
         *(
             # Without gro=1 the interface drops segmented frames, and DRBD resynchronizes at 180 KB/s.

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from xml.etree import ElementTree
 
+import pytest
+
 from kvmha.cluster import description, render
-from kvmha.host import Completed
-from kvmha.lab import uml, uml_cluster_setup, xstate
+from kvmha.host import CommandError, CommandTimeout, Completed
+from kvmha.lab import nodes, uml, uml_cluster_setup, xstate
 from kvmha.lab.cluster_setup import OWN_KERNEL_FACTOR, describe_cluster
 from kvmha.lab.image import Image
 from kvmha.lab.node_base import NodeBase
@@ -20,6 +22,23 @@ PLAN = make_plan("a", nodes=2, kernel="uml", state="/a folder, with: everything"
 def test_no_path_of_the_machine_reaches_the_kernels_command_line():
     # A comma or a space in it would end the word.
     assert not [word for word in uml.kernel_arguments(PLAN.nodes[0]) if "/a folder" in word]
+
+
+def test_the_folder_of_hostfs_is_an_absolute_path():
+    assert "hostfs=/mnt" in uml.kernel_arguments(PLAN.nodes[0])
+
+
+def test_a_node_that_does_not_answer_is_named_with_the_end_of_its_console(monkeypatch):
+    host, node = FakeHost(), PLAN.nodes[0]
+    host.files[f"{node.folder}/console.log"] = b"Linux\nKernel panic\n"
+
+    def hang(*argv, **_how):
+        raise CommandTimeout(argv, "did not end")
+
+    monkeypatch.setattr(host, "run", hang)
+    monkeypatch.setattr(nodes, "leader", lambda *_args: 7)
+    with pytest.raises(CommandError, match=r"node n1 did not boot: systemd does not answer.*Kernel panic"):
+        nodes.wait_booted(host, PLAN, node, timeout=5)
 
 
 def test_every_interface_takes_segmented_frames():
