@@ -20,7 +20,8 @@ mkdir -p -m 700 /root/.ssh
 printf 'StrictHostKeyChecking accept-new\\nConnectTimeout 5\\n' >/root/.ssh/config
 cat /root/.ssh/id_ed25519.pub
 """
-FORGET = "systemctl --quiet disable --now ssh; rm -rf /root/.ssh"
+# Stopped first: after disable --now on Debian 13, sshd has gone on listening.
+FORGET = "systemctl stop ssh; systemctl --quiet disable ssh; rm -rf /root/.ssh"
 
 LIMIT = 120
 
