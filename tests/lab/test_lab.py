@@ -127,14 +127,23 @@ def test_nothing_of_a_node_can_harm_the_machine_even_if_its_kernel_is_gone(names
     lab.up(silent, bare=True)
     node = lab.plan.node("n1")
     pids = [pid for pid in host.pids() if nodes.in_cgroup(host, node, pid) and host.exe(pid).endswith("linux.uml")]
-    assert pids
+    checked = 0
     for pid in pids:
-        status = dict(line.split(":\t", 1) for line in host.read(f"/proc/{pid}/status").splitlines() if ":\t" in line)
+        try:
+            lines = host.read(f"/proc/{pid}/status").splitlines()
+            spaces = {space: os.readlink(f"/proc/{pid}/ns/{space}") for space in ("mnt", "pid", "uts", "ipc", "net")}
+            devices = sorted(os.listdir(f"/proc/{pid}/root/dev"))
+        except (FileNotFoundError, ProcessLookupError):
+            # Each process of the node is one of these, and may have ended since.
+            continue
+        status = dict(line.split(":\t", 1) for line in lines if ":\t" in line)
         # capability.h: 21 is CAP_SYS_ADMIN, 27 CAP_MKNOD, 22 CAP_SYS_BOOT, 18 CAP_SYS_CHROOT, 16 CAP_SYS_MODULE.
         assert not any(int(status["CapBnd"], 16) >> number & 1 for number in (16, 18, 21, 22, 27)), status
-        for space in ("mnt", "pid", "uts", "ipc", "net"):
-            assert os.readlink(f"/proc/{pid}/ns/{space}") != os.readlink(f"/proc/self/ns/{space}")
-        assert sorted(os.listdir(f"/proc/{pid}/root/dev")) == ["net", "null"]
+        for space, link in spaces.items():
+            assert link != os.readlink(f"/proc/self/ns/{space}")
+        assert devices == ["net", "null"]
+        checked += 1
+    assert checked
 
 
 def test_power_cut_and_heal_are_idempotent_and_a_node_without_power_says_so(names):
