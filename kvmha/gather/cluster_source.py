@@ -87,10 +87,7 @@ def load(files: ClusterFiles, host: Host, folder: str, *, remedy: str = REMEDY, 
     if not files.description:
         wanted, unread = (None, ()) if files.cib else read_node_description(host, root)
         applied, problems = read_applied_description(live)
-        if wanted is not None and applied is not None and not stored_description.is_same(wanted, applied):
-            remedy = f"kvmha cluster diff {DESCRIPTION}"
-            problems = (f"{stored_description.SOURCE}: {DESCRIPTION} on this node says something else ({remedy})",)
-        wanted, unread = wanted or applied, (*unread, *problems)
+        wanted, unread = wanted or applied, (*unread, *(_report_difference(wanted, applied) or problems))
     nodes = (
         gather_definitions(host, cib_text, source, _definitions_folder(files, host))
         if files.definitions or not files.cib
@@ -126,6 +123,14 @@ def load(files: ClusterFiles, host: Host, folder: str, *, remedy: str = REMEDY, 
             "--query on a node of the cluster)"
         )
     return Source(text=cib_text, read=read, bandwidth=_bandwidth(wanted), status=status)
+
+
+def _report_difference(own: ClusterDescription | None, applied: ClusterDescription | None) -> tuple[str, ...]:
+    """Return a message if this node's description differs from the one that was applied last."""
+    if own is None or applied is None or stored_description.is_same(own, applied):
+        return ()
+    remedy = f"kvmha cluster diff {DESCRIPTION}"
+    return (f"{stored_description.SOURCE}: {DESCRIPTION} on this node says something else ({remedy})",)
 
 
 def gather_live_snapshot(host: Host) -> ClusterSnapshot:

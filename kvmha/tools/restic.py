@@ -55,8 +55,10 @@ MOUNTED = b"Now serving the repository"
 """What ``mount`` says once it has mounted."""
 
 DAMAGE = re.compile(r"error loading index .*invalid data|^pack \w+: (unexpected file size|does not exist)")
+"""What ``check`` prints for a damaged index or pack."""
+
 TREES_BEGIN = "check snapshots, trees and blobs"
-"""What ``check`` says of an index or a pack that is not whole; and before its last part, which takes longest."""
+"""What ``check`` prints before its last part, which takes longest."""
 
 TIME = re.compile(r"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(\.\d+)?(Z|[+-]\d\d:\d\d)", re.ASCII)
 
@@ -202,7 +204,7 @@ class Restic:
         return False
 
     def rebuild_index(self, *, watch: Callable[[], object] = _nothing) -> None:
-        """Make the index anew from the packs that are whole. Nobody else can write to the repository meanwhile."""
+        """Rebuild the index from the packs that are whole. Nobody else can write to the repository meanwhile."""
         self._run("--no-cache", "rebuild-index", timeout=PRUNE_LIMIT, watch=watch)
 
     def copy_from(self, source: Restic, *, tag: str, watch: Callable[[], object] = _nothing) -> None:

@@ -19,7 +19,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]
 HAS_METADATA_SNAPSHOT = "dmsetup status vg-pool-tpool | grep -qv ' - rw '"
 
 MOMENTS = {
-    "data are stored": ("repository", f"find {REPOSITORY}/data -type f -newer /run/begun | grep -qv tmp"),
+    "data are stored": ("repository", f"find {REPOSITORY}/data -type f -newer /run/begun | grep -q ."),
     "snapshots are compared": ("reader", HAS_METADATA_SNAPSHOT),
     "the snapshot is made": ("reader", "pgrep -x lvcreate"),
 }
