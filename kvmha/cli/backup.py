@@ -94,7 +94,7 @@ def _format_proof(state: GuestBackupState, now: float) -> str:
     if not proof.has_passed:
         return f"did not start from it {age} ({proof.said})"
     word = "answered" if proof.state == backup_records.ANSWERS else "booted"
-    return f"{word} from it {age} after {proof.seconds:.0f} s"
+    return f"{word} from it {age} after {proof.seconds:.0f} s" + (f" ({proof.said})" if proof.said else "")
 
 
 def _format_time(at: float, now: float) -> str:

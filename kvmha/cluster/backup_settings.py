@@ -38,6 +38,7 @@ def from_description(description: ClusterDescription | None) -> BackupSettings |
             for guest in description.guests
             if guest.backup is not None
         },
+        probes={guest.name: guest.service.probe for guest in description.guests if guest.service is not None},
     )
 
 

@@ -77,6 +77,8 @@ class BackupSettings(Record):
     """HH:MM-HH:MM in which backups begin; empty for any time."""
     guests: Mapping[str, GuestBackupSettings] = {}
     """Those of guests that have their own."""
+    probes: Mapping[str, str] = {}
+    """By guest, how its service is checked."""
 
     def of_guest(self, name: str) -> GuestBackupSettings:
         """Return how a guest is backed up."""

@@ -65,7 +65,9 @@ class ProofRecord(Record):
     seconds: float = 0.0
     """How long it took until it answered."""
     said: str = ""
-    """Why it failed."""
+    """Why it failed, or what did not answer although it passed."""
+    service: str = ""
+    """The probe of its service, if that answered."""
 
     @property
     def has_passed(self) -> bool:

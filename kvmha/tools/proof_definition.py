@@ -18,6 +18,9 @@ DEVICES = ("emulator", "controller", "video", "input")
 DISK_PARTS = ("target", "address", "boot", "serial", "wwn")
 INTERFACE_PARTS = ("mac", "model", "address", "boot")
 
+TAP = "kvmha-proof"
+"""What the names of its links on the node begin with. libvirt makes them, and connects them to nothing."""
+
 AGENT = "org.qemu.guest_agent.0"
 
 
@@ -52,11 +55,18 @@ def make_definition(xml: str, *, name: str, uuid: str, disks: Mapping[str, str],
         copy = _copy_device(device, disks)
         if copy is not None:
             devices.append(copy)
+    for number, card in enumerate(devices.findall("interface")):
+        ElementTree.SubElement(card, "target", dev=f"{TAP}{number}")
     if domain.find("devices/serial") is not None or domain.find("devices/console") is not None:
         # Some systems do not start without one.
         ElementTree.SubElement(devices, "serial", type="null")
     ElementTree.SubElement(devices, "memballoon", model="none")
     return ElementTree.tostring(new, encoding="unicode")
+
+
+def list_taps(definition: str) -> list[str]:
+    """Return the links that a guest with such a definition has on the node."""
+    return [target.get("dev", "") for target in ElementTree.fromstring(definition).findall("devices/interface/target")]
 
 
 def _half_of_cpus(domain: Element) -> int:
@@ -86,10 +96,7 @@ def _copy_device(device: Element, disks: Mapping[str, str]) -> Element | None:
     if device.tag == "disk":
         return _copy_disk(device, disks)
     if device.tag == "interface":
-        # QEMU drops what comes from a card without a link. An interface of type null ends libvirtd 9.0 by a segfault.
-        card = _copy_parts(device, INTERFACE_PARTS, type="user")
-        ElementTree.SubElement(card, "link", state="down")
-        return card
+        return _copy_parts(device, INTERFACE_PARTS, type="ethernet")
     if device.tag == "channel" and device.find(f"target[@name='{AGENT}']") is not None:
         channel = _copy_parts(device, ("address",), type="unix")
         ElementTree.SubElement(channel, "target", type="virtio", name=AGENT)

@@ -35,15 +35,17 @@ def parse(text: str) -> Service:
     return Service(scheme=parts.scheme, host=parts.hostname, port=port, path=path)
 
 
-def probe_error(host: Host, service: Service, timeout: float) -> str | None:
-    """Return why a service does not answer, or None if it does."""
+def probe_error(host: Host, service: Service, timeout: float, *, address: str = "") -> str | None:
+    """Return why a service does not answer, or None if it does; ``address`` is that of its host, if it is known."""
     from kvmha.host import CommandTimeout
 
     limit = min(timeout, ATTEMPT_LIMIT)
     try:
         # Its name may be one that has to be looked up, and no timeout of ours reaches into the resolver.
         return host.call_with_timeout(
-            lambda: _probe(service, limit), what=f"{service.host}:{service.port}", timeout=limit
+            lambda: _probe(service, address or service.host, limit),
+            what=f"{service.host}:{service.port}",
+            timeout=limit,
         )
     except CommandTimeout as error:
         return str(error)
@@ -51,10 +53,10 @@ def probe_error(host: Host, service: Service, timeout: float) -> str | None:
         return f"{service.host}:{service.port}: {error.strerror or error}"
 
 
-def _probe(service: Service, timeout: float) -> str | None:
+def _probe(service: Service, address: str, timeout: float) -> str | None:
     import socket
 
-    with socket.create_connection((service.host, service.port), timeout=timeout) as connection:
+    with socket.create_connection((address, service.port), timeout=timeout) as connection:
         if service.scheme == "tcp":
             return None
         name = f"[{service.host}]" if ":" in service.host else service.host

@@ -30,7 +30,7 @@ Recommends: libvirt-daemon-qemu qemu-tools
 %else
 # python3-rich is in EPEL.
 Requires: iproute procps-ng python3 >= 3.9 python3-jinja2 python3-libvirt python3-lxml python3-pyyaml python3-rich
-Recommends: libvirt-daemon-kvm nbdkit pcs python3-libnbd python3-prometheus_client qemu-img restic
+Recommends: dnsmasq libvirt-daemon-kvm nbdkit pcs python3-libnbd python3-prometheus_client qemu-img restic
 %endif
 Requires(pre): /usr/sbin/useradd
 Recommends: pacemaker

@@ -7,20 +7,22 @@ import glob
 import os
 import shutil
 import signal
+import socket
 import threading
 import time
 
 import pytest
 
-from kvmha.backup import proof, schedule
+from kvmha.backup import proof, proof_boot, schedule
 from kvmha.backup.picture import DiskPicture, GuestPicture
 from kvmha.backup.store import store_picture
 from kvmha.host import Host
 from kvmha.lab import guest as lab_guest
+from kvmha.lab import initramfs
 from kvmha.policy.backup_plan import BackupSettings
 from kvmha.policy.backup_records import ANSWERS, BOOTED, FAILED
 from kvmha.policy.cluster_snapshot import ClusterSnapshot, Node
-from kvmha.tools import corosync_conf, qemu_memory
+from kvmha.tools import corosync_conf, dnsmasq, netns, qemu_memory
 from tests import backup_workplace, private_libvirt
 from tests.backup_workplace import Workplace, leftovers
 
@@ -49,6 +51,22 @@ DOMAIN = """\
 </domain>
 """
 
+WEB_SERVER = """\
+#!/bin/busybox sh
+export PATH=/bin
+/bin/busybox --install -s /bin
+mount -t devtmpfs dev /dev
+for module in /modules/*; do insmod $module; done
+for link in lo eth0 eth1; do ip link set $link up; done
+{network}
+exec httpd -f -h /www
+"""
+
+LEASE = """\
+#!/bin/sh
+[ "$1" != bound ] || ip address add $ip/$mask dev $interface
+"""
+
 
 class NodeOfLibvirt(Host):
     """This machine without the guests of others, which a lab may have here."""
@@ -65,15 +83,20 @@ class NodeOfLibvirt(Host):
 
 @pytest.fixture(scope="module")
 def libvirt(tmp_path_factory):
-    missing = [*backup_workplace.missing_parts(), *(() if Host().which("nbdkit") else ("nbdkit",))]
+    missing = [*backup_workplace.missing_parts(), *(name for name in ("nbdkit", "dnsmasq") if not Host().which(name))]
     why = private_libvirt.missing() or ", ".join(missing)
     if why:
         pytest.skip(f"missing: {why}")
     daemon = private_libvirt.PrivateLibvirt(tmp_path_factory.mktemp("libvirt"))
+    own = os.open("/proc/self/ns/net", os.O_RDONLY)
     try:
         with daemon:
+            # As on a node, the links that libvirt makes are those of this process.
+            netns.enter(f"/proc/{daemon.daemon.pid}/ns/net")
             yield daemon
     finally:
+        netns.enter(f"/proc/self/fd/{own}")
+        os.close(own)
         daemon.end()
 
 
@@ -94,6 +117,15 @@ def wait_until(is_so):
         time.sleep(0.2)
 
 
+def list_links():
+    """Return the links of the node that a proof has made."""
+    return [name for _index, name in socket.if_nameindex() if "proof" in name]
+
+
+def find_dhcp_servers(parent):
+    return Host().run("pgrep", "--parent", str(parent), "--exact", "dnsmasq", timeout=10, ok=(0, 1)).out.split()
+
+
 def back_up(place, boot_sector, definition=DOMAIN, **fields):
     place.write(0, boot_sector.ljust(510, b"\0") + b"\x55\xaa" if boot_sector else bytes(512))
     disk = DiskPicture(target="vda", size=place.size, source=str(place.disk))
@@ -104,13 +136,13 @@ def back_up(place, boot_sector, definition=DOMAIN, **fields):
     return backup
 
 
-def prove(place, **how):
+def prove(place, probe="", **how):
     settings = BackupSettings(repository=place.restic.repository, password_file=place.restic.password_file)
-    return proof.prove_backup(place.host, settings, "web1", **how)
+    return proof.prove_backup(place.host, settings, "web1", probe, **how)
 
 
 def test_a_guest_that_goes_on_writing_has_booted(libvirt, place, monkeypatch):
-    monkeypatch.setattr(proof, "STEADY_S", 5.0)
+    monkeypatch.setattr(proof_boot, "STEADY_S", 5.0)
     backup = back_up(place, WRITER)
     digest = place.digest()
     record = prove(place, limit_s=200)
@@ -129,7 +161,7 @@ def test_a_disk_without_a_boot_sector_fails(libvirt, place):
 
 
 def test_a_guest_that_restarts_again_and_again_fails(libvirt, place, monkeypatch):
-    monkeypatch.setattr(proof, "STEADY_S", 5.0)
+    monkeypatch.setattr(proof_boot, "STEADY_S", 5.0)
     back_up(place, RESTARTER)
     record = prove(place, limit_s=300)
     assert record.state == FAILED
@@ -142,14 +174,15 @@ def test_nothing_is_left_of_a_proof_whose_process_was_killed(libvirt, place):
     pid = os.fork()
     if not pid:
         try:
-            prove(place, limit_s=300)
+            prove(place, "tcp://192.0.2.1:7000", limit_s=300)
         finally:
             os._exit(1)
-    wait_until(lambda: libvirt.virsh("list", "--name") == "web1-proof")
-    link = libvirt.virsh("domif-getlink", "web1-proof", "52:54:00:00:00:01")
+    wait_until(lambda: libvirt.virsh("list", "--state-running", "--name") == "web1-proof")
+    links, servers = list_links(), find_dhcp_servers(pid)
     os.kill(pid, signal.SIGKILL)
     os.waitpid(pid, 0)
-    assert link.split()[-1] == "down"
+    assert (links, len(servers)) == ([], 1)
+    wait_until(lambda: not Host().exists(f"/proc/{servers[0]}/ns/net"))
     wait_until(lambda: libvirt.virsh("list", "--all", "--name") == "" and leftovers(place.folder) == [])
 
 
@@ -184,21 +217,86 @@ def test_a_guest_ends_when_another_one_arrives_without_a_claim(libvirt, place, m
     libvirt.virsh("destroy", "db1")
 
 
-def test_a_linux_whose_agent_answers_has_started(libvirt, place, tmp_path):
+def back_up_linux(place, network="", *, has_agent=False, cards=1):
+    """Back up the lab's guest at 192.0.2.1; or one that sets its network up by these commands, and serves a page."""
     folders = glob.glob("/var/cache/kvmha/lab/bookworm-*/guest/*/initrd")
     if not folders:
         pytest.skip("no lab has made its guests' kernel and initramfs here (kvmha lab up)")
     for name in ("vmlinuz", "initrd"):
-        shutil.copy(f"{os.path.dirname(folders[0])}/{name}", tmp_path)
+        shutil.copy(f"{os.path.dirname(folders[0])}/{name}", place.folder)
+    if network:
+        files = {"init": WEB_SERVER.format(network=network), "lease": LEASE, "www/index.html": ""}
+        with open(f"{place.folder}/initrd", "ab") as file:
+            file.write(initramfs.cpio(initramfs.file_entry(name, files[name].encode(), mode=0o755) for name in files))
     start = (
-        f"<kernel>{tmp_path}/vmlinuz</kernel><initrd>{tmp_path}/initrd</initrd>"
+        f"<kernel>{place.folder}/vmlinuz</kernel><initrd>{place.folder}/initrd</initrd>"
         f"<cmdline>{lab_guest.COMMAND_LINE} kvmha.name=web1 kvmha.address=192.0.2.1/24</cmdline></os>"
         f"<cpu mode='custom' match='exact' check='none'><model fallback='forbid'>{lab_guest.CPU_MODEL}</model></cpu>"
     )
-    channel = (
-        "<channel type='unix'><target type='virtio' name='org.qemu.guest_agent.0'/></channel><console type='pty'/>"
-    )
-    definition = DOMAIN.replace("</os>", start).replace(">16<", ">128<").replace("<graphics", f"{channel}<graphics")
-    back_up(place, b"", definition, frozen=True)
+    devices = "<console type='pty'/>" + "<interface type='bridge'><model type='virtio'/></interface>" * (cards - 1)
+    if has_agent:
+        devices += "<channel type='unix'><target type='virtio' name='org.qemu.guest_agent.0'/></channel>"
+    definition = DOMAIN.replace("</os>", start).replace(">16<", ">128<").replace("<graphics", f"{devices}<graphics")
+    back_up(place, b"", definition, frozen=has_agent)
+
+
+def test_a_linux_whose_agent_answers_has_started(libvirt, place):
+    back_up_linux(place, has_agent=True)
     record = prove(place, limit_s=200)
-    assert (record.state, record.said) == (ANSWERS, "")
+    assert (record.state, record.said, record.service) == (ANSWERS, "", "")
+
+
+@pytest.mark.parametrize(
+    ("network", "probe"),
+    [
+        pytest.param("", "tcp://192.0.2.1:7000", id="static"),
+        pytest.param("ip address add 192.0.2.254/29 dev eth1", "http://192.0.2.254/", id="second card"),
+        pytest.param("udhcpc -i eth0 -s /lease", "http://192.0.2.9/", id="DHCP"),
+        pytest.param("ip address add 2001:db8::7/64 dev eth0", "http://[2001:db8::7]/", id="IPv6"),
+        pytest.param("true", "http://[2001:db8::5054:ff:fe00:1]/", id="SLAAC"),
+    ],
+)
+def test_a_linux_whose_service_answers_has_started(libvirt, place, network, probe):
+    back_up_linux(place, network, cards=2)
+    record = prove(place, probe, limit_s=120)
+    assert (record.state, record.said, record.service) == (ANSWERS, "", probe)
+    assert (list_links(), find_dhcp_servers(os.getpid())) == ([], [])
+
+
+def test_a_service_is_waited_for_although_the_agent_answers(libvirt, place):
+    back_up_linux(place, has_agent=True)
+    record = prove(place, "tcp://192.0.2.1:81", limit_s=45)
+    said = "its service did not answer within 45 s: 192.0.2.1:81: Connection refused"
+    assert (record.state, record.said, record.service) == (ANSWERS, said, "")
+
+
+def test_a_static_address_needs_no_dnsmasq(libvirt, place, monkeypatch):
+    monkeypatch.setattr(dnsmasq, "PROGRAM", "no-dnsmasq")
+    back_up_linux(place)
+    assert prove(place, "tcp://192.0.2.1:7000", limit_s=120).service == "tcp://192.0.2.1:7000"
+    assert "no DHCP: no-dnsmasq is not installed" in prove(place, "tcp://192.0.2.9:7000", limit_s=3).said
+
+
+def test_the_guest_itself_does_not_answer_for_its_backup(libvirt, place):
+    back_up(place, b"")
+    for words in ("link set lo up", "address add 192.0.2.1/24 dev lo"):
+        Host().run("ip", *words.split(), timeout=10)
+    try:
+        with socket.create_server(("192.0.2.1", 7000)):
+            socket.create_connection(("192.0.2.1", 7000)).close()
+            record = prove(place, "tcp://192.0.2.1:7000", limit_s=5)
+    finally:
+        Host().run("ip", "address", "del", "192.0.2.1/24", "dev", "lo", timeout=10)
+    assert record.state == FAILED
+    assert "its service did not answer within 5 s" in record.said
+
+
+@pytest.mark.parametrize(
+    ("probe", "reason"),
+    [("/bin/true", "its probe is a command"), ("tcp://127.0.0.1:22", "127.0.0.1: not an address of a guest")],
+)
+def test_a_probe_that_cannot_reach_the_second_guest_is_not_used(libvirt, place, monkeypatch, probe, reason):
+    monkeypatch.setattr(proof_boot, "STEADY_S", 1.0)
+    back_up(place, WRITER)
+    record = prove(place, probe, limit_s=200)
+    assert (record.state, record.said) == (BOOTED, f"its service was not asked: {reason}")

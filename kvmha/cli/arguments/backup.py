@@ -66,11 +66,15 @@ def _add_prove(verbs: Any) -> None:
     parser = verbs.add_parser(
         "prove",
         help="start a guest from its last backup, to see whether that works",
-        description="Start a guest from its last backup on this node, beside the guest itself and without a network, "
-        "and end it once it has started. Nothing is restored. Exit code 0: it started; 1: it did not, or the node has "
-        "no room for it; 2: bad input, or no backups are set up.",
+        description="Start a guest from its last backup on this node, beside the guest itself and in a network of "
+        "its own, ask its service, and end it. Nothing is restored. Exit code 0: it started; 1: it did not, or the "
+        "node has no room for it; 2: bad input, or no backups are set up.",
     )
     parser.add_argument("guest", metavar="GUEST", help="the guest's name")
+    parser.add_argument(
+        "--service", metavar="PROBE",
+        help="tcp://HOST:PORT or http://HOST:PORT/PATH; by default the guest's service.probe in cluster.yaml",
+    )  # fmt: skip
     parser.add_argument("--json", action="store_true", help="as JSON")
     parser.set_defaults(handler=run_late("backup_prove.prove"))
 

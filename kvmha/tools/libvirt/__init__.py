@@ -134,7 +134,7 @@ class Libvirt(NodeQueries, NodeFiles, GuestMigration):
 
         return self._call(query)
 
-    def create(self, xml: str, *, ends_with_connection: bool = False) -> Domain:
+    def create(self, xml: str, *, ends_with_connection: bool = False, is_paused: bool = False) -> Domain:
         """Start a guest from its definition; persistent only if a domain of that name and UUID is defined already.
 
         With ``ends_with_connection`` libvirt destroys it once this object or its process is gone.
@@ -142,6 +142,7 @@ class Libvirt(NodeQueries, NodeFiles, GuestMigration):
 
         def start(libvirt: Any, connection: Any) -> Domain:
             flags = libvirt.VIR_DOMAIN_START_AUTODESTROY if ends_with_connection else 0
+            flags |= libvirt.VIR_DOMAIN_START_PAUSED if is_paused else 0
             return _describe(connection.createXML(xml, flags))
 
         return self._call(start, limit=None)

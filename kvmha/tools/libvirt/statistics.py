@@ -18,6 +18,9 @@ AT_ONCE = 3
 (max_client_requests).
 """
 
+KINDS = ("STATE", "BALLOON", "VCPU", "INTERFACE", "BLOCK")
+"""Groups of statistics (virDomainStatsTypes)."""
+
 NS = 1e9
 KIB = 1024
 
@@ -63,7 +66,7 @@ class StatisticsReader(Connection):
 
     is_read_only = True
 
-    def query(self) -> tuple[DomainStatistics, ...]:
+    def query(self, kinds: tuple[str, ...] = KINDS) -> tuple[DomainStatistics, ...]:
         """Return the statistics of all domains. Raises LibvirtError.
 
         The flag NOWAIT leaves out what would have to wait for a guest that is being moved or does not answer.
@@ -71,7 +74,7 @@ class StatisticsReader(Connection):
 
         def query(libvirt: Any, connection: Any) -> tuple[DomainStatistics, ...]:
             wanted = 0
-            for name in ("STATE", "BALLOON", "VCPU", "INTERFACE", "BLOCK"):
+            for name in kinds:
                 wanted |= getattr(libvirt, f"VIR_DOMAIN_STATS_{name}")
             domains, flags = connection.listAllDomains(), libvirt.VIR_CONNECT_GET_ALL_DOMAINS_STATS_NOWAIT
             # A domain that has ended since is left out by libvirt.

@@ -217,6 +217,16 @@ def test_the_backups_of_a_guest_are_listed(monkeypatch, capsys):
     [
         (PROOF, 0, "web1: booted from backup ab11: it reads and writes its disks after 14 s"),
         (PROOF.replace(state=ANSWERS), 0, "web1: started from backup ab11, its guest agent answered after 14 s"),
+        (
+            PROOF.replace(state=ANSWERS, service="tcp://web1:22"),
+            0,
+            "web1: started from backup ab11, its service tcp://web1:22 answered after 14 s",
+        ),
+        (
+            PROOF.replace(state=ANSWERS, said="its service did not"),
+            0,
+            "web1: started from backup ab11, its guest agent answered after 14 s (its service did not)",
+        ),
         (PROOF.replace(state=FAILED, said="no disk"), 1, "web1: did not start from backup ab11: no disk"),
     ],
 )
@@ -230,6 +240,12 @@ def test_what_came_of_a_start_from_a_backup_is_said_and_kept(monkeypatch, capsys
     monkeypatch.setattr(proof, "prove_backup", lambda *_args: found)
     assert (main(["backup", "prove", "web1"], FakeHost()), capsys.readouterr().out) == (code, f"{said}\n")
     assert kept == {"web1": found}
+
+
+@pytest.mark.parametrize("service", ["", "web1:22", "tcp://web1", "https://web1/", "/usr/local/bin/probe"])
+def test_a_service_that_cannot_be_asked_is_refused(capsys, service):
+    assert main(["backup", "prove", "web1", "--service", service], FakeHost()) == 2
+    assert f"--service: invalid service: {service} (expected tcp://HOST:PORT or " in capsys.readouterr().err
 
 
 @pytest.mark.parametrize(

@@ -6,7 +6,7 @@ from xml.etree import ElementTree
 
 import pytest
 
-from kvmha.tools.proof_definition import make_definition
+from kvmha.tools.proof_definition import list_taps, make_definition
 
 DOMAIN = """\
 <domain type='kvm' id='3' xmlns:qemu='http://libvirt.org/schemas/domain/qemu/1.0'>
@@ -52,7 +52,8 @@ def test_a_definition_keeps_nothing_that_the_guest_has():
         {"transport": "unix", "socket": "/run/vda"}
     ]
     (card,) = domain.findall("devices/interface")
-    assert (card.find("mac").get("address"), card.find("link").get("state")) == ("52:54:00:00:00:01", "down")
+    assert (card.find("mac").get("address"), card.get("type")) == ("52:54:00:00:00:01", "ethernet")
+    assert list_taps(text) == ["kvmha-proof0"]
     backend = domain.find("devices/tpm[@model='tpm-crb']/backend")
     assert (backend.attrib, len(backend)) == ({"type": "emulator", "version": "2.0"}, 1), "libvirt removes its state"
     assert domain.find("devices/channel/target").get("name") == "org.qemu.guest_agent.0"
