@@ -35,6 +35,16 @@ ASKED = re.compile("Requesting local execution of (promote operation|start opera
 COMMON = "/etc/drbd.d/global_common.conf"
 CIB = "/run/bench-section.xml"
 
+PING_TIMEOUT_DS = 5
+"""As in the templates; the lab has six times as much for nodes that run guests. A promotion waits that long if DRBD has
+not yet given up its connection: it sends a ping first (drbd_set_role in the kernel)."""
+
+UNNEEDED = (
+    "libvirtd.service", "systemd-machined.service", "systemd-udev-trigger.service", "kvmha-incidents.path",
+    "kvmha-backup.timer", "kvmha-snapshot.timer", "kvmha-start-files.timer", "kvmha-fence-prove.timer",
+)  # fmt: skip
+"""What would take seconds of a node's one processor, while it boots or in the midst of a promotion."""
+
 # Where the handlers of each side lie; DRBD 8.4 knows no split-brain handler of linbit's that it would need here.
 SHELL_HANDLERS = {
     "/usr/lib/kvmha/drbd-fence-peer": "/usr/lib/drbd/crm-fence-peer.sh",
@@ -233,6 +243,8 @@ class ReplicaCluster:
         self._nodes = tuple(node.name for node in lab.plan.nodes[:2])
         self._resources = self._section("resources")
         self._constraints = self._section("constraints")
+        self._alerts = self._section("alerts")
+        self._is_quiet = False
         self._common = lab.run(self._nodes[0], "cat", COMMON, timeout=60).out
 
     # ---------------------------------------------------------------- setups
@@ -241,7 +253,12 @@ class ReplicaCluster:
         """Have the cluster take a setup up, with DRBD down in between. Raises LabError."""
         self._wait_well()
         self._take_down()
-        text = self._common
+        if not self._is_quiet:
+            # Our alert agent switches a fenced node on by the fence agent, just while the other one is promoted.
+            self._replace("alerts", ElementTree.Element("alerts"))
+            self._run_on_nodes("systemctl", "--quiet", "mask", "--now", *UNNEEDED)
+            self._is_quiet = True
+        text = re.sub(r"ping-timeout \d+;", f"ping-timeout {PING_TIMEOUT_DS};", self._common)
         for ours, theirs in SHELL_HANDLERS.items() if way is SHELL else ():
             text = text.replace(ours, theirs)
         for node in self._nodes:
@@ -265,7 +282,15 @@ class ReplicaCluster:
         self._take_down()
         for node in self._nodes:
             self._lab.write_file(node, COMMON, self._common)
+        self._run_on_nodes("systemctl", "--quiet", "unmask", *UNNEEDED)
+        self._run_on_nodes("systemctl", "start", *UNNEEDED)
+        self._replace("alerts", self._alerts)
+        self._is_quiet = False
         self._load(self._resources)
+
+    def _run_on_nodes(self, *argv: str) -> None:
+        for node in self._nodes:
+            self._lab.run(node, *argv, timeout=120)
 
     def _take_down(self) -> None:
         """Have the cluster stop all but the fence devices, in the order and with the times that it has for that.
@@ -309,6 +334,7 @@ class ReplicaCluster:
             noticed, promoted = self._line(fd, LIMIT), self._line(fd, LIMIT)
         finally:
             self._host.end(pid)
+        self._lab.power(victim, "on")
         fenced = self._fenced(survivor, victim, begun)
         asked = self._asked(survivor, begun)
         cut = Cut(
