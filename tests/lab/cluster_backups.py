@@ -34,7 +34,7 @@ cib.apply_edit(Host(), edit)
 
 
 @contextlib.contextmanager
-def backups_of(cluster, guest, node, *, snapshots="", **settings):
+def backups_of(cluster, guest, node, *, snapshots="", probe="", **settings):
     """Have one guest of the cluster backed up, as the section backup of cluster.yaml says; change it on that node.
 
     Nothing is made by the clock: the timers are off.
@@ -46,6 +46,10 @@ def backups_of(cluster, guest, node, *, snapshots="", **settings):
     ]
     guests = [f"  - {{{{name: {name}, config: /etc/kvmha/guests/{name}.xml, backup: {{{{every: never}}}}}}}}"
               for name in others]  # fmt: skip
+    if probe:
+        guests.append(
+            f"  - {{{{name: {guest}, config: /etc/kvmha/guests/{guest}.xml, service: {{{{probe: '{probe}'}}}}}}}}"
+        )
     fields = ", ".join(f"{name}: {value}" for name, value in settings.items())
     for name in cluster.nodes:
         cluster.run(name, "install", "-m", "600", "/dev/stdin", KEY, given="password\n")

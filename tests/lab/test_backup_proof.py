@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import re
+from concurrent.futures import ThreadPoolExecutor, wait
 
 import pytest
 
@@ -31,27 +33,36 @@ def write_boot_sector(cluster, code):
     cluster.run(NODE, "/usr/bin/python3", "-c", program, f"{FOLDER}/{GUEST}.img", text)
 
 
-@pytest.fixture(scope="module")
-def backups(lab):
-    """A guest that starts from its boot sector, and a repository on another node."""
+def define_guest(cluster, xml):
+    cluster.run(NODE, "sh", "-c", f"cat > {FILE}", given=xml)
+    restart_guest(cluster, GUEST, NODE)
+
+
+@contextlib.contextmanager
+def backed_up_guest(lab, change_definition, **how):
+    """Give the guest a disk, and a repository on another node."""
     cluster = Cluster(lab, Host())
     xml = cluster.run(NODE, "cat", FILE).out
     cluster.run(NODE, "mkdir", "-p", FOLDER)
     cluster.run(NODE, "truncate", "--size", "16M", f"{FOLDER}/{GUEST}.img")
     write_boot_sector(cluster, WRITER)
-    own = re.sub(r"<(kernel|initrd|cmdline)>.*</\1>", "", xml).replace("</devices>", f"{DISK}</devices>")
-    cluster.run(NODE, "sh", "-c", f"cat > {FILE}", given=own)
-    restart_guest(cluster, GUEST, NODE)
+    define_guest(cluster, change_definition(xml).replace("</devices>", f"{DISK}</devices>"))
     with (
         root_logins(lab, cluster.nodes),
-        backups_of(cluster, GUEST, NODE, repository=f"sftp:root@{OTHER}:{FOLDER}"),
+        backups_of(cluster, GUEST, NODE, repository=f"sftp:root@{OTHER}:{FOLDER}", **how),
     ):
         yield cluster
         cluster.restore()
-    cluster.run(NODE, "sh", "-c", f"cat > {FILE}", given=xml)
-    restart_guest(cluster, GUEST, NODE)
+    define_guest(cluster, xml)
     for node in (NODE, OTHER):
         cluster.run(node, "rm", "-rf", FOLDER)
+
+
+@pytest.fixture(scope="module")
+def backups(lab):
+    """A guest that starts from its boot sector."""
+    with backed_up_guest(lab, lambda xml: re.sub(r"<(kernel|initrd|cmdline)>.*</\1>", "", xml)) as cluster:
+        yield cluster
 
 
 def status(cluster):
@@ -60,6 +71,25 @@ def status(cluster):
 
 def is_proving(cluster, node):
     return cluster.run(node, "pgrep", "--full", PROOF, ok=(0, 1)).rc == 0
+
+
+def test_the_service_of_the_second_guest_answers_and_clients_keep_the_first(lab, cluster):
+    """Before the others, whose guest has no Linux."""
+    address = next(guest.address for guest in lab.plan.guests if guest.name == GUEST)
+    probe = f"tcp://{address}:7000"
+    with backed_up_guest(lab, lambda xml: xml, probe=probe):
+        cluster.run(NODE, "kvmha", "backup", "run", GUEST, timeout=300)
+        boot = cluster.boot_id(GUEST)
+        for node in (NODE, OTHER):
+            with ThreadPoolExecutor() as pool:
+                proof = pool.submit(cluster.run, node, "kvmha", "backup", "prove", GUEST, timeout=600)
+                boots = set()
+                while not wait([proof], timeout=0.2).done:
+                    boots.add(cluster.boot_id(GUEST))
+            assert f"its service {probe} answered after" in proof.result().out
+            assert boots == {boot}
+            assert "proof" not in cluster.run(node, "ip", "link").out
+        assert status(cluster)["proof"]["service"] == probe
 
 
 def test_a_good_backup_passes_and_one_without_its_boot_sector_is_found(backups, cluster):
