@@ -30,8 +30,9 @@ cat id_ed25519.pub > authorized_keys
 printf '* ' > known_hosts
 cat /etc/ssh/ssh_host_ed25519_key.pub >> known_hosts
 echo 'ConnectTimeout 5' > config
-systemctl --quiet start ssh
+# In this order: on Debian 13, systemd loses track of a running sshd that gets its alias.
 systemctl --quiet enable ssh
+systemctl --quiet start ssh
 """
 
 TIMEOUT_S = 60.0

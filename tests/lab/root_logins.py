@@ -10,8 +10,8 @@ ADMIT = """\
 set -e
 mkdir -p -m 700 /root/.ssh /run/sshd
 cat >>/root/.ssh/authorized_keys
-systemctl --quiet start ssh
 systemctl --quiet enable ssh
+systemctl --quiet start ssh
 """
 LOGIN = """\
 set -e
