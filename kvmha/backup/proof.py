@@ -90,9 +90,9 @@ def prove_backup(
 def _prove(
     host: Host, restic: Restic, backup: Backup, identity: GuestIdentity, watch: ProofWatch, probe: str, limit_s: float
 ) -> ProofRecord:
-    failed = ProofRecord(at=host.wall_clock(), id=backup.id, state=FAILED)
+    record = ProofRecord(at=host.wall_clock(), id=backup.id, state=FAILED)
     if not is_whole(backup, restic.list_files(backup.id)):
-        return failed.replace(said="it lacks a part of its disks")
+        return record.replace(said="it lacks a part of its disks")
     files = read_files(restic, backup)
     sockets = {target: _socket_path(target, identity.name) for target in backup.disks}
     nvram = f"{FOLDER}/nvram"
@@ -101,7 +101,7 @@ def _prove(
             files.get("domain.xml", b"").decode(), name=identity.name, uuid=identity.uuid, disks=sockets, nvram=nvram
         )
     except ValueError as error:
-        return failed.replace(said=f"its definition cannot be used: {error}")
+        return record.replace(said=f"its definition cannot be used: {error}")
     check_room(host, backup.guest, domain_xml.parse_needs(xml).memory_kib)
     watch.check()
     begun = host.now()
@@ -133,7 +133,7 @@ def _prove(
                 libvirt.destroy(identity, CALL_LIMIT)
             shutil.rmtree(f"{TPM_FOLDER}/{identity.uuid}", ignore_errors=True)
     service = probe if result.is_by_service else ""
-    return failed.replace(state=result.state, seconds=result.at - begun, said=result.said, service=service)
+    return record.replace(state=result.state, seconds=result.at - begun, said=result.said, service=service)
 
 
 def _socket_path(target: str, name: str) -> str:
