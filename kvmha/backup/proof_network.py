@@ -29,7 +29,7 @@ BRIDGE = "proof"
 BRIDGE_MAC = "02:6b:76:6d:68:61"
 """A bridge without an address of its own changes it with its ports."""
 
-LOOKUP_LIMIT = 10.0
+DNS_LIMIT = 10.0
 
 
 class ProofNetwork:
@@ -60,7 +60,9 @@ class ProofNetwork:
         """Return why the service does not answer, or None if it does."""
         assert self._service is not None
         with self._namespace.entered():
-            error = service_probe.probe_error(self._host, self._service, LOOKUP_LIMIT, address=self._address)
+            error = service_probe.probe_error(
+                self._host, self._service, service_probe.ATTEMPT_LIMIT, address=self._address
+            )
         return f"{error}; no DHCP: {self._dhcp_error}" if error and self._dhcp_error else error
 
     def set_up(self, probe: str, stack: contextlib.ExitStack) -> None:
@@ -73,7 +75,7 @@ class ProofNetwork:
             return
         service = service_probe.parse(probe)
         try:
-            guest, own = choose_addresses(_look_up(self._host, service.host), rtnetlink.addresses())
+            guest, own = choose_addresses(_resolve_name(self._host, service.host), rtnetlink.addresses())
         except (CommandError, OSError, ValueError) as error:
             self.obstacle = f"{service.host}: {getattr(error, 'strerror', None) or error}"
             return
@@ -128,7 +130,7 @@ def _find_address_beside(
     return next((own for own in interfaces if guest in own.network and own.ip != guest), None)
 
 
-def _look_up(host: Host, name: str) -> str:
+def _resolve_name(host: Host, name: str) -> str:
     """Return the address of a name, IPv4 if it has one. Raises OSError, CommandTimeout."""
-    entries = host.call_with_timeout(lambda: socket.getaddrinfo(name, None), what="DNS", timeout=LOOKUP_LIMIT)
+    entries = host.call_with_timeout(lambda: socket.getaddrinfo(name, None), what="DNS", timeout=DNS_LIMIT)
     return str(min(entries, key=lambda entry: entry[0] != socket.AF_INET)[4][0])
