@@ -10,6 +10,7 @@ import json
 import kvmha
 from kvmha import system_log
 from kvmha.errors import UserError
+from kvmha.nodes import own_name
 from kvmha.policy import decisions
 from kvmha.policy.decisions import Decision, UnreadableDecision, encode_value
 
@@ -93,7 +94,7 @@ def record(
 
 def _node_name(host: Host) -> str:
     try:
-        return host.name()
+        return own_name(host)
     except OSError:
         return ""
 

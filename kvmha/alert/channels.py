@@ -365,7 +365,9 @@ def render_payload(host: Host, alert: Alert, held_back: int) -> str:
 
 
 def _own_name(host: Host) -> str:
+    from kvmha.nodes import own_name
+
     try:
-        return host.name()
+        return own_name(host)
     except OSError:
         return ""

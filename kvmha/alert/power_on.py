@@ -21,6 +21,7 @@ from kvmha import alert
 from kvmha.alert import Alert
 from kvmha.errors import UserError
 from kvmha.host import CommandError, Host
+from kvmha.nodes import own_name
 from kvmha.policy.power_agents import POWER_ON_NODES, power_on_error
 from kvmha.tools import crm_mon, stonith_admin
 
@@ -85,7 +86,7 @@ def run(environ: Mapping[str, str], host: Host) -> int:
 
 def _ensure_power_on(host: Host, node: str) -> str:
     """Have a fenced node switched on, here or by another coordinator; return why it may still be off."""
-    own_name, error = host.name(), ""
+    error = ""
     for pause in DELAYS_S:
         host.sleep(pause)
         try:
@@ -93,7 +94,7 @@ def _ensure_power_on(host: Host, node: str) -> str:
             if status is None or find_reason_against(status, node):
                 return ""
             coordinator = next((node_status.name for node_status in status.nodes if node_status.is_dc), "")
-            if coordinator == own_name:
+            if coordinator == own_name(host, (node_status.name for node_status in status.nodes)):
                 return _switch_on(host, node) or ""
             # The coordinator may fail, and this node may be the next one: check again after the delay.
             error = "" if coordinator else "the cluster has no coordinator"

@@ -8,9 +8,10 @@ from kvmha.backup import disk_picture
 from kvmha.errors import UserError
 from kvmha.gather import cluster_source
 from kvmha.host import CommandError
+from kvmha.nodes import own_name
 from kvmha.policy import backup_records
 from kvmha.policy.backup_records import BACKUP, BLOCK, PROOF, RUNNING, UPKEEP, BackupRecord
-from kvmha.tools import cib, corosync_conf
+from kvmha.tools import cib
 from kvmha.tools.cib import node_status, own_properties
 from kvmha.tools.crm_attribute import Attribute
 from kvmha.tools.libvirt import LibvirtError
@@ -212,7 +213,7 @@ def is_idle(host: Host) -> bool:
 def _remove_old_marks(host: Host) -> None:
     """End the backups whose processes died, and remove their marks; those stay if libvirt does not answer."""
     root = cib.parse_tree(cib.query(host, timeout=CLUSTER_TIMEOUT_S))
-    attributes = node_status.transient_attributes(root).get(corosync_conf.own_name(host), {})
+    attributes = node_status.transient_attributes(root).get(own_name(host), {})
     marks = [name for name in attributes if name.startswith(RUNNING)]
     try:
         if marks:

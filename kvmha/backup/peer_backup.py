@@ -19,6 +19,7 @@ from kvmha.backup.store import Backup, BackupCost, find_backups, store_picture
 from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.interruption import Undisturbed
+from kvmha.nodes import own_name
 from kvmha.policy import backup_plan
 from kvmha.policy.disk_snapshots import BACKUP, KEEP_LIMIT_PERCENT
 from kvmha.record import plain
@@ -87,7 +88,7 @@ def back_up_by_peer(
         return None
     except (CommandError, UserError) as error:
         text = f"{guest}: its own node reads the disks for the backup: {error}"
-        system_log.write("kvmha", text, fields={"EVENT": "backup", "GUEST": guest, "NODE": host.name()})
+        system_log.write("kvmha", text, fields={"EVENT": "backup", "GUEST": guest, "NODE": own_name(host)})
         return None
 
 
@@ -139,13 +140,13 @@ def store_snapshot(host: Host, restic: Restic, order_text: str, heartbeat: Calla
         order = json.loads(order_text)
         stored, uuid, resources = by_id[order["id"]], order["uuid"], order["resources"]
         files = {name: bytes.fromhex(content) for name, content in order["files"].items()}
-        suffix = "" if order["is_identical"] else f"@{host.name()}"
+        suffix = "" if order["is_identical"] else f"@{own_name(host)}"
     except (AttributeError, KeyError, TypeError, ValueError):
         raise UserError("--from-snapshot: no snapshot of this node is named (run kvmha backup run GUEST)") from None
     snapshot = stored.snapshot
     by_checkpoint = {
         f"{CHECKPOINT}{name}{end}": older
-        for name, older in by_id.items() if older.snapshot.is_complete for end in ("", f"@{host.name()}")
+        for name, older in by_id.items() if older.snapshot.is_complete for end in ("", f"@{own_name(host)}")
     }  # fmt: skip
     backups = reversed(find_backups(restic, snapshot.guest))
     base = next((backup for backup in backups if backup.checkpoint in by_checkpoint), None)
@@ -194,7 +195,7 @@ class _Watch:
         self._heartbeat()
         replicas = drbd.replicas(self._host, timeout=thin_replicas.TIMEOUT_S)
         if not self._resources <= {replica.resource for replica in replicas if not replica.is_promoted}:
-            reason = f"the cluster needs {self._host.name()}"
+            reason = f"the cluster needs {own_name(self._host)}"
             raise InterruptedBackup(f"{self._guest}: backup interrupted: {reason} (it can be made again)")
         if now >= self._next_pool_check:
             self._next_pool_check = now + POOL_INTERVAL_S

@@ -11,8 +11,9 @@ from kvmha import gather
 from kvmha.backup import schedule
 from kvmha.errors import UserError
 from kvmha.host import CommandError
+from kvmha.nodes import own_name
 from kvmha.policy import backup_plan
-from kvmha.tools import corosync_conf, nbdkit, qemu_memory, qemu_process
+from kvmha.tools import nbdkit, qemu_memory, qemu_process
 from kvmha.tools.cib import move_constraint
 
 TYPE_CHECKING = False
@@ -49,7 +50,7 @@ def node_obstacle(host: Host, snapshot: ClusterSnapshot) -> str:
         return "no quorum"
     if schedule.are_guests_moved(snapshot):
         return GUESTS_MOVED
-    return backup_plan.node_obstacle(snapshot, corosync_conf.own_name(host))
+    return backup_plan.node_obstacle(snapshot, own_name(host))
 
 
 class ProofWatch:

@@ -9,10 +9,11 @@ from kvmha.cluster.facts.records import GUEST_AGENTS
 from kvmha.errors import UserError
 from kvmha.gather import cluster_source
 from kvmha.host import CommandError
+from kvmha.nodes import own_name
 from kvmha.policy import backup_plan
 from kvmha.policy.backup_records import BackupRecord
 from kvmha.record import Record
-from kvmha.tools import cib, corosync_conf
+from kvmha.tools import cib
 from kvmha.tools.cib import move_constraint
 
 TYPE_CHECKING = False
@@ -95,7 +96,7 @@ def _find_due(host: Host) -> tuple[str, ...]:
     if are_guests_moved(snapshot):
         return ()
     now = host.wall_clock()
-    return backup_plan.choose_due(snapshot, corosync_conf.own_name(host), now=now, utc_offset_s=local_offset_s(now))
+    return backup_plan.choose_due(snapshot, own_name(host), now=now, utc_offset_s=local_offset_s(now))
 
 
 def make_backup(host: Host, guest: str, make: MakeBackup) -> BackupOutcome:

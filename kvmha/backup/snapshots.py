@@ -11,9 +11,10 @@ from kvmha.backup.snapshot_create import SnapshotMaker
 from kvmha.cluster import merge
 from kvmha.errors import UserError
 from kvmha.host import CommandError
+from kvmha.nodes import own_name
 from kvmha.policy import backup_plan, disk_snapshots
 from kvmha.policy.disk_snapshots import KEEP_LIMIT_PERCENT
-from kvmha.tools import cib, corosync_conf
+from kvmha.tools import cib
 from kvmha.tools.libvirt.backup import GuestBackup
 
 TYPE_CHECKING = False
@@ -46,7 +47,7 @@ def snapshot_guest(host: Host, cluster: ClusterSnapshot, guest: str, kind: str) 
     # Without thin volumes here nothing could be restored, and the other nodes need not be asked.
     thin_replicas.find_volumes(host, disks)
     maker = SnapshotMaker(host, thin_replicas.node_hosts(host, cluster), disks)
-    if kind == disk_snapshots.TIMER and corosync_conf.own_name(host) not in maker.origins:
+    if kind == disk_snapshots.TIMER and own_name(host) not in maker.origins:
         # This node's snapshots say what is due: the others would get a new one every minute, and lose their old ones.
         raise CommandError((f"{guest}:",), f"no snapshot made: {'; '.join(maker.problems)}")
     new = maker.create(guest, kind, frozen)
@@ -65,7 +66,7 @@ def find_due(host: Host, cluster: ClusterSnapshot, every_s: int) -> list[str]:
     if schedule.are_guests_moved(cluster):
         return []
     snapshots = [stored.snapshot for stored in snapshot_volumes.find_snapshots(host).values()]
-    here, now = corosync_conf.own_name(host), host.wall_clock()
+    here, now = own_name(host), host.wall_clock()
     guests = [guest.name for guest in cluster.guests if backup_plan.choose_node(cluster, guest)[0] == here]
     return [guest for guest in guests if disk_snapshots.is_due(snapshots, guest, every_s, now=now)]
 
@@ -89,10 +90,10 @@ def make_room(host: Host) -> Iterator[tuple[str, str]]:
         with contextlib.suppress(CommandError):
             snapshot_volumes.remove_snapshots(host, [by_id[snapshot.id]])
             reason = f"thin pool {pool.name} is {pool.used_percent:.0f} % full (extend it with lvextend)"
-            yield snapshot.guest, f"{snapshot.guest}: snapshot {snapshot.id} removed on {host.name()}: {reason}"
+            yield snapshot.guest, f"{snapshot.guest}: snapshot {snapshot.id} removed on {own_name(host)}: {reason}"
         by_id = snapshot_volumes.find_snapshots(host)
 
 
 def log_snapshot(host: Host, guest: str, text: str) -> None:
     """Write to the journal what was done with a snapshot."""
-    system_log.write("kvmha", f"{guest}: {text}", fields={"EVENT": "snapshot", "GUEST": guest, "NODE": host.name()})
+    system_log.write("kvmha", f"{guest}: {text}", fields={"EVENT": "snapshot", "GUEST": guest, "NODE": own_name(host)})

@@ -7,9 +7,10 @@ import contextlib
 from kvmha import DRBD_MAJOR
 from kvmha.errors import UserError
 from kvmha.host import CommandMissing
+from kvmha.nodes import own_name
 from kvmha.policy.replica import IN_STEP, PRIMARY
 from kvmha.record import Record
-from kvmha.tools import corosync_conf, domain_xml, drbd, lvm, ssh
+from kvmha.tools import domain_xml, drbd, lvm, ssh
 from kvmha.tools.drbd import commands, generation
 
 TYPE_CHECKING = False
@@ -43,7 +44,7 @@ class ReplicatedDisk(Record):
 
 def node_hosts(host: Host, cluster: ClusterSnapshot) -> dict[str, Host]:
     """Return what runs commands on each node that is online, by name, this node first."""
-    here = corosync_conf.own_name(host)
+    here = own_name(host)
     others = sorted(node.name for node in cluster.members if node.is_online and node.name != here)
     return {here: host, **{name: ssh.RemoteHost(host, name) for name in others}}
 

@@ -6,8 +6,8 @@ from kvmha.backup import cluster_records, repository, schedule, store
 from kvmha.backup.repository import open_repository
 from kvmha.errors import UserError
 from kvmha.host import CommandError
+from kvmha.nodes import own_name
 from kvmha.policy import backup_upkeep
-from kvmha.tools import corosync_conf
 from kvmha.tools.restic import RepositoryMissingError
 
 TYPE_CHECKING = False
@@ -21,7 +21,7 @@ def do_upkeep(host: Host) -> str:
     known, now = cluster_records.read(host), host.wall_clock()
     if known is None or not backup_upkeep.list_due_tasks(known, now=now, utc_offset_s=schedule.local_offset_s(now)):
         return ""
-    if backup_upkeep.choose_node(schedule.gather_snapshot(host)) != corosync_conf.own_name(host):
+    if backup_upkeep.choose_node(schedule.gather_snapshot(host)) != own_name(host):
         return ""
     done = known.upkeep
     failures: list[str] = []

@@ -6,6 +6,7 @@ import getpass
 import os
 
 from kvmha.guests.change import Author
+from kvmha.nodes import own_name
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -14,4 +15,4 @@ if TYPE_CHECKING:
 
 def find_author(host: Host) -> Author:
     """Return who runs this command, also behind sudo."""
-    return Author(name=os.environ.get("SUDO_USER") or getpass.getuser(), node=host.name(), at=host.wall_clock())
+    return Author(name=os.environ.get("SUDO_USER") or getpass.getuser(), node=own_name(host), at=host.wall_clock())

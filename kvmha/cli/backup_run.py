@@ -14,9 +14,10 @@ from kvmha.cli.backup_prove import format_proof
 from kvmha.errors import UserError, no_such
 from kvmha.host import CommandError
 from kvmha.interruption import Interruptible
+from kvmha.nodes import own_name
 from kvmha.policy import backup_plan
 from kvmha.record import plain
-from kvmha.tools import corosync_conf, ssh
+from kvmha.tools import ssh
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -84,7 +85,7 @@ def _make_now(args: argparse.Namespace, host: Host) -> Iterator[BackupOutcome]:
         if name not in names:
             raise no_such("guest", name, names)
     chosen = args.guests or [name for name in names if settings.of_guest(name).every_s]
-    here = corosync_conf.own_name(host)
+    here = own_name(host)
     for guest in [guest for guest in snapshot.guests if guest.name in chosen]:
         node, obstacle = backup_plan.choose_node(snapshot, guest) if guest.nodes else (here, "")
         if obstacle:

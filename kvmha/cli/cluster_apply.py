@@ -26,7 +26,7 @@ from kvmha.gather import stopped_resources
 from kvmha.guests import definition, safety
 from kvmha.guests.described import read_definitions
 from kvmha.host import CommandError
-from kvmha.policy.peer_data import is_same_node
+from kvmha.nodes import own_name
 from kvmha.policy.secret_names import HIDDEN
 from kvmha.record import plain
 from kvmha.tools import cib, crmsh, pcs
@@ -149,7 +149,7 @@ def _find_node_objections(host: Host, wanted: WantedCluster, plan: ApplyPlan) ->
         here, online = safety.own_node(host, status), safety.list_online(status)
     else:
         online = tuple(node.name for node in wanted.description.nodes)
-        here = next((name for name in online if is_same_node(name, host.name())), host.name())
+        here = own_name(host, online)
     stored, unreachable = _definitions_after(wanted, plan), set[str]()
     for guest in guests:
         new = definition.parse(stored[definition_changes.kept_domain(guest)].xml, guest.id)

@@ -13,7 +13,7 @@ from kvmha.cluster.adopt_parameters import KVMHA_AGENTS as SHELL_AGENTS
 from kvmha.errors import UserError
 from kvmha.gather import stopped_resources
 from kvmha.guests import change, definition, takeover
-from kvmha.policy.peer_data import is_same_node
+from kvmha.nodes import own_name
 from kvmha.tools import cib, graphics_passwords, libvirt_autostart, qemu_process
 
 TYPE_CHECKING = False
@@ -49,7 +49,7 @@ def add_guest(args: argparse.Namespace, host: Host, root: Element, author: Autho
         host, root, store.described, xml, args.fields, source=args.definition, author=author
     )  # fmt: skip
     if domain is None and planned.definition.name in libvirt_autostart.autostarted_guests(host):
-        raise UserError(definition.autostart_error(planned.definition.name, host.name()))
+        raise UserError(definition.autostart_error(planned.definition.name, own_name(host)))
     runs = _find_processes(host, domain)
     code = add_planned(args, host, store, planned, domain)
     if code:
@@ -75,7 +75,7 @@ def add_planned(
         # Before the first monitor, which reports a definition that the cluster does not use.
         kept = definition.release_domain(host, domain)
         if kept:
-            print(f"{planned.name}: libvirt on {host.name()} keeps its own definition: {kept}", file=sys.stderr)
+            print(f"{planned.name}: libvirt on {own_name(host)} keeps its own definition: {kept}", file=sys.stderr)
     return _report(args, store, planned, result)
 
 
@@ -100,7 +100,8 @@ def _return_definition(args: argparse.Namespace, host: Host, store: GuestStore, 
         raise UserError(
             f"--config: the cluster does not keep the definition of {args.definition} (see kvmha guest list)"
         )
-    root, others = store.query(), [node for node in store.status.nodes if not is_same_node(node.name, host.name())]
+    here = own_name(host, (node.name for node in store.status.nodes))
+    root, others = store.query(), [node for node in store.status.nodes if node.name != here]
     planned = takeover.plan_return(host, resource, args.config)
     if takeover.is_returned(root, resource, planned):
         print(json.dumps({"guest": resource.id, "result": "unchanged"}) if args.json else f"{resource.id}: unchanged")

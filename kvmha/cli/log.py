@@ -37,7 +37,7 @@ def run(args: argparse.Namespace, host: Host) -> int:
     since = parse_since(args.since, now=host.wall_clock())
     if args.guest is not None and not args.guest.strip():
         raise UserError("--guest: no name given")
-    access = NodeAccess(host, host.name())
+    access = NodeAccess(host)
     nodes = read_node_names(host)
     for name in args.node:
         if name not in nodes:

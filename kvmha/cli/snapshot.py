@@ -15,10 +15,11 @@ from kvmha.cluster import merge
 from kvmha.errors import UserError, no_such
 from kvmha.host import CommandError, CommandMissing
 from kvmha.interruption import Interruptible
+from kvmha.nodes import own_name
 from kvmha.policy.backup_plan import parse_duration
 from kvmha.policy.disk_snapshots import BACKUP, MANUAL, TIMER
 from kvmha.record import plain
-from kvmha.tools import cib, corosync_conf, pacemaker_errors, ssh
+from kvmha.tools import cib, pacemaker_errors, ssh
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -43,7 +44,7 @@ def create(args: argparse.Namespace, host: Host) -> int:
             return _create_due(host)
         cluster = schedule.gather_snapshot(host)
         node = _find_node(host, cluster, args.guest)
-        if node != corosync_conf.own_name(host):
+        if node != own_name(host):
             return _run_on(host, node, "create", args.guest)
         new, problems = snapshots.snapshot_guest(host, cluster, args.guest, MANUAL)
     print(f"{args.guest}: snapshot {new.snapshot.id} on {', '.join(new.nodes)}, file systems {_state(new.snapshot)}")
@@ -182,7 +183,7 @@ def _find_node(host: Host, cluster: ClusterSnapshot, name: str) -> str:
     guest = next((guest for guest in cluster.guests if guest.name == name), None)
     if guest is None:
         raise no_such("guest", name, [guest.name for guest in cluster.guests])
-    return guest.nodes[0] if guest.nodes else corosync_conf.own_name(host)
+    return guest.nodes[0] if guest.nodes else own_name(host)
 
 
 def _run_on(host: Host, node: str, *arguments: str) -> int:

@@ -8,6 +8,7 @@ from kvmha import decision_journal
 from kvmha.cli import cluster_options
 from kvmha.errors import UserError
 from kvmha.gather import cluster_source
+from kvmha.nodes import own_name
 from kvmha.policy import survivor
 from kvmha.policy.survivor import CHANGE, KEEP
 from kvmha.record import plain
@@ -69,8 +70,8 @@ def _is_coordinator(host: Host) -> bool:
     status = crm_mon.query(host, timeout=cluster_source.QUERY_TIMEOUT_S)
     if status is None:
         return False
-    own_name = host.name()
-    return any(node.is_dc and node.name.partition(".")[0] == own_name.partition(".")[0] for node in status.nodes)
+    here = own_name(host, (node.name for node in status.nodes))
+    return any(node.is_dc and node.name == here for node in status.nodes)
 
 
 def _write_delays(host: Host, source: Source, snapshot: ClusterSnapshot, survival: SurvivorDecision) -> None:

@@ -25,7 +25,7 @@ OBSTRUCTED = 1
 
 def print_plan(args: argparse.Namespace, host: Host) -> int:
     """Print the plan."""
-    access = NodeAccess(host, host.name())
+    access = NodeAccess(host)
     plans = update_plan.plan_update(access, update_plan.choose_nodes(host, args.node))
     closed = [gate for gate in update_plan.check_gates(access) if not gate.is_open]
     if args.json:
@@ -39,7 +39,7 @@ def print_plan(args: argparse.Namespace, host: Host) -> int:
 def print_status(args: argparse.Namespace, host: Host) -> int:
     """Print the update that is under way, or the last one."""
     run = cluster_record.read(host)
-    access = NodeAccess(host, host.name())
+    access = NodeAccess(host)
     if run is not None and run.state == RUNNING and not handover.is_running(access, run):
         # It may have finished since the record was read.
         run = cluster_record.read(host) or run

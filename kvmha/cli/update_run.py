@@ -16,6 +16,7 @@ from kvmha.drill.node_access import NodeAccess
 from kvmha.errors import UserError, no_such
 from kvmha.host import CommandError
 from kvmha.interruption import Interruptible
+from kvmha.nodes import own_name
 from kvmha.policy import drill_gates, update_run
 from kvmha.policy.update_run import NodeUpdate, UpdateRun
 from kvmha.tools import service_clients
@@ -49,7 +50,7 @@ def _run_update(args: argparse.Namespace, host: Host) -> int:
         if name not in drill_gates.GATES:
             raise no_such("gate", name, drill_gates.GATES, option="--despite")
     services = [service_clients.parse_target(text) for text in args.watch]
-    access = NodeAccess(host, host.name())
+    access = NodeAccess(host)
     lock = host.lock(drill_store.LOCK, timeout=0.2)
     if lock is None:
         raise UserError("a drill or another update is run from this node (wait for its end, or end it)")
@@ -147,7 +148,9 @@ def _print_stop(runner: UpdateRunner, reason: str) -> None:
 
 def _send_alert(host: Host, sentence: str) -> None:
     if not sys.stdin.isatty():
-        alert.send(host, Alert(kind="update-stopped", subject=host.name(), sentence=sentence), seconds=ALERT_TIMEOUT_S)
+        alert.send(
+            host, Alert(kind="update-stopped", subject=own_name(host), sentence=sentence), seconds=ALERT_TIMEOUT_S
+        )
 
 
 def _accepts_one_way(args: argparse.Namespace, problem: str) -> bool:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from functools import partial
 
 from kvmha.host import CommandError
+from kvmha.nodes import own_name
 from kvmha.policy.guest import GuestIdentity
 from kvmha.record import Record
 from kvmha.tools import crm_mon, domain_xml, libvirt, migration_uri, qemu_process
@@ -128,9 +129,9 @@ def gather_runs(
     host: Host, guests: Mapping[str, Mapping[str, str]], states: Mapping[str, ResourceState]
 ) -> tuple[Run, ...]:
     """Return the current run of every guest, from its resource's parameters and the nodes where it is reported."""
-    own_name = host.name()
+    here = own_name(host, (node for guest in guests for node, _role in states[guest].nodes))
     calls = [
-        partial(_gather_run, host, guest, params, node, own_name)
+        partial(_gather_run, host, guest, params, node, here)
         for guest, params in guests.items()
         for node, _role in states[guest].nodes
     ]
@@ -142,9 +143,9 @@ def gather_runs(
     )
 
 
-def _gather_run(host: Host, guest: str, params: Mapping[str, str], node: str, own_name: str) -> Run:
+def _gather_run(host: Host, guest: str, params: Mapping[str, str], node: str, here: str) -> Run:
     identity = _read_identity(host, params)
-    if node == own_name or node.partition(".")[0] == own_name.partition(".")[0]:
+    if node == here:
         pids = qemu_process.find_processes(host, identity)
         if len(pids) != 1:
             return Run(guest=guest, node=node, silence=f"{len(pids)} QEMU processes found instead of 1")

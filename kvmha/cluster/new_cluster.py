@@ -12,6 +12,7 @@ import shlex
 from kvmha.cluster import apply_plan, corosync_items, new_cluster_by_ssh
 from kvmha.errors import UserError
 from kvmha.host import CommandError, CommandFailed
+from kvmha.nodes import own_name
 from kvmha.tools import corosync_conf, crm_mon, pcs
 
 TYPE_CHECKING = False
@@ -58,7 +59,7 @@ def why_impossible(host: Host) -> str | None:
 def set_up_cluster(host: Host, wanted: WantedCluster, progress: Callable[[str], None]) -> None:
     """Set the cluster up and wait for its nodes. Raises UserError, CommandError."""
     names = tuple(node.name for node in wanted.description.nodes)
-    if host.name().partition(".")[0] not in {name.partition(".")[0] for name in names}:
+    if own_name(host, names) not in names:
         raise UserError(f"{host.name()}: not a node of the cluster (run this on one of {', '.join(names)})")
     reason = why_impossible(host)
     if reason:

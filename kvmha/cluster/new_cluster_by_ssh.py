@@ -13,6 +13,7 @@ import os
 from kvmha.cluster.configuration.settings import sbd_delay_start_s
 from kvmha.errors import UserError
 from kvmha.host import CommandError, CommandFailed
+from kvmha.nodes import own_name
 from kvmha.record import Record
 from kvmha.tools import corosync_conf
 
@@ -165,7 +166,7 @@ def _encode(content: bytes) -> str:
 
 def _run_on_node(host: Host, name: str, script: str, *, given: str = "", limit: float = STEP_TIMEOUT_S) -> str:
     """Run a script as root on a node, without ssh if it is this one, and return its output. Raises UserError."""
-    is_here = name == os.uname().nodename
+    is_here = name == own_name(host, (name,))
     argv = ("sh", "-c", script) if is_here else (*SSH, f"root@{name}", script)
     try:
         return host.run(*argv, given=given, timeout=limit).out

@@ -160,7 +160,7 @@ def gather_cluster_outages(
 ) -> tuple[tuple[MeasuredRecovery, ...], dict[str, str]]:
     """Return what all nodes that are online have measured, and why some did not answer."""
     own = gather_own_outages(host, snapshot)
-    access = NodeAccess(host, host.name())
+    access = NodeAccess(host)
     online = [node.name for node in snapshot.members if node.is_online and node.name != access.here]
     measured, silent = gather_remote_outages(access, [] if only_here else online)
     return merge_outages((own, *measured)), silent

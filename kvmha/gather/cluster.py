@@ -21,6 +21,7 @@ from kvmha.gather.resources import (
     integer_values,
     replica_scores,
 )
+from kvmha.nodes import own_name
 from kvmha.policy import cluster_snapshot
 from kvmha.policy.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.node_facts import NodeFacts
@@ -101,7 +102,7 @@ def gather_definitions(
         return ()
     if folder:
         return (NodeFacts(node="", definitions=definitions),)
-    return (NodeFacts(node=host.name(), definitions=add_missing_files(host, definitions, guests, kept)),)
+    return (NodeFacts(node=own_name(host), definitions=add_missing_files(host, definitions, guests, kept)),)
 
 
 def params_by_definition(facts: Facts) -> dict[str, Mapping[str, str]]:

@@ -10,7 +10,7 @@ from kvmha.cluster import parsers
 from kvmha.cluster.adopt_evidence import libvirt_uri
 from kvmha.errors import UserError, cannot_read
 from kvmha.host import CommandError
-from kvmha.policy.peer_data import is_same_node
+from kvmha.nodes import own_name
 from kvmha.record import Record
 from kvmha.tools import domain_text, domain_xml, graphics_passwords
 from kvmha.tools.libvirt import Libvirt
@@ -142,7 +142,7 @@ def read_domain(host: Host, name: str) -> KeptDomain:
     domain = domains.kept_domain(name)
     if domain is None:
         names = ", ".join(domains.domain_names()) or "none"
-        raise UserError(f"{name}: no such file, and no such domain in libvirt on {host.name()} (domains: {names})")
+        raise UserError(f"{name}: no such file, and no such domain in libvirt on {own_name(host)} (domains: {names})")
     if domain.is_saved:
         remedy = f"virsh start {name} continues from it, virsh managedsave-remove {name} drops it"
         raise UserError(f"{name}: libvirt keeps a saved state of its memory ({remedy}; nothing was changed)")
@@ -151,7 +151,7 @@ def read_domain(host: Host, name: str) -> KeptDomain:
 
 def node_uri(host: Host, params: Mapping[str, str], node: str) -> str:
     """Return where the libvirt of a node is reached, by the parameters of a guest's resource."""
-    return LIBVIRT_URI if is_same_node(node, host.name()) else libvirt_uri(params, node)
+    return LIBVIRT_URI if node == own_name(host, (node,)) else libvirt_uri(params, node)
 
 
 def domains_at(host: Host, uri: str = LIBVIRT_URI) -> Definitions:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from kvmha.errors import UserError
 from kvmha.host import CommandError
-from kvmha.policy.peer_data import is_same_node
+from kvmha.nodes import own_name
 from kvmha.policy.program_version import parse_version
 from kvmha.tools import crm_mon, crm_simulate, pacemaker_ipc
 
@@ -29,7 +29,7 @@ def query_status(host: Host) -> ClusterStatus:
 
 def own_node(host: Host, status: ClusterStatus) -> str:
     """Return this node's name in the cluster; the host's own may have a domain."""
-    return next((node.name for node in status.nodes if is_same_node(node.name, host.name())), host.name())
+    return own_name(host, (node.name for node in status.nodes))
 
 
 def list_online(status: ClusterStatus, allowed: Collection[str] = ()) -> tuple[str, ...]:

@@ -20,6 +20,7 @@ from kvmha.incidents import analysis, page, store
 from kvmha.incidents.analysis import Evidence
 from kvmha.incidents.store import Incident
 from kvmha.metrics.cluster_status import gather_status
+from kvmha.nodes import own_name
 from kvmha.policy.protection import WELL
 from kvmha.record import plain
 from kvmha.tools import cluster_log, corosync_conf, crm_mon, crm_simulate
@@ -94,7 +95,7 @@ def write_due_reports(host: Host) -> tuple[Incident, ...]:
 
 
 def _is_coordinator(host: Host, status: ClusterStatus) -> bool:
-    node = status.node(host.name())
+    node = status.node(own_name(host, (node.name for node in status.nodes)))
     return node is not None and node.is_dc
 
 
@@ -158,7 +159,7 @@ def _write_report(host: Host, status: ClusterStatus, trouble: tuple[ClusterEvent
 def make_incident(host: Host, status: ClusterStatus, trouble: tuple[ClusterEvent, ...], *, until: float) -> Incident:
     """Return the report of the trouble until a time. Raises CommandError, UserError."""
     now, protection_status = gather_status(host)
-    access = NodeAccess(host, host.name())
+    access = NodeAccess(host)
     log = node_journals.gather_log(access, _list_members(status), trouble[0].at - EARLIER_S)
     entries = tuple(filter(None, map(cluster_log.event_of, log.lines)))
     lost_at = analysis.find_loss(entries, trouble[0].subject, trouble[0].at)
@@ -214,7 +215,7 @@ def read_cluster_before(host: Host, at: float) -> tuple[ClusterSnapshot | None, 
 
 def share_reports(host: Host, status: ClusterStatus) -> None:
     """Give each node that is online the reports that it does not have; the next time, if it cannot be reached."""
-    access = NodeAccess(host, host.name())
+    access = NodeAccess(host)
     since = host.wall_clock() - SHARED_S
     incidents = {incident.id: incident for incident in store.read_incidents(host) if incident.until > since}
     for node in _list_members(status):

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from kvmha.host import CommandFailed
 from kvmha.metrics.samples import Samples
+from kvmha.nodes import own_name
 from kvmha.policy.cluster_snapshot import INFINITY, parse_score
 from kvmha.policy.secret_names import is_secret
 from kvmha.resources.drbd import split_brain_mark
-from kvmha.tools import cib, corosync_cfgtool, corosync_conf, corosync_quorumtool, crm_mon, crm_mon_report, sbd
+from kvmha.tools import cib, corosync_cfgtool, corosync_quorumtool, crm_mon, crm_mon_report, sbd
 from kvmha.tools.drbd import statistics
 
 TYPE_CHECKING = False
@@ -59,7 +60,7 @@ class PacemakerCollector:
 
     def collect(self, host: Host, samples: Samples) -> None:
         """Add it. That Pacemaker does not run is a value as well. Raises CommandError."""
-        node = corosync_conf.own_name(host)
+        node = own_name(host)
         try:
             xml = self._query()
         except CommandFailed as error:

@@ -8,9 +8,9 @@ import tempfile
 from kvmha.gather import cluster_source
 from kvmha.gather.cluster_source import ClusterFiles
 from kvmha.host import CommandError
+from kvmha.nodes import own_name
 from kvmha.policy import protection, stopped_resources, timing
 from kvmha.policy.formats import format_count
-from kvmha.policy.peer_data import is_same_node
 from kvmha.policy.protection import BAD, REDUCED, ROOM, UNKNOWN, WELL, ProtectionPoint
 from kvmha.tools import cib, crm_simulate, drbd, qemu_process
 from kvmha.whatif import simulation
@@ -155,7 +155,7 @@ def find_own_definitions(host: Host, live: Cib, status: ClusterStatus) -> tuple[
     left = {}
     for guest in live.primitives():
         domain, seen = guest.params.get("domain", ""), status.resource(guest.id)
-        runs_here = seen is not None and any(is_same_node(node, host.name()) for node in seen.nodes)
+        runs_here = seen is not None and own_name(host, seen.nodes) in seen.nodes
         is_kept = host.exists(f"{qemu_process.DEFINITIONS_FOLDER}/{domain}.xml")
         if guest.params.get("definition") == "cluster" and is_kept and not runs_here:
             left[guest.id] = domain

@@ -18,7 +18,7 @@ from kvmha.metrics.guest_collectors import HistoryCollector, LibvirtCollector
 from kvmha.metrics.protection_collector import ProtectionCollector
 from kvmha.metrics.samples import Samples
 from kvmha.metrics.shared_answer import SharedAnswer
-from kvmha.tools import corosync_conf
+from kvmha.nodes import own_name
 from kvmha.tools.libvirt import LibvirtError, import_binding
 
 TYPE_CHECKING = False
@@ -71,7 +71,7 @@ class CollectorRunner:
     def gather(self) -> Samples:
         """Return the metrics as they are now. Never raises: what is missing has its scrape_success at 0."""
         samples = Samples()
-        samples.add("kvmha_exporter_info", 1, corosync_conf.own_name(self._host), kvmha.__version__)
+        samples.add("kvmha_exporter_info", 1, own_name(self._host), kvmha.__version__)
         names = tuple(self._collectors)
         calls = [functools.partial(self._collect, name) for name in names]
         answers = self._host.call_in_parallel(calls, what="the collectors", timeout=self._limit_s)

@@ -14,6 +14,7 @@ from kvmha.drill.records import PASSED
 from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.metrics.cluster_status import LIVE_CLUSTER, gather_status
+from kvmha.nodes import own_name
 from kvmha.policy import fencing_proof, recovery_objectives
 from kvmha.policy.cluster_snapshot import ADDRESS, GUEST
 from kvmha.policy.fencing_proof import format_age
@@ -84,7 +85,7 @@ def gather_content(
 
     ``read_outages`` replaces the outages that this node knows.
     """
-    content = PageContent(node=host.name(), at=host.wall_clock())
+    content = PageContent(node=own_name(host), at=host.wall_clock())
     try:
         snapshot, status = gather_status(host, files, losses=losses, remedy=SILENCE_REMEDY)
         content = content.replace(snapshot=snapshot, status=status, notes=snapshot.unread)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from kvmha.errors import UserError
 from kvmha.host import CommandError
+from kvmha.nodes import own_name
 from kvmha.ocf.spec import parse_params
 from kvmha.policy.cluster_snapshot import INFINITY, parse_score
 from kvmha.policy.guest import GuestIdentity
@@ -185,9 +186,9 @@ class MigrationContext:
 
     def __init__(self, host: Host) -> None:
         self.host = host
-        self.here = host.name()
         self.cib_text = cib.query(host, timeout=QUERY_TIMEOUT_S)
         self.cib = cib.parse(self.cib_text)
+        self.here = own_name(host, (node.name for node in self.cib.nodes))
         status = crm_mon.query(host, timeout=QUERY_TIMEOUT_S)
         if status is None:
             raise UserError("no cluster answers on this node (run kvmha on a cluster node, as root)")

@@ -72,13 +72,10 @@ def prepare_drill(args: argparse.Namespace, host: Host) -> Prepared:
     return Prepared(drill=drill, order=order, snapshot=snapshot, inputs=inputs, gates=gates)
 
 
-def check_own_name(own_name: str, names: list[str]) -> None:
-    """Raise UserError where the cluster knows this host by no name, or another one: it might take itself away."""
-    if own_name not in names:
-        raise UserError(
-            f"this host is called {own_name}, and the nodes are {', '.join(names)}; a drill is run on a node that the "
-            "cluster calls as uname -n does"
-        )
+def check_own_name(here: str, names: list[str]) -> None:
+    """Raise UserError where the cluster does not know this host: it might take itself away."""
+    if here not in names:
+        raise UserError(f"this host is called {here}, and the nodes are {', '.join(names)}; a drill is run on a node")
 
 
 def _with_pending(snapshot: ClusterSnapshot, source: Source) -> ClusterSnapshot:
@@ -145,7 +142,7 @@ def _check_names(option: str, names: Iterable[str], known_names: tuple[str, ...]
 
 def make_node_access(host: Host) -> NodeAccess:
     """Return the connection of this node to the others."""
-    return NodeAccess(host, host.name())
+    return NodeAccess(host)
 
 
 def revert_orphaned(host: Host) -> None:

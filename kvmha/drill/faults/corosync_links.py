@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from kvmha.drill.faults.plan import COMMAND_TIMEOUT_S, node_name, resolve_name
+from kvmha.drill.faults.plan import COMMAND_TIMEOUT_S, resolve_name
 from kvmha.errors import UserError
+from kvmha.nodes import own_name
 from kvmha.tools import corosync_conf, ip_address
 
 TYPE_CHECKING = False
@@ -27,7 +28,7 @@ def read_links(host: Host) -> dict[str, dict[str, str]]:
 
 def find_interfaces(host: Host, link_numbers: tuple[str, ...]) -> tuple[str, ...]:
     """Return the interfaces that carry links on this node, all links' where none is named. Raises UserError."""
-    name = node_name(host)
+    name = own_name(host)
     addresses = read_links(host)
     of_address = {ip.address: ip.interface for ip in ip_address.query_addresses(host, timeout=COMMAND_TIMEOUT_S)}
     names = []
@@ -44,7 +45,7 @@ def find_interfaces(host: Host, link_numbers: tuple[str, ...]) -> tuple[str, ...
 
 def find_peers(host: Host, link_numbers: tuple[str, ...]) -> tuple[str, ...]:
     """Return the addresses of all other nodes on links, on all links where none is named. Raises UserError."""
-    name, links = node_name(host), read_links(host)
+    name, links = own_name(host), read_links(host)
     by_node = [links.get(number, {}) for number in link_numbers or sorted(links)]
     addresses = [link_address for nodes in by_node for node, link_address in sorted(nodes.items()) if node != name]
     return tuple(dict.fromkeys(address for link_address in addresses for address in _resolve(host, link_address)))

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from kvmha.drill.faults.plan import COMMAND_TIMEOUT_S, Fault, FaultPlan, node_name
+from kvmha.drill.faults.plan import COMMAND_TIMEOUT_S, Fault, FaultPlan
 from kvmha.errors import UserError
+from kvmha.nodes import own_name
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -27,7 +28,7 @@ def _hang(host: Host, fault: Fault) -> FaultPlan:
 def _kernel_crash(host: Host, fault: Fault) -> FaultPlan:
     # systemd-detect-virt(1): 0 and its kind for a container, 1 and "none" for a machine with a kernel of its own.
     done = host.run("systemd-detect-virt", "--container", timeout=COMMAND_TIMEOUT_S, ok=None)
-    name = node_name(host)
+    name = own_name(host)
     if done.rc == 0:
         raise UserError(
             f"{name}: cannot crash the kernel of a container ({done.out.strip()}): the whole host would crash"

@@ -12,11 +12,11 @@ from kvmha.drill.faults.plan import (
     FaultPlan,
     background_argv,
     kvmha_path,
-    node_name,
     stop_background_argv,
 )
 from kvmha.drill.faults.storage import MOUNTS, SHARED_SPACE, find_file_system
 from kvmha.errors import UserError
+from kvmha.nodes import own_name
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -63,7 +63,7 @@ def _memory(host: Host, fault: Fault) -> FaultPlan:
     total, free = (int(meminfo[name].split()[0]) // 1024 for name in ("MemTotal", "MemAvailable"))
     size = fault.size_mib or free - max(SPARED_MIB, total // 10)
     if not 0 < size < free:
-        raise UserError(f"{node_name(host)}: only {free} MiB of memory free (choose an amount with --size MiB)")
+        raise UserError(f"{own_name(host)}: only {free} MiB of memory free (choose an amount with --size MiB)")
     argv = (kvmha_path(host), "drill", "at-node", "load", "--memory", str(size))
     return FaultPlan(
         act=background_argv(fault, *argv, properties=("--property=OOMScoreAdjust=1000",)),
@@ -75,7 +75,7 @@ def _memory(host: Host, fault: Fault) -> FaultPlan:
 def _io(host: Host, fault: Fault) -> FaultPlan:
     folder = (fault.path or "/var/tmp").rstrip("/") or "/"  # a big file, which /tmp may not take
     if not host.exists(folder):
-        raise UserError(f"{node_name(host)}: no such folder: {folder}")
+        raise UserError(f"{own_name(host)}: no such folder: {folder}")
     mount, kind = find_file_system(host.read(MOUNTS), folder)
     # An overlay is fine here: what is written is small, and taken away.
     if kind in SHARED_SPACE and kind != "overlay":
@@ -90,7 +90,7 @@ def _io(host: Host, fault: Fault) -> FaultPlan:
 def _network(host: Host, fault: Fault) -> FaultPlan:
     peers = of_links.find_peers(host, fault.links)
     if not peers:
-        raise UserError(f"{node_name(host)}: corosync.conf has no other node to send to")
+        raise UserError(f"{own_name(host)}: corosync.conf has no other node to send to")
     argv = (kvmha_path(host), "drill", "at-node", "load", *(f"--send-to={address}" for address in peers))
     return FaultPlan(
         act=background_argv(fault, *argv),

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from kvmha.drill.faults import corosync_links as of_links
-from kvmha.drill.faults.plan import COMMAND_TIMEOUT_S, NFT_TABLE, Fault, FaultPlan, node_name, resolve_name
+from kvmha.drill.faults.plan import COMMAND_TIMEOUT_S, NFT_TABLE, Fault, FaultPlan, resolve_name
 from kvmha.errors import UserError
 from kvmha.gather import fence_trials
+from kvmha.nodes import own_name
 from kvmha.tools import corosync_conf
 
 TYPE_CHECKING = False
@@ -129,7 +130,7 @@ def _link_delay(host: Host, fault: Fault) -> FaultPlan:
     tried = host.run("unshare", "--net", *_delay_argv("lo", fault), timeout=COMMAND_TIMEOUT_S, ok=None)
     if tried.rc != 0:
         reason = tried.err.strip()[-120:]
-        raise UserError(f"{node_name(host)}: cannot delay packets: {reason} (the kernel needs netem, sch_netem)")
+        raise UserError(f"{own_name(host)}: cannot delay packets: {reason} (the kernel needs netem, sch_netem)")
     return FaultPlan(
         act=_delay_argv(name, fault),
         undo=(("tc", "qdisc", "del", "dev", name, "root", "netem"),),
@@ -171,7 +172,7 @@ def _fencing_lost(host: Host, fault: Fault) -> FaultPlan:
 
 def _self_fencing(host: Host, fault: Fault) -> FaultPlan:
     """Leave the target only its own watchdog, and sbd's disk."""
-    is_target = node_name(host) == fault.target
+    is_target = own_name(host) == fault.target
     if (
         is_target
         and host.run("systemctl", "is-active", "sbd", timeout=COMMAND_TIMEOUT_S, ok=None).out.strip() != "active"

@@ -18,11 +18,11 @@ from kvmha.drill.faults.plan import (
     Fault,
     FaultPlan,
     kvmha_path,
-    node_name,
     require_programs,
 )
 from kvmha.errors import UserError, no_such
 from kvmha.host import CommandError, CommandFailed
+from kvmha.nodes import own_name
 from kvmha.record import Record
 
 TYPE_CHECKING = False
@@ -69,7 +69,7 @@ class InjectedFault(Record):
 
 def plan_fault(host: Host, node: str, fault: Fault) -> FaultPlan:
     """Return how a fault would be injected on this node; nothing is changed. Raises UserError, CommandError."""
-    name = node_name(host)
+    name = own_name(host)
     if name != node:
         raise UserError(f"wrong node: {name} (the fault is for {node})")
     state = _find_state_file(host)
@@ -129,7 +129,7 @@ def _execute(host: Host, fault: Fault, plan: FaultPlan) -> InjectedFault:
         if done.rc != 0 and plan.act[0] == "systemd-run" and not done.err.strip():
             # What it starts speaks to the journal alone.
             raise CommandError(
-                plan.act, f"exited with {done.rc} (see journalctl --unit={WORK_UNIT} on {node_name(host)})"
+                plan.act, f"exited with {done.rc} (see journalctl --unit={WORK_UNIT} on {own_name(host)})"
             )
         if done.rc != 0:
             raise CommandFailed(done)

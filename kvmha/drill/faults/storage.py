@@ -9,12 +9,13 @@ from kvmha.drill.faults.plan import (
     FaultPlan,
     background_argv,
     max_runtime_s,
-    node_name,
     resolve_name,
     stop_background_argv,
 )
 from kvmha.errors import UserError
 from kvmha.host import CommandError
+from kvmha.nodes import own_name
+from kvmha.policy.peer_data import is_same_node
 from kvmha.tools import drbd, drbd_conf
 
 TYPE_CHECKING = False
@@ -87,7 +88,7 @@ exit ${code-0}
 
 
 def _split_brain(host: Host, fault: Fault) -> FaultPlan:
-    is_target = node_name(host) == fault.target
+    is_target = own_name(host) == fault.target
     names = _shared_resources(host, fault.target)
     if is_target and not names:
         raise UserError(f"{fault.target}: no DRBD resource with a peer")
@@ -119,7 +120,8 @@ def _shared_resources(host: Host, node: str) -> list[str]:
     return [
         resource.name
         for resource in resources
-        if {node_name(host), node} <= set(resource.hosts) and len(resource.hosts) > 1
+        if len(resource.hosts) > 1
+        and all(any(is_same_node(name, other) for other in resource.hosts) for name in (own_name(host), node))
     ]
 
 
@@ -127,13 +129,13 @@ def _drbd_dump(host: Host) -> str:
     try:
         return drbd_conf.dump(host, timeout=COMMAND_TIMEOUT_S)
     except CommandError as error:
-        raise UserError(f"{node_name(host)}: no DRBD resource with a peer: {error}") from None
+        raise UserError(f"{own_name(host)}: no DRBD resource with a peer: {error}") from None
 
 
 def _drbd_cut(host: Host, fault: Fault) -> FaultPlan:
     ports = parse_drbd_ports(_drbd_dump(host))
     if not ports:
-        raise UserError(f"{node_name(host)}: no DRBD resource with a peer")
+        raise UserError(f"{own_name(host)}: no DRBD resource with a peer")
     families = [family for family in ("4", "6") if host.exists(f"/proc/sys/net/ipv{family}")]
     routes = [
         f"{family} {port_kind} {port}" for family in families for port in ports for port_kind in ("sport", "dport")
@@ -209,7 +211,7 @@ def _is_open(host: Host, number: str) -> bool:
 def _device_full(host: Host, fault: Fault) -> FaultPlan:
     folder = (fault.path or "/var/lib/pacemaker").rstrip("/") or "/"
     if not host.exists(folder):
-        raise UserError(f"{node_name(host)}: no such folder: {folder}")
+        raise UserError(f"{own_name(host)}: no such folder: {folder}")
     mount, kind = find_file_system(host.read(MOUNTS), folder)
     if kind in SHARED_SPACE or kind.startswith("fuse"):
         raise UserError(f"{folder}: its file system {mount} ({kind}) is shared with other hosts")
@@ -246,7 +248,7 @@ def find_file_system(mounts: str, path: str) -> tuple[str, str]:
 def _nfs_lost(host: Host, fault: Fault) -> FaultPlan:
     servers = parse_nfs_servers(host.read(MOUNTS))
     if not servers:
-        raise UserError(f"{node_name(host)}: no NFS mount")
+        raise UserError(f"{own_name(host)}: no NFS mount")
     addresses = [address for server in servers for address in resolve_name(host, server)]
     routes = [f"{6 if ':' in address else 4} to {address} dport {NFS_PORT}" for address in addresses]
     return _block_routes(routes, said=f"the NFS server {', '.join(addresses)} cannot be reached")

@@ -16,6 +16,7 @@ import sys
 
 from kvmha import alert
 from kvmha.host import CommandError, Host
+from kvmha.nodes import own_name
 from kvmha.ocf import state_file
 from kvmha.ocf.report import Report
 from kvmha.policy import peer_data, split_brain
@@ -62,7 +63,7 @@ def keep_apart(
         split_brain_mark.add_to_mark(host, resource, split_brain_mark.KEPT_APART + peer)
     except OSError as error:
         report.log(f"{resource}: cannot record the split brain: {error}", warning=True)
-    alert.send(host, split_brain_mark.make_alert(host, resource, host.name(), peer, reason=reason), seconds=seconds)
+    alert.send(host, split_brain_mark.make_alert(host, resource, own_name(host), peer, reason=reason), seconds=seconds)
 
 
 def correct_account(agent: Agent, resource: str) -> None:

@@ -33,8 +33,8 @@ class LocalReplica:
             raise not_up_error(host, resource)
         self.host = host
         self.resource = resource
-        self.node = host.name()
-        self.peers = _peers(host, resource, self.node) or tuple(peer.name for peer in replica.peers)
+        self.node, peers = _read_names(host, resource)
+        self.peers = peers or tuple(peer.name for peer in replica.peers)
         self.known = peer_data_store.read(host, resource)
         self.replica = with_peer_name(replica, self.peers)
 
@@ -99,11 +99,15 @@ def not_up_error(host: Host, resource: str) -> UserError:
     return UserError(f"DRBD resource not up on this node: {resource} (up: {names}; drbdadm up brings it up)")
 
 
-def _peers(host: Host, resource: str, own_name: str) -> tuple[str, ...]:
+def _read_names(host: Host, resource: str) -> tuple[str, tuple[str, ...]]:
+    """Return the name by which the peers know this node, and their names."""
+    name = host.name()
     try:
-        return configuration.read(host, resource, commands.DEFAULT_CONFIGURATION).peers_of(own_name)
+        configured = configuration.read(host, resource, commands.DEFAULT_CONFIGURATION)
     except CommandError:
-        return ()
+        return name, ()
+    own = configured.host(name)
+    return own.name if own is not None else name, configured.peers_of(name)
 
 
 def _generations(host: Host, resource: str) -> tuple[generation.Generation, ...]:

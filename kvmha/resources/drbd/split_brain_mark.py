@@ -116,7 +116,9 @@ def run(environ: Mapping[str, str], host: Host) -> int:
     if not resource or not peer:
         report.log("DRBD did not name the resource and the peer (DRBD_RESOURCE, DRBD_PEER)", warning=True)
         return 1
-    node = host.name()
+    from kvmha.nodes import own_name
+
+    node = own_name(host)
     try:
         add_to_mark(host, resource, peer)
     except OSError as error:
