@@ -116,10 +116,10 @@ def run_action(cls: type[Agent], env: OcfEnv, host: Host) -> int:
         action = getattr(agent, env.action.replace("-", "_"))
         code: int = action()
     except OcfError as error:
-        agent.report.exit_reason(error.reason)
+        agent.report.failure(error.reason)
         return error.code
     except (CommandError, OSError) as error:
-        agent.report.exit_reason(f"{env.action}: {error}")
+        agent.report.failure(f"{env.action}: {error}")
         return _exit_code_of(error, env)
     return code
 
@@ -183,6 +183,7 @@ def main(cls: type[Agent]) -> NoReturn:
         from kvmha.ocf.report import Report
 
         # A defect of ours. The traceback goes to the executor's log, and the reason says so in one line.
+        sys.stderr.reconfigure(encoding="ascii", errors="backslashreplace")  # type: ignore[union-attr]
         sys.excepthook(*sys.exc_info())
         error_type, error = sys.exc_info()[:2]
         prefix = _read_environment().get("OCF_EXIT_REASON_PREFIX", "ocf-exit-reason:")

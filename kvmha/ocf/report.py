@@ -10,6 +10,10 @@ REASON_LIMIT = 200
 """Characters. Pacemaker keeps the reason in the CIB, where a longer one would only be in the way."""
 
 
+KEPT_LENGTH = 127
+"""Characters of a reason that Pacemaker 2.1 keeps."""
+
+
 class Report(Record):
     """The messages of one call of an agent."""
 
@@ -31,6 +35,12 @@ class Report(Record):
         if len(line) >= REASON_LIMIT:
             line = line[: REASON_LIMIT - 4] + "..."
         self._write(f"{self.prefix}{line}\n")
+
+    def failure(self, reason: str) -> None:
+        """Write why the action fails, and all of it to the system log if the cluster would keep only its beginning."""
+        if len(_to_line(reason)) > KEPT_LENGTH:
+            self.log(f"{self.action} failed: {reason}", warning=True)
+        self.exit_reason(reason)
 
     def exit_reasons(self, reasons: list[str]) -> None:
         """Write several reasons, one a line, and as the exit reason as many of them as fit."""
@@ -70,7 +80,13 @@ class Report(Record):
 
 
 def _to_line(reason: str) -> str:
-    return "".join(letter if letter.isprintable() else "?" for letter in " ".join(reason.split()))
+    """Return a text as one line of ASCII.
+
+    Pacemaker before 2.1.8 escapes nothing behind another letter, and cuts a reason in the middle of one: its daemons
+    then send each other broken XML.
+    """
+    line = "".join(letter if letter.isprintable() else "?" for letter in " ".join(reason.split()))
+    return line.encode("ascii", "backslashreplace").decode()
 
 
 def _join_reasons(reasons: list[str], count: int) -> str:

@@ -129,12 +129,19 @@ def _is_answered_probe(op: Element) -> bool:
 def _has_recovered(op: Element, resource: Element) -> bool:
     """Tell whether a recurring monitor that had a remark on what runs has none any more.
 
-    The remark stays for the last failure until a cleanup, beside what the same monitor answers now (seen with 2.1.5).
+    The remark stays for the last failure until a cleanup. The monitor's own record keeps its last good result, also one
+    from before the remark (seen with 2.1.5), and goes when the resource is stopped there.
     """
     if _integer(op.get("rc-code", "0")) not in DEGRADED:
         return False
-    now = [result for result in resource if result.get("id") == op.get("operation_key")]
-    return any(_integer(result.get("rc-code", "0")) in RUNNING for result in now)
+    at, call = _integer(op.get("last-rc-change", "0")), _integer(op.get("call-id", "0"))
+    for result in resource:
+        is_same_monitor = result.get("id") == op.get("operation_key")
+        is_newer = (_integer(result.get("call-id", "0")), _integer(result.get("last-rc-change", "0"))) > (call, at)
+        is_good = _integer(result.get("rc-code", "0")) in RUNNING
+        if is_newer and is_good and (is_same_monitor or result.get("operation") == "stop"):
+            return True
+    return False
 
 
 def _failed_operation(node: str, resource: str, op: Element) -> FailedOperation:

@@ -188,7 +188,7 @@ def test_a_defect_is_not_mapped_to_an_outcome():
 def test_a_reason_is_one_line_of_less_than_two_hundred_characters(capfd):
     call("start", failing(OcfError(1, "first\nsecond\r\n\n third\t" + "\N{LATIN SMALL LETTER U WITH DIAERESIS}" * 400)))
     (reason,) = reasons(capfd)
-    assert reason.startswith("first second third \u00fc")
+    assert reason.startswith(r"first second third \xfc")
     assert reason.endswith("...")
     assert len(reason) < 200
     assert REASON_LIMIT == 200
