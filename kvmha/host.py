@@ -110,6 +110,19 @@ class Host:
         """Return this machine's host name, as ``uname -n`` prints it. Raises OSError."""
         return self.read(HOSTNAME).strip()
 
+    def find_user(self, user: str, group: str = "") -> tuple[int, int] | None:
+        """Return the ids of a user and of a group, by default the user's own, from names or numbers; or None."""
+        import grp
+        import pwd
+
+        try:
+            entry = pwd.getpwuid(int(user)) if user.isdigit() else pwd.getpwnam(user)
+            return entry.pw_uid, int(group) if group.isdigit() else grp.getgrnam(
+                group
+            ).gr_gid if group else entry.pw_gid
+        except KeyError:
+            return None
+
     # ---------------------------------------------------------------- commands
 
     def which(self, program: str) -> str | None:
@@ -378,7 +391,7 @@ class Host:
         """Return a file's size in bytes. Raises OSError."""
         return posix.stat(path).st_size
 
-    def write(self, path: str, text: str, mode: int = 0o644) -> None:
+    def write(self, path: str, text: str | bytes, mode: int = 0o644) -> None:
         """Replace a file as a whole and durably, its folder made if need be: readers see the old text or the new."""
         parent = _parent_of(path)
         _make_folder(parent)
@@ -386,7 +399,7 @@ class Host:
         fd = posix.open(draft, posix.O_WRONLY | posix.O_CREAT | posix.O_TRUNC | posix.O_CLOEXEC, mode)
         try:
             try:
-                rest = text.encode()
+                rest = text.encode() if isinstance(text, str) else text
                 while rest:
                     rest = rest[posix.write(fd, rest) :]
                 posix.fsync(fd)
@@ -451,6 +464,14 @@ class Host:
         """Return the permissions of a file and the user it belongs to, as numbers. Raises OSError."""
         status = posix.stat(path)
         return status.st_mode & 0o7777, status.st_uid
+
+    def set_owner(self, path: str, user: int, group: int) -> None:
+        """Give a file to a user and a group. Raises OSError."""
+        posix.chown(path, user, group)
+
+    def query_file_system(self, path: str) -> None:
+        """Return when the file system of a path has said how full it is: of NFS, its server. Raises OSError."""
+        posix.statvfs(path)
 
     def changed_at(self, path: str) -> float:
         """Return when a file was written last, as seconds of the wall clock. Raises OSError."""

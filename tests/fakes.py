@@ -20,7 +20,7 @@ from kvmha.host import (
 )
 from kvmha.policy import guest_state
 from kvmha.policy.guest import GUEST_MARK, GuestIdentity, GuestState
-from kvmha.tools import crm_mon, ss
+from kvmha.tools import crm_mon, ip_address, ss
 from kvmha.tools.libvirt import (
     AGENT_LIMIT,
     CALL_LIMIT,
@@ -90,6 +90,13 @@ class FakeHost(Host):
         self.commands[crm_mon.ARGV] = (crm_mon.DISCONNECTED, "", "")
         # Nothing that an earlier move has still to say to another node.
         self.commands[ss.orphaned_connections_argv("n2", 16509)] = ""
+        self.commands[ip_address.ARGV] = "[]"
+        self.users: dict[str, tuple[int, int]] = {}
+        """The ids of a user and of its group, by name."""
+        self.owners: dict[str, int] = {}
+        """Whose a file is, where that is not root."""
+        self.silent_servers: set[str] = set()
+        """Mount points whose server does not answer."""
         self.ran: list[tuple[str, ...]] = []
         self.environments: dict[tuple[str, ...], dict[str, str]] = {}
         """What a command that ran was given beside the fixed environment, by argv."""
@@ -195,7 +202,18 @@ class FakeHost(Host):
 
     def mode_and_owner(self, path: str) -> tuple[int, int]:
         self.read_bytes(path)
-        return self.permissions.get(path, 0o644), 0
+        return self.permissions.get(path, 0o644), self.owners.get(path, 0)
+
+    def set_owner(self, path: str, user: int, group: int) -> None:
+        self.owners[path] = user
+
+    def find_user(self, user: str, group: str = "") -> tuple[int, int] | None:
+        return self.users.get(user)
+
+    def query_file_system(self, path: str) -> None:
+        if path in self.silent_servers:
+            assert self._bounds, f"{path} hangs, and would do so for ever"
+            raise _FileHangs
 
     def changed_at(self, path: str) -> float:
         return self.written.get(path, 0.0)
@@ -251,8 +269,8 @@ class FakeHost(Host):
     def size(self, path: str) -> int:
         return len(self.read_bytes(path, 1 << 40))
 
-    def write(self, path: str, text: str, mode: int = 0o644) -> None:
-        self.files[path] = text.encode()
+    def write(self, path: str, text: str | bytes, mode: int = 0o644) -> None:
+        self.files[path] = text.encode() if isinstance(text, str) else text
         self.permissions[path] = mode
 
     def remove(self, path: str) -> None:

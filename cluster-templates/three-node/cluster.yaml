@@ -9,7 +9,7 @@
 cluster: demo
 
 nodes:
-    # What `uname -n` says on the host.
+    # What `uname -n` says on the host, with or without its domain.
   - name: n1
     # One address for each corosync link, the same number on every node. Give the links switches of their own.
     # Link 0 carries all while it works; pcs talks to the node by this address, too.
@@ -169,6 +169,8 @@ guests:
     nodes: [n2, n3]
     # How long it takes to shut down by itself; its power is cut after that.
     shutdown_time: 180
+    # Its NFS server keeps the locks of a lost node for so many seconds; its start waits for that.
+    lock_time: 90
     # Further parameters of ocf:kvmha:VirtualDomain.
     options: {migrate_options: --auto-converge}
     # What is different in its backups. A guest with every: never has none.

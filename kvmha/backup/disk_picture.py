@@ -309,7 +309,7 @@ def definition_files(host: Host, libvirt: GuestBackup, guest: GuestIdentity) -> 
     if definition is None:
         raise PictureInterruptedError(guest.name, "does not run on this node any more")
     try:
-        return read_guest_files(host, definition, is_running=True)
+        return read_guest_files(host, definition)
     except OSError as error:
         raise PictureError(guest.name, f"cannot read {error.filename}: {error.strerror}") from None
 

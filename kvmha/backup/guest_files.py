@@ -2,8 +2,16 @@
 
 from __future__ import annotations
 
+import base64
+import functools
 import os
 
+from kvmha.cluster.adopt_evidence import libvirt_uri
+from kvmha.firmware import paths
+from kvmha.firmware.copies import MAX_BYTES
+from kvmha.firmware.paths import NVRAM, TPM_FOLDER, TPM_STATES
+from kvmha.firmware.state import GuestFirmware
+from kvmha.storage import guest_user
 from kvmha.tools import domain_xml
 
 TYPE_CHECKING = False
@@ -12,28 +20,75 @@ if TYPE_CHECKING:
 
     from kvmha.host import Host
 
-TPM_FOLDER = "/var/lib/libvirt/swtpm"
-"""Where libvirt has a folder for each guest with an emulated TPM, named after its UUID."""
-
-TPM_STATES = {"tpm2-00.permall": "tpm2", "tpm-00.permall": "tpm1.2"}
-"""The files that swtpm keeps a TPM's lasting state in, by version, and libvirt's folders for them.
-
-It replaces the file as a whole, so that it can be read at any time.
-"""
+FILE_LIMIT = 30.0
 
 
-def read_guest_files(host: Host, definition: str, *, is_running: bool) -> dict[str, bytes]:
-    """Return these files by name. A stopped guest may have no variables yet. Raises OSError."""
-    files = {"domain.xml": definition.encode()}
-    nvram = domain_xml.parse_nvram(definition)
-    if nvram and (is_running or host.exists(nvram)):
-        files["nvram"] = host.read_bytes(nvram)
-    uuid = domain_xml.parse_identity(definition.encode()).uuid
-    for name, folder in TPM_STATES.items() if uuid else ():
-        path = f"{TPM_FOLDER}/{uuid}/{folder}/{name}"
-        if host.exists(path):
-            files[name] = host.read_bytes(path)
-    return files
+def read_guest_files(host: Host, definition: str) -> dict[str, bytes]:
+    """Return these files of a guest that runs here, by name. Raises OSError, CommandError."""
+    # The definition of a persistent domain may have gained a TPM since the start; its variables are there in any case.
+    wanted = paths.parse_paths(definition).items()
+    firmware = {name: _read_file(host, path) for name, path in wanted if name == NVRAM or _is_there(host, path)}
+    return {"domain.xml": definition.encode(), **firmware}
+
+
+def read_stopped_guest_files(host: Host, guest: str, params: Mapping[str, str], definition: str) -> dict[str, bytes]:
+    """Return the same of a stopped guest, wherever it has run last; one that has never run has only its definition.
+
+    Raises OSError, CommandError.
+    """
+    local = paths.find_local_paths(host, definition)
+    files = _firmware(host, guest, params, definition, local).read_current()[0] if local else {}
+    for name, path in paths.parse_paths(definition).items():
+        if name not in local and _is_there(host, path):
+            files[name] = _read_file(host, path)
+    return {"domain.xml": definition.encode(), **files}
+
+
+def restore_firmware(
+    host: Host, guest: str, params: Mapping[str, str], definition: str, files: Mapping[str, bytes]
+) -> list[str]:
+    """Make a backup's variables and TPM those of a stopped guest; return a sentence on each thing to know.
+
+    Raises OSError, CommandError.
+    """
+    wanted, local = paths.parse_paths(definition), paths.find_local_paths(host, definition)
+    restored = {name: files[name] for name in wanted if name in files}
+    notes = [f"{paths.describe(restored)} restored"] if restored else []
+    if lacking := wanted.keys() - restored.keys():
+        notes.append(f"{paths.describe(lacking)} not in the backup, and not changed")
+    for name in restored.keys() - local.keys():
+        _write_shared_file(host, wanted[name], restored[name])
+    if restored.keys() & local.keys():
+        firmware = _firmware(host, guest, params, definition, local)
+        kept = firmware.read_current()[0] if local.keys() - restored.keys() else {}
+        missed = firmware.replace({**kept, **{name: restored[name] for name in local if name in restored}})
+        notes += [f"{firmware.what} not copied to {node}: {reason}" for node, reason in missed.items()]
+    return notes
+
+
+def _firmware(
+    host: Host, guest: str, params: Mapping[str, str], definition: str, local: Mapping[str, str]
+) -> GuestFirmware:
+    identity = domain_xml.parse_identity(definition.encode())
+    return GuestFirmware(host, guest, identity.uuid or guest, local, peer_uri=functools.partial(libvirt_uri, params))
+
+
+def _is_there(host: Host, path: str) -> bool:
+    return host.exists(path) or guest_user.is_refused_to_root(host, path, write=False)
+
+
+def _read_file(host: Host, path: str) -> bytes:
+    launcher = guest_user.launcher_for(host, path, write=False)
+    if not launcher:
+        return host.read_bytes(path, MAX_BYTES)
+    return base64.b64decode(host.run(*launcher, "base64", "--", path, timeout=FILE_LIMIT).out)
+
+
+def _write_shared_file(host: Host, path: str, content: bytes) -> None:
+    """Write a file in place, so that it keeps its owner."""
+    launcher = guest_user.launcher_for(host, path, write=True)
+    script = 'umask 077 && mkdir -p "${1%/*}" && base64 --decode | dd of="$1" conv=fsync status=none'
+    host.run(*launcher, "sh", "-c", script, "sh", path, given=base64.b64encode(content).decode(), timeout=FILE_LIMIT)
 
 
 def write_tpm_state(files: Mapping[str, bytes], uuid: str) -> None:

@@ -12,20 +12,21 @@ import shutil
 import uuid as uuids
 
 from kvmha.backup import cluster_records
-from kvmha.backup.guest_files import TPM_FOLDER, write_tpm_state
+from kvmha.backup.guest_files import write_tpm_state
 from kvmha.backup.proof_boot import CALL_LIMIT, URI, BootResult, watch_boot
 from kvmha.backup.proof_network import proof_network
 from kvmha.backup.proof_watch import ProofInterruptedError, ProofWatch
 from kvmha.backup.repository import open_repository
 from kvmha.backup.restore import choose_backup, read_files
 from kvmha.backup.store import find_backups, is_whole
+from kvmha.firmware.paths import TPM_FOLDER
 from kvmha.host import CommandError
 from kvmha.policy import start_checks
 from kvmha.policy.backup_records import FAILED, ProofRecord
 from kvmha.policy.disk_pieces import count_pieces, piece_path
 from kvmha.policy.guest import PROOF_UUID, GuestIdentity
 from kvmha.policy.start_checks import MemoryNeed
-from kvmha.tools import domain_xml, meminfo, nbdkit, proof_definition, qemu_memory, qemu_process
+from kvmha.tools import domain_xml, meminfo, nbdkit, proof_definition, qemu_memory, qemu_process, security_modules
 from kvmha.tools.libvirt import Libvirt, LibvirtError, LibvirtUnreachable
 
 TYPE_CHECKING = False
@@ -71,7 +72,9 @@ def prove_backup(
     host: Host, settings: BackupSettings, guest: str, probe: str = "", *, limit_s: float = BOOT_LIMIT
 ) -> ProofRecord:
     """Start a guest from its last backup, and return what came of it. Raises as ``prove_guest``."""
-    identity = GuestIdentity(name=f"{guest}-proof", uuid=PROOF_UUID + str(uuids.uuid4())[len(PROOF_UUID) :])
+    # The same for each proof of a guest: libvirt leaves a profile of AppArmor behind for every UUID.
+    uuid = PROOF_UUID + str(uuids.uuid5(uuids.NAMESPACE_URL, f"kvmha:proof:{guest}"))[len(PROOF_UUID) :]
+    identity = GuestIdentity(name=f"{guest}-proof", uuid=uuid)
     with ProofWatch(host, guest, identity) as watch:
         restic = open_repository(host, settings)
         backup = choose_backup(find_backups(restic, guest), guest)
@@ -112,6 +115,7 @@ def _prove(
         libvirt = Libvirt(host, URI, lambda: CALL_LIMIT)
 
         def start() -> None:
+            shutil.rmtree(f"{TPM_FOLDER}/{identity.uuid}", ignore_errors=True)
             write_tpm_state(files, identity.uuid)
             libvirt.create(xml, ends_with_connection=True, is_paused=True)
             network.connect(proof_definition.list_taps(xml))
@@ -161,6 +165,7 @@ def check_room(host: Host, guest: str, memory_kib: int) -> None:
 def _shown_disks(host: Host, restic: Restic, backup: Backup, sockets: dict[str, str]) -> Iterator[None]:
     """Serve the disks of a backup at these sockets, by target, to the user as whom guests run."""
     owner = host.mode_and_owner(QEMU_FOLDER)[1]
+    has_labels = security_modules.is_selinux_enforcing(host)
     shutil.rmtree(FOLDER, ignore_errors=True)
     os.makedirs(FOLDER, mode=0o700)
     os.makedirs(MOUNT_FOLDER, mode=0o700, exist_ok=True)
@@ -172,8 +177,10 @@ def _shown_disks(host: Host, restic: Restic, backup: Backup, sockets: dict[str, 
                 pieces = [piece_path(target, index) for index in range(count_pieces(backup.disks[target]))]
                 folder = f"{MOUNT_FOLDER}/ids/{backup.id}"
                 stack.enter_context(
-                    nbdkit.serve_files(host, folder, pieces, socket, launcher=launcher, owner=owner)
-                )  # fmt: skip
+                    nbdkit.serve_files(
+                        host, folder, pieces, socket, launcher=launcher, owner=owner, has_labels=has_labels
+                    )
+                )
             yield
     finally:
         shutil.rmtree(FOLDER, ignore_errors=True)

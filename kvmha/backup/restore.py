@@ -7,6 +7,7 @@ import tarfile
 from kvmha.backup.store import is_whole
 from kvmha.errors import UserError
 from kvmha.policy.disk_pieces import piece_path, piece_sizes
+from kvmha.storage.guest_user import launcher_for
 from kvmha.tools import qemu_nbd
 from kvmha.tools.restic import ResticError
 
@@ -59,7 +60,7 @@ def restore_disk(
     if not is_whole(backup, restic.list_files(backup.id)):
         raise UserError(f"{backup.guest}: backup {backup.id} lacks a part of its disks (choose another one)")
     size = backup.disks[target]
-    with qemu_nbd.open_image(host, path, image_format) as image:
+    with qemu_nbd.open_image(host, path, image_format, launcher_for(host, path, write=True)) as image:
         if image.size < size:
             raise UserError(f"{path}: too small: {image.size} bytes ({target} has {size})")
         offset = 0

@@ -10,14 +10,16 @@ import contextlib
 import functools
 import os
 
-from kvmha.backup import restore, stopped_disks
+from kvmha.backup import guest_files, restore, stopped_disks
 from kvmha.backup.run import find_params, read_definition
 from kvmha.cluster import merge
 from kvmha.cluster.adopt_evidence import libvirt_uri
 from kvmha.errors import UserError, no_such
+from kvmha.firmware.paths import parse_paths
 from kvmha.host import CommandError
-from kvmha.policy.peer_data import is_same_node
+from kvmha.nodes import own_name
 from kvmha.record import Record
+from kvmha.storage.guest_user import launcher_for
 from kvmha.tools import cib, domain_xml, libvirt, qemu_nbd, qemu_process
 
 TYPE_CHECKING = False
@@ -89,7 +91,8 @@ def _refuse_running(
         raise UserError(
             f"{guest}: runs on this node, and the cluster does not know it (virsh list); nothing was changed"
         )
-    nodes = [node.name for node in snapshot.nodes if node.is_online and not is_same_node(node.name, host.name())]
+    here = own_name(host, (node.name for node in snapshot.nodes))
+    nodes = [node.name for node in snapshot.nodes if node.is_online and node.name != here]
     if not nodes:
         return
     libvirt.import_binding()
@@ -144,10 +147,11 @@ def _open_disk(host: Host, target: str, path: str, image_format: str, size: int)
     if writer:
         raise UserError(f"{target}: {path} is in use on this node by {writer}; nothing was changed")
     try:
-        if host.kind(path) == "block device":
+        launcher = launcher_for(host, path, write=True)
+        if not launcher and host.kind(path) == "block device":
             # Refused for what is mounted or part of another device, and by DRBD where it is not primary.
             host.try_open(path, write=True, is_exclusive=True)
-        with qemu_nbd.open_image(host, path, image_format) as image:
+        with qemu_nbd.open_image(host, path, image_format, launcher) as image:
             found = image.size
     except OSError as error:
         remedy = (
@@ -161,13 +165,31 @@ def _open_disk(host: Host, target: str, path: str, image_format: str, size: int)
     return GuestDisk(target=target, path=path, image_format=image_format, size=found)
 
 
-def overwrite_disks(host: Host, restic: Restic, backup: Backup, disks: Sequence[GuestDisk]) -> None:
-    """Write a backup onto a guest's disks. Raises what ``write_disks`` raises."""
+def overwrite_disks(host: Host, restic: Restic, backup: Backup, disks: Sequence[GuestDisk]) -> list[str]:
+    """Write a backup onto a guest's disks; return what to know of its firmware. Raises what ``write_disks`` raises.
+
+    With all disks of the backup go its UEFI variables and its TPM, which may hold the keys of those disks.
+    """
+    notes = []
 
     def write(disk: GuestDisk, watch: Callable[[], None]) -> None:
         restore.restore_disk(host, restic, backup, disk.target, disk.path, disk.image_format, watch=watch)
+        if disk == disks[-1] and len(disks) == len(backup.disks):
+            notes.extend(_restore_firmware(host, restic, backup))
 
     write_disks(host, backup.guest, disks, write)
+    return notes
+
+
+def _restore_firmware(host: Host, restic: Restic, backup: Backup) -> list[str]:
+    root = cib.parse_tree(cib.query(host))
+    params, definition = find_params(root, backup.guest), read_definition(host, root, backup.guest)
+    if not parse_paths(definition):
+        return []
+    try:
+        return guest_files.restore_firmware(host, backup.guest, params, definition, restore.read_files(restic, backup))
+    except OSError as error:
+        raise CommandError((f"{error.filename}:",), f"cannot be written: {error.strerror}") from None
 
 
 def write_disks(

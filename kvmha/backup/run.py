@@ -17,6 +17,7 @@ from kvmha.cluster.facts.records import GUEST_AGENTS, definition_path
 from kvmha.errors import no_such
 from kvmha.gather.guest_identity import effective_params
 from kvmha.host import CommandError
+from kvmha.nodes import own_name
 from kvmha.policy.backup_records import BackupRecord
 from kvmha.policy.guest import GuestIdentity
 from kvmha.tools import cib, qemu_process
@@ -57,11 +58,11 @@ def back_up_guest(host: Host, settings: BackupSettings, guest: str) -> BackupRec
         result = back_up_by_peer(host, guest, identity, uri, own, cluster_files)
     if result is None:
         picture = _open_picture(host, root, repository, guest, identity, own)
-        result = host.name(), *_store_here(host, repository, guest, picture, cluster_files)
+        result = own_name(host), *_store_here(host, repository, guest, picture, cluster_files)
     node, stored, cost = result
     read, added = (f"{-(-size // MIB)} MiB" for size in (cost.bytes_read, cost.bytes_stored))
     text = f"{guest}: backed up: {read} read, {added} stored, in {host.now() - begun:.0f} s, by {node}"
-    system_log.write("kvmha", text, fields={"EVENT": "backup", "GUEST": guest, "NODE": host.name()})
+    system_log.write("kvmha", text, fields={"EVENT": "backup", "GUEST": guest, "NODE": own_name(host)})
     return BackupRecord(at=at, id=stored.id, node=node, seconds=host.now() - begun, is_frozen=stored.is_frozen)
 
 
@@ -89,7 +90,8 @@ def _open_picture(
 ) -> OpenPicture:
     """Return the context with the guest's picture, from its QEMU if that runs here. Raises UserError, CommandError."""
     if identity is None:
-        return stopped_picture(host, guest, read_definition(host, root, guest), without=own.without)
+        definition = read_definition(host, root, guest)
+        return stopped_picture(host, guest, definition, without=own.without, params=find_params(root, guest))
     bases = (
         Base(id=backup.id, checkpoint=backup.checkpoint) for backup in reversed(find_backups(repository, guest))
         if backup.uuid == identity.uuid and backup.checkpoint
@@ -135,7 +137,7 @@ def _cluster_files(host: Host, root: Element, guest: str, domain: str, is_frozen
     facts = {
         "version": FACTS_VERSION,
         "kvmha": kvmha.__version__,
-        "node": host.name(),
+        "node": own_name(host),
         "at": host.wall_clock(),
         "domain": domain,
         "frozen": is_frozen,

@@ -9,16 +9,17 @@ import contextlib
 
 from kvmha.backup import schedule
 from kvmha.backup.disk_picture import PictureError, PictureInterruptedError
-from kvmha.backup.guest_files import read_guest_files
+from kvmha.backup.guest_files import read_stopped_guest_files
 from kvmha.backup.picture import DiskPicture, GuestPicture
 from kvmha.cluster import merge
 from kvmha.host import CommandError
+from kvmha.storage.guest_user import launcher_for
 from kvmha.tools import cib, domain_xml, promotion_constraints, qemu_img, qemu_nbd
 from kvmha.tools.cib import node_status
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Callable, Iterator, Mapping
 
     from kvmha.host import Host
     from kvmha.policy.cluster_snapshot import ClusterSnapshot
@@ -69,10 +70,11 @@ def obstacle(snapshot: ClusterSnapshot, guest: str) -> str:
 
 @contextlib.contextmanager
 def stopped_picture(
-    host: Host, guest: str, definition: str, *, without: tuple[str, ...] = ()
+    host: Host, guest: str, definition: str, *, without: tuple[str, ...] = (), params: Mapping[str, str] | None = None
 ) -> Iterator[tuple[GuestPicture, Callable[[], None]]]:
     """Give a picture of a stopped guest, as ``frozen_picture`` does of a running one.
 
+    ``params`` are those of its resource, which say how the other nodes are reached.
     Raises PictureInterruptedError if the guest runs, or is started before the body has ended; CommandError.
     """
     watch = StartWatch(host, guest)
@@ -88,15 +90,16 @@ def stopped_picture(
             if not path:
                 raise PictureError(guest, f"cannot read {target}: it is no file or device of this node")
             try:
-                size = qemu_img.query_size(host, path, SIZE_LIMIT)[1]
-                uri = stack.enter_context(qemu_nbd.serve_image(host, path, image_format))
+                launcher = launcher_for(host, path, write=False)
+                size = qemu_img.query_size(host, path, SIZE_LIMIT, launcher)[1]
+                uri = stack.enter_context(qemu_nbd.serve_image(host, path, image_format, launcher))
             except CommandError as error:
                 raise PictureError(guest, f"cannot read {target} ({path}) on this node: {error}") from None
             disks.append(DiskPicture(target=target, size=size, source=uri))
         if not disks:
             raise PictureError(guest, "has no disk to back up")
         try:
-            files = read_guest_files(host, definition, is_running=False)
+            files = read_stopped_guest_files(host, guest, params or {}, definition)
         except OSError as error:
             raise PictureError(guest, f"cannot read {error.filename}: {error.strerror}") from None
         # Nobody has noted whether it was shut down or switched off.

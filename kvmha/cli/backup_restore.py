@@ -67,7 +67,7 @@ def _overwrite(args: argparse.Namespace, host: Host, restic: Restic, backup: Bac
     # While old backups are removed, this is refused before anything is written.
     restic.can_lock()
     try:
-        restore_in_place.overwrite_disks(host, restic, backup, disks)
+        notes = restore_in_place.overwrite_disks(host, restic, backup, disks)
     except (CommandError, KeyboardInterrupt):
         print(
             f"kvmha: {guest}: its disks may be half written, and the cluster keeps it stopped until they are restored: "
@@ -75,6 +75,8 @@ def _overwrite(args: argparse.Namespace, host: Host, restic: Restic, backup: Bac
             file=sys.stderr,
         )
         raise
+    for note in notes:
+        print(f"{guest}: {note}")
     print(f"{guest}: restored (pcs resource enable {guest} starts it)")
 
 

@@ -10,7 +10,7 @@ import sys
 
 from kvmha import gather
 from kvmha.cli.findings import print_report, print_rules
-from kvmha.cli.node_query import gather_own_host, own_name, query_node, read_configuration, read_facts_file
+from kvmha.cli.node_query import gather_own_host, query_node, read_configuration, read_facts_file
 from kvmha.cluster import description, facts, lint
 from kvmha.cluster.facts import LIVE, Facts, facts_from_files
 from kvmha.cluster.facts.records import definition_path
@@ -19,7 +19,8 @@ from kvmha.gather.cluster import gather_definitions, params_by_definition
 from kvmha.gather.cluster_source import list_secret_files, read_applied_description, read_text_file
 from kvmha.gather.missing_files import publish_missing_files
 from kvmha.host import CommandError
-from kvmha.record import plain
+from kvmha.nodes import own_name
+from kvmha.policy.node_facts import format_node_facts
 from kvmha.tools import cib as cib_reader
 from kvmha.tools import cluster_report, corosync_conf
 from kvmha.tools.drbd_conf import DrbdConfError
@@ -52,18 +53,20 @@ def print_facts(args: argparse.Namespace, host: Host) -> int:
         if args.publish:
             raise no_answer_error(error) from None
     configuration = read_configuration(host, None, cib)
-    own = args.node or own_name(host, configuration)
+    own = args.node or own_name(host, configuration.node_names)
     if args.publish and cib is not None:
         seen = tuple(node.replace(node=own) for node in gather_definitions(host, cib))
         publish_missing_files(host, own, cib, facts_from_files(cib=cib, nodes=seen))
         return 0
     if args.about_host:
-        print(json.dumps(plain(gather_own_host(host, own, configuration, measures=args.measure))))
+        print(
+            json.dumps(format_node_facts(gather_own_host(host, own, configuration, measures=args.measure), args.format))
+        )
         return 0
     node_facts = gather.gather_node(host, own, params_by_definition(configuration), _secret_files(configuration))
     if cib is not None:
         _try_publish(host, own, cib, facts_from_files(cib=cib, nodes=(node_facts,)))
-    values = plain(node_facts)
+    values = format_node_facts(node_facts, args.format)
     # An older kvmha on another node refuses what it does not know.
     for newer in ("secret_files", "host"):
         if not values[newer]:
@@ -140,7 +143,7 @@ def _gather_live_facts(args: argparse.Namespace, host: Host, node_facts: tuple[N
         raise cannot_read(corosync_conf.PATH, error, "run it as root on a node of the cluster") from error
     cib = cib_reader.query(host)
     configuration = read_configuration(host, conf, cib)
-    own = own_name(host, configuration)
+    own = own_name(host, configuration.node_names)
     facts_by_node = {node.node: node for node in node_facts}
     facts_by_node[own] = gather.gather_node(
         host, own, params_by_definition(configuration), _secret_files(configuration)

@@ -7,6 +7,7 @@ import sys
 from kvmha.cli.guest_add import FAILED, add_planned
 from kvmha.cli.guest_store import GuestStore
 from kvmha.errors import UserError
+from kvmha.firmware.paths import NVRAM, parse_paths
 from kvmha.guests import change, definition, first_boot, live_description, new_disk, new_guest, remove
 from kvmha.host import CommandError
 from kvmha.interruption import Interruptible
@@ -102,12 +103,15 @@ def _make_machine(host: Host, new: NewGuest, disk: NewDisk) -> str:
     """Return the definition with what stays the same at every start, and a CD drive. Raises UserError."""
     argv = virt_install.make_argv(
         new.name, memory_mib=new.memory_mib, vcpus=new.vcpus, network=new.network,
-        osinfo=new.os or DEFAULT_OS["image" if new.image else "iso"],
+        osinfo=new.os or DEFAULT_OS["image" if new.image else "iso"], firmware=new.firmware,
+        has_secure_boot=new.has_secure_boot, has_tpm=new.has_tpm,
     )  # fmt: skip
     try:
         xml = virt_install.make_definition(host, argv, disk.path, disk_format=disk.image_format, is_file=disk.is_file)
     except CommandError as error:
         raise UserError(f"{new.name}: {error} (nothing was changed)") from None
+    if new.firmware == "bios" and NVRAM in parse_paths(xml):
+        raise UserError(f"{new.name}: firmware: {new.os} needs UEFI (leave firmware out)")
     return definition.complete(host, xml)[0]
 
 

@@ -8,7 +8,6 @@ from kvmha.cli.findings import print_report, print_rules
 from kvmha.cli.node_query import (
     PEER_TIMEOUT_S,
     gather_own_host,
-    own_name,
     query_node,
     read_configuration,
     read_facts_file,
@@ -18,6 +17,7 @@ from kvmha.cluster.facts.from_files import drbd_facts
 from kvmha.cluster.lint.hosts import HOST_RULES, check_hosts
 from kvmha.errors import no_such
 from kvmha.host import CommandError
+from kvmha.nodes import own_name
 from kvmha.tools import cib as cib_reader
 from kvmha.tools import ssh
 
@@ -41,7 +41,7 @@ def check_host(args: argparse.Namespace, host: Host) -> int:
         # Without the cluster, the copy that this node has is as good for this.
         cib = cib_reader.query(host)
     configuration = read_configuration(host, None, cib)
-    own = own_name(host, configuration)
+    own = own_name(host, configuration.node_names)
     others = tuple(name.strip() for name in args.via.split(",") if name.strip())
     for name in others:
         if name not in configuration.node_names:
@@ -53,7 +53,7 @@ def check_host(args: argparse.Namespace, host: Host) -> int:
             options = ("--measure",) if args.measure else ()
             argv = ssh.argv(name, "kvmha", "cluster", "facts", "--host", "--node", name, *options)
             timeout = MEASURE_TIMEOUT_S if args.measure else PEER_TIMEOUT_S
-            nodes[name] = query_node(host, name, argv, quiet=args.json, timeout=timeout)
+            nodes[name] = query_node(host, name, argv, quiet=args.json, timeout=timeout, newer=("--format", "2"))
     reported = tuple(nodes.values())
     facts = configuration.replace(source=LIVE, nodes=reported, drbd=drbd_facts(reported))
     return print_report(check_hosts(facts), as_json=args.json)

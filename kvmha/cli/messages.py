@@ -5,6 +5,7 @@ from __future__ import annotations
 import sys
 
 from kvmha.errors import UserError
+from kvmha.nodes import own_name
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -14,13 +15,11 @@ if TYPE_CHECKING:
 
 
 def own_node(host: Host, nodes: Iterable[str]) -> str:
-    """Return the name of this host. Raises UserError where the cluster has no node of that name."""
-    name, names = host.name(), tuple(nodes)
+    """Return the cluster's name for this host. Raises UserError if it is not one of these nodes."""
+    names = tuple(nodes)
+    name = own_name(host, names)
     if name not in names:
-        raise UserError(
-            f"{name}: this host is not a node of the cluster (nodes: {', '.join(names)}; the cluster's name for it has "
-            "to be that of uname -n)"
-        )
+        raise UserError(f"{name}: this host is not a node of the cluster (nodes: {', '.join(names)})")
     return name
 
 

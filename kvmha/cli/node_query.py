@@ -13,7 +13,7 @@ from kvmha.errors import UserError, cannot_read
 from kvmha.gather.host_facts import gather_host
 from kvmha.host import CommandError
 from kvmha.policy.node_facts import NodeFacts, parse_node_facts
-from kvmha.tools import corosync_conf, ip_address
+from kvmha.tools import corosync_conf
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -21,6 +21,8 @@ if TYPE_CHECKING:
 
 PEER_TIMEOUT_S = 60.0
 """Seconds for a node to report its facts: a dozen commands there, and ssh."""
+
+USAGE_ERROR = 2
 
 
 def read_configuration(host: Host, conf: str | None, cib: str | None) -> Facts:
@@ -33,18 +35,6 @@ def read_configuration(host: Host, conf: str | None, cib: str | None) -> Facts:
     return facts_from_files(conf=conf, cib=cib)
 
 
-def own_name(host: Host, configuration: Facts) -> str:
-    """Return this node's name in the cluster, by its addresses; else the host's name."""
-    try:
-        own_addresses = {interface.address for interface in ip_address.query_addresses(host, timeout=gather.TIMEOUT)}
-    except (CommandError, ValueError):
-        own_addresses = set()
-    for node in configuration.ring.nodes if configuration.ring is not None else ():
-        if own_addresses & {address for _, address in node.addresses}:
-            return node.name
-    return host.name()
-
-
 def gather_own_host(host: Host, name: str, configuration: Facts, *, measures: bool) -> NodeFacts:
     """Return what this host tells for ``kvmha host check``, with the drills that were run from it."""
     node = gather_host(host, name, configuration, measures=measures)
@@ -53,13 +43,18 @@ def gather_own_host(host: Host, name: str, configuration: Facts, *, measures: bo
 
 
 def query_node(
-    host: Host, name: str, argv: tuple[str, ...], *, quiet: bool, timeout: float = PEER_TIMEOUT_S
-) -> NodeFacts:
-    """Return the facts of another node, which this command prints; if it cannot be reached, each is unknown."""
+    host: Host, name: str, argv: tuple[str, ...], *, quiet: bool, timeout: float = PEER_TIMEOUT_S,
+    newer: tuple[str, ...] = (),
+) -> NodeFacts:  # fmt: skip
+    """Return the facts of another node, which this command prints; if it cannot be reached, each is unknown.
+
+    ``newer`` are options that the kvmha of that node may not have yet.
+    """
     if not quiet:
         print(f"gathering the facts of {name}", file=sys.stderr)
     try:
-        return parse_node_facts(json.loads(host.run(*argv, timeout=timeout).out))
+        done = host.run(*argv, *newer, timeout=timeout, ok=(0, USAGE_ERROR) if newer else (0,))
+        return parse_node_facts(json.loads((done if done.rc == 0 else host.run(*argv, timeout=timeout)).out))
     except CommandError as error:
         reason = str(error)
     except (KeyError, TypeError, ValueError):

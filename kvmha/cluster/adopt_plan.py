@@ -6,8 +6,9 @@ import difflib
 
 from kvmha.cluster import adopt_parameters, adopt_utilization
 from kvmha.errors import UserError
+from kvmha.policy import firmware_copies
 from kvmha.record import Record
-from kvmha.tools.cib import editor
+from kvmha.tools.cib import editor, own_properties
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -223,6 +224,9 @@ def replace_agents(root: Element, plan: AdoptPlan) -> None:
     for swap in plan.swaps:
         _set_agent(root, swap.resource, swap.new_agent, swap.new_params, swap.monitor)
         _set_utilization(root, swap, swap.new_utilization)
+        if plan.direction == TO_SHELL:
+            # The shell agent makes no copies, so the record would name an outdated one as the newest.
+            own_properties.remove(root, firmware_copies.BLOCK, firmware_copies.property_name(swap.resource))
 
 
 def restore_agents(root: Element, plan: AdoptPlan) -> None:

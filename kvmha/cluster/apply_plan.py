@@ -125,7 +125,7 @@ def differing_files(host: Host, wanted: WantedCluster) -> tuple[str, ...]:
         file.path
         for file in node_files.list_node_files(wanted.description)
         if file.source.startswith(node_files.NAMED_BY_RESOURCES)
-        and not (host.exists(file.path) and host.read(file.path) == rendered[file.source])
+        and not (host.exists(file.path) and node_files.is_installed(host.read(file.path), rendered[file.source]))
     )
 
 

@@ -6,6 +6,7 @@ node.sh is generated from this table.
 from __future__ import annotations
 
 import math
+import re
 
 from kvmha.cluster.configuration.settings import sbd_delay_start_s
 from kvmha.policy.migrated_guest import PROBE_FOLDER
@@ -54,6 +55,11 @@ def list_node_files(description: ClusterDescription) -> tuple[NodeFile, ...]:
         *_system_files(description),
         *_service_files(description),
     )
+
+
+def is_installed(installed: str, rendered: str) -> bool:
+    """Tell whether a node's file is the rendered one, but for the host's name that node.sh adds to a DRBD resource."""
+    return re.sub(r"(?m)^(    on \S+) \S+ \{$", r"\1 {", installed) == rendered
 
 
 def _same_named_file(source: str, path: str, **more: Any) -> NodeFile:
@@ -123,7 +129,7 @@ def _time_files(description: ClusterDescription) -> Iterator[NodeFile]:
     for node in description.nodes:
         yield _same_named_file(f"chrony/{node.name}.conf", "/etc/chrony/conf.d/kvmha.conf",
                     template="chrony/kvmha.conf", words={"node": node}, node=node.name,
-                    condition=f'[ "$(uname -n)" = {node.name} ]',
+                    condition=f"is_here {node.name}",
                     after=(("systemctl", "try-restart", "chrony"),))  # fmt: skip
 
 

@@ -7,6 +7,7 @@ import os
 import select
 
 from kvmha.host import CommandError
+from kvmha.nodes import own_name
 from kvmha.record import Record
 from kvmha.tools import ssh
 
@@ -37,9 +38,9 @@ class NodeReadiness(Record):
 class NodeAccess:
     """Runs commands on the nodes of the cluster."""
 
-    def __init__(self, host: Host, here: str) -> None:
+    def __init__(self, host: Host, here: str = "") -> None:
         self.host = host
-        self.here = here
+        self.here = here or own_name(host)
 
     def argv(self, node: str, *words: str) -> tuple[str, ...]:
         """Return the command line that runs a command on a node."""

@@ -6,7 +6,7 @@ from kvmha.gather import query_kept_definitions, read_drbd_conf, try_query
 from kvmha.gather.cluster import params_by_definition
 from kvmha.gather.host_memory import gather_guest_memory, gather_huge_pages
 from kvmha.gather.host_network import gather_bonds, gather_paths
-from kvmha.gather.host_storage import gather_guest_disks, read_definitions
+from kvmha.gather.host_storage import gather_guest_disks, mark_refused_disks, read_definitions
 from kvmha.gather.write_latency import measure_write_latency
 from kvmha.policy.host_facts import HostFacts, Stall
 from kvmha.policy.node_facts import NodeFacts
@@ -59,7 +59,7 @@ def gather_host(host: Host, node: str, configuration: Facts, *, measures: bool =
         uname=host.name(),
         drbd=query("drbd", lambda: read_drbd_conf(host)),
         host=HostFacts(
-            disks=disks,
+            disks=disks and mark_refused_disks(host, disks),
             running=None if "running" in why_unknown else tuple(sorted(pids)),
             guest_memory=query(
                 "guest_memory", lambda: _bounded(host, lambda: gather_guest_memory(host, pids, len(numa_nodes or ())))

@@ -1,7 +1,7 @@
 """What the disks of the guests stand on, down to what can be away: multipath, iSCSI, Fibre Channel, NFS.
 
 Invariant: no look at a file system whose server may be away, and no I/O on any disk. Paths are followed by hand, and
-what is on such a file system is known by its mount alone.
+what is on such a file system is known by its mount alone. Only ``mark_refused_disks`` opens a file, for a bounded time.
 """
 
 from __future__ import annotations
@@ -10,7 +10,9 @@ import functools
 
 from kvmha.host import CommandError, CommandTimeout
 from kvmha.policy.host_facts import DRBD, MULTIPATH, NFS, OTHER, GuestDisk, StorageLayer, nfs_soft_wait_s
-from kvmha.tools import block_device, domain_disks, mountinfo, multipathd
+from kvmha.storage import locks
+from kvmha.storage.guest_user import is_refused_to_root
+from kvmha.tools import block_device, domain_disks, mountinfo, multipathd, security_modules
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -28,9 +30,6 @@ DEFINITION_LIMIT = 5.0
 """Seconds for all definitions; they may be on a file system whose server is away."""
 
 MULTIPATHD_LIMIT = 10.0
-
-MAX_LINKS = 40
-"""Symbolic links in one path, as the kernel has it (path_resolution(7))."""
 
 
 def read_definitions(
@@ -53,7 +52,7 @@ def read_definitions(
 
 def gather_guest_disks(host: Host, texts: Mapping[str, str], reasons: Mapping[str, str]) -> tuple[GuestDisk, ...]:
     """Return the disks of the guests with these definitions, as ``read_definitions`` returns them."""
-    mounts = mountinfo.parse(host.read(mountinfo.PATH))
+    mounts = mountinfo.read(host)
     find_maps = functools.lru_cache(maxsize=None)(lambda: _query_maps(host))
     disks = [GuestDisk(definition=path, target="", why_unknown=f"{path}: {reason}") for path, reason in reasons.items()]
     for path, text in texts.items():
@@ -64,6 +63,14 @@ def gather_guest_disks(host: Host, texts: Mapping[str, str], reasons: Mapping[st
             continue
         disks += [_guest_disk(host, path, disk, mounts, find_maps) for disk in defined]
     return tuple(disks)
+
+
+def mark_refused_disks(host: Host, disks: Sequence[GuestDisk]) -> tuple[GuestDisk, ...]:
+    """Return the disks with whether their NFS servers refuse them to root; a server that is away refuses nothing."""
+    paths = sorted({disk.source for disk in disks if any(layer.kind == NFS for layer in disk.layers)})
+    calls = [functools.partial(is_refused_to_root, host, path, write=True) for path in paths]
+    answers = dict(zip(paths, host.call_in_parallel(calls, what="storage", timeout=DEFINITION_LIMIT)))
+    return tuple(disk.replace(is_refused_to_root=answers.get(disk.source) is True) for disk in disks)
 
 
 def _guest_disk(
@@ -88,9 +95,13 @@ def _find_layers(
     host: Host, path: str, mounts: Sequence[Mount], find_maps: Callable[[], _Maps]
 ) -> Iterator[StorageLayer]:
     """Yield what may be away below a file or a device. Raises OSError."""
-    real, mount = resolve_path(host, path, mounts)
+    real, mount = mountinfo.resolve_path(host, path, mounts)
     if mount is not None and mount.may_hang:
-        yield _file_system_layer(mount)
+        yield _file_system_layer(mount).replace(
+            lock_s=locks.mount_lock_s(host, mount),
+            has_endless_locks=locks.has_endless_locks(mount),
+            missing_boolean=security_modules.missing_boolean(host, mount.type),
+        )
         return
     if host.kind(real) == "block device":
         number = host.device_number(real)
@@ -118,29 +129,6 @@ def _find_layers(
                 is_endless=transport.is_endless,
                 setting=transport.setting,
             )
-
-
-def resolve_path(host: Host, path: str, mounts: Sequence[Mount]) -> tuple[str, Mount | None]:
-    """Return a path without symbolic links, and its mount; not followed further where a look might hang."""
-    parts, real, links = path.split("/")[::-1], "", 0
-    while parts:
-        part = parts.pop()
-        if part in ("", "."):
-            continue
-        if part == "..":
-            real = real.rpartition("/")[0]
-            continue
-        mount = mountinfo.mount_of(mounts, f"{real}/{part}")
-        if mount is not None and mount.may_hang:
-            return "/".join((real, part, *parts[::-1])), mount
-        link = host.link(f"{real}/{part}")
-        links += bool(link)
-        if not link or links > MAX_LINKS:
-            real = f"{real}/{part}"
-            continue
-        real = "" if link.startswith("/") else real
-        parts += link.split("/")[::-1]
-    return real or "/", mountinfo.mount_of(mounts, real or "/")
 
 
 def _file_system_layer(mount: Mount) -> StorageLayer:

@@ -5,8 +5,11 @@ from __future__ import annotations
 import functools
 import os
 
+from kvmha.cluster.facts.records import definition_path
+from kvmha.firmware.paths import parse_paths
 from kvmha.host import CommandTimeout
-from kvmha.policy import start_files
+from kvmha.policy import firmware_copies, start_files
+from kvmha.storage.locks import guest_lock_s
 from kvmha.tools import cib as cib_reader
 from kvmha.tools import domain_xml, qemu_img
 from kvmha.tools.cib import node_status
@@ -42,7 +45,7 @@ def add_missing_files(
     the cluster keeps.
     """
     calls = [
-        functools.partial(_missing_files, host, each.path, guests.get(each.path, {}), (kept or {}).get(each.path))
+        functools.partial(_check_files, host, each.path, guests.get(each.path, {}), (kept or {}).get(each.path))
         for each in definitions
         if not each.error
     ]
@@ -51,21 +54,23 @@ def add_missing_files(
     )
     completed = []
     for each in definitions:
-        answer = answers.get(each.path, each.missing)
+        answer = answers.get(each.path, (each.missing, 0))
         if isinstance(answer, CommandTimeout):
-            answer = (f"its storage ({answer})",)
-        completed.append(each if isinstance(answer, BaseException) else each.replace(missing=answer))
+            answer = (f"its storage ({answer})",), 0
+        completed.append(
+            each if isinstance(answer, BaseException) else each.replace(missing=answer[0], lock_s=answer[1])
+        )
     return tuple(completed)
 
 
-def _missing_files(host: Host, path: str, params: Mapping[str, str], kept: bytes | None) -> tuple[str, ...]:
-    """Return the files without which the guest of a definition does not start, and that are not here."""
+def _check_files(host: Host, path: str, params: Mapping[str, str], kept: bytes | None) -> tuple[tuple[str, ...], int]:
+    """Return the files that a guest needs for a start and that are not here, and how long its others stay locked."""
     xml = (kept or host.read_bytes(path)).decode(errors="replace")
     base = params.get("backingfile", "")
     # The start makes the image on top of it.
     made = qemu_img.overlay_path(path) if base else ""
-    return find_missing_files(host, xml, base, params.get("snapshot", ""), *params.get("copyindirs", "").split(),
-                              made=made)  # fmt: skip
+    others = (params.get("snapshot", ""), *params.get("copyindirs", "").split())
+    return find_missing_files(host, xml, base, *others, made=made), guest_lock_s(host, xml, parse_paths(xml).values())
 
 
 def find_missing_files(host: Host, xml: str, base: str = "", *others: str, made: str = "") -> tuple[str, ...]:
@@ -110,8 +115,20 @@ def _missing_backing_files(host: Host, path: str) -> Iterator[str]:
 
 def publish_missing_files(host: Host, node: str, cib: str, facts: Facts) -> None:
     """Write what ``facts`` say of this node into its attribute, unless the live ``cib`` has it. Raises CommandError."""
-    missing = {guest.id: guest.missing[node] for guest in facts.guests if node in guest.missing}
+    looked_at = {definition.path: definition for own in facts.nodes for definition in own.definitions or ()}
+    paths = {guest.id: definition_path(guest.resource.params) for guest in facts.guests}
+    missing = {
+        # The record of the firmware's copies says that itself, and is never an hour behind.
+        guest.id: tuple(file for file in guest.missing[node] if file != firmware_copies.MISSING)
+        for guest in facts.guests
+        if node in guest.missing
+    }
     attributes = node_status.transient_attributes(cib_reader.parse_tree(cib)).get(node, {})
     text = start_files.renew_report(attributes.get(start_files.ATTRIBUTE, ""), missing, now=host.wall_clock())
     if text:
         Attribute.named(start_files.ATTRIBUTE).write(host, text, timeout=CLUSTER_LIMIT)
+    times = start_files.format_lock_times(
+        {name: looked_at[path].lock_s for name, path in paths.items() if path in looked_at}
+    )
+    if times != attributes.get(start_files.LOCKS_ATTRIBUTE, ""):
+        Attribute.named(start_files.LOCKS_ATTRIBUTE).write(host, times, timeout=CLUSTER_LIMIT)

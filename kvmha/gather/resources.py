@@ -108,15 +108,23 @@ def _resource(
         needs=needs,
         missing=guest.missing if guest is not None else {},
         disks=disks.get(resource.id, ()),
-        start_s=took.get((resource.id, "start")),
+        start_s=_start_duration(took.get((resource.id, "start")), guest),
         stop_s=took.get((resource.id, "stop")),
         start_timeout_s=_timeout(facts, full, "start"),
         stop_timeout_s=_timeout(facts, full, "stop"),
         boot_s=guest.boot_s if guest is not None else None,
         limit_s=guest.recovery_limit_s if guest is not None else None,
         dirty_mib_s=guest.dirty_mib_s if guest is not None else None,
+        lock_s=guest.lock_s if guest is not None else 0.0,
+        firmware=guest.firmware if guest is not None else None,
         refuses_second_copy=full.agent == GUEST_AGENT and is_true(full.params.get("peer_check", "true")),
     )
+
+
+def _start_duration(measured_s: float | None, guest: GuestFacts | None) -> float | None:
+    """Return what the last start took, unless it may have waited for a lost node's locks: those count apart."""
+    has_waited = guest is not None and 0 < guest.lock_s / 3 < (measured_s or 0.0)
+    return None if has_waited else measured_s
 
 
 def _requirements(cib: Cib, resource: Resource, full: Resource, dependencies: Dependencies) -> dict[str, Any]:

@@ -3,15 +3,18 @@
 from __future__ import annotations
 
 from kvmha.cluster import stored_description
+from kvmha.cluster.configuration.resources import allowed_lock_s
 from kvmha.cluster.facts.records import GUEST_AGENT, GUEST_AGENTS
 from kvmha.cluster.fields import Guest
 from kvmha.cluster.fields.resources import GUEST
 from kvmha.cluster.guest_sizes import drbd_resource
 from kvmha.cluster.yaml_reader import defaults
 from kvmha.errors import UserError, no_such
+from kvmha.firmware.paths import parse_paths
 from kvmha.guests import definition as definitions
 from kvmha.guests import guest_fields, live_description, resource_change
 from kvmha.record import Record
+from kvmha.storage.locks import guest_lock_s
 from kvmha.tools import cib, domain_xml, graphics_passwords, guest_definitions
 from kvmha.tools.cib import guest_definitions as cib_definitions
 
@@ -168,7 +171,11 @@ def _plan(
     text, passwords = graphics_passwords.take_out(new.xml)
     text, notes = definitions.complete(host, text, previous.xml if previous is not None else "")
     new = definitions.parse(text, source)
-    guest = guest_fields.parse_guest(description, _with_disks(own, new, description), assignments)
+    own = _with_disks(own, new, description)
+    lock_s = guest_lock_s(host, text, parse_paths(text).values())
+    if lock_s > allowed_lock_s(own) and not any(field.startswith("lock_time=") for field in assignments):
+        assignments = (*assignments, f"lock_time={lock_s}")
+    guest = guest_fields.parse_guest(description, own, assignments)
     _refuse_other_size(new, guest)
     stored = previous
     if previous is None or (previous.xml, dict(previous.passwords)) != (text, passwords):

@@ -13,5 +13,8 @@ EXPECTED = {
     "user-data": "the path of a file for cloud-init",
     "network-config": "the path of a file for cloud-init with the guest's addresses",
     "os": "a name that virt-install --osinfo list prints, such as debian12",
+    "firmware": "bios or uefi",
+    "secure-boot": "true or false",
+    "tpm": "true or false",
 }
 """The fields that become the guest's machine, and what is right for each."""

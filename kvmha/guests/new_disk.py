@@ -10,9 +10,10 @@ from kvmha.cluster.resource_ids import drbd_primary_id
 from kvmha.errors import UserError, cannot_read, no_such
 from kvmha.guests import definition as definitions
 from kvmha.host import CommandError
-from kvmha.policy.peer_data import is_same_node
+from kvmha.nodes import own_name
 from kvmha.record import Record
-from kvmha.tools import qemu_img
+from kvmha.storage import guest_user
+from kvmha.tools import mountinfo, qemu_img
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -46,6 +47,8 @@ class NewDisk(Record):
     """Bytes."""
     is_file: bool
     is_there: bool
+    launcher: tuple[str, ...] = ()
+    """What stands before commands that write it, if its server refuses it to root."""
 
 
 def find_disk(
@@ -82,11 +85,12 @@ def find_disk(
         _refuse_used_device(host, new, path)
     if not is_overwritten and (is_file or host.read_bytes(path, HEAD_BYTES).strip(b"\0")):
         raise UserError(f"{new.name}: disk: {path} is not empty (--overwrite deletes what is on it)")
-    _, size = _query_image(host, new.name, "disk", path)
+    launcher = guest_user.launcher_for(host, path, write=True)
+    _, size = _query_image(host, new.name, "disk", path, launcher)
     size = (new.size or max(size, needed)) if is_file else size
     _refuse_larger_image(new, needed, size)
     return NewDisk(path=path, image_format=_format(path) if is_file else "raw", size=size, is_file=is_file,
-                   is_there=True)  # fmt: skip
+                   is_there=True, launcher=launcher)  # fmt: skip
 
 
 def _known_disks(
@@ -106,9 +110,9 @@ def _known_disks(
 def _refuse_other_primary(host: Host, name: str, resource: str, status: ClusterStatus) -> None:
     primary = status.resource(drbd_primary_id(resource))
     nodes = primary.nodes if primary is not None else ()
-    if not any(is_same_node(node, host.name()) for node in nodes):
+    if own_name(host, nodes) not in nodes:
         remedy = f"run the command there: ssh {nodes[0]}" if nodes else "see kvmha drbd status"
-        where = f"on {nodes[0]}, not on {host.name()}" if nodes else "on no node"
+        where = f"on {nodes[0]}, not on {own_name(host)}" if nodes else "on no node"
         raise UserError(f"{name}: disk: DRBD resource {resource} is Primary {where} ({remedy})")
 
 
@@ -130,7 +134,31 @@ def _new_file(host: Host, new: NewGuest, path: str, needed: int) -> NewDisk:
     if not size:
         raise UserError(f"{new.name}: size: missing, and {path} is a new file (expected size=, such as 80G)")
     _refuse_larger_image(new, needed, size)
-    return NewDisk(path=path, image_format=_format(path), size=size, is_file=True, is_there=False)
+    return NewDisk(path=path, image_format=_format(path), size=size, is_file=True, is_there=False,
+                   launcher=_find_launcher(host, new.name, folder))  # fmt: skip
+
+
+def _find_launcher(host: Host, name: str, folder: str) -> tuple[str, ...]:
+    """Return what makes a new file one that QEMU can open: on a server with root_squash, libvirt cannot give it one."""
+    mount, user = mountinfo.resolve_path(host, folder, mountinfo.read(host))[1], guest_user.find_guest_user(host)
+    if mount is None or not mount.may_hang or not user.uid:
+        return ()
+    probe = f"{folder}/.kvmha-{os.getpid()}"
+    try:
+        host.write(probe, "")
+        is_squashed = host.mode_and_owner(probe)[1] != 0
+        host.remove(probe)
+    except OSError:
+        is_squashed = True
+    if is_squashed and not _passes_test(host, user, "-w", folder):
+        raise UserError(f"{name}: disk: neither root nor {user.name} may make a file for QEMU in {folder} (on its "
+                        f"server: chown {user.uid}:{user.gid})")  # fmt: skip
+    return user.server_launcher if is_squashed else ()
+
+
+def _passes_test(host: Host, user: guest_user.GuestUser, condition: str, path: str) -> bool:
+    """Tell whether test(1) succeeds as the user of QEMU."""
+    return host.run(*user.launcher, "test", condition, path, timeout=INFO_TIMEOUT_S, ok=(0, 1)).rc == 0
 
 
 def _format(path: str) -> str:
@@ -153,6 +181,11 @@ def _image_size(host: Host, new: NewGuest) -> int:
     if new.iso:
         if head[ISO_OFFSET:] != ISO_SIGNATURE:
             raise UserError(f"{new.name}: iso: {path} is not an ISO image (expected that of an installer)")
+        # libvirt gives QEMU the file, and not the folders above it.
+        user = guest_user.find_guest_user(host)
+        if user.uid and not _passes_test(host, user, "-e", path):
+            problem = f"QEMU runs as {user.name}, who may not enter {os.path.dirname(os.path.abspath(path))}"
+            raise UserError(f"{new.name}: iso: {problem} (move the file to /var/lib/libvirt/images)")
         return 0
     image_format, size = _query_image(host, new.name, "image", path)
     if image_format == "raw" and head[510:512] != BOOT_SIGNATURE:
@@ -160,9 +193,9 @@ def _image_size(host: Host, new: NewGuest) -> int:
     return size
 
 
-def _query_image(host: Host, name: str, field: str, path: str) -> tuple[str, int]:
+def _query_image(host: Host, name: str, field: str, path: str, launcher: tuple[str, ...] = ()) -> tuple[str, int]:
     try:
-        return qemu_img.query_size(host, path, timeout=INFO_TIMEOUT_S)
+        return qemu_img.query_size(host, path, INFO_TIMEOUT_S, launcher)
     except CommandError as error:
         raise UserError(f"{name}: {field}: {error}") from None
 
@@ -173,18 +206,34 @@ def reserve(host: Host, disk: NewDisk) -> Iterator[None]:
     if disk.is_there:
         yield
         return
-    host.run(*qemu_img.create_argv(disk.path, disk.image_format, disk.size), timeout=INFO_TIMEOUT_S)
+    _create(host, disk)
     try:
         yield
     except BaseException:
-        host.remove(disk.path)
+        if disk.launcher:
+            host.run(*disk.launcher, "rm", "-f", "--", disk.path, timeout=INFO_TIMEOUT_S, ok=None)
+        else:
+            host.remove(disk.path)
         raise
 
 
 def fill(host: Host, disk: NewDisk, image: str) -> None:
     """Put an image on the disk, or nothing. Raises CommandError."""
     if disk.is_file and disk.is_there:
-        host.run(*qemu_img.create_argv(disk.path, disk.image_format, disk.size), timeout=INFO_TIMEOUT_S)
+        _create(host, disk)
     if image:
-        argv = qemu_img.copy_argv(image, disk.path, disk.image_format, is_empty=disk.is_file)
-        host.run(*argv, timeout=COPY_TIMEOUT_S)
+        argv = qemu_img.copy_argv(image, disk.path, disk.image_format, is_empty=_is_empty(host, disk, image))
+        host.run(*disk.launcher, *argv, timeout=COPY_TIMEOUT_S)
+
+
+def _create(host: Host, disk: NewDisk) -> None:
+    host.run(*disk.launcher, *qemu_img.create_argv(disk.path, disk.image_format, disk.size), timeout=INFO_TIMEOUT_S)
+
+
+def _is_empty(host: Host, disk: NewDisk, image: str) -> bool:
+    """Tell whether the disk is zero wherever the image will be: zeros that are written fill a thin volume."""
+    if disk.is_file:
+        return True
+    size = qemu_img.query_size(host, image, INFO_TIMEOUT_S)[1]
+    argv = ("cmp", "--silent", f"--bytes={size}", "/dev/zero", disk.path)
+    return host.run(*argv, timeout=COPY_TIMEOUT_S, ok=(0, 1)).rc == 0

@@ -23,6 +23,8 @@ SIZE = re.compile(r"([1-9][0-9]{0,5})([MGT])")
 
 UNITS = {"M": 1 << 20, "G": 1 << 30, "T": 1 << 40}
 
+BOOLEANS = {"true": True, "yes": True, "on": True, "false": False, "no": False, "off": False}
+
 
 class NewGuest(Record):
     """A guest that is to be made."""
@@ -41,6 +43,10 @@ class NewGuest(Record):
     os: str
     fields: tuple[str, ...]
     """The arguments that are fields of cluster.yaml."""
+    firmware: str = ""
+    """bios or uefi; empty, like None for the next two, leaves it to what the operating system needs."""
+    has_secure_boot: bool | None = None
+    has_tpm: bool | None = None
 
     @property
     def has_seed(self) -> bool:
@@ -57,7 +63,8 @@ def parse(name: str, assignments: Iterable[str]) -> NewGuest:
     values: dict[str, str] = {}
     fields = []
     for assignment in assignments:
-        field, _, value = assignment.partition("=")
+        field, equals, value = assignment.partition("=")
+        value = "true" if not equals and field in ("secure-boot", "tpm") else value
         if field not in EXPECTED and field.partition(".")[0] not in OF_CLUSTER_YAML:
             raise no_such("field", field, (*EXPECTED, *OF_CLUSTER_YAML), option=name)
         if not value:
@@ -70,7 +77,14 @@ def parse(name: str, assignments: Iterable[str]) -> NewGuest:
     size = SIZE.fullmatch(values.get("size", "1M"))
     if size is None:
         raise _not_valid(name, "size", values["size"])
+    firmware, has_secure_boot = values.get("firmware", ""), _boolean(name, "secure-boot", values)
+    if firmware not in ("", "bios", "uefi"):
+        raise _not_valid(name, "firmware", firmware)
+    if firmware == "bios" and has_secure_boot:
+        raise UserError(f"{name}: secure-boot: not with firmware=bios (expected firmware=uefi)")
     return NewGuest(
+        firmware="uefi" if has_secure_boot else firmware, has_secure_boot=has_secure_boot,
+        has_tpm=_boolean(name, "tpm", values),
         name=name, memory_mib=_number(name, "memory", values), vcpus=_number(name, "vcpu", values),
         disk=values["disk"], network=values["network"], image=values.get("image", ""), iso=values.get("iso", ""),
         size=int(size[1]) * UNITS[size[2]] if "size" in values else None, user_data=values.get("user-data", ""),
@@ -95,6 +109,12 @@ def _number(name: str, field: str, values: dict[str, str]) -> int:
     if not (text.isascii() and text.isdecimal() and 0 < int(text) < 1 << 31):
         raise _not_valid(name, field, text)
     return int(text)
+
+
+def _boolean(name: str, field: str, values: dict[str, str]) -> bool | None:
+    if field in values and values[field].lower() not in BOOLEANS:
+        raise _not_valid(name, field, values[field])
+    return BOOLEANS.get(values.get(field, "").lower())
 
 
 def _not_valid(name: str, field: str, text: str) -> UserError:

@@ -6,9 +6,11 @@ from kvmha.cluster import merge, stored_description
 from kvmha.errors import UserError
 from kvmha.guests import live_description, overview, resource_change, safety
 from kvmha.guests.change import find_guest, read_definitions
+from kvmha.policy import firmware_copies
 from kvmha.record import Record
 from kvmha.tools import cib, crm_resource, graphics_passwords
 from kvmha.tools.cib import guest_definitions as cib_definitions
+from kvmha.tools.cib import own_properties
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -57,6 +59,7 @@ def remove_guest(host: Host, name: str, described: ClusterDescription | None) ->
         base = live_description.describe(host, live) if described is None else described
         before = live_description.with_live_guests(base, live)
         resource_change.apply_change(root, name, before, resource_change.without_guest(before, name))
+        own_properties.remove(root, firmware_copies.BLOCK, firmware_copies.property_name(name))
         removed[:] = resource_change.remove_resource(root, name)
         stored_description.remove_guest(root, name)
 

@@ -11,6 +11,7 @@ from http.server import BaseHTTPRequestHandler
 from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.metrics.samples import CONTENT_TYPE
+from kvmha.nodes import find_own_section
 from kvmha.tools import corosync_conf
 
 TYPE_CHECKING = False
@@ -33,7 +34,7 @@ def management_address(host: Host) -> str:
     """Return this node's address on the cluster's first link. Raises UserError."""
     remedy = "give the address with --serve ADDRESS"
     try:
-        node = corosync_conf.find_own_node(host)
+        node = find_own_section(host)
     except (OSError, corosync_conf.CorosyncConfError) as error:
         raise UserError(f"{corosync_conf.PATH}: cannot read: {error} ({remedy})") from None
     address = node.value("ring0_addr") if node is not None else ""

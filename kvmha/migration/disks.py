@@ -92,8 +92,8 @@ def _disk_paths(xml: str) -> list[tuple[str, bool]]:
     read_only_by_path = {
         disk.path: disk.is_read_only for disk in needs.disks if disk.path and disk.kind in ("file", "block")
     }
-    nvram = domain_xml.parse_nvram(xml)
-    return list({**read_only_by_path, **({nvram: False} if nvram else {})}.items())
+    # UEFI variables and the TPM follow the guest by themselves.
+    return list(read_only_by_path.items())
 
 
 def _gather_file(context: MigrationContext, path: str, *, is_read_only: bool) -> DiskFile:

@@ -154,6 +154,8 @@ def _ends(
         # What has moved away is stopped where it was in no time: there is nothing left to stop.
         is_gone = action.operation == "stop" and (action.resource, action.node) in moving
         end = start_time.plus(TimeRange(least_s=BRIEF_S, usual_s=BRIEF_S, most_s=takes.most_s) if is_gone else takes)
+        if action.operation == "start" and resource is not None and fencings.keys() & set(resource.nodes):
+            end = timing.wait_for_locks(start_time, takes, resource.lock_s)
         if action.operation == "migrate_to":
             queue.append(end)
             queue.sort(key=lambda when: when.usual_s)

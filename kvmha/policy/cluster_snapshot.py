@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 
+from kvmha.policy.firmware_copies import FirmwareRecord
 from kvmha.record import Record
 
 TYPE_CHECKING = False
@@ -151,6 +152,10 @@ class Resource(Record):
     limit_s: float | None = None
     """How long it may be away, by the description."""
     dirty_mib_s: float | None = None
+    lock_s: float = 0.0
+    """How long a server keeps a guest's disks locked after the death of its node."""
+    firmware: FirmwareRecord | None = None
+    """Which nodes have a guest's UEFI variables and TPM."""
 
     @property
     def is_wanted(self) -> bool:

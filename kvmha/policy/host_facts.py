@@ -38,6 +38,12 @@ class StorageLayer(Record):
     """Multipath: the paths that work."""
     cards: tuple[str, ...] = ()
     """Multipath: the host's adapters that these paths go through."""
+    lock_s: int = 0
+    """File systems: how long the server keeps the locks of a node that has died."""
+    has_endless_locks: bool = False
+    """NFS 3: it keeps them until that node has booted."""
+    missing_boolean: str = ""
+    """File systems: the boolean without which SELinux keeps guests from it."""
 
 
 class GuestDisk(Record):
@@ -55,6 +61,8 @@ class GuestDisk(Record):
     """Empty for a disk of the host itself."""
     why_unknown: str = ""
     """Why it is not known what the disk is on."""
+    is_refused_to_root: bool = False
+    """Its server has root_squash."""
 
 
 class StorageWait(Record):
@@ -166,32 +174,35 @@ def parse_host_facts(values: Mapping[str, Any]) -> HostFacts:
         "disks": _parse_disk, "guest_memory": _parse_guest_memory, "huge_pages": HugePagePool, "paths": PeerPath,
         "bonds": _parse_bond, "stalls": Stall, "write_latency": WriteLatency,
     }  # fmt: skip
-    return HostFacts(**_parse_fields(values, inner))
+    return HostFacts(**_parse_fields(HostFacts, values, inner))
 
 
 def _parse_disk(**values: Any) -> GuestDisk:
-    return GuestDisk(**_parse_fields(values, {"layers": _parse_layer}))
+    return GuestDisk(**_parse_fields(GuestDisk, values, {"layers": _parse_layer}))
 
 
 def _parse_guest_memory(**values: Any) -> GuestMemory:
-    return GuestMemory(**_parse_fields(values, {}))
+    return GuestMemory(**_parse_fields(GuestMemory, values, {}))
 
 
 def _parse_bond(**values: Any) -> Bond:
-    return Bond(**_parse_fields(values, {}))
+    return Bond(**_parse_fields(Bond, values, {}))
 
 
 def _parse_layer(**values: Any) -> StorageLayer:
-    return StorageLayer(**_parse_fields(values, {}))
+    return StorageLayer(**_parse_fields(StorageLayer, values, {}))
 
 
-def _parse_fields(values: Mapping[str, Any], inner: Mapping[str, Callable[..., Any]]) -> dict[str, Any]:
-    """Return fields with tuples in place of lists, and with records in those that ``inner`` names."""
+def _parse_fields(
+    kind: type[Record], values: Mapping[str, Any], inner: Mapping[str, Callable[..., Any]]
+) -> dict[str, Any]:
+    """Return the fields that a kind has, with tuples for lists, and records in those that ``inner`` names."""
     return {
         name: tuple(inner[name](**item) if name in inner else item for item in value)
         if isinstance(value, list)
         else value
         for name, value in values.items()
+        if name in kind._fields
     }
 
 

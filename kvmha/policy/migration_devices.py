@@ -76,9 +76,8 @@ DEVICE_EFFECTS = {
     "filesystem-9p": (FORBIDS, "is a folder of its host, passed through (9p)"),
     "filesystem-virtiofs": (FORBIDS, "is a folder of its host, passed through (virtiofs)"),
     "tpm-passthrough": (RULES_OUT, "is the TPM of its host"),
-    "tpm-emulated": (DEPENDS, "its state moves with the guest, and a cold start on the target has an empty one "
-                     "unless its folder is shared"),
-    "nvram": (DEPENDS, "is moved live with the guest, and must be reachable from the target for a start there"),
+    "tpm-emulated": (DEPENDS, "moves with the guest; on shared storage only with a swtpm that allows that"),
+    "nvram": (DEPENDS, "moves with the guest, and needs the same firmware on the target"),
     "nvdimm": (DEPENDS, "must be the same file or device on the target"),
     "nvdimm-pmem": (FORBIDS, "is persistent memory of its host"),
     "sev": (FORBIDS, "encrypts the guest's memory with a key of its host"),

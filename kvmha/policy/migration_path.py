@@ -97,7 +97,7 @@ def _post_copy_reasons(path: MigrationPath, target: str) -> Iterator[MigrationRe
     wanted = f"vm.unprivileged_userfaultfd=1 on {target}, or a QEMU that runs as root there"
     if path.unprivileged_faults:
         message = (
-            f"post-copy needs {wanted}, and it is {path.unprivileged_faults}: a migration that allows post-copy fails"
+            f"post-copy needs {wanted}, and it is {path.unprivileged_faults}: the guest migrates without post-copy"
         )
     else:
         message = f"post-copy needs {wanted}, which could not be read"

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from kvmha.policy.guest_needs import GuestNeeds
 from kvmha.policy.host_facts import HostFacts, parse_host_facts
-from kvmha.record import Record
+from kvmha.record import Record, plain
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -64,6 +64,8 @@ class GuestDefinition(Record):
     """What the guest needs to start and this node does not have: paths, or what does not answer."""
     error: str = ""
     """Why it cannot be read."""
+    lock_s: int = 0
+    """How long a server keeps its disks locked after the death of its node."""
 
 
 class SecretFile(Record):
@@ -130,6 +132,22 @@ class NodeFacts(Record):
         return next((unit for unit in self.units if unit.name == name), SystemdUnit(name=name))
 
 
+FORMATS = (1, 2)
+ADDED_FIELDS = ("lock_s", "has_endless_locks", "missing_boolean", "is_refused_to_root")
+"""What format 2 has more. A release that knows only format 1 takes facts with an unknown field for none at all."""
+
+
+def format_node_facts(facts: NodeFacts, version: int) -> Any:
+    """Return facts as the values of a JSON document in one of the FORMATS."""
+    return plain(facts) if version > 1 else _without_added_fields(plain(facts))
+
+
+def _without_added_fields(value: Any) -> Any:
+    if isinstance(value, dict):
+        return {name: _without_added_fields(inner) for name, inner in value.items() if name not in ADDED_FIELDS}
+    return [_without_added_fields(inner) for inner in value] if isinstance(value, (list, tuple)) else value
+
+
 def parse_node_facts(values: Mapping[str, Any]) -> NodeFacts:
     """Return the facts that ``record.plain`` has made of NodeFacts. Raises KeyError, TypeError or ValueError."""
     inner: dict[str, Callable[..., Any]] = {
@@ -150,6 +168,7 @@ def parse_node_facts(values: Mapping[str, Any]) -> NodeFacts:
 
 
 def _parse_definition(**values: Any) -> GuestDefinition:
+    values = {name: value for name, value in values.items() if name in GuestDefinition._fields}
     needs = values.get("needs")
     return GuestDefinition(**{**values, "needs": None if needs is None else GuestNeeds(**_lists_to_tuples(needs))})
 

@@ -19,6 +19,7 @@ from kvmha.policy import (
 from kvmha.policy.cluster_snapshot import FENCING, INFINITY, ClusterSnapshot
 from kvmha.policy.failover import FailureEvent
 from kvmha.policy.formats import format_count
+from kvmha.policy.placement.host_fit import BANNED
 from kvmha.record import Record
 
 TYPE_CHECKING = False
@@ -97,6 +98,7 @@ def judge_protection(
         _room_point(snapshot, losses),
         *_apart_point(snapshot),
         *_disks_point(snapshot),
+        *_firmware_point(snapshot, now),
         *_split_point(snapshot),
         *_backup_point(snapshot, now),
         _actions_point(snapshot),
@@ -304,6 +306,29 @@ def _disks_point(snapshot: ClusterSnapshot) -> Iterable[ProtectionPoint]:
         )
 
 
+def _firmware_point(snapshot: ClusterSnapshot, now: float | None) -> Iterable[ProtectionPoint]:
+    """Say how old the copies of the running guests' UEFI variables and TPMs are, if any have such."""
+    guests = [(guest.name, guest.firmware) for guest in snapshot.guests if guest.firmware and guest.nodes]
+    if not guests or now is None:
+        return
+    cluster, problems = placement.cluster_from_snapshot(snapshot), []
+    for name, record in guests:
+        for node in (member.name for member in snapshot.members):
+            copy = record.copies.get(node, 0)
+            is_banned = any(reason.code == BANNED for reason in placement.reasons_against(cluster, name, node))
+            if copy < record.generation and not is_banned:
+                age = fencing_proof.format_age(now - copy)
+                problems.append(f"{name}: {node} has {f'an older copy, made {age}' if copy else 'no copy'}")
+    if problems:
+        remedy = f"kvmha log --guest {problems[0].partition(':')[0]} shows why"
+        yield ProtectionPoint(name="firmware", level=REDUCED, said=_first_three(problems), remedy=remedy)
+        return
+    name, record = max(guests, key=lambda guest: guest[1].generation)
+    newest = f"last change: {name}, {fencing_proof.format_age(now - record.generation)}"
+    message = f"UEFI variables and TPM of {format_count(len(guests), 'guest')} are on all their nodes; {newest}"
+    yield ProtectionPoint(name="firmware", level=WELL, said=message)
+
+
 def _split_point(snapshot: ClusterSnapshot) -> Iterable[ProtectionPoint]:
     """Say of a pair which node a split would leave, and whether it is the one to keep."""
     decided = survivor.choose_survivor(snapshot)
@@ -405,11 +430,14 @@ def _judge_guest(
     decided = action_times.time_of_decision(snapshot, action_times.time_to_detect_loss(snapshot))
     fenced = decided.plus(timing.TimeRange(least_s=fencing.least_s, usual_s=fencing.usual_s, most_s=fencing.most_s))
     recovery = timing.predict_guest_back(
-        guest.name, fenced, boot_s=guest.boot_s, start_timeout_s=guest.start_timeout_s, start_s=guest.start_s
-    )
+        guest.name, fenced, boot_s=guest.boot_s, start_timeout_s=guest.start_timeout_s, start_s=guest.start_s,
+        lock_s=guest.lock_s,
+    )  # fmt: skip
     usual = round(recovery.back.usual_s, 1)
     within = None if guest.limit_s is None else usual <= guest.limit_s
-    return status.replace(usual_s=usual, is_within=within, said="until it answers" if guest.boot_s else "until it runs")
+    until = "until it answers" if guest.boot_s else "until it runs"
+    locks = f"; its storage stays locked for {guest.lock_s:g} s" if guest.lock_s else ""
+    return status.replace(usual_s=usual, is_within=within, said=until + locks)
 
 
 def _with_missing_files(cluster: placement.PlacementCluster, guest: GuestProtection) -> GuestProtection:

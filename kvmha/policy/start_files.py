@@ -16,6 +16,9 @@ if TYPE_CHECKING:
 ATTRIBUTE = "kvmha-start-files"
 """The transient attribute in which each node keeps its report."""
 
+LOCKS_ATTRIBUTE = "kvmha-lock-times"
+"""The transient attribute with the seconds for which servers keep each guest's disks locked, as the node sees them."""
+
 VERSION = 1
 """The version of the report's text; a reader ignores any other."""
 
@@ -101,3 +104,18 @@ def renew_report(before: str, missing: Mapping[str, tuple[str, ...]], *, now: fl
     except (ValueError, TypeError, KeyError, OverflowError):
         pass
     return format_report(missing, at=now) if missing or before else ""
+
+
+def format_lock_times(times: Mapping[str, float]) -> str:
+    """Return a node's report on the guests whose disks stay locked; empty if there are none."""
+    return " ".join(f"{guest}={seconds:.0f}" for guest, seconds in sorted(times.items()) if seconds)
+
+
+def parse_lock_times(attributes: Mapping[str, Mapping[str, str]]) -> dict[str, int]:
+    """Return the longest time that any node reports for each guest, from the attributes of each node."""
+    times: dict[str, int] = {}
+    for values in attributes.values():
+        for guest, _, seconds in (pair.partition("=") for pair in values.get(LOCKS_ATTRIBUTE, "").split()):
+            if seconds.isascii() and seconds.isdigit():
+                times[guest] = max(times.get(guest, 0), int(seconds))
+    return times

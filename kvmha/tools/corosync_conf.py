@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from kvmha.policy.peer_data import is_same_node
 from kvmha.record import Record
 
 TYPE_CHECKING = False
@@ -95,21 +94,6 @@ class _OpenSection:
 def read(host: Host) -> Section:
     """Return this machine's corosync.conf. Raises OSError where there is none, and CorosyncConfError."""
     return parse(host.read(PATH))
-
-
-def find_own_node(host: Host) -> Section | None:
-    """Return this host's node, whose name may lack the host's domain. Raises OSError, CorosyncConfError."""
-    nodes, name = read(host).section("nodelist").all("node"), host.name()
-    return next((node for node in nodes if is_same_node(node.value("name"), name)), None)
-
-
-def own_name(host: Host) -> str:
-    """Return the cluster's name for this host; the host's own where the file does not tell."""
-    try:
-        node = find_own_node(host)
-    except (OSError, CorosyncConfError):
-        node = None
-    return node.value("name") if node is not None else host.name()
 
 
 def parse(text: str) -> Section:

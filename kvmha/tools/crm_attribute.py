@@ -66,3 +66,23 @@ def set_node_attribute_argv(node: str, name: str, value: str) -> tuple[str, ...]
 def standby_argv(node: str, *, is_on: bool) -> tuple[str, ...]:
     """Return the command that puts a node into standby, or ends that (crm_attribute(8))."""
     return (PROGRAM, "--node", node, "--name", "standby", *(("--update", "on") if is_on else ("--delete",)))
+
+
+def read_property_argv(name: str) -> tuple[str, ...]:
+    """Return the command that prints a cluster property."""
+    return (PROGRAM, "--type", "crm_config", "--name", name, "--query", "--quiet")
+
+
+def read_property(host: Host, name: str, *, timeout: float) -> str:
+    """Return a cluster property; empty if there is none, or no cluster runs here. Raises CommandError."""
+    if host.which(PROGRAM) is None:
+        return ""
+    done = host.run(*read_property_argv(name), timeout=timeout, ok=(0, NO_SUCH, NO_CLUSTER))
+    return done.out.strip() if done.rc == 0 else ""
+
+
+def write_property(host: Host, block: str, name: str, value: str, *, timeout: float) -> None:
+    """Set one property of a set, and nothing else; without a cluster nothing is done. Raises CommandError."""
+    if host.which(PROGRAM) is not None:
+        argv = (PROGRAM, "--type", "crm_config", "--set-name", block, "--id", name, "--name", name, "--update", value)
+        host.run(*argv, timeout=timeout, ok=(0, NO_CLUSTER))

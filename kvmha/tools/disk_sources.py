@@ -2,18 +2,20 @@
 
 from __future__ import annotations
 
+import html
+
 from kvmha.tools.domain_text import DomainText
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Collection
+    from collections.abc import Collection, Mapping, Sequence
     from xml.etree.ElementTree import Element
 
 
 def move_disks(xml: str, running: str, targets: Collection[str]) -> str:
     """Return a definition in which these disks are where the running guest has them: kind, source and image format.
 
-    What the definition says of the images below the old one is removed: libvirt finds them in the new one. Both texts
+    What the definition says of the images below the old one is removed: a start finds them in the new one. Both texts
     are definitions that ``domain_xml.parse_identity`` has accepted, and have these targets.
     """
     from xml.etree import ElementTree
@@ -29,6 +31,31 @@ def move_disks(xml: str, running: str, targets: Collection[str]) -> str:
         if name in targets and name in running_disks:
             _move_disk(text, target.start, running_disks[name])
     return text.text
+
+
+def complete_disks(xml: str, chains: Mapping[str, Sequence[tuple[str, str]]], owned: Collection[str]) -> str:
+    """Return a definition that names path and format of the images below disks, by their targets.
+
+    libvirt changes no owner of the disks in ``owned``.
+    """
+    text = DomainText(xml)
+    for disk in text.find("devices/disk"):
+        children = {child.path[-1]: child for child in text.children(disk)}
+        target = children["target"].attributes.get("dev", "") if "target" in children else ""
+        if target in owned:
+            text.insert_into(children["source"], "<seclabel model='dac' relabel='no'/>")
+        if chains.get(target):
+            text.insert_after(children["source"], _format_chain(chains[target]))
+    return text.text
+
+
+def _format_chain(chain: Sequence[tuple[str, str]]) -> str:
+    if not chain:
+        return "<backingStore/>"
+    path, image_format = (html.escape(value) for value in chain[0])
+    kind, attribute = ("block", "dev") if path.startswith("/dev/") else ("file", "file")
+    inner = f"<format type='{image_format}'/><source {attribute}='{path}'/>{_format_chain(chain[1:])}"
+    return f"<backingStore type='{kind}'>{inner}</backingStore>"
 
 
 def _move_disk(text: DomainText, target_start: int, running: Element) -> None:

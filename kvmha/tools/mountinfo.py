@@ -10,12 +10,34 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
+    from kvmha.host import Host
+
 PATH = "/proc/self/mountinfo"
+STATISTICS = "/proc/self/mountstats"
+
+MAX_LINKS = 40
+"""Symbolic links in one path, as the kernel has it (path_resolution(7))."""
 
 NFS = ("nfs", "nfs4")
 
-NETWORK = (*NFS, "cifs", "smb3", "ceph", "fuse.glusterfs", "fuse.sshfs", "9p", "virtiofs", "lustre", "beegfs", "afs")
+NETWORK = (
+    *NFS,
+    "cifs",
+    "smb3",
+    "ceph",
+    "fuse.ceph-fuse",
+    "fuse.glusterfs",
+    "fuse.sshfs",
+    "9p",
+    "virtiofs",
+    "lustre",
+    "beegfs",
+    "afs",
+)
 """File systems whose server may be away: looking at a file there may take for ever."""
+
+CLUSTERED = ("gfs2", "ocfs2", "gpfs")
+"""File systems that several nodes mount from one device."""
 
 AUTOMOUNT = "autofs"
 """What is mounted here appears only when somebody looks, which may take for ever as well."""
@@ -36,6 +58,11 @@ class Mount(Record):
     def may_hang(self) -> bool:
         """Whether a look at its files may wait for a server."""
         return self.type in NETWORK or self.type == AUTOMOUNT
+
+    @property
+    def is_shared(self) -> bool:
+        """Whether other nodes may have the same files."""
+        return self.may_hang or self.type in CLUSTERED
 
 
 def parse(text: str) -> tuple[Mount, ...]:
@@ -73,3 +100,52 @@ def mount_of(mounts: Sequence[Mount], path: str) -> Mount | None:
         if is_below and (found is None or len(mount.point) >= len(found.point)):
             found = mount
     return found
+
+
+def resolve_path(host: Host, path: str, mounts: Sequence[Mount]) -> tuple[str, Mount | None]:
+    """Return a path without symbolic links, and its mount; not followed further where a look might hang."""
+    parts, real, links = path.split("/")[::-1], "", 0
+    while parts:
+        part = parts.pop()
+        if part in ("", "."):
+            continue
+        if part == "..":
+            real = real.rpartition("/")[0]
+            continue
+        mount = mount_of(mounts, f"{real}/{part}")
+        if mount is not None and mount.may_hang:
+            return "/".join((real, part, *parts[::-1])), mount
+        link = host.link(f"{real}/{part}")
+        links += bool(link)
+        if not link or links > MAX_LINKS:
+            real = f"{real}/{part}"
+            continue
+        real = "" if link.startswith("/") else real
+        parts += link.split("/")[::-1]
+    return real or "/", mount_of(mounts, real or "/")
+
+
+def read(host: Host) -> tuple[Mount, ...]:
+    """Return the mounts of this process; none where /proc does not show them."""
+    try:
+        return parse(host.read(PATH))
+    except OSError:
+        return ()
+
+
+def read_nfs_leases(host: Host) -> dict[str, int]:
+    """Return the lease in seconds of each NFS 4 mount, by its mount point; Linux shows it since 5.3."""
+    try:
+        return parse_nfs_leases(host.read(STATISTICS))
+    except OSError:
+        return {}
+
+
+def parse_nfs_leases(text: str) -> dict[str, int]:
+    """Return the same from the text of /proc/self/mountstats."""
+    leases = {}
+    for block in f"\n{text}".split("\ndevice ")[1:]:
+        point, lease = re.match(r"\S+ mounted on (\S+)", block), re.search(r"\blease_time=([0-9]+)", block)
+        if point and lease:
+            leases[_unescape(point[1])] = int(lease[1])
+    return leases

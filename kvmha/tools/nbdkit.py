@@ -20,24 +20,30 @@ START_LIMIT = 30.0
 SCRATCH = "/var/tmp"
 """Where it keeps what is written, in a file without a name (nbdkit-cow-filter(1))."""
 
+SOCKET_LABEL, FILE_LABEL = "system_u:object_r:svirt_socket_t:s0", "system_u:object_r:svirt_image_t:s0"
+"""With these a confined QEMU may connect to a socket, and open its file (virt.te of selinux-policy)."""
+
 START = """\
 ulimit -S -n "$(ulimit -H -n)" && ulimit -S -s "$(ulimit -H -s)" && cd "$1" || exit
-exec nbdkit --foreground --unix "$2" --filter=cow --filter=noextents split $(cat)
+exec nbdkit --foreground --unix "$2" ${3:+"--selinux-label=$3"} --filter=cow --filter=noextents split $(cat)
 """
 """A large disk has more files than a process may usually open, or be given as arguments."""
 
 
 @contextlib.contextmanager
 def serve_files(
-    host: Host, folder: str, paths: Sequence[str], socket: str, *, launcher: tuple[str, ...], owner: int
-) -> Iterator[None]:
+    host: Host, folder: str, paths: Sequence[str], socket: str, *, launcher: tuple[str, ...], owner: int,
+    has_labels: bool = False,
+) -> Iterator[None]:  # fmt: skip
     """Serve the files of a folder, one after the other, as one disk at a socket that belongs to a user.
 
-    ``launcher`` is a command that starts another one where the folder can be seen. Raises CommandError.
+    ``launcher`` is a command that starts another one where the folder can be seen. ``has_labels`` gives the
+    socket what SELinux asks for. Raises CommandError.
     """
     if host.which(PROGRAM) is None:
         raise CommandError((PROGRAM,), "is not installed (install the package nbdkit)")
-    argv = ("setpriv", "--pdeathsig", "KILL", *launcher, "sh", "-c", START, "sh", folder, socket)
+    label = (SOCKET_LABEL,) if has_labels else ()
+    argv = ("setpriv", "--pdeathsig", "KILL", *launcher, "sh", "-c", START, "sh", folder, socket, *label)
     pid, fd = host.start_streaming(*argv, given="\n".join(paths))
     try:
         deadline = host.now() + START_LIMIT
@@ -47,6 +53,8 @@ def serve_files(
                 reason = os.read(fd, 4096).decode("utf-8", "replace").strip().splitlines()
                 raise CommandError((PROGRAM,), reason[-1] if reason else "does not start")
         os.chown(socket, owner, -1)
+        if has_labels:
+            host.run("chcon", FILE_LABEL, socket, timeout=START_LIMIT)
         yield
     finally:
         host.end(pid)

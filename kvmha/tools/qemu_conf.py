@@ -2,17 +2,31 @@
 
 from __future__ import annotations
 
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from kvmha.host import Host
+
 PATH = "/etc/libvirt/qemu.conf"
 
 ANYWHERE = ("", "0.0.0.0", "::")
 
 
+def parse(text: str) -> dict[str, str]:
+    """Return the settings that have one line each."""
+    pairs = (line.partition("=") for line in text.splitlines())
+    return {name.strip(): value.partition("#")[0].strip().strip("\"'") for name, equals, value in pairs if equals}
+
+
+def read(host: Host) -> dict[str, str]:
+    """Return this node's settings; none if the file cannot be read."""
+    try:
+        return parse(host.read(PATH))
+    except OSError:
+        return {}
+
+
 def migration_address(text: str) -> str:
     """Return the host or address that a node names for guests that come; empty where it does not name any."""
-    settings = {}
-    for line in text.splitlines():
-        name, equals, value = line.partition("=")
-        if equals:
-            settings[name.strip()] = value.partition("#")[0].strip().strip("\"'")
+    settings = parse(text)
     address = settings.get("migration_address", "")
     return settings.get("migration_host", "") or ("" if address in ANYWHERE else address)

@@ -63,16 +63,39 @@ def has_snapshots(out: str) -> bool:
         return False
 
 
-def query_size(host: Host, path: str, timeout: float) -> tuple[str, int]:
+def query_size(host: Host, path: str, timeout: float, launcher: tuple[str, ...] = ()) -> tuple[str, int]:
     """Return the format of an image or device, and the size in bytes of the disk in it. Raises CommandError."""
     import json
 
-    done = host.run(*info_argv(path), timeout=timeout)
+    done = host.run(*launcher, *info_argv(path), timeout=timeout)
     try:
         info = json.loads(done.out)
         return str(info["format"]), int(info["virtual-size"])
     except (ValueError, KeyError, TypeError):
         raise CommandError(done.argv, f"did not print the size of {path}") from None
+
+
+def chain_argv(path: str) -> tuple[str, ...]:
+    """Return the command that tells of a qcow2 image and of all that it stands on."""
+    return (PROGRAM, "info", "-U", "--backing-chain", "-f", "qcow2", "--output=json", path)
+
+
+def parse_chain(out: str) -> tuple[tuple[str, str], ...]:
+    """Return path and format of each image below the first, the nearest first. Raises ValueError.
+
+    A format counts only if the image above names it: the bytes of a raw image are the guest's, and may look like any.
+    """
+    import json
+
+    chain = []
+    for image in json.loads(out):
+        path, image_format = image.get("full-backing-filename"), image.get("backing-filename-format")
+        if not image.get("backing-filename"):
+            break
+        if not (path and image_format and path.startswith("/")):
+            raise ValueError(f"{image['backing-filename']}: not a file with a stated format")
+        chain.append((path, image_format))
+    return tuple(chain)
 
 
 def create_argv(path: str, image_format: str, size: int) -> tuple[str, ...]:

@@ -70,16 +70,16 @@ class OpenImage:
 
 
 @contextlib.contextmanager
-def open_image(host: Host, path: str, image_format: str) -> Iterator[OpenImage]:
+def open_image(host: Host, path: str, image_format: str, launcher: tuple[str, ...] = ()) -> Iterator[OpenImage]:
     """Open a disk image or a block device for writing; on the disk when the block ends without an error.
 
-    Raises ImageError, CommandMissing.
+    ``launcher`` is a command that starts the server as another user. Raises ImageError, CommandMissing.
     """
     with tempfile.TemporaryDirectory(prefix="kvmha-nbd-") as folder:
         socket = f"{folder}/socket"
         argv = (PROGRAM, "--socket", socket, "--format", image_format, "--discard", "unmap", "--", path)
         # With its parent process it ends too, also where nobody has connected yet.
-        pid, fd = host.start_streaming("setpriv", "--pdeathsig", "KILL", *argv)
+        pid, fd = host.start_streaming(*launcher, "setpriv", "--pdeathsig", "KILL", *argv)
         try:
             image = _connect(host, socket, fd)
             yield image
@@ -90,7 +90,7 @@ def open_image(host: Host, path: str, image_format: str) -> Iterator[OpenImage]:
 
 
 @contextlib.contextmanager
-def serve_image(host: Host, path: str, image_format: str) -> Iterator[str]:
+def serve_image(host: Host, path: str, image_format: str, launcher: tuple[str, ...] = ()) -> Iterator[str]:
     """Serve a disk image or a block device for reading, and give its address for NBD.
 
     A guest can start from it meanwhile: it is not locked. Raises ImageError, CommandMissing.
@@ -99,9 +99,9 @@ def serve_image(host: Host, path: str, image_format: str) -> Iterator[str]:
         socket, name = f"{folder}/socket", path.replace(",", ",,")
         options = f"driver={image_format},read-only=on,force-share=on,file.filename={name}"
         # What another node has written may not be in this one's cache.
-        cache = ("--cache", "none") if host.kind(path) == "block device" else ()
+        cache = ("--cache", "none") if launcher or host.kind(path) == "block device" else ()
         argv = (PROGRAM, "--socket", socket, "--read-only", "--persistent", "--shared", "8", *cache)
-        pid, fd = host.start_streaming("setpriv", "--pdeathsig", "KILL", *argv, "--image-opts", options)
+        pid, fd = host.start_streaming(*launcher, "setpriv", "--pdeathsig", "KILL", *argv, "--image-opts", options)
         try:
             _connect(host, socket, fd).disconnect()
             yield f"nbd+unix:///?socket={socket}"

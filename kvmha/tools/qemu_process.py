@@ -150,10 +150,27 @@ def parse_disks(text: str) -> str:
 
 def read_disks(host: Host, guest: GuestIdentity) -> str:
     """Return the same for a guest of this node; nothing also where it cannot be read."""
+    return parse_disks(read_status_xml(host, guest))
+
+
+def read_status_xml(host: Host, guest: GuestIdentity) -> str:
+    """Return the whole status file of a guest; nothing where it cannot be read."""
     try:
-        return parse_disks(host.read(f"{STATUS_FOLDER}/{guest.name}.xml"))
+        return host.read(f"{STATUS_FOLDER}/{guest.name}.xml")
     except OSError:
         return ""
+
+
+def may_have_firmware(text: str) -> bool:
+    """Tell from a status file, without parsing it, whether the guest may have UEFI variables or a TPM."""
+    return "<nvram" in text or "<tpm" in text
+
+
+def parse_definition(text: str) -> str:
+    """Return the running guest's definition in a status file; nothing if the file is not whole."""
+    _, start, rest = text.partition("<domain ")
+    domain, end, _ = rest.rpartition("</domain>")
+    return start + domain + end if end else ""
 
 
 def parse_agent_channel(text: str) -> str:

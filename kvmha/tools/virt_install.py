@@ -18,14 +18,35 @@ TIMEOUT_S = 120.0
 LIBOSINFO = "http://libosinfo.org/xmlns/libvirt/domain/1.0"
 
 
-def make_argv(name: str, *, memory_mib: int, vcpus: int, network: str, osinfo: str) -> tuple[str, ...]:
-    """Return the command that prints the definition of a machine with a disk and an empty CD drive."""
+def make_argv(
+    name: str, *, memory_mib: int, vcpus: int, network: str, osinfo: str, firmware: str = "",
+    has_secure_boot: bool | None = None, has_tpm: bool | None = None,
+) -> tuple[str, ...]:  # fmt: skip
+    """Return the command that prints the definition of a machine with a disk and an empty CD drive.
+
+    What is not said of firmware, Secure Boot and TPM is as virt-install chooses it for the operating system.
+    """
+    tpm = () if has_tpm is None else ("--tpm", "emulator,model=tpm-crb,backend.version=2.0" if has_tpm else "none")
     return (
         PROGRAM, "--connect", "qemu:///system", "--name", name, "--memory", str(memory_mib), "--vcpus", str(vcpus),
         "--osinfo", osinfo, "--disk", f"path={STAND_IN}", "--disk", "device=cdrom",
-        "--network", network if network == "none" else f"bridge={network}",
-        "--graphics", "vnc", "--sound", "none", "--import", "--dry-run", "--print-xml",
+        "--network", network if network == "none" else f"bridge={network}", *_boot_options(firmware, has_secure_boot),
+        *tpm, "--graphics", "vnc", "--sound", "none", "--import", "--dry-run", "--print-xml",
     )  # fmt: skip
+
+
+def _boot_options(firmware: str, has_secure_boot: bool | None) -> tuple[str, ...]:
+    if firmware != "uefi":
+        return ()
+    if has_secure_boot is None:
+        return ("--boot", "uefi")
+    # Without enrolled keys a firmware that can do Secure Boot checks nothing.
+    features = (
+        f"firmware.feature{number}.name={name},firmware.feature{number}.enabled={'yes' if has_secure_boot else 'no'}"
+        for number, name in enumerate(("secure-boot", "enrolled-keys"))
+    )
+    machine = ("--machine", "q35", "--features", "smm.state=on") if has_secure_boot else ()
+    return ("--boot", ",".join(("uefi", *features)), *machine)
 
 
 def make_definition(host: Host, argv: tuple[str, ...], disk: str, *, disk_format: str, is_file: bool) -> str:
@@ -35,7 +56,7 @@ def make_definition(host: Host, argv: tuple[str, ...], disk: str, *, disk_format
     assert device is not None, "the command names a disk"
     device.set("type", "file" if is_file else "block")
     for tag, attributes in (
-        ("driver", {"name": "qemu", "type": disk_format, "cache": "none"}),
+        ("driver", {"name": "qemu", "type": disk_format, "cache": "none", "discard": "unmap"}),
         ("source", {"file" if is_file else "dev": disk}),
     ):
         for element in device.findall(tag):

@@ -22,7 +22,7 @@ from kvmha.lab import initramfs
 from kvmha.policy.backup_plan import BackupSettings
 from kvmha.policy.backup_records import ANSWERS, BOOTED, FAILED
 from kvmha.policy.cluster_snapshot import ClusterSnapshot, Node
-from kvmha.tools import corosync_conf, dnsmasq, netns, qemu_memory
+from kvmha.tools import dnsmasq, netns, qemu_memory
 from tests import backup_workplace, private_libvirt
 from tests.backup_workplace import Workplace, leftovers
 
@@ -104,7 +104,7 @@ def libvirt(tmp_path_factory):
 def place(libvirt, tmp_path, monkeypatch):
     snapshot = ClusterSnapshot(is_quorate=True, nodes=(Node(name="n1"),))
     monkeypatch.setattr(schedule, "gather_snapshot", lambda _host: snapshot)
-    monkeypatch.setattr(corosync_conf, "own_name", lambda _host: "n1")
+    monkeypatch.setattr("kvmha.backup.proof_watch.own_name", lambda _host: "n1")
     workplace = Workplace(tmp_path)
     workplace.host = NodeOfLibvirt(libvirt)
     return workplace

@@ -51,7 +51,14 @@ MAY_IMPORT = {
         "decision_journal", "interruption",
     },
     "__main__": {"cli"},
+    "nodes": {"host", "policy", "tools"},
+    "storage": {"record", "host", "policy", "tools"},
+    "firmware": {"host", "policy", "tools", "storage"},
 }  # fmt: skip
+for _room in {name for name, rooms in MAY_IMPORT.items() if "tools" in rooms} | {"decision_journal"}:
+    MAY_IMPORT[_room].add("nodes")
+for _room in ("resources", "gather", "guests", "backup", "migration", "cli"):
+    MAY_IMPORT[_room] |= {"storage", "firmware"}
 
 # Modules of these rooms know nothing of each other: a tool is one foreign program, a resource is one agent.
 STRANGERS = ("tools", "resources")
@@ -71,6 +78,7 @@ HOT = {
     "kvmha.resources.drbd.peer_data_store", "kvmha.resources.drbd.promotion_score", "kvmha.resources.virtual_domain",
     "kvmha.resources.floating_ip", "kvmha.resources.floating_ip.params", "kvmha.resources.floating_ip.monitor",
     "kvmha.resources.virtual_domain.params", "kvmha.resources.virtual_domain.started_domains",
+    "kvmha.resources.virtual_domain.firmware_watch", "kvmha.resources.virtual_domain.storage_watch",
 }  # fmt: skip
 LIGHT = {"__future__", "os", "posix", "sys", "time", "select", "errno"}
 

@@ -99,6 +99,10 @@ def _add_check(verbs: Any) -> None:
     facts_parser.add_argument(
         "--measure", action="store_true", help="with --host: also measure how fast the guests' file systems write"
     )
+    facts_parser.add_argument(
+        "--format", type=int, choices=(1, 2), default=1,
+        help="1 is read by every release (default); 2 also has the locks of storage, root_squash and SELinux",
+    )  # fmt: skip
     facts_parser.set_defaults(handler=run_late("cluster_check.print_facts"))
 
 

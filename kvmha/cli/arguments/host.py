@@ -28,7 +28,7 @@ def add(subparsers: Any) -> None:
     )  # fmt: skip
     check.add_argument(
         "--facts", metavar="FILE", action="append", default=[],
-        help="the output of `kvmha cluster facts --host` on another node; once for each node",
+        help="the output of `kvmha cluster facts --host --format 2` on another node; once for each node",
     )  # fmt: skip
     check.add_argument(
         "--measure", action="store_true",

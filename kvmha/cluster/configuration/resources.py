@@ -20,7 +20,7 @@ from kvmha.policy import timing
 from kvmha.policy.cluster_snapshot import UNCOUNTED
 from kvmha.policy.migrated_guest import PROBE_FOLDER
 from kvmha.policy.network_links import split_zone
-from kvmha.tools.cib import Colocation, Expression, Location, Operation, Order, Resource, Rule, Ticket
+from kvmha.tools.cib import Colocation, Expression, Location, Operation, Order, Resource, ResourceSet, Rule, Ticket
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -31,6 +31,8 @@ if TYPE_CHECKING:
 
 
 MONITOR_INTERVAL = "10s"
+
+UNLOCKED_FIRST = "guests-without-locks-first"
 
 
 def operation(name: str, timeout: int, interval: str = "0s", **options: str) -> Operation:
@@ -119,8 +121,23 @@ def guest_parts(description: ClusterDescription) -> Iterator[Part]:
         ready = [colocation for colocation in waiting if {colocation.resource, colocation.with_resource} <= declared]
         waiting = [colocation for colocation in waiting if colocation not in ready]
         constraints = (*_node_constraints(guest, description), *_base_score(guest, avoided), *_disk_constraints(guest),
-                       *_ticket_constraints(guest.name, guest.ticket, description), *ready)  # fmt: skip
+                       *_ticket_constraints(guest.name, guest.ticket, description), *ready,
+                       *(_unlocked_guests_first(description) if guest is description.guests[-1] else ()))  # fmt: skip
         yield Part(title=f"guest {guest.name}", primitive=_guest_primitive(guest, description), constraints=constraints)
+
+
+def _unlocked_guests_first(description: ClusterDescription) -> Iterator[Order]:
+    """Yield the constraint that starts guests which wait for no locks before those that may, if there are both.
+
+    The promotion of DRBD ends Pacemaker's transition, and the next one begins when all starts under way have ended: a
+    guest on DRBD would wait for the lease of another one's NFS server (seen with 2.1.5).
+    """
+    waiting = tuple(guest.name for guest in description.guests if allowed_lock_s(guest))
+    others = tuple(guest.name for guest in description.guests if guest.name not in waiting)
+    if waiting and others:
+        sets = (ResourceSet(id=f"{UNLOCKED_FIRST}-{number}", resources=guests, action="start", sequential="false")
+                for number, guests in enumerate((others, waiting), 1))  # fmt: skip
+        yield Order(id=UNLOCKED_FIRST, kind="Optional", symmetrical="false", sets=tuple(sets))
 
 
 def _guest_primitive(guest: Guest, description: ClusterDescription) -> Resource:
@@ -131,6 +148,7 @@ def _guest_primitive(guest: Guest, description: ClusterDescription) -> Resource:
         shutdown_s=guest.shutdown_time,
         drbd=bool(guest.disks),
         at_once=description.migration.limit,
+        lock_s=allowed_lock_s(guest),
     )
     operations = [operation("start", times.start), operation("stop", times.stop),
                   operation("migrate_to", times.migrate_to).replace(on_fail=_migrate_to_on_fail(guest, description)),
@@ -148,6 +166,11 @@ def _guest_primitive(guest: Guest, description: ClusterDescription) -> Resource:
               **_stickiness(guest, description)},
         utilization=utilization(guest.memory, guest.vcpu),
     )  # fmt: skip
+
+
+def allowed_lock_s(guest: Guest) -> int:
+    """Return how long a guest's start may wait for the locks of a lost node."""
+    return guest.lock_time if guest.lock_time is not None else 0 if guest.disks else timing.NFS_LEASE_S
 
 
 def _stickiness(guest: Guest, description: ClusterDescription) -> dict[str, str]:
@@ -175,6 +198,9 @@ def _guest_params(guest: Guest, description: ClusterDescription) -> dict[str, st
     params = {"config": guest.config} if guest.config else {"domain": guest.name, "definition": "cluster"}
     if description.migration.transport:
         params["migration_transport"] = description.migration.transport
+    if guest.options.get("migration_transport", description.migration.transport) == "tls":
+        # The transport carries only the commands.
+        params["migration_tls"] = "true"
     if description.nodes[0].migration_address:
         params["migration_network_suffix"] = description.migration.suffix
     if guest.downtime_limit is not None:

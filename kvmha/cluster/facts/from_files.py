@@ -14,11 +14,11 @@ from kvmha.cluster.facts.records import (
     definition_path,
 )
 from kvmha.cluster.facts.ring import Device, Quorum, Ring, RingNode
-from kvmha.policy import start_files, timing
+from kvmha.policy import firmware_copies, start_files, timing
 from kvmha.policy.network_links import normalize_address
 from kvmha.tools import booth_conf, corosync_conf, drbd_conf
 from kvmha.tools import cib as cib_reader
-from kvmha.tools.cib import is_true, node_status, parse_timeout_ms
+from kvmha.tools.cib import is_true, node_status, own_properties, parse_timeout_ms
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -125,8 +125,10 @@ def guest_facts(facts: Facts) -> tuple[GuestFacts, ...]:
     """Return the guests among the resources, with what their definitions on the nodes and their utilization say."""
     sizes: dict[str, int] = {}
     needs: dict[str, GuestNeeds] = {}
+    locks: dict[str, int] = {}
     for node in facts.nodes:
         for definition in node.definitions or ():
+            locks[definition.path] = max(locks.get(definition.path, 0), definition.lock_s)
             if definition.memory_mib:
                 sizes.setdefault(definition.path, definition.memory_mib)
             if definition.needs is not None:
@@ -141,10 +143,29 @@ def guest_facts(facts: Facts) -> tuple[GuestFacts, ...]:
             defined_memory_mib=sizes.get(definition_path(resource.params)),
             is_on_drbd=resource.id in followers,
             needs=needs.get(definition_path(resource.params)),
-            missing={} if resource.id in mounted else _missing_files(facts, resource),
+            missing=_with_missing_firmware(
+                facts, resource, {} if resource.id in mounted else _missing_files(facts, resource)
+            ),
+            lock_s=max(locks.get(definition_path(resource.params), 0), facts.reported_locks.get(resource.id, 0)),
+            firmware=_firmware_record(facts, resource),
         )
         for resource in facts.resources(GUEST_AGENTS)
     )
+
+
+def _firmware_record(facts: Facts, guest: Resource) -> firmware_copies.FirmwareRecord | None:
+    records = own_properties.read(facts.cib, firmware_copies.BLOCK) if facts.cib is not None else {}
+    text = records.get(firmware_copies.property_name(guest.id))
+    return None if text is None else firmware_copies.parse_record(text)
+
+
+def _with_missing_firmware(
+    facts: Facts, guest: Resource, missing: dict[str, tuple[str, ...]]
+) -> dict[str, tuple[str, ...]]:
+    """Return the missing files with the firmware state, on nodes that have never had a copy of it."""
+    record = _firmware_record(facts, guest)
+    lacking = [node for node in facts.node_names if node not in record.copies] if record is not None else []
+    return {**missing, **{node: (*missing.get(node, ()), firmware_copies.MISSING) for node in lacking}}
 
 
 def _missing_files(facts: Facts, guest: Resource) -> dict[str, tuple[str, ...]]:
@@ -236,6 +257,7 @@ def facts_from_files(
         missing_by_node={}
         if root is None or now is None
         else start_files.parse_node_reports(node_status.transient_attributes(root), now=now),
+        reported_locks={} if root is None else start_files.parse_lock_times(node_status.transient_attributes(root)),
         remarks=() if root is None else _degraded_monitors(root),
     )
     uses_sbd = _uses_sbd(facts)

@@ -7,6 +7,7 @@ from functools import cached_property
 
 from kvmha.policy import timing
 from kvmha.policy.cluster_snapshot import add_scores, parse_score
+from kvmha.policy.firmware_copies import FirmwareRecord
 from kvmha.record import Record
 from kvmha.tools import fence_agent, qemu_process
 from kvmha.tools.cib import is_true, operation_timeout_ms, parse_interval_ms, parse_timeout_ms, properties
@@ -120,6 +121,9 @@ class GuestFacts(Record):
     """What its definition needs from a node; None if it was not read."""
     missing: Mapping[str, tuple[str, ...]] = {}
     """By node that was checked, what a start needs and the node does not have."""
+    lock_s: float = 0.0
+    """How long a server keeps its disks locked after the death of its node, as the nodes see their mounts."""
+    firmware: FirmwareRecord | None = None
 
     @property
     def identity(self) -> str:
@@ -170,6 +174,8 @@ class Facts(Record):
     has_migration_network: bool | None = None
     missing_by_node: Mapping[str, Mapping[str, tuple[str, ...]]] = {}
     """By node that reports it in the cluster, and by guest, what a start needs and the node does not have."""
+    reported_locks: Mapping[str, int] = {}
+    """By guest, the longest time for its locks that a node reports in the cluster."""
     remarks: tuple[FailedOperation, ...] = ()
     """Monitors that report something degraded (190)."""
 
@@ -304,6 +310,7 @@ class Facts(Record):
             "shutdown_s": guest.shutdown_s,
             "drbd": guest.is_on_drbd,
             "at_once": self.migrations_at_once,
+            "lock_s": guest.lock_s,
         }
 
     def facts_of_node(self, name: str) -> NodeFacts | None:

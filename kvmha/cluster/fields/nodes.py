@@ -37,7 +37,7 @@ FENCING = (
 
 NODE = (
     Field(name="name", parse=parsers.host_name, required=True,
-          help="The node's name: what `uname -n` says on it, and what Pacemaker calls it.",
+          help="The node's name: what `uname -n` says on it, with or without the domain.",
           expects="a host name: letters, digits and -, labels joined by dots"),
     Field(name="addresses", shape="values", parse=parsers.address, required=True,
           help="One address for each corosync link, as many on every node; link 0 is used while it works.",

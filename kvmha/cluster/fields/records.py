@@ -172,6 +172,7 @@ class Guest(Record):
     recovery_limit: int | None
     boot_time: int | None
     shutdown_time: int
+    lock_time: int | None
     dirty_rate: int | None
     service: Service | None
     ticket: str | None

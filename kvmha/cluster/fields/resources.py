@@ -34,8 +34,9 @@ TICKET = Field(
 
 MIGRATION = (
     choice_field("transport", ("tls", "tcp", "ssh"), default="tls",
-           help="How a node reaches the other's libvirt. tls needs certificates, which libvirt/certificates.sh "
-           "makes; tcp is not encrypted and asks for no login: anyone who reaches port 16509 of a node is "
+           help="How a node reaches the other's libvirt. tls encrypts the guest's memory too, and needs the "
+           "certificates that libvirt/certificates.sh makes; ssh encrypts only the commands; "
+           "tcp is not encrypted and asks for no login: anyone who reaches port 16509 of a node is "
            "root there, so that port must be closed to all but the nodes."),
     Field(name="suffix", parse=parsers.suffix, default="-mig",
           help="The suffix that turns a node's name into its name on the migration network, where nodes have a "
@@ -151,6 +152,9 @@ GUEST = (
            help="How long its service takes to answer once QEMU runs; predictions add it."),
     number_field("shutdown_time", "seconds", 1, 86_400, default=60,
            help="How long it takes to shut down by itself; its power is cut after that."),
+    number_field("lock_time", "seconds", 0, 3600,
+           help="How long its storage keeps the locks of a lost node, such as the lease of an NFS server; the timeout "
+           "of its start allows for that. Not set: 90, or 0 for a guest with DRBD disks."),
     number_field("dirty_rate", "MiB/s", 0, 100_000,
            help="How much memory it writes per second; the predictions of its migrations are computed from it."),
     Field(name="service", shape="fields", inner=SERVICE, make=Service, optional=True,

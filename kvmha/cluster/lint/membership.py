@@ -15,6 +15,7 @@ from kvmha.cluster.lint.rule import (
     nodes_with,
     required_ring,
 )
+from kvmha.policy.peer_data import is_same_node
 from kvmha.policy.timing import HOLD_MS
 
 TYPE_CHECKING = False
@@ -177,7 +178,7 @@ def _check_uname_differs(facts: Facts) -> Iterator[RuleResult]:
     for node, unknown in nodes_with(facts, "uname"):
         if unknown:
             yield unknown
-        elif node and node.uname != node.node:
+        elif node and not is_same_node(node.uname or "", node.node):
             yield Problem(
                 subject=node.node,
                 said=f"the host is called {node.uname}: what goes by uname -n does not find it in the cluster",
@@ -264,7 +265,7 @@ RULES = (
          looks_at="The names of the nodes in corosync.conf and in the CIB.",
          why="If corosync does not know a node, Pacemaker counts it as lost and fences it."),
     Rule(id="uname-differs", severity=WARNING, area=AREA, needs=(NODES,), find=_check_uname_differs,
-         looks_at="uname -n of each node against its name in the cluster.",
+         looks_at="uname -n of each node against its name in the cluster; the domain may differ.",
          why="DRBD's configuration, among others, goes by uname -n."),
     Rule(id="runtime-differs", severity=WARNING, area=AREA, needs=(RING, NODES), find=_check_runtime_differs,
          looks_at="The times with which corosync runs against those of its file.",

@@ -84,7 +84,7 @@ def _format_slack(guest: GuestFacts) -> str:
 
 def _check_start_timeout(facts: Facts) -> Iterator[RuleResult]:
     for guest in facts.guests:
-        limits = find_short_timeout("start", guest, facts)
+        limits = find_short_timeout("start", guest.replace(lock_s=0.0), facts)
         if limits:
             memory = f" + {guest.memory_mib} MiB / {timing.CLEARED_MIB_S:g} MiB/s" if guest.memory_mib else ""
             yield Problem(
@@ -92,6 +92,21 @@ def _check_start_timeout(facts: Facts) -> Iterator[RuleResult]:
                 said="timeout too short: a slow start counts as failed, and the guest goes to the next node",
                 chain=f"libvirt and QEMU {timing.START_BASE_S:g} s{memory} = {limits[1]:g} s > start {limits[0]:g} s",
                 yaml="the templates compute it; render and apply them",
+                commands=set_timeout(facts, guest.resource, "start", limits[2]),
+            )
+
+
+def _check_lock_timeout(facts: Facts) -> Iterator[RuleResult]:
+    for guest in facts.guests:
+        limits = find_short_timeout("start", guest, facts) if guest.lock_s else None
+        if limits:
+            yield Problem(
+                subject=guest.id,
+                said="start timeout too short: after the loss of its node, the start fails before its storage is "
+                "unlocked",
+                chain=f"locks of a lost node {guest.lock_s:g} s + libvirt and QEMU {limits[1] - guest.lock_s:g} s = "
+                f"{limits[1]:g} s > start {limits[0]:g} s",
+                yaml=f"guests: lock_time: {guest.lock_s:g}; then kvmha cluster apply",
                 commands=set_timeout(facts, guest.resource, "start", limits[2]),
             )
 
@@ -172,6 +187,9 @@ RULES = (
     Rule(id="start-timeout", severity=WARNING, area=AREA, needs=(CIB,), find=_check_start_timeout,
          looks_at="The timeout of start against what libvirt may take and the size of the guest.",
          why="Large memory is cleared before QEMU runs."),
+    Rule(id="lock-timeout", severity=ERROR, area=AREA, needs=(CIB,), find=_check_lock_timeout,
+         looks_at="The timeout of start against the time for which a server keeps the locks of a lost node.",
+         why="Fencing does not end a node's lease; a guest whose starts have failed stays down."),
     Rule(id="monitor-missing", severity=ERROR, area=AREA, needs=(CIB,), find=_check_monitor_missing,
          looks_at="The monitor of each guest.",
          why="Only what is monitored is recovered."),

@@ -38,6 +38,7 @@ def predict_recovery(facts: Facts, node: str) -> timing.Recovery | None:
             boot_s=guest.boot_s,
             start_timeout_s=facts.timeout_s(guest.resource, "start")[0],
             limit_s=guest.recovery_limit_s,
+            lock_s=guest.lock_s,
         )
         for guest in facts.guests
     )

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from kvmha.errors import UserError
 from kvmha.host import CommandError
+from kvmha.nodes import own_name
 from kvmha.record import Record
 
 TYPE_CHECKING = False
@@ -65,11 +66,6 @@ class FaultPlan(Record):
     """It is made at the fault's moment, and ends by itself when its time is over: on all nodes at once."""
 
 
-def node_name(host: Host) -> str:
-    """Return this node's name."""
-    return host.name()
-
-
 def max_runtime_s(fault: Fault) -> float:
     """Return after how many seconds systemd ends a program that nobody has stopped."""
     return fault.hold_s + 30.0
@@ -104,4 +100,4 @@ def require_programs(host: Host, plan: FaultPlan) -> None:
     """Raise UserError where a program is missing with which a plan is made or undone."""
     for argv in (plan.act, *plan.undo):
         if argv and host.which(argv[0]) is None:
-            raise UserError(f"{node_name(host)}: {argv[0]} is not installed (this drill needs it)")
+            raise UserError(f"{own_name(host)}: {argv[0]} is not installed (this drill needs it)")

@@ -22,6 +22,7 @@ from kvmha.policy.timing.operations import (
     FREED_MIB_S,
     MIGRATION_RESERVE_S,
     MONITOR,
+    NFS_LEASE_S,
     START_BASE_S,
     STOP_RESERVE_S,
     STOP_SLACK_S,
@@ -44,6 +45,7 @@ from kvmha.policy.timing.recovery import (
     exact_time,
     predict_guest_back,
     start_time,
+    wait_for_locks,
 )
 from kvmha.policy.timing.totem import HOLD_MS, KnetLink, QuorumDeviceTimes, Totem, totem
 
@@ -56,6 +58,7 @@ __all__ = [
     "HOLD_MS",
     "MIGRATION_RESERVE_S",
     "MONITOR",
+    "NFS_LEASE_S",
     "SBD_WATCHDOG_S",
     "START_BASE_S",
     "STONITH_TIMEOUT_S",
@@ -87,4 +90,5 @@ __all__ = [
     "predict_guest_back",
     "start_time",
     "totem",
+    "wait_for_locks",
 ]

@@ -16,6 +16,9 @@ START_FLOOR, STOP_FLOOR, MONITOR, MIGRATE_TO_FLOOR, MIGRATE_FROM = 90, 90, 30, 1
 START_BASE_S = 60.0
 """libvirt waits half a minute for a new QEMU, and the agent as long as 20 s for a libvirt that restarts."""
 
+NFS_LEASE_S = 90
+"""The default lease of Linux's NFS 4 server."""
+
 CLEARED_MIB_S = 1024.0
 """Memory that the kernel hands out, cleared, in a second; locked memory and huge pages are cleared before the start is
 over. One thread of a slow server: most are three to ten times as fast."""
@@ -132,11 +135,13 @@ def guest_timeouts(
     shutdown_s: float = 60.0,
     drbd: bool = False,
     at_once: int = 1,
+    lock_s: float = 0.0,
 ) -> GuestTimeouts:
     """Return the timeouts to give a guest: what it needs, and no less than what the agent advertises.
 
     ``shutdown_s`` is what the guest itself needs to shut down, ``at_once`` how many guests a node may move at a time
     (migration-limit), and ``drbd`` says that its disk is promoted on the target first, which waits for the peer.
+    ``lock_s`` is how long its storage keeps the locks of a lost node.
     """
     least = least_guest_timeouts(
         memory_mib=memory_mib,
@@ -145,6 +150,7 @@ def guest_timeouts(
         shutdown_s=shutdown_s,
         drbd=drbd,
         at_once=at_once,
+        lock_s=lock_s,
     )
     return GuestTimeouts(
         start=_round_up_to_tens(START_FLOOR, least.start),
@@ -163,6 +169,7 @@ def least_guest_timeouts(
     shutdown_s: float = 60.0,
     drbd: bool = False,
     at_once: int = 1,
+    lock_s: float = 0.0,
 ) -> GuestTimeouts:
     """Return the timeouts below which a guest is bound to suffer, as far as its size is known."""
     memory = memory_mib or 0
@@ -172,7 +179,7 @@ def least_guest_timeouts(
         copied = forecast.seconds
     window = DRBD_WINDOW_S if drbd else 0.0
     return GuestTimeouts(
-        start=math.ceil(START_BASE_S + memory / CLEARED_MIB_S),
+        start=math.ceil(lock_s + START_BASE_S + memory / CLEARED_MIB_S),
         stop=math.ceil(shutdown_s + STOP_RESERVE_S + max(STOP_SLACK_S, memory / FREED_MIB_S)),
         monitor=MONITOR,
         migrate_to=math.ceil(MIGRATION_BASE_S + window + copied + MIGRATION_RESERVE_S),

@@ -122,6 +122,20 @@ def start_time(timeout_s: float, measured_s: float | None = None) -> TimeRange:
     return TimeRange(least_s=least, usual_s=usual, most_s=max(timeout_s, usual))
 
 
+def wait_for_locks(asked: TimeRange, takes: TimeRange, lock_s: float) -> TimeRange:
+    """Return when the start of a lost node's guest ends that is asked for then; its timeout includes the wait."""
+    unlocked = _unlock_time(lock_s).plus(takes.replace(most_s=takes.usual_s))
+    return asked.plus(takes).latest(unlocked)
+
+
+def _unlock_time(lock_s: float) -> TimeRange:
+    """Return when a server lets go of a dead node's locks: so long after it has last heard of the node.
+
+    That is at the node's death if its guests were busy; an idle client of NFS calls after two thirds of its lease.
+    """
+    return TimeRange(least_s=lock_s / 3, usual_s=lock_s, most_s=lock_s)
+
+
 def predict_guest_back(
     guest: str,
     fenced: TimeRange,
@@ -130,11 +144,14 @@ def predict_guest_back(
     start_timeout_s: float,
     start_s: float | None = None,
     limit_s: float | None = None,
+    lock_s: float = 0.0,
 ) -> GuestRecovery:
     """Return when a guest is back whose node was fenced then.
 
-    ``start_s`` is what its start took when it was measured, ``boot_s`` what it takes from there until it answers.
+    ``start_s`` is what its start took when it was measured, ``boot_s`` what it takes from there until it answers,
+    ``lock_s`` how long its storage keeps the locks of a lost node.
     """
-    started = fenced.plus(start_time(start_timeout_s, start_s))
+    takes = start_time(start_timeout_s, start_s)
+    started = wait_for_locks(fenced, takes, lock_s)
     answers = None if boot_s is None else started.plus(exact_time(boot_s))
     return GuestRecovery(guest=guest, started=started, answers=answers, limit_s=limit_s)

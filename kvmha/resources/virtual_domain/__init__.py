@@ -107,7 +107,23 @@ class VirtualDomain(Agent):
         code = self.report_state(guest, status)
         if code != codes.SUCCESS or self.env.is_probe:
             return code
-        disks = qemu_process.read_disks(self.host, guest)
+        return self.monitor_surroundings(guest, started)
+
+    def monitor_surroundings(self, guest: GuestIdentity, started: StartedDomain | None) -> int:
+        """Return DEGRADED if a guest runs well, and its storage stands still or its next start would go wrong."""
+        status_xml = qemu_process.read_status_xml(self.host, guest)
+        disks, code = qemu_process.parse_disks(status_xml), codes.SUCCESS
+        firmware_error = ""
+        if qemu_process.may_have_firmware(status_xml):
+            from kvmha.resources.virtual_domain import firmware_watch
+
+            firmware_error = firmware_watch.start_due_copy(self)
+        if disks:
+            from kvmha.resources.virtual_domain import storage_watch
+
+            stall = storage_watch.find_stall(self, status_xml, disks)
+            if stall:
+                return self.degraded(f"{guest.label}: {stall}")
         if disks != (started.disks if started is not None else ""):
             from kvmha.resources.virtual_domain import running_disks
 
@@ -116,6 +132,8 @@ class VirtualDomain(Agent):
             restart_errors = self.record_restart_errors(started)
             if restart_errors:
                 return self.degraded(f"{guest.label} runs, but could not start again: {restart_errors}")
+        if code == codes.SUCCESS and firmware_error:
+            return self.degraded(firmware_error)
         if code == codes.SUCCESS and self.param("definition"):
             return self.monitor_own_definition(guest)
         return code
@@ -128,14 +146,20 @@ class VirtualDomain(Agent):
 
     def stop(self) -> int:
         """Stop the guest: by its own shutdown, else by force; succeed only on proof of absence."""
-        from kvmha.resources.virtual_domain import guest_name
+        from kvmha.ocf import state_file
+        from kvmha.resources.virtual_domain import firmware_watch, guest_name
         from kvmha.resources.virtual_domain.stop import GuestStop
 
         guest = self.find_guest()
         if guest is None:
             guest_name.stop_unidentified(self)
         else:
-            GuestStop(self, guest_name.current_identity(self, guest)).run()
+            guest = guest_name.current_identity(self, guest)
+            GuestStop(self, guest).run()
+            if self.host.exists(state_file.path(firmware_watch.STATE_FILE, self.env.instance)):
+                from kvmha.resources.virtual_domain import firmware
+
+                firmware.copy_at_stop(self, guest.uuid)
         self.forget_started()
         guest_name.forget_not_started(self)
         return codes.SUCCESS

@@ -71,7 +71,7 @@ def describe_own_definition(agent: VirtualDomain, guest: GuestIdentity) -> str:
     Pacemaker cuts a reason after 127 characters (seen with 2.1.5), so the remedies must stand before that.
     """
     name, node = guest.name, agent.env.node or "this node"
-    if _would_lose_tpm(agent, name):
+    if _would_lose_tpm(agent, guest):
         return (
             f"{name}: its definition on {node} keeps its TPM (after the next stop: virsh undefine --keep-nvram "
             f"--keep-tpm {name})"
@@ -82,15 +82,10 @@ def describe_own_definition(agent: VirtualDomain, guest: GuestIdentity) -> str:
     )
 
 
-def _would_lose_tpm(agent: VirtualDomain, name: str) -> bool:
+def _would_lose_tpm(agent: VirtualDomain, guest: GuestIdentity) -> bool:
     """Tell whether the running guest would lose its TPM's content if libvirt had no definition of it at its stop."""
-    try:
-        text = agent.host.read(f"{qemu_process.STATUS_FOLDER}/{name}.xml")
-    except OSError:
-        return False
-    _, start, rest = text.partition("<domain ")
-    domain, end, _ = rest.rpartition("</domain>")
-    return bool(end) and forgets_tpm(start + domain + end)
+    xml = qemu_process.parse_definition(qemu_process.read_status_xml(agent.host, guest))
+    return bool(xml) and forgets_tpm(xml)
 
 
 def _query_definition(agent: VirtualDomain, *, timeout: float) -> Definition:

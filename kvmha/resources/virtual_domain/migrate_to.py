@@ -15,9 +15,9 @@ the target's answer or the deadline, and a guest whose hand-over is in doubt sta
 
 from __future__ import annotations
 
-from kvmha.ocf import codes
+from kvmha.ocf import codes, state_file
 from kvmha.ocf.agent import OcfError
-from kvmha.resources.virtual_domain import definition, migration_parameters, orphaned_connections
+from kvmha.resources.virtual_domain import definition, firmware_watch, migration_parameters, orphaned_connections
 from kvmha.resources.virtual_domain.libvirt_retry import retry_of_action
 from kvmha.resources.virtual_domain.migration_control import MigrationControl
 from kvmha.resources.virtual_domain.migration_target import MigrationTarget
@@ -47,6 +47,9 @@ ARRIVED = "arrived"
 ABSENT, INCOMING, RUNNING, UNKNOWN = "has no copy of it", "has a copy that does not run", "runs it", "does not answer"
 FENCED, ENDED = "may have run it until it was fenced", "may have run it until it ended there"
 """What the target has of the guest; written after its name."""
+
+NO_POST_COPY = "Postcopy is not supported"
+"""The answer of a target whose QEMU may not use userfaultfd(2)."""
 
 CANCELED = "migration canceled"
 """libvirt's reason for running a guest that it had stopped for the hand-over (virDomainRunningReason)."""
@@ -85,9 +88,21 @@ class GuestMigration:
         memory_uri = migration_address.choose_memory_uri(self.agent, self.target, self.peer)
         self.inputs = migration_history.gather_inputs(self.agent, self.guest, self.libvirt)
         domain_jobs.clear_jobs(self.agent, self.guest, self.target, self.libvirt)
+        after_migration.start(
+            self.agent, self.guest, self.target, migration_parameters.peer_uri(self.agent, self.target)
+        )
+        self._migrate(is_persistent=is_persistent, memory_uri=memory_uri)
+        self._record()
+        self._wait_for_end()
+        # What libvirt has left of its UEFI variables here is not copied at the stop that follows.
+        state_file.remove(self.host, firmware_watch.STATE_FILE, self.agent.env.instance)
+
+    def _migrate(self, *, is_persistent: bool, memory_uri: str, may_post_copy: bool = True) -> None:
+        """Have libvirt migrate the guest, and recover if that fails. Raises OcfError."""
         limit = self.agent.time_left(self.reserve)
         # The schedule's own deadline comes before the end of the call, which would end the migration from this side.
         limits = migration_parameters.migration_limits(self.agent, limit - ABORT_LEAD)
+        limits = limits.replace(may_post_copy=limits.may_post_copy and may_post_copy)
         control = MigrationControl(
             self.agent, self.guest, self.target_node, migration_parameters.schedule_of(self.agent), limits
         )
@@ -96,18 +111,25 @@ class GuestMigration:
         order = migration_parameters.build_migration(
             self.agent, self.target, downtime_ms=downtime_ms, is_persistent=is_persistent, memory_uri=memory_uri
         )
-        after_migration.start(self.agent, self.guest, self.target, order.target_uri)
+        if not may_post_copy:
+            order = order.replace(flags=tuple(flag for flag in order.flags if flag != "POSTCOPY"))
         try:
             self.libvirt.migrate(self.guest, order, timeout=limit, watch=control.check)
         except LibvirtSilent:
             self._was_aborted = bool(control.abort_reason)
             self._recover(control.abort_reason or f"it had not finished after {limit:.0f} s")
         except LibvirtError as error:
+            if may_post_copy and NO_POST_COPY in str(error):
+                # QEMU says so before it takes any memory.
+                text = (
+                    f"migrating {self.guest.name} without post-copy: {self.target} needs vm.unprivileged_userfaultfd=1"
+                )
+                self.agent.report.log(text, warning=True)
+                self._migrate(is_persistent=is_persistent, memory_uri=memory_uri, may_post_copy=False)
+                return
             self._was_aborted = bool(control.abort_reason)
             self._was_refused = isinstance(error, MigrationRefused)
             self._recover(control.abort_reason or str(error))
-        self._record()
-        self._wait_for_end()
 
     # -------------------------------------------------------------------- before
 

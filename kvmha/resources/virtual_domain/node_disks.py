@@ -10,7 +10,7 @@ from kvmha import DRBD_MAJOR
 from kvmha.host import CommandError, CommandTimeout
 from kvmha.policy import start_checks
 from kvmha.policy.start_checks import DiskCheck
-from kvmha.tools import drbd, qemu_img
+from kvmha.tools import drbd, mountinfo, qemu_img
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -23,6 +23,9 @@ if TYPE_CHECKING:
 
 LIMIT = 5.0
 """Seconds to find all disks, and again to open them; a storage whose server is away never answers."""
+
+START_RESERVE = 20.0
+"""Seconds of the action that a wait for a file server leaves to the start itself."""
 
 MERGE_TOLERANCE = 1.0
 """Seconds by which the times of two images may differ at the end of a merge, when the guest writes both."""
@@ -61,6 +64,12 @@ def _for_each_disk(
         return []
     limit = min(LIMIT, agent.time_left() / 4)
     answers = agent.host.call_in_parallel([partial(act, need) for need in needs], what="storage", timeout=limit)
+    silent = [need for need, answer in zip(needs, answers) if isinstance(answer, CommandTimeout)]
+    if silent and agent.time_left(START_RESERVE) > limit and all(_has_server(agent, need, limit) for need in silent):
+        # A server that answers lets a call wait while a lost node has a delegation of the file, and after its restart.
+        agent.report.log(f"{silent[0].path}: waiting for its server to release it", warning=True)
+        limit = agent.time_left(START_RESERVE)
+        answers = agent.host.call_in_parallel([partial(act, need) for need in needs], what="storage", timeout=limit)
     disks = []
     for need, disk in zip(needs, answers):
         if isinstance(disk, CommandTimeout):
@@ -70,6 +79,22 @@ def _for_each_disk(
         else:
             disks.append(disk)
     return disks
+
+
+def _has_server(agent: VirtualDomain, need: DiskNeed, limit: float) -> bool:
+    """Tell whether a disk is a file of a server that answers."""
+    host = agent.host
+
+    def query() -> bool:
+        mount = mountinfo.resolve_path(host, need.path, mountinfo.read(host))[1]
+        if mount is not None and mount.may_hang:
+            host.query_file_system(mount.point)
+        return mount is not None and mount.may_hang
+
+    try:
+        return host.call_with_timeout(query, what=need.path, timeout=limit)
+    except (CommandTimeout, OSError):
+        return False
 
 
 def _find_disk(host: Host, need: DiskNeed) -> DiskCheck:

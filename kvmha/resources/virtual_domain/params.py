@@ -84,7 +84,8 @@ PARAMS = (
         shortdesc="Base image of a guest on a copy-on-write image",
         longdesc="""Absolute path of a base image. At start, a qcow2 image on top of it is created next to the
         definition, unless it is already there. Its name is the definition's, with the suffix .qcow2. The definition
-        must name that image as the disk.""",
+        must name that image as the disk. With AppArmor the definition cannot be below /etc, where no guest may have
+        an image.""",
     ),
     Param(
         name="stateless", default="false", kind="boolean",

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from functools import partial
 
+from kvmha import nodes
 from kvmha.host import CommandError, CommandTimeout
 from kvmha.policy import start_checks
 from kvmha.policy.start_checks import PeerNode
@@ -82,11 +83,11 @@ def query_peers(agent: VirtualDomain, guest: GuestIdentity, cluster_answer: Clus
 
 
 def own_name(agent: VirtualDomain) -> str:
-    """Return the cluster's name for this node; the host's name if the agent is called by hand."""
+    """Return the cluster's name for this node, which Pacemaker gives unless the agent is called by hand."""
     if agent.env.node:
         return agent.env.node
     try:
-        return agent.host.name()
+        return nodes.own_name(agent.host)
     except OSError:
         return "this node"
 

@@ -11,12 +11,15 @@ from kvmha.ocf import codes
 from kvmha.ocf.agent import OcfError
 from kvmha.resources.virtual_domain import (
     disk_copy_state,
+    firmware,
     guest_name,
     overlay,
     peer_check,
     pools_and_networks,
     saved_state,
     start_checks,
+    start_definition,
+    start_locks,
     utilization,
     validation,
 )
@@ -88,6 +91,7 @@ class GuestStart:
                 "name tells a second copy",
                 warning=True,
             )
+        firmware.put_in_place(agent, definition)
         self._launch(definition)
         return self._record_start(guest)
 
@@ -170,7 +174,7 @@ class GuestStart:
         saved = saved_state.claim_memory_state(agent, guest, self.libvirt)
         if saved:
             try:
-                self._start_by_libvirt(guest, lambda: self.libvirt.restore(saved))
+                self._start_when_unlocked(definition, lambda: self.libvirt.restore(saved))
             except LibvirtError:
                 if not self._may_be_running(guest):
                     saved_state.return_claimed(agent, saved)
@@ -178,10 +182,26 @@ class GuestStart:
             saved_state.remove_used(agent, saved)
             return
         overlay.make_overlay(agent)
+        xml = start_definition.complete(agent, definition.xml)
+        if definition.is_persistent and xml == definition.xml:
+            self._start_when_unlocked(definition, lambda: self.libvirt.start(guest))
+            return
         if definition.is_persistent:
-            self._start_by_libvirt(guest, lambda: self.libvirt.start(guest))
-        else:
-            self._start_by_libvirt(guest, lambda: self.libvirt.create(definition.xml))
+            # It runs with this definition once, and keeps its own. The one that was checked lacks its passwords.
+            xml = start_definition.complete(agent, self.libvirt.restart_definition(guest) or definition.xml)
+        self._start_when_unlocked(definition, lambda: self.libvirt.create(xml))
+
+    def _start_when_unlocked(self, definition: Definition, start: Callable[[], object]) -> None:
+        """Start the guest, again and again while a server keeps the locks of a lost node. Raises as the start does."""
+        wait = start_locks.LockWait(self.agent, definition)
+        while True:
+            try:
+                wait.note_attempt()
+                self._start_by_libvirt(definition.guest, start)
+                return
+            except LibvirtError as error:
+                if self._may_be_running(definition.guest) or not wait.has_waited_after(error):
+                    raise
 
     def _start_by_libvirt(self, guest: GuestIdentity, start: Callable[[], object]) -> None:
         """Ask libvirt to start the guest, with retries, and never while the guest may be here.
@@ -235,6 +255,7 @@ class GuestStart:
         agent.record_started(
             identified, digest=saved_state.definition_digest(agent, identified, self.libvirt), disks=disks
         )
+        firmware.trust(agent, identified)
         code = self._adopt_running(identified)
         if code == codes.SUCCESS:
             agent.report.log(f"started {identified.name} ({identified.uuid})")

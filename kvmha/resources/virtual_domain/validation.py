@@ -94,6 +94,9 @@ def check_node(agent: VirtualDomain) -> None:
     for program, parameter in programs:
         if agent.host.which(program) is None:
             raise OcfError(codes.ERR_INSTALLED, f"{program} is not installed (needed by {parameter})")
+    reason = _overlay_error(agent)
+    if reason:
+        raise OcfError(codes.ERR_INSTALLED, reason)
     # A file system may not be mounted yet, which is no fault of the installation.
     for path, parameter in [
         (agent.param("snapshot"), "snapshot"),
@@ -113,6 +116,20 @@ def warn_of_definition(agent: VirtualDomain) -> None:
     path = agent.param("config")
     if path and not _exists(agent, path):
         agent.report.warn(f"config={path} does not exist: a start on this node fails until it does")
+    reason = _overlay_error(agent)
+    if reason:
+        agent.report.warn(reason)
+
+
+def _overlay_error(agent: VirtualDomain) -> str:
+    """Return why AppArmor would refuse the image that is made beside the definition; empty if it would not."""
+    from kvmha.tools import qemu_conf, security_modules
+
+    if not agent.param("backingfile") or not agent.param("config").startswith("/etc/"):
+        return ""
+    if not security_modules.has_apparmor(agent.host) or qemu_conf.read(agent.host).get("security_driver") == "none":
+        return ""
+    return "backingfile: AppArmor allows no image below /etc, beside config (move config to /var/lib/libvirt/images)"
 
 
 def check_domain(libvirt: Libvirt, definition: Definition) -> None:

@@ -38,3 +38,11 @@ def write(root: Element, block: str, values: Mapping[str, str]) -> None:
         # The block's id and its first property often have one name, and ids occur once.
         identifier = f"{block}-record" if name == block else f"{block}-{name}"
         element.append(root.makeelement("nvpair", {"id": identifier, "name": name, "value": value}))
+
+
+def remove(root: Element, block: str, name: str) -> None:
+    """Remove one property of a block, if it is there."""
+    element = editor.find_element(root, block)
+    for pair in list(element) if element is not None else ():
+        if pair.get("name") == name:
+            editor.remove(pair)

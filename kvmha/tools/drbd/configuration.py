@@ -6,6 +6,7 @@ That leaves out what stands in the common section, so options are asked of the k
 from __future__ import annotations
 
 from kvmha.host import CommandError, CommandFailed
+from kvmha.policy.peer_data import is_same_node
 from kvmha.record import Record
 from kvmha.tools.drbd.commands import dump_argv
 
@@ -27,7 +28,9 @@ class DrbdHost(Record):
     """One node of a resource."""
 
     name: str
-    """Its name in the configuration, which is what ``uname -n`` must say there."""
+    """Its first name in the configuration, by which its peers know it."""
+    aliases: tuple[str, ...] = ()
+    """More names in its section, such as what ``uname -n`` says there."""
     devices: tuple[str, ...] = ()
     minors: tuple[int, ...] = ()
     disks: tuple[str, ...] = ()
@@ -46,12 +49,14 @@ class Configuration(Record):
     hosts: tuple[DrbdHost, ...]
 
     def host(self, name: str) -> DrbdHost | None:
-        """Return the node of that name, or None."""
-        return next((host for host in self.hosts if host.name == name), None)
+        """Return the node of that name, or None; drbdadm of DRBD 9 takes a name with or without its domain."""
+        named = [host for host in self.hosts if name in (host.name, *host.aliases)]
+        return next(iter(named or (host for host in self.hosts if is_same_node(host.name, name))), None)
 
     def peers_of(self, name: str) -> tuple[str, ...]:
         """Return the names of all other nodes."""
-        return tuple(host.name for host in self.hosts if host.name != name)
+        own = self.host(name)
+        return tuple(host.name for host in self.hosts if host is not own)
 
 
 def read(host: Host, resource: str, configuration: str, *, timeout: float = LIMIT) -> Configuration:
@@ -90,8 +95,10 @@ def parse(xml: str) -> Configuration:
 def _host(host: Element) -> DrbdHost:
     volumes = host.findall("volume")
     minors = [device.get("minor", "") for volume in volumes for device in volume.findall("device")]
+    name, *aliases = host.get("name", "").split() or [""]
     return DrbdHost(
-        name=host.get("name", ""),
+        name=name,
+        aliases=tuple(aliases),
         devices=tuple(volume.findtext("device", "") for volume in volumes),
         minors=tuple(int(minor) for minor in minors if minor.isdigit()),
         disks=tuple(volume.findtext("disk", "none") for volume in volumes),

@@ -163,7 +163,8 @@ def _translate_error(libvirt: Any, error: Any, connection: Any) -> LibvirtError:
     # isAlive asks the own end of the socket only. A daemon that is there may pass on that another one is not: the
     # target of a migration is told with the very code that stands for a lost connection.
     if connection.isAlive():
-        return LibvirtError(f"says: {message}")
+        cause = parse_qemu_cause(str(error))
+        return LibvirtError(f"says: {cause} ({message})" if cause else f"says: {message}")
     # virterror.h: the connection broke in the middle.
     lost = (
         libvirt.VIR_ERR_NO_CONNECT,
@@ -179,6 +180,20 @@ def _translate_error(libvirt: Any, error: Any, connection: Any) -> LibvirtError:
         # "client socket is closed" and its kin.
         return LibvirtLost(f"is not reachable: {message}")
     return LibvirtError(f"says: {message}")
+
+
+def parse_qemu_cause(message: str) -> str:
+    """Return QEMU's last words in libvirt's message about its end, without the option that they follow.
+
+    libvirt puts them behind its own, a time, and an option of hundreds of characters.
+    """
+    import re
+
+    parts = re.split(r"(?:\S+Z )?(?:\S*/)?(?:qemu-system-\w+|qemu-kvm|kvm): ", message)[1:]
+    errors = [part for part in parts if not part.startswith(("warning: ", "info: "))]
+    if not errors:
+        return ""
+    return " ".join(re.sub(r"(?s)^-[\w-]+ (?:\{.*\}|\S+): ", "", errors[-1]).split())
 
 
 def find_domain(libvirt: Any, connection: Any, guest: GuestIdentity) -> Any:

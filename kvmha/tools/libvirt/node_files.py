@@ -116,6 +116,24 @@ class NodeFiles(Connection):
 
         return self._call_unlimited(send, watch)
 
+    def write_secret_file(self, path: str, content: bytes, *, limit: float) -> None:
+        """Make a small file that only root reads, in the place of any other; its folder too if need be."""
+        import io
+
+        folder, name = os.path.split(path)
+
+        def send(libvirt: Any, connection: Any) -> None:
+            with _open_pool(libvirt, connection, folder, is_made=True) as pool:
+                if name in pool.listVolumes():
+                    pool.storageVolLookupByName(name).delete(0)
+                volume = pool.createXML(_volume_xml(name, len(content), (0o600, 0, 0)), 0)
+                stream = connection.newStream(FROM_START)
+                volume.upload(stream, 0, len(content), 0)
+                stream.sendAll(lambda _stream, count, source: source.read(count), io.BytesIO(content))
+                stream.finish()
+
+        self._call(send, limit=limit)
+
     def digest_file(self, path: str, *, on_progress: Callable[[int], None], watch: Callable[[], object]) -> str:
         """Fetch a file of the node and return its SHA-256; nothing of it is kept. See ``send_file``."""
         folder, name = os.path.split(path)

@@ -17,7 +17,7 @@ from kvmha.host import CommandTimeout
 from kvmha.policy.backup_plan import BackupSettings, ClusterBackups
 from kvmha.policy.backup_records import ANSWERS, BOOTED, FAILED, BackupRecord, ProofRecord, UpkeepRecord
 from kvmha.policy.cluster_snapshot import GUEST, ClusterSnapshot, Node, Resource
-from kvmha.tools import corosync_conf, ssh
+from kvmha.tools import ssh
 from tests.fakes import FakeHost
 
 NOW = 1_800_000_000.0
@@ -234,7 +234,7 @@ def test_what_came_of_a_start_from_a_backup_is_said_and_kept(monkeypatch, capsys
     kept = {}
     snapshot = ClusterSnapshot(is_quorate=True, nodes=(Node(name="n1"),))
     monkeypatch.setattr(schedule, "gather_snapshot", lambda _host: snapshot)
-    monkeypatch.setattr(corosync_conf, "own_name", lambda _host: "n1")
+    monkeypatch.setattr("kvmha.backup.proof_watch.own_name", lambda _host: "n1")
     monkeypatch.setattr(cluster_records, "read_known", lambda _host: ClusterBackups(settings=SETTINGS))
     monkeypatch.setattr(cluster_records, "record_proof", lambda _host, guest, record: kept.update({guest: record}))
     monkeypatch.setattr(proof, "prove_backup", lambda *_args: found)
@@ -255,7 +255,7 @@ def test_a_service_that_cannot_be_asked_is_refused(capsys, service):
 def test_no_guest_is_started_from_a_backup_where_the_cluster_comes_first(monkeypatch, capsys, change, reason):
     snapshot = ClusterSnapshot(**{"is_quorate": True, "nodes": (Node(name="n1"),), **change})
     monkeypatch.setattr(schedule, "gather_snapshot", lambda _host: snapshot)
-    monkeypatch.setattr(corosync_conf, "own_name", lambda _host: "n1")
+    monkeypatch.setattr("kvmha.backup.proof_watch.own_name", lambda _host: "n1")
     monkeypatch.setattr(cluster_records, "read_known", lambda _host: ClusterBackups(settings=SETTINGS))
     assert main(["backup", "prove", "web1"], FakeHost()) == 1
     assert capsys.readouterr().err == f"kvmha: web1: not started from its backup: {reason}\n"

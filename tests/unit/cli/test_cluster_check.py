@@ -175,7 +175,7 @@ class Node(FakeHost):
         number = name[1:]
         self.files = {
             corosync_conf.PATH: (EXAMPLES / "three/corosync.conf").read_bytes(),
-            "/proc/sys/kernel/hostname": f"{name}.example.org\n".encode(),
+            "/proc/sys/kernel/hostname": f"host{number}.example.org\n".encode(),
             "/proc/meminfo": b"MemTotal: 16777216 kB\n",
         }
         self.commands[cib.query_argv()] = (EXAMPLES / "three/cib.xml").read_text()
@@ -231,7 +231,7 @@ def test_without_a_cluster_here_live_says_where_to_run_it(capsys):
 def test_facts_are_json_with_the_name_that_the_cluster_has_for_the_node(capsys):
     assert run("facts", host=Node("n2")) == 0
     told = json.loads(capsys.readouterr().out)
-    assert (told["node"], told["uname"]) == ("n2", "n2.example.org")
+    assert (told["node"], told["uname"]) == ("n2", "host2.example.org")
     assert [found["path"] for found in told["definitions"]] == [f"/etc/kvmha/guests/web{n}.xml" for n in (1, 2)]
 
 
@@ -313,3 +313,12 @@ def test_nothing_is_published_without_a_cluster(capsys):
     assert run("facts", "--publish", host=host) == 2
     assert "cannot reach the cluster" in capsys.readouterr().err
     assert run("facts", host=host) == 0
+
+
+def test_facts_have_later_fields_only_for_who_asks_for_them(capsys):
+    fields = []
+    for options in ((), ("--format", "2")):
+        assert run("facts", *options, host=Node("n2")) == 0
+        fields.append(set(json.loads(capsys.readouterr().out)["definitions"][0]))
+    assert fields[0] == {"path", "name", "uuid", "memory_mib", "digest", "needs", "missing", "error"}
+    assert fields[1] - fields[0] == {"lock_s"}

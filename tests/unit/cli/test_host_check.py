@@ -46,7 +46,8 @@ def test_an_error_leaves_with_1_and_is_the_first_finding(capsys):
     assert run("--json", host=node("/srv/My Guests/web.img")) == 1
     told = json.loads(capsys.readouterr().out)
     assert [(each["rule"], each["subjects"]) for each in told["findings"]] == [
-        ("nfs-soft", ["web1", "web2"]), ("disk-error-policy", ["web1", "web2"])
+        ("nfs-soft", ["web1", "web2"]), ("locks-outlast-start", ["web1", "web2"]),
+        ("disk-error-policy", ["web1", "web2"])
     ]  # fmt: skip
 
 
@@ -55,14 +56,21 @@ def test_other_nodes_are_asked_by_ssh_and_compared(capsys):
     layer = StorageLayer(kind="nfs", name="nas:/old", identity="old", is_endless=True)
     disk = GuestDisk(definition="/etc/kvmha/guests/web1.xml", target="vda", layers=(layer,))
     facts = NodeFacts(node="n2", host=HostFacts(disks=(disk,), running=()))
-    for name, answer in (("n2", json.dumps(plain(facts))), ("n3", (255, "", "no route"))):
-        host.commands[ssh.argv(name, "kvmha", "cluster", "facts", "--host", "--node", name)] = answer
-    assert run("--json", "--via", "n2, n3", host=host) == 0
+    for name, options, answer in (
+        # n2 has a kvmha that knows only the first format.
+        ("n2", ("--format", "2"), (2, "", "unrecognized arguments: --format 2")),
+        ("n2", (), json.dumps(plain(facts))),
+        ("n3", ("--format", "2"), (255, "", "no route")),
+    ):
+        host.commands[ssh.argv(name, "kvmha", "cluster", "facts", "--host", "--node", name) + options] = answer
+    assert run("--json", "--via", "n2, n3", host=host) == 1
     told = json.loads(capsys.readouterr().out)
     assert [(each["rule"], each["chain"]) for each in told["findings"]] == [
+        ("locks-outlast-start", "nas:/export keeps locks for 90 s: start needs 150 s > 90 s"),
         ("export-differs", "n1: nas:/export, n2: nas:/old"),
         ("nfs-untried", "nas:/export: NFS hard,timeo=600,retrans=2; no drill nfs-lost that passed"),
         ("nfs-untried", "nas:/old: ; no drill nfs-lost that passed"),
+        ("long-lease", "nas:/export keeps the locks of a lost node for 90 s"),
     ]
     assert [each["said"] for each in told["unknown"] if each["subject"] == "n3"] == [
         "cannot reach it: ssh exited with 255: no route"

@@ -395,6 +395,31 @@ def test_a_guest_on_drbd_is_not_left_half_moved(example):
 def test_a_guest_without_a_file_has_the_definition_that_the_cluster_keeps():
     guests = "guests: [{name: web1}, {name: web2, config: /x.xml}, {name: vm3, options: {domain: web3}}]\n"
     params = {name: part(PAIR + guests, name).primitive.params for name in ("web1", "web2", "vm3")}
-    assert params["web1"] == {"domain": "web1", "definition": "cluster", "migration_transport": "tls"}
-    assert params["web2"] == {"config": "/x.xml", "migration_transport": "tls"}
+    encrypted = {"migration_transport": "tls", "migration_tls": "true"}
+    assert params["web1"] == {"domain": "web1", "definition": "cluster", **encrypted}
+    assert params["web2"] == {"config": "/x.xml", **encrypted}
     assert (params["vm3"]["domain"], params["vm3"]["definition"]) == ("web3", "cluster")
+
+
+@pytest.mark.parametrize(
+    ("options", "expected"),
+    [("{}", "true"), ("{migration_tls: false}", "false"), ("{migration_transport: ssh}", None)],
+)
+def test_with_the_transport_tls_the_memory_is_encrypted_too_unless_a_guest_says_otherwise(options, expected):
+    params = part(f"{PAIR}guests: [{{name: web1, options: {options}}}]\n", "web1").primitive.params
+    assert params.get("migration_tls") == expected
+
+
+@pytest.mark.parametrize(("field", "timeout"), [("", "150s"), (", lock_time: 300", "360s"), (", lock_time: 0", "90s")])
+def test_a_start_has_the_time_to_wait_for_the_locks_of_a_lost_node(field, timeout):
+    operations = part(f"{PAIR}guests: [{{name: web1{field}}}]\n", "web1").primitive.operations
+    assert [operation.timeout for operation in operations if operation.name == "start"] == [timeout]
+
+
+def test_guests_that_wait_for_no_locks_start_before_those_that_may():
+    def orders(guests):
+        constraints = part(f"{PAIR}guests: [{guests}]\n", "web2").constraints
+        return [(order.kind, [each.resources for each in order.sets]) for order in constraints]
+
+    assert orders("{name: web1}, {name: web2, lock_time: 0}") == [("Optional", [("web2",), ("web1",)])]
+    assert orders("{name: web1}, {name: web2}") == []

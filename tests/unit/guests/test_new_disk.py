@@ -112,9 +112,11 @@ def test_a_compressed_image_is_no_image(host, described):
         find(host, described, "disk=web4")
 
 
-def test_a_device_gets_zeros_where_the_image_has_none(host, described):
+@pytest.mark.parametrize(("differs", "options"), [(1, ()), (0, ("--target-is-zero",))], ids=["used", "empty"])
+def test_a_device_gets_zeros_where_the_image_has_none_unless_it_has_them(host, described, differs, options):
     disk = find(host, described, "disk=web4")
-    argv = ("qemu-img", "convert", "-n", "-t", "writeback", "-O", "raw", IMAGE, DEVICE)
+    host.commands["cmp", "--silent", "--bytes=2147483648", "/dev/zero", DEVICE] = (differs, "", "")
+    argv = ("qemu-img", "convert", "-n", *options, "-t", "writeback", "-O", "raw", IMAGE, DEVICE)
     host.commands[argv] = ""
     new_disk.fill(host, disk, IMAGE)
     assert host.ran[-1] == argv

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.cluster.lint.hosts import machine, memory, network, storage_paths, storage_times, write_latency
+from kvmha.cluster.lint.hosts import file_servers, machine, memory, network, storage_paths, storage_times, write_latency
 from kvmha.cluster.lint.rule import Report, Rule, run_rules
 
 TYPE_CHECKING = False
@@ -11,6 +11,7 @@ if TYPE_CHECKING:
 
 HOST_RULES: tuple[Rule, ...] = (
     *storage_times.RULES,
+    *file_servers.RULES,
     *storage_paths.RULES,
     *write_latency.RULES,
     *network.RULES,

@@ -122,7 +122,7 @@ BREAKS = {
     ),
     "node-id": ("three", conf("nodeid: 3", "nodeid: 2"), conf("nodeid: 3", "nodeid: 7"), ()),
     "node-name-differs": ("three", cib('uname="n3"', 'uname="n4"'), None, ()),
-    "uname-differs": ("three", fields(uname="n2.example.org"), fields(uname="n2"), ()),
+    "uname-differs": ("three", fields(uname="host2.example.org"), fields(uname="n2.example.org"), ()),
     "runtime-differs": ("three", fields(runtime={"token": 5000}), fields(runtime={"token": 3000}), ()),
     "conf-differs": ("three", fields(corosync_conf="fedcba"), fields(corosync_conf="0123456789abcdef"), ()),
     "address-is-name": (

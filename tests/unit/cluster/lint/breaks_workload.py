@@ -123,6 +123,15 @@ def monitor(words):
     return cib(f'{name} interval="10s" timeout="30s"', f"{name} {words}")
 
 
+def locks_of(seconds):
+    """Have the storage of web1 keep the locks of a lost node for so long."""
+    return Change(
+        facts=lambda found: found.replace(
+            guests=tuple(guest.replace(lock_s=seconds) if guest.id == "web1" else guest for guest in found.guests)
+        )
+    )
+
+
 BREAKS = {
     "maintenance-mode": ("three", prop("maintenance-mode", "true"), prop("maintenance-mode", "false"), ()),
     "stop-all": ("three", prop("stop-all-resources", "true"), prop("stop-all-resources", "false"), ()),
@@ -210,6 +219,7 @@ BREAKS = {
         op("web1", "start", 'interval="0s" timeout="62s"'),
         (),
     ),
+    "lock-timeout": ("three", locks_of(1000), locks_of(1), ()),
     # 15 + 15 + twice 4096 MiB at half of 110 MiB/s = 179 s.
     "migrate-timeout": (
         "three",

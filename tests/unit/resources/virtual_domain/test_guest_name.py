@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kvmha.ocf import codes
+from kvmha.tools import crm_attribute
 from kvmha.tools.qemu_process import STATUS_FOLDER
 from tests.fakes import HANGS, LOST, UNREACHABLE, qemu_cmdline
 from tests.unit.resources.virtual_domain.calls import CONFIG, OTHER, REMEMBERED, UUID, call, definition, reason
@@ -305,6 +306,7 @@ class TestNoUuid:
 def test_a_transient_guest_does_not_lose_its_tpm_unasked(host, libvirt, state, code, capfd):
     tpm = f"<devices><tpm model='tpm-crb'><backend type='emulator' version='2.0'{state}/></tpm></devices>"
     host.files[CONFIG] = definition(more=tpm).encode()
+    host.commands[crm_attribute.read_property_argv("kvmha-firmware-web1")] = (crm_attribute.NO_SUCH, "", "")
     assert call(host, "start") == code
     assert ("persistent_state='yes'" in reason(capfd)) is (code != codes.SUCCESS)
     # Of a guest that is defined in libvirt, the state is kept in any case.

@@ -551,3 +551,20 @@ def test_an_answer_that_did_not_come_is_not_an_abort(host, libvirt, target, capf
     assert call(host, "migrate_to", migrate_options="--p2p") == codes.ERR_GENERIC
     assert "may still be under way" in reason(capfd)
     assert "PEER2PEER" in libvirt.orders[0].flags
+
+
+def test_a_target_that_cannot_do_post_copy_gets_the_guest_without_it(host, libvirt, target, log):
+    libvirt.run_guest()
+    migrate = libvirt.migrate
+
+    def refuse(guest, order, **more):
+        if "POSTCOPY" in order.flags:
+            raise LibvirtError(
+                "says: unable to execute QEMU command 'migrate-set-capabilities': Postcopy is not supported"
+            )
+        migrate(guest, order, **more)
+
+    libvirt.migrate = refuse
+    assert call(host, "migrate_to", migration_mode="hybrid", migration_schedule="postcopy") == codes.SUCCESS
+    assert "start_post_copy" not in libvirt.calls
+    assert any("without post-copy: n2 needs vm.unprivileged_userfaultfd=1" in line for line in log)

@@ -265,6 +265,7 @@ def test_a_definition_that_virsh_edit_left_is_told_until_it_has_gone(host, start
 
 def test_a_definition_that_keeps_the_content_of_a_tpm_stays_until_the_next_stop(host, started, run, capfd):
     run(disk(), DATA, "<tpm model='tpm-crb'><backend type='emulator' version='2.0'/></tpm>")
+    host.start = lambda *_argv, **_more: 1
     host.files[f"{DEFINITIONS_FOLDER}/web1.xml"] = b"<domain/>"
     assert monitor(host) == codes.DEGRADED
     assert "keeps its TPM (after the next stop: virsh undefine --keep-nvram --keep-tpm web1)" in reason(capfd)

@@ -172,3 +172,17 @@ def test_a_node_that_was_not_asked_is_named_once():
     facts = examples.facts("three")
     told = check_hosts(facts.replace(nodes=(facts.nodes[0].replace(host=healthy.HOST),)))
     assert [each.subject for each in told.unknown] == ["n2", "n3"]
+
+
+@pytest.mark.parametrize(
+    ("changed", "rules"),
+    [
+        pytest.param(disk(HARD.replace(lock_s=20)), set(), id="short-lease"),
+        pytest.param(disk(HARD.replace(lock_s=300)), {"locks-outlast-start", "long-lease"}, id="cephfs"),
+        pytest.param(disk(HARD.replace(lock_s=90, has_endless_locks=True)), {"locks-outlast-start"}, id="nfs-3"),
+        pytest.param(disk(HARD, is_refused_to_root=True), {"root-squash"}, id="root-squash"),
+        pytest.param(disk(HARD.replace(missing_boolean="virt_use_nfs")), {"selinux-boolean"}, id="selinux"),
+    ],
+)
+def test_what_a_file_server_keeps_from_a_guest_is_named(changed, rules):
+    assert found(changed) == rules

@@ -1,0 +1,73 @@
+"""What a start adds to a guest's definition, for this run only: the images below an overlay, and lasting owners.
+
+AppArmor's helper may read images only in some folders or with some endings, and allows QEMU no more than it has found;
+so the chain is written out. And libvirt gives a disk back to root when a guest has ended, as if no other node could run
+it by then: after a stop without libvirt, or a start that a lock has refused. A file server then refuses the guest's
+writes. So files of a server are given to QEMU's user here, and libvirt leaves their owners alone.
+"""
+
+from __future__ import annotations
+
+import functools
+
+from kvmha.storage import guest_user
+from kvmha.storage.disks import find_written_disks
+from kvmha.tools import qemu_conf, qemu_img
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from kvmha.resources.virtual_domain import VirtualDomain
+    from kvmha.storage.disks import WrittenDisk
+
+LIMIT = 20.0
+"""Seconds for the headers of one disk's images."""
+
+
+def complete(agent: VirtualDomain, xml: str) -> str:
+    """Return the definition to start from; what cannot be found out is left to libvirt."""
+    disks = [
+        disk
+        for disk in find_written_disks(agent.host, xml)
+        if disk.path and (disk.is_on_server or disk.image_format == "qcow2")
+    ]
+    if not disks:
+        return xml
+    from kvmha.tools import disk_sources
+
+    calls = [functools.partial(_prepare, agent, disk) for disk in disks]
+    answers = agent.host.call_in_parallel(calls, what="storage", timeout=min(LIMIT, agent.time_left() / 4))
+    chains, owned = {}, []
+    for disk, answer in zip(disks, answers):
+        if isinstance(answer, BaseException):
+            agent.report.log(f"{disk.target}: its images are left to libvirt: {answer}", warning=True)
+            continue
+        chains[disk.target] = () if disk.names_chain else answer[0]
+        owned += [disk.target] if answer[1] else []
+    return disk_sources.complete_disks(xml, chains, owned)
+
+
+def _prepare(agent: VirtualDomain, disk: WrittenDisk) -> tuple[tuple[tuple[str, str], ...], bool]:
+    """Return the images below a disk, and whether it was given to QEMU's user with all of them."""
+    host, chain = agent.host, _read_chain(agent, disk)
+    if not disk.is_on_server or disk.names_owner or agent.param("hypervisor") != "qemu:///system":
+        return chain, False
+    user = guest_user.find_guest_user(host)
+    if not user.uid or qemu_conf.read(host).get("dynamic_ownership") == "0":
+        return chain, False
+    try:
+        for path in (disk.path, *(path for path, _format in chain)):
+            if host.mode_and_owner(path)[1] != user.uid:
+                host.set_owner(path, user.uid, user.gid)
+    except PermissionError:
+        # With root_squash libvirt cannot change an owner either.
+        return chain, False
+    return chain, True
+
+
+def _read_chain(agent: VirtualDomain, disk: WrittenDisk) -> tuple[tuple[str, str], ...]:
+    if disk.image_format != "qcow2":
+        return ()
+    launcher = guest_user.launcher_for(agent.host, disk.path, write=False)
+    if not launcher and not qemu_img.parse_header(agent.host.read_bytes(disk.path, limit=qemu_img.HEADER)):
+        return ()
+    return qemu_img.parse_chain(agent.host.run(*launcher, *qemu_img.chain_argv(disk.path), timeout=LIMIT).out)

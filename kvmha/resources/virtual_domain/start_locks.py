@@ -1,0 +1,75 @@
+"""A start's wait for the locks that a file server keeps for a lost node. No lock is ever broken."""
+
+from __future__ import annotations
+
+from kvmha.ocf import codes
+from kvmha.ocf.agent import OcfError
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from kvmha.resources.virtual_domain import VirtualDomain
+    from kvmha.resources.virtual_domain.definition import Definition
+    from kvmha.tools.libvirt import LibvirtError
+
+LOCKED = ('" lock', "Failed to lock byte", "resource busy: Lockspace resource")
+"""How QEMU, in two ways, and virtlockd say that another process has an image."""
+
+TPM_LOCKED = "Could not lock access to lockfile"
+"""What swtpm says, in its own log only."""
+
+TPM_LOG = "/var/log/swtpm/libvirt/qemu/{}-swtpm.log"
+
+PAUSE = 2.0
+"""Seconds between two attempts; each starts a QEMU."""
+
+RESERVE = 10.0
+"""Seconds that the action must have left after one more attempt."""
+
+
+class LockWait:
+    """The attempts of one start."""
+
+    def __init__(self, agent: VirtualDomain, definition: Definition) -> None:
+        self._agent, self._definition = agent, definition
+        self._tpm_log = TPM_LOG.format(definition.guest.name)
+        self._attempt_at, self._tpm_log_size, self._lock_s = 0.0, 0, 0
+
+    def note_attempt(self) -> None:
+        """Note that libvirt is asked now."""
+        host = self._agent.host
+        self._attempt_at = host.now()
+        self._tpm_log_size = host.size(self._tpm_log) if host.exists(self._tpm_log) else 0
+
+    def has_waited_after(self, error: LibvirtError) -> bool:
+        """Wait a moment if a lock on a server has refused the start; tell whether it was that.
+
+        Raises OcfError when the action's time is up.
+        """
+        agent, name = self._agent, self._definition.guest.name
+        if not any(words in str(error) for words in LOCKED) and not self._is_tpm_locked():
+            return False
+        if not self._lock_s:
+            from kvmha.firmware.paths import parse_paths
+            from kvmha.storage.locks import guest_lock_s
+
+            xml = self._definition.xml
+            self._lock_s = guest_lock_s(agent.host, xml, parse_paths(xml).values())
+            if not self._lock_s:
+                return False
+            text = f"{name}: waiting for its server, which keeps the locks of a lost node for {self._lock_s} s: {error}"
+            agent.report.log(text, warning=True)
+        if agent.time_left(RESERVE) < PAUSE + agent.host.now() - self._attempt_at:
+            waited_s = agent.host.now() - agent.started_at
+            raise OcfError(
+                codes.ERR_GENERIC,
+                f"{name}: still locked on its server after {waited_s:.0f} s "
+                f"(a lost node's locks last {self._lock_s} s): {error}",
+            )
+        agent.host.sleep(PAUSE)
+        return True
+
+    def _is_tpm_locked(self) -> bool:
+        try:
+            return TPM_LOCKED.encode() in self._agent.host.read_bytes(self._tpm_log)[self._tpm_log_size :]
+        except OSError:
+            return False

@@ -1,0 +1,56 @@
+"""The user as whom QEMU runs, and commands as that user: a server with root_squash refuses root what it allows QEMU."""
+
+from __future__ import annotations
+
+from kvmha.record import Record
+from kvmha.tools import qemu_conf
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from kvmha.host import Host
+
+DEFAULT_USERS = ("libvirt-qemu", "qemu")
+"""Of Debian and its kin, and of RHEL and SLES."""
+
+
+class GuestUser(Record):
+    """The owner of QEMU's processes."""
+
+    name: str = "root"
+    uid: int = 0
+    gid: int = 0
+
+    @property
+    def launcher(self) -> tuple[str, ...]:
+        """The command that starts another one with this user's rights alone."""
+        return ("setpriv", f"--reuid={self.uid}", f"--regid={self.gid}", "--init-groups")
+
+    @property
+    def server_launcher(self) -> tuple[str, ...]:
+        """The command that starts another one as this user for servers, and as root for this node's own files."""
+        return (*self.launcher, "--inh-caps=+dac_override", "--ambient-caps=+dac_override")
+
+
+def find_guest_user(host: Host) -> GuestUser:
+    """Return the user that qemu.conf names, or else that of the distribution's libvirt."""
+    settings = qemu_conf.read(host)
+    for name in (settings["user"],) if "user" in settings else DEFAULT_USERS:
+        ids = host.find_user(name.lstrip("+"), settings.get("group", "").lstrip("+"))
+        if ids is not None:
+            return GuestUser(name=name, uid=ids[0], gid=ids[1])
+    return GuestUser()
+
+
+def is_refused_to_root(host: Host, path: str, *, write: bool) -> bool:
+    """Tell whether a server refuses a file to root. A device is not opened."""
+    try:
+        if host.kind(path) == "file":
+            host.try_open(path, write=write)
+    except OSError as error:
+        return isinstance(error, PermissionError)
+    return False
+
+
+def launcher_for(host: Host, path: str, *, write: bool) -> tuple[str, ...]:
+    """Return what has to stand before a command that opens this file; nothing if root may open it."""
+    return find_guest_user(host).server_launcher if is_refused_to_root(host, path, write=write) else ()

@@ -1,0 +1,40 @@
+"""AppArmor and SELinux, as the kernel shows them in /sys."""
+
+from __future__ import annotations
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from kvmha.host import Host
+
+APPARMOR_PROFILES = "/sys/kernel/security/apparmor/profiles"
+SELINUX = "/sys/fs/selinux"
+
+SELINUX_BOOLEANS = {
+    "nfs": "virt_use_nfs", "nfs4": "virt_use_nfs", "cifs": "virt_use_samba", "smb3": "virt_use_samba",
+    "fuse": "virt_use_fusefs",
+}  # fmt: skip
+"""By type of file system, what lets a guest use its files (virt.te of selinux-policy)."""
+
+
+def has_apparmor(host: Host) -> bool:
+    """Tell whether AppArmor can confine guests here, by the file that libvirt looks for."""
+    return host.exists(APPARMOR_PROFILES)
+
+
+def is_selinux_enforcing(host: Host) -> bool:
+    """Tell whether SELinux refuses what its policy does not allow."""
+    return _is_on(host, f"{SELINUX}/enforce")
+
+
+def missing_boolean(host: Host, file_system: str) -> str:
+    """Return the boolean of SELinux that is off and keeps guests from a type of file system; empty for none."""
+    name = SELINUX_BOOLEANS.get(file_system.partition(".")[0], "")
+    return name if name and is_selinux_enforcing(host) and not _is_on(host, f"{SELINUX}/booleans/{name}") else ""
+
+
+def _is_on(host: Host, path: str) -> bool:
+    try:
+        # A boolean has two values: the current one, and that of the next commit.
+        return host.read(path).startswith("1")
+    except OSError:
+        return False
