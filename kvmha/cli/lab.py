@@ -41,10 +41,10 @@ def add(subparsers: Subparsers) -> None:
 
 def _add_up(verbs: Subparsers) -> None:
     up = _add_verb(verbs, "up", _up, "create the lab and its cluster; repair a lab that exists")
-    up.add_argument("--nodes", type=int, default=3, help="2 or 3 nodes (default: 3)")
+    up.add_argument("--nodes", type=int, help="2 or 3 nodes (default: 3; 2 with --nfs)")
     up.add_argument("--suite", default="bookworm", help="Debian release of the nodes: bookworm or trixie")
     up.add_argument(
-        "--kernel", default="container",
+        "--kernel",
         help="what the nodes run on: container (this machine's kernel, the default), uml (a kernel of their own by "
              "User Mode Linux, with DRBD and a watchdog; slower), or vagrant (virtual machines by Vagrant and "
              "libvirt; slower still without KVM)",
@@ -56,6 +56,12 @@ def _add_up(verbs: Subparsers) -> None:
         "--sbd", default="", metavar="WAY",
         help="how virtual machines fence themselves if a management controller does not answer: disk or diskless",
     )  # fmt: skip
+    up.add_argument(
+        "--nfs", action="store_true",
+        help="add an NFS server outside of the cluster and a guest on it, and give the guest on DRBD UEFI and a TPM; "
+             "implies --kernel uml",
+    )  # fmt: skip
+    up.add_argument("--short-names", action="store_true", help="call the hosts n1 instead of n1.lab.example")
     up.add_argument("--quorum-device", action="store_true", help="add a virtual machine that votes as quorum device")
     up.add_argument(
         "--package", metavar="FILE", help="kvmha's Debian package for the nodes (default: the newest in dist/)"
@@ -96,7 +102,9 @@ def _add_lab_verbs(verbs: Subparsers) -> None:
     )
     power = _add_verb(verbs, "power", _power, "switch a node's power, without a shutdown")
     power.add_argument("node", metavar="NODE")
-    power.add_argument("state", choices=("off", "on", "cycle"))
+    power.add_argument(
+        "state", choices=("off", "on", "cycle", "dead"), help="dead: off, and the cluster cannot switch it on again"
+    )
     cut = _add_verb(verbs, "cut", _cut, "cut a node's links; its management controller stays reachable")
     cut.add_argument("node", metavar="NODE")
     cut.add_argument("--link", type=int, choices=(0, 1), help="only this link")
@@ -122,9 +130,11 @@ def _up(args: argparse.Namespace, host: Host) -> int:
         host,
         make_plan(
             args.name,
-            nodes=args.nodes,
+            nodes=(2 if args.nfs else 3) if args.nodes is None else args.nodes,
             suite=args.suite,
-            kernel=args.kernel,
+            kernel=("uml" if args.nfs else "container") if args.kernel is None else args.kernel,
+            nfs=args.nfs,
+            short_names=args.short_names,
             sbd=args.sbd,
             quorum_device=args.quorum_device,
         ),
@@ -205,6 +215,8 @@ def _status_lines(status: dict[str, Any]) -> Iterator[str]:
         cut = " ".join(f"link {link} cut" for link in node["cut_links"]) or "links up"
         bmc = f"BMC {node['bmc']}" if node["bmc_runs"] else "BMC stopped"
         yield f"  {node['name']}  power {node['power']:<3}  {' '.join(node['addresses'])}  {cut}  {bmc}"
+    for server in status["servers"]:
+        yield f"  {server['name']}  power {server['power']:<3}  {server['addresses'][0]}  outside of the cluster"
     for guest in status["guests"]:
         where = f"runs on {' and '.join(guest['nodes'])}" if guest["nodes"] else "not running"
         yield f"  {guest['name']}  {guest['address']}  {where}"

@@ -8,7 +8,7 @@ import tarfile
 
 from kvmha.cluster import description, render
 from kvmha.cluster.resource_ids import fence_device_id
-from kvmha.lab import bmc, command_output, root_ssh, uml, uml_cluster_setup, vagrant
+from kvmha.lab import bmc, command_output, nfs, root_ssh, uml, uml_cluster_setup, vagrant
 from kvmha.lab.guest import CONFIG_FOLDER
 from kvmha.lab.plan import DISK, HACLUSTER_PASSWORD, QUORUM_NUMBER, UML, VAGRANT, LabError
 from kvmha.tools import crm_mon
@@ -30,11 +30,14 @@ set -e
 mkdir -p "$1"
 tar --extract --directory="$1"
 cd "$1"
+[ ! -d "certificates/$2" ] || tar -C "certificates/$2" -c etc | tar -C / -x --no-same-owner --no-overwrite-dir
 sh ./node.sh
 sh ./libvirt/setup.sh
 """
 
-PREPARE_TIMEOUT_S = 120.0
+CERTIFICATES_SCRIPT = "libvirt/certificates.sh"
+
+PREPARE_TIMEOUT_S = 180.0
 PCS_TIMEOUT_S = 400.0
 """Seconds without a step."""
 
@@ -68,7 +71,7 @@ def describe_cluster(plan: LabPlan, *, has_bmc: bool = True, is_emulated: bool =
             out += ["    fencing:", "      agent: fence_ipmilan", f"      options: {{ip: {node.bmc}, {options}}}"]
     if plan.quorum_device:
         out.append(f"quorum: {{device: {{host: {quorum_address()}, tls: 'off'}}}}")
-    # Nobody makes certificates for nodes that live for an hour, or has a cluster forget a move that was given up.
+    # Nobody has a cluster that lives for an hour forget a move that was given up.
     patience = EMULATED_FACTOR if is_emulated else OWN_KERNEL_FACTOR if plan.kernel == UML else 1
     out += (
         _describe_replication(plan, patience)
@@ -81,13 +84,15 @@ def describe_cluster(plan: LabPlan, *, has_bmc: bool = True, is_emulated: bool =
             f"  - name: {guest.name}",
             f"    config: {CONFIG_FOLDER}/{guest.name}.xml",
             f"    prefers: {guest.prefers}",
-            "    options: {migration_transport: tcp}",
+            *([] if plan.kernel == UML else ["    options: {migration_transport: tcp}"]),
         ]
-        if plan.has_kernels:
+        if guest.image:
+            out.append(f"    memory: {uml.guest_memory_mib(guest)}")
+        elif plan.has_kernels:
             out += [
                 f"    nodes: [{_replicated_nodes(plan)}]",
                 f"    disks: [{guest.name}]",
-                f"    memory: {uml.GUEST_MEMORY_MIB}",
+                f"    memory: {uml.guest_memory_mib(guest)}",
             ]
     out += [
         "floating_ips:",
@@ -104,9 +109,11 @@ def _describe_replication(plan: LabPlan, time_factor: int) -> list[str]:
     """Return what cluster.yaml says of the guest's disk, which two nodes hold, and of nodes that are slow."""
     return [
         *_describe_sbd(plan),
+        # Debian's User Mode Linux has no tables of the family inet.
+        *(["hosts: {firewall: false}"] if plan.kernel == UML else []),
         f"timing: {{token: 5000, patience: {time_factor}}}",
         # So slow a network makes the timeouts of a move long; nothing is held back by it.
-        "migration: {transport: tcp, bandwidth: 1}",
+        f"migration: {{transport: {'tls' if plan.kernel == UML else 'tcp'}, bandwidth: 1}}",
         # A node answers a ping late where the machine has other work, and is not lost yet.
         "replication: {version: '8.4', link: 1, ping_timeout: 30}",
         "drbd:",
@@ -150,12 +157,13 @@ def form_cluster(host: Host, lab: Lab, progress: Progress) -> None:
         return
     wanted = description.parse(text, "the lab's cluster.yaml")
     files = render.render(wanted)
+    progress("cluster", "putting the files of the nodes in place")
+    prepare_nodes(lab, {"cluster.yaml": text, **files})
     if plan.kernel == UML:
+        nfs.make_images(lab)
         uml_cluster_setup.form_cluster(lab, wanted, files, progress)
         _wait_started(host, lab, first, progress)
         return
-    progress("cluster", "putting the files of the nodes in place")
-    prepare_nodes(lab, {"cluster.yaml": text, **files})
     root_ssh.allow_root_ssh(lab, progress)
     # pcs.sh says its steps on standard output, and what pcs says goes to standard error.
     script = 'cd "$1" && exec sh ./pcs.sh 2> pcs.log'
@@ -183,10 +191,12 @@ def form_cluster(host: Host, lab: Lab, progress: Progress) -> None:
 
 def prepare_nodes(lab: Lab, files: dict[str, str]) -> None:
     """Give every node all that was rendered, and have it put its own files in place and set libvirt up."""
-    archive = _pack_files(files, lab.host.wall_clock())
+    archive = _pack_files(files, _make_certificates(lab, files), lab.host.wall_clock())
 
     def do(name: str) -> str:
-        done = lab.run(name, "sh", "-c", PREPARE, "kvmha-lab", NODE_FOLDER, timeout=PREPARE_TIMEOUT_S, given=archive)
+        done = lab.run(
+            name, "sh", "-c", PREPARE, "kvmha-lab", NODE_FOLDER, name, timeout=PREPARE_TIMEOUT_S, given=archive
+        )
         return done.out
 
     names = [node.name for node in lab.plan.nodes]
@@ -196,7 +206,16 @@ def prepare_nodes(lab: Lab, files: dict[str, str]) -> None:
             raise LabError(f"{name}: cannot set up its files: {result} ({_next_steps(lab.plan)})")
 
 
-def _pack_files(files: dict[str, str], now: float) -> str:
+def _make_certificates(lab: Lab, files: dict[str, str]) -> list[str]:
+    """Return the folders with the nodes' certificates, if the cluster needs any; they are made on this machine."""
+    if CERTIFICATES_SCRIPT not in files:
+        return []
+    folder = f"{lab.plan.folder}/certificates"
+    lab.host.run("sh", "-s", folder, given=files[CERTIFICATES_SCRIPT], timeout=PREPARE_TIMEOUT_S)
+    return [f"{folder}/{node.name}" for node in lab.plan.nodes]
+
+
+def _pack_files(files: dict[str, str], certificates: list[str], now: float) -> str:
     """Return files as the text of a tar archive; older than now, tar would wonder about them."""
     packed = io.BytesIO()
     with tarfile.open(fileobj=packed, mode="w", format=tarfile.GNU_FORMAT) as archive:
@@ -205,6 +224,8 @@ def _pack_files(files: dict[str, str], now: float) -> str:
             entry = tarfile.TarInfo(name)
             entry.size, entry.mode, entry.mtime = len(content), render.file_mode(name), int(now)
             archive.addfile(entry, io.BytesIO(content))
+        for folder in certificates:
+            archive.add(folder, arcname=f"certificates/{folder.rpartition('/')[2]}")
     return packed.getvalue().decode()
 
 

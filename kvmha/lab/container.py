@@ -34,6 +34,18 @@ done
 exit "$code"
 """
 
+FILES = {
+    "/etc/libvirt/qemu.conf": """\
+cgroup_controllers = []
+namespaces = []
+security_driver = "none"
+remember_owner = 0
+""",
+    "/etc/libvirt/libvirtd.conf": 'host_uuid_source = "machine-id"\n',
+    "/etc/default/libvirtd": 'LIBVIRTD_ARGS=""\n',
+}
+"""How libvirt differs from its package in a container; docs/lab.md has the reasons."""
+
 FIRMWARE = "firmware"
 """A file in the folder of the lab: the seconds between a node's power and its boot, in which a server tests itself."""
 
@@ -55,7 +67,7 @@ def start(host: Host, plan: LabPlan, node: NodePlan, base: NodeBase, *, env: dic
         f"{node.folder}/root", ":".join(base.layers), f"{node.folder}/upper", f"{node.folder}/work", node.netns,
         network.netns_path(node.netns), _firmware(host, plan),
         "--quiet", "--register=no", "--keep-unit", f"--directory={node.folder}/root", f"--machine={node.netns}",
-        f"--hostname={node.name}", *devices, "--capability=all", "--link-journal=no",
+        f"--hostname={plan.host_name(node)}", *devices, "--capability=all", "--link-journal=no",
         "--resolv-conf=off", "--timezone=off", "--boot",
         log=f"{node.folder}/console.log", env={**env, **WRITABLE},
     )

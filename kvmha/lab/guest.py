@@ -39,6 +39,9 @@ CPU_MODEL = "Nehalem"
 
 BOOTED = "kvmha-guest-booted"
 
+LOADER = "\n    <loader readonly='yes' type='pflash'>/usr/share/OVMF/OVMF_CODE_4M.fd</loader>"
+TPM = "<tpm model='tpm-crb'><backend type='emulator' version='2.0' persistent_state='yes'/></tpm>"
+
 AGENT = "/usr/sbin/qemu-ga"
 AGENT_CHANNEL = "org.qemu.guest_agent.0"
 """The name by which libvirt and the agent know the channel between them (libvirt's formatdomain)."""
@@ -151,12 +154,12 @@ def ensure_guest_files(host: Host, image: Image, progress: Progress) -> GuestFil
 
 def domain_xml(
     guest: GuestPlan, *, suite: str, kvm: bool, ignore_acpi: bool = False, has_agent: bool = False, disk: str = "",
-    memory_mib: int = MEMORY_MIB, code_mib: int = CODE_MIB,
+    memory_mib: int = MEMORY_MIB, code_mib: int = CODE_MIB, is_shared: bool = False,
 ) -> str:  # fmt: skip
     """Return the libvirt domain of a guest; with ``ignore_acpi`` it takes no notice of its power button.
 
     ``suite`` is that of the node: its QEMU may need help. ``disk`` is the path of a raw image or of a block device, on
-    which the guest writes what it is told to.
+    which the guest writes what it is told to; ``is_shared`` if other nodes have it too.
     """
     command_line = f"{COMMAND_LINE} kvmha.name={guest.name} kvmha.address={guest.address}/24"
     if ignore_acpi:
@@ -169,9 +172,12 @@ def domain_xml(
     devices = []
     if has_agent:
         devices.append(f"\n    <channel type='unix'><target type='virtio' name='{AGENT_CHANNEL}'/></channel>")
+    if guest.is_uefi:
+        devices.append(f"\n    {TPM}")
     if disk:
         # libvirt moves a guest only if no cache of the source can hold what the target does not see.
-        kind, name, cache = ("block", "dev", " cache='none'") if disk.startswith("/dev/") else ("file", "file", "")
+        kind, name = ("block", "dev") if disk.startswith("/dev/") else ("file", "file")
+        cache = " cache='none'" if is_shared or kind == "block" else ""
         devices.append(
             f"\n    <disk type='{kind}' device='disk'><driver name='qemu' type='raw'{cache} error_policy='stop'/>"
             f"<source {name}='{disk}'/><target dev='vda' bus='virtio'/></disk>"
@@ -183,7 +189,7 @@ def domain_xml(
   <memory unit='MiB'>{memory_mib}</memory>
   <vcpu>1</vcpu>
   <os>
-    <type arch='x86_64' machine='pc'>hvm</type>
+    <type arch='x86_64' machine='pc'>hvm</type>{LOADER if guest.is_uefi else ""}
     <kernel>{FOLDER}/vmlinuz</kernel>
     <initrd>{FOLDER}/initrd</initrd>
     <cmdline>{command_line}</cmdline>

@@ -12,6 +12,7 @@ nothing else, ``dirty`` is the rate in MiB/s and the size in MiB. The lines a cl
     dirty 0             stop that and give the memory back
     write NUMBER WORD   write a record to the disk; "wrote NUMBER" once the disk says that it is safe there
     sum FIRST LAST      the CRC-32 of those records as they are on the disk: "sum FIRST LAST CRC"
+    tpm HEX             send a command to the TPM: "tpm HEX" with its response
     (an empty line)     only the answer
 
 One thread and one poll, no process per request: three guests share two emulated processors, and are asked all the time.
@@ -105,6 +106,16 @@ class Disk:
         return self._fd
 
 
+def call_tpm(command: bytes) -> bytes:
+    """Return the TPM's response to a command. Raises OSError."""
+    fd = posix.open("/dev/tpm0", posix.O_RDWR)
+    try:
+        posix.write(fd, command)
+        return posix.read(fd, 4096)
+    finally:
+        posix.close(fd)
+
+
 class Service:
     """The counters, and the clients connected at the moment."""
 
@@ -187,6 +198,8 @@ class Service:
                 return f"wrote {words[1]}\n".encode()
             if words[0] == "sum" and len(words) == 3:
                 return f"{' '.join(words)} {self.disk.sum(int(words[1]), int(words[2])):08x}\n".encode()
+            if words[0] == "tpm" and len(words) == 2:
+                return b"tpm " + binascii.hexlify(call_tpm(binascii.unhexlify(words[1]))) + b"\n"
             if words[0] != "dirty" or len(words) not in (2, 3):
                 raise ValueError("say: dirty RATE SIZE")
             self.memory.dirty(int(words[1]), int(words[2]) if len(words) == 3 else 0)

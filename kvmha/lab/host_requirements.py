@@ -82,7 +82,7 @@ def is_mount_point(mountinfo: str, path: str = "/") -> bool:
 
 def capacity_error(host: Host, plan: LabPlan) -> str | None:
     """Tell that the machine is too small for a lab at the moment, or return None."""
-    count = len(plan.nodes) + plan.quorum_device
+    count = len(plan.machines) + plan.quorum_device
     disks = vagrant.DISK_SPACE * (count + 1) if plan.kernel == VAGRANT else 0
     space = image.disk_space_error(plan.folder, LAB_SPACE + disks)
     if space:

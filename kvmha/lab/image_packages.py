@@ -1,4 +1,4 @@
-"""What a node's image consists of: packages, and how they are set up for nodes that are containers.
+"""What a node's image consists of: packages, and how they are set up. libvirt stays as its package has it.
 
 Pure text. The image's name carries a hash of it, so that a changed recipe makes a new image.
 """
@@ -10,7 +10,7 @@ from kvmha.lab.plan import HACLUSTER_PASSWORD
 PACKAGES = (
     # the system
     "systemd", "systemd-sysv", "dbus", "procps", "less", "iproute2", "iputils-ping", "iputils-arping", "nftables",
-    "kmod",
+    "kmod", "apparmor",
     # the cluster
     "corosync", "pacemaker", "pacemaker-cli-utils", "pcs", "crmsh", "resource-agents", "fence-agents", "ipmitool",
     "libxml2-utils", "sbd", "corosync-qdevice", "corosync-qnetd", "booth", "booth-pacemaker", "chrony",
@@ -18,6 +18,8 @@ PACKAGES = (
     "openssh-server",
     # the storage below the guests; the module drbd comes with a kernel of the node's own, and so do thin volumes
     "drbd-utils", "dmsetup", "lvm2", "thin-provisioning-tools",
+    # storage that the nodes share, and its server
+    "nfs-common", "nfs-kernel-server",
     # connections that a floating IP takes along
     "conntrack",
     # load, for tests
@@ -65,38 +67,22 @@ DISABLED = (
     "logd",
     "ssh",
     "qemu-guest-agent",
+    "nfs-server",
+    "nfs-client.target",
 )
 
 # Nobody logs in on a terminal, and nothing shall start by the clock and disturb a measurement. The services of LVM
-# would work on the volumes of the machine below a container.
+# would work on the volumes of the machine below a container. NFS 4 needs none of the helpers of NFS 3.
 MASKED = (
     "console-getty.service", "getty@tty1.service", "e2scrub_reap.service", "e2scrub_all.timer", "apt-daily.timer",
     "apt-daily-upgrade.timer", "dpkg-db-backup.timer", "fstrim.timer", "logrotate.timer", "systemd-networkd.service",
     "systemd-tmpfiles-clean.timer", "systemd-pstore.service", "systemd-timesyncd.service", "modprobe@.service",
     "lvm2-monitor.service", "blk-availability.service", "lvm2-lvmpolld.socket",
     "systemd-modules-load.service", "sys-kernel-debug.mount", "sys-kernel-tracing.mount",
+    "rpcbind.service", "rpcbind.socket", "rpc-statd.service", "rpc-statd-notify.service", "nfs-blkmap.service",
 )  # fmt: skip
 
 FILES = {
-    # A container may change neither cgroups nor security labels, and nothing has to be guarded from the guests here.
-    # A mount namespace for each guest would show it another root where the machine below is itself a chroot.
-    "/etc/libvirt/qemu.conf": """\
-cgroup_controllers = []
-namespaces = []
-security_driver = "none"
-user = "root"
-group = "root"
-remember_owner = 0
-""",
-    # All nodes would otherwise read the one serial number of the machine below them, and libvirt refuses to move a
-    # guest to the host that it is on already.
-    "/etc/libvirt/libvirtd.conf": """\
-host_uuid_source = "machine-id"
-auth_tcp = "none"
-log_outputs = "3:journald"
-""",
-    # Without this libvirtd would end after two idle minutes, and be slow just when a guest has to come back.
-    "/etc/default/libvirtd": 'LIBVIRTD_ARGS=""\n',
     "/etc/systemd/journald.conf.d/lab.conf": """\
 [Journal]
 Storage=persistent
@@ -119,7 +105,7 @@ set -e
 exec chroot "$1" sh -e << 'END'
 systemctl disable {disabled} 2> /dev/null || true
 systemctl mask {masked}
-systemctl enable libvirtd.service libvirtd-tcp.socket pcsd.service
+systemctl enable libvirtd.service pcsd.service
 systemctl set-default multi-user.target
 rm -f /etc/systemd/system/*/sbd.service /etc/libvirt/qemu/networks/autostart/* /etc/libvirt/qemu/networks/*.xml
 rm -f /var/lib/dbus/machine-id /etc/hostname

@@ -97,7 +97,7 @@ def remove_lab(host: Host, name: str) -> None:
     if reason := missing_commands_error(host):
         raise LabError(reason)
     # The largest lab of that name has all that any lab of that name can have, whatever became of its plan.
-    Lab(host, make_plan(name, nodes=max(SIZES))).down()
+    Lab(host, make_plan(name, nodes=max(SIZES), kernel=UML, nfs=True)).down()
 
 
 class Lab:
@@ -230,11 +230,12 @@ class Lab:
             if reason := vagrant.missing_machines_error(self.host, self.plan):
                 raise LabError(reason)
             vagrant.start_quorum_device(self.host, self.plan)
-        progress("nodes", "booting " + ", ".join(node.name for node in self.plan.nodes))
+        progress("nodes", "booting " + ", ".join(node.name for node in self.plan.machines))
         for node in self.plan.nodes:
             bmc.start(self.host, self.plan, node)
-            power.switch_power(self.host, self.plan, node, "on")
-        for node in self.plan.nodes:
+        for node in self.plan.machines:
+            self.power(node.name, "on")
+        for node in self.plan.machines:
             self.wait_booted(node.name)
 
     def down(self) -> None:
@@ -249,7 +250,7 @@ class Lab:
     def _remove(self) -> None:
         for node in self.plan.nodes:
             bmc.stop(self.host, self.plan, node)
-        for node in self.plan.nodes:
+        for node in self.plan.machines:
             nodes.stop(self.host, self.plan, node)
         leftovers.remove(self.host, self.plan)
         shutil.rmtree(self.plan.folder, ignore_errors=True)
@@ -279,6 +280,7 @@ class Lab:
             "is_formed": self.host.exists(f"{self.plan.folder}/formed"),
             "floating_ip": self.plan.floating_ip,
             "nodes": [self._node_status(node) for node in self.plan.nodes],
+            "servers": [self._node_status(server) for server in self.plan.servers],
             "guests": [self._guest_status(planned.name) for planned in self.plan.guests],
         }
 
@@ -317,8 +319,14 @@ class Lab:
     # -------------------------------------------------------------- breaking
 
     def power(self, name: str, state: str) -> None:
-        """Bring a node to "off" or "on", or through "cycle", as a finger on the switch would."""
-        power.switch_power(self.host, self.plan, self.plan.node(name), state)
+        """Bring a node to "off" or "on", or through "cycle", as a finger on the switch would.
+
+        A node that is "dead" is off, and its BMC cannot switch it on until it is given power here.
+        """
+        node = self.plan.node(name)
+        if state != "off":
+            power.set_dead(self.host, node, is_dead=state == "dead")
+        power.switch_power(self.host, self.plan, node, "off" if state == "dead" else state)
 
     def wait_booted(self, name: str) -> None:
         """Wait until a node that was given power has started all that it starts at boot. Raises CommandError."""

@@ -23,7 +23,7 @@ KILL_TIMEOUT_S = 20.0
 
 def namespaces(host: Host, plan: LabPlan) -> list[str]:
     """Return the names of the lab's network namespaces that exist."""
-    wanted = {plan.netns, *(node.netns for node in plan.nodes)}
+    wanted = {plan.netns, *(node.netns for node in plan.machines)}
     return [name for name in host.list_names(network.NETNS_FOLDER) if name in wanted]
 
 
@@ -49,7 +49,7 @@ def remove(host: Host, plan: LabPlan) -> None:
         for pid in pids:
             host.kill(pid, SIGKILL, still=_is_lab_process(host, plan, pid, held), wait=KILL_TIMEOUT_S)
             host.wait(pid, timeout=0.0)
-    for node in plan.nodes:
+    for node in plan.machines:
         network.unplug(host, plan, node)
         nodes.remove_cgroup(host, node)
     network.delete_namespace(host, plan.netns)
@@ -64,7 +64,7 @@ def _is_lab_process(host: Host, plan: LabPlan, pid: int, held: set[tuple[int, in
         return (
             netns in held
             or nodes.has_lab_mark(host, pid, plan.folder)
-            or any(nodes.in_cgroup(host, node, pid) for node in plan.nodes)
+            or any(nodes.in_cgroup(host, node, pid) for node in plan.machines)
         )
 
     return still

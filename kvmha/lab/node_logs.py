@@ -41,7 +41,7 @@ def collect_logs(host: Host, lab: Lab, folder: str) -> None:
     for name in LAB_FILES:
         if os.path.isfile(f"{lab.plan.folder}/{name}"):
             shutil.copyfile(f"{lab.plan.folder}/{name}", f"{folder}/{name}")
-    for node in lab.plan.nodes:
+    for node in lab.plan.machines:
         place = f"{folder}/{node.name}"
         os.makedirs(place)
         upper = _copy_node_files(host, lab, node)

@@ -9,7 +9,7 @@ import os
 import shutil
 
 from kvmha.host import CommandFailed
-from kvmha.lab import uml, vagrant
+from kvmha.lab import container, nfs, uml, vagrant
 from kvmha.lab.guest import CONFIG_FOLDER, FOLDER, domain_xml
 from kvmha.lab.image import isolated_argv
 from kvmha.lab.plan import LINKS, UML, LabError
@@ -55,9 +55,13 @@ def make_overlay(host: Host, plan: LabPlan, image: Image, kit: GuestFiles, packa
         shutil.copyfile(f"{kit.folder}/{name}", f"{upper}{FOLDER}/{name}")
     if plan.has_kernels:
         uml.install_shell_service(host, upper, "eth2" if plan.kernel == UML else vagrant.MANAGEMENT)
+        if plan.servers:
+            nfs.install_units(host, plan, upper)
         return upper
+    for path, text in container.FILES.items():
+        host.write(f"{upper}{path}", text)
     for node in plan.nodes:
-        host.write(f"{node.folder}/upper/etc/hostname", f"{node.name}\n")
+        host.write(f"{node.folder}/upper/etc/hostname", f"{plan.host_name(node)}\n")
         os.chmod(f"{node.folder}/upper", 0o755)
     return upper
 
@@ -65,8 +69,8 @@ def make_overlay(host: Host, plan: LabPlan, image: Image, kit: GuestFiles, packa
 def render_hosts(plan: LabPlan) -> str:
     """Return /etc/hosts: a node's plain name is its address on link 0, ``n1-link1`` that on link 1."""
     lines = ["127.0.0.1 localhost", "::1 localhost ip6-localhost ip6-loopback"]
-    for node in plan.nodes:
-        lines.append(f"{node.addresses[0]} {node.name}")
+    for node in plan.machines:
+        lines.append(" ".join(dict.fromkeys((node.addresses[0], plan.host_name(node), node.name))))
         lines += [f"{node.addresses[link]} {node.name}-link{link}" for link in LINKS]
         lines.append(f"{node.bmc} {node.name}-bmc")
     lines += [f"{guest.address} {guest.name}" for guest in plan.guests]

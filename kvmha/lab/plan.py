@@ -30,6 +30,13 @@ QUORUM_DEVICE = "q1"
 QUORUM_NUMBER = 9
 """The machine of the quorum device, and what its addresses end with beside 20 (the same in vagrant/Vagrantfile)."""
 
+NFS_SERVER = "nfs"
+NFS_NUMBER = 8
+SHARED, SQUASHED = "/srv/shared", "/srv/squashed"
+"""The NFS server, what its addresses end with beside 10, and where the nodes have its exports."""
+
+DOMAIN = "lab.example"
+
 MACHINE_PREFIX = "kvmha-"
 """What libvirt calls the machines and networks of Vagrant begins with it (the same stands in vagrant/Vagrantfile)."""
 
@@ -69,6 +76,10 @@ class GuestPlan(Record):
     mac: str
     address: str
     prefers: str
+    image: str = ""
+    """Its disk on the NFS server, if it has one."""
+    is_uefi: bool = False
+    """It boots by UEFI, and has a TPM."""
 
 
 class LabPlan(Record):
@@ -88,6 +99,19 @@ class LabPlan(Record):
     """Whether one more machine, q1, gives one half of a split its vote."""
     kernel: str = CONTAINER
     """What the nodes run on: the machine's kernel, or one each of their own (User Mode Linux, virtual machines)."""
+    domain: str = ""
+    """What follows a node's name in its host name; the cluster's names are always short."""
+    servers: tuple[NodePlan, ...] = ()
+    """Machines outside of the cluster, without a BMC: the NFS server."""
+
+    @property
+    def machines(self) -> tuple[NodePlan, ...]:
+        """The servers and the nodes, in the order in which they boot."""
+        return (*self.servers, *self.nodes)
+
+    def host_name(self, node: NodePlan) -> str:
+        """Return what ``uname -n`` says in a node."""
+        return f"{node.name}.{self.domain}" if self.domain else node.name
 
     @property
     def has_kernels(self) -> bool:
@@ -95,11 +119,11 @@ class LabPlan(Record):
         return self.kernel != CONTAINER
 
     def node(self, name: str) -> NodePlan:
-        """Return the node of that name. Raises LabError."""
-        for node in self.nodes:
+        """Return the node or server of that name. Raises LabError."""
+        for node in self.machines:
             if node.name == name:
                 return node
-        names = ", ".join(node.name for node in self.nodes)
+        names = ", ".join(node.name for node in self.machines)
         raise LabError(f"no such node: {name} (nodes: {names})")
 
     def guest(self, name: str) -> GuestPlan:
@@ -137,7 +161,7 @@ def name_error(name: str) -> str | None:
 
 def make_plan(
     name: str, *, nodes: int = 3, suite: str = "bookworm", kernel: str = CONTAINER, sbd: str = "",
-    quorum_device: bool = False, state: str | None = None,
+    quorum_device: bool = False, nfs: bool = False, short_names: bool = False, state: str | None = None,
 ) -> LabPlan:  # fmt: skip
     """Return the plan of a lab. Raises LabError for a name, a size, a suite, a kernel or sbd that no lab can have."""
     reason = name_error(name)
@@ -153,6 +177,8 @@ def make_plan(
         raise LabError(f"--sbd: unknown kind: {sbd!r} (expected {DISK} or {DISKLESS})")
     if quorum_device and (kernel != VAGRANT or nodes != min(SIZES)):
         raise LabError(f"--quorum-device: needs two nodes and --kernel {VAGRANT}")
+    if nfs and kernel != UML:
+        raise LabError(f"--nfs: needs --kernel {UML}")
     if sbd and kernel != VAGRANT:
         raise LabError(f"--sbd: needs --kernel {VAGRANT}")
     if sbd == DISKLESS and nodes == min(SIZES) and not quorum_device:
@@ -161,18 +187,28 @@ def make_plan(
     guests = MOST_GUESTS if kernel == CONTAINER else REPLICATED_GUESTS
     folder = f"{state or state_folder()}/{name}"
     node_plans = tuple(_node(name, number, folder) for number in range(1, nodes + 1))
+    guest_plans = [_guest(name, number, node_plans) for number in range(1, guests + 1)]
+    if nfs:
+        guest = _guest(name, guests + 1, node_plans)
+        guest_plans = [
+            guest_plans[0].replace(is_uefi=True),
+            guest.replace(image=f"{SHARED}/{guest.name}.img", prefers=guest_plans[0].prefers),
+        ]
+    server = _node(name, NFS_NUMBER, folder).replace(name=NFS_SERVER, folder=f"{folder}/{NFS_SERVER}")
     return LabPlan(
         name=name,
         suite=suite,
         folder=folder,
         netns=f"kvmha-{name}",
         nodes=node_plans,
-        guests=tuple(_guest(name, number, node_plans) for number in range(1, guests + 1)),
+        guests=tuple(guest_plans),
         floating_ip="10.77.0.100",
         watch_address="10.77.0.1",
         sbd=sbd,
         quorum_device=quorum_device,
         kernel=kernel,
+        domain="" if short_names else DOMAIN,
+        servers=(server,) if nfs else (),
     )
 
 
@@ -203,6 +239,9 @@ def _guest(lab: str, number: int, nodes: tuple[NodePlan, ...]) -> GuestPlan:
 
 def parse_plan(values: dict[str, Any]) -> LabPlan:
     """Return the plan that was written as JSON. Raises KeyError or TypeError for what is none."""
-    nodes = tuple(NodePlan(**{**node, "addresses": tuple(node["addresses"])}) for node in values["nodes"])
+    nodes, servers = (
+        tuple(NodePlan(**{**node, "addresses": tuple(node["addresses"])}) for node in machines)
+        for machines in (values["nodes"], values.get("servers", ()))
+    )
     guests = tuple(GuestPlan(**guest) for guest in values["guests"])
-    return LabPlan(**{**values, "nodes": nodes, "guests": guests})
+    return LabPlan(**{**values, "nodes": nodes, "guests": guests, "servers": servers})

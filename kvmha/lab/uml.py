@@ -38,6 +38,9 @@ GUEST_MEMORY_MIB, GUEST_CODE_MIB = 128, 32
 of a process of the machine, which has 65530 of them (vm.max_map_count). Whoever needs more is killed, as was a QEMU
 with 256 MiB while it read all of its guest's memory for a move."""
 
+UEFI_MEMORY_MIB = 216
+"""With 192, the firmware cannot always load the guest's kernel and initramfs."""
+
 PROGRAM = "/usr/lib/kvmha-lab/shell_service.py"
 UNIT = "kvmha-lab-shell.service"
 UNIT_TEXT = f"""\
@@ -54,7 +57,7 @@ TasksMax=infinity
 """
 
 MASKED = ("pcsd.service", "pcsd-ruby.service", "systemd-logind.service",
-          "systemd-update-utmp.service", "systemd-update-utmp-runlevel.service", "systemd-binfmt.service",
+          "systemd-update-utmp-runlevel.service", "systemd-binfmt.service",
           "ldconfig.service", "systemd-hwdb-update.service")  # fmt: skip
 """What takes seconds to start on such a kernel and serves nobody here."""
 
@@ -146,7 +149,7 @@ def start(host: Host, plan: LabPlan, node: NodePlan, base: NodeBase, *, env: dic
     """Let a node that is plugged in boot; ``env`` marks its processes as those of the lab."""
     os.makedirs(f"{node.folder}/root", exist_ok=True)
     _make_disks(host, node)
-    _write(f"{node.folder}/initrd", _make_initrd(node, base))
+    _write(f"{node.folder}/initrd", _make_initrd(plan, node, base))
     host.write(f"{node.folder}/start", START, mode=0o755)
     xstate.build_library(host, f"{node.folder}/xstate.so")
     # fmt: off
@@ -173,6 +176,8 @@ def kernel_arguments(node: NodePlan) -> tuple[str, ...]:
             f"vec{index}:transport=tap,ifname={port},depth=64,gro=1,mac={network.mac_of_cable(index, node)}"
             for index, port in enumerate(network.ports(node))
         ),
+        # Debian builds this kernel with SELinux as its default, and all others with AppArmor.
+        "security=apparmor",
         "systemd.show_status=auto", *(f"systemd.mask={unit}" for unit in MASKED),
     )
     # fmt: on
@@ -191,10 +196,16 @@ def root_layers(image: Image) -> tuple[str, ...]:
 
 
 def guest_xml(guest: GuestPlan, *, suite: str) -> str:
-    """Return the libvirt domain of a guest in such nodes, with its disk on DRBD; there is no KVM in them."""
+    """Return the libvirt domain of a guest in such nodes, with its disk on DRBD or NFS; there is no KVM in them."""
     return domain_xml(
-        guest, suite=suite, kvm=False, disk=GUEST_DISK, memory_mib=GUEST_MEMORY_MIB, code_mib=GUEST_CODE_MIB
-    )
+        guest, suite=suite, kvm=False, disk=guest.image or GUEST_DISK, memory_mib=guest_memory_mib(guest),
+        code_mib=GUEST_CODE_MIB, is_shared=True,
+    )  # fmt: skip
+
+
+def guest_memory_mib(guest: GuestPlan) -> int:
+    """Return the memory of a guest in such nodes."""
+    return UEFI_MEMORY_MIB if guest.is_uefi else GUEST_MEMORY_MIB
 
 
 def install_shell_service(host: Host, folder: str, interface: str) -> None:
@@ -254,11 +265,11 @@ def _allocate(path: str, mib: int) -> None:
         file.truncate(mib * MIB)
 
 
-def _make_initrd(node: NodePlan, base: NodeBase) -> bytes:
+def _make_initrd(plan: LabPlan, node: NodePlan, base: NodeBase) -> bytes:
     """Return what the kernel starts: it sets up the network and the root, and hands over to systemd."""
     names = [f"layer{number}" for number in range(len(base.layers))]
     setup = SETUP.format(
-        name=node.name,
+        name=plan.host_name(node),
         mac=network.mac_of_bridge(node),
         address=node.addresses[0],
         second=node.addresses[1],

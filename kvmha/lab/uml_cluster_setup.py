@@ -8,7 +8,6 @@ from __future__ import annotations
 import functools
 import os
 
-from kvmha.cluster import node_files
 from kvmha.lab.plan import LabError
 
 TYPE_CHECKING = False
@@ -68,10 +67,6 @@ def form_cluster(lab: Lab, description: ClusterDescription, files: dict[str, str
         lab.write_file(name, f"/etc/systemd/system/{UNIT}", DISK_UNIT.format(device="/dev/ubdb"))
         for path, key in keys.items():
             lab.write_file(name, path, key, mode=0o400)
-        for file in node_files.list_node_files(description):
-            # The rest, for which other nodes run node.sh, is left out: starting processes is slow here.
-            if file.source.startswith("drbd/"):
-                lab.write_file(name, file.path, files[file.source], mode=file.mode)
         lab.run(name, "sh", "-c", PREPARE, "kvmha-lab", *SERVICES, timeout=TIMEOUT_S)
 
     progress("cluster", f"configuring {', '.join(names)}")

@@ -81,6 +81,7 @@ def write_site(host: Host, plan: LabPlan, folder: str, own: str, *, kvm: bool, h
         # Nobody makes certificates for machines that live for an hour.
         host.write(f"{files}/nodes/{QUORUM_DEVICE}/etc/default/corosync-qnetd", 'COROSYNC_QNETD_OPTIONS="-s off"\n')
     host.write(f"{files}/cluster.yaml", describe_cluster(plan, has_bmc=has_bmc, is_emulated=not kvm), mode=0o600)
+    host.write(f"{files}/domain.txt", f".{plan.domain}\n" if plan.domain else "")
     host.write(f"{files}/nodes.txt", " ".join(node.name for node in plan.nodes) + "\n")
 
 

@@ -13,6 +13,7 @@ from kvmha.lab.plan import LabError
 from kvmha.policy.failover_timeline import longest_gap
 from kvmha.record import Record
 from kvmha.tools import crm_mon
+from tests.lab.root_qemu import set_qemu_as_root
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -91,6 +92,8 @@ class Migrator:
 
     def prepare(self) -> None:
         """Give each way a guest of its own, alike but for the agent. Raises CommandError."""
+        for node in self._lab.plan.nodes:
+            set_qemu_as_root(self._lab, node.name, is_root=True)
         # In a lab that an earlier run has kept it is gone already.
         self._run("pcs", "resource", "delete", "vip", timeout=90, ok=None)
         for way in (SHELL, OURS, HYBRID):

@@ -25,7 +25,8 @@ class BackgroundLab:
         host.run(
             "setsid", "--fork", "sh", "-c", 'echo $$ > "$0" && exec "$@" > "$0.log" 2>&1', self.pid_file,
             sys.executable, "-m", "kvmha", "lab", "up", "--name", plan.name,
-            "--kernel", plan.kernel, "--nodes", str(len(plan.nodes)), "--suite", plan.suite, timeout=20,
+            "--kernel", plan.kernel, "--nodes", str(len(plan.nodes)), "--suite", plan.suite,
+            *(["--nfs"] if plan.servers else []), timeout=20,
         )
         # fmt: on
 

@@ -81,7 +81,7 @@ done
 strip /kept/sbin/*
 """
 
-# What the image's settings for libvirtd say, said to the daemons that have its parts; see kvmha/lab/image_packages.py.
+# What a container's settings for libvirtd say, said to the daemons that have its parts; see kvmha/lab/container.py.
 SWITCH = f"""\
 systemctl disable --now libvirtd.service libvirtd.socket libvirtd-ro.socket libvirtd-admin.socket libvirtd-tcp.socket
 systemctl mask libvirtd.service

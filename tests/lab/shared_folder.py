@@ -28,6 +28,8 @@ def main(folder, pid, path):
             raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
         return result
 
+    # pytest's folders are for root alone, which QEMU is not.
+    os.chmod(folder, 0o755)
     tree = call(OPEN_TREE, HERE, folder.encode(), CLONE)
     root = os.open(f"/proc/{pid}/root", os.O_RDONLY)
     with open(f"/proc/{pid}/ns/mnt") as namespace:

@@ -11,15 +11,17 @@ from kvmha.lab.demo import Demo
 from kvmha.lab.guest import CONFIG_FOLDER
 from kvmha.lab.lab import Lab
 from kvmha.lab.plan import make_plan
+from tests.lab.conftest import Cluster
 from tests.lab.test_contract_in_node import NEEDED, PYTEST_ARGV, TIMEOUT_S, copy_into, skipped
+from tests.lab.test_health import assert_remark_reaches_people
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(TIMEOUT_S + 900)]
 
 
 @pytest.fixture(scope="module")
 def trixie():
-    """A lab of Debian 13; the logs of its nodes are collected under build/lab/ at the end."""
-    lab = Lab(Host(), make_plan(f"trixie-{os.getpid()}", suite="trixie"))
+    """A lab of Debian 13, with short host names; the logs of its nodes are collected under build/lab/ at the end."""
+    lab = Lab(Host(), make_plan(f"trixie-{os.getpid()}", suite="trixie", short_names=True))
     try:
         lab.up(lambda _phase, _text: None)
         yield lab
@@ -47,6 +49,10 @@ def test_ocf_tester_of_debian_13_is_content_with_virtual_domain(trixie):
         "/usr/lib/ocf/resource.d/kvmha/VirtualDomain", timeout=300, ok=None,
     )  # fmt: skip
     assert done.rc == 0, done.out + done.err
+
+
+def test_a_remark_reaches_people_with_pacemaker_3(trixie):
+    assert_remark_reaches_people(Cluster(trixie, trixie.host))
 
 
 def test_everything_comes_back_after_a_power_cut_on_debian_13(trixie):

@@ -120,3 +120,22 @@ def test_cloud_init_ends_the_first_boot_of_a_cloud_image(cluster, node):
     assert cluster.guest_nodes()["new1"] == (node,)
     # Its second boot has no seed, and keeps the address of the first.
     cluster.wait("ssh answers", lambda: cluster.run(node, "bash", "-c", ASK_SSH, ok=None).out == "SSH-", limit=900)
+
+
+@pytest.mark.parametrize(
+    ("fields", "loader", "has_tpm"),
+    [
+        (("firmware=uefi", "secure-boot=false", "tpm=false"), "OVMF_CODE_4M.fd", False),
+        (("secure-boot=true", "tpm=true"), "OVMF_CODE_4M.ms.fd", True),
+    ],
+    ids=["uefi", "secure-boot-and-tpm"],
+)
+def test_a_guest_gets_the_firmware_that_was_asked_for(cluster, node, fields, loader, has_tpm):
+    write_bytes(cluster, node, "/srv/new/image.raw", POWER_OFF_ONCE.ljust(510, b"\0") + b"\x55\xaa")
+    create(cluster, node, "image=/srv/new/image.raw", "size=10M", "options.force_stop=true", *fields)
+    running = cluster.run(node, "virsh", "dumpxml", "new1").out
+    assert (loader in running, "<tpm" in running) == (True, has_tpm)
+    assert "discard='unmap'" in running
+    cluster.wait("its state is copied", lambda: "kvmha-firmware-new1" in cluster.run(node, "cibadmin", "--query").out)
+    cluster.run(node, "kvmha", "guest", "remove", "new1", timeout=300)
+    assert "kvmha-firmware-new1" not in cluster.run(node, "cibadmin", "--query").out

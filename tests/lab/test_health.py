@@ -110,3 +110,26 @@ def test_a_monitor_that_looks_deeper_tells_asleep_stopped_stuck_and_crashed_from
     become(guest, "crashed")
     assert call(guest, "monitor", 10).rc == 1
     assert call(guest, "monitor", on_crashed="degraded").rc == DEGRADED
+
+
+def test_a_remark_after_a_good_monitor_reaches_people_until_it_is_over(cluster):
+    assert_remark_reaches_people(cluster)
+
+
+def assert_remark_reaches_people(cluster):
+    """Pause a guest whose monitor was content, and resume it."""
+    (node,) = cluster.guest_nodes()[GUEST]
+    remark = f"{GUEST} is paused by an administrator"
+
+    def shows(*words):
+        return remark in cluster.run(node, "kvmha", *words, "--json", ok=None).out
+
+    assert not shows("status")
+    cluster.run(node, "virsh", "suspend", GUEST)
+    try:
+        cluster.wait("status has the remark", lambda: shows("status"), limit=60)
+        assert shows("cluster", "check", "--live")
+        assert shows("preflight", GUEST)
+    finally:
+        cluster.run(node, "virsh", "resume", GUEST)
+    cluster.wait("the remark is over", lambda: not shows("status"), limit=60)

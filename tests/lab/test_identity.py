@@ -7,7 +7,7 @@ from xml.sax.saxutils import escape
 import pytest
 
 NODE, GUEST = "n2", "web2"
-FOLDER = "/root/kvmha-test"
+FOLDER = "/srv/kvmha-test"
 PREFIX = "7d9f0c11-5f0a-4c55-9a57-"
 UUID = PREFIX + "0d3c6a2b10{:02x}"
 NVRAM = f"{FOLDER}/VARS.fd"
@@ -62,7 +62,8 @@ class Bench:
     def clear(self):
         script = (
             'for uuid in "$@"; do virsh destroy $uuid; virsh undefine $uuid --nvram --tpm --managed-save; done; '
-            f"rm -rf {FOLDER} /run/kvmha/VirtualDomain/kvmha-test-* /var/lib/libvirt/swtpm/{PREFIX}*"
+            f"rm -rf {FOLDER} /run/kvmha/VirtualDomain/kvmha-test-* /var/lib/libvirt/swtpm/{PREFIX}*; "
+            "crm_attribute --name kvmha-firmware-kvmha-test-11 --delete"
         )
         known = self.run("virsh", "list", "--all", "--uuid").out.split()
         self.run("sh", "-c", script, "sh", *(uuid for uuid in known if uuid.startswith(PREFIX)), ok=None)

@@ -24,6 +24,7 @@ from tests.lab.guest_migration import (
     when_it_is_handed_over,
     when_memory_flows,
 )
+from tests.lab.root_qemu import set_qemu_as_root
 
 SLOW = {"migration_bandwidth": "15"}
 """MiB/s: the memory of the lab's guest takes some seconds."""
@@ -235,8 +236,16 @@ def held_back(cluster):
     return sorted(line.split()[2].rpartition(":")[2] for line in lines)
 
 
+@pytest.fixture
+def post_copy(unmanaged):
+    """The target may fetch memory."""
+    set_qemu_as_root(unmanaged.lab, TARGET, is_root=True)
+    yield
+    set_qemu_as_root(unmanaged.lab, TARGET, is_root=False)
+
+
 @pytest.mark.slow
-def test_a_path_that_is_cut_in_post_copy_costs_the_guest_and_makes_no_second_one(unmanaged, census, path):
+def test_a_path_that_is_cut_in_post_copy_costs_the_guest_and_makes_no_second_one(unmanaged, post_copy, census, path):
     """Its memory is on both sides then: it has to be stopped on both and booted, and the reason says so."""
     go_over_by_post_copy(unmanaged)
     path.cut()
@@ -246,7 +255,7 @@ def test_a_path_that_is_cut_in_post_copy_costs_the_guest_and_makes_no_second_one
 
 
 @pytest.mark.slow
-def test_an_agent_that_is_killed_in_post_copy_makes_no_second_guest(unmanaged, census):
+def test_an_agent_that_is_killed_in_post_copy_makes_no_second_guest(unmanaged, post_copy, census):
     """Nobody leads the move any more, and the guest's memory is on both sides."""
     pid = go_over_by_post_copy(unmanaged)
     unmanaged.run(NODE, "kill", "-KILL", pid)
@@ -273,7 +282,7 @@ def stop_on_both(cluster):
         assert (done.rc, cluster.qemu_pids(node, "web3")) == (0, []), done.err
 
 
-def test_a_guest_that_writes_too_fast_arrives_where_post_copy_is_allowed(unmanaged, census):
+def test_a_guest_that_writes_too_fast_arrives_where_post_copy_is_allowed(unmanaged, post_copy, census):
     before = hear(unmanaged, "dirty 60 120\n")
     done = call(
         unmanaged, "migrate_to", timeout=90, migration_mode="hybrid", migration_schedule="postcopy",

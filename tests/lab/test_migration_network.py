@@ -31,6 +31,8 @@ SILENT = (
     "systemctl start libvirtd.socket libvirtd-ro.socket libvirtd-admin.socket libvirtd-tcp.socket libvirtd.service"
 )
 
+KEYS_TO_QEMU = "chgrp libvirt-qemu /etc/pki/qemu/*-key.pem"
+
 OWN_FILES = ("/etc/pki/CA", "/etc/pki/libvirt", "/etc/pki/qemu")
 
 PUBLIC = "link0"
@@ -90,10 +92,11 @@ def make(cluster, folder):
 
 
 def put(cluster, node, folder):
-    """Copy them as the script says that it is done."""
+    """Copy them as the script says that it is done, and give QEMU its keys as setup.sh does."""
     copy = 'tar -C "$1" -c etc | { shift; exec "$@"; }'
     unpack = cluster.lab.enter_argv(node, "tar", "-C", "/", "-x", "--no-same-owner", "--no-overwrite-dir")
     cluster.host.run("sh", "-c", copy, "copy", str(folder), *unpack, timeout=30)
+    cluster.run(node, "sh", "-c", KEYS_TO_QEMU)
 
 
 def test_a_guest_moves_over_tls_alone_with_the_certificates_of_the_templates(certificates, unmanaged, census):
@@ -116,6 +119,7 @@ def test_a_target_that_another_authority_vouches_for_gets_no_memory(certificates
     unpack = unmanaged.lab.enter_argv(TARGET, "tar", "-C", "/etc/pki/qemu", "-x", "--no-same-owner")
     folder = str(other / TARGET / "etc/pki/qemu")
     unmanaged.host.run("sh", "-c", copy, "copy", folder, *unpack, timeout=30)
+    unmanaged.run(TARGET, "sh", "-c", KEYS_TO_QEMU)
     before = hear(unmanaged)
     done = call(unmanaged, "migrate_to", timeout=60, migration_transport="tls", migration_tls="true")
     assert (done.rc, "the guest runs on here" in done.err) == (1, True)
@@ -160,7 +164,7 @@ def test_a_guest_that_arrived_says_on_the_network_where_it_is(unmanaged, census)
 def installed_by_debian(cluster):
     """Have the target's name for itself as Debian's installer writes it, which the other nodes do not know."""
     cluster.run(TARGET, "cp", "/etc/hosts", "/root/hosts")
-    line = f"127.0.1.1 {TARGET}.example.org {TARGET}"
+    line = f"127.0.1.1 {TARGET}.lab.example {TARGET}"
     cluster.run(TARGET, "sh", "-c", f"{{ echo '{line}'; cat /root/hosts; }} > /etc/hosts && systemctl restart libvirtd")
     yield cluster
     cluster.run(TARGET, "sh", "-c", "cat /root/hosts > /etc/hosts && rm /root/hosts && systemctl restart libvirtd")
@@ -168,7 +172,7 @@ def installed_by_debian(cluster):
 
 def test_memory_goes_to_where_libvirt_was_reached_whatever_the_target_calls_itself(installed_by_debian):
     cluster = installed_by_debian
-    assert cluster.run(TARGET, "virsh", "hostname").out.strip() == f"{TARGET}.example.org"
+    assert cluster.run(TARGET, "virsh", "hostname").out.strip() == f"{TARGET}.lab.example"
     before = cluster.wait("the guest answers", lambda: cluster.boot_id(GUEST))
     found = json.loads(cluster.run(NODE, "kvmha", "migrate", GUEST, TARGET, "--json", timeout=240).out)
     assert (found["result"], found["target"], cluster.boot_id(GUEST)) == ("moved", TARGET, before)

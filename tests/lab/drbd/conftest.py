@@ -16,7 +16,7 @@ from kvmha.lab import image, uml
 from kvmha.lab.lab import Lab, find_lab
 from kvmha.lab.plan import DISK, DISKLESS, UML, VAGRANT, make_plan
 from tests.lab.background_lab import BackgroundLab
-from tests.lab.drbd.pair import GUEST, Pair
+from tests.lab.drbd.pair import GUEST, NFS_GUEST, Pair
 
 KERNEL = os.environ.get("KVMHA_TEST_KERNEL", "uml")
 SBD = os.environ.get("KVMHA_TEST_SBD", DISK) if KERNEL == VAGRANT else ""
@@ -61,7 +61,8 @@ def pytest_sessionfinish(session):
 def new_lab(host):
     """Return the lab of this session, which is still to be made."""
     name, has_device = f"drbd-{os.getpid()}", SBD == DISKLESS
-    return Lab(host, make_plan(name, nodes=2, suite=SUITE, kernel=KERNEL, sbd=SBD, quorum_device=has_device))
+    plan = make_plan(name, nodes=2, suite=SUITE, kernel=KERNEL, sbd=SBD, quorum_device=has_device, nfs=KERNEL == UML)
+    return Lab(host, plan)
 
 
 def pytest_collection_modifyitems(items):
@@ -79,7 +80,7 @@ def pytest_collection_modifyitems(items):
         item.add_marker(pytest.mark.timeout(3000 if KERNEL == UML else 7200))
         if KERNEL == VAGRANT:
             item.add_marker(pytest.mark.vagrant)
-    ours.sort(key=lambda item: "guests_pair" not in item.fixturenames)
+    ours.sort(key=lambda item: ("guests_pair" not in item.fixturenames, "nfs_pair" not in item.fixturenames))
     for index, item in zip(places, ours):
         items[index] = item
 
@@ -135,10 +136,20 @@ def uml_lab(request):
         del request.session.stash[LAB]
 
 
+@pytest.fixture(autouse=True)
+def no_denials(request):
+    """Fail a test during which AppArmor has denied something in a node; the first one counts from the boot."""
+    yield
+    if "uml_lab" in request.fixturenames and LAB in request.session.stash:
+        assert Pair(request.session.stash[LAB], Host()).new_denials() == []
+
+
 @pytest.fixture
-def guests_pair(uml_lab):
-    """The pair with its guest running."""
+def guests_pair(uml_lab, request):
+    """The pair with its guest running; the one on NFS too if the test has ``nfs_pair``."""
     pair = Pair(uml_lab, Host())
+    if "nfs_pair" not in request.fixturenames and pair.places(NFS_GUEST):
+        pair.guest("Stopped", NFS_GUEST)
     if not pair.is_well():
         pair.restore()
     pair.guest("Started")
@@ -149,11 +160,21 @@ def guests_pair(uml_lab):
 
 
 @pytest.fixture
+def nfs_pair(uml_lab):
+    """The pair with its NFS server; its guests are as the last test has left them."""
+    if not uml_lab.plan.servers:
+        pytest.skip("this lab has no NFS server")
+    return Pair(uml_lab, Host())
+
+
+@pytest.fixture
 def pair(uml_lab):
     """The pair, well, without the guest: in most drills a writer in the node takes its place, which boots sooner."""
     pair = Pair(uml_lab, Host())
-    if pair.places("web1"):
-        pair.guest("Stopped")
+    status = pair.status()
+    for guest in (GUEST, NFS_GUEST):
+        if pair.places(guest, status):
+            pair.guest("Stopped", guest)
     if not pair.is_well():
         pair.restore()
     return pair

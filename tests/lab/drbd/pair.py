@@ -11,11 +11,17 @@ from kvmha.lab.plan import VAGRANT, LabError
 from kvmha.tools import crm_mon, drbd
 
 RESOURCE, PRIMARY, CLONE, GUEST = "web1", "primary-web1", "drbd-web1", "web1"
+NFS_GUEST = "web2"
 LIMIT, EMULATED_LIMIT = 420.0, 2700.0
 """Seconds for a cluster of nodes that boot, join and resynchronize; far above what an idle machine takes.
 
 A guest that is emulated by an emulated processor boots in ten minutes.
 """
+
+KERNEL_LOG = ("_TRANSPORT=kernel", "_TRANSPORT=audit")
+
+HARMLESS_DENIAL = re.compile(r'name="/etc/ssl/openssl.cnf" pid=\d+ comm="swtpm" requested_mask="r"')
+"""Of every guest with a TPM on Debian 12, with or without kvmha: swtpm goes on with OpenSSL's defaults."""
 
 STATE = re.compile(r"^ 0: cs:(\w+) ro:(\w+)/(\w+) ds:(\w+)/(\w+)", re.MULTILINE)
 
@@ -151,17 +157,23 @@ class Pair:
         self.ask(self.nodes[0], "crm_resource", "--cleanup")
         self.wait("the pair is well again", self.is_well)
 
-    def guest(self, role):
-        """Have the guest started or stopped by the cluster, and wait until it is."""
+    def guest(self, role, name=GUEST):
+        """Have a guest started or stopped by the cluster, and wait until it is."""
         change = ("--meta", "--set-parameter", "target-role", "--parameter-value", role)
-        homes = self.places(GUEST)
-        self.run(self.nodes[0], "crm_resource", "--resource", GUEST, *change)
+        homes = self.places(name)
+        self.run(self.nodes[0], "crm_resource", "--resource", name, *change)
         if role == "Stopped" and self.plan.kernel == VAGRANT:
             # One that has not booted yet takes no notice of its power button, and there that is most of the time.
             for node in homes:
-                self.ask(node, "virsh", "destroy", GUEST)
+                self.ask(node, "virsh", "destroy", name)
         wanted = 1 if role == "Started" else 0
-        self.wait(f"the guest is {role}", lambda: len(self.places(GUEST)) == wanted)
+        self.wait(f"{name} is {role}", lambda: len(self.places(name)) == wanted)
+
+    def new_denials(self):
+        """Return what AppArmor has denied in the nodes since this was asked last, in all their boots."""
+        argv = ("journalctl", "--quiet", "--output=cat", "--cursor-file=/var/tmp/denials")
+        lines = (line for node in self.nodes for line in self.ask(node, *argv, *KERNEL_LOG).splitlines())
+        return [line for line in lines if 'apparmor="DENIED"' in line and not HARMLESS_DENIAL.search(line)]
 
 
 HOLDER = "kvmha-holds-the-device"

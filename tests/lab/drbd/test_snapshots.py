@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kvmha.host import Host
-from tests.lab.drbd.pair import GUEST, Pair
+from tests.lab.drbd.pair import GUEST, RESOURCE, Pair
 from tests.lab.drbd.test_story import boot_of, move
 from tests.lab.drbd.thin_pair import SIZE, back_up, kvmha, listed, on_thin_volumes, restore_backup, sha256, write
 from tests.lab.drbd.writer import Customer
@@ -117,3 +117,24 @@ def test_a_pool_that_fills_up_gets_no_snapshot_and_loses_those_that_it_has(thin)
     assert [snapshot["nodes"] for snapshot in listed(thin, "manual")] == [[home], [home]]
     assert f"removed on {other}: thin pool" in thin.run(other, "journalctl", "--priority=alert", "--output=cat").out
     assert "filler" in thin.run(other, "lvs").out
+
+
+REPLACE = f"""\
+set -e
+drbdadm down {RESOURCE}
+lvremove --yes --force vg
+lvcreate --thin --size 200M --virtualsize 128M --name web1 vg/pool
+drbdadm create-md --force {RESOURCE}
+"""
+
+
+def test_the_thin_volume_of_a_replaced_host_stays_thin(thin):
+    write(thin, "before", 1, 60)
+    home, other = thin.sides()
+    thin.run(home, "crm_standby", "--node", other, "--update", "on")
+    thin.wait("its replica is down", lambda: thin.replica(other).connection in ("", "Unconfigured") and thin.is_quiet())
+    thin.run(other, "sh", "-c", REPLACE, timeout=300)
+    thin.run(home, "crm_standby", "--node", other, "--delete")
+    thin.wait("the pair is well again", thin.is_well)
+    assert sha256(thin, other) == sha256(thin, home)
+    assert float(thin.run(other, "lvs", "--noheadings", "--options=data_percent", "vg/web1").out) < 5

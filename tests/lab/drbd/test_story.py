@@ -7,11 +7,15 @@ him once it is safe.
 
 from __future__ import annotations
 
+import pytest
+
 from kvmha.lab.guest import parse_answer
 from tests.lab.drbd.pair import GUEST, PRIMARY, allows_two
 from tests.lab.drbd.writer import Customer, say
 
 
+# test_stock_hosts.py has the same story with more in it, where there is an NFS server.
+@pytest.mark.slow
 def test_a_guest_on_drbd_moves_live_and_survives_a_power_cut(guests_pair):
     pair = guests_pair
 
@@ -60,21 +64,21 @@ def test_a_guest_on_drbd_moves_live_and_survives_a_power_cut(guests_pair):
         customer.stop()
 
 
-def move(pair, source, target):
+def move(pair, source, target, guest=GUEST):
     """Move the guest as an administrator does, and take the constraint away again."""
-    pair.run(source, "crm_resource", "--move", "--resource", GUEST, "--node", target)
+    pair.run(source, "crm_resource", "--move", "--resource", guest, "--node", target)
     try:
-        pair.wait(f"the guest is on {target}", lambda: pair.places(GUEST) == (target,))
+        pair.wait(f"{guest} is on {target}", lambda: pair.places(guest) == (target,))
     finally:
-        pair.run(source, "crm_resource", "--clear", "--resource", GUEST)
+        pair.run(source, "crm_resource", "--clear", "--resource", guest)
 
 
-def boot_of(pair):
+def boot_of(pair, guest=GUEST):
     """Return the boot id that the guest tells a customer, or nothing while it does not answer."""
-    answer = parse_answer(say(pair) + "\n")
+    answer = parse_answer(say(pair, guest=guest) + "\n")
     return answer.boot if answer else ""
 
 
 def checksum(pair, customer):
     """Return the checksum of what the guest finds on its disk of all that the customer was told is safe."""
-    return say(pair, "sum", "0", str(customer.safe - 1)).split()[-1]
+    return say(pair, "sum", "0", str(customer.safe - 1), guest=customer.guest).split()[-1]

@@ -148,11 +148,12 @@ with socket.create_connection((sys.argv[1], int(sys.argv[2])), 5) as client:
 class Customer(Writer):
     """Somebody whom the guest serves over the network: it writes what he sends, and says when it is safe."""
 
-    def __init__(self, pair, word):
+    def __init__(self, pair, word, guest="web1"):
+        self.guest = guest
         super().__init__(pair, None, word)
 
     def command(self, first):
-        return in_network(self.pair, HAVE_WRITTEN, *service(self.pair), self.word, str(first))
+        return in_network(self.pair, HAVE_WRITTEN, *service(self.pair, self.guest), self.word, str(first))
 
     def stop(self):
         """Stop sending."""
@@ -165,12 +166,12 @@ def in_network(pair, script, *words):
     return ("nsenter", f"--net=/run/netns/{pair.plan.netns}", sys.executable, "-IS", "-c", script, *words)
 
 
-def service(pair):
+def service(pair, guest="web1"):
     """Return address and port of the guest's service."""
-    return pair.plan.guest("web1").address, str(PORT)
+    return pair.plan.guest(guest).address, str(PORT)
 
 
-def say(pair, *words):
+def say(pair, *words, guest="web1"):
     """Say something to the guest, or nothing, and return its answer; nothing if it does not answer."""
-    argv = in_network(pair, SAY, *service(pair), *([" ".join(words)] if words else []))
+    argv = in_network(pair, SAY, *service(pair, guest), *([" ".join(words)] if words else []))
     return pair.host.run(*argv, timeout=90, ok=None).out.strip()

@@ -99,7 +99,7 @@ def test_nodes_with_kernels_of_their_own_share_the_guests_disk_between_two(nodes
 
 
 def test_nodes_know_each_other_by_the_addresses_of_link_0():
-    assert "10.77.0.12 n2" in render_hosts(make_plan("a")).splitlines()
+    assert "10.77.0.12 n2.lab.example n2" in render_hosts(make_plan("a")).splitlines()
 
 
 @pytest.mark.parametrize(("kvm", "kind"), [(True, "kvm"), (False, "qemu")])

@@ -77,10 +77,10 @@ def test_the_first_program_has_the_nodes_addresses_and_its_root_the_right_order(
     (tmp_path / "bin/busybox").write_bytes(b"busybox")
     (tmp_path / "lib/modules").mkdir(parents=True)
     ground = NodeBase(layers=("/upper", str(tmp_path), str(tmp_path)), kvm=False, kernel="/linux.uml")
-    content = uml._make_initrd(PLAN.nodes[1], ground).decode("latin-1")
+    content = uml._make_initrd(PLAN, PLAN.nodes[1], ground).decode("latin-1")
     assert "address add 10.77.0.12/24 dev br0" in content
     assert "lowerdir=/layer0:/layer1:/layer2," in content
-    assert "echo n2 > /root/etc/hostname" in content
+    assert "echo n2.lab.example > /root/etc/hostname" in content
 
 
 def test_a_guest_on_a_block_device_keeps_nothing_in_a_cache():
