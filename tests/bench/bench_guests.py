@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
     T = TypeVar("T")
 
-FOLDER = "/root/bench"
+FOLDER = "/srv/bench"
 """Where a node has the definitions of the bench's guests."""
 
 BOOT_LIMIT = 90.0

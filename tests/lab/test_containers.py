@@ -23,7 +23,7 @@ cd "$(mktemp -d)"
 mkdir bin
 cp /bin/busybox bin
 ln -s busybox bin/true
-uname -n > index.html
+hostname --short > index.html
 tar -c . | podman import --change 'CMD ["/bin/busybox", "httpd", "-f", "-p", "8080"]' \\
     --change STOPSIGNAL=9 - localhost/site:1
 podman save localhost/site:1 > /root/site.tar

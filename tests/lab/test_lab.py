@@ -56,7 +56,7 @@ def test_two_labs_run_side_by_side_and_leave_no_trace(names):
         lab.up(silent, bare=True)
     # Both have the same addresses, each in namespaces of its own.
     for lab in labs:
-        assert lab.run("n1", "hostname", timeout=20).out.strip() == "n1"
+        assert lab.run("n1", "hostname", timeout=20).out.strip() == "n1.lab.example"
         assert lab.run("n1", "ping", "-c", "1", "-W", "5", lab.plan.node("n2").addresses[1], timeout=20).rc == 0
     assert traces(names), "the search for traces finds nothing even while the labs are up"
     labs[0].down()

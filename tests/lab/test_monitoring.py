@@ -158,9 +158,10 @@ PUBLISHED = {
 
 COORDINATOR = (
     'ha_cluster_pacemaker_nodes{status="dc"} == 1 and on (node) '
-    'label_replace(node_uname_info, "node", "$1", "nodename", "(.*)")'
+    'label_replace(node_uname_info, "node", "$1", "nodename", "([^.]*).*")'
 )
-"""They ask one node, Pacemaker's coordinator, and find it by the name that node_exporter gives it."""
+"""They ask one node, Pacemaker's coordinator, and find it by the name that node_exporter gives it, here less its
+domain."""
 
 OTHERS = "KVMHA_TEST_DASHBOARDS"
 """A folder with dashboards of others, whose expressions are tried too."""
