@@ -29,7 +29,7 @@ It replaces the file as a whole, so that it can be read at any time.
 def parse_paths(xml: str) -> dict[str, str]:
     """Return where libvirt keeps the UEFI variables and the TPM of a definition, by NVRAM and swtpm's file name.
 
-    A TPM whose state is dropped on purpose is left out, and so is NVRAM that is no file.
+    A TPM whose state is dropped on purpose is left out, and so is NVRAM that is not a file.
     """
     domain = ElementTree.fromstring(xml)
     identity, files = parse_identity(xml.encode()), {}
