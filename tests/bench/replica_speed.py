@@ -38,8 +38,8 @@ resource bench {
     net { protocol C; }
     disk { c-plan-ahead 0; resync-rate 100M; }
     device /dev/drbd0; disk /dev/ubdb; meta-disk internal;
-    on n1 { address 10.77.1.11:7789; }
-    on n2 { address 10.77.1.12:7789; }
+    on n1.lab.example { address 10.77.1.11:7789; }
+    on n2.lab.example { address 10.77.1.12:7789; }
 }
 """
 SET_UP = """\

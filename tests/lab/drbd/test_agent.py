@@ -25,8 +25,8 @@ resource {NAME} {{
     net {{ protocol C; ping-int 6; ping-timeout 50; timeout 50; connect-int 6; }}
     disk {{ fencing dont-care; }}
     device {DEVICE}; disk /dev/loop19; meta-disk internal;
-    on n1 {{ address 10.77.1.11:7819; }}
-    on n2 {{ address 10.77.1.12:7819; }}
+    on n1.lab.example {{ address 10.77.1.11:7819; }}
+    on n2.lab.example {{ address 10.77.1.12:7819; }}
 }}
 """
 SET_UP = f"""\
