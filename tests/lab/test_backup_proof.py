@@ -51,6 +51,8 @@ def backed_up_guest(lab, change_definition, **how):
         root_logins(lab, cluster.nodes),
         backups_of(cluster, GUEST, NODE, repository=f"sftp:root@{OTHER}:{FOLDER}", **how),
     ):
+        # The node with the repository reads it by ssh too.
+        cluster.run(OTHER, "sh", "-c", "cat /root/.ssh/id_ed25519.pub >> /root/.ssh/authorized_keys")
         yield cluster
         cluster.restore()
     define_guest(cluster, xml)

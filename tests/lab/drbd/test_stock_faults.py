@@ -172,7 +172,7 @@ def test_a_guest_whose_server_stands_still_is_reduced_and_goes_on_afterwards(sto
     assert writes(stock, node)
 
 
-def test_a_guest_on_an_export_with_root_squash_is_made_backed_up_and_restored(stock):
+def test_a_guest_on_an_export_with_root_squash_is_made_migrated_backed_up_and_restored(stock):
     node, disk = stock.nodes[0], f"{SQUASHED}/{NAME}.qcow2"
 
     def kvmha(*words, ok=(0,)):
@@ -188,6 +188,8 @@ def test_a_guest_on_an_export_with_root_squash_is_made_backed_up_and_restored(st
     try:
         findings = json.loads(kvmha("host", "check", "--json", ok=None).out)["findings"]
         assert {"root-squash", "long-lease"} <= {each["rule"] for each in findings if NAME in each["subjects"]}
+        kvmha("migrate", NAME, stock.nodes[1])
+        assert writes(stock, stock.nodes[1])
         stock.guest("Stopped", NAME)
         stock.wait("the stop has ended", stock.is_quiet)
         digest = f"qemu-img convert -O raw /export/squashed/{NAME}.qcow2 /run/disk.raw && sha256sum < /run/disk.raw"
