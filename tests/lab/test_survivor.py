@@ -112,6 +112,6 @@ def test_what_was_decided_about_the_survivor_can_be_made_again(pair):
         listed = json.loads(pair.run("n1", "kvmha", "decisions", "--json").out)
         entry = next(each for each in listed if each["kind"] == "survivor")
         assert entry["subject"] == f"survivor {written[-1]}"
-        assert "the same answer" in pair.run("n1", "kvmha", "replay", entry["id"]).out
+        assert "same answer" in pair.run("n1", "kvmha", "replay", entry["id"]).out
     finally:
         pair.run("n1", *delay, "--update", before)
