@@ -460,6 +460,11 @@ class Host:
         one, two = posix.stat(path), posix.stat(other)
         return (one.st_dev, one.st_ino) == (two.st_dev, two.st_ino) or 0 != one.st_rdev == two.st_rdev
 
+    def inode(self, path: str) -> tuple[int, int]:
+        """Return the numbers of file system and file that a path leads to. Raises OSError."""
+        status = posix.stat(path)
+        return status.st_dev, status.st_ino
+
     def mode_and_owner(self, path: str) -> tuple[int, int]:
         """Return the permissions of a file and the user it belongs to, as numbers. Raises OSError."""
         status = posix.stat(path)

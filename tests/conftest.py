@@ -6,6 +6,8 @@ from pathlib import Path
 
 import pytest
 
+pytest.register_assert_rewrite("tests.zoo.keeper", "tests.zoo.one_node")
+
 CHECKOUT = Path(__file__).resolve().parent.parent
 
 

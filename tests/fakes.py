@@ -200,6 +200,9 @@ class FakeHost(Host):
     def is_same_file(self, path: str, other: str) -> bool:
         return self.links.get(path, path) == self.links.get(other, other)
 
+    def inode(self, path: str) -> tuple[int, int]:
+        return 0, list(self.files).index(self.links.get(path, path))
+
     def mode_and_owner(self, path: str) -> tuple[int, int]:
         self.read_bytes(path)
         return self.permissions.get(path, 0o644), self.owners.get(path, 0)
@@ -502,7 +505,7 @@ class FakeLibvirt:
         return Domain(identity=found.identity, seen=seen, is_active=found.is_active, is_persistent=found.is_persistent)
 
     def create(self, xml: str, *, ends_with_connection: bool = False) -> Domain:
-        from kvmha.tools.domain_xml import parse_identity
+        from kvmha.tools.domain import parse_identity
 
         self._enter("create", limit=None)
         wanted = parse_identity(xml.encode())
@@ -606,7 +609,7 @@ class FakeLibvirt:
         return content[len(b"LibvirtQemudSave") :].decode()
 
     def restore(self, path: str) -> None:
-        from kvmha.tools.domain_xml import parse_identity
+        from kvmha.tools.domain import parse_identity
 
         self._enter("restore", limit=None)
         xml = self.saved_definition(path)
@@ -615,6 +618,9 @@ class FakeLibvirt:
     def start_pool(self, name: str) -> bool:
         self._enter(f"start_pool {name}")
         return True
+
+    def locate_volume(self, image):
+        return image
 
     def start_network(self, name: str) -> bool:
         self._enter(f"start_network {name}")

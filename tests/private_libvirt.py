@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import ctypes
 import os
 import signal
@@ -15,11 +16,12 @@ from kvmha.policy.guest import GuestIdentity
 
 PROGRAMS = ("libvirtd", "virsh", "qemu-system-x86_64", "qemu-img", "unshare")
 
-CLONE_FS, CLONE_NEWNS = 0x200, 0x20000
+CLONE_FS, CLONE_NEWNS, CLONE_NEWNET = 0x200, 0x20000, 0x40000000
 
 START = """\
 set -e
 cd "$1"
+eval "$2"
 for pair in etc:/etc/libvirt lib:/var/lib/libvirt cache:/var/cache/libvirt log:/var/log/libvirt run:/run; do
     mkdir -p "${pair%%:*}"
     mount --bind "${pair%%:*}" "${pair#*:}"
@@ -53,11 +55,13 @@ def missing():
 class PrivateLibvirt:
     """The daemon; within ``entered`` this process sees its files where libvirt has them."""
 
-    def __init__(self, folder):
+    def __init__(self, folder, prepare=""):
+        """``prepare`` is a script that runs first, in its name spaces and its folder."""
         self.folder = str(folder)
         for path, text in FILES.items():
             Host().write(f"{folder}/{path}", text)
         argv = ["unshare", "--net", "--mount", "--propagation", "private", "sh", "-c", START, "sh", self.folder]
+        argv.append(prepare)
         with open(f"{folder}/libvirtd.log", "w") as log:
             self.daemon = subprocess.Popen(argv, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
         self._outside = os.open("/proc/self/ns/mnt", os.O_RDONLY)
@@ -74,6 +78,17 @@ class PrivateLibvirt:
 
     def __exit__(self, *_error):
         _enter(self._outside)
+
+    @contextlib.contextmanager
+    def in_network(self):
+        """Have this thread, and what it starts, in the daemon's network."""
+        libc = ctypes.CDLL(None, use_errno=True)
+        with open("/proc/thread-self/ns/net") as outside, open(f"/proc/{self.daemon.pid}/ns/net") as inside:
+            assert not libc.setns(inside.fileno(), CLONE_NEWNET), os.strerror(ctypes.get_errno())
+            try:
+                yield
+            finally:
+                libc.setns(outside.fileno(), CLONE_NEWNET)
 
     def end(self):
         """End all guests and the daemon."""

@@ -18,7 +18,9 @@ from kvmha.backup.picture import DiskPicture, GuestPicture
 from kvmha.host import CommandError
 from kvmha.interruption import Undisturbed
 from kvmha.record import Record
-from kvmha.tools import domain_xml, nbd_export, qemu_img, qemu_process
+from kvmha.storage.disks import find_disks
+from kvmha.tools import nbd_export, qemu_img, qemu_process
+from kvmha.tools.domain import has_connected_agent
 from kvmha.tools.libvirt import BACKUP, LibvirtError, LibvirtUnreachable
 from kvmha.tools.libvirt.backup import (
     BITMAP_CONTEXT,
@@ -209,10 +211,11 @@ def _prepare_checkpoints(
         return order
     known = libvirt.checkpoints(guest)
     old: dict[str, tuple[str, ...]] = dict.fromkeys(known, noting)
-    paths, has_snapshots = domain_xml.parse_disk_paths(libvirt.live_definition(guest) or ""), False
+    paths = {disk.target: disk.path for disk in find_disks(host, libvirt.live_definition(guest) or "<domain/>")}
+    has_snapshots = False
     for target in noting:
         with contextlib.suppress(CommandError):
-            info = host.run(*qemu_img.info_argv(paths.get(target, "")), timeout=INFO_LIMIT).out
+            info = host.run(*qemu_img.info_argv(paths.get(target, ""), "qcow2"), timeout=INFO_LIMIT).out
             has_snapshots |= qemu_img.has_snapshots(info)
             old.update(
                 {name: (*old.get(name, ()), target) for name in qemu_img.parse_bitmaps(info) if name not in known}
@@ -259,7 +262,7 @@ def _start_job(
 
 def has_agent(libvirt: GuestBackup, guest: GuestIdentity) -> bool:
     """Tell whether the guest agent is connected."""
-    return domain_xml.has_connected_agent(libvirt.live_definition(guest) or "")
+    return has_connected_agent(libvirt.live_definition(guest) or "")
 
 
 class FrozenGuest:

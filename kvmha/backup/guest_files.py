@@ -12,7 +12,7 @@ from kvmha.firmware.copies import MAX_BYTES
 from kvmha.firmware.paths import NVRAM, TPM_FOLDER, TPM_STATES
 from kvmha.firmware.state import GuestFirmware
 from kvmha.storage import guest_user
-from kvmha.tools import domain_xml
+from kvmha.tools.domain import parse_identity
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -69,7 +69,7 @@ def restore_firmware(
 def _firmware(
     host: Host, guest: str, params: Mapping[str, str], definition: str, local: Mapping[str, str]
 ) -> GuestFirmware:
-    identity = domain_xml.parse_identity(definition.encode())
+    identity = parse_identity(definition.encode())
     return GuestFirmware(host, guest, identity.uuid or guest, local, peer_uri=functools.partial(libvirt_uri, params))
 
 

@@ -24,6 +24,7 @@ from kvmha.policy import backup_plan
 from kvmha.policy.disk_snapshots import BACKUP, KEEP_LIMIT_PERCENT
 from kvmha.record import plain
 from kvmha.tools import drbd, lvm
+from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.libvirt.backup import GuestBackup
 
 TYPE_CHECKING = False
@@ -63,7 +64,11 @@ def back_up_by_peer(
             return None
         libvirt = GuestBackup(host, uri, lambda: thin_replicas.TIMEOUT_S)
         files = definition_files(host, libvirt, identity)
-        disks = thin_replicas.find_disks(host, guest, libvirt.live_definition(identity) or "<domain/>", own.without)
+        definition = libvirt.live_definition(identity) or "<domain/>"
+        disks = thin_replicas.find_disks(host, guest, definition, own.without)
+        if not all(parse_hard_disks(definition)[disk.target].image.is_plain for disk in disks):
+            # The other node would read the volume, below encryption and slices.
+            return None
         thin_replicas.find_volumes(host, disks)
         cluster = schedule.gather_snapshot(host)
         nodes = thin_replicas.node_hosts(host, cluster)

@@ -26,7 +26,9 @@ from kvmha.policy.backup_records import FAILED, ProofRecord
 from kvmha.policy.disk_pieces import count_pieces, piece_path
 from kvmha.policy.guest import PROOF_UUID, GuestIdentity
 from kvmha.policy.start_checks import MemoryNeed
-from kvmha.tools import domain_xml, meminfo, nbdkit, proof_definition, qemu_memory, qemu_process, security_modules
+from kvmha.tools import meminfo, nbdkit, qemu_memory, qemu_process, security_modules
+from kvmha.tools.domain import proof_definition
+from kvmha.tools.domain.memory import parse_memory
 from kvmha.tools.libvirt import Libvirt, LibvirtError, LibvirtUnreachable
 
 TYPE_CHECKING = False
@@ -105,7 +107,7 @@ def _prove(
         )
     except ValueError as error:
         return record.replace(said=f"its definition cannot be used: {error}")
-    check_room(host, backup.guest, domain_xml.parse_needs(xml).memory_kib)
+    check_room(host, backup.guest, parse_memory(xml).ordinary_kib)
     watch.check()
     begun = host.now()
     with _shown_disks(host, restic, backup, sockets), proof_network(host, probe) as network:

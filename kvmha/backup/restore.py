@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import json
 import tarfile
 
 from kvmha.backup.store import is_whole
 from kvmha.errors import UserError
 from kvmha.policy.disk_pieces import piece_path, piece_sizes
-from kvmha.storage.guest_user import launcher_for
+from kvmha.storage import layers
 from kvmha.tools import qemu_nbd
+from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.restic import ResticError
 
 TYPE_CHECKING = False
@@ -17,7 +19,13 @@ if TYPE_CHECKING:
 
     from kvmha.backup.store import Backup
     from kvmha.host import Host
+    from kvmha.tools.domain.disks import Disk
     from kvmha.tools.restic import Restic
+
+LUKS_MAGIC = b"LUKS\xba\xbe"
+
+AS_GUEST_SEES = 2
+"""The version of facts.json from which on every disk is stored as its guest sees it."""
 
 STEP = 256 << 10
 """Bytes that are compared, and written if they differ."""
@@ -41,16 +49,10 @@ def read_files(restic: Restic, backup: Backup) -> dict[str, bytes]:
 
 
 def restore_disk(
-    host: Host,
-    restic: Restic,
-    backup: Backup,
-    target: str,
-    path: str,
-    image_format: str = "raw",
-    *,
+    host: Host, restic: Restic, backup: Backup, target: str, into: Disk | str, *,
     watch: Callable[[], object] = lambda: None,
-) -> None:
-    """Write a disk of a backup into an image or block device that is there, and is large enough.
+) -> None:  # fmt: skip
+    """Write a disk of a backup into a guest's disk, or a raw file or device, that is there and is large enough.
 
     What is the same already is not written, so that holes stay holes, and a DRBD peer gets only the differences.
     Raises UserError before anything is written; ResticError and ImageError leave the disk half restored.
@@ -60,13 +62,32 @@ def restore_disk(
     if not is_whole(backup, restic.list_files(backup.id)):
         raise UserError(f"{backup.guest}: backup {backup.id} lacks a part of its disks (choose another one)")
     size = backup.disks[target]
-    with qemu_nbd.open_image(host, path, image_format, launcher_for(host, path, write=True)) as image:
+    disk = layers.plain_disk(host, into) if isinstance(into, str) else into
+    with layers.reach(host, disk, write=True) as access, qemu_nbd.open_image(host, access) as image:
         if image.size < size:
-            raise UserError(f"{path}: too small: {image.size} bytes ({target} has {size})")
+            raise UserError(f"{disk.image.label}: too small: {image.size} bytes ({target} has {size})")
         offset = 0
         for data in _read_disk(restic, backup, target, watch):
             image.write_if_other(data, offset)
             offset += len(data)
+
+
+def refuse_encrypted_bytes(restic: Restic, backup: Backup, targets: Sequence[str]) -> None:
+    """Raise UserError for a disk of which an older kvmha has stored the encrypted bytes, and not what the guest sees.
+
+    It did so for a raw LUKS image of a stopped guest, or on DRBD. Written through the key they would be of no use.
+    """
+    files = read_files(restic, backup)
+    if json.loads(files.get("facts.json", b"{}")).get("version", 0) >= AS_GUEST_SEES:
+        return
+    for target, disk in parse_hard_disks(files.get("domain.xml", b"<domain/>").decode()).items():
+        if target in targets and disk.image.encryption:
+            head = b"".join(restic.read_archive(backup.id, f"/{piece_path(target, 0)}"))
+            if head.startswith(LUKS_MAGIC):
+                raise UserError(
+                    f"{backup.guest}: backup {backup.id} has the encrypted bytes of {target}, and may lack their end "
+                    "(choose one of the running guest; --as FOLDER writes them to a file); nothing was changed"
+                )
 
 
 def _read_disk(restic: Restic, backup: Backup, target: str, watch: Callable[[], object]) -> Iterator[bytes]:

@@ -19,8 +19,10 @@ from kvmha.firmware.paths import parse_paths
 from kvmha.host import CommandError
 from kvmha.nodes import own_name
 from kvmha.record import Record
-from kvmha.storage.guest_user import launcher_for
-from kvmha.tools import cib, domain_xml, libvirt, qemu_nbd, qemu_process
+from kvmha.storage import layers
+from kvmha.tools import cib, libvirt, qemu_nbd, qemu_process
+from kvmha.tools.domain import parse_identity
+from kvmha.tools.domain.disks import Disk, parse_hard_disks
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -40,10 +42,14 @@ class GuestDisk(Record):
     """A disk as the guest's definition has it now."""
 
     target: str
-    path: str
-    image_format: str
+    disk: Disk
     size: int
     """Bytes."""
+
+    @property
+    def path(self) -> str:
+        """Where it lies, for messages."""
+        return self.disk.image.label
 
 
 def find_disks(host: Host, backup: Backup, targets: Sequence[str]) -> tuple[GuestDisk, ...]:
@@ -51,18 +57,25 @@ def find_disks(host: Host, backup: Backup, targets: Sequence[str]) -> tuple[Gues
     return find_guest_disks(host, backup.guest, {target: backup.disks[target] for target in targets})
 
 
-def find_guest_disks(host: Host, guest: str, targets: Mapping[str, int]) -> tuple[GuestDisk, ...]:
-    """Return the disks with these targets and at least these sizes, as ``find_disks`` does."""
+def find_guest_disks(
+    host: Host, guest: str, targets: Mapping[str, int], *, without_layers: bool = False
+) -> tuple[GuestDisk, ...]:
+    """Return the disks with these targets and at least these sizes, as ``find_disks`` does.
+
+    ``without_layers`` is for what was read from the storage itself, below encryption and slices.
+    """
     root = cib.parse_tree(cib.query(host))
     params, definition = find_params(root, guest), read_definition(host, root, guest)
     snapshot = stopped_disks.gather_snapshot(host, guest)
     reason = stop_error(snapshot, guest)
     if reason:
         raise UserError(f"{guest}: {reason}; nothing was changed")
-    identity = domain_xml.parse_identity(definition.encode())
+    identity = parse_identity(definition.encode())
     _refuse_running(host, snapshot, guest, params, identity)
     _refuse_saved_memory(host, guest, params.get("snapshot", ""), identity.name)
-    images = domain_xml.parse_disk_images(definition)
+    images = parse_hard_disks(definition)
+    if without_layers:
+        images = {target: layers.plain_disk(host, disk.path) for target, disk in images.items()}
     for target in merge.read_stop_note(root, guest).split(","):
         if target in images and target not in targets:
             raise UserError(
@@ -72,7 +85,7 @@ def find_guest_disks(host: Host, guest: str, targets: Mapping[str, int]) -> tupl
     for target in targets:
         if target not in images:
             raise no_such("disk", f"{target} in the definition of {guest}", sorted(images))
-    return tuple(_open_disk(host, target, *images[target], size) for target, size in targets.items())
+    return tuple(_open_disk(host, target, images[target], size) for target, size in targets.items())
 
 
 def stop_error(snapshot: ClusterSnapshot, guest: str) -> str:
@@ -139,20 +152,23 @@ def _find_writer(host: Host, path: str) -> str:
     return ""
 
 
-def _open_disk(host: Host, target: str, path: str, image_format: str, size: int) -> GuestDisk:
+def _open_disk(host: Host, target: str, disk: Disk, size: int) -> GuestDisk:
     """Return a disk that can be written here, and is large enough; nobody else has it open. Raises UserError."""
-    if not path:
-        raise UserError(f"{target}: no file or device of this node (--as FOLDER restores it to a file)")
-    writer = _find_writer(host, os.path.realpath(path))
-    if writer:
-        raise UserError(f"{target}: {path} is in use on this node by {writer}; nothing was changed")
+    path = disk.image.label
     try:
-        launcher = launcher_for(host, path, write=True)
-        if not launcher and host.kind(path) == "block device":
-            # Refused for what is mounted or part of another device, and by DRBD where it is not primary.
-            host.try_open(path, write=True, is_exclusive=True)
-        with qemu_nbd.open_image(host, path, image_format, launcher) as image:
-            found = image.size
+        disk = layers.locate(host, disk)
+        path = disk.image.label
+        writer = _find_writer(host, os.path.realpath(disk.path)) if disk.path else ""
+        if writer:
+            raise UserError(f"{target}: {path} is in use on this node by {writer}; nothing was changed")
+        with layers.reach(host, disk, write=True) as access:
+            if disk.path and not access.launcher and host.kind(path) == "block device":
+                # Refused for what is mounted or part of another device, and by DRBD where it is not primary.
+                host.try_open(path, write=True, is_exclusive=True)
+            with qemu_nbd.open_image(host, access) as image:
+                found = image.size
+    except layers.LayerError as error:
+        raise UserError(f"{target}: cannot write {path}: {error} (--as FOLDER restores it to a file)") from None
     except OSError as error:
         remedy = (
             " (run it on the node where DRBD is primary: kvmha drbd status)" if path.startswith("/dev/drbd") else ""
@@ -162,7 +178,7 @@ def _open_disk(host: Host, target: str, path: str, image_format: str, size: int)
         raise UserError(f"{target}: cannot write {path} on this node: {error}") from None
     if found < size:
         raise UserError(f"{target}: {path} is too small: {found} bytes (the backup has {size})")
-    return GuestDisk(target=target, path=path, image_format=image_format, size=found)
+    return GuestDisk(target=target, disk=disk, size=found)
 
 
 def overwrite_disks(host: Host, restic: Restic, backup: Backup, disks: Sequence[GuestDisk]) -> list[str]:
@@ -173,7 +189,7 @@ def overwrite_disks(host: Host, restic: Restic, backup: Backup, disks: Sequence[
     notes = []
 
     def write(disk: GuestDisk, watch: Callable[[], None]) -> None:
-        restore.restore_disk(host, restic, backup, disk.target, disk.path, disk.image_format, watch=watch)
+        restore.restore_disk(host, restic, backup, disk.target, disk.disk, watch=watch)
         if disk == disks[-1] and len(disks) == len(backup.disks):
             notes.extend(_restore_firmware(host, restic, backup))
 

@@ -37,7 +37,7 @@ if TYPE_CHECKING:
 
     OpenPicture = AbstractContextManager[tuple[GuestPicture, Callable[[], None]]]
 
-FACTS_VERSION = 1
+FACTS_VERSION = 2
 
 MIB = 1024 * 1024
 

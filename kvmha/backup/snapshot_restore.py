@@ -17,6 +17,7 @@ from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.interruption import Undisturbed
 from kvmha.policy.disk_snapshots import KEEP_LIMIT_PERCENT
+from kvmha.storage import layers
 from kvmha.tools import cib, lvm, qemu_nbd
 
 TYPE_CHECKING = False
@@ -76,7 +77,7 @@ def _restore(host: Host, cluster: ClusterSnapshot, stored: StoredSnapshot, say: 
             say(f"{guest}: waiting until the cluster has stopped it")
             restore_in_place.keep_stopped(host, guest, note or ",".join(origins))
             _wait_for_stop(host, guest)
-            disks = restore_in_place.find_guest_disks(host, guest, stored.snapshot.disks)
+            disks = restore_in_place.find_guest_disks(host, guest, stored.snapshot.disks, without_layers=True)
         except BaseException:
             with Undisturbed():
                 restore_in_place.keep_stopped(host, guest, note)
@@ -143,7 +144,7 @@ def _find_changes(
 def _copy_parts(
     host: Host, source: int, disk: GuestDisk, parts: Sequence[tuple[int, int]], watch: Callable[[], None]
 ) -> None:
-    with qemu_nbd.open_image(host, disk.path, disk.image_format) as image:
+    with layers.reach(host, disk.disk, write=True) as access, qemu_nbd.open_image(host, access) as image:
         for offset, size in _split(parts):
             watch()
             image.write_if_other(_read(source, disk.target, offset, size), offset)

@@ -13,9 +13,11 @@ from kvmha.backup.guest_files import read_stopped_guest_files
 from kvmha.backup.picture import DiskPicture, GuestPicture
 from kvmha.cluster import merge
 from kvmha.host import CommandError
-from kvmha.storage.guest_user import launcher_for
-from kvmha.tools import cib, domain_xml, promotion_constraints, qemu_img, qemu_nbd
+from kvmha.storage import layers
+from kvmha.tools import cib, promotion_constraints, qemu_nbd
 from kvmha.tools.cib import node_status
+from kvmha.tools.domain import parse_identity
+from kvmha.tools.domain.disks import parse_hard_disks
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -26,8 +28,6 @@ if TYPE_CHECKING:
 
 QUERY_INTERVAL = 5.0
 """Seconds between two looks at the cluster."""
-
-SIZE_LIMIT = 30.0
 
 STARTS = ("start", "migrate_from")
 
@@ -81,20 +81,17 @@ def stopped_picture(
     reason = obstacle(gather_snapshot(host, guest), guest)
     if reason:
         raise PictureInterruptedError(guest, f"cannot be backed up here: {reason}")
-    identity = domain_xml.parse_identity(definition.encode())
+    identity = parse_identity(definition.encode())
     with contextlib.ExitStack() as stack:
         disks = []
-        for target, (path, image_format) in domain_xml.parse_disk_images(definition).items():
+        for target, disk in parse_hard_disks(definition).items():
             if target in without:
                 continue
-            if not path:
-                raise PictureError(guest, f"cannot read {target}: it is no file or device of this node")
             try:
-                launcher = launcher_for(host, path, write=False)
-                size = qemu_img.query_size(host, path, SIZE_LIMIT, launcher)[1]
-                uri = stack.enter_context(qemu_nbd.serve_image(host, path, image_format, launcher))
+                access = stack.enter_context(layers.reach(host, disk, write=False))
+                uri, size = stack.enter_context(qemu_nbd.serve_image(host, access))
             except CommandError as error:
-                raise PictureError(guest, f"cannot read {target} ({path}) on this node: {error}") from None
+                raise PictureError(guest, f"cannot read {target} ({disk.image.label}) on this node: {error}") from None
             disks.append(DiskPicture(target=target, size=size, source=uri))
         if not disks:
             raise PictureError(guest, "has no disk to back up")

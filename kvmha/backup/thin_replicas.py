@@ -10,7 +10,8 @@ from kvmha.host import CommandMissing
 from kvmha.nodes import own_name
 from kvmha.policy.replica import IN_STEP, PRIMARY
 from kvmha.record import Record
-from kvmha.tools import domain_xml, drbd, lvm, ssh
+from kvmha.tools import drbd, lvm, ssh
+from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.drbd import commands, generation
 
 TYPE_CHECKING = False
@@ -52,9 +53,10 @@ def node_hosts(host: Host, cluster: ClusterSnapshot) -> dict[str, Host]:
 def find_disks(host: Host, guest: str, definition: str, without: Sequence[str] = ()) -> tuple[ReplicatedDisk, ...]:
     """Return the disks of a guest, which this node alone may write. Raises NotThinError, UserError, CommandError."""
     minors = {}
-    for target, (path, image_format) in domain_xml.parse_disk_images(definition).items():
+    for target, disk in parse_hard_disks(definition).items():
         if target in without:
             continue
+        path, image_format = disk.path, disk.image.image_format
         is_device = host.exists(path) and host.kind(path) == "block device"
         major, minors[target] = host.device_number(path) if is_device else (0, 0)
         if major != DRBD_MAJOR or image_format != "raw":

@@ -52,12 +52,18 @@ def _write_folder(args: argparse.Namespace, host: Host, restic: Restic, backup: 
     images = restore_folder.restore_to_folder(host, restic, backup, targets, args.folder.rstrip("/") or "/")
     print(f"{args.guest}: restored to {', '.join(images)}")
     print("domain.xml there has the guest's own name, UUID and disks: change them before you start a guest from it")
+    print("the images are raw and not encrypted, whatever domain.xml says of the guest's own")
 
 
 def _overwrite(args: argparse.Namespace, host: Host, restic: Restic, backup: Backup, targets: list[str]) -> None:
     """Overwrite the guest's own disks, once a person has confirmed it."""
     guest = args.guest
+    restore.refuse_encrypted_bytes(restic, backup, targets)
     disks = restore_in_place.find_disks(host, backup, targets)
+    for disk in disks:
+        if disk.disk.is_shareable and disk.target not in args.disks:
+            remedy = "stop those, and name each disk that is to be restored by --disk"
+            raise UserError(f"{guest}: other guests may write to {disk.target} too ({remedy}); nothing was changed")
     print(f"{guest}: {format_backup(backup, host.wall_clock())}")
     for disk in disks:
         print(f"  overwrites {disk.target}: {disk.path} on {host.name()}, {disk.size / GIB:.1f} GiB", flush=True)

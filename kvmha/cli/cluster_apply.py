@@ -23,13 +23,14 @@ from kvmha.cluster import (
 from kvmha.cluster import difference as differences
 from kvmha.errors import UserError
 from kvmha.gather import stopped_resources
-from kvmha.guests import definition, safety
+from kvmha.guests import conflicts, definition, limits, safety
 from kvmha.guests.described import read_definitions
 from kvmha.host import CommandError
 from kvmha.nodes import own_name
 from kvmha.policy.secret_names import HIDDEN
 from kvmha.record import plain
 from kvmha.tools import cib, crmsh, pcs
+from kvmha.tools.cib import guest_definitions as cib_definitions
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -141,6 +142,9 @@ def _find_node_objections(host: Host, wanted: WantedCluster, plan: ApplyPlan) ->
     Raises UserError for what --override does not cover.
     """
     guests = definition_changes.find_changed(plan.comparison.to_do())
+    warn = functools.partial(print, file=sys.stderr)
+    if plan.comparison.to_do():
+        yield from conflicts.find_objections(host, plan.before, plan.result or _first_cib(wanted), warn=warn)
     if not guests:
         return
     allowed = {guest.name: guest.nodes for guest in wanted.description.guests}
@@ -158,6 +162,15 @@ def _find_node_objections(host: Host, wanted: WantedCluster, plan: ApplyPlan) ->
         yield from node_objections.find_objections(
             host, guest.id, new, params, here=here, nodes=nodes, unreachable=unreachable
         )
+        for limit in limits.find_limits(host, new.xml):
+            warn(f"{guest.id}: {limit}")
+
+
+def _first_cib(wanted: WantedCluster) -> str:
+    """Return the configuration of a cluster that is still to be set up, with its definitions."""
+    root = cib.parse_tree(wanted.xml)
+    cib_definitions.write(root, wanted.definitions)
+    return cib.format_tree(root)
 
 
 def _lint_errors(wanted: WantedCluster) -> tuple[Any, ...]:

@@ -55,7 +55,7 @@ def print_facts(args: argparse.Namespace, host: Host) -> int:
     configuration = read_configuration(host, None, cib)
     own = args.node or own_name(host, configuration.node_names)
     if args.publish and cib is not None:
-        seen = tuple(node.replace(node=own) for node in gather_definitions(host, cib))
+        seen = tuple(node.replace(node=own) for node in gather_definitions(host, cib, judges=True))
         publish_missing_files(host, own, cib, facts_from_files(cib=cib, nodes=seen))
         return 0
     if args.about_host:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 
 from kvmha.cluster import output_folder
@@ -13,10 +14,15 @@ from kvmha.guests.overview import IN_CLUSTER, domain_name
 from kvmha.host import CommandError
 from kvmha.ocf.spec import parse_params
 from kvmha.resources.virtual_domain.params import PARAMS
+from kvmha.storage import layers
 from kvmha.tools import cib
+from kvmha.tools.domain import graphics_passwords
+from kvmha.tools.domain.disks import Disk, parse_disks
 from kvmha.tools.kubevirt import domain, manifests
+from kvmha.tools.kubevirt.devices import is_simple
 from kvmha.tools.kubevirt.manifests import GuestLimits
 from kvmha.tools.kubevirt.parts import to_label
+from kvmha.tools.libvirt.start_objects import SECRETS_FOLDER
 from kvmha.tools.pacemaker_errors import no_answer_error
 
 TYPE_CHECKING = False
@@ -39,14 +45,17 @@ def export_guest(args: argparse.Namespace, host: Host) -> int:
     resource = find_guest(root, args.guest)
     defined = definitions.parse(_read_definition(host, root, resource), args.guest)
     name = to_label(args.guest)
-    converted = domain.convert(defined.xml, name=name, memory_mib=defined.memory_mib, vcpus=defined.vcpus)
+    sources = {disk.target: _find_source(host, disk) for disk in parse_disks(defined.xml) if not is_simple(disk)}
+    converted = domain.convert(
+        defined.xml, name=name, memory_mib=defined.memory_mib, vcpus=defined.vcpus, sources=sources
+    )
     limits = read_limits(cib.parse(cib.format_tree(root)), resource)
     values = {
         manifests.VIRTUAL_MACHINE: manifests.make_virtual_machine(name, converted, limits),
         manifests.MIGRATION_POLICY: manifests.make_migration_policy(name, defined.memory_mib, limits),
     }
     files = {file: yaml.safe_dump(value, sort_keys=False) for file, value in values.items()}
-    if any(disk.path for disk in converted.disks):
+    if any(disk.source for disk in converted.disks):
         files[manifests.UPLOAD] = manifests.format_upload(args.guest, converted.disks)
     output_folder.write(host, args.kubevirt, files, _file_mode, option="--kubevirt")
     folder = args.kubevirt.rstrip("/")
@@ -75,7 +84,7 @@ def _read_definition(host: Host, root: Element, resource: Resource) -> str:
             raise UserError(
                 f"{resource.id}: the cluster has no definition of it (kvmha guest undo --all takes it back)"
             )
-        return stored[name].xml
+        return graphics_passwords.put_back(stored[name].xml, stored[name].passwords)
     if resource.params.get("config"):
         return definitions.read_file(host, resource.params["config"])
     status = safety.query_status(host)
@@ -85,6 +94,15 @@ def _read_definition(host: Host, root: Element, resource: Resource) -> str:
     if domain is None:
         raise UserError(f"{resource.id}: libvirt on {node} has no domain {name}")
     return domain.xml
+
+
+def _find_source(host: Host, disk: Disk) -> tuple[str, ...]:
+    """Return how qemu-img reads a disk through its layers; nothing if it cannot, or a secret is in no lasting file."""
+    with contextlib.suppress(CommandError), layers.reach(host, disk, write=False) as access:
+        *secrets, name = access.arguments()
+        if all(path.startswith(SECRETS_FOLDER) for path in access.secret_files):
+            return (name, access.options["driver"], *secrets)
+    return ()
 
 
 def _file_mode(file: str) -> int:

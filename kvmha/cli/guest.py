@@ -16,7 +16,8 @@ from kvmha.guests.change import find_guest, read_definitions
 from kvmha.host import CommandError
 from kvmha.interruption import Interruptible
 from kvmha.record import plain
-from kvmha.tools import cib, graphics_passwords
+from kvmha.tools import cib
+from kvmha.tools.domain import graphics_passwords
 from kvmha.tools.pacemaker_errors import no_answer_error
 
 TYPE_CHECKING = False

@@ -6,15 +6,17 @@ import functools
 import json
 import sys
 
+from kvmha.cli import node_objections
 from kvmha.cli.guest_store import GuestStore
 from kvmha.cluster import adopt
 from kvmha.cluster.adopt import AdoptError
 from kvmha.cluster.adopt_parameters import KVMHA_AGENTS as SHELL_AGENTS
 from kvmha.errors import UserError
 from kvmha.gather import stopped_resources
-from kvmha.guests import change, definition, takeover
+from kvmha.guests import change, definition, overview, safety, takeover
 from kvmha.nodes import own_name
-from kvmha.tools import cib, graphics_passwords, libvirt_autostart, qemu_process
+from kvmha.tools import cib, libvirt_autostart, qemu_process
+from kvmha.tools.domain import graphics_passwords
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -44,7 +46,7 @@ def add_guest(args: argparse.Namespace, host: Host, root: Element, author: Autho
             return code
         root = store.query()
         store = GuestStore(args, host, root)
-    xml, domain = _read_source(args.definition, host, root)
+    xml, domain = _read_source(args.definition, host, root, resource)
     planned = change.plan_addition(
         host, root, store.described, xml, args.fields, source=args.definition, author=author
     )  # fmt: skip
@@ -67,7 +69,10 @@ def add_planned(
 
     ``domain`` is what libvirt on this node is to give up.
     """
-    is_changed = store.apply(planned, command="guest add")
+    forgotten = definition.snapshots_error(domain, own_name(host)) if domain is not None else ""
+    is_changed = store.apply(planned, command="guest add", objections=filter(None, (forgotten,)))
+    if planned.previous is None and planned.name != planned.definition.name:
+        store.say(f"{planned.name}: the cluster's name for {planned.definition.name} (name= chooses another)")
     result = "unchanged" if not is_changed else "added" if planned.previous is None else "changed"
     if is_changed:
         store.say(f"{planned.name}: {result}; waiting for the cluster")
@@ -82,11 +87,16 @@ def add_planned(
 def _take_over(args: argparse.Namespace, host: Host, store: GuestStore, resource: Resource, author: Author) -> int:
     """Have the cluster keep the definition of a guest that it runs already."""
     planned = takeover.plan_takeover(host, store.query(), resource, store.status, author)
+    online = safety.list_online(store.status)
+    if not resource.params.get("definition") and planned.stored is not None:
+        new, here = definition.parse(planned.stored.xml, resource.id), safety.own_node(host, store.status)
+        node_objections.refuse_mistake(host, resource.id, new, here)
+        store.refuse(takeover.find_snapshots(host, resource, planned.domain, online), command="guest add")
+        store.say_limits(resource.id, new.xml)
     if planned.notes:
         store.say(f"{resource.id}: added to its definition: {', '.join(planned.notes)}")
     code = _move_definition(args, host, store, planned)
     if code == 0 and not resource.params.get("config"):
-        online = [node.name for node in store.status.nodes if node.is_online]
         for message in takeover.release_domains(host, resource, planned.domain, online):
             print(f"{resource.id}: {message}", file=sys.stderr)
     return code
@@ -137,13 +147,14 @@ def _move_definition(args: argparse.Namespace, host: Host, store: GuestStore, pl
     return 0
 
 
-def _read_source(text: str, host: Host, root: Element) -> tuple[str, KeptDomain | None]:
+def _read_source(text: str, host: Host, root: Element, resource: Resource | None) -> tuple[str, KeptDomain | None]:
     """Return the definition in a file or of a domain of this node, and the domain that libvirt is to give up.
 
     For a guest that the cluster has already it is the cluster's own definition.
     """
     if "/" in text or text.endswith(".xml") or host.exists(text):
         return definition.read_file(host, text), None
+    text = text if resource is None else overview.domain_name(resource)
     known = change.read_definitions(root).get(text)
     if known is None:
         domain = definition.read_domain(host, text)

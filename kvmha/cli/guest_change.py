@@ -16,8 +16,10 @@ from kvmha.cluster.fields.resources import GUEST
 from kvmha.errors import UserError
 from kvmha.guests import change, definition, old_configurations, overview, remove, safety
 from kvmha.record import plain
-from kvmha.tools import cib, domain_text, graphics_passwords, guest_definitions, virt_xml
+from kvmha.tools import cib, guest_definitions, virt_xml
 from kvmha.tools.cib import own_properties
+from kvmha.tools.domain import differences, graphics_passwords
+from kvmha.tools.domain import text as domain_text
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -33,12 +35,15 @@ if TYPE_CHECKING:
 SIZES = {"memory": domain_text.set_memory, "vcpu": domain_text.set_vcpus}
 """Fields of a guest that are in its definition."""
 
+MOST_LINES = 12
+"""More lines than these differ once libvirt has written a definition anew."""
+
 EDITORS = ("sensible-editor", "vi")
 
 
 def store_definition(
     args: argparse.Namespace, host: Host, root: Element, xml: str, author: Author, *, source: str,
-    assignments: Sequence[str] = (),
+    assignments: Sequence[str] = (), objections: Sequence[str] = (),
 ) -> int:  # fmt: skip
     """Give a guest this definition, and tell from when on it holds. Raises UserError if nothing was changed."""
     name = args.guest
@@ -46,7 +51,7 @@ def store_definition(
     planned = change.plan_update(
         host, root, store.described, name, xml, source=source, author=author, assignments=assignments
     )
-    is_changed = store.apply(planned, command=f"guest {args.verb}")
+    is_changed = store.apply(planned, command=f"guest {args.verb}", objections=objections)
     _node, reason = store.wait_for_start(name) if is_changed else ("", "")
     guests = overview.list_guests(host, store.query(), safety.query_status(host))
     guest = next(each for each in guests if each.name == name)
@@ -152,14 +157,24 @@ def take_definition(args: argparse.Namespace, host: Host, root: Element, author:
         raise UserError(f"{args.guest}: libvirt has no domain of it on {', '.join(nodes)}")
     node, domain = next((each for each in domains if each[1].is_persistent), domains[0])
     source = f"libvirt on {node}"
-    if not domain.is_persistent and not any(overview.describe_waiting(domain.live_xml, kept.xml)):
+    lines = differences.describe_differences(kept.xml, domain.xml)
+    if not domain.is_persistent and not lines:
         # libvirt's own text of a definition is longer, and says the same.
         return store_definition(args, host, root, _read_text(root, args.guest), author, source=source)
-    for line in () if args.json else _changed_lines(kept.xml, graphics_passwords.take_out(domain.xml)[0]):
+    for line in () if args.json else lines:
         print(f"    {line}")
+    earlier = [each.xml for each in _revisions(host, root, args.guest)[1:]] if kept.revision > 1 else []
+    remedy = "make your change with kvmha guest edit instead"
+    objections = [
+        f"{args.guest}: {part}: a change waits for its next start, and would be dropped ({remedy})"
+        for part in differences.find_dropped(kept.xml, earlier, domain.xml)
+    ]
+    objections += [definition.snapshots_error(domain, node)] if domain.is_persistent and domain.snapshots else []
     if args.dry_run:
+        for objection in objections:
+            print(objection, file=sys.stderr)
         return 0
-    code = store_definition(args, host, root, domain.xml, author, source=source)
+    code = store_definition(args, host, root, domain.xml, author, source=source, objections=objections)
     rest = definition.release_domain(host, domain, definition.node_uri(host, params, node))
     if rest:
         print(f"{args.guest}: {source} keeps its own definition: {rest}", file=sys.stderr)
@@ -185,15 +200,20 @@ def print_log(args: argparse.Namespace, host: Host, root: Element, _author: Auth
 
 
 def _changed_lines(old: str, new: str) -> list[str]:
-    """Return the lines that differ, with - for the old ones and + for the new ones."""
-    lines = difflib.unified_diff(old.splitlines(), new.splitlines(), lineterm="", n=0)
-    return [line for line in list(lines)[2:] if not line.startswith("@@")]
+    """Return the lines that differ, with - for the old ones and + for the new ones; of many, what they change."""
+    diff = difflib.unified_diff(old.splitlines(), new.splitlines(), lineterm="", n=0)
+    lines = [line for line in list(diff)[2:] if not line.startswith("@@")]
+    if len(lines) <= MOST_LINES:
+        return lines
+    return differences.describe_differences(old, new) or ["the same in other words"]
 
 
 def _revisions(host: Host, root: Element, guest: str) -> tuple[StoredDefinition, ...]:
     """Return the definitions of a guest, the newest first; also of one that was removed."""
-    kept = change.read_definitions(root).get(guest)
-    revisions = open_history(host, root, safety.query_status(host), guest).revisions(guest, kept)
+    resource = cib.parse(cib.format_tree(root)).resource(guest)
+    domain = guest if resource is None else overview.domain_name(resource)
+    kept = change.read_definitions(root).get(domain)
+    revisions = open_history(host, root, safety.query_status(host), guest).revisions(domain, kept)
     if not revisions:
         change.read_kept_definition(root, guest)
     return revisions

@@ -43,8 +43,7 @@ def create_guest(args: argparse.Namespace, host: Host, root: Element, author: Au
     live = cib.parse(cib.format_tree(root))
     disk = new_disk.find_disk(
         host, new, live_description.with_live_guests(store.described or live_description.describe(host, live), live),
-        store.status,
-        change.read_definitions(root), is_overwritten=args.overwrite,
+        store.status, cib.format_tree(root), is_overwritten=args.overwrite,
     )  # fmt: skip
     machine = _make_machine(host, new, disk)
     xml = virt_install.without_drive(machine)

@@ -12,7 +12,7 @@ from kvmha.cluster import description_text
 from kvmha.cluster.apply_plan import ApplyPlan
 from kvmha.errors import UserError
 from kvmha.gather import cluster_source, stopped_resources
-from kvmha.guests import definition, old_configurations, resource_change, safety
+from kvmha.guests import conflicts, definition, limits, old_configurations, resource_change, safety
 from kvmha.guests.old_configurations import History
 from kvmha.tools import cib, crm_resource
 from kvmha.tools.guest_definitions import StoredDefinition
@@ -20,7 +20,7 @@ from kvmha.tools.guest_definitions import StoredDefinition
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
-    from collections.abc import Iterator
+    from collections.abc import Iterable, Iterator, Sequence
     from typing import Any as Element
 
     from kvmha.cluster.fields import ClusterDescription
@@ -46,25 +46,35 @@ class GuestStore:
         for message in unread:
             self.say(message)
 
-    def check(self, planned: GuestChange, *, command: str) -> bool:
-        """Tell whether there is anything to change. Raises UserError if something is against it."""
+    def check(self, planned: GuestChange, *, command: str, objections: Iterable[str] = ()) -> bool:
+        """Tell whether there is anything to change. Raises UserError if something is against it.
+
+        ``objections`` are those that the command has found itself.
+        """
         changed = copy.deepcopy(self._root)
-        planned.apply(changed)
+        unstored = planned.apply(changed)
+        if unstored and planned.previous is not None:
+            raise UserError(f"{unstored}; nothing was changed")
         before, after = cib.format_tree(self._root), cib.format_tree(changed)
         if before == after:
             return False
         safety.refuse_too_large(self._host, cib.parse(before), after)
-        objections = tuple(self._find_objections(planned, before, after, command))
+        self.refuse((*objections, *self._find_objections(planned, before, after, command)), command=command)
+        if unstored:
+            self.say(unstored)
+        return True
+
+    def refuse(self, objections: Sequence[str], *, command: str) -> None:
+        """Raise UserError for objections; with --override they go to the log."""
         if objections and not self._is_overridden:
             raise UserError("\n".join((*objections, "nothing was changed (--override continues)")))
         for objection in objections:
             decision_journal.log_warning(f"{command} --override, despite: {objection}")
-        return True
 
-    def apply(self, planned: GuestChange, *, command: str) -> bool:
+    def apply(self, planned: GuestChange, *, command: str, objections: Iterable[str] = ()) -> bool:
         """Make a change, and tell whether there was any. Raises UserError if something is against it."""
         name = planned.name
-        if not self.check(planned, command=command):
+        if not self.check(planned, command=command, objections=objections):
             return False
         previous = planned.previous or StoredDefinition(xml="")
         # What an earlier definition had already is no news.
@@ -76,10 +86,19 @@ class GuestStore:
             self.say(f"{name}: <{part}> can be read by root and the group haclient on every node")
         for kind in sorted(previous.passwords.keys() - planned.stored.passwords.keys()):
             self.say(f"{name}: {kind} without its password from its next start on (passwd of <graphics> sets one)")
+        if planned.stored != previous:
+            self.say_limits(name, planned.stored.xml, previous.xml)
         cib.apply_edit(self._host, planned.apply)
         if self.described is not None and (planned.fields or planned.previous is None):
             self.say(f"for guests in your cluster.yaml: {description_text.format_guest(name, planned.fields)}")
         return True
+
+    def say_limits(self, name: str, xml: str, before: str = "") -> None:
+        """Say what kvmha cannot do with a guest of this definition, and could with the one before."""
+        known = set(limits.find_limits(self._host, before)) if before else set()
+        for limit in limits.find_limits(self._host, xml):
+            if limit not in known:
+                self.say(f"{name}: {limit}")
 
     def wait_for_start(self, name: str) -> tuple[str, str]:
         """Wait until the cluster is idle; return where a guest runs, and why it does not run if it should.
@@ -112,11 +131,13 @@ class GuestStore:
                     planned.definition.name, planned.previous, planned.stored.xml
                 )
             )
+        yield from conflicts.find_objections(self._host, before, after, warn=self.say, name=name)
         resource = cib.parse(after).resource(name)
         yield from node_objections.find_objections(
             self._host, name, planned.definition, resource.params if resource is not None else {},
             here=safety.own_node(self._host, self.status),
             nodes=safety.list_online(self.status, planned.guest.nodes), unreachable=set(),
+            is_changed=planned.stored != planned.previous or cib.parse(before).resource(name) is None,
         )  # fmt: skip
         comparison = resource_change.compare(planned.before, planned.after)
         plan = ApplyPlan(comparison=comparison, is_there=True, disturbed=(), refused=(), before=before, result=after)

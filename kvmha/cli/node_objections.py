@@ -2,21 +2,25 @@
 
 from __future__ import annotations
 
+import contextlib
 import functools
+import shlex
 import sys
 
 from kvmha.errors import UserError
-from kvmha.gather.missing_files import STORAGE_LIMIT, find_missing_files
+from kvmha.gather.missing_files import STORAGE_LIMIT, find_missing_files, find_missing_objects
 from kvmha.guests import definition as definitions
 from kvmha.guests import other_nodes
-from kvmha.host import CommandTimeout
+from kvmha.guests.other_nodes import OtherNode
+from kvmha.host import CommandError, CommandTimeout
 from kvmha.policy.guest import GuestIdentity
 from kvmha.tools import meminfo, qemu_process
+from kvmha.tools.domain.memory import parse_memory
 from kvmha.tools.libvirt import is_waiting_for_memory
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterator, Mapping
+    from collections.abc import Collection, Iterator, Mapping, Sequence
 
     from kvmha.guests.definition import Definition
     from kvmha.host import Host
@@ -31,20 +35,24 @@ def find_objections(
     here: str,
     nodes: Collection[str],
     unreachable: set[str],
+    is_changed: bool = True,
 ) -> Iterator[str]:
     """Yield what speaks against the definition of the guest ``name`` and can be overridden. Raises UserError for the
     rest.
 
     ``nodes`` are those that may run it and are online, ``here`` is this node; ``params`` of its resource say how the
     libvirt of others is reached. Nodes in ``unreachable`` are not asked, and those that do not answer are added to it.
+    What libvirt says of the definition counts only if that ``is_changed``.
     """
-    if here in nodes:
-        yield from _find_missing_here(host, name, new, here)
-        have = meminfo.parse_meminfo(host.read(meminfo.MEMINFO)).get("MemTotal", 0) // 1024
-        if have and new.memory_mib > have:
-            yield f"{name}: {new.memory_mib} MiB of memory, and {here} has {have}"
+    own = _query_here(host, new, params, here) if here in nodes else None
     asked = [node for node in nodes if node != here and node not in unreachable]
-    others = other_nodes.query(host, asked, params, other_nodes.find_needs(new))
+    others = other_nodes.query(host, asked, params, new.xml)
+    answers = (*filter(None, (own,)), *others)
+    if is_changed:
+        yield from _judge(name, new, [node for node in answers if not node.silence])
+    have = meminfo.parse_meminfo(host.read(meminfo.MEMINFO)).get("MemTotal", 0) // 1024 if here in nodes else 0
+    if have and new.memory_mib > have:
+        yield f"{name}: {new.memory_mib} MiB of memory, and {here} has {have}"
     other_nodes.refuse_outdated(others)
     running = [here] if _runs_here(host, GuestIdentity(name=new.name, uuid=new.uuid)) else []
     running += [
@@ -54,15 +62,24 @@ def find_objections(
     ]
     if len(running) > 1:
         raise UserError(f"{name}: runs on {' and on '.join(running)} (stop one of them; nothing was changed)")
-    for node in others:
+    for node in answers:
         if node.silence:
-            unreachable.add(node.node)
+            unreachable.update({node.node} - {here})
             print(f"{node.node}: not checked: {node.silence}", file=sys.stderr)
-        yield from (f"{name}: {node.node} has no {missing}" for missing in node.missing)
+        yield from (f"{name}: {node.node} has no {_describe(missing)}" for missing in node.missing)
         if node.domain is not None and node.domain.identity.uuid != new.uuid:
-            yield f"{name}: libvirt on {node.node} has another domain of that name (virsh undefine {name} there)"
+            remedy = f"virsh undefine {shlex.quote(new.name)} there"
+            yield f"{name}: libvirt on {node.node} has another domain of that name ({remedy})"
         if node.starts_with_host:
             yield definitions.autostart_error(new.name, node.node)
+
+
+def refuse_mistake(host: Host, name: str, new: Definition, here: str) -> None:
+    """Raise UserError if this node's libvirt finds a mistake in a definition; its silence is none."""
+    with contextlib.suppress(CommandError):
+        verdict = definitions.domains_at(host).judge_definition(new.xml)
+        if verdict.is_mistake:
+            raise UserError(f"{name}: libvirt on {here} refuses its definition: {verdict.error} (nothing was changed)")
 
 
 def _runs_here(host: Host, guest: GuestIdentity) -> bool:
@@ -71,12 +88,36 @@ def _runs_here(host: Host, guest: GuestIdentity) -> bool:
     return bool(qemu_process.find_processes(host, guest)) and not (status is not None and is_waiting_for_memory(status))
 
 
-def _find_missing_here(host: Host, name: str, new: Definition, here: str) -> Iterator[str]:
-    """Yield what this node lacks; a storage whose server is away never answers."""
+def _query_here(host: Host, new: Definition, params: Mapping[str, str], here: str) -> OtherNode:
+    """Return what this node lacks, and what its libvirt says; a storage whose server is away never answers."""
     call = functools.partial(find_missing_files, host, new.xml)
     try:
-        missing = host.call_with_timeout(call, what="storage", timeout=STORAGE_LIMIT)
-    except CommandTimeout as error:
-        yield f"{name}: {here}: {error}"
-        return
-    yield from (f"{name}: {here} has no file {file}" for file in missing)
+        node = OtherNode(node=here, missing=host.call_with_timeout(call, what="storage", timeout=STORAGE_LIMIT))
+    except CommandTimeout:
+        node = OtherNode(node=here, missing=(f"answer from its storage within {STORAGE_LIMIT:.0f} s",))
+    try:
+        libvirt = definitions.domains_at(host)
+        node = node.replace(missing=(*node.missing, *find_missing_objects(host, libvirt, new.xml, params)))
+        return node.replace(verdict=libvirt.judge_definition(new.xml))
+    except CommandError as error:
+        return node.replace(silence=str(error))
+
+
+def _judge(name: str, new: Definition, nodes: Sequence[OtherNode]) -> Iterator[str]:
+    """Yield what the libvirt of each node says against a definition. Raises UserError if none would take it."""
+    if nodes and all(node.verdict.is_mistake for node in nodes):
+        raise UserError(f"{name}: libvirt refuses its definition: {nodes[0].verdict.error} (nothing was changed)")
+    for node in nodes:
+        if node.verdict.error and not node.missing:
+            yield f"{name}: libvirt on {node.node} would not start it: {node.verdict.error}"
+    said_mib = parse_memory(new.xml).most_kib / 1024
+    given_mib = max((node.verdict.memory_kib // 1024 for node in nodes), default=0)
+    # libvirt rounds each NUMA cell up.
+    if given_mib > said_mib * 1.01 + 1:
+        yield f"{name}: libvirt gives it {given_mib} MiB, and the cluster would count {said_mib:.0f} (correct <memory>)"
+
+
+def _describe(missing: str) -> str:
+    if missing.startswith("secret "):
+        return f"{missing} (virsh secret-define and secret-set-value there)"
+    return f"file {missing}" if missing.startswith("/") else missing

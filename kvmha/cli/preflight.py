@@ -13,7 +13,8 @@ from kvmha.migration.preflight import VERDICTS, gather_preflight, record_preflig
 from kvmha.policy import migration_devices
 from kvmha.policy.migration_preflight import judge_migration
 from kvmha.record import plain
-from kvmha.tools import domain_devices, domain_xml
+from kvmha.tools.domain import devices as domain_devices
+from kvmha.tools.domain import parse_identity
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -73,7 +74,7 @@ def _judge_definition(args: argparse.Namespace, host: Host) -> int:
     try:
         reasons = migration_devices.judge_devices(domain_devices.parse(text))
         # libvirt defines nothing without a name, and needs no entities either.
-        domain_xml.parse_identity(text.encode())
+        parse_identity(text.encode())
     except ValueError as error:
         raise UserError(f"{args.domain_xml}: not a domain definition: {error}") from None
     verdict = migration_devices.combine_reasons(reasons)

@@ -8,7 +8,8 @@ from kvmha.host import CommandError
 from kvmha.nodes import own_name
 from kvmha.policy.guest import GuestIdentity
 from kvmha.record import Record
-from kvmha.tools import crm_mon, domain_xml, libvirt, migration_uri, qemu_process
+from kvmha.tools import crm_mon, libvirt, migration_uri, qemu_process
+from kvmha.tools.domain import parse_identity
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -172,7 +173,7 @@ def _read_identity(host: Host, params: Mapping[str, str]) -> GuestIdentity:
     if params.get("domain"):
         return GuestIdentity(name=params["domain"], uuid="")
     try:
-        return domain_xml.parse_identity(host.read_bytes(params["config"]))
+        return parse_identity(host.read_bytes(params["config"]))
     except (OSError, ValueError, KeyError) as error:
         raise CommandError(("config",), f"cannot be read, so the guest is not known: {error}") from None
 

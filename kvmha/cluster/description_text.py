@@ -6,6 +6,7 @@ import re
 
 import yaml
 
+from kvmha.cluster import yaml_editor
 from kvmha.cluster.fields import CLUSTER
 from kvmha.cluster.yaml_reader import Reader
 from kvmha.policy.secret_names import HIDDEN, is_secret
@@ -13,6 +14,7 @@ from kvmha.policy.secret_names import HIDDEN, is_secret
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
+    from typing import Any
 
 COMMENTED_WORD = re.compile(r"\w+://(?=\S*@)|([\w-]+)[\"']?[ \t]*([:=]?)[ \t]*")
 """The beginning of a URL with a login, or a word that may name a secret."""
@@ -67,8 +69,13 @@ def _is_before_secret(name: str | None, sign: str | None) -> bool:
 
 
 def format_guest(name: str, fields: Mapping[str, str]) -> str:
-    """Return a guest as an entry of ``guests``; the values are in YAML's form."""
-    return f"{{{', '.join(f'{field}: {value}' for field, value in {'name': name, **fields}.items())}}}"
+    """Return a guest as an entry of ``guests``; the values are in YAML's form, by places such as backup.every."""
+    groups: dict[str, list[str]] = {}
+    for place, value in fields.items():
+        field, _, inner = place.partition(".")
+        groups.setdefault(field, []).append(f"{inner}: {value}")
+    pairs = (f"{field}: {fields.get(field, '{' + ', '.join(inner) + '}')}" for field, inner in groups.items())
+    return f"{{{', '.join((f'name: {name}', *pairs))}}}"
 
 
 def set_guest_fields(text: str, name: str, fields: Mapping[str, str], sizes: Mapping[str, str]) -> str:
@@ -76,69 +83,52 @@ def set_guest_fields(text: str, name: str, fields: Mapping[str, str], sizes: Map
 
     ``sizes`` are fields that follow from its definition: they are changed only where they stand.
     """
-    root = yaml.compose(text, Loader=yaml.SafeLoader)
-    guests = _value(root, "guests")
+    described = _read_guests(text)
+    if name in described:
+        number = list(described).index(name)
+        standing = {field: size for field, size in sizes.items() if described[name].get(field, size) != size}
+        # Each new one comes first in its group.
+        for place, value in reversed({**fields, **standing}.items()):
+            text = yaml_editor.set_value(text, ("guests", number, *place.split(".")), value)
+        return text
+    guests, entry = yaml_editor.find_node(text, ("guests",)), format_guest(name, fields)
     if guests is None:
-        return f"{text.rstrip()}\nguests:\n  - {format_guest(name, fields)}\n"
-    if not guests.value or not isinstance(guests, yaml.SequenceNode):
-        return _replace(text, guests, f" [{format_guest(name, fields)}]")
-    for guest in guests.value:
-        if getattr(_value(guest, "name"), "value", "") == name:
-            standing = {field: value for field, value in sizes.items() if _value(guest, field) is not None}
-            return _set_fields(text, guest, {**fields, **standing})
-    start, column = guests.start_mark.index, guests.start_mark.column
+        return f"{text.rstrip()}\nguests:\n  - {entry}\n"
+    if not described:
+        return yaml_editor.set_value(text, ("guests",), f"[{entry}]")
+    first = guests.value[0].start_mark.index
     if guests.flow_style:
-        return f"{text[: start + 1]}{format_guest(name, fields)}, {text[start + 1 :]}"
-    return f"{text[:start]}- {format_guest(name, fields)}\n{' ' * column}{text[start:]}"
+        return f"{text[:first]}{entry}, {text[first:]}"
+    dash = text.rindex("-", 0, first)
+    return f"{text[:dash]}- {entry}\n{' ' * (dash - text.rindex(chr(10), 0, dash) - 1)}{text[dash:]}"
 
 
 def remove_guest(text: str, name: str) -> str:
-    """Return the text of a valid cluster.yaml without a guest."""
-    guests = _value(yaml.compose(text, Loader=yaml.SafeLoader), "guests")
-    entries = guests.value if isinstance(guests, yaml.SequenceNode) else []
-    for number, guest in enumerate(entries):
-        if getattr(_value(guest, "name"), "value", "") != name:
-            continue
-        start, end = guest.start_mark.index, _end(guest)
-        if guests is not None and not guests.flow_style:
-            # With its dash, up to the end of its last line.
-            start, end = text.rindex("\n", 0, text.rindex("-", 0, start)), (text + "\n").index("\n", end)
-        elif number + 1 < len(entries):
-            end = entries[number + 1].start_mark.index
-        elif number:
-            start = _end(entries[number - 1])
-        return text[:start] + text[end:]
-    return text
+    """Return the text of a valid cluster.yaml without a guest, also in the lists of those that are kept apart."""
+    described = _read_guests(text)
+    for number, guest in enumerate(described.values()):
+        for field in ("apart_from", "never_with"):
+            if name in (guest.get(field) or ()):
+                others = ", ".join(other for other in guest[field] if other != name)
+                text = yaml_editor.set_value(text, ("guests", number, field), f"[{others}]")
+    if name not in described:
+        return text
+    number = list(described).index(name)
+    text = yaml_editor.unshare(text, ("guests", number))
+    guests = yaml_editor.find_node(text, ("guests",))
+    assert guests is not None, "nothing above the guest is shared"
+    entries = guests.value
+    start, end = entries[number].start_mark.index, yaml_editor.find_end(entries[number])
+    if not guests.flow_style:
+        # With its dash, up to the end of its last line.
+        start, end = text.rindex("\n", 0, text.rindex("-", 0, start)), (text + "\n").index("\n", end)
+    elif number + 1 < len(entries):
+        end = entries[number + 1].start_mark.index
+    elif number:
+        start = yaml_editor.find_end(entries[number - 1])
+    return text[:start] + text[end:]
 
 
-def _set_fields(text: str, group: yaml.MappingNode, fields: Mapping[str, str]) -> str:
-    """Return the text with these fields in a group; new ones come first there. Raises ValueError for an alias."""
-    present = {key.value: value for key, value in group.value}
-    changes = [(present[field], value) for field, value in fields.items() if field in present]
-    if any(node.start_mark.index < group.start_mark.index for node, _value in changes):
-        raise ValueError("a value that is shared with others (*) is not changed")
-    # From the end on, so that the places before stay right.
-    for node, value in sorted(changes, key=lambda change: -change[0].start_mark.index):
-        text = _replace(text, node, value)
-    first = group.value[0][0].start_mark
-    separator = ", " if group.flow_style else f"\n{' ' * first.column}"
-    added = "".join(f"{field}: {value}{separator}" for field, value in fields.items() if field not in present)
-    return text[: first.index] + added + text[first.index :]
-
-
-def _value(group: yaml.Node, name: str) -> yaml.Node | None:
-    pairs = group.value if isinstance(group, yaml.MappingNode) else ()
-    return next((value for key, value in pairs if key.value == name), None)
-
-
-def _replace(text: str, node: yaml.Node, value: str) -> str:
-    return text[: node.start_mark.index] + value + text[_end(node) :]
-
-
-def _end(node: yaml.Node) -> int:
-    """Return where a value ends; a block of fields or items has its end where the next one begins."""
-    if isinstance(node, yaml.CollectionNode) and not node.flow_style and node.value:
-        last = node.value[-1]
-        return _end(last[1] if isinstance(last, tuple) else last)
-    end: int = node.end_mark.index
-    return end
+def _read_guests(text: str) -> dict[str, dict[str, Any]]:
+    guests = yaml_editor.read_values(text).get("guests")
+    return {guest["name"]: guest for guest in guests} if isinstance(guests, list) else {}

@@ -7,7 +7,10 @@ import re
 
 from kvmha.errors import UserError, cannot_read
 from kvmha.host import CommandError, CommandFailed, CommandTimeout
-from kvmha.tools import domain_needs, domain_xml, guest_definitions
+from kvmha.tools import guest_definitions
+from kvmha.tools.domain import parse_identity
+from kvmha.tools.domain.disks import parse_disks
+from kvmha.tools.domain.memory import parse_memory, parse_vcpus
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -92,7 +95,7 @@ def fill_in(values: Mapping[str, Any], find_definition: FindDefinition) -> Itera
             xml = find_definition(guest)
             if xml is None:
                 continue
-            name = domain_xml.parse_identity(xml.encode()).name
+            name = parse_identity(xml.encode()).name
             sizes = _parse_sizes(xml, values.get("drbd") or ())
         except UserError as error:
             yield source, str(error)
@@ -112,13 +115,11 @@ def fill_in(values: Mapping[str, Any], find_definition: FindDefinition) -> Itera
 
 def _parse_sizes(xml: str, drbd: Iterable[Mapping[str, Any]]) -> dict[str, Any]:
     """Return the fields that follow from a definition. Raises ValueError if it is not one."""
-    needs = domain_xml.parse_needs(xml)
     resources = [(disk["minor"], disk["name"]) for disk in drbd if {"minor", "name"} <= disk.keys()]
-    memory_kib = needs.memory_kib + sum(needs.huge_pages.values())
-    names = (drbd_resource(disk.path, resources) for disk in needs.disks)
+    names = (drbd_resource(disk.path, resources) for disk in parse_disks(xml))
     return {
-        "memory": -(-memory_kib // 1024) or None,
-        "vcpu": domain_needs.parse(xml).vcpus or 1,
+        "memory": parse_memory(xml).mib or None,
+        "vcpu": parse_vcpus(xml) or 1,
         "disks": tuple(dict.fromkeys(filter(None, names))),
     }
 

@@ -62,9 +62,9 @@ def write(root: Element, text: str) -> None:
     own_properties.write(root, PROPERTY, {PROPERTY: base64.b64encode(zlib.compress(content.encode(), 9)).decode()})
 
 
-def set_guest_fields(root: Element, name: str, fields: Mapping[str, str], sizes: Mapping[str, str]) -> None:
-    """Set fields of a guest in the description that the cluster keeps, as ``description_text`` does."""
-    _edit(root, lambda text: description_text.set_guest_fields(text, name, fields, sizes))
+def set_guest_fields(root: Element, name: str, fields: Mapping[str, str], sizes: Mapping[str, str]) -> str:
+    """Set fields of a guest in the description that the cluster keeps; return why they are not there, or nothing."""
+    return _edit(root, lambda text: description_text.set_guest_fields(text, name, fields, sizes))
 
 
 def remove_guest(root: Element, name: str) -> None:
@@ -72,16 +72,20 @@ def remove_guest(root: Element, name: str) -> None:
     _edit(root, lambda text: description_text.remove_guest(text, name))
 
 
-def _edit(root: Element, change: Callable[[str], str]) -> None:
-    """Change the text, if there is one. It stays as it is if it could not be read afterwards."""
+def _edit(root: Element, change: Callable[[str], str]) -> str:
+    """Change the text; return why it stays as it is, or nothing."""
     try:
         before = read_text(cib.parse(cib.format_tree(root)))
-        after = before if before is None else change(before)
-        if after is not None and after != before:
+        if before is None:
+            return "no cluster.yaml was applied to this cluster"
+        description.parse(before, SOURCE, keeps_all=True, was_parsed=True)
+        after = change(before)
+        if after != before:
             description.parse(after, SOURCE, keeps_all=True)
             write(root, after)
-    except (UserError, ValueError):
-        return
+    except UserError as error:
+        return str(error).splitlines()[0]
+    return ""
 
 
 def is_same(first: ClusterDescription, second: ClusterDescription) -> bool:

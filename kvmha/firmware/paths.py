@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-from xml.etree import ElementTree
-
 from kvmha.tools import mountinfo
-from kvmha.tools.domain_xml import parse_identity, parse_nvram
+from kvmha.tools.domain import parse_identity, parse_nvram, parse_tree
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -31,7 +29,7 @@ def parse_paths(xml: str) -> dict[str, str]:
 
     A TPM whose state is dropped on purpose is left out, and so is NVRAM that is not a file.
     """
-    domain = ElementTree.fromstring(xml)
+    domain = parse_tree(xml)
     identity, files = parse_identity(xml.encode()), {}
     loader, nvram = domain.find("os/loader"), domain.find("os/nvram")
     is_flash = domain.find("os[@firmware='efi']") is not None or domain.find("os/loader[@type='pflash']") is not None

@@ -20,8 +20,6 @@ from kvmha.tools import (
     corosync_cmapctl,
     corosync_conf,
     corosync_quorumtool,
-    domain_needs,
-    domain_xml,
     drbd_conf,
     guest_definitions,
     ip_address,
@@ -32,6 +30,11 @@ from kvmha.tools import (
     systemctl,
     timedatectl,
 )
+from kvmha.tools.domain import needs as domain_needs
+from kvmha.tools.domain import parse_identity
+from kvmha.tools.domain.claims import disk_claims, other_claims
+from kvmha.tools.domain.disks import parse_disks
+from kvmha.tools.domain.memory import parse_memory
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -70,6 +73,7 @@ def gather_node(
     watchdog = try_query(why_unknown, "has_watchdog", lambda: sbd.find_watchdog(host))
     try_query(why_unknown, "corosync_conf", lambda: _test_corosync_conf(host))
     kept = query_kept_definitions(host, guests)
+    definitions = tuple(read_definition(host, path, kept) for path in guests)
     return NodeFacts(
         node=node,
         uname=try_query(why_unknown, "uname", host.name),
@@ -86,7 +90,7 @@ def gather_node(
         units=try_query(why_unknown, "units", lambda: systemctl.query_units(host, *UNITS, timeout=TIMEOUT)),
         addresses=try_query(why_unknown, "addresses", lambda: ip_address.query_addresses(host, timeout=TIMEOUT)),
         autostarted=libvirt_autostart.autostarted_guests(host),
-        definitions=add_missing_files(host, tuple(read_definition(host, path, kept) for path in guests), guests, kept),
+        definitions=add_missing_files(host, definitions, guests, kept, judges=True),
         watchdog=watchdog,
         has_watchdog=None if "has_watchdog" in why_unknown else watchdog is not None,
         sbd=settings,
@@ -147,19 +151,21 @@ def read_definition(host: Host, path: str, kept: Mapping[str, bytes] | None = No
     """Return what a guest's definition on this node, or in the cluster, says, or why it cannot be read."""
     try:
         text = (kept or {}).get(path) or host.read_bytes(path)
-        identity = domain_xml.parse_identity(text)
-        needs = domain_xml.parse_needs(text.decode(errors="replace"))
-        named = domain_needs.parse(text.decode(errors="replace"))
+        identity = parse_identity(text)
+        xml = text.decode(errors="replace")
+        memory = parse_memory(xml)
+        named = domain_needs.parse(xml)
+        claims = (*disk_claims(parse_disks(xml)), *other_claims(xml))
     except OSError as error:
         is_missing = isinstance(error, (FileNotFoundError, NotADirectoryError))
         return GuestDefinition(path=path, error=f"{path}: {error.strerror}", missing=(path,) if is_missing else ())
     except ValueError as error:
         return GuestDefinition(path=path, error=f"{path}: {error}")
-    size = needs.memory_kib + sum(needs.huge_pages.values())
     return GuestDefinition(
-        path=path, name=identity.name, uuid=identity.uuid, memory_mib=_mib_up(size) or None, digest=_digest(text),
+        path=path, name=identity.name, uuid=identity.uuid, memory_mib=memory.mib or None, digest=_digest(text),
+        claims=claims,
         needs=named.replace(
-            huge_pages={str(page or DEFAULT_PAGE_KIB): _mib_up(kib) for page, kib in sorted(needs.huge_pages.items())}
+            huge_pages={str(page or DEFAULT_PAGE_KIB): _mib_up(kib) for page, kib in sorted(memory.huge_pages.items())}
         ),
     )  # fmt: skip
 

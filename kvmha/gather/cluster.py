@@ -81,11 +81,11 @@ def gather_snapshot(
 
 
 def gather_definitions(
-    host: Host, cib: str, source: str = "the CIB", folder: str | None = None
+    host: Host, cib: str, source: str = "the CIB", folder: str | None = None, *, judges: bool = False
 ) -> tuple[NodeFacts, ...]:
     """Return what those definitions of a CIB's guests say that this node can read, at their places or in a folder.
 
-    Raises UserError if it is not a CIB.
+    With ``judges`` libvirt is asked whether it takes each. Raises UserError if it is not a CIB.
     """
     guests = params_by_definition(facts_from_files(cib=cib, cib_source=source))
     try:
@@ -102,7 +102,9 @@ def gather_definitions(
         return ()
     if folder:
         return (NodeFacts(node="", definitions=definitions),)
-    return (NodeFacts(node=own_name(host), definitions=add_missing_files(host, definitions, guests, kept)),)
+    return (
+        NodeFacts(node=own_name(host), definitions=add_missing_files(host, definitions, guests, kept, judges=judges)),
+    )
 
 
 def params_by_definition(facts: Facts) -> dict[str, Mapping[str, str]]:

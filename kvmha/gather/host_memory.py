@@ -5,7 +5,8 @@ from __future__ import annotations
 import re
 
 from kvmha.policy.host_facts import GuestMemory, HugePagePool
-from kvmha.tools import domain_xml, meminfo, process_memory, qemu_memory
+from kvmha.tools import meminfo, process_memory, qemu_memory
+from kvmha.tools.domain.memory import parse_memory
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -39,7 +40,7 @@ def gather_huge_pages(host: Host, definitions: Iterable[str]) -> tuple[HugePageP
     default_kib = meminfo.default_page_kib(host)
     wanted: dict[int, int] = {}
     for text in definitions:
-        for size_kib, kib in domain_xml.parse_needs(text).huge_pages.items():
+        for size_kib, kib in parse_memory(text).huge_pages.items():
             wanted[size_kib or default_kib] = wanted.get(size_kib or default_kib, 0) + kib
     pools = []
     for name in host.list_names(meminfo.POOLS):

@@ -11,15 +11,17 @@ import functools
 from kvmha.host import CommandError, CommandTimeout
 from kvmha.policy.host_facts import DRBD, MULTIPATH, NFS, OTHER, GuestDisk, StorageLayer, nfs_soft_wait_s
 from kvmha.storage import locks
+from kvmha.storage.disks import find_disks
 from kvmha.storage.guest_user import is_refused_to_root
-from kvmha.tools import block_device, domain_disks, mountinfo, multipathd, security_modules
+from kvmha.tools import block_device, mountinfo, multipathd, security_modules
+from kvmha.tools.domain import parse_tree
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
     from kvmha.host import Host
-    from kvmha.tools.domain_disks import DefinedDisk
+    from kvmha.tools.domain.disks import Disk
     from kvmha.tools.mountinfo import Mount
     from kvmha.tools.multipathd import MultipathMap
 
@@ -57,11 +59,15 @@ def gather_guest_disks(host: Host, texts: Mapping[str, str], reasons: Mapping[st
     disks = [GuestDisk(definition=path, target="", why_unknown=f"{path}: {reason}") for path, reason in reasons.items()]
     for path, text in texts.items():
         try:
-            defined = domain_disks.parse(text)
+            name, defined = (parse_tree(text).findtext("name") or "").strip(), find_disks(host, text)
         except ValueError as error:
             disks.append(GuestDisk(definition=path, target="", why_unknown=f"{path}: {error}"))
             continue
-        disks += [_guest_disk(host, path, disk, mounts, find_maps) for disk in defined]
+        disks += [
+            _guest_disk(host, path, disk, mounts, find_maps).replace(domain=name)
+            for disk in defined
+            if not disk.is_drive
+        ]
     return tuple(disks)
 
 
@@ -74,19 +80,19 @@ def mark_refused_disks(host: Host, disks: Sequence[GuestDisk]) -> tuple[GuestDis
 
 
 def _guest_disk(
-    host: Host, definition: str, disk: DefinedDisk, mounts: Sequence[Mount], find_maps: Callable[[], _Maps]
+    host: Host, definition: str, disk: Disk, mounts: Sequence[Mount], find_maps: Callable[[], _Maps]
 ) -> GuestDisk:
     reason = ""
     layers: tuple[StorageLayer, ...] = ()
-    if disk.type in ("file", "block", "dir"):
+    if disk.path:
         try:
             layers = tuple(_find_layers(host, disk.path, mounts, find_maps))
         except OSError as error:
             reason = f"{disk.path}: {error.strerror}"
     else:
-        reason = f"{disk.type} disk {disk.path}: this check does not know its time-outs"
+        reason = f"{disk.image.kind} disk {disk.image.label}: this check does not know its time-outs"
     return GuestDisk(
-        definition=definition, target=disk.target, domain=disk.domain, source=disk.path, layers=layers,
+        definition=definition, target=disk.target, source=disk.image.label, layers=layers,
         error_policy=disk.error_policy, why_unknown=reason,
     )  # fmt: skip
 

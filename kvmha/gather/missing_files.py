@@ -1,30 +1,38 @@
-"""The files that guests need for a start and this node lacks: found here, and told to the other nodes."""
+"""What guests need for a start and this node lacks: found here, and told to the other nodes."""
 
 from __future__ import annotations
 
 import functools
-import os
 
 from kvmha.cluster.facts.records import definition_path
 from kvmha.firmware.paths import parse_paths
 from kvmha.host import CommandTimeout
 from kvmha.policy import firmware_copies, start_files
+from kvmha.storage.claims import read_claims
+from kvmha.storage.disks import POOL_FOLDERS, find_disks, read_chain
 from kvmha.storage.locks import guest_lock_s
 from kvmha.tools import cib as cib_reader
-from kvmha.tools import domain_xml, qemu_img
-from kvmha.tools.cib import node_status
+from kvmha.tools import qemu_img
+from kvmha.tools.cib import is_true, node_status
 from kvmha.tools.crm_attribute import Attribute
+from kvmha.tools.domain import find_attribute, parse_nvram, parse_tree
+from kvmha.tools.domain.disks import Disk, Image
+from kvmha.tools.domain.start_needs import parse_start_needs
+from kvmha.tools.libvirt.connection import LibvirtError
+from kvmha.tools.libvirt.start_objects import StartObjects
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
+    from collections.abc import Iterable, Iterator, Mapping
 
     from kvmha.cluster.facts import Facts
     from kvmha.host import Host
     from kvmha.policy.node_facts import GuestDefinition
 
-MAX_IMAGES = 100
-"""How many images that stand on each other are looked at; a chain may be a ring by mistake."""
+URI, LIBVIRT_FOLDER = "qemu:///system", "/run/libvirt"
+
+JUDGE_LIMIT = 20.0
+"""Seconds for libvirt to look at all definitions."""
 
 STORAGE_LIMIT = 5.0
 """Seconds for all files that guests need; a storage whose server is away never answers."""
@@ -34,54 +42,105 @@ CLUSTER_LIMIT = 20.0
 
 
 def add_missing_files(
-    host: Host,
-    definitions: tuple[GuestDefinition, ...],
-    guests: Mapping[str, Mapping[str, str]],
-    kept: Mapping[str, bytes] | None = None,
-) -> tuple[GuestDefinition, ...]:
+    host: Host, definitions: tuple[GuestDefinition, ...], guests: Mapping[str, Mapping[str, str]],
+    kept: Mapping[str, bytes] | None = None, *, judges: bool = False,
+) -> tuple[GuestDefinition, ...]:  # fmt: skip
     """Return the definitions with what this node lacks for a start of each; storage that hangs counts as lacking.
 
     ``guests`` are the parameters of each guest's resource by the path of its definition, ``kept`` the definitions that
-    the cluster keeps.
+    the cluster keeps. With ``judges`` libvirt is asked whether it takes each, which is too slow for a status.
     """
+    readable = [each for each in definitions if not each.error]
     calls = [
-        functools.partial(_check_files, host, each.path, guests.get(each.path, {}), (kept or {}).get(each.path))
-        for each in definitions
-        if not each.error
+        functools.partial(_check_files, host, each, guests.get(each.path, {}), (kept or {}).get(each.path))
+        for each in readable
     ]
-    answers = dict(
-        zip((call.args[1] for call in calls), host.call_in_parallel(calls, what="storage", timeout=STORAGE_LIMIT))
-    )
-    completed = []
-    for each in definitions:
-        answer = answers.get(each.path, (each.missing, 0))
+    libvirt, checked = connect(host, JUDGE_LIMIT if judges else STORAGE_LIMIT, is_read_only=not judges), {}
+    for each, answer in zip(readable, host.call_in_parallel(calls, what="storage", timeout=STORAGE_LIMIT)):
         if isinstance(answer, CommandTimeout):
-            answer = (f"its storage ({answer})",), 0
-        completed.append(
-            each if isinstance(answer, BaseException) else each.replace(missing=answer[0], lock_s=answer[1])
-        )
-    return tuple(completed)
+            checked[each.path] = each.replace(missing=(f"its storage ({answer})",))
+        elif not isinstance(answer, BaseException):
+            checked[each.path] = _check_objects(host, libvirt, *answer, guests.get(each.path, {}), judges=judges)
+    return tuple(checked.get(each.path, each) for each in definitions)
 
 
-def _check_files(host: Host, path: str, params: Mapping[str, str], kept: bytes | None) -> tuple[tuple[str, ...], int]:
-    """Return the files that a guest needs for a start and that are not here, and how long its others stay locked."""
-    xml = (kept or host.read_bytes(path)).decode(errors="replace")
+def connect(host: Host, limit_s: float, *, is_read_only: bool = False) -> StartObjects:
+    """Return a connection to this node's libvirt for that many seconds in all, made at the first question."""
+    deadline = host.now() + limit_s + STORAGE_LIMIT
+    libvirt = StartObjects(host, URI, lambda: min(max(deadline - host.now(), 0.0), limit_s))
+    libvirt.is_read_only = is_read_only
+    return libvirt
+
+
+def _check_files(
+    host: Host, definition: GuestDefinition, params: Mapping[str, str], kept: bytes | None
+) -> tuple[GuestDefinition, str]:
+    """Return a definition with all that takes a look at storage, and its text."""
+    xml = (kept or host.read_bytes(definition.path)).decode(errors="replace")
     base = params.get("backingfile", "")
     # The start makes the image on top of it.
-    made = qemu_img.overlay_path(path) if base else ""
+    made = qemu_img.overlay_path(definition.path) if base else ""
     others = (params.get("snapshot", ""), *params.get("copyindirs", "").split())
-    return find_missing_files(host, xml, base, *others, made=made), guest_lock_s(host, xml, parse_paths(xml).values())
+    return definition.replace(
+        missing=find_missing_files(host, xml, base, *others, made=made),
+        lock_s=guest_lock_s(host, xml, parse_paths(xml).values()),
+        claims=read_claims(host, xml),
+    ), xml
+
+
+def _check_objects(
+    host: Host, libvirt: StartObjects, definition: GuestDefinition, xml: str, params: Mapping[str, str], *, judges: bool
+) -> GuestDefinition:
+    """Return a definition with what libvirt lacks for it. One that does not answer starts no guest."""
+    if params.get("hypervisor", URI) != URI or not host.exists(LIBVIRT_FOLDER):
+        return definition
+    try:
+        missing = (*definition.missing, *find_missing_objects(host, libvirt, xml, params))
+    except LibvirtError as error:
+        return definition.replace(missing=(*definition.missing, f"an answer of libvirt ({error})"))
+    if judges and not missing:
+        try:
+            verdict = libvirt.judge_definition(xml)
+        except LibvirtError:
+            return definition
+        missing = (f"{start_files.REFUSED} ({verdict.error})",) if verdict.is_certain else ()
+    return definition.replace(missing=missing, is_judged=judges)
+
+
+def find_missing_objects(host: Host, libvirt: StartObjects, xml: str, params: Mapping[str, str]) -> tuple[str, ...]:
+    """Return the pools, volumes, secrets and networks that this node's libvirt lacks. Raises LibvirtError."""
+    needs = parse_start_needs(xml)
+    if not needs.needs_libvirt:
+        return ()
+    # Those with a path are looked for as files.
+    volumes = [image for disk in find_disks(host, xml) for image in disk.images if not image.path]
+    needs = needs.replace(volumes=tuple(image for image in needs.volumes if image in volumes))
+    return libvirt.find_missing(needs, starts_resources=is_true(params.get("start_resources", "false")))
 
 
 def find_missing_files(host: Host, xml: str, base: str = "", *others: str, made: str = "") -> tuple[str, ...]:
-    """Return what a start from this definition needs and this node lacks, without the image that the start makes."""
-    nvram, template = domain_xml.parse_nvram_template(xml)
-    files = [*domain_xml.parse_start_files(xml), *((template,) if template and _is_missing(host, nvram) else ())]
-    files += [base, *others]
+    """Return the files and links that a start from this definition needs and this node lacks.
+
+    ``base`` is the image on top of which the start makes the image ``made``; ``others`` are needed as well.
+    """
+    needs = parse_start_needs(xml)
+    disks = [disk for disk in find_disks(host, xml) if not disk.is_optional and not (made and disk.path == made)]
+    disks += [Disk(image=Image(path=base, image_format="qcow2"))] if base else []
+    files = [*needs.files, *others, *_volume_paths(host, disks)]
+    template = find_attribute(parse_tree(xml), "os/nvram", "template")
+    files += [template] if template and _is_missing(host, parse_nvram(xml)) else []
+    files += [base, *(image.path for disk in disks for image in read_chain(host, disk))]
     missing = [file for file in files if file not in ("", made) and _is_missing(host, file)]
-    images = [image for image in (*domain_xml.parse_image_files(xml), base) if image not in ("", made)]
-    missing += [backing for image in images for backing in _missing_backing_files(host, image)]
-    return tuple(dict.fromkeys(missing))
+    links = host.list_names("/sys/class/net") if needs.links else ()
+    missing += [f"bridge {name}" for name in needs.links if links and name not in links]
+    return tuple(dict.fromkeys(name.encode(errors="surrogateescape").decode(errors="replace") for name in missing))
+
+
+def _volume_paths(host: Host, disks: Iterable[Disk]) -> Iterator[str]:
+    """Yield the paths of volumes whose pools are active; others may appear once a pool is started."""
+    for image in (image for disk in disks for image in disk.images if image.volume):
+        if host.exists(f"{POOL_FOLDERS[0]}/{image.pool}.xml"):
+            yield image.path
 
 
 def _is_missing(host: Host, path: str) -> bool:
@@ -93,24 +152,6 @@ def _is_missing(host: Host, path: str) -> bool:
     except (OSError, ValueError):
         return True
     return False
-
-
-def _missing_backing_files(host: Host, path: str) -> Iterator[str]:
-    """Yield the file that is missing below a qcow2 image, if any; what cannot be read is left to QEMU."""
-    for _ in range(MAX_IMAGES):
-        try:
-            if host.kind(path) != "file":
-                return
-            backing = qemu_img.parse_header(host.read_bytes(path, limit=qemu_img.HEADER))
-        except OSError:
-            return
-        # A name with a protocol, such as nbd://, json: or fat:, is no path (QEMU's path_has_protocol).
-        if not backing or ":" in backing.partition("/")[0]:
-            return
-        path = os.path.join(os.path.dirname(path), backing)
-        if _is_missing(host, path):
-            yield path.encode(errors="surrogateescape").decode(errors="replace")
-            return
 
 
 def publish_missing_files(host: Host, node: str, cib: str, facts: Facts) -> None:

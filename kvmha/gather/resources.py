@@ -16,6 +16,7 @@ from kvmha.gather import durations
 from kvmha.gather.dependencies import Dependencies, max_instances
 from kvmha.policy import cluster_snapshot
 from kvmha.policy.cluster_snapshot import parse_score
+from kvmha.policy.guest_claims import SAME_ON_NODE
 from kvmha.tools.cib import is_true
 from kvmha.tools.cib.values import current_role_name
 
@@ -67,6 +68,7 @@ def build_resources(
         )
         for resource in cib.primitives()
     ]
+    resources = _with_taken_ports(facts, resources)
     # What runs and is configured no more, and what a bundle brings with it.
     for name, instances in sorted(instances_by_name.items()):
         agent = instances[0].agent
@@ -74,6 +76,17 @@ def build_resources(
             cluster_snapshot.Resource(name=name, agent=agent, kind=resource_kind(agent), **_current_state(instances))
         )
     return tuple(resources)
+
+
+def _with_taken_ports(facts: Facts, resources: list[cluster_snapshot.Resource]) -> list[cluster_snapshot.Resource]:
+    """Return the resources with what a guest lacks on a node because another one runs there: a port, a device."""
+    by_name = {resource.name: resource for resource in resources}
+    for conflict in (each for each in facts.conflicts if each.code == SAME_ON_NODE):
+        for name, other in ((conflict.guest, conflict.other), (conflict.other, conflict.guest)):
+            missing, taken = by_name[name].missing, f"{conflict.label} ({other} has it)"
+            nodes = {node: (*missing.get(node, ()), taken) for node in by_name[other].nodes}
+            by_name[name] = by_name[name].replace(missing={**missing, **nodes})
+    return list(by_name.values())
 
 
 def _resource(

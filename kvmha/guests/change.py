@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import json
+
 from kvmha.cluster import stored_description
 from kvmha.cluster.configuration.resources import allowed_lock_s
 from kvmha.cluster.facts.records import GUEST_AGENT, GUEST_AGENTS
@@ -15,8 +17,9 @@ from kvmha.guests import definition as definitions
 from kvmha.guests import guest_fields, live_description, resource_change
 from kvmha.record import Record
 from kvmha.storage.locks import guest_lock_s
-from kvmha.tools import cib, domain_xml, graphics_passwords, guest_definitions
+from kvmha.tools import cib, guest_definitions
 from kvmha.tools.cib import guest_definitions as cib_definitions
+from kvmha.tools.domain import graphics_passwords, parse_identity
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -28,6 +31,10 @@ if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.tools.cib import Cib, Resource
     from kvmha.tools.guest_definitions import StoredDefinition
+
+
+ONLY_DESCRIBED = ("backup", "boot_time", "recovery_limit")
+"""Fields that change nothing in a guest's resource: only the description has them."""
 
 
 class Author(Record):
@@ -50,23 +57,30 @@ class GuestChange(Record):
     previous: StoredDefinition | None
     """The definition that the cluster has of it already."""
     fields: Mapping[str, str] = {}
-    """The fields of cluster.yaml that were given, in YAML's form."""
+    """The fields of cluster.yaml that were given, by places such as backup.every, in YAML's form."""
 
     @property
     def name(self) -> str:
         """The name of the guest's resource."""
         return self.guest.name
 
-    def apply(self, root: Element) -> None:
-        """Make the change in a configuration. Raises ChangedMeanwhile if somebody else changed the definition."""
+    def apply(self, root: Element) -> str:
+        """Make the change in a configuration; return which fields could not be stored and why, or nothing.
+
+        Raises ChangedMeanwhile if somebody else changed the definition.
+        """
         stored, domain = read_definitions(root), self.definition.name
         if stored.get(domain) != self.previous:
             raise ChangedMeanwhile(self.name, stored.get(domain))
         cib_definitions.write(root, {**stored, domain: self.stored})
         resource_change.apply_change(root, self.name, self.before, self.after)
-        if self.previous != self.stored or self.fields:
-            sizes = {"memory": str(self.definition.memory_mib), "vcpu": str(self.definition.vcpus)}
-            stored_description.set_guest_fields(root, self.name, self.fields, sizes)
+        if self.previous == self.stored and not self.fields:
+            return ""
+        sizes = {"memory": str(self.definition.memory_mib), "vcpu": str(self.definition.vcpus)}
+        reason = stored_description.set_guest_fields(root, self.name, self.fields, sizes)
+        lost = [place for place in self.fields if place.partition(".")[0] in ONLY_DESCRIBED]
+        remedy = "write it into cluster.yaml, and apply that"
+        return f"{self.name}: {', '.join(lost)}: not stored: {reason} ({remedy})" if reason and lost else ""
 
 
 class ChangedMeanwhile(UserError):
@@ -96,21 +110,34 @@ def plan_addition(
     live, stored = cib.parse(cib.format_tree(root)), read_definitions(root)
     new = definitions.parse(xml, source)
     previous = stored.get(new.name)
-    _refuse_taken_name(live, new.name, source)
+    name, assignments = _choose_name(live, new.name, assignments)
+    _refuse_taken_name(live, name, new.name, source)
     # Other tools remove a resource, and leave its definition.
-    has_resource = live.resource(new.name) is not None
+    has_resource = live.resource(name) is not None
     if has_resource and previous is not None and not definitions.is_same(host, new.xml, previous):
-        remedy = f"kvmha guest edit {new.name} and kvmha guest set {new.name} change it"
-        raise UserError(f"{new.name}: is there already, with another definition ({remedy}; nothing was changed)")
-    complete = _describe(host, live, described)
-    own = _find_guest(complete, new.name) or Guest(**{**defaults(GUEST), "name": new.name})
-    if live.resource(new.name) is None:
+        remedy = f"kvmha guest edit {name} and kvmha guest set {name} change it"
+        raise UserError(f"{name}: is there already, with another definition ({remedy}; nothing was changed)")
+    complete = _describe(host, live, described, name, assignments)
+    own = _find_guest(complete, name) or Guest(**{**defaults(GUEST), "name": name})
+    if not has_resource:
         own = own.replace(memory=own.memory or new.memory_mib, vcpu=own.vcpu or new.vcpus)
     change = _plan(host, complete, own, new, previous, assignments, source=source, author=author)
     refuse_taken_uuid(stored, change.definition, source)
-    if live.resource(new.name) is None:
-        return change.replace(before=resource_change.without_guest(complete, new.name))
-    return change
+    return change if has_resource else change.replace(before=resource_change.without_guest(complete, name))
+
+
+def _choose_name(live: Cib, domain: str, assignments: Collection[str]) -> tuple[str, list[str]]:
+    """Return the name of a domain's resource, and the arguments without ``name=``. Raises UserError."""
+    given = [text.removeprefix("name=") for text in assignments if text.startswith("name=")]
+    known = [
+        each.id for each in live.primitives() if each.agent in GUEST_AGENTS and each.params.get("domain") == domain
+    ]
+    name = (*given, *known, definitions.resource_name(domain))[0]
+    if name != definitions.resource_name(name):
+        raise UserError(f'name: not valid: "{name}" (expected a letter or _, then letters, digits, dots, _ and -)')
+    if known and name not in known:
+        raise UserError(f"name: the cluster has the domain {domain} already, as {known[0]} (leave name out)")
+    return name, [text for text in assignments if not text.startswith("name=")]
 
 
 def plan_update(
@@ -126,7 +153,7 @@ def plan_update(
         raise UserError(f"{source}: <name>: {new.name} (expected {known.name}; kvmha guest add makes another guest)")
     if new.uuid not in ("", known.uuid):
         raise UserError(f"{source}: <uuid>: {new.uuid} (expected {known.uuid}, which tells the guest from others)")
-    complete = _describe(host, live, described)
+    complete = _describe(host, live, described, name, assignments)
     own = _find_guest(complete, name)
     assert own is not None, "it is a resource"
     # A guest whose size the cluster does not know stays so.
@@ -154,9 +181,16 @@ def find_guest(root: Element, name: str) -> Resource:
     return guests[name]
 
 
-def _describe(host: Host, live: Cib, described: ClusterDescription | None) -> ClusterDescription:
+def _describe(
+    host: Host, live: Cib, described: ClusterDescription | None, name: str, assignments: Collection[str]
+) -> ClusterDescription:
+    """Return the cluster before a change of these fields of a guest."""
     base = live_description.describe(host, live) if described is None else described
-    return live_description.with_live_guests(base, live)
+    complete = live_description.with_live_guests(base, live)
+    own, places = _find_guest(complete, name), guest_fields.assigned_places(assignments)
+    return (
+        resource_change.with_guest(complete, live_description.with_live_fields(own, live, places)) if own else complete
+    )
 
 
 def _find_guest(description: ClusterDescription, name: str) -> Guest | None:
@@ -176,6 +210,11 @@ def _plan(
     if lock_s > allowed_lock_s(own) and not any(field.startswith("lock_time=") for field in assignments):
         assignments = (*assignments, f"lock_time={lock_s}")
     guest = guest_fields.parse_guest(description, own, assignments)
+    if "domain" not in guest.options and guest.name != new.name:
+        assignments = (*assignments, f"options.domain={json.dumps(new.name, ensure_ascii=False)}")
+        guest = guest_fields.parse_guest(description, own, assignments)
+    if guest.options.get("domain", guest.name) != new.name:
+        raise UserError(f"{guest.name}: options.domain: {guest.options['domain']} (expected {new.name}, its <name>)")
     _refuse_other_size(new, guest)
     stored = previous
     if previous is None or (previous.xml, dict(previous.passwords)) != (text, passwords):
@@ -191,21 +230,24 @@ def _plan(
     )  # fmt: skip
 
 
-def _refuse_taken_name(live: Cib, name: str, source: str) -> None:
+def _refuse_taken_name(live: Cib, name: str, domain: str, source: str) -> None:
     resource = live.resource(name)
-    if resource is None or (resource.agent == GUEST_AGENT and resource.params.get("definition")):
+    is_kept = resource is not None and resource.agent == GUEST_AGENT and bool(resource.params.get("definition"))
+    if resource is None or (is_kept and resource.params.get("domain") == domain):
         return
-    if resource.agent in GUEST_AGENTS:
+    if resource.agent in GUEST_AGENTS and not is_kept:
         remedy = f"kvmha guest add {name} takes it over"
         raise UserError(f"{source}: the cluster has the guest {name}, with a definition elsewhere ({remedy})")
     kind = resource.agent or resource.kind
-    raise UserError(f"{source}: the name {name} is taken by a resource of {kind} (give the guest another <name>)")
+    raise UserError(
+        f"{source}: the name {name} is taken by a resource of {kind} (give the guest another <name>, or name=)"
+    )
 
 
 def refuse_taken_uuid(stored: Mapping[str, StoredDefinition], new: Definition, source: str) -> None:
     """Raise UserError if another guest has the UUID of this definition."""
     for name, other in stored.items():
-        if name != new.name and domain_xml.parse_identity(other.xml.encode()).uuid == new.uuid:
+        if name != new.name and parse_identity(other.xml.encode()).uuid == new.uuid:
             raise UserError(f"{source}: has the UUID of {name} (give it one of its own, or leave <uuid> out)")
 
 

@@ -3,16 +3,22 @@
 from __future__ import annotations
 
 import errno
+import json
+import re
 import secrets
+import shlex
+import unicodedata
 import uuid
 
-from kvmha.cluster import parsers
 from kvmha.cluster.adopt_evidence import libvirt_uri
 from kvmha.errors import UserError, cannot_read
 from kvmha.host import CommandError
 from kvmha.nodes import own_name
 from kvmha.record import Record
-from kvmha.tools import domain_text, domain_xml, graphics_passwords
+from kvmha.tools.domain import forgets_tpm, graphics_passwords, parse_identity, parse_tree
+from kvmha.tools.domain import text as domain_text
+from kvmha.tools.domain.disks import parse_disks
+from kvmha.tools.domain.memory import parse_memory, parse_vcpus
 from kvmha.tools.libvirt import Libvirt
 from kvmha.tools.libvirt.definitions import Definitions
 
@@ -73,33 +79,32 @@ def parse(xml: str, source: str) -> Definition:
     # The text is UTF-8 by now, whatever encoding its first line had named.
     xml = domain_text.without_declaration(xml)
     try:
-        identity = domain_xml.parse_identity(xml.encode())
-        needs = domain_xml.parse_needs(xml)
-        summary = domain_text.DomainText(xml)
+        identity, memory = parse_identity(xml.encode()), parse_memory(xml)
     except ValueError as error:
         raise UserError(f"{source}: not a guest's definition: {error} (expected libvirt's domain XML)") from None
-    kind = summary.domain_type
+    kind = parse_tree(xml).get("type", "")
     if kind not in TYPES:
         raise UserError(f"{source}: type of the domain: {kind or 'none'} (expected {' or '.join(TYPES)})")
-    try:
-        parsers.xml_id(identity.name)
-    except ValueError:
-        expected = "a letter or _, then letters, digits, dots, _ and -"
-        raise UserError(
-            f'{source}: <name>: not valid as the name of a resource: "{identity.name}" (expected {expected})'
-        ) from None
-    memory = needs.memory_kib + sum(needs.huge_pages.values())
-    if not memory:
+    if not identity.name.isprintable() or "/" in identity.name or identity.name != identity.name.strip():
+        expected = "one line without /, and without spaces at its ends"
+        raise UserError(f"{source}: <name>: not valid: {json.dumps(identity.name)} (expected {expected})")
+    if not memory.mib:
         raise UserError(f"{source}: <memory>: missing (expected the guest's memory, such as 2048 MiB)")
-    vcpus = summary.find("vcpu")
     return Definition(
         xml=xml,
         name=identity.name,
         uuid=identity.uuid,
-        memory_mib=-(-memory // 1024),
-        vcpus=int(summary.value(vcpus[0]) or 1) if vcpus and summary.value(vcpus[0]).isdecimal() else 1,
-        disks=tuple(disk.path for disk in needs.disks if disk.path and not disk.is_optional),
+        memory_mib=memory.mib,
+        vcpus=parse_vcpus(xml) or 1,
+        disks=tuple(disk.path for disk in parse_disks(xml) if disk.path and not disk.is_optional),
     )
+
+
+def resource_name(domain: str) -> str:
+    """Return the name of a domain as Pacemaker takes it for a resource: ``Windows 10`` becomes ``Windows-10``."""
+    letters = unicodedata.normalize("NFKD", domain).encode("ascii", "ignore").decode()
+    name = re.sub(r"[^\w.-]+", "-", letters)
+    return name if re.match(r"[A-Za-z_]", name) else f"guest-{name.lstrip('-')}".rstrip("-")
 
 
 def complete(host: Host, xml: str, known: str = "") -> tuple[str, tuple[str, ...]]:
@@ -107,17 +112,12 @@ def complete(host: Host, xml: str, known: str = "") -> tuple[str, tuple[str, ...
 
     It comes from ``known``, an earlier definition of the guest, as far as that has it.
     """
-    earlier = domain_text.read_identity(known) if known else domain_text.Identity()
-
-    def mac(number: int) -> str:
-        address = earlier.macs[number] if number < len(earlier.macs) else ""
-        return address or ":".join((MAC_PREFIX, *(f"{byte:02x}" for byte in secrets.token_bytes(3))))
-
     return domain_text.complete(
         xml,
-        uuid=lambda: earlier.uuid or str(uuid.uuid4()),
-        mac=mac,
-        machine=lambda: earlier.machine or _exact_machine_type(host, xml),
+        domain_text.read_identity(known) if known else domain_text.Identity(),
+        uuid=lambda: str(uuid.uuid4()),
+        mac=lambda: ":".join((MAC_PREFIX, *(f"{byte:02x}" for byte in secrets.token_bytes(3)))),
+        machine=lambda: _exact_machine_type(host, xml),
     )
 
 
@@ -169,7 +169,7 @@ def release_domain(host: Host, domain: KeptDomain, uri: str = LIBVIRT_URI) -> st
     name = domain.identity.name
     if not domain.is_persistent:
         return ""
-    undefine = f"virsh undefine --keep-nvram --keep-tpm {name}"
+    undefine = f"virsh undefine --keep-nvram --keep-tpm {shlex.quote(name)}"
     try:
         domains = domains_at(host, uri)
         now = domains.kept_domain(name)
@@ -178,7 +178,7 @@ def release_domain(host: Host, domain: KeptDomain, uri: str = LIBVIRT_URI) -> st
         domains.disable_autostart(name)
         if now.xml != domain.xml:
             return f"changed in the meantime (kvmha guest take {name} keeps that)"
-        if now.live_xml and domain_xml.forgets_tpm(now.live_xml):
+        if now.live_xml and forgets_tpm(now.live_xml):
             return f"its TPM would lose its state at the next stop (after that stop: {undefine})"
         domains.undefine(name)
     except CommandError as error:
@@ -186,9 +186,19 @@ def release_domain(host: Host, domain: KeptDomain, uri: str = LIBVIRT_URI) -> st
     return ""
 
 
+def snapshots_error(domain: KeptDomain, node: str) -> str:
+    """Return what is lost of a domain's snapshots once the cluster has it; nothing if it has none."""
+    if not domain.snapshots:
+        return ""
+    remedy = "their data stay in its images: qemu-img snapshot -l lists them, virsh snapshot-delete removes one"
+    return (
+        f"{domain.identity.name}: libvirt on {node} will forget its snapshots {', '.join(domain.snapshots)} ({remedy})"
+    )
+
+
 def autostart_error(name: str, node: str) -> str:
     """Return the message for a domain that the libvirt of a node starts by itself."""
-    remedy = f"virsh autostart --disable {name} there"
+    remedy = f"virsh autostart --disable {shlex.quote(name)} there"
     return f"{name}: libvirt on {node} starts it at boot, wherever the cluster has it ({remedy})"
 
 

@@ -8,7 +8,8 @@ from kvmha.cluster import apply_plan, guest_sizes
 from kvmha.errors import UserError
 from kvmha.guests import definition, old_configurations
 from kvmha.guests.change import refuse_taken_uuid
-from kvmha.tools import cib, graphics_passwords, guest_definitions
+from kvmha.tools import cib, guest_definitions
+from kvmha.tools.domain import graphics_passwords
 from kvmha.tools.guest_definitions import StoredDefinition
 
 TYPE_CHECKING = False

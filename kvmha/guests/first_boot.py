@@ -8,12 +8,14 @@ from __future__ import annotations
 
 import email.mime.multipart
 import email.mime.text
+import re
 import shlex
 
 import yaml
 
+from kvmha.cluster.yaml_reader import MERGE
 from kvmha.errors import UserError, cannot_read
-from kvmha.guests.definition import LIBVIRT_URI
+from kvmha.guests.definition import LIBVIRT_URI, check_encoding
 from kvmha.guests.remove import FOLDER as NOTES
 from kvmha.host import CommandError
 from kvmha.policy.guest import GuestIdentity
@@ -22,7 +24,7 @@ from kvmha.tools.libvirt import Libvirt, LibvirtUnreachable
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
+    from collections.abc import Iterable, Iterator, Mapping
 
     from kvmha.guests.new_guest import NewGuest
     from kvmha.host import Host
@@ -36,8 +38,10 @@ POLL_S = 2.0
 
 DESTROY_TIMEOUT_S = 60.0
 
-KINDS = ("#cloud-config", "#!", "## template: jinja", "#include", "#cloud-boothook")
-"""How files begin that cloud-init reads; it ignores any other."""
+KINDS = ("#cloud-config", "#!", "## template: jinja", "#include", "#cloud-boothook", "#part-handler")
+"""How files begin that cloud-init reads, after white space and in small letters; it ignores any other."""
+
+MAC, INTEGER = re.compile(r"\d\d(:\d\d){5}"), "tag:yaml.org,2002:int"
 
 LAST_STEP = """\
 #cloud-config
@@ -69,47 +73,101 @@ def read_seed(host: Host, new: NewGuest) -> dict[str, str]:
 def read_user_data(host: Host, path: str) -> str:
     """Return the text of a file for cloud-init. Raises UserError for one that cloud-init would ignore."""
     text = _read_text(host, path)
-    if not text.startswith(KINDS):
-        first = text.split("\n", 1)[0][:60]
+    start = text.lstrip().lower()
+    if not start.startswith(KINDS) and not _is_archive(text):
+        first = text.lstrip().split("\n", 1)[0][:60]
         raise UserError(f'{path}:1: cloud-init ignores a file that begins with "{first}" (expected #cloud-config)')
-    if text.startswith("#cloud-config") and not isinstance(_parse_yaml(path, text), dict):
+    if re.match(r"#cloud-config(?!-)", start) and not isinstance(_parse_yaml(path, text), yaml.MappingNode):
         raise UserError(f"{path}: no settings in it (expected fields of cloud-init, such as ssh_authorized_keys)")
     return text
 
 
+def _is_archive(text: str) -> bool:
+    """Tell whether cloud-init takes a text for a MIME message (convert_string in its user_data.py)."""
+    return "mime-version:" in text[:4096].lower() and email.message_from_string(text).is_multipart()
+
+
 def read_network_config(host: Host, path: str) -> str:
-    """Return a network configuration as every cloud-init reads it. Raises UserError."""
-    config = _parse_yaml(path, _read_text(host, path))
-    # netplan's own files have all below this key, which cloud-init before 22.3 does not know.
-    config = config.get("network", config) if isinstance(config, dict) else None
-    if not isinstance(config, dict) or config.get("version") not in (1, 2):
+    """Return a network configuration in its own words, as every cloud-init reads it. Raises UserError."""
+    text = _read_text(host, path)
+    root = _parse_yaml(path, text)
+    config = _find_field(root, "network") or root
+    version = _find_field(config, "version")
+    if config is None or version is None or version.value not in ("1", "2"):
         raise UserError(f"{path}: no network configuration (expected version: 2 and ethernets:, as netplan has them)")
-    return str(yaml.safe_dump(config, sort_keys=False))
+    # YAML would make a number of a MAC address that has only digits, and cloud-init wants a number for the version.
+    edits = [(node, f'"{node.value}"') for node in _scalars(config) if not node.style and MAC.fullmatch(node.value)]
+    edits = [(node, new) for node, new in edits if node.tag == INTEGER] + [(version, version.value)] * bool(
+        version.style
+    )
+    # netplan's own files have all below the key network, which cloud-init before 22.3 does not know.
+    start, end = (0, len(text)) if config is root else (config.start_mark.index, config.end_mark.index)
+    parts = ["" if config is root else " " * config.start_mark.column]
+    for node, new in sorted(edits, key=lambda edit: edit[0].start_mark.index):
+        parts += [text[start : node.start_mark.index], new]
+        start = node.end_mark.index
+    return "".join((*parts, text[start:end]))
+
+
+def _find_field(group: yaml.Node | None, name: str) -> yaml.Node | None:
+    pairs = group.value if isinstance(group, yaml.MappingNode) else ()
+    return next((value for key, value in pairs if key.value == name), None)
+
+
+def _scalars(root: yaml.Node | None) -> Iterator[yaml.ScalarNode]:
+    """Yield each single value of a document once, however often aliases repeat it."""
+    waiting, seen = [root], set()
+    while waiting:
+        node = waiting.pop()
+        if isinstance(node, tuple):
+            waiting += node
+        elif id(node) not in seen:
+            seen.add(id(node))
+            if isinstance(node, yaml.ScalarNode):
+                yield node
+            elif node is not None:
+                waiting += node.value
 
 
 def _read_text(host: Host, path: str) -> str:
     try:
-        return host.read_user_text(path)
+        text = host.read_user_text(path)
     except OSError as error:
         raise cannot_read(path, error) from None
+    check_encoding(text, path)
+    return text
 
 
-def _parse_yaml(path: str, text: str) -> object:
+def _parse_yaml(path: str, text: str) -> yaml.Node | None:
+    """Return the nodes of a document. Raises UserError for one that cloud-init could not read."""
     try:
-        return yaml.safe_load(text)
+        root = yaml.compose(text, Loader=yaml.SafeLoader)
+        for node in (node for node in _scalars(root) if node.tag != MERGE):
+            try:
+                yaml.SafeLoader("").construct_object(node)
+            except ValueError as error:
+                raise UserError(
+                    f"{path}:{node.start_mark.line + 1}: {node.value}: {error} (expected a valid date)"
+                ) from None
     except yaml.MarkedYAMLError as error:
         line = error.problem_mark.line + 1 if error.problem_mark else 1
         raise UserError(f"{path}:{line}: {error.problem} (expected YAML)") from None
     except yaml.reader.ReaderError as error:
         line = text.count("\n", 0, error.position) + 1
         raise UserError(f"{path}:{line}: control character (expected YAML)") from None
+    except RecursionError:
+        raise UserError(f"{path}: nested too deeply (expected YAML)") from None
+    return root
 
 
 def combine_user_data(*texts: str) -> str:
     """Return the data for cloud-init that make the first boot end."""
     parts = email.mime.multipart.MIMEMultipart()
     for part in (*texts, LAST_STEP):
-        parts.attach(email.mime.text.MIMEText(part, "plain", "utf-8"))
+        is_archive = _is_archive(part)
+        parts.attach(
+            email.message_from_string(part) if is_archive else email.mime.text.MIMEText(part, "plain", "utf-8")
+        )
     return parts.as_string()
 
 

@@ -2,17 +2,15 @@
 
 from __future__ import annotations
 
-import json
-import re
-
 import yaml
 
 from kvmha.cluster import validation
 from kvmha.cluster.fields import Guest
 from kvmha.cluster.fields.resources import GUEST
+from kvmha.cluster.yaml_editor import format_node
 from kvmha.cluster.yaml_reader import Reader, build_record
 from kvmha.errors import UserError
-from kvmha.record import plain
+from kvmha.record import Record, plain
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -32,24 +30,31 @@ FIXED = {
 FROM_DEFINITION = ("memory", "vcpu", "disks")
 """Fields that follow from the definition, and are therefore not written down a second time."""
 
-PLAIN = re.compile(r"[\w./][\w./-]*", re.ASCII)
-"""Text that needs no quotes in YAML."""
-
 EMPTY_MARK = yaml.Mark("arguments", 0, 0, 0, None, None)
 
 
 def parse_guest(description: ClusterDescription, base: Guest, assignments: Iterable[str]) -> Guest:
     """Return a guest with the given fields changed. Raises UserError, which names every mistake.
 
+    ``group.field=`` changes that field alone, ``group={...}`` replaces the group.
     ``description`` has the nodes, guests and disks that fields may refer to.
     """
-    document = _parse_assignments(assignments)
-    reader = Reader()
-    values = reader.group(_with_name(document, base.name), GUEST, "")
-    given = {key.value for key, _value in document.value}
+    assignments = tuple(assignments)
+    document, places = _parse_assignments(assignments), assigned_places(assignments)
+    reader, changed = Reader(), _as_values(base)
+    # What a group lacks here it may have already.
+    kept = {place[0] for place in places if len(place) > 1 and changed.get(place[0])}
+    fields = tuple(
+        field.replace(
+            inner=tuple(each.replace(required=each.required and field.name not in kept) for each in field.inner)
+        )
+        for field in GUEST
+    )
+    values = reader.group(_with_name(document, base.name), fields, "")
     errors = [f"{mistake.place}: {mistake.said}" for mistake in reader.mistakes]
     if not errors:
-        changed = {**_as_values(base), **{name: values[name] for name in given}}
+        for name, *inner in places:
+            changed[name] = {**changed[name], inner[0]: values[name][inner[0]]} if name in kept else values[name]
         errors = list(_contradictions(description, changed))
     if errors:
         raise UserError("\n".join(f"{base.name}: {error}" for error in errors))
@@ -57,19 +62,22 @@ def parse_guest(description: ClusterDescription, base: Guest, assignments: Itera
     return guest
 
 
+def assigned_places(assignments: Iterable[str]) -> list[tuple[str, ...]]:
+    """Return what arguments change: a field, such as (priority,), or one field of a group, as (backup, every)."""
+    places = [tuple(assignment.partition("=")[0].split(".")) for assignment in assignments]
+    return [place for place in places if len(place) == 1 or place[:1] not in places]
+
+
 def format_fields(assignments: Iterable[str]) -> dict[str, str]:
-    """Return valid arguments as fields of cluster.yaml, in YAML's form, without those that the definition says."""
-    pairs = _parse_assignments(assignments).value
-    return {key.value: _format(value) for key, value in pairs if key.value not in FROM_DEFINITION}
-
-
-def _format(node: yaml.Node) -> str:
-    if isinstance(node, yaml.SequenceNode):
-        return f"[{', '.join(map(_format, node.value))}]"
-    if isinstance(node, yaml.MappingNode):
-        return f"{{{', '.join(f'{key.value}: {_format(value)}' for key, value in node.value)}}}"
-    text: str = node.value
-    return text if PLAIN.fullmatch(text) else json.dumps(text, ensure_ascii=False)
+    """Return valid arguments by their places, such as backup.every, in YAML's form; not what the definition says."""
+    assignments, fields = tuple(assignments), {}
+    for place in assigned_places(assignments):
+        node = _parse_assignments(assignments)
+        for name in place:
+            node = next(value for key, value in node.value if key.value == name)
+        if place[0] not in FROM_DEFINITION:
+            fields[".".join(place)] = format_node(node)
+    return fields
 
 
 def _parse_assignments(assignments: Iterable[str]) -> yaml.MappingNode:
@@ -79,9 +87,10 @@ def _parse_assignments(assignments: Iterable[str]) -> yaml.MappingNode:
     return document
 
 
-def _as_values(guest: Guest) -> dict[str, Any]:
+def _as_values(guest: Record) -> dict[str, Any]:
     """Return a guest as the reader returns it, which is what ``build_record`` and the validation take."""
-    return {name: plain(value) if name == "service" else value for name, value in zip(guest._fields, guest._values())}
+    values = dict(zip(guest._fields, guest._values()))
+    return {name: _as_values(value) if isinstance(value, Record) else value for name, value in values.items()}
 
 
 def _with_name(document: yaml.MappingNode, name: str) -> yaml.MappingNode:

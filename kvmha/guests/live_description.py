@@ -18,7 +18,7 @@ from kvmha.tools.cib import is_true
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterable, Iterator
     from typing import Any
 
     from kvmha.host import Host
@@ -26,6 +26,9 @@ if TYPE_CHECKING:
 
 DRBD_LINKS = "/dev/drbd/by-res"
 """Where udev links the devices of each DRBD resource, by volume."""
+
+LIVE_FIELDS = ("priority", "prefers", "nodes", "apart_from", "never_with", "migrate")
+"""The fields of a guest that the configuration tells in full."""
 
 MIGRATION_PARAMETERS = {"transport": "migration_transport", "suffix": "migration_network_suffix"}
 """By field of ``migration``, the parameter of a guest's resource that follows from it."""
@@ -36,6 +39,23 @@ def with_live_guests(description: ClusterDescription, live: Cib) -> ClusterDescr
     described = {guest.name for guest in description.guests}
     others = (guest for guest in _guests(live) if guest.name not in described)
     return description.replace(guests=(*description.guests, *others))
+
+
+def with_live_fields(guest: Guest, live: Cib, places: Iterable[tuple[str, ...]]) -> Guest:
+    """Return a described guest with what its resource has in these places, which somebody may have changed by hand."""
+    resource = live.resource(guest.name)
+    if resource is None:
+        return guest
+    now = _guest(live, resource)
+    for field, *inner in places:
+        if field in LIVE_FIELDS:
+            guest = guest.replace(**{field: getattr(now, field)})
+        elif field == "options" and inner:
+            options = {name: value for name, value in guest.options.items() if name != inner[0]}
+            guest = guest.replace(
+                options=options | {name: resource.params[name] for name in resource.params.keys() & inner}
+            )
+    return guest
 
 
 def describe(host: Host, live: Cib) -> ClusterDescription:

@@ -8,7 +8,7 @@ import os
 from kvmha.cluster.guest_sizes import drbd_resource
 from kvmha.cluster.resource_ids import drbd_primary_id
 from kvmha.errors import UserError, cannot_read, no_such
-from kvmha.guests import definition as definitions
+from kvmha.guests import conflicts
 from kvmha.host import CommandError
 from kvmha.nodes import own_name
 from kvmha.record import Record
@@ -17,13 +17,12 @@ from kvmha.tools import mountinfo, qemu_img
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
+    from collections.abc import Iterator
 
     from kvmha.cluster.fields import ClusterDescription
     from kvmha.guests.new_guest import NewGuest
     from kvmha.host import Host
     from kvmha.tools.crm_mon import ClusterStatus
-    from kvmha.tools.guest_definitions import StoredDefinition
 
 HEAD_BYTES = 1 << 20
 """How much of a device is zero if nothing is on it: file systems, LVM and partition tables begin in there."""
@@ -49,11 +48,14 @@ class NewDisk(Record):
     is_there: bool
     launcher: tuple[str, ...] = ()
     """What stands before commands that write it, if its server refuses it to root."""
+    source_format: str = ""
+    source_size: int = 0
+    """Of the image that is copied to it."""
 
 
 def find_disk(
     host: Host, new: NewGuest, described: ClusterDescription, status: ClusterStatus,
-    stored: Mapping[str, StoredDefinition], *, is_overwritten: bool,
+    cib: str, *, is_overwritten: bool,
 ) -> NewDisk:  # fmt: skip
     """Return the disk that a new guest is given. Raises UserError if it cannot have it."""
     resources = [(each.minor, each.name) for each in described.drbd]
@@ -71,12 +73,17 @@ def find_disk(
         if owners:
             problem = f"DRBD resource {replicated} is a disk of {owners[0]}"
             raise UserError(f"{new.name}: disk: {problem} (give the guest one of its own)")
-    for name, other in _known_disks(host, described, stored):
-        if host.exists(other) and host.exists(path) and host.is_same_file(other, path):
-            raise UserError(f"{new.name}: disk: {path} is a disk of {name} (give the guest one of its own)")
-    needed = _image_size(host, new)
+    for name in conflicts.find_users(host, cib, path):
+        raise UserError(f"{new.name}: disk: {path} is a disk of {name} (give the guest one of its own)")
+    image_format, needed = _read_image(host, new)
+    return _check_disk(host, new, path, needed, is_overwritten).replace(source_format=image_format, source_size=needed)
+
+
+def _check_disk(host: Host, new: NewGuest, path: str, needed: int, is_overwritten: bool) -> NewDisk:
     if not host.exists(path):
         return _new_file(host, new, path, needed)
+    if new.image and host.is_same_file(path, new.image):
+        raise UserError(f"{new.name}: disk: {path} is the image itself (expected another file, or kvmha guest add)")
     kind = host.kind(path)
     if kind not in ("file", "block device"):
         raise UserError(f"{new.name}: disk: {path} is a {kind} (expected a device or a file)")
@@ -86,25 +93,13 @@ def find_disk(
     if not is_overwritten and (is_file or host.read_bytes(path, HEAD_BYTES).strip(b"\0")):
         raise UserError(f"{new.name}: disk: {path} is not empty (--overwrite deletes what is on it)")
     launcher = guest_user.launcher_for(host, path, write=True)
-    _, size = _query_image(host, new.name, "disk", path, launcher)
+    # What is on it is deleted, so it may be anything.
+    argv = qemu_img.info_argv(path, _format(path) if is_file else "raw")
+    size = qemu_img.parse_size(host.run(*launcher, *argv, timeout=INFO_TIMEOUT_S, ok=None if is_file else (0,)).out)
     size = (new.size or max(size, needed)) if is_file else size
     _refuse_larger_image(new, needed, size)
     return NewDisk(path=path, image_format=_format(path) if is_file else "raw", size=size, is_file=is_file,
                    is_there=True, launcher=launcher)  # fmt: skip
-
-
-def _known_disks(
-    host: Host, described: ClusterDescription, stored: Mapping[str, StoredDefinition]
-) -> Iterator[tuple[str, str]]:
-    """Yield guest and path of each disk in the definitions that the cluster or this node has."""
-    for name, kept in stored.items():
-        yield from ((name, path) for path in definitions.parse(kept.xml, name).disks)
-    for guest in described.guests:
-        if guest.config:
-            # A file that is missing here or cannot be used names no disk.
-            with contextlib.suppress(UserError):
-                text = definitions.read_file(host, guest.config)
-                yield from ((guest.name, path) for path in definitions.parse(text, guest.config).disks)
 
 
 def _refuse_other_primary(host: Host, name: str, resource: str, status: ClusterStatus) -> None:
@@ -171,8 +166,8 @@ def _refuse_larger_image(new: NewGuest, needed: int, size: int) -> None:
         raise UserError(f"{new.name}: image: {new.image} {sizes} (expected a disk as large as the image, or larger)")
 
 
-def _image_size(host: Host, new: NewGuest) -> int:
-    """Return the size of the disk in the image, 0 for an installer. Raises UserError if it cannot be booted."""
+def _read_image(host: Host, new: NewGuest) -> tuple[str, int]:
+    """Return format and size of the image; nothing for an installer. Raises UserError if it cannot be used."""
     path = new.image or new.iso
     try:
         head = host.read_bytes(path, ISO_OFFSET + len(ISO_SIGNATURE))
@@ -186,18 +181,22 @@ def _image_size(host: Host, new: NewGuest) -> int:
         if user.uid and not _passes_test(host, user, "-e", path):
             problem = f"QEMU runs as {user.name}, who may not enter {os.path.dirname(os.path.abspath(path))}"
             raise UserError(f"{new.name}: iso: {problem} (move the file to /var/lib/libvirt/images)")
-        return 0
-    image_format, size = _query_image(host, new.name, "image", path)
-    if image_format == "raw" and head[510:512] != BOOT_SIGNATURE:
-        raise UserError(f"{new.name}: image: {path} is not a disk image (expected qcow2 or raw, not compressed)")
-    return size
-
-
-def _query_image(host: Host, name: str, field: str, path: str, launcher: tuple[str, ...] = ()) -> tuple[str, int]:
+        return "", 0
+    # qemu-img would open what a header names, and copy a file of this host into the guest.
+    other = qemu_img.parse_header(head) or qemu_img.parse_extension(head, qemu_img.DATA_FILE)
     try:
-        return qemu_img.query_size(host, path, INFO_TIMEOUT_S, launcher)
+        info = "" if other else host.run(*qemu_img.probe_argv(path), timeout=INFO_TIMEOUT_S).out
     except CommandError as error:
-        raise UserError(f"{name}: {field}: {error}") from None
+        raise UserError(f"{new.name}: image: {error}") from None
+    if other := other or qemu_img.parse_backing(info):
+        remedy = "expected an image in one file; if you trust it, qemu-img convert makes one"
+        raise UserError(f"{new.name}: image: {path} has its data in {other!r} too ({remedy})")
+    image_format = qemu_img.parse_format(info)
+    if qemu_img.is_encrypted(info):
+        raise UserError(f"{new.name}: image: {path} is encrypted (kvmha guest add takes a definition with its secret)")
+    if not image_format or (image_format == "raw" and head[510:512] != BOOT_SIGNATURE):
+        raise UserError(f"{new.name}: image: {path} is not a disk image (expected qcow2 or raw, not compressed)")
+    return image_format, qemu_img.parse_size(info)
 
 
 @contextlib.contextmanager
@@ -222,7 +221,9 @@ def fill(host: Host, disk: NewDisk, image: str) -> None:
     if disk.is_file and disk.is_there:
         _create(host, disk)
     if image:
-        argv = qemu_img.copy_argv(image, disk.path, disk.image_format, is_empty=_is_empty(host, disk, image))
+        argv = qemu_img.copy_argv(
+            image, disk.source_format, disk.path, disk.image_format, is_empty=_is_empty(host, disk)
+        )
         host.run(*disk.launcher, *argv, timeout=COPY_TIMEOUT_S)
 
 
@@ -230,10 +231,9 @@ def _create(host: Host, disk: NewDisk) -> None:
     host.run(*disk.launcher, *qemu_img.create_argv(disk.path, disk.image_format, disk.size), timeout=INFO_TIMEOUT_S)
 
 
-def _is_empty(host: Host, disk: NewDisk, image: str) -> bool:
+def _is_empty(host: Host, disk: NewDisk) -> bool:
     """Tell whether the disk is zero wherever the image will be: zeros that are written fill a thin volume."""
     if disk.is_file:
         return True
-    size = qemu_img.query_size(host, image, INFO_TIMEOUT_S)[1]
-    argv = ("cmp", "--silent", f"--bytes={size}", "/dev/zero", disk.path)
+    argv = ("cmp", "--silent", f"--bytes={disk.source_size}", "/dev/zero", disk.path)
     return host.run(*argv, timeout=COPY_TIMEOUT_S, ok=(0, 1)).rc == 0

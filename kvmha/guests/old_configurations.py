@@ -11,8 +11,10 @@ from kvmha.cluster.facts.records import GUEST_AGENTS
 from kvmha.errors import UserError
 from kvmha.guests import safety
 from kvmha.record import Record
-from kvmha.tools import cib, disk_sources, domain_xml, guest_definitions, libvirt
+from kvmha.tools import cib, guest_definitions, libvirt
 from kvmha.tools.cib import guest_definitions as cib_definitions
+from kvmha.tools.domain import disk_sources
+from kvmha.tools.domain.disks import parse_lasting_disks
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -126,11 +128,11 @@ def _parse(text: bytes) -> OldConfiguration | None:
 
 def _changed_disks(old: str, new: str) -> list[tuple[str, str, str]]:
     """Return the disks that lie elsewhere in another definition, each with both places."""
-    before, after = (domain_xml.parse_disk_sources(text) for text in (old, new))
+    before, after = (parse_lasting_disks(text) for text in (old, new))
     return [
-        (disk, before[disk].name, after[disk].name)
+        (disk, before[disk].image.label, after[disk].image.label)
         for disk in sorted(before.keys() & after.keys())
-        if before[disk].name != after[disk].name
+        if before[disk].image.label != after[disk].image.label
     ]
 
 
@@ -142,11 +144,11 @@ def follow_disks(revisions: tuple[StoredDefinition, ...], old: StoredDefinition)
     xml, newer = old.xml, revisions[: revisions.index(old) + 1][::-1]
     for before, after in zip(newer, newer[1:]):
         if after.changed_by.startswith(guest_definitions.AGENT):
-            here = domain_xml.parse_disk_sources(xml)
+            here = parse_lasting_disks(xml)
             moved = [
                 disk
                 for disk, source, _target in _changed_disks(before.xml, after.xml)
-                if disk in here and here[disk].name == source
+                if disk in here and here[disk].image.label == source
             ]
             xml = disk_sources.move_disks(xml, after.xml, moved)
     return xml

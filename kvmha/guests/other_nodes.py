@@ -1,4 +1,4 @@
-"""What the other nodes lack for a guest, as far as their libvirt tells: files, and a kvmha that is new enough."""
+"""What the other nodes lack for a guest, as far as their libvirt tells, and whether their kvmha is new enough."""
 
 from __future__ import annotations
 
@@ -7,21 +7,26 @@ import os
 
 from kvmha.cluster.adopt_evidence import libvirt_uri
 from kvmha.errors import UserError
-from kvmha.guests import definition as definitions
 from kvmha.host import CommandError
 from kvmha.policy.guest import GuestIdentity
 from kvmha.record import Record
-from kvmha.tools import domain_text, guest_definitions, libvirt
+from kvmha.storage.disks import read_chain
+from kvmha.tools import guest_definitions, libvirt
+from kvmha.tools.cib import is_true
+from kvmha.tools.domain.disks import parse_disks
+from kvmha.tools.domain.start_needs import parse_start_needs
+from kvmha.tools.libvirt.start_objects import Verdict
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
 
-    from kvmha.guests.definition import Definition
     from kvmha.host import Host
-    from kvmha.tools.libvirt.definitions import Definitions
 
-TIMEOUT_S = 15.0
+TIMEOUT_S = 30.0
+
+NOT_LISTED = ("/dev/", "/sys/", "/run/", "/var/run/", "/usr/bin/", "/usr/libexec/")
+"""libvirt lists no devices and no sockets, and looks for its emulator itself. Each node's own report has these."""
 
 DEFINITIONS_MODULE = os.path.split(guest_definitions.__file__)
 """Folder and name of the module with which agents read the cluster's definitions; older versions do not have it."""
@@ -35,6 +40,7 @@ class OtherNode(Record):
     """Its kvmha does not know definitions that the cluster keeps."""
     missing: tuple[str, ...] = ()
     """What the guest needs and is not there."""
+    verdict: Verdict = Verdict()
     domain: libvirt.Domain | None = None
     """A domain of the guest's name that its libvirt has."""
     starts_with_host: bool = False
@@ -43,30 +49,10 @@ class OtherNode(Record):
     """Why nothing is known of it."""
 
 
-class Needs(Record):
-    """What a guest needs of every node, as far as libvirt tells whether a node has it."""
-
-    files: tuple[str, ...]
-    bridges: tuple[str, ...]
-    secrets: tuple[str, ...]
-
-
-def find_needs(new: Definition) -> Needs:
-    """Return what the guest of a definition needs."""
-    text = domain_text.DomainText(new.xml)
-    bridges = (source.attributes.get("bridge", "") for source in text.find("devices/interface/source"))
-    secrets = (secret.attributes.get("uuid", "") for secret in text.find_inside("devices/disk", "secret"))
-    return Needs(
-        files=tuple(path for path in new.disks if not path.startswith("/dev/")),
-        bridges=tuple(dict.fromkeys(filter(None, bridges))),
-        secrets=tuple(dict.fromkeys(filter(None, secrets))),
-    )
-
-
-def query(host: Host, nodes: Iterable[str], params: Mapping[str, str], needs: Needs) -> tuple[OtherNode, ...]:
-    """Return what each of the nodes lacks; ``params`` of the guest's resource say how their libvirt is reached."""
+def query(host: Host, nodes: Iterable[str], params: Mapping[str, str], xml: str) -> tuple[OtherNode, ...]:
+    """Return what each node lacks for a definition; ``params`` of its resource say how their libvirt is reached."""
     names = tuple(nodes)
-    calls = [functools.partial(_query_node, host, node, params, needs) for node in names]
+    calls = [functools.partial(_query_node, host, node, params, xml) for node in names]
     answers = host.call_in_parallel(calls, what="libvirt", timeout=TIMEOUT_S + 1.0) if calls else []
     return tuple(
         answer if isinstance(answer, OtherNode) else OtherNode(node=node, silence=str(answer))
@@ -82,7 +68,7 @@ def refuse_outdated(nodes: Iterable[OtherNode]) -> None:
         raise UserError(f"{', '.join(outdated)}: {problem} (upgrade kvmha on every node first; nothing was changed)")
 
 
-def _query_node(host: Host, node: str, params: Mapping[str, str], needs: Needs) -> OtherNode:
+def _query_node(host: Host, node: str, params: Mapping[str, str], xml: str) -> OtherNode:
     deadline = host.now() + TIMEOUT_S
     uri = libvirt_uri(params, node)
     try:
@@ -92,25 +78,36 @@ def _query_node(host: Host, node: str, params: Mapping[str, str], needs: Needs) 
         installed = there.read_folder(folder)
         domain = there.domain(GuestIdentity(name=params["domain"]))
         kept = there.persistent_domain(domain.identity) if domain is not None else None
-        missing = tuple(_find_missing(there, definitions.domains_at(host, uri), needs))
+        missing = tuple(_find_missing(host, there, params, xml))
+        verdict = there.judge_definition(xml)
     except CommandError as error:
         return OtherNode(node=node, silence=str(error))
     # Without that folder kvmha is installed elsewhere there, and its version is not known.
     is_outdated = installed is not None and module not in installed.names
     return OtherNode(
-        node=node, is_outdated=is_outdated, missing=missing, domain=domain,
+        node=node, is_outdated=is_outdated, missing=missing, verdict=verdict, domain=domain,
         starts_with_host=kept is not None and kept.starts_with_host,
     )  # fmt: skip
 
 
-def _find_missing(there: libvirt.Libvirt, kept: Definitions, needs: Needs) -> Iterator[str]:
-    """Yield what a node lacks."""
-    folders = {path: there.read_folder(path) for path in sorted({os.path.dirname(file) for file in needs.files})}
-    for file in needs.files:
+def _find_missing(host: Host, there: libvirt.Libvirt, params: Mapping[str, str], xml: str) -> Iterator[str]:
+    """Yield what a node lacks. The images below a disk are those that this node finds there."""
+    needs = parse_start_needs(xml)
+    below = [image.path for disk in parse_disks(xml) if not disk.is_optional for image in read_chain(host, disk)]
+    files = [os.path.normpath(file) for file in (*needs.files, *below) if not file.startswith(NOT_LISTED)]
+    folders = {path: there.read_folder(path) for path in sorted({os.path.dirname(file) for file in files})}
+    for file in dict.fromkeys(files):
         folder = folders[os.path.dirname(file)]
-        if folder is None or os.path.basename(file) not in folder.names:
-            yield f"file {file}"
-    links = there.links() if needs.bridges else None
-    yield from (f"bridge {bridge}" for bridge in needs.bridges if links is not None and bridge not in links)
-    missing_secrets = kept.missing_secrets(needs.secrets) if needs.secrets else ()
-    yield from (f"secret {uuid} (virsh secret-define and secret-set-value there)" for uuid in missing_secrets)
+        if (folder is None or os.path.basename(file) not in folder.names) and not _is_special(host, file):
+            yield file
+    links = there.links() if needs.links else None
+    yield from (f"bridge {name}" for name in needs.links if links is not None and name not in links)
+    if needs.needs_libvirt:
+        yield from there.find_missing(needs, starts_resources=is_true(params.get("start_resources", "false")))
+    if machine := there.missing_machine_type(xml):
+        yield f"machine type {machine}"
+
+
+def _is_special(host: Host, path: str) -> bool:
+    """Tell whether this node has something at a path that libvirt would not list, such as a socket."""
+    return host.exists(path) and host.kind(path) not in ("file", "folder")

@@ -9,7 +9,9 @@ from kvmha.guests import definition as definitions
 from kvmha.guests.change import read_definitions
 from kvmha.policy.guest import GuestIdentity
 from kvmha.record import Record
-from kvmha.tools import cib, domain_text, domain_xml, libvirt
+from kvmha.tools import cib, libvirt
+from kvmha.tools.domain import text as domain_text
+from kvmha.tools.domain.disks import parse_lasting_disks
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -118,9 +120,9 @@ def describe_waiting(now: str, xml: str) -> Iterator[str]:
         yield f"{wanted.memory_mib} MiB from its next start on, now {running.memory_mib}"
     if running.vcpus != wanted.vcpus:
         yield f"vcpu {wanted.vcpus} from its next start on, now {running.vcpus}"
-    sources = (domain_xml.parse_disk_sources(now), domain_xml.parse_disk_sources(xml))
+    sources = (parse_lasting_disks(now), parse_lasting_disks(xml))
     for target in sorted({*sources[0], *sources[1]}):
-        old, new = (disks[target].name if target in disks else "no such disk" for disks in sources)
+        old, new = (disks[target].image.label if target in disks else "no such disk" for disks in sources)
         if old != new:
             yield f"disk {target}: {new} from its next start on, now {old}"
     texts = [domain_text.DomainText(xml) for xml in (now, xml)]

@@ -8,9 +8,10 @@ from kvmha.guests import live_description, overview, resource_change, safety
 from kvmha.guests.change import find_guest, read_definitions
 from kvmha.policy import firmware_copies
 from kvmha.record import Record
-from kvmha.tools import cib, crm_resource, graphics_passwords
+from kvmha.tools import cib, crm_resource
 from kvmha.tools.cib import guest_definitions as cib_definitions
 from kvmha.tools.cib import own_properties
+from kvmha.tools.domain import graphics_passwords
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

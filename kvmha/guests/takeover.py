@@ -18,8 +18,9 @@ from kvmha.guests import safety
 from kvmha.guests.change import Author, find_guest, read_definitions
 from kvmha.host import CommandError
 from kvmha.record import Record
-from kvmha.tools import cib, crm_resource, graphics_passwords
+from kvmha.tools import cib, crm_resource
 from kvmha.tools.cib import guest_definitions as cib_definitions
+from kvmha.tools.domain import graphics_passwords
 from kvmha.tools.guest_definitions import StoredDefinition
 from kvmha.tools.libvirt import Libvirt
 
@@ -148,6 +149,16 @@ def _read_definition(host: Host, resource: Resource, node: str) -> tuple[str, st
     if domain is None:
         raise UserError(f"{resource.id}: libvirt on {node} has no domain {name} (domain has to be its name)")
     return domain.xml, domain.live_xml, f"libvirt on {node}"
+
+
+def find_snapshots(host: Host, resource: Resource, name: str, nodes: Iterable[str]) -> list[str]:
+    """Return a message for each node whose libvirt would forget snapshots of a guest with its persistent domain."""
+    messages = []
+    for node in () if resource.params.get("config") else nodes:
+        with contextlib.suppress(CommandError):
+            domain = definitions.domains_at(host, definitions.node_uri(host, resource.params, node)).kept_domain(name)
+            messages += [definitions.snapshots_error(domain, node)] if domain is not None and domain.snapshots else []
+    return messages
 
 
 def release_domains(host: Host, resource: Resource, name: str, nodes: Iterable[str]) -> tuple[str, ...]:

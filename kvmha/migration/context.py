@@ -10,8 +10,9 @@ from kvmha.policy.cluster_snapshot import INFINITY, parse_score
 from kvmha.policy.guest import GuestIdentity
 from kvmha.resources.virtual_domain import definition, migration_parameters
 from kvmha.resources.virtual_domain.params import PARAMS
-from kvmha.tools import cib, crm_mon, domain_xml, guest_definitions, proc_stat, ssh
+from kvmha.tools import cib, crm_mon, guest_definitions, proc_stat, ssh
 from kvmha.tools.cib import own_properties
+from kvmha.tools.domain import DomainXmlError, parse_identity
 from kvmha.tools.libvirt import Libvirt, LibvirtError
 
 TYPE_CHECKING = False
@@ -176,8 +177,8 @@ class GuestResource:
             return GuestIdentity(name=domain)
         path = str(self.param("config"))
         try:
-            return domain_xml.parse_identity(self.host.read_bytes(path))
-        except (OSError, domain_xml.DomainXmlError) as error:
+            return parse_identity(self.host.read_bytes(path))
+        except (OSError, DomainXmlError) as error:
             raise UserError(f"{self.name}: definition {path} cannot be read on this node: {error}") from None
 
 

@@ -13,7 +13,11 @@ from kvmha.policy.cluster_snapshot import parse_score
 from kvmha.policy.disk_copy_plan import DiskCopyContext, DiskFile
 from kvmha.policy.failover import UP_TO_DATE_SCORE
 from kvmha.policy.migration_preflight import DrbdDisk
-from kvmha.tools import domain_xml, drbd, qemu_img, ssh, stat
+from kvmha.storage.disks import find_disks
+from kvmha.tools import drbd, qemu_img, ssh, stat
+from kvmha.tools.domain import DomainXmlError
+from kvmha.tools.domain.disks import parse_disks
+from kvmha.tools.domain.start_needs import parse_start_needs
 from kvmha.tools.libvirt import LibvirtError
 
 TYPE_CHECKING = False
@@ -24,6 +28,7 @@ if TYPE_CHECKING:
     from kvmha.migration.context import GuestResource, MigrationContext
     from kvmha.policy.disk_copy_plan import DiskCopyPlan
     from kvmha.policy.guest import GuestIdentity
+    from kvmha.tools.domain.disks import Disk
 
 MISSING_FILES_TIMEOUT_S = 10.0
 """Seconds to check whether files exist; one on storage that hangs takes all of them."""
@@ -61,11 +66,7 @@ def gather_copy_view(context: MigrationContext, guest: GuestResource, target: st
     free: dict[str, int | None] = {}
     target_libvirt = guest.reusable_libvirt(target)
     config = str(guest.param("config"))
-    files = (
-        tuple(_gather_file(context, path, is_read_only=read_only) for path, read_only in _disk_paths(xml))
-        if is_here
-        else ()
-    )
+    files = tuple(_gather_file(context, disk) for disk in _local_disks(context.host, xml)) if is_here else ()
     try:
         for folder in sorted({os.path.dirname(path) for path in (config, *(file.path for file in files))}):
             room = target_libvirt.read_folder(folder)
@@ -86,24 +87,21 @@ def gather_copy_view(context: MigrationContext, guest: GuestResource, target: st
     )
 
 
-def _disk_paths(xml: str) -> list[tuple[str, bool]]:
-    """Return the paths of a definition's files, each once, and whether the guest only reads them."""
-    needs = domain_xml.parse_needs(xml)
-    read_only_by_path = {
-        disk.path: disk.is_read_only for disk in needs.disks if disk.path and disk.kind in ("file", "block")
-    }
-    # UEFI variables and the TPM follow the guest by themselves.
-    return list(read_only_by_path.items())
+def _local_disks(host: Host, xml: str) -> Collection[Disk]:
+    """Return the disks that are files or devices, each once. UEFI variables and the TPM follow by themselves."""
+    return {
+        disk.path: disk for disk in find_disks(host, xml) if disk.path and disk.image.kind in ("file", "block")
+    }.values()
 
 
-def _gather_file(context: MigrationContext, path: str, *, is_read_only: bool) -> DiskFile:
-    host = context.host
+def _gather_file(context: MigrationContext, disk: Disk) -> DiskFile:
+    host, path, is_read_only = context.host, disk.path, not disk.is_written
     try:
         kind = host.kind(path)
         if kind != "file":
             return DiskFile(path=path, kind=kind, is_read_only=is_read_only)
         facts = stat.query(host, path)
-        info = host.run(*qemu_img.info_argv(path), timeout=IMAGE_INFO_TIMEOUT_S).out
+        info = host.run(*qemu_img.info_argv(path, disk.image.image_format or "raw"), timeout=IMAGE_INFO_TIMEOUT_S).out
     except (OSError, CommandError) as error:
         raise UserError(f"{path}: cannot be read on this node: {error}") from None
     return DiskFile(
@@ -136,10 +134,10 @@ def missing_files(context: MigrationContext, xml: str, target: str, *, except_fo
     Another node is checked by ssh, if root can log in there. ``except_for`` need not exist.
     """
     try:
-        disks = domain_xml.parse_needs(xml).disks if xml else ()
-    except domain_xml.DomainXmlError:
+        files = {*parse_start_needs(xml).files, *(disk.path for disk in parse_disks(xml) if not disk.is_optional)}
+    except DomainXmlError:
         return ()
-    paths = sorted({disk.path for disk in disks if disk.path and not disk.is_optional and disk.path not in except_for})
+    paths = sorted(files - {"", *except_for})
     if not paths:
         return ()
     argv = stat.absent_argv(tuple(paths))
@@ -156,11 +154,11 @@ def disks_on_local_file_systems(context: MigrationContext, xml: str) -> dict[str
     """Return the disks of a definition that are on a file system of this node alone, with its type."""
     file_systems = {}
     try:
-        disks = domain_xml.parse_needs(xml).disks if xml else ()
-    except domain_xml.DomainXmlError:
+        disks = find_disks(context.host, xml)
+    except DomainXmlError:
         return {}
     for disk in disks:
-        if disk.kind != "file" or not disk.path or disk.is_read_only:
+        if disk.image.kind != "file" or not disk.path or not disk.is_written:
             continue
         try:
             kind = stat.local_file_system(context.host, disk.path)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from kvmha.host import CommandError
 from kvmha.policy import guest_performance
 from kvmha.record import Record
-from kvmha.tools.domain_xml import has_connected_agent
+from kvmha.tools.domain import has_connected_agent
 from kvmha.tools.libvirt import LibvirtError
 
 TYPE_CHECKING = False

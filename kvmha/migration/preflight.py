@@ -9,6 +9,7 @@ from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.migration import disks, path_check, placement_check
 from kvmha.policy import migration_devices
+from kvmha.policy.guest_claims import ON_NODE, REMEDIES, SAME_ON_NODE
 from kvmha.policy.migration_preflight import (
     ClusterNode,
     LibvirtNode,
@@ -18,8 +19,14 @@ from kvmha.policy.migration_preflight import (
     judge_migration,
 )
 from kvmha.resources.virtual_domain import migration_parameters, target_definition
-from kvmha.tools import cib, domain_devices, domain_xml, meminfo
+from kvmha.tools import cib, meminfo
 from kvmha.tools.cib import node_status
+from kvmha.tools.domain import DomainXmlError
+from kvmha.tools.domain import devices as domain_devices
+from kvmha.tools.domain.claims import other_claims
+from kvmha.tools.domain.disks import parse_disks
+from kvmha.tools.domain.memory import GuestMemory, parse_memory
+from kvmha.tools.domain.start_needs import parse_start_needs
 from kvmha.tools.libvirt import LibvirtError, MigrationBlockers
 
 TYPE_CHECKING = False
@@ -108,6 +115,7 @@ def gather_preflight(context: MigrationContext, guest: GuestResource, target: st
         there=libvirt,
         definition_error=_definition_error(guest, target) if not libvirt.silence else "",
         absent_files=disks.missing_files(context, xml, target, except_for=local_files),
+        obstacles=(_none_on_error(lambda: _find_obstacles(guest, target, xml)) or ()) if not libvirt.silence else (),
         placing=placement_check.predict_placement(context, guest, target) if source else SchedulerPlacement(),
         path=path_check.gather_path(
             context.host,
@@ -121,7 +129,6 @@ def gather_preflight(context: MigrationContext, guest: GuestResource, target: st
 
 
 def _gather_guest(context: MigrationContext, guest: GuestResource, source: str, xml: str, state: str) -> MigratingGuest:
-    needs = _parse_needs(xml)
     huge_pages_mib = _huge_pages_mib(context.host, xml)
     blockers = _none_on_error(lambda: guest.libvirt(source).migration_blockers(guest.identity)) if source else None
     # What libvirt does not tell, the migration itself will.
@@ -140,7 +147,7 @@ def _gather_guest(context: MigrationContext, guest: GuestResource, source: str, 
         busy_disks=blockers.busy_disks,
         job=blockers.job,
         keeps_backup=guest.param("backup_on_move") == "refuse",
-        memory_mib=needs.memory_kib / 1024 + sum(huge_pages_mib.values()) or None,
+        memory_mib=_parse_memory(xml).ordinary_kib / 1024 + sum(huge_pages_mib.values()) or None,
         huge_pages_mib=huge_pages_mib,
         devices=domain_devices.parse(xml) if xml else (),
         keeps_running=guest.on_fail == "block" or not guest.has_primary_role,
@@ -209,6 +216,25 @@ def _gather_libvirt(context: MigrationContext, guest: GuestResource, node: str, 
     )
 
 
+def _find_obstacles(guest: GuestResource, target: str, xml: str) -> tuple[str, ...]:
+    """Return the objects that the target's libvirt lacks, and the ports and devices that its guests have taken."""
+    libvirt, xml = guest.libvirt(target), xml or "<domain/>"
+    # Networks have a reason of their own.
+    needs = parse_start_needs(xml).replace(networks=())
+    missing = (
+        libvirt.find_missing(needs, starts_resources=guest.param("start_resources")) if needs.needs_libvirt else ()
+    )
+    wanted = [claim for claim in other_claims(xml) if claim.use == ON_NODE]
+    running = libvirt.running_definitions() if wanted else {}
+    taken = (
+        f"has given {claim.label} to {name} ({REMEDIES[SAME_ON_NODE]})"
+        for name, other in sorted(running.items())
+        for claim in other_claims(other, is_running=True)
+        if claim in wanted and name != guest.identity.name
+    )
+    return (*(f"has no {name}" for name in missing), *taken)
+
+
 def _definition_error(guest: GuestResource, target: str) -> str:
     """Return why a target could not start a guest again; empty where that cannot be asked."""
     if not guest.identity.name or not guest.identity.uuid:
@@ -226,21 +252,21 @@ def _definition_error(guest: GuestResource, target: str) -> str:
 def _huge_pages_mib(host: Host, xml: str) -> dict[int, float]:
     """Return the MiB that a guest takes of each pool of huge pages; of the default one where it names no size."""
     mib_by_size: dict[int, float] = {}
-    for size, kib in _parse_needs(xml).huge_pages.items():
+    for size, kib in _parse_memory(xml).huge_pages.items():
         page_kib = size or meminfo.default_page_kib(host) or DEFAULT_HUGE_PAGE_KIB
         mib_by_size[page_kib] = mib_by_size.get(page_kib, 0.0) + kib / 1024
     return mib_by_size
 
 
 def _block_devices(xml: str) -> list[str]:
-    return [disk.path for disk in _parse_needs(xml).disks if disk.kind == "block" and not disk.is_read_only]
+    return [disk.path for disk in parse_disks(xml or "<domain/>") if disk.image.kind == "block" and disk.is_written]
 
 
-def _parse_needs(xml: str) -> domain_xml.Needs:
+def _parse_memory(xml: str) -> GuestMemory:
     try:
-        return domain_xml.parse_needs(xml) if xml else domain_xml.Needs(memory_kib=0)
-    except domain_xml.DomainXmlError:
-        return domain_xml.Needs(memory_kib=0)
+        return parse_memory(xml)
+    except DomainXmlError:
+        return GuestMemory()
 
 
 def _none_on_error(query: Callable[[], T]) -> T | None:

@@ -206,6 +206,7 @@ def _target_reasons(view: PreflightContext) -> list[MigrationReason]:
         )
     if view.definition_error:
         reasons.append(_make_refusal("definition", f"{target} {view.definition_error}"))
+    reasons += [_make_refusal("start-needs", f"{target} {obstacle}") for obstacle in view.obstacles]
     if there.cpu == LESS:
         reasons.append(
             _reason(

@@ -5,6 +5,7 @@ Invariant: None is "not known", everywhere; nothing that could not be looked at 
 
 from __future__ import annotations
 
+from kvmha.policy.guest_claims import Claim
 from kvmha.policy.guest_needs import GuestNeeds
 from kvmha.policy.host_facts import HostFacts, parse_host_facts
 from kvmha.record import Record, plain
@@ -66,6 +67,10 @@ class GuestDefinition(Record):
     """Why it cannot be read."""
     lock_s: int = 0
     """How long a server keeps its disks locked after the death of its node."""
+    claims: tuple[Claim, ...] = ()
+    """What no other guest may have, by the names that it has on this node."""
+    is_judged: bool = False
+    """The node's libvirt was asked whether it takes the definition; if it does not, ``missing`` says so."""
 
 
 class SecretFile(Record):
@@ -133,7 +138,7 @@ class NodeFacts(Record):
 
 
 FORMATS = (1, 2)
-ADDED_FIELDS = ("lock_s", "has_endless_locks", "missing_boolean", "is_refused_to_root")
+ADDED_FIELDS = ("lock_s", "claims", "is_judged", "has_endless_locks", "missing_boolean", "is_refused_to_root")
 """What format 2 has more. A release that knows only format 1 takes facts with an unknown field for none at all."""
 
 
@@ -170,6 +175,7 @@ def parse_node_facts(values: Mapping[str, Any]) -> NodeFacts:
 def _parse_definition(**values: Any) -> GuestDefinition:
     values = {name: value for name, value in values.items() if name in GuestDefinition._fields}
     needs = values.get("needs")
+    values["claims"] = tuple(Claim(**_lists_to_tuples(claim)) for claim in values.get("claims", ()))
     return GuestDefinition(**{**values, "needs": None if needs is None else GuestNeeds(**_lists_to_tuples(needs))})
 
 

@@ -128,6 +128,8 @@ class PreflightContext(Record):
     """Why the target could not start the guest again, in words that follow the target's name."""
     absent_files: tuple[str, ...] = ()
     """Files and devices of the guest's disks that the target does not have, as far as somebody could look."""
+    obstacles: tuple[str, ...] = ()
+    """What else keeps the guest from the target, in words that follow its name: a secret it lacks, a port in use."""
     path: MigrationPath = MigrationPath()
     placing: SchedulerPlacement = SchedulerPlacement()
 

@@ -19,6 +19,9 @@ ATTRIBUTE = "kvmha-start-files"
 LOCKS_ATTRIBUTE = "kvmha-lock-times"
 """The transient attribute with the seconds for which servers keep each guest's disks locked, as the node sees them."""
 
+REFUSED = "a definition that libvirt takes"
+"""What a node lacks whose libvirt refuses a guest's definition; libvirt's words follow."""
+
 VERSION = 1
 """The version of the report's text; a reader ignores any other."""
 

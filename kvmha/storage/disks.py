@@ -1,36 +1,36 @@
-"""The disks that a guest writes alone, and the file systems that they are on. No file system is touched."""
+"""A guest's disks on this node: the paths of volumes, the file systems that they are on, and the images below them."""
 
 from __future__ import annotations
 
+import os
 from xml.etree import ElementTree
 
 from kvmha.record import Record
-from kvmha.tools import mountinfo
+from kvmha.tools import mountinfo, qemu_img
+from kvmha.tools.domain.disks import Disk, Image, parse_disks
 from kvmha.tools.mountinfo import Mount
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+
     from kvmha.host import Host
 
 POOL_FOLDERS = ("/run/libvirt/storage", "/etc/libvirt/storage")
 """Where libvirt has the definitions of pools that are active, and of those that are persistent."""
 
+MAX_IMAGES = 100
+"""How many images that stand on each other are looked at; a chain may be a ring by mistake."""
+
+POOL_KINDS = {"dir": "file", "fs": "file", "netfs": "file", "logical": "block"}
+"""The types of pools whose volumes lie under their names in the pool's folder, and what these are."""
+
 
 class WrittenDisk(Record):
-    """A disk that no other guest may open."""
+    """A disk that no other guest may open, and the mount of its path."""
 
-    target: str
-    path: str
-    """Empty for a disk that is not a path of this node."""
+    disk: Disk
     mount: Mount | None
-    protocol: str
-    name: str
-    """Of a disk that QEMU reaches by a protocol, its name there."""
-    image_format: str
-    names_chain: bool
-    """The definition says what the image stands on."""
-    names_owner: bool
-    """The definition says who owns it, or that libvirt leaves its owner alone."""
 
     @property
     def is_on_server(self) -> bool:
@@ -39,41 +39,57 @@ class WrittenDisk(Record):
 
 
 def find_written_disks(host: Host, xml: str) -> tuple[WrittenDisk, ...]:
-    """Return these disks of a well-formed definition, or of libvirt's status file."""
-    root = ElementTree.fromstring(xml)
-    domain = root if root.tag == "domain" else root.find("domain")
-    if domain is None:
-        return ()
-    has_label = any(label.get("type", "dynamic") != "dynamic" for label in domain.findall("seclabel[@model='dac']"))
-    mounts, disks = mountinfo.read(host), []
-    for disk in domain.findall("devices/disk"):
-        source, target, driver = disk.find("source"), disk.find("target"), disk.find("driver")
-        is_alone = all(disk.find(tag) is None for tag in ("readonly", "shareable", "transient"))
-        if source is None or target is None or not is_alone or disk.get("device") == "cdrom":
-            continue
-        path = source.get("file") or source.get("dev") or _volume_path(host, source)
-        disks.append(
-            WrittenDisk(
-                target=target.get("dev", ""),
-                path=path,
-                mount=mountinfo.resolve_path(host, path, mounts)[1] if path else None,
-                protocol=source.get("protocol", ""),
-                name=source.get("name", ""),
-                image_format=driver.get("type", "raw") if driver is not None else "raw",
-                names_chain=disk.find("backingStore") is not None,
-                names_owner=has_label or source.find("seclabel[@model='dac']") is not None,
-            )
-        )
-    return tuple(disks)
+    """Return these disks of a definition or status file; no file system is touched. Raises DomainXmlError."""
+    mounts = mountinfo.read(host)
+    return tuple(
+        WrittenDisk(disk=disk, mount=mountinfo.resolve_path(host, disk.path, mounts)[1] if disk.path else None)
+        for disk in find_disks(host, xml)
+        if disk.is_written and not disk.is_shareable and disk.target and disk.image.label
+    )
 
 
-def _volume_path(host: Host, source: ElementTree.Element) -> str:
-    """Return the file that is a volume of a pool of files; empty for any other source."""
-    for folder in POOL_FOLDERS if source.get("pool") else ():
+def find_disks(host: Host, xml: str) -> tuple[Disk, ...]:
+    """Return the disks of a definition, with the paths of volumes as far as the files of their pools tell them.
+
+    libvirt is not asked, so a monitor can do this. Raises DomainXmlError.
+    """
+    return tuple(
+        disk.replace(image=_locate(host, disk.image), chain=tuple(_locate(host, image) for image in disk.chain))
+        for disk in parse_disks(xml)
+    )
+
+
+def _locate(host: Host, image: Image) -> Image:
+    for folder in POOL_FOLDERS if image.pool else ():
         try:
-            pool = next(ElementTree.fromstring(host.read(f"{folder}/{source.get('pool')}.xml")).iter("pool"))
+            pool = next(ElementTree.fromstring(host.read(f"{folder}/{image.pool}.xml")).iter("pool"))
         except (OSError, ElementTree.ParseError, StopIteration):
             continue
-        if pool.get("type") in ("dir", "fs", "netfs"):
-            return f"{(pool.findtext('target/path') or '').rstrip('/')}/{source.get('volume')}"
-    return ""
+        if pool.get("type") in POOL_KINDS:
+            path = f"{(pool.findtext('target/path') or '').rstrip('/')}/{image.volume}"
+            return image.replace(kind=POOL_KINDS[pool.get("type", "")], path=path)
+    return image
+
+
+def read_chain(host: Host, disk: Disk) -> Iterator[Image]:
+    """Yield the files below a disk that its definition leaves to the headers, as far as these can be read.
+
+    A header is read only where the image above says qcow2: a raw image's first bytes are the guest's.
+    """
+    image = disk.images[-1]
+    for _ in range(0 if disk.is_chain_whole else MAX_IMAGES):
+        try:
+            if image.image_format != "qcow2" or image.slice or host.kind(image.path) != "file":
+                return
+            head = host.read_bytes(image.path, limit=qemu_img.HEADER)
+        except (OSError, ValueError):
+            return
+        backing = qemu_img.parse_header(head)
+        # A name with a protocol, such as nbd://, json: or fat:, is no path (QEMU's path_has_protocol).
+        if not backing or ":" in backing.partition("/")[0]:
+            return
+        image = Image(
+            path=os.path.join(os.path.dirname(image.path), backing),
+            image_format=qemu_img.parse_extension(head, qemu_img.BACKING_FORMAT),
+        )
+        yield image

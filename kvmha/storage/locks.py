@@ -30,7 +30,7 @@ def guest_lock_s(host: Host, xml: str, others: Iterable[str] = ()) -> int:
     disks, mounts = find_written_disks(host, xml), mountinfo.read(host)
     below = [*(disk.mount for disk in disks), *(mountinfo.resolve_path(host, path, mounts)[1] for path in others)]
     times = [mount_lock_s(host, mount) for mount in below if mount is not None]
-    return max((0, *times, *(PROTOCOLS_S.get(disk.protocol, 0) for disk in disks)))
+    return max((0, *times, *(PROTOCOLS_S.get(each.disk.image.protocol, 0) for each in disks)))
 
 
 def mount_lock_s(host: Host, mount: Mount) -> int:

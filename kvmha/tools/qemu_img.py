@@ -13,8 +13,13 @@ if TYPE_CHECKING:
 PROGRAM = "qemu-img"
 
 
-def info_argv(path: str) -> tuple[str, ...]:
+def info_argv(path: str, image_format: str) -> tuple[str, ...]:
     """Return the command that tells of an image, also of one that a guest has open (-U)."""
+    return (PROGRAM, "info", "-U", "-f", image_format, "--output=json", path)
+
+
+def probe_argv(path: str) -> tuple[str, ...]:
+    """Return the command that guesses the format of a file by its bytes. Never for the disk of a guest."""
     return (PROGRAM, "info", "-U", "--output=json", path)
 
 
@@ -30,16 +35,17 @@ def parse_format(out: str) -> str:
 
 
 def parse_backing(out: str) -> str:
-    """Return the file that an image stands on, as ``info`` found it; empty for one that stands by itself."""
+    """Return another file that an image's data are in, as ``info`` found it; empty for one that stands by itself."""
     import json
 
     try:
         info = json.loads(out)
-    except ValueError:
+        details = info.get("format-specific", {}).get("data", {})
+        extents = (extent["filename"] for extent in details.get("extents", ()))
+        names = (info.get("full-backing-filename"), info.get("backing-filename"), details.get("data-file"), *extents)
+    except (ValueError, KeyError, TypeError, AttributeError):
         return ""
-    if not isinstance(info, dict):
-        return ""
-    return str(info.get("full-backing-filename") or info.get("backing-filename") or info.get("data-file") or "")
+    return next((str(name) for name in names if name and name != info.get("filename")), "")
 
 
 def parse_bitmaps(out: str) -> tuple[str, ...]:
@@ -63,16 +69,24 @@ def has_snapshots(out: str) -> bool:
         return False
 
 
-def query_size(host: Host, path: str, timeout: float, launcher: tuple[str, ...] = ()) -> tuple[str, int]:
-    """Return the format of an image or device, and the size in bytes of the disk in it. Raises CommandError."""
+def parse_size(out: str) -> int:
+    """Return the size in bytes of the disk in an image, as ``info`` found it; 0 where it does not tell."""
     import json
 
-    done = host.run(*launcher, *info_argv(path), timeout=timeout)
     try:
-        info = json.loads(done.out)
-        return str(info["format"]), int(info["virtual-size"])
+        return int(json.loads(out)["virtual-size"])
     except (ValueError, KeyError, TypeError):
-        raise CommandError(done.argv, f"did not print the size of {path}") from None
+        return 0
+
+
+def is_encrypted(out: str) -> bool:
+    """Tell whether an image needs a key, as ``info`` found it."""
+    import json
+
+    try:
+        return bool(json.loads(out).get("encrypted"))
+    except (ValueError, AttributeError):
+        return False
 
 
 def chain_argv(path: str) -> tuple[str, ...]:
@@ -99,17 +113,18 @@ def parse_chain(out: str) -> tuple[tuple[str, str], ...]:
 
 
 def create_argv(path: str, image_format: str, size: int) -> tuple[str, ...]:
-    """Return the command that makes an empty image of that many bytes, in the place of any file."""
-    return (PROGRAM, "create", "-q", "-f", image_format, path, str(size))
+    """Return the command that makes an empty image of that many bytes in the place of any file, for its owner alone."""
+    script = 'umask 077 && "$@" && chmod 600 -- "$0"'
+    return ("sh", "-c", script, path, PROGRAM, "create", "-q", "-f", image_format, path, str(size))
 
 
-def copy_argv(image: str, path: str, image_format: str, *, is_empty: bool) -> tuple[str, ...]:
+def copy_argv(image: str, image_format: str, path: str, disk_format: str, *, is_empty: bool) -> tuple[str, ...]:
     """Return the command that copies an image into a disk that is there, and is as large or larger.
 
     A disk that is not empty gets zeros where the image has nothing. The copy is on the disk when the command ends.
     """
     zeros = ("--target-is-zero",) if is_empty else ()
-    return (PROGRAM, "convert", "-n", *zeros, "-t", "writeback", "-O", image_format, image, path)
+    return (PROGRAM, "convert", "-n", *zeros, "-t", "writeback", "-f", image_format, "-O", disk_format, image, path)
 
 
 MAGIC = b"QFI\xfb"
@@ -126,6 +141,23 @@ def parse_header(head: bytes) -> str:
         return ""
     offset, size = int.from_bytes(head[8:16], "big"), int.from_bytes(head[16:20], "big")
     return head[offset : offset + size].decode("utf-8", "surrogateescape") if offset else ""
+
+
+BACKING_FORMAT, DATA_FILE = 0xE2792ACA, 0x44415441
+"""Extensions of a qcow2 header."""
+
+
+def parse_extension(head: bytes, wanted: int) -> str:
+    """Return the text of an extension in the first bytes of a qcow2 image; empty if it has none of that type."""
+    if head[:4] != MAGIC:
+        return ""
+    offset = int.from_bytes(head[100:104], "big") if head[7:8] == b"\3" else 72
+    while kind := int.from_bytes(head[offset : offset + 4], "big"):
+        size = int.from_bytes(head[offset + 4 : offset + 8], "big")
+        if kind == wanted:
+            return head[offset + 8 : offset + 8 + size].decode("utf-8", "surrogateescape")
+        offset += 8 + -(-size // 8) * 8
+    return ""
 
 
 def parse_table(head: bytes) -> tuple[int, int]:
@@ -146,7 +178,7 @@ def overlay_argv(base: str, base_format: str, path: str) -> tuple[str, ...]:
 
 def make_overlay(host: Host, base: str, path: str, timeout: float) -> None:
     """Make a qcow2 image at ``path``, anew, on top of a base. Raises CommandError."""
-    done = host.run(*info_argv(base), timeout=timeout)
+    done = host.run(*probe_argv(base), timeout=timeout)
     base_format = parse_format(done.out)
     if not base_format:
         raise CommandError(done.argv, f"did not print the format of {base}")

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import re
 import select
 import tempfile
 
@@ -17,6 +18,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from kvmha.host import Host
+    from kvmha.tools.qemu_block import BlockAccess
 
 PROGRAM = "qemu-nbd"
 
@@ -70,41 +72,40 @@ class OpenImage:
 
 
 @contextlib.contextmanager
-def open_image(host: Host, path: str, image_format: str, launcher: tuple[str, ...] = ()) -> Iterator[OpenImage]:
-    """Open a disk image or a block device for writing; on the disk when the block ends without an error.
+def open_image(host: Host, access: BlockAccess) -> Iterator[OpenImage]:
+    """Open a disk for writing; on the storage when the block ends without an error.
 
-    ``launcher`` is a command that starts the server as another user. Raises ImageError, CommandMissing.
+    Raises ImageError, CommandMissing.
     """
-    with tempfile.TemporaryDirectory(prefix="kvmha-nbd-") as folder:
-        socket = f"{folder}/socket"
-        argv = (PROGRAM, "--socket", socket, "--format", image_format, "--discard", "unmap", "--", path)
-        # With its parent process it ends too, also where nobody has connected yet.
-        pid, fd = host.start_streaming(*launcher, "setpriv", "--pdeathsig", "KILL", *argv)
-        try:
-            image = _connect(host, socket, fd)
-            yield image
-            image.close()
-        finally:
-            host.end(pid)
-            os.close(fd)
+    with _run_server(host, access.launcher, "--discard", "unmap", *access.arguments()) as (image, _uri):
+        yield image
+        image.close()
 
 
 @contextlib.contextmanager
-def serve_image(host: Host, path: str, image_format: str, launcher: tuple[str, ...] = ()) -> Iterator[str]:
-    """Serve a disk image or a block device for reading, and give its address for NBD.
+def serve_image(host: Host, access: BlockAccess) -> Iterator[tuple[str, int]]:
+    """Serve a disk for reading, and give its address for NBD and its size in bytes.
 
     A guest can start from it meanwhile: it is not locked. Raises ImageError, CommandMissing.
     """
+    # What another node has written may not be in this one's cache.
+    cache = ("--cache", "none") if access.launcher or access.is_device else ()
+    options = ("--read-only", "--persistent", "--shared", "8", *cache, *access.arguments(force_share=True))
+    with _run_server(host, access.launcher, *options) as (image, uri):
+        image.disconnect()
+        yield uri, image.size
+
+
+@contextlib.contextmanager
+def _run_server(host: Host, launcher: tuple[str, ...], *options: str) -> Iterator[tuple[OpenImage, str]]:
     with tempfile.TemporaryDirectory(prefix="kvmha-nbd-") as folder:
-        socket, name = f"{folder}/socket", path.replace(",", ",,")
-        options = f"driver={image_format},read-only=on,force-share=on,file.filename={name}"
-        # What another node has written may not be in this one's cache.
-        cache = ("--cache", "none") if launcher or host.kind(path) == "block device" else ()
-        argv = (PROGRAM, "--socket", socket, "--read-only", "--persistent", "--shared", "8", *cache)
-        pid, fd = host.start_streaming(*launcher, "setpriv", "--pdeathsig", "KILL", *argv, "--image-opts", options)
+        socket = f"{folder}/socket"
+        # With its parent process it ends too, also where nobody has connected yet.
+        pid, fd = host.start_streaming(
+            *launcher, "setpriv", "--pdeathsig", "KILL", PROGRAM, "--socket", socket, *options
+        )
         try:
-            _connect(host, socket, fd).disconnect()
-            yield f"nbd+unix:///?socket={socket}"
+            yield _connect(host, socket, fd), f"nbd+unix:///?socket={socket}"
         finally:
             host.end(pid)
             os.close(fd)
@@ -133,4 +134,4 @@ def _read_reason(fd: int) -> str:
     while poll.poll(1000) and (chunk := os.read(fd, 65536)):
         output += chunk
     lines = output.decode("utf-8", "replace").strip().splitlines()
-    return lines[-1].replace(f"{PROGRAM}: ", "") if lines else ""
+    return re.sub(r"^Failed to blk_new_open 'json:.*\}': ", "", lines[-1].replace(f"{PROGRAM}: ", "")) if lines else ""

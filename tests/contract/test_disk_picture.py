@@ -51,7 +51,7 @@ def base_of(picture):
 
 def bitmaps(libvirt, name, target):
     path = f"{libvirt.folder}/{name}-{target}.qcow2"
-    return qemu_img.parse_bitmaps(HOST.run(*qemu_img.info_argv(path), timeout=20).out)
+    return qemu_img.parse_bitmaps(HOST.run(*qemu_img.info_argv(path, "qcow2"), timeout=20).out)
 
 
 def test_a_picture_stays_as_it_was_and_the_next_one_tells_what_was_written(libvirt):

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kvmha.host import Host
-from kvmha.tools.domain_devices import IMMOVABLE_FORMATS
+from kvmha.tools.domain.devices import IMMOVABLE_FORMATS
 
 HOST = Host()
 QEMU = "qemu-system-x86_64"

@@ -11,7 +11,7 @@ import pytest
 from kvmha.policy.guest import GuestIdentity, GuestState
 from kvmha.tools.cluster_log import parse_event
 from kvmha.tools.crm_mon import PENDING_ROLES, parse
-from kvmha.tools.domain_xml import DiskSource, parse_disk_sources
+from kvmha.tools.domain.disks import parse_lasting_disks
 from kvmha.tools.qemu_process import HEAD_BYTES, parse_cmdline, parse_disks, parse_status
 
 RECORDED = Path(__file__).parent / "recorded"
@@ -152,5 +152,5 @@ BASE, OVERLAY = "/srv/guests/files.qcow2", "/srv/guests/files.backup1"
 def test_the_disks_of_a_status_file_are_those_that_are_written(name, merges_into):
     text = (RECORDED / "libvirt-9.0" / f"{name}.xml").read_text()
     assert parse_disks(text) == f"vda file='{OVERLAY}'"
-    disk = DiskSource(name=OVERLAY, is_path=True, merges_into=merges_into)
-    assert parse_disk_sources(text) == {"vda": disk}
+    disks = parse_lasting_disks(text).items()
+    assert [(target, disk.path, disk.merges_into) for target, disk in disks] == [("vda", OVERLAY, merges_into)]

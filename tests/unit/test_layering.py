@@ -52,7 +52,7 @@ MAY_IMPORT = {
     },
     "__main__": {"cli"},
     "nodes": {"host", "policy", "tools"},
-    "storage": {"record", "host", "policy", "tools"},
+    "storage": {"record", "errors", "host", "policy", "tools"},
     "firmware": {"host", "policy", "tools", "storage"},
 }  # fmt: skip
 for _room in {name for name, rooms in MAY_IMPORT.items() if "tools" in rooms} | {"decision_journal"}:
@@ -63,8 +63,8 @@ for _room in ("resources", "gather", "guests", "backup", "migration", "cli"):
 # Modules of these rooms know nothing of each other: a tool is one foreign program, a resource is one agent.
 STRANGERS = ("tools", "resources")
 
-# The editor of definitions, and what the configuration keeps and agents read: its whole reader needs lxml.
-SHARED = {"kvmha.tools.domain_text", "kvmha.tools.guest_definitions"}
+# Definitions, their disks for QEMU, and what the configuration keeps and agents read: its whole reader needs lxml.
+SHARED = ("kvmha.tools.domain", "kvmha.tools.qemu_block", "kvmha.tools.guest_definitions")
 
 # Loaded by every monitor, many times a second.
 HOT = {
@@ -87,7 +87,7 @@ IMPURE = {"os", "time", "subprocess", "datetime", "random", "socket", "pathlib",
 ONLY_IN = {
     "libvirt": {"kvmha.tools.libvirt.connection"},
     "libvirt_qemu": {"kvmha.tools.libvirt", "kvmha.tools.libvirt.backup"},
-    "lxml": {"kvmha.tools.domain_xml", "kvmha.tools.cib"},
+    "lxml": {"kvmha.tools.cib"},
     "psutil": {"kvmha.tools.load"},
     **{name: {"kvmha.host"} for name in ("subprocess", "multiprocessing", "pty", "_posixsubprocess", "asyncio")},
 }
@@ -164,7 +164,7 @@ def wrong_direction(seen: Import) -> Iterator[str]:
         yield seen.refused(f"give the room {mine} its place in MAY_IMPORT")
     elif theirs != mine and theirs not in MAY_IMPORT[mine]:
         yield seen.refused(f"{mine} may not import {theirs}")
-    elif seen.target in SHARED:
+    elif seen.target.startswith(SHARED):
         return
     elif theirs == mine and mine in STRANGERS and seen.target.split(".")[2:3] != seen.module.split(".")[2:3]:
         yield seen.refused(f"modules of {mine} do not import each other")
@@ -252,7 +252,7 @@ def test_every_hot_resource_is_known(checkout: Path) -> None:
         pytest.param("lab/nodes.py", "import os\nos.killpg(1, 9)", "only kvmha.host starts and signals", id="kill"),
         pytest.param("lab/nodes.py", "from os import execv", "only kvmha.host starts and signals", id="from-os"),
         pytest.param("cli/status.py", "import libvirt", "only kvmha.tools.libvirt.connection may", id="libvirt"),
-        pytest.param("cli/status.py", "from lxml import etree", "only kvmha.tools.cib and", id="lxml"),
+        pytest.param("cli/status.py", "from lxml import etree", "only kvmha.tools.cib may", id="lxml"),
         pytest.param("attic/box.py", "import kvmha.host", "give the room attic its place", id="unknown-room"),
         pytest.param("lab/nodes.py", "from .plan import Plan", "write the whole name", id="relative"),
         pytest.param("__init__.py", "import kvmha.host", "the package itself imports nothing", id="package"),

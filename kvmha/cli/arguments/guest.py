@@ -10,7 +10,7 @@ if TYPE_CHECKING:
     import argparse
     from typing import Any
 
-NO_ROOM = "continue although nodes lack files, or a guest would have no room after the loss of a node"
+NO_ROOM = "continue despite objections, such as a file that a node lacks, or no room after the loss of a node"
 
 
 def add(subparsers: Any) -> None:
@@ -35,7 +35,8 @@ def add(subparsers: Any) -> None:
     )
     new.add_argument(
         "fields", metavar="field=value", nargs="*",
-        help="fields of guests[] in cluster.yaml, such as priority=20, prefers=n1 or apart_from=web2,web3",
+        help="fields of guests[] in cluster.yaml, such as priority=20, prefers=n1 or apart_from=web2,web3; "
+        "name=NAME is what the cluster calls it",
     )  # fmt: skip
     add_override(new, NO_ROOM)
     new.add_argument(
@@ -112,7 +113,8 @@ def _add_changes(verbs: Any) -> tuple[argparse.ArgumentParser, ...]:
         "take",
         help="keep what virsh changed",
         description="Make the definition that libvirt has of a guest the cluster's: what virsh edit left where the "
-        "guest runs or on this node, or else what it runs with. The differences are shown first.",
+        "guest runs or on this node, or else what it runs with. The differences are shown first. It refuses to "
+        "drop a change that waits for the next start.",
     )
     taker.add_argument("guest", metavar="GUEST")
     taker.add_argument("--dry-run", action="store_true", help="show the differences, and change nothing")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from kvmha.cluster.facts.guest_conflicts import find_conflicts
 from kvmha.cluster.facts.records import (
     ADDRESS_AGENTS,
     DRBD_AGENTS,
@@ -172,7 +173,7 @@ def _missing_files(facts: Facts, guest: Resource) -> dict[str, tuple[str, ...]]:
     """Return by node what a guest needs for a start and the node does not have; what was seen there now comes first."""
     reported = {node: files[guest.id] for node, files in facts.missing_by_node.items() if guest.id in files}
     seen = {
-        node.node: definition.missing
+        node.node: definition.missing or (() if definition.is_judged else _refusals(reported.get(node.node, ())))
         for node in facts.nodes
         for definition in node.definitions or ()
         if node.node and definition.path == definition_path(guest.params)
@@ -180,6 +181,10 @@ def _missing_files(facts: Facts, guest: Resource) -> dict[str, tuple[str, ...]]:
         if definition.missing or not definition.error
     }
     return {**reported, **seen}
+
+
+def _refusals(missing: tuple[str, ...]) -> tuple[str, ...]:
+    return tuple(name for name in missing if name.startswith(start_files.REFUSED))
 
 
 def _guests_on_other_storage(facts: Facts) -> set[str]:
@@ -263,7 +268,7 @@ def facts_from_files(
     uses_sbd = _uses_sbd(facts)
     # Its settings exist on many nodes where it is installed but not used.
     facts = facts.replace(uses_sbd=uses_sbd, sbd=_sbd_of_nodes(nodes) if uses_sbd else None)
-    return facts.replace(guests=guest_facts(facts))
+    return facts.replace(guests=guest_facts(facts), conflicts=find_conflicts(facts))
 
 
 def _degraded_monitors(root: Element) -> tuple[FailedOperation, ...]:

@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from typing import Any
 
     from kvmha.cluster.facts.ring import Ring
+    from kvmha.policy.guest_claims import Conflict
     from kvmha.policy.guest_needs import GuestNeeds
     from kvmha.policy.node_facts import NodeFacts
     from kvmha.tools.booth_conf import BoothConf
@@ -178,6 +179,8 @@ class Facts(Record):
     """By guest, the longest time for its locks that a node reports in the cluster."""
     remarks: tuple[FailedOperation, ...] = ()
     """Monitors that report something degraded (190)."""
+    conflicts: tuple[Conflict, ...] = ()
+    """What two guests claim, and only one can have."""
 
     @property
     def node_names(self) -> tuple[str, ...]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from kvmha.cluster.lint.rule import CIB, ERROR, NODES, NOTE, WARNING, Problem, Rule, Unknown, nodes_with
+from kvmha.policy import guest_claims
 from kvmha.policy.cluster_snapshot import parse_score
 from kvmha.tools.cib import is_true
 
@@ -99,6 +100,17 @@ def _check_same_uuid(facts: Facts) -> Iterator[RuleResult]:
                 )
 
 
+def _check_conflicts(facts: Facts, *codes: str) -> Iterator[RuleResult]:
+    for conflict in facts.conflicts:
+        if conflict.code in codes:
+            yield Problem(
+                subject=conflict.guest,
+                said=conflict.said,
+                chain=f"the definitions of {' and '.join(dict.fromkeys((conflict.guest, conflict.other)))}",
+                by_hand=(guest_claims.REMEDIES[conflict.code],),
+            )
+
+
 def _check_definition(facts: Facts) -> Iterator[RuleResult]:
     for guest in facts.guests:
         path = guest.resource.params.get("config", "")
@@ -144,7 +156,7 @@ def _check_start_files(facts: Facts) -> Iterator[RuleResult]:
                     said=f"cannot start on {node}: missing {', '.join(missing)}",
                     chain=f"config {guest.identity}",
                     by_hand=(
-                        f"copy what is missing to {node}, or remove it from the definition on every node",
+                        f"bring what is missing to {node}, or remove it from the definition on every node",
                         f"kvmha cluster facts --publish   # on {node}: the other nodes know of it at once",
                     ),
                 )
@@ -263,11 +275,28 @@ RULES = (
     Rule(id="same-uuid", severity=ERROR, area=AREA, needs=(CIB, NODES), find=_check_same_uuid,
          looks_at="The UUIDs in the definitions.",
          why="libvirt and the agents identify a guest by its UUID."),
+    Rule(id="same-disk", severity=ERROR, area=AREA, needs=(CIB, NODES),
+         find=lambda facts: _check_conflicts(facts, guest_claims.SAME_DISK, guest_claims.BELOW_DISK),
+         looks_at="The disks of all guests, under each of their names, and the images and devices below them.",
+         why="Two guests that write to one disk destroy it; so does one that writes to what another disk stands on."),
+    Rule(id="read-disk", severity=WARNING, area=AREA, needs=(CIB, NODES),
+         find=lambda facts: _check_conflicts(facts, guest_claims.READ_DISK),
+         looks_at="Disks that one guest reads while another one writes to them.",
+         why="QEMU's locks keep the second of the two from starting."),
+    Rule(id="same-mac", severity=ERROR, area=AREA, needs=(CIB, NODES),
+         find=lambda facts: _check_conflicts(facts, guest_claims.SAME_ADDRESS),
+         looks_at="The MAC addresses in the definitions.",
+         why="In one network each of the two cards gets a part of the other's packets."),
+    Rule(id="same-port-or-device", severity=ERROR, area=AREA, needs=(CIB, NODES),
+         find=lambda facts: _check_conflicts(facts, guest_claims.SAME_ON_NODE),
+         looks_at="Fixed ports, sockets, names of links, and devices of the host, of guests that may run on one node.",
+         why="After a failover the second of the two does not start."),
     Rule(id="definition", severity=ERROR, area=AREA, needs=(CIB, NODES), find=_check_definition,
          looks_at="The definition of each guest on each node: present, readable, and the same.",
          why="A node without the definition cannot take the guest over."),
     Rule(id="start-files", severity=ERROR, area=AREA, needs=(CIB, NODES), find=_check_start_files,
-         looks_at="Disks, CD images, kernel, firmware and folders that each guest's definition names, on each node.",
+         looks_at="On each node: the files, bridges, pools, secrets and networks that each guest's definition names, "
+         "and that libvirt takes it.",
          why="A running guest does not miss them, but its next start does."),
     Rule(id="autostart", severity=ERROR, area=AREA, needs=(CIB, NODES), find=_check_autostart,
          looks_at="libvirt's autostart of the cluster's guests.",

@@ -11,7 +11,7 @@ from kvmha.ocf import codes
 from kvmha.ocf.agent import OcfError
 from kvmha.resources.virtual_domain.definition import Definition, identity_error
 from kvmha.tools import guest_definitions, qemu_process
-from kvmha.tools.domain_xml import DomainXmlError, forgets_tpm, parse_identity
+from kvmha.tools.domain import DomainXmlError, forgets_tpm, parse_identity
 from kvmha.tools.guest_definitions import DefinitionsError
 
 TYPE_CHECKING = False
@@ -100,7 +100,7 @@ def _query_definition(agent: VirtualDomain, *, timeout: float) -> Definition:
         raise OcfError(codes.ERR_INSTALLED, reason)
     xml = stored.xml
     if stored.passwords:
-        from kvmha.tools import graphics_passwords
+        from kvmha.tools.domain import graphics_passwords
 
         xml = graphics_passwords.put_back(xml, stored.passwords)
     try:

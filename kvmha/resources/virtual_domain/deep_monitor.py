@@ -12,7 +12,9 @@ from kvmha.host import CommandError, CommandFailed, CommandMissing, CommandTimeo
 from kvmha.ocf import codes, state_file
 from kvmha.policy import guest_state
 from kvmha.record import Record
-from kvmha.tools import domain_xml, pressure, qemu_process
+from kvmha.tools import pressure, qemu_process
+from kvmha.tools.domain import has_connected_agent
+from kvmha.tools.domain.disks import parse_disks
 from kvmha.tools.libvirt import LibvirtError
 
 TYPE_CHECKING = False
@@ -78,10 +80,10 @@ def _check_guest_agent(agent: VirtualDomain, guest: GuestIdentity) -> Finding | 
         xml = libvirt.live_definition(guest)
         if xml is None:
             return None
-        if domain_xml.has_connected_agent(xml):
+        if has_connected_agent(xml):
             silence = libvirt.agent_error(guest)
             # The agent may have ended on purpose meanwhile, as in an update.
-            if silence and domain_xml.has_connected_agent(libvirt.live_definition(guest) or ""):
+            if silence and has_connected_agent(libvirt.live_definition(guest) or ""):
                 return _judge_silence(agent, guest, silence)
             return Finding()
         silence = libvirt.qemu_error(guest)
@@ -195,7 +197,7 @@ def _wait_for_storage(agent: VirtualDomain, libvirt: Libvirt, guest: GuestIdenti
     If QEMU says which disks failed, only those are read. Disks that are not paths of this node are not checked: the
     resumed guest shows whether they work.
     """
-    paths = domain_xml.parse_disk_paths(libvirt.live_definition(guest) or "")
+    paths = {disk.target: disk.path for disk in parse_disks(libvirt.live_definition(guest) or "<domain/>")}
     failed = libvirt.disk_errors(guest)
     reserve = min(RESUME_RESERVE, agent.time_left() * RESUME_SHARE)
     for target, path in paths.items():

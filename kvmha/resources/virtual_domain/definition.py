@@ -12,7 +12,7 @@ from kvmha.ocf import codes
 from kvmha.ocf.agent import OcfError
 from kvmha.policy.guest import GuestIdentity
 from kvmha.record import Record
-from kvmha.tools.domain_xml import DomainXmlError, parse_identity
+from kvmha.tools.domain import DomainXmlError, parse_identity
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

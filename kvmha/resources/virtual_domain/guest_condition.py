@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from kvmha.policy import guest_performance
 from kvmha.policy.migrated_guest import CLOCK_STEP_S, GuestCondition
-from kvmha.tools import domain_traits, domain_xml
+from kvmha.tools.domain import has_connected_agent
+from kvmha.tools.domain import traits as domain_traits
 from kvmha.tools.libvirt import LibvirtError
 
 TYPE_CHECKING = False
@@ -41,7 +42,7 @@ class ConditionReader:
                 performance=guest_performance.measure_performance(self._counters, counters),
                 traits=domain_traits.parse_traits(xml) if xml else None,
             )
-            if xml and domain_xml.has_connected_agent(xml):
+            if xml and has_connected_agent(xml):
                 condition = condition.replace(clock_offset_s=self._read_clock_offset())
         except (LibvirtError, ValueError):
             # What was read before that is known all the same.

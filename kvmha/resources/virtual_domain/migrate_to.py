@@ -178,15 +178,15 @@ class GuestMigration:
     def _prepare(self) -> None:
         """Start the guest's pools and networks there, and save its definition. Raises OcfError, LibvirtError."""
         from kvmha.resources.virtual_domain import pools_and_networks, saved_state
-        from kvmha.tools.domain_xml import parse_resources
 
+        xml = qemu_process.parse_definition(qemu_process.read_status_xml(self.agent.host, self.guest))
         if self.agent.param("start_resources"):
-            needed = parse_resources(self.libvirt.restart_definition(self.guest) or "<domain/>")
-            try:
-                pools_and_networks.start_resources(self.agent, self.peer, needed)
-            except OcfError as error:
-                reason = f"{self.guest.name}: cannot migrate to {self.target}: {error.reason}"
-                raise OcfError(error.code, reason) from None
+            xml = self.libvirt.restart_definition(self.guest) or "<domain/>"
+        try:
+            pools_and_networks.prepare_resources(self.agent, self.peer, xml)
+        except OcfError as error:
+            reason = f"{self.guest.name}: cannot migrate to {self.target}: {error.reason}"
+            raise OcfError(error.code, reason) from None
         saved_state.before_stop(self.agent, self.guest, self.libvirt)
         try:
             self.libvirt.mark_resource(self.guest, self.agent.env.instance.partition(":")[0])

@@ -3,16 +3,17 @@
 After an external snapshot, or a copy to another storage, a start from the old definition would lose what the guest has
 written since. This is the only thing that an agent changes in a definition, and only for a disk that the definition
 named where it was before: one that was edited for the next start stays as it was edited. Disks that were attached or
-detached stay as they are in the definition.
+detached stay as they are in the definition, and the monitor reports them.
 """
 
 from __future__ import annotations
 
 from kvmha.host import CommandError
 from kvmha.resources.virtual_domain import started_domains
-from kvmha.resources.virtual_domain.running_disks import disks_by_target, is_same_disk
-from kvmha.tools import disk_sources, guest_definitions, qemu_process
-from kvmha.tools.domain_xml import DiskSource, DomainXmlError, parse_disk_sources
+from kvmha.resources.virtual_domain.running_disks import describe_difference, disks_by_target, is_same_disk
+from kvmha.tools import guest_definitions, qemu_process
+from kvmha.tools.domain import DomainXmlError, disk_sources
+from kvmha.tools.domain.disks import PATH_ATTRIBUTES, Disk, parse_lasting_disks
 from kvmha.tools.guest_definitions import DefinitionsError
 
 TYPE_CHECKING = False
@@ -30,51 +31,58 @@ def take_over(agent: VirtualDomain, guest: GuestIdentity, disks: str) -> str:
 
     ``disks`` are those of now, as qemu_process.read_disks returns them.
     """
-    started = agent.read_started()
+    started, remedy = agent.read_started(), f"kvmha guest take {agent.env.instance} keeps what runs"
     before, now = disks_by_target(started.disks if started is not None else ""), disks_by_target(disks)
     try:
-        running = parse_disk_sources(agent.host.read(f"{qemu_process.STATUS_FOLDER}/{guest.name}.xml"))
+        running = parse_lasting_disks(agent.host.read(f"{qemu_process.STATUS_FOLDER}/{guest.name}.xml"))
         stored = guest_definitions.query(agent.host, timeout=agent.time_left() * SHARE).get(guest.name)
         if stored is None:
             return "no definition in the cluster's configuration (kvmha guest undo --all takes it back)"
-        defined = parse_disk_sources(stored.xml)
+        defined = parse_lasting_disks(stored.xml)
         moved = [
             target
             for target in sorted(running.keys() & defined.keys())
             if (not before or before.get(target) != now.get(target))
             and not is_same_disk(agent, running[target], defined[target])
         ]
-        for target in moved:
+        places = {target: (running[target].image.label, defined[target].image.label) for target in moved}
+        for target, (new, old) in places.items():
             if not is_same_disk(agent, _parse_source(before.get(target, "")), defined[target]):
-                return (
-                    f"{target} is {running[target].name}, the cluster's definition says {defined[target].name}: a "
-                    f"restart would go to that (kvmha guest take {guest.name} keeps what runs)"
-                )
+                return f"{target} is {new}, the cluster's definition says {old}: a restart would go to that ({remedy})"
     except (CommandError, DefinitionsError, DomainXmlError, OSError) as error:
         return f"cannot compare its disks with the cluster's definition: {error}"
     try:
         if moved:
             _write(agent, guest, stored, moved)
     except (CommandError, DefinitionsError, OSError) as error:
-        target = moved[0]
-        return (
-            f"{target} is {running[target].name}, the cluster's definition says {defined[target].name}, and cannot be "
-            f"changed: {error}"
-        )
-    for target in moved:
-        agent.report.log(
-            f"{guest.label}: {target} is {running[target].name} now, and was {defined[target].name}: the cluster's "
-            "definition follows"
-        )
+        new, old = places[moved[0]]
+        return f"{moved[0]} is {new}, the cluster's definition says {old}, and cannot be changed: {error}"
+    for target, (new, old) in places.items():
+        agent.report.log(f"{guest.label}: {target} is {new} now, and was {old}: the cluster's definition follows")
+    # Without a record, as after a migration, a disk that only the definition has may wait for the next start.
+    odd = [
+        target
+        for target in sorted(running.keys() ^ defined.keys())
+        if (before.get(target) != now.get(target) if before else target in running)
+    ]
+    messages = [each for name in odd for each in describe_difference(agent, name, running.get(name), defined.get(name))]
+    if messages:
+        # These are found again by the next monitor.
+        recorded = {
+            **{name: now[name] for name in now if name not in odd},
+            **{n: before[n] for n in odd if n in before},
+        }
+        disks = "\t".join(f"{name} {source}" for name, source in recorded.items())
     if started is not None and not any(disk.merges_into for disk in running.values()):
         started_domains.write(agent.host, agent.env.instance, started.replace(disks=disks))
-    return ""
+    return f"{messages[0]} ({remedy})" if messages else ""
 
 
-def _parse_source(source: str) -> DiskSource:
+def _parse_source(source: str) -> Disk:
     """Return what a disk was written to, from the attributes that qemu_process.read_disks has returned for it."""
-    disk = f"<disk><source {source}/><target dev='vda'/></disk>"
-    return parse_disk_sources(f"<domain><devices>{disk}</devices></domain>")["vda"]
+    kind = next((kind for kind, name in PATH_ATTRIBUTES.items() if f" {name}='" in f" {source}"), "")
+    disk = f"<disk type='{kind}'><source {source}/><target dev='vda'/></disk>"
+    return parse_lasting_disks(f"<domain><devices>{disk}</devices></domain>")["vda"]
 
 
 def _write(agent: VirtualDomain, guest: GuestIdentity, stored: StoredDefinition, moved: list[str]) -> None:

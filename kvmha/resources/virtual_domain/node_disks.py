@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import errno
 import os
 from functools import partial
@@ -10,7 +11,9 @@ from kvmha import DRBD_MAJOR
 from kvmha.host import CommandError, CommandTimeout
 from kvmha.policy import start_checks
 from kvmha.policy.start_checks import DiskCheck
-from kvmha.tools import drbd, mountinfo, qemu_img
+from kvmha.storage.disks import find_disks
+from kvmha.tools import drbd, guest_definitions, mountinfo, qemu_img, qemu_process
+from kvmha.tools.domain import DomainXmlError
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -19,7 +22,7 @@ if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.policy.replica import Replica
     from kvmha.resources.virtual_domain import VirtualDomain
-    from kvmha.tools.domain_xml import DiskNeed
+    from kvmha.tools.domain.disks import Disk
 
 LIMIT = 5.0
 """Seconds to find all disks, and again to open them; a storage whose server is away never answers."""
@@ -37,10 +40,10 @@ KINDS = {"file": "file", "block": "block device", "dir": "folder"}
 """The kind of file that each type of disk needs on the node. Other types of disk are not checked here."""
 
 
-def gather_disks(agent: VirtualDomain, needs: tuple[DiskNeed, ...]) -> list[DiskCheck]:
+def gather_disks(agent: VirtualDomain, needs: tuple[Disk, ...]) -> list[DiskCheck]:
     """Return the state of each disk. A DRBD device is opened only if it is promoted here: opening may promote it."""
     host = agent.host
-    local_needs = [need for need in needs if need.path and need.kind in KINDS and not need.is_optional]
+    local_needs = [need for need in needs if need.path and need.image.kind in KINDS and not need.is_optional]
     # The start itself makes this one, after all checks.
     overlay_path = qemu_img.overlay_path(agent.param("config")) if agent.param("backingfile") else ""
     local_needs = [need for need in local_needs if need.path != overlay_path]
@@ -56,9 +59,7 @@ def gather_disks(agent: VirtualDomain, needs: tuple[DiskNeed, ...]) -> list[Disk
     ]
 
 
-def _for_each_disk(
-    agent: VirtualDomain, needs: list[DiskNeed], act: Callable[[DiskNeed], DiskCheck]
-) -> list[DiskCheck]:
+def _for_each_disk(agent: VirtualDomain, needs: list[Disk], act: Callable[[Disk], DiskCheck]) -> list[DiskCheck]:
     """Call a function for all disks at the same time; a disk that does not answer gets that as its error."""
     if not needs:
         return []
@@ -73,7 +74,9 @@ def _for_each_disk(
     disks = []
     for need, disk in zip(needs, answers):
         if isinstance(disk, CommandTimeout):
-            disks.append(DiskCheck(path=need.path, wanted=KINDS[need.kind], error=f"no answer within {limit:.0f} s"))
+            disks.append(
+                DiskCheck(path=need.path, wanted=KINDS[need.image.kind], error=f"no answer within {limit:.0f} s")
+            )
         elif isinstance(disk, BaseException):
             raise disk
         else:
@@ -81,7 +84,7 @@ def _for_each_disk(
     return disks
 
 
-def _has_server(agent: VirtualDomain, need: DiskNeed, limit: float) -> bool:
+def _has_server(agent: VirtualDomain, need: Disk, limit: float) -> bool:
     """Tell whether a disk is a file of a server that answers."""
     host = agent.host
 
@@ -97,8 +100,8 @@ def _has_server(agent: VirtualDomain, need: DiskNeed, limit: float) -> bool:
         return False
 
 
-def _find_disk(host: Host, need: DiskNeed) -> DiskCheck:
-    disk = DiskCheck(path=need.path, wanted=KINDS[need.kind])
+def _find_disk(host: Host, need: Disk) -> DiskCheck:
+    disk = DiskCheck(path=need.path, wanted=KINDS[need.image.kind])
     try:
         kind = host.kind(need.path)
         major, minor = host.device_number(need.path) if kind == "block device" else (0, 0)
@@ -109,12 +112,12 @@ def _find_disk(host: Host, need: DiskNeed) -> DiskCheck:
     return disk.replace(found=kind, minor=minor if major == DRBD_MAJOR else -1)
 
 
-def _try_open(host: Host, need: DiskNeed) -> DiskCheck:
-    disk = DiskCheck(path=need.path, wanted=KINDS[need.kind])
-    if need.kind == "dir":
+def _try_open(host: Host, need: Disk) -> DiskCheck:
+    disk = DiskCheck(path=need.path, wanted=KINDS[need.image.kind])
+    if need.image.kind == "dir":
         return disk
     try:
-        host.try_open(need.path, write=not need.is_read_only)
+        host.try_open(need.path, write=need.is_written)
     except PermissionError:
         # QEMU runs as a user of its own, and a file server may refuse root what it allows that user (root_squash).
         return disk
@@ -123,14 +126,30 @@ def _try_open(host: Host, need: DiskNeed) -> DiskCheck:
     return disk
 
 
-def _newer_overlays(agent: VirtualDomain, needs: list[DiskNeed]) -> dict[str, str]:
+def _newer_overlays(agent: VirtualDomain, needs: list[Disk]) -> dict[str, str]:
     """Return, by the path of a disk, the newer image on top of it; a storage that is too slow is skipped."""
-    images = [need.path for need in needs if need.kind == "file" and not need.is_read_only]
+    images = [need.path for need in needs if need.image.kind == "file" and need.is_written]
     if not images or not agent.param("overlay_check"):
         return {}
     calls = [partial(_newer_overlay, agent.host, path) for path in images]
     answers = agent.host.call_in_parallel(calls, what="storage", timeout=min(LIMIT, agent.time_left() / 4))
-    return {path: answer for path, answer in zip(images, answers) if isinstance(answer, str)}
+    overlays = {path: answer for path, answer in zip(images, answers) if answer and isinstance(answer, str)}
+    raw_disks = _find_raw_disks(agent) if overlays else set()
+    return {path: overlay for path, overlay in overlays.items() if overlay not in raw_disks}
+
+
+def _find_raw_disks(agent: VirtualDomain) -> set[str]:
+    """Return the raw disks of the guests that the cluster keeps or this node runs: any header there is a guest's."""
+    host, folder = agent.host, qemu_process.STATUS_FOLDER
+    texts, paths = [], set[str]()
+    with contextlib.suppress(CommandError, guest_definitions.DefinitionsError, OSError):
+        texts += [host.read(f"{folder}/{name}") for name in host.list_names(folder) if name.endswith(".xml")]
+        if agent.param("definition"):
+            texts += [each.xml for each in guest_definitions.query(host, timeout=LIMIT).values()]
+    for xml in texts:
+        with contextlib.suppress(DomainXmlError):
+            paths.update(disk.path for disk in find_disks(host, xml) if disk.image.image_format == "raw")
+    return paths
 
 
 def _newer_overlay(host: Host, path: str) -> str:

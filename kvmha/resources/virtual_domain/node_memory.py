@@ -18,18 +18,18 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.resources.virtual_domain import VirtualDomain
-    from kvmha.tools.domain_xml import Needs
+    from kvmha.tools.domain.memory import GuestMemory
 
 LOCK = "/run/kvmha/claims.lock"
 LOCK_LIMIT = 3.0
 """Seconds to wait for the lock, which is held for some milliseconds; the check continues without it."""
 
 
-def claim_memory(agent: VirtualDomain, guest: GuestIdentity, needs: Needs) -> list[MemoryNeed]:
+def claim_memory(agent: VirtualDomain, guest: GuestIdentity, needs: GuestMemory) -> list[MemoryNeed]:
     """Claim the memory that the guest needs; return each kind of it with what is free on this node."""
     host = agent.host
     needed = _needed_memory(host, needs)
-    if not needs.memory_kib and not needs.huge_pages:
+    if not needs.ordinary_kib and not needs.huge_pages:
         return []
     lock = host.lock(LOCK, timeout=min(LOCK_LIMIT, agent.time_left() / 4))
     try:
@@ -45,9 +45,9 @@ def release_claim(agent: VirtualDomain) -> None:
     agent.host.remove(f"{qemu_memory.CLAIMS}/{agent.env.instance}")
 
 
-def _needed_memory(host: Host, needs: Needs) -> list[MemoryNeed]:
-    total_kib = needs.memory_kib + sum(needs.huge_pages.values())
-    ordinary = MemoryNeed(need_kib=needs.memory_kib + start_checks.qemu_overhead_kib(total_kib))
+def _needed_memory(host: Host, needs: GuestMemory) -> list[MemoryNeed]:
+    total_kib = needs.ordinary_kib + sum(needs.huge_pages.values())
+    ordinary = MemoryNeed(need_kib=needs.ordinary_kib + start_checks.qemu_overhead_kib(total_kib))
     return [
         ordinary,
         *(

@@ -11,7 +11,8 @@ from kvmha.ocf import codes
 from kvmha.ocf.agent import OcfError
 from kvmha.resources.virtual_domain import started_domains
 from kvmha.tools import qemu_process
-from kvmha.tools.domain_xml import DiskSource, DomainXmlError, parse_disk_sources
+from kvmha.tools.domain import DomainXmlError
+from kvmha.tools.domain.disks import Disk, parse_lasting_disks
 from kvmha.tools.libvirt import LibvirtError
 
 TYPE_CHECKING = False
@@ -47,7 +48,7 @@ def compare(agent: VirtualDomain, guest: GuestIdentity, disks: str) -> int:
         difference
         for target in sorted({*running, *defined})
         if not before or before.get(target) != now.get(target)
-        for difference in _describe_difference(agent, target, running.get(target), defined.get(target))
+        for difference in describe_difference(agent, target, running.get(target), defined.get(target))
     ]
     if differences:
         more = f" (and {len(differences) - 1} more)" if len(differences) > 1 else ""
@@ -63,13 +64,11 @@ def is_shared(agent: VirtualDomain, guest: GuestIdentity) -> bool:
     return any(is_same_disk(agent, one, other) for one in running.values() for other in defined.values())
 
 
-def _read_disks(
-    agent: VirtualDomain, guest: GuestIdentity
-) -> tuple[dict[str, DiskSource], dict[str, DiskSource]] | None:
+def _read_disks(agent: VirtualDomain, guest: GuestIdentity) -> tuple[dict[str, Disk], dict[str, Disk]] | None:
     """Return the disks of a running guest and those of its definition; None if either cannot be read."""
     try:
-        running = parse_disk_sources(agent.host.read(f"{qemu_process.STATUS_FOLDER}/{guest.name}.xml"))
-        return running, parse_disk_sources(agent.read_definition().xml)
+        running = parse_lasting_disks(agent.host.read(f"{qemu_process.STATUS_FOLDER}/{guest.name}.xml"))
+        return running, parse_lasting_disks(agent.read_definition().xml)
     except (OcfError, LibvirtError, DomainXmlError, OSError):
         return None
 
@@ -79,35 +78,34 @@ def disks_by_target(disks: str) -> dict[str, str]:
     return {target: source for target, _, source in (disk.partition(" ") for disk in disks.split("\t")) if target}
 
 
-def _describe_difference(
-    agent: VirtualDomain, target: str, running: DiskSource | None, defined: DiskSource | None
-) -> Iterator[str]:
+def describe_difference(agent: VirtualDomain, target: str, running: Disk | None, defined: Disk | None) -> Iterator[str]:
     """Yield a message if a restart would change a disk."""
     # With these, an orderly stop writes the disks into the definition.
     event = "a crash" if agent.param("save_config_on_stop") or agent.param("sync_config_on_stop") else "a restart"
     if running is None:
         if defined is not None and not defined.is_optional:
-            yield f"{target} was detached, the definition says {defined.name}: {event} would attach it again"
+            yield f"{target} was detached, the definition says {defined.image.label}: {event} would attach it again"
     elif defined is None:
-        yield f"{target} is {running.name}, the definition has no {target}: {event} would detach it"
+        yield f"{target} is {running.image.label}, the definition has no {target}: {event} would detach it"
     elif not is_same_disk(agent, running, defined):
-        yield f"{target} is {running.name}, the definition says {defined.name}: {event} would go back to that"
+        new, old = running.image.label, defined.image.label
+        yield f"{target} is {new}, the definition says {old}: {event} would go back to that"
 
 
-def is_same_disk(agent: VirtualDomain, running: DiskSource, defined: DiskSource) -> bool:
+def is_same_disk(agent: VirtualDomain, running: Disk, defined: Disk) -> bool:
     """Tell whether a running disk is the defined one, or is just being merged into it."""
-    if defined.name in (running.name, running.merges_into):
+    if defined.image.label in (running.image.label, running.merges_into):
         return True
-    if running.is_path and not defined.is_path:
+    if running.path and not defined.path:
         # After a block commit libvirt names a volume by its path, which ends with the volume's name.
-        return running.name.rpartition("/")[2] == defined.name.rpartition("/")[2]
-    if not (running.is_path and defined.is_path):
+        return running.image.label.rpartition("/")[2] == defined.image.label.rpartition("/")[2]
+    if not (running.path and defined.path):
         return False
-    paths = [path for path in (running.name, running.merges_into) if path]
+    paths = [path for path in (running.image.label, running.merges_into) if path]
     try:
         return agent.host.call_with_timeout(
-            lambda: any(_is_one_file(agent.host, place, defined.name) for place in paths),
-            what=defined.name,
+            lambda: any(_is_one_file(agent.host, place, defined.image.label) for place in paths),
+            what=defined.image.label,
             timeout=min(COMPARE_LIMIT, agent.time_left() / 4),
         )
     except CommandTimeout:

@@ -11,7 +11,7 @@ from kvmha.ocf import codes
 from kvmha.ocf.agent import OcfError
 from kvmha.resources.virtual_domain import definition
 from kvmha.tools import csync2, qemu_process
-from kvmha.tools.domain_xml import DomainXmlError, parse_identity
+from kvmha.tools.domain import DomainXmlError, parse_identity
 from kvmha.tools.libvirt import LibvirtError, LibvirtUnreachable
 
 TYPE_CHECKING = False

@@ -80,9 +80,8 @@ class GuestStart:
             return self._wait_and_adopt(guest)
         self.retry.call(lambda: validation.check_domain(self.libvirt, definition))
         validation.check_node(agent)
-        if agent.param("start_resources"):
-            # Disks in a pool that is not active would seem to be missing.
-            pools_and_networks.start_resources(agent, self.libvirt, pools_and_networks.needed_resources(definition))
+        # Disks in a pool that is not active would seem to be missing.
+        pools_and_networks.prepare_resources(agent, self.libvirt, definition.xml)
         disk_copy_state.restore_before_start(agent)
         start_checks.check_start(agent, definition, cluster_answer)
         if not guest.uuid:

@@ -10,7 +10,9 @@ from kvmha.ocf import codes
 from kvmha.ocf.agent import OcfError
 from kvmha.policy import start_checks
 from kvmha.resources.virtual_domain import node_disks, node_memory, peer_check
-from kvmha.tools.domain_xml import DomainXmlError, parse_needs
+from kvmha.storage.disks import find_disks
+from kvmha.tools.domain import DomainXmlError
+from kvmha.tools.domain.memory import parse_memory
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -27,16 +29,16 @@ def check_start(agent: VirtualDomain, definition: Definition, cluster_answer: pe
     """
     guest = definition.guest
     try:
-        needs = parse_needs(definition.xml)
+        memory, disks = parse_memory(definition.xml), find_disks(agent.host, definition.xml)
     except DomainXmlError as error:
         raise OcfError(codes.ERR_INSTALLED, f"{agent.source}: {error}") from None
     checks_memory = agent.param("memory_check")
     inputs: dict[str, Any] = {
         "guest": guest.name,
         "peers": tuple(peer_check.query_peers(agent, guest, cluster_answer)),
-        "disks": tuple(node_disks.gather_disks(agent, needs.disks)),
+        "disks": tuple(node_disks.gather_disks(agent, disks)),
         "node": peer_check.own_name(agent) if checks_memory else "",
-        "memory": tuple(node_memory.claim_memory(agent, guest, needs)) if checks_memory else (),
+        "memory": tuple(node_memory.claim_memory(agent, guest, memory)) if checks_memory else (),
     }
     refusals = start_checks.start_errors(**inputs)
     if refusals:

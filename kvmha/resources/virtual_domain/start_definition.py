@@ -18,6 +18,7 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.resources.virtual_domain import VirtualDomain
     from kvmha.storage.disks import WrittenDisk
+    from kvmha.tools.domain.disks import Disk
 
 LIMIT = 20.0
 """Seconds for the headers of one disk's images."""
@@ -26,30 +27,30 @@ LIMIT = 20.0
 def complete(agent: VirtualDomain, xml: str) -> str:
     """Return the definition to start from; what cannot be found out is left to libvirt."""
     disks = [
-        disk
-        for disk in find_written_disks(agent.host, xml)
-        if disk.path and (disk.is_on_server or disk.image_format == "qcow2")
+        each
+        for each in find_written_disks(agent.host, xml)
+        if each.disk.path and (each.is_on_server or each.disk.image.image_format == "qcow2")
     ]
     if not disks:
         return xml
-    from kvmha.tools import disk_sources
+    from kvmha.tools.domain import disk_sources
 
     calls = [functools.partial(_prepare, agent, disk) for disk in disks]
     answers = agent.host.call_in_parallel(calls, what="storage", timeout=min(LIMIT, agent.time_left() / 4))
     chains, owned = {}, []
-    for disk, answer in zip(disks, answers):
+    for disk, answer in zip((each.disk for each in disks), answers):
         if isinstance(answer, BaseException):
             agent.report.log(f"{disk.target}: its images are left to libvirt: {answer}", warning=True)
             continue
-        chains[disk.target] = () if disk.names_chain else answer[0]
+        chains[disk.target] = () if disk.chain or disk.is_chain_whole else answer[0]
         owned += [disk.target] if answer[1] else []
     return disk_sources.complete_disks(xml, chains, owned)
 
 
-def _prepare(agent: VirtualDomain, disk: WrittenDisk) -> tuple[tuple[tuple[str, str], ...], bool]:
+def _prepare(agent: VirtualDomain, written: WrittenDisk) -> tuple[tuple[tuple[str, str], ...], bool]:
     """Return the images below a disk, and whether it was given to QEMU's user with all of them."""
-    host, chain = agent.host, _read_chain(agent, disk)
-    if not disk.is_on_server or disk.names_owner or agent.param("hypervisor") != "qemu:///system":
+    host, disk, chain = agent.host, written.disk, _read_chain(agent, written.disk)
+    if not written.is_on_server or disk.names_owner or agent.param("hypervisor") != "qemu:///system":
         return chain, False
     user = guest_user.find_guest_user(host)
     if not user.uid or qemu_conf.read(host).get("dynamic_ownership") == "0":
@@ -64,8 +65,8 @@ def _prepare(agent: VirtualDomain, disk: WrittenDisk) -> tuple[tuple[tuple[str, 
     return chain, True
 
 
-def _read_chain(agent: VirtualDomain, disk: WrittenDisk) -> tuple[tuple[str, str], ...]:
-    if disk.image_format != "qcow2":
+def _read_chain(agent: VirtualDomain, disk: Disk) -> tuple[tuple[str, str], ...]:
+    if disk.image.image_format != "qcow2" or disk.image.slice:
         return ()
     launcher = guest_user.launcher_for(agent.host, disk.path, write=False)
     if not launcher and not qemu_img.parse_header(agent.host.read_bytes(disk.path, limit=qemu_img.HEADER)):

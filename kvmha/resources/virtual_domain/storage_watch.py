@@ -80,24 +80,24 @@ def _read_rbd(host: Host, status_xml: str, name: str, limit: float) -> None:
 
 def _find_places(agent: VirtualDomain, status_xml: str, key: str, limit: float) -> dict[str, str]:
     """Return what is to be looked at, each place once, and keep that for the next monitors."""
-    from xml.etree.ElementTree import ParseError
-
     from kvmha.storage.disks import find_written_disks
+    from kvmha.tools.domain import DomainXmlError
 
     host, names = agent.host, {}
     try:
         disks = host.call_with_timeout(lambda: find_written_disks(host, status_xml), what="storage", timeout=limit)
-        for disk in disks:
-            if disk.protocol == RBD:
-                names[disk.name] = f"{RBD}:{disk.target}"
-            elif disk.mount is not None and disk.is_on_server:
-                if disk.mount.type in KILLABLE:
-                    names[disk.mount.point] = f"{SERVER}:{disk.target}"
-            elif disk.mount is not None:
-                major, minor = host.device_number(disk.path) if disk.path.startswith("/dev/") else disk.mount.device
+        for each in disks:
+            disk, mount = each.disk, each.mount
+            if disk.image.protocol == RBD:
+                names[disk.image.name] = f"{RBD}:{disk.target}"
+            elif mount is not None and each.is_on_server:
+                if mount.type in KILLABLE:
+                    names[mount.point] = f"{SERVER}:{disk.target}"
+            elif mount is not None:
+                major, minor = host.device_number(disk.path) if disk.path.startswith("/dev/") else mount.device
                 names[host.link(f"/sys/dev/block/{major}:{minor}").rpartition("/")[2]] = f"{DEVICE}:{disk.target}"
         places = {name: place for place, name in names.items() if place}
         state_file.write(host, STATE_FILE, agent.env.instance, {"disks": key, **places})
-    except (CommandError, OSError, ParseError):
+    except (CommandError, OSError, DomainXmlError):
         return {}
     return places

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from kvmha.policy.guest import GuestIdentity
 from kvmha.resources.virtual_domain import definition
-from kvmha.tools.domain_xml import DomainXmlError, parse_identity
+from kvmha.tools.domain import DomainXmlError, parse_identity
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

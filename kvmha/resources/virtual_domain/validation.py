@@ -134,7 +134,7 @@ def _overlay_error(agent: VirtualDomain) -> str:
 
 def check_domain(libvirt: Libvirt, definition: Definition) -> None:
     """Raise OcfError if libvirt's state forbids that the cluster starts the guest. Raises LibvirtError."""
-    from kvmha.tools.domain_xml import forgets_tpm
+    from kvmha.tools.domain import forgets_tpm
 
     guest = definition.guest
     _check_owner(libvirt, guest)

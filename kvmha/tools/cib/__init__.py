@@ -122,7 +122,7 @@ def parse_resource(element: Element) -> Resource:
     return Reader(element.getroottree().getroot(), _format_element).resource(element, "")
 
 
-def apply_edit(host: Host, edit: Callable[[Element], None], *, timeout: float = 60.0) -> None:
+def apply_edit(host: Host, edit: Callable[[Element], object], *, timeout: float = 60.0) -> None:
     """Change the live configuration in one transaction: ``edit`` is given the root, and changes it in place.
 
     What others write at the same time is never overwritten: a patch fits one version only, and when that has passed,

@@ -6,6 +6,8 @@ missing on the other nodes, and could be older than the configuration after an i
 
 from __future__ import annotations
 
+import re
+
 from kvmha.tools.cib import editor
 
 TYPE_CHECKING = False
@@ -37,6 +39,8 @@ def write(root: Element, block: str, values: Mapping[str, str]) -> None:
     for name, value in values.items():
         # The block's id and its first property often have one name, and ids occur once.
         identifier = f"{block}-record" if name == block else f"{block}-{name}"
+        # The name of a domain may have any letters.
+        identifier = re.sub(r"[^\w.:-]", lambda letter: f"_{ord(letter[0]):x}", identifier, flags=re.ASCII)
         element.append(root.makeelement("nvpair", {"id": identifier, "name": name, "value": value}))
 
 

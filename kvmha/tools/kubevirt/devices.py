@@ -3,25 +3,30 @@
 from __future__ import annotations
 
 from kvmha.record import Record
+from kvmha.tools.domain import find_attribute
+from kvmha.tools.domain.disks import Disk, read_disk
 from kvmha.tools.kubevirt.parts import describe_rest, pop, pop_all, pop_flag, take, to_label
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Mapping
     from typing import Any
     from xml.etree.ElementTree import Element
 
 # What KubeVirt has for every guest: the buses, a console, a screen (virtctl vnc), and the guest agent's channel.
 NOT_NEEDED = (
-    "emulator", "controller", "console", "serial", "graphics", "video", "audio", "redirdev", "input[@bus='ps2']",
-    "channel[@type='spicevmc']", "channel/target[@name='org.qemu.guest_agent.0']/..",
+    "emulator", "console[@type='pty']", "serial[@type='pty']", "audio", "redirdev[@type='spicevmc']",
+    "input[@bus='ps2']", "channel[@type='spicevmc']", "channel/target[@name='org.qemu.guest_agent.0']/..",
 )  # fmt: skip
+
+CONTROLLERS = ("pci", "usb", "sata", "ide", "virtio-serial")
 
 # Where a device is on this host, and what lies below a disk: its content is uploaded as one image.
 NOT_NEEDED_IN_DEVICES = ("alias", "address", "backingStore")
 
 DISK_KINDS = ("disk", "lun", "cdrom")
 BUSES = {"virtio": "virtio", "sata": "sata", "scsi": "scsi", "usb": "usb", "ide": "sata"}
+BUSES_BY_TARGET = {"vd": "virtio", "sd": "scsi", "ub": "usb", "xv": "xen", "fd": "fdc"}
 CACHES = ("none", "writethrough", "writeback")
 IO_MODES = ("native", "threads")
 ERROR_POLICIES = ("stop", "ignore", "report", "enospace")
@@ -42,16 +47,15 @@ class UploadedDisk(Record):
 
     volume: str
     """The data volume that gets it."""
-    path: str
-    """Empty for a disk that is no file or device of the host."""
-    image_format: str
+    source: tuple[str, ...]
+    """What qemu-img reads it by: its name, its format, and further options. Empty if it cannot."""
 
 
 class Devices:
     """The devices of one guest, with the networks and volumes that they use."""
 
-    def __init__(self, name: str, boot: list[str], notes: list[str]) -> None:
-        self.name, self.notes = name, notes
+    def __init__(self, name: str, boot: list[str], notes: list[str], sources: Mapping[str, tuple[str, ...]]) -> None:
+        self.name, self.notes, self._sources = name, notes, sources
         # Each kind once: the number goes to its first device.
         self._boot = {BOOT_DEVICES.get(device, device): number for number, device in enumerate(boot, 1)}
         self.networks: list[dict[str, Any]] = []
@@ -61,6 +65,8 @@ class Devices:
     def convert(self, devices: Element) -> dict[str, Any]:
         """Return KubeVirt's devices, and note what it has none for."""
         pop_all(devices, NOT_NEEDED)
+        _take_all(devices, "controller", _is_provided)
+        self._note_screen(devices)
         converted: dict[str, Any] = {
             # Otherwise KubeVirt adds a card on the network of its pods.
             "autoattachPodInterface": False,
@@ -71,14 +77,27 @@ class Devices:
         self.notes += describe_rest(devices, "")
         return {name: value for name, value in converted.items() if value != []}
 
+    def _note_screen(self, devices: Element) -> None:
+        """Take displays and video cards out: KubeVirt has one screen, behind the login to its cluster."""
+        for display in _take_all(devices, "graphics", lambda _display: True):
+            is_fixed = display.get("autoport") != "yes" and display.get("port", "-1") != "-1"
+            if is_fixed or display.get("passwd") or display.get("type") != "vnc":
+                self.notes.append(
+                    f"graphics {display.get('type')}: reached by virtctl vnc, without its port or password"
+                )
+        for card in _take_all(devices, "video", lambda _card: True):
+            model = find_attribute(card, "model", "type")
+            if model not in ("", "vga", "cirrus", "bochs"):
+                self.notes.append(f"video {model}: becomes KubeVirt's standard card")
+
     def _convert_disk(self, disk: Element) -> dict[str, Any]:
-        kind, target = disk.attrib.pop("device", "disk"), take(disk, "target")
-        device = target.get("dev", "")
+        defined = read_disk(disk)
+        kind, device = disk.attrib.pop("device", "disk"), pop(disk, "target", "dev")
         label = f"disk {device}"
-        bus = target.get("bus", "virtio")
-        if bus == "ide":
-            self.notes.append(f"{label}: on sata instead of ide")
-        options: dict[str, Any] = {"bus": BUSES.get(bus, "virtio")}
+        bus = pop(disk, "target", "bus") or BUSES_BY_TARGET.get(device[:2], "ide")
+        options: dict[str, Any] = {"bus": BUSES.get(bus, "sata" if kind == "cdrom" else "virtio")}
+        if options["bus"] != bus:
+            self.notes.append(f"{label}: on {options['bus']} instead of {bus}")
         if pop_flag(disk, "readonly") and kind != "cdrom":
             options["readonly"] = True
         converted: dict[str, Any] = {"name": to_label(device), kind: options, **self._pop_boot_order(disk, kind)}
@@ -93,31 +112,50 @@ class Devices:
             converted["serial"] = serial
         if pop_flag(disk, "shareable"):
             converted["shareable"] = True
-        self._add_volume(disk, converted["name"], label)
+        self._add_volume(disk, defined, converted["name"], label)
         self._note_rest(disk, label)
         return converted
 
-    def _add_volume(self, disk: Element, name: str, label: str) -> None:
-        volume = to_label(f"{self.name}-{name}")
+    def _add_volume(self, disk: Element, defined: Disk, name: str, label: str) -> None:
+        volume, image = to_label(f"{self.name}-{name}"), defined.image
         self.volumes.append({"name": name, "dataVolume": {"name": volume}})
-        image_format = pop(disk, "driver", "type") or "raw"
-        for attribute in ("name", "discard"):
+        source = (image.path, image.image_format) if is_simple(defined) else self._sources.get(defined.target, ())
+        self.uploads.append(UploadedDisk(volume=volume, source=source))
+        if not source:
+            layers = ["encryption"] * bool(image.encryption) + ["slice"] * bool(image.slice) + [*image.unknown]
+            through = f", as the guest sees it through its {' and '.join(layers)}" if layers else ""
+            self.notes.append(f"{label}: {image.label}: upload it yourself, to the data volume {volume}{through}")
+        elif image.slice:
+            self.notes.append(f"{label}: only its slice is uploaded")
+        if any(each.encryption for each in defined.images):
+            self.notes.append(
+                f"{label}: its encryption is left out: the data volume, and the copy before it, are plain"
+            )
+        for attribute in ("name", "type", "discard"):
             pop(disk, "driver", attribute)
         disk.attrib.pop("type", None)
-        source = take(disk, "source")
-        path = source.get("file") or source.get("dev") or ""
-        if not path:
-            where = " ".join(f"{attribute}={value}" for attribute, value in source.attrib.items())
-            self.notes.append(f"{label}: {where}: upload it yourself, to the data volume {volume}")
-        self.uploads.append(UploadedDisk(volume=volume, path=path, image_format=image_format))
+        # The way to its content ends with the upload.
+        pop_all(disk, ("auth", "encryption"))
+        rest = take(disk, "source")
+        pop_all(rest, ("auth", "encryption", "slices", "host", "config", "seclabel"))
+        rest.attrib.clear()
+        self.notes += describe_rest(rest, f"{label} source")
 
     def _convert_card(self, card: Element) -> dict[str, Any]:
         name = f"net{len(self.networks)}"
         kind = card.attrib.pop("type")
-        source = take(card, "source").get(kind, "")
-        network = to_label(source)
+        source, group = pop(card, "source", kind), pop(card, "source", "portgroup")
+        vlan = take(card, "vlan")
+        tags = [tag.get("id", "") for tag in vlan.findall("tag")]
+        # Cards that are apart here stay apart.
+        network = to_label("-".join(filter(None, (source, group, *(("vlan", *tags) if tags else ())))))
+        here = f"{kind} {source}{f', portgroup {group}' if group else ''}"
+        if tags:
+            here += f", {'a trunk of ' if vlan.get('trunk') == 'yes' or len(tags) > 1 else ''}VLAN {' '.join(tags)}"
         self.networks.append({"name": name, "multus": {"networkName": network}})
-        self.notes.append(f"interface {name}: needs the NetworkAttachmentDefinition {network} (here: {kind} {source})")
+        self.notes.append(f"interface {name}: needs the NetworkAttachmentDefinition {network} (here: {here})")
+        if card.find("model") is None:
+            self.notes.append(f"interface {name}: becomes virtio, where libvirt chooses rtl8139")
         converted: dict[str, Any] = {"name": name, "bridge": {}, **self._pop_boot_order(card, "interface")}
         address, model = pop(card, "mac", "address"), pop(card, "model", "type", CARDS)
         if address:
@@ -125,6 +163,7 @@ class Devices:
         if model:
             converted["model"] = model
         pop_all(card, ("target",))
+        pop(card, "source", "portid")
         self._note_rest(card, f"interface {name}")
         return converted
 
@@ -134,10 +173,17 @@ class Devices:
         tablet = take(devices, "input[@type='tablet']")
         if tablet.attrib:
             converted["inputs"] = [{"name": "tablet", "type": "tablet", "bus": tablet.get("bus", "usb")}]
-        if take(devices, "rng").attrib:
+        random = take(devices, "rng")
+        if random.attrib:
             converted["rng"] = {}
-        if take(devices, "tpm").attrib:
+            source = (random.findtext("backend") or "").strip() or find_attribute(random, "backend", "model")
+            if source not in ("/dev/random", "/dev/urandom", "random", "builtin"):
+                self.notes.append(f"rng {source}: becomes the node's /dev/urandom")
+        backend = take(take(devices, "tpm"), "backend")
+        if backend.attrib:
             converted["tpm"] = {"persistent": True}
+            if (backend.get("type"), backend.get("version", "2.0")) != ("emulator", "2.0"):
+                self.notes.append(f"tpm {backend.get('version', backend.get('type'))}: becomes an emulated TPM 2.0")
             self.notes.append("tpm: begins empty; have the recovery keys of encrypted disks at hand")
         if take(devices, "memballoon").get("model") == "none":
             converted["autoattachMemBalloon"] = False
@@ -167,8 +213,18 @@ def _take_all(devices: Element, tag: str, is_convertible: Callable[[Element], bo
     return found
 
 
+def is_simple(disk: Disk) -> bool:
+    """Tell whether qemu-img reads a disk as its guest does, by its path and format alone."""
+    return all(image.path and not (image.encryption or image.slice or image.unknown) for image in disk.images)
+
+
+def _is_provided(controller: Element) -> bool:
+    return controller.get("type") in CONTROLLERS or controller.get("model", "").startswith("virtio")
+
+
 def _has_medium(disk: Element) -> bool:
-    return disk.get("device", "disk") in DISK_KINDS and disk.find("source") is not None
+    defined = read_disk(disk)
+    return defined.device in DISK_KINDS and bool(defined.image.label or defined.image.servers)
 
 
 def _has_network(card: Element) -> bool:

@@ -3,16 +3,24 @@
 from __future__ import annotations
 
 from kvmha.record import Record
+from kvmha.tools.domain import find_attribute, parse_tree
 from kvmha.tools.kubevirt.devices import Devices, UploadedDisk
 from kvmha.tools.kubevirt.parts import describe_rest, pop, pop_all, pop_flag, take
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from collections.abc import Mapping
     from typing import Any
     from xml.etree.ElementTree import Element
 
 # What is read elsewhere, KubeVirt decides for every guest, or only libvirt on this host has to know.
-NOT_NEEDED = ("name", "metadata", "memory", "currentMemory", "on_poweroff", "on_reboot", "on_crash", "pm", "seclabel")
+NOT_NEEDED = (
+    "name", "metadata", "memory", "currentMemory", "pm", "seclabel", "on_poweroff[.='destroy']",
+    "on_reboot[.='restart']", "on_crash[.='destroy']", "on_crash[.='restart']",
+)  # fmt: skip
+
+KEYS_IN_TEMPLATE = ("secboot", ".ms.", "-ms-", "snakeoil", "-suse-", "-opensuse-")
+"""What the names of UEFI variables have in them that come with enrolled keys, in Debian, RHEL and SLES."""
 
 ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64", "s390x": "s390x"}
 
@@ -44,11 +52,14 @@ class ConvertedDomain(Record):
     """What the definition has, and KubeVirt has not or has in another way."""
 
 
-def convert(xml: str, *, name: str, memory_mib: int, vcpus: int) -> ConvertedDomain:
-    """Return what KubeVirt gets of a checked definition; ``name`` is the guest's name there."""
-    from xml.etree import ElementTree
+def convert(
+    xml: str, *, name: str, memory_mib: int, vcpus: int, sources: Mapping[str, tuple[str, ...]] | None = None
+) -> ConvertedDomain:
+    """Return what KubeVirt gets of a checked definition; ``name`` is the guest's name there.
 
-    root = ElementTree.fromstring(xml)
+    ``sources`` say by target how qemu-img reads the disks that are more than a path and a format.
+    """
+    root = parse_tree(xml)
     notes: list[str] = []
     _note_balloon(root, memory_mib, notes)
     pop_all(root, NOT_NEEDED)
@@ -63,8 +74,10 @@ def convert(xml: str, *, name: str, memory_mib: int, vcpus: int) -> ConvertedDom
     domain["machine"] = _convert_machine(root, architecture, notes)
     boot = [element.get("dev", "") for element in root.findall("os/boot")]
     domain["firmware"] = _convert_firmware(root, domain["features"], notes)
-    devices = Devices(name, boot, notes)
+    devices = Devices(name, boot, notes, sources or {})
     domain["devices"] = devices.convert(take(root, "devices"))
+    if "tpm" in domain["devices"] or "bootloader" in domain["firmware"]:
+        notes.append("its UEFI variables and TPM last only with KubeVirt's feature gate VMPersistentState")
     notes += describe_rest(root, "")
     spec = {
         "architecture": ARCHITECTURES.get(architecture, architecture),
@@ -212,11 +225,23 @@ def _convert_firmware(root: Element, features: dict[str, Any], notes: list[str])
     if system.attrib.pop("firmware", "") == "efi" or loader.get("type") == "pflash":
         switch = system.find("firmware/feature[@name='secure-boot']")
         is_secure = loader.get("secure") == "yes" or (switch is not None and switch.get("enabled") == "yes")
+        template = find_attribute(system, "nvram", "template")
+        has_keys = find_attribute(system, "firmware/feature[@name='enrolled-keys']", "enabled") or (
+            "no" if template and not any(mark in template for mark in KEYS_IN_TEMPLATE) else ""
+        )
+        # KubeVirt always enrols keys with Secure Boot. A firmware without any starts what is not signed.
+        if is_secure and has_keys == "no":
+            notes.append("firmware: Secure Boot is off there, as it has no enrolled keys here")
+        elif not is_secure and switch is None and not loader.text:
+            notes.append("firmware: Secure Boot is off there; here libvirt chooses the firmware")
+        is_secure = has_keys == "yes" or (is_secure and has_keys != "no")
         converted["bootloader"] = {"efi": {"secureBoot": is_secure, "persistent": True}}
         if is_secure:
             features["smm"] = {"enabled": True}
         notes.append("nvram: the firmware's settings are not taken along, and begin anew")
         pop_all(system, ("nvram", "firmware"))
+    elif loader.text:
+        notes.append(f"os loader {loader.text.strip()}: left out")
     pop_all(system, ("type", "boot"))
     notes += describe_rest(system, "os")
     return converted

@@ -19,20 +19,30 @@ VIRTUAL_MACHINE, MIGRATION_POLICY, UPLOAD = "virtual-machine.yaml", "migration-p
 LABEL = "kubevirt.io/vm"
 """By this label the policy finds its guest."""
 
-# qemu-img refuses the disk of a guest that runs, and leaves out what is empty.
+# qemu-img leaves out what is empty. Its locks do not show a guest that runs from a shared device on another node.
 UPLOAD_SCRIPT = """\
 #!/bin/sh
 # Copies the disks of {guest} to KubeVirt. Stop {guest} in the cluster first. Run this where its disks are, in a folder
 # with room for a copy of the largest. It needs qemu-img, python3, and virtctl with access to the Kubernetes cluster.
 set -eu
 
-# upload DISK FORMAT DATA-VOLUME
+if ! where=$(crm_resource --resource {guest} --locate --quiet 2>/dev/null); then
+    echo "{guest}: no cluster here knows it; make sure that it runs nowhere" >&2
+elif [ -n "$where" ]; then
+    echo "{guest}: runs on $where (pcs resource disable {guest})" >&2
+    exit 1
+fi
+umask 077
+
+# upload DISK FORMAT DATA-VOLUME [OPTION-OF-QEMU-IMG...]
 upload() {{
-    qemu-img convert -p -f "$2" -O qcow2 "$1" "$3.qcow2"
-    size=$(qemu-img info --output=json "$3.qcow2" |
+    disk=$1 format=$2 volume=$3
+    shift 3
+    qemu-img convert -p "$@" -f "$format" -O qcow2 "$disk" "$volume.qcow2"
+    size=$(qemu-img info -f qcow2 --output=json "$volume.qcow2" |
         python3 -c 'import json, sys; print(json.load(sys.stdin)["virtual-size"])')
-    virtctl image-upload dv "$3" --size="$size" --access-mode=ReadWriteMany --image-path="$3.qcow2"
-    rm "$3.qcow2"
+    virtctl image-upload dv "$volume" --size="$size" --access-mode=ReadWriteMany --image-path="$volume.qcow2"
+    rm "$volume.qcow2"
 }}
 
 {commands}
@@ -85,6 +95,8 @@ def make_migration_policy(name: str, memory_mib: int, limits: GuestLimits) -> di
 
 
 def format_upload(guest: str, disks: tuple[UploadedDisk, ...]) -> str:
-    """Return the script that uploads the disks which are files or devices of the host."""
-    commands = [shlex.join(("upload", disk.path, disk.image_format, disk.volume)) for disk in disks if disk.path]
+    """Return the script that uploads the disks which qemu-img can read."""
+    commands = [
+        shlex.join(("upload", *each.source[:2], each.volume, *each.source[2:])) for each in disks if each.source
+    ]
     return UPLOAD_SCRIPT.format(guest=guest, commands="\n".join(commands))

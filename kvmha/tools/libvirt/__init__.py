@@ -25,6 +25,7 @@ from kvmha.tools.libvirt.migration import (
 )
 from kvmha.tools.libvirt.node import NodeQueries
 from kvmha.tools.libvirt.node_files import CopyCancelled, CopyResult, Folder, NodeFiles
+from kvmha.tools.libvirt.start_objects import POOL_LIMIT, StartObjects
 from kvmha.tools.libvirt.states import BACKUP, REASONS, SHUTDOWN_MODES, STATES, guest_state, is_waiting_for_memory
 
 __all__ = [
@@ -56,9 +57,6 @@ __all__ = [
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any
-
-POOL_LIMIT = 30.0
-"""Seconds that a storage pool may take to start or to look for its volumes: it may be on another machine."""
 
 AGENT_PING_TIMEOUT = 5
 """Seconds in which a guest agent answers a ping, once it is in step with libvirt."""
@@ -101,7 +99,7 @@ class Size(Record):
     """The most that it may take, as virsh dominfo has it under "Max memory"."""
 
 
-class Libvirt(NodeQueries, NodeFiles, GuestMigration):
+class Libvirt(NodeQueries, NodeFiles, GuestMigration, StartObjects):
     """A hypervisor."""
 
     def domain(self, guest: GuestIdentity, limit: float = CALL_LIMIT) -> Domain | None:
@@ -186,6 +184,15 @@ class Libvirt(NodeQueries, NodeFiles, GuestMigration):
     def live_definition(self, guest: GuestIdentity) -> str | None:
         """Return the definition of a running guest with what is true of it at the moment; None if it is not there."""
         return self._on_domain(guest, lambda _libvirt, domain: str(domain.XMLDesc(0)))
+
+    def running_definitions(self) -> dict[str, str]:
+        """Return the definitions of all running guests as they are at the moment, by name."""
+
+        def query(libvirt: Any, connection: Any) -> dict[str, str]:
+            domains = connection.listAllDomains(libvirt.VIR_CONNECT_LIST_DOMAINS_ACTIVE)
+            return {domain.name(): str(domain.XMLDesc(0)) for domain in domains}
+
+        return self._call(query)
 
     def agent_error(self, guest: GuestIdentity) -> str:
         """Ping a guest agent that is connected; return what libvirt says of its silence, or nothing.

@@ -12,12 +12,12 @@ are missing or marked as broken, and libvirt says so.
 from __future__ import annotations
 
 from kvmha.record import Record
+from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.libvirt import Libvirt, LibvirtError
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any
-    from xml.etree.ElementTree import Element
 
     from kvmha.policy.guest import GuestIdentity
 
@@ -73,15 +73,16 @@ class GuestBackup(Libvirt):
 
     def running_disks(self, guest: GuestIdentity) -> tuple[RunningDisk, ...]:
         """Return the disks of a running guest, CD-ROMs and floppies left out; none if it does not run."""
-        from xml.etree import ElementTree
 
         def query(_libvirt: Any, domain: Any) -> tuple[RunningDisk, ...]:
-            disks = ElementTree.fromstring(domain.XMLDesc(0)).findall("devices/disk")
             return tuple(
-                RunningDisk(target=target, size=domain.blockInfo(target)[0], notes_writes=_notes_writes(disk))
-                for disk in disks
-                if disk.get("device", "disk") in ("disk", "lun")
-                for target in [_target(disk)]
+                # Only qcow2 has room for notes.
+                RunningDisk(
+                    target=target,
+                    size=domain.blockInfo(target)[0],
+                    notes_writes=disk.is_written and disk.image.image_format == "qcow2",
+                )
+                for target, disk in parse_hard_disks(domain.XMLDesc(0)).items()
             )
 
         return self._on_domain(guest, query) or ()
@@ -234,14 +235,3 @@ def _old_checkpoint_xml(name: str, targets: tuple[str, ...]) -> str:
     return (
         f"<domaincheckpoint><name>{name}</name><creationTime>1</creationTime><disks>{disks}</disks></domaincheckpoint>"
     )
-
-
-def _target(disk: Element) -> str:
-    target = disk.find("target")
-    return target.get("dev", "") if target is not None else ""
-
-
-def _notes_writes(disk: Element) -> bool:
-    """Tell whether the image of a disk has room for notes: only qcow2 does."""
-    is_written = disk.find("readonly") is None and disk.find("transient") is None
-    return is_written and disk.find("driver[@type='qcow2']") is not None

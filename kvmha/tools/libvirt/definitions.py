@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from kvmha.policy.guest import GuestIdentity
 from kvmha.record import Record
-from kvmha.tools.libvirt.connection import Connection, find_domain
+from kvmha.tools.libvirt.connection import find_domain
 from kvmha.tools.libvirt.migration import remove_mark, remove_note
+from kvmha.tools.libvirt.start_objects import StartObjects
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Iterable
     from typing import Any
 
 
@@ -24,9 +24,11 @@ class KeptDomain(Record):
     is_persistent: bool
     is_saved: bool
     """Libvirt keeps a managed save of its memory."""
+    snapshots: tuple[str, ...] = ()
+    """The names of the snapshots that libvirt knows of it."""
 
 
-class Definitions(Connection):
+class Definitions(StartObjects):
     """Domains and their definitions."""
 
     def domain_names(self) -> tuple[str, ...]:
@@ -34,15 +36,6 @@ class Definitions(Connection):
         return self._call(
             lambda _libvirt, connection: tuple(sorted(each.name() for each in connection.listAllDomains(0)))
         )
-
-    def missing_secrets(self, uuids: Iterable[str]) -> tuple[str, ...]:
-        """Return those of the secrets that libvirt does not have; their values are not read."""
-
-        def query(_libvirt: Any, connection: Any) -> tuple[str, ...]:
-            known = {secret.UUIDString() for secret in connection.listAllSecrets(0)}
-            return tuple(uuid for uuid in uuids if uuid not in known)
-
-        return self._call(query)
 
     def kept_domain(self, name: str) -> KeptDomain | None:
         """Return the domain of that name; None if there is none."""
@@ -60,6 +53,7 @@ class Definitions(Connection):
                 live_xml=str(domain.XMLDesc(0)) if domain.isActive() else "",
                 is_persistent=is_persistent,
                 is_saved=is_persistent and bool(domain.hasManagedSaveImage(0)),
+                snapshots=tuple(sorted(domain.snapshotListNames(0))),
             )
 
         return self._call(query)
@@ -69,11 +63,15 @@ class Definitions(Connection):
         self._on_domain(GuestIdentity(name=name), lambda _libvirt, domain: domain.setAutostart(0))
 
     def undefine(self, name: str) -> None:
-        """Have libvirt forget a persistent domain; a running guest runs on, and its NVRAM and TPM keep their state."""
+        """Have libvirt forget a persistent domain; a running guest runs on, and its NVRAM and TPM keep their state.
+
+        It forgets the domain's snapshots and checkpoints too; the images stay as they are.
+        """
 
         def act(libvirt: Any, domain: Any) -> None:
             # Before 8.9 libvirt has no flag for the TPM, and keeps its state.
             keep_tpm = getattr(libvirt, "VIR_DOMAIN_UNDEFINE_KEEP_TPM", 0)
-            domain.undefineFlags(libvirt.VIR_DOMAIN_UNDEFINE_KEEP_NVRAM | keep_tpm)
+            lists = libvirt.VIR_DOMAIN_UNDEFINE_SNAPSHOTS_METADATA | libvirt.VIR_DOMAIN_UNDEFINE_CHECKPOINTS_METADATA
+            domain.undefineFlags(libvirt.VIR_DOMAIN_UNDEFINE_KEEP_NVRAM | keep_tpm | lists)
 
         self._on_domain(GuestIdentity(name=name), act)

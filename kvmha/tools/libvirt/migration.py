@@ -198,16 +198,16 @@ class GuestMigration(Connection):
 
     def migration_blockers(self, guest: GuestIdentity) -> MigrationBlockers:
         """Return what prevents a migration of a running guest; nothing for one that does not run."""
-        from xml.etree import ElementTree
+        from kvmha.tools.domain.disks import parse_disks
 
         def query(libvirt: Any, connection: Any) -> MigrationBlockers:
             domain = find_domain(libvirt, connection, guest)
             if domain is None or not domain.isActive():
                 return MigrationBlockers()
-            targets = ElementTree.fromstring(domain.XMLDesc(0)).findall("devices/disk/target")
+            disks = parse_disks(domain.XMLDesc(0))
             job = job_name(domain.jobStats())
             kinds = {}
-            for name in [target.get("dev", "") for target in targets]:
+            for name in [disk.target for disk in disks if disk.target]:
                 block_job = domain.blockJobInfo(name, 0)
                 if block_job and not (job == BACKUP and block_job.get("type") == BACKUP_OF_DISK):
                     kinds[name] = block_job.get("type")

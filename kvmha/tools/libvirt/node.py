@@ -169,7 +169,9 @@ def _cpu_of(definition: str) -> tuple[str, str, str, str]:
     """Return architecture, machine type, kind of virtualisation and the processor's element of a definition."""
     from xml.etree import ElementTree
 
-    domain = ElementTree.fromstring(definition)
+    from kvmha.tools.domain import parse_tree
+
+    domain = parse_tree(definition)
     system, cpu = domain.find("os/type"), domain.find("cpu")
     if system is None:
         return "", "", "", ""

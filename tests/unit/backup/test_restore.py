@@ -11,6 +11,7 @@ from kvmha.backup.picture import DiskPicture
 from kvmha.backup.restore import choose_backup, restore_disk
 from kvmha.backup.store import Backup, store_picture
 from kvmha.errors import UserError
+from kvmha.tools.domain.disks import Disk, Image
 from kvmha.tools.qemu_nbd import ImageError
 from tests.backup_workplace import MIB
 
@@ -51,7 +52,9 @@ def test_a_disk_comes_from_an_export_and_goes_into_an_image(workplace):
     # The server tells that the rest is zeros.
     assert cost.bytes_read == 4 * MIB
     subprocess.run(["qemu-img", "create", "-q", "-f", "qcow2", target, str(workplace.size)], check=True)
-    restore_disk(workplace.host, workplace.restic, made, "vda", str(target), "qcow2")
+    restore_disk(
+        workplace.host, workplace.restic, made, "vda", Disk(image=Image(path=str(target), image_format="qcow2"))
+    )
     assert compare(workplace, target, "qcow2") == "Images are identical.\n"
     assert target.stat().st_size < 3 * MIB
 

@@ -17,6 +17,7 @@ from kvmha.cluster import merge
 from kvmha.host import CommandError
 from kvmha.policy.cluster_snapshot import GUEST, ClusterSnapshot, Node, Resource
 from kvmha.tools import cib, qemu_nbd, restic
+from kvmha.tools.qemu_block import BlockAccess
 from tests.backup_workplace import MIB
 
 
@@ -201,7 +202,7 @@ def test_nothing_is_written_unless_the_cluster_keeps_the_guest_stopped(workplace
 
 def test_a_disk_that_is_open_or_too_small_is_left_alone(workplace, restore, guest_disk):
     workplace.back_up()
-    with qemu_nbd.open_image(workplace.host, str(guest_disk.disk), "raw"):
+    with qemu_nbd.open_image(workplace.host, BlockAccess(options={"driver": "file", "filename": str(guest_disk.disk)})):
         code, said = restore("--confirm", "web1")
     assert (code, f"{guest_disk.disk} is in use on this node by qemu-nbd (pid " in said) == (2, True), said
     os.truncate(guest_disk.disk, MIB)

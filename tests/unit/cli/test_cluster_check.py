@@ -321,4 +321,4 @@ def test_facts_have_later_fields_only_for_who_asks_for_them(capsys):
         assert run("facts", *options, host=Node("n2")) == 0
         fields.append(set(json.loads(capsys.readouterr().out)["definitions"][0]))
     assert fields[0] == {"path", "name", "uuid", "memory_mib", "digest", "needs", "missing", "error"}
-    assert fields[1] - fields[0] == {"lock_s"}
+    assert fields[1] - fields[0] == {"lock_s", "claims", "is_judged"}

@@ -13,6 +13,8 @@ from kvmha.cli.main import main
 from kvmha.host import Host
 from tests.unit.guests.cluster_in_memory import XML, run
 
+NOTE = "graphics vnc: reached by virtctl vnc, without its port or password"
+
 
 @pytest.fixture
 def cluster(guest_cluster, monkeypatch):
@@ -30,6 +32,7 @@ def test_a_guest_is_written_and_the_rest_named(cluster, tmp_path, capsys):
     assert main(["export", "web1", "--kubevirt", str(folder)], cluster) == 0
     assert capsys.readouterr().out == (
         f"wrote {folder}/migration-policy.yaml\nwrote {folder}/upload.sh\nwrote {folder}/virtual-machine.yaml\n"
+        f"web1: {NOTE}\n"
         f"next: stop web1 in the cluster; sh {folder}/upload.sh; kubectl apply -f {folder}\n"
     )
     machine = yaml.safe_load((folder / "virtual-machine.yaml").read_text())
@@ -53,9 +56,17 @@ def test_the_disks_are_uploaded_one_by_one(cluster, tmp_path):
     subprocess.run([tmp_path / "out/upload.sh"], cwd=tmp_path, env={"PATH": path}, check=True, timeout=30)
     assert (tmp_path / "log").read_text().replace(f"{programs}/", "").splitlines() == [
         "qemu-img convert -p -f raw -O qcow2 /srv/web1.qcow2 web1-vda.qcow2",
-        "qemu-img info --output=json web1-vda.qcow2",
+        "qemu-img info -f qcow2 --output=json web1-vda.qcow2",
         "virtctl image-upload dv web1-vda --size=1073741824 --access-mode=ReadWriteMany --image-path=web1-vda.qcow2",
     ]
+
+
+def test_the_disk_of_a_guest_that_runs_on_any_node_is_not_uploaded(cluster, tmp_path):
+    assert main(["export", "web1", "--kubevirt", str(tmp_path / "out")], cluster) == 0
+    (tmp_path / "crm_resource").write_text("#!/bin/sh\necho n2\n")
+    (tmp_path / "crm_resource").chmod(0o755)
+    done = subprocess.run([tmp_path / "out/upload.sh"], env={"PATH": str(tmp_path)}, capture_output=True, check=False)
+    assert (done.returncode, done.stderr) == (1, b"web1: runs on n2 (pcs resource disable web1)\n")
 
 
 def test_a_definition_in_a_file_is_read_there(cluster, tmp_path, capsys):
@@ -63,7 +74,7 @@ def test_a_definition_in_a_file_is_read_there(cluster, tmp_path, capsys):
     capsys.readouterr()
     assert main(["export", "db1", "--kubevirt", str(tmp_path / "db1"), "--json"], cluster) == 0
     assert json.loads(capsys.readouterr().out) == {
-        "guest": "db1", "name": "db1", "folder": str(tmp_path / "db1"), "notes": [],
+        "guest": "db1", "name": "db1", "folder": str(tmp_path / "db1"), "notes": [NOTE],
         "files": ["migration-policy.yaml", "upload.sh", "virtual-machine.yaml"],
     }  # fmt: skip
 

@@ -93,7 +93,7 @@ def test_a_guest_that_does_not_start_is_told(cluster, capsys):
         (XML.encode("utf-16"), "UTF-16 text (save the file as UTF-8)"),
         (XML.replace("<name>", "<!-- \u00fc -->\n<name>").encode("cp1252"), "2: not UTF-8, as an old Windows encoding"),
         (XML.replace("'kvm'", "'xen'").encode(), "type of the domain: xen (expected kvm or qemu)"),
-        (XML.replace("web1<", "web 1<").encode(), '<name>: not valid as the name of a resource: "web 1" (expected '),
+        (XML.replace("web1<", "web/1<").encode(), '<name>: not valid: "web/1" (expected one line without /'),
         (XML.replace("web1<", "vip<").encode(), "the name vip is taken by a resource of ocf:kvmha:FloatingIP"),
         (XML.replace("web1<", "db1<").encode(), "the cluster has the guest db1, with a definition elsewhere"),
         (XML.replace("<memory unit='MiB'>1024</memory>", "").encode(), "<memory>: missing"),
@@ -150,14 +150,12 @@ def test_nothing_is_changed_without_quorum_or_before_a_fencing(cluster, capsys):
 
 
 def test_missing_files_and_room_need_override(cluster, capsys, monkeypatch):
-    monkeypatch.setattr(
-        other_nodes, "_query_node", lambda host, node, params, needs: OtherNode(node=node, missing=needs.files)
-    )
+    monkeypatch.setattr(other_nodes, "_query_node", lambda *_args: OtherNode(node="n2", missing=("/srv/web1.qcow2",)))
     monkeypatch.setattr(cluster_admission, "find_objections", lambda *_args, **_more: ("web1: no room",))
     del cluster.files["/srv/web1.qcow2"]
     assert run(cluster, "add", "/root/web1.xml") == 2
     errors = capsys.readouterr().err
-    assert "web1: n1 has no file /srv/web1.qcow2\nweb1: n2 has no /srv/web1.qcow2\n" in errors
+    assert "web1: n1 has no file /srv/web1.qcow2\nweb1: n2 has no file /srv/web1.qcow2\n" in errors
     assert "web1: no room\nnothing was changed (--override continues)" in errors
     assert run(cluster, "add", "/root/web1.xml", "--override") == 0
 

@@ -8,8 +8,9 @@ import pytest
 
 from kvmha.guests import definition, old_configurations
 from kvmha.host import CommandError
-from kvmha.tools import cib, crm_simulate, disk_sources
+from kvmha.tools import cib, crm_simulate
 from kvmha.tools.cib import guest_definitions as cib_definitions
+from kvmha.tools.domain import disk_sources
 from tests.unit.guests.cluster_in_memory import XML, KeptDomains, kept_domain, run, stored
 
 
@@ -185,7 +186,7 @@ def test_what_virsh_changed_is_taken(added, capsys, monkeypatch):
     domains = KeptDomains(kept_domain(XML.replace("1024", "2048")))
     monkeypatch.setattr(definition, "domains_at", lambda _host, _uri="": domains)
     assert run(added, "take", "web1", "--dry-run") == 0
-    difference = "    -  <memory unit='MiB'>1024</memory>\n    +  <memory unit='MiB'>2048</memory>\n"
+    difference = "    memory: 1024 MiB -> 2048 MiB\n"
     assert capsys.readouterr().out == difference
     assert (stored(added)["web1"].revision, domains.calls) == (1, [])
     assert run(added, "take", "web1") == 0

@@ -60,7 +60,7 @@ def cluster(guest_cluster, monkeypatch):
         if argv[:2] == ("qemu-img", "info"):
             image_format = "qcow2" if argv[-1].endswith(".qcow2") else "raw"
             return 0, json.dumps({"format": image_format, "virtual-size": host.sizes.get(argv[-1], GIB)})
-        if argv[:2] == ("qemu-img", "create"):
+        if argv[4:6] == ("qemu-img", "create"):
             host.files[argv[-2]] = b"new"
         elif argv[:2] == ("qemu-img", "convert"):
             host.files[argv[-1]] = host.files[argv[-2]]
@@ -100,7 +100,7 @@ def test_an_image_that_needs_no_seed_is_started_by_the_cluster(cluster, capsys):
     xml = stored(cluster)["web4"].xml
     assert f'<source file="{DISK}" />' in xml
     assert "cdrom" not in xml
-    assert ("qemu-img", "create", "-q", "-f", "qcow2", DISK, str(10 * GIB)) in cluster.ran
+    assert ("qemu-img", "create", "-q", "-f", "qcow2", DISK, str(10 * GIB)) in [argv[4:] for argv in cluster.ran]
 
 
 def test_the_seed_is_there_for_the_first_boot_only(cluster, capsys):
@@ -226,6 +226,6 @@ def test_a_missing_program_is_named_with_its_package(cluster, capsys, monkeypatc
 
 def test_a_new_file_that_other_nodes_do_not_see_is_removed_again(cluster, capsys, monkeypatch):
     monkeypatch.setattr(
-        other_nodes, "_query_node", lambda host, node, params, needs: OtherNode(node=node, missing=needs.files)
+        other_nodes, "_query_node", lambda host, node, params, xml: OtherNode(node=node, missing=(DISK,))
     )
-    refused(cluster, capsys, FROM_IMAGE, f"web4: n2 has no {DISK}")
+    refused(cluster, capsys, FROM_IMAGE, f"web4: n2 has no file {DISK}")

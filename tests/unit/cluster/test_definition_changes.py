@@ -130,7 +130,8 @@ def test_a_definition_whose_files_or_secrets_a_node_lacks_need_override(made, ca
     disk = "<devices><disk type='file'><source file='/srv/web2.qcow2'/><target dev='vda'/></disk>"
     made.describe("config: /etc/web2.xml", "definition: guests/web2.xml")
     made.files["/root/guests/web2.xml"] = XML.replace("web1", "web2").replace("<devices>", disk).encode()
-    said = "web2: n1 has no file /srv/web2.qcow2\nweb2: n2 has no secret 6f1c\n--override applies it anyway"
+    secret = "web2: n2 has no secret 6f1c (virsh secret-define and secret-set-value there)"
+    said = f"web2: n1 has no file /srv/web2.qcow2\n{secret}\n--override applies it anyway"
     assert made.kvmha("apply", "--allow-restart") == 2
     assert f"{said}; nothing was changed" in capsys.readouterr().err
     assert made.kvmha("apply", "--allow-restart", "--dry-run") == 1
@@ -146,7 +147,7 @@ def test_a_storage_that_hangs_is_named_and_not_waited_for(made, capsys, monkeypa
     made.files[FILE] = XML.replace("<devices>", disk).encode()
     made.files["/srv/web1.qcow2"] = HANGS
     assert made.kvmha("apply") == 2
-    assert "web1: n1: storage did not answer within 5.0 s\n--override applies it anyway" in capsys.readouterr().err
+    assert "web1: n1 has no answer from its storage within 5 s\n--override applies it" in capsys.readouterr().err
     assert made.changes == 0
 
 

@@ -77,13 +77,14 @@ def test_the_first_guest_is_added(guests):
 def test_a_change_that_the_description_could_not_be_read_with_is_left_out():
     shared = "guests:\n  - {name: web1, priority: &p 5}\n  - {name: web2, priority: *p, apart_from: [web1]}\n"
     root = cib.parse_tree("<cib><configuration/></cib>")
-    stored_description.set_guest_fields(root, "web1", {"priority": "7"}, {})
+    assert "no cluster.yaml was applied" in stored_description.set_guest_fields(root, "web1", {"priority": "7"}, {})
     assert stored_description.read_text(cib.parse(cib.format_tree(root))) is None
     stored_description.write(root, NODES + shared)
-    stored_description.set_guest_fields(root, "web2", {"priority": "7"}, {})
-    stored_description.set_guest_fields(root, "web1", {"apart_from": "[web9]"}, {})
-    stored_description.remove_guest(root, "web1")
+    assert "no such guest: web9" in stored_description.set_guest_fields(root, "web1", {"apart_from": "[web9]"}, {})
     assert stored_description.read_text(cib.parse(cib.format_tree(root))) == NODES + shared
+    stored_description.remove_guest(root, "web1")
+    left = "guests:\n  - {name: web2, priority: 5, apart_from: []}\n"
+    assert stored_description.read_text(cib.parse(cib.format_tree(root))) == NODES + left
 
 
 @pytest.mark.parametrize(

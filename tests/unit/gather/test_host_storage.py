@@ -154,7 +154,7 @@ def test_a_definition_on_lost_storage_holds_up_nothing_else():
 @pytest.mark.parametrize(
     ("kind", "source", "said"),
     [
-        pytest.param("network", "protocol='rbd' name='vm/web1'", "network disk rbd vm/web1: this check", id="rbd"),
+        pytest.param("network", "protocol='rbd' name='vm/web1'", "network disk rbd/vm/web1: this check", id="rbd"),
         pytest.param("file", "file='/var/lib/none.img'", "/var/lib/none.img: No such file", id="missing"),
     ],
 )

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import struct
 
 import pytest
 
@@ -20,6 +21,7 @@ from kvmha.tools import (
     drbd_conf,
     guest_definitions,
     ip_address,
+    qemu_img,
     sbd,
     stonith_admin,
     systemctl,
@@ -168,14 +170,9 @@ def test_what_a_start_lacks_is_told(there, missing):
     assert found.missing == missing
 
 
-def qcow2(backing: bytes = b"") -> bytes:
-    return (
-        b"QFI\xfb\0\0\0\3"
-        + (104 if backing else 0).to_bytes(8, "big")
-        + len(backing).to_bytes(4, "big")
-        + bytes(84)
-        + backing
-    )
+def qcow2(backing: bytes = b"", backing_format: bytes = b"qcow2") -> bytes:
+    extension = struct.pack(">II8s8x", qemu_img.BACKING_FORMAT, len(backing_format), backing_format)
+    return struct.pack(">4sIQI80xI", b"QFI\xfb", 3, 128 if backing else 0, len(backing), 104) + extension + backing
 
 
 @pytest.mark.parametrize(
@@ -184,6 +181,7 @@ def qcow2(backing: bytes = b"") -> bytes:
         ({"/srv/web1.qcow2": qcow2()}, {}, ()),
         ({"/srv/web1.qcow2": qcow2(b"base.img")}, {}, ("/srv/base.img",)),
         ({"/srv/web1.qcow2": qcow2(b"base.img"), "/srv/base.img": qcow2(b"/gone")}, {}, ("/gone",)),
+        ({"/srv/web1.qcow2": qcow2(b"raw", b"raw"), "/srv/raw": qcow2(b"/gone")}, {}, ()),
         ({"/srv/web1.qcow2": qcow2(b"web1.qcow2")}, {}, ()),
         ({"/srv/web1.qcow2": qcow2(b"nbd://n3/base")}, {}, ()),
         ({"/srv/web1.qcow2": qcow2(b"b\xff")}, {}, ("/srv/b\N{REPLACEMENT CHARACTER}",)),
@@ -193,8 +191,8 @@ def qcow2(backing: bytes = b"") -> bytes:
         ({}, {"backingfile": "/base.img"}, ("/base.img",)),
         ({"/srv/web1.qcow2": qcow2()}, {"snapshot": "/saved", "copyindirs": "/a /b"}, ("/saved", "/a", "/b")),
     ],
-    ids=["alone", "base", "base-of-base", "ring", "protocol", "no-utf-8", "refused", "no-image", "made-at-start",
-         "nothing-to-make-it-from", "folders"],
+    ids=["alone", "base", "base-of-base", "guests-own-header", "ring", "protocol", "no-utf-8", "refused", "no-image",
+         "made-at-start", "nothing-to-make-it-from", "folders"],
 )  # fmt: skip
 def test_what_an_image_stands_on_and_what_the_resource_names_is_looked_for(images, params, missing):
     host = FakeHost()

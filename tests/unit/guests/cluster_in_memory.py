@@ -8,6 +8,7 @@ from kvmha.policy.guest import GuestIdentity
 from kvmha.tools import cib, crm_mon
 from kvmha.tools.cib import guest_definitions
 from kvmha.tools.libvirt.definitions import KeptDomain
+from kvmha.tools.libvirt.start_objects import Verdict
 from tests.fakes import FakeHost
 
 UUID = "3f1f9a52-0c1b-4b6f-9d3e-5f7c2f6b1a01"
@@ -138,6 +139,12 @@ class KeptDomains:
 
     def kept_domain(self, name):
         return self.domains.get(name)
+
+    def judge_definition(self, xml):
+        return Verdict()
+
+    def find_missing(self, needs, *, starts_resources):
+        return ()
 
     def domain_names(self):
         return tuple(self.domains)

@@ -61,3 +61,54 @@ def test_a_guest_that_is_being_made_is_not_called_unfinished():
     assert first_boot.read_notes(host) == {"web4": "kvmha guest create web4 --overwrite 'disk=/srv/my disk'"}
     host.lock = lambda path, *, timeout: None
     assert first_boot.read_notes(host) == {}
+
+
+def write_file(content):
+    host = FakeHost()
+    host.files["/root/file"] = content if isinstance(content, bytes) else content.encode()
+    return host, "/root/file"
+
+
+ARCHIVE = """\
+Content-Type: multipart/mixed; boundary="x"
+MIME-Version: 1.0
+
+--x
+Content-Type: text/cloud-config
+
+hostname: grün
+--x--
+"""
+
+MERGES = "#cloud-config\na0: &a0 {x: 1}\n" + "".join(f"a{n + 1}: &a{n + 1} {{<<: [*a{n}, *a{n}]}}\n" for n in range(40))
+
+
+@pytest.mark.parametrize("text", ["\n#cloud-config\na: 1\n", "#Cloud-Config\npassword: Grün\n", MERGES, ARCHIVE])
+def test_what_cloud_init_reads_reaches_it_as_it_was_written(text):
+    combined = first_boot.combine_user_data(first_boot.read_user_data(*write_file(text)))
+    first = next(part for part in email.message_from_bytes(combined.encode()).walk() if not part.is_multipart())
+    assert first.get_payload(decode=True).decode() == ("hostname: grün" if text == ARCHIVE else text)
+
+
+@pytest.mark.parametrize(
+    ("content", "message"),
+    [
+        ("#cloud-config\npassword: Grün\n".encode("latin-1"), "/root/file:2: not UTF-8"),
+        ("#cloud-config\nusers:\n- expiredate: 2027-02-30\n", "/root/file:3: 2027-02-30: day is out of range"),
+    ],
+)
+def test_what_would_reach_it_as_something_else_is_refused(content, message):
+    with pytest.raises(UserError, match=message):
+        first_boot.read_user_data(*write_file(content))
+
+
+@pytest.mark.parametrize(
+    ("written", "given"),
+    [
+        ("# mine\nversion: 2\nethernets: {a: {dhcp4: off, mtu: 01500}}\n", None),
+        ('version: "2"\nmacaddress: 52:54:00:12:34:56\n', 'version: 2\nmacaddress: "52:54:00:12:34:56"\n'),
+        ("network:\n  version: 2  # two\n  a: off\n", "  version: 2  # two\n  a: off\n"),
+    ],
+)
+def test_a_network_configuration_keeps_its_words(written, given):
+    assert first_boot.read_network_config(*write_file(written)) == (given or written)

@@ -13,7 +13,7 @@ from kvmha.guests import new_disk, new_guest
 from kvmha.tools import qemu_img
 from kvmha.tools.crm_mon import ClusterStatus, ResourceStatus
 from tests.fakes import FakeHost
-from tests.unit.guests.cluster_in_memory import XML
+from tests.unit.guests.cluster_in_memory import CLUSTER, XML
 
 IMAGE, DEVICE = "/img/debian.qcow2", "/dev/drbd7"
 
@@ -24,8 +24,8 @@ def host():
     host = FakeHost()
     host.files |= {IMAGE: b"QFI\xfb", DEVICE: bytes(4096)}
     host.devices[DEVICE] = (147, 7)
-    host.commands[qemu_img.info_argv(IMAGE)] = json.dumps({"format": "qcow2", "virtual-size": 2 << 30})
-    host.commands[qemu_img.info_argv(DEVICE)] = json.dumps({"format": "raw", "virtual-size": 8 << 30})
+    host.commands[qemu_img.probe_argv(IMAGE)] = json.dumps({"format": "qcow2", "virtual-size": 2 << 30})
+    host.commands[qemu_img.info_argv(DEVICE, "raw")] = json.dumps({"format": "raw", "virtual-size": 8 << 30})
     return host
 
 
@@ -43,7 +43,7 @@ def find(host, described, *fields, primary="n1", is_overwritten=False):
         name=drbd_primary_id("web4"), agent="ocf:kvmha:DRBDPrimary", nodes=(primary,), role="Started", is_failed=False
     )
     status = ClusterStatus(is_quorate=True, nodes=(), resources=(resource,))
-    return new_disk.find_disk(host, new, described, status, {}, is_overwritten=is_overwritten)
+    return new_disk.find_disk(host, new, described, status, CLUSTER, is_overwritten=is_overwritten)
 
 
 def test_a_drbd_resource_is_found_by_its_name(host, described):
@@ -90,13 +90,12 @@ def test_a_disk_of_another_guest_is_never_overwritten(host, described):
     assert find(host, described.replace(guests=(owner.replace(name="web4"),)), "disk=web4").path == DEVICE
 
 
-def test_a_file_of_a_guest_with_a_definition_in_a_file_is_never_overwritten(host, described):
-    host.files |= {"/srv/web1.qcow2": b"QFI\xfb", "/etc/web1.xml": XML.encode(), "/etc/bad.xml": b"<domain"}
-    owners = tuple(
-        described.guests[0].replace(name=name, config=f"/etc/{name}.xml", disks=()) for name in ("bad", "gone", "web1")
-    )
-    with pytest.raises(UserError, match=r"web4: disk: /srv/web1\.qcow2 is a disk of web1"):
-        find(host, described.replace(guests=owners), "disk=/srv/web1.qcow2", is_overwritten=True)
+@pytest.mark.parametrize("path", ["/srv/web1.qcow2", "/srv/link"])
+def test_a_file_of_a_guest_with_a_definition_in_a_file_is_never_overwritten(host, described, path):
+    host.files |= {"/srv/web1.qcow2": b"QFI\xfb", "/srv/link": b"", "/etc/db1.xml": XML.encode()}
+    host.links["/srv/link"] = "/srv/web1.qcow2"
+    with pytest.raises(UserError, match=f"web4: disk: {path} is a disk of db1"):
+        find(host, described, f"disk={path}", is_overwritten=True)
 
 
 def test_a_device_in_use_is_refused_in_any_case(host, described):
@@ -107,7 +106,7 @@ def test_a_device_in_use_is_refused_in_any_case(host, described):
 
 def test_a_compressed_image_is_no_image(host, described):
     host.files[IMAGE] = b"\xfd7zXZ" + bytes(600)
-    host.commands[qemu_img.info_argv(IMAGE)] = json.dumps({"format": "raw", "virtual-size": 605})
+    host.commands[qemu_img.probe_argv(IMAGE)] = json.dumps({"format": "raw", "virtual-size": 605})
     with pytest.raises(UserError, match="is not a disk image"):
         find(host, described, "disk=web4")
 
@@ -116,7 +115,7 @@ def test_a_compressed_image_is_no_image(host, described):
 def test_a_device_gets_zeros_where_the_image_has_none_unless_it_has_them(host, described, differs, options):
     disk = find(host, described, "disk=web4")
     host.commands["cmp", "--silent", "--bytes=2147483648", "/dev/zero", DEVICE] = (differs, "", "")
-    argv = ("qemu-img", "convert", "-n", *options, "-t", "writeback", "-O", "raw", IMAGE, DEVICE)
+    argv = ("qemu-img", "convert", "-n", *options, "-t", "writeback", "-f", "qcow2", "-O", "raw", IMAGE, DEVICE)
     host.commands[argv] = ""
     new_disk.fill(host, disk, IMAGE)
     assert host.ran[-1] == argv

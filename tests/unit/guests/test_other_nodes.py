@@ -8,6 +8,7 @@ from kvmha.guests import definition, other_nodes
 from kvmha.guests.other_nodes import OtherNode
 from kvmha.policy.guest import GuestIdentity, GuestState
 from kvmha.tools.libvirt import Domain, Folder, LibvirtUnreachable, PersistentDomain
+from kvmha.tools.libvirt.start_objects import Verdict
 from tests.fakes import FakeHost
 from tests.unit.guests.cluster_in_memory import XML
 
@@ -29,7 +30,7 @@ class OtherLibvirt:
 
     def __init__(self, modules=("guest_definitions.py",), images=("web1.qcow2",)):
         self.folders = {other_nodes.DEFINITIONS_MODULE[0]: modules, "/srv": images}
-        self.is_silent = False
+        self.is_silent, self.lacks_machine = False, ""
 
     def read_folder(self, path):
         if self.is_silent:
@@ -43,8 +44,14 @@ class OtherLibvirt:
     def links(self):
         return ("br0", "lo")
 
-    def missing_secrets(self, uuids):
-        return tuple(uuids)
+    def find_missing(self, needs, *, starts_resources):
+        return tuple(f"secret {secret.label}" for secret in needs.secrets)
+
+    def missing_machine_type(self, _xml):
+        return self.lacks_machine
+
+    def judge_definition(self, _xml):
+        return Verdict()
 
 
 @pytest.fixture
@@ -52,17 +59,22 @@ def query(monkeypatch):
     def ask(there):
         monkeypatch.setattr(other_nodes.libvirt, "import_binding", lambda: None)
         monkeypatch.setattr(other_nodes.libvirt, "Libvirt", lambda *_args: there)
-        monkeypatch.setattr(definition, "domains_at", lambda *_args: there)
-        (node,) = other_nodes.query(FakeHost(), ["n2"], {"domain": "web1"}, other_nodes.find_needs(NEW))
+        (node,) = other_nodes.query(FakeHost(), ["n2"], {"domain": "web1"}, NEW.xml)
         return node
 
     return ask
 
 
 def test_files_bridges_and_secrets_are_looked_for(query):
-    secret = "secret 6f1c (virsh secret-define and secret-set-value there)"
+    secret = "secret 6f1c"
     assert query(OtherLibvirt()) == OtherNode(node="n2", missing=("bridge br7", secret))
-    assert query(OtherLibvirt(images=())).missing == ("file /srv/web1.qcow2", "bridge br7", secret)
+    assert query(OtherLibvirt(images=())).missing == ("/srv/web1.qcow2", "bridge br7", secret)
+
+
+def test_a_node_with_an_older_qemu_lacks_the_machine_type(query):
+    there = OtherLibvirt()
+    there.lacks_machine = "pc-q35-7.2"
+    assert query(there).missing[-1] == "machine type pc-q35-7.2"
 
 
 def test_an_older_kvmha_is_known_by_its_modules(query):

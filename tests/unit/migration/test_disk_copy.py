@@ -35,7 +35,7 @@ class Cluster(MigrationWorld):
         self.there.host.files["/etc/web1.xml"] = XML.encode()
         self.there.sender = self.host
         self.host.commands[stat.argv(PATH)] = "19 8 512 600 64055 108\n"
-        self.host.commands[qemu_img.info_argv(PATH)] = '{"format": "raw"}'
+        self.host.commands[qemu_img.info_argv(PATH, "raw")] = '{"format": "raw"}'
         monkeypatch.setattr(self.host, "wall_clock", lambda: 1_800_000_000.0 + self.host.now())
         self.said = []
         self.obeys = True
@@ -200,7 +200,7 @@ def test_a_target_that_cannot_be_asked_is_an_error(cluster):
 
 
 def test_what_an_image_stands_on_is_seen(cluster):
-    cluster.host.commands[qemu_img.info_argv(PATH)] = json.dumps({"backing-filename": "/disks/base.img"})
+    cluster.host.commands[qemu_img.info_argv(PATH, "raw")] = json.dumps({"backing-filename": "/disks/base.img"})
     found = disks.gather_copy_view(cluster.context, cluster.context.guest("web1"), "n2")
     assert found.files[0].backing == "/disks/base.img"
     assert found.files[0].owner == (0o600, 64055, 108)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from kvmha.policy.guest_claims import ADDRESS, ON_NODE, READS, SHARES, WRITES, Claim
 from kvmha.policy.node_facts import REFUSED, GuestDefinition, SecretFile, SystemdUnit
 from tests.unit.cluster.lint.breaks_fencing import location, prop
 from tests.unit.cluster.lint.breaks_ring import cib, fields
@@ -69,6 +70,16 @@ def definitions(**first):
     second = GuestDefinition(path="/etc/kvmha/guests/web2.xml", name="web2", memory_mib=2048, digest="web2-digest",
                         uuid="00000000-0000-0000-0000-000000000002")  # fmt: skip
     return fields(definitions=(GuestDefinition(**{**known, **first}), second))
+
+
+def claims(*uses):
+    """Have web1 and web2 use one thing in these ways, as n2 sees it."""
+    return fields(
+        definitions=tuple(
+            GuestDefinition(path=f"/etc/kvmha/guests/web{number}.xml", claims=(Claim(use=use, label="x", keys=("x",)),))
+            for number, use in enumerate(uses, 1)
+        )
+    )
 
 
 def units(*more, without=()):
@@ -287,6 +298,10 @@ BREAKS = {
         (),
     ),
     "same-uuid": ("three", definitions(uuid="00000000-0000-0000-0000-000000000002"), definitions(), ()),
+    "same-disk": ("three", claims(WRITES, SHARES), claims(SHARES, SHARES), ()),
+    "read-disk": ("three", claims(WRITES, READS), claims(READS, READS), ()),
+    "same-mac": ("three", claims(ADDRESS, ADDRESS), claims(ADDRESS), ()),
+    "same-port-or-device": ("three", claims(ON_NODE, ON_NODE), claims(ON_NODE), ()),
     "definition": ("three", definitions(digest="another"), definitions(), ()),
     "start-files": ("three", definitions(missing=("/srv/iso/web1.iso",)), definitions(), ()),
     "autostart": ("three", fields(autostarted=("web1",)), fields(autostarted=("router",)), ()),

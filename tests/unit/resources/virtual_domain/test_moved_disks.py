@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 from functools import partial
 
 import pytest
@@ -145,9 +146,11 @@ def test_a_disk_is_followed_while_another_parameter_is_wrong(host, started, conf
 
 
 @pytest.mark.parametrize("disks", [(disk(), DATA, disk(COPY, "vdb")), (disk(),)], ids=["attached", "detached"])
-def test_a_disk_that_comes_or_goes_changes_nothing(host, started, configuration, run, disks):
+def test_a_disk_that_comes_or_goes_is_reported_and_changes_nothing(host, started, configuration, run, disks, capfd):
     run(*disks)
-    assert monitor(host) == codes.SUCCESS
+    for _ in range(2):
+        assert monitor(host) == codes.DEGRADED
+        assert re.search(r"a restart would (de|at)tach it.*\(kvmha guest take web1 keeps what runs\)", reason(capfd))
     assert configuration.patches == 0
 
 

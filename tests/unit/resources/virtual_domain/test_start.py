@@ -218,7 +218,7 @@ def test_a_copy_that_was_arriving_and_goes_again_is_not_a_start_that_succeeded(h
 def test_a_disk_in_a_pool_that_start_resources_starts_is_looked_for_afterwards(host, libvirt, monkeypatch):
     order = []
     monkeypatch.setattr(
-        "kvmha.resources.virtual_domain.pools_and_networks.start_resources", lambda *_: order.append("pools")
+        "kvmha.resources.virtual_domain.pools_and_networks.prepare_resources", lambda *_: order.append("pools")
     )
     monkeypatch.setattr("kvmha.resources.virtual_domain.start_checks.check_start", lambda *_: order.append("disks"))
     assert call(host, "start", start_resources="true") == codes.SUCCESS

@@ -15,7 +15,7 @@ from kvmha.resources.virtual_domain import VirtualDomain, start_checks
 from kvmha.resources.virtual_domain.definition import Definition
 from kvmha.resources.virtual_domain.peer_check import FRESH_S, query_cluster, query_peers
 from kvmha.tools import crm_mon, drbd, promotion_constraints
-from kvmha.tools.domain_xml import parse_identity
+from kvmha.tools.domain import parse_identity
 from kvmha.tools.qemu_memory import CLAIMS
 from tests.fakes import HANGS, REFUSES, UNREACHABLE, FakeHost, FakeLibvirt, qemu_cmdline
 

@@ -156,7 +156,8 @@ def test_qemus_own_cause_is_found_in_libvirts_message(message, cause):
 def run_with(host, libvirt, disk, *arguments):
     guest = libvirt.run_guest()
     path = f"{qemu_process.STATUS_FOLDER}/web1.xml"
-    inner = f"<devices><disk device='disk'>{disk}<target dev='vda'/></disk></devices>"
+    kind = "block" if " dev=" in disk else "network" if " protocol=" in disk else "file"
+    inner = f"<devices><disk type='{kind}' device='disk'>{disk}<target dev='vda'/></disk></devices>"
     head = host.read(path).partition("<domstatus ")[2].partition(">")[0]
     host.write(path, f"<domstatus {head}>{definition(more=inner)}</domstatus>")
     host.write(CONFIG, definition(more=inner))

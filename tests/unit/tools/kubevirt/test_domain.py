@@ -151,12 +151,71 @@ def test_a_windows_guest_keeps_firmware_and_hyperv():
         "machine pc-i440fx-7.2: becomes q35, in which network cards may get other names",
         "nvram: the firmware's settings are not taken along, and begin anew",
         "disk hda: on sata instead of ide",
-        "disk hda: protocol=rbd name=pool/img: upload it yourself, to the data volume win-1-hda",
-        "interface net0: needs the NetworkAttachmentDefinition default-net (here: network Default_Net)",
-        "interface net0 vlan (tag): left out",
+        "disk hda: rbd/pool/img: upload it yourself, to the data volume win-1-hda",
+        "interface net0: needs the NetworkAttachmentDefinition default-net-vlan-4 (here: network Default_Net, VLAN 4)",
         "tpm: begins empty; have the recovery keys of encrypted disks at hand",
+        "its UEFI variables and TPM last only with KubeVirt's feature gate VMPersistentState",
         "commandline (arg): left out",
     )
+
+
+def with_devices(devices, system="<os/>"):
+    return convert(f"<domain><name>a</name>{system}<devices>{devices}</devices></domain>")
+
+
+def disk(inner="", source="", target="dev='vda' bus='virtio'"):
+    return f"<disk><source file='/a'>{source}</source><target {target}/>{inner}</disk>"
+
+
+LUKS = "<encryption format='luks'><secret type='passphrase' uuid='6f1c'/></encryption>"
+
+
+@pytest.mark.parametrize(
+    ("device", "note"),
+    [
+        (disk(source=LUKS), "disk vda: its encryption is left out"),
+        (disk(LUKS), "upload it yourself, to the data volume web1-vda, as the guest sees it through its encryption"),
+        (disk(source="<slices><slice type='storage' offset='512' size='512'/></slices>"), "through its slice"),
+        (disk(source="<reservations managed='yes'/>"), "disk vda source reservations managed=yes: left out"),
+        (disk(target="dev='sda' bus='sd'"), "disk sda: on virtio instead of sd"),
+        (disk(target="dev='hda'"), "disk hda: on sata instead of ide"),
+        (disk(target="dev='sda' bus='usb' removable='on'"), "disk sda target removable=on: left out"),
+        ("<tpm model='tpm-tis'><backend type='passthrough'/></tpm>", "tpm passthrough: becomes an emulated TPM 2.0"),
+        ("<serial type='dev'><source path='/dev/ttyS0'/></serial>", "serial type=dev (source): left out"),
+        ("<redirdev bus='usb' type='tcp'/>", "redirdev bus=usb type=tcp: left out"),
+        ("<controller type='scsi' model='lsilogic'/>", "controller type=scsi model=lsilogic: left out"),
+        ("<graphics type='vnc' port='5901' autoport='no'/>", "graphics vnc: reached by virtctl vnc, without its port"),
+        ("<interface type='bridge'><source bridge='br0'/></interface>", "interface net0: becomes virtio"),
+    ],
+)
+def test_what_is_left_out_or_changed_inside_a_device_is_named(device, note):
+    assert note in "\n".join(with_devices(device).notes)
+
+
+def test_an_encrypted_disk_is_never_uploaded_as_it_lies():
+    assert [each.source for each in with_devices(disk(source=LUKS)).disks] == [()]
+
+
+def test_cards_that_are_apart_stay_apart():
+    cards = [f"<source bridge='ovs0'/><vlan><tag id='{tag}'/></vlan>" for tag in (10, 20)]
+    cards = [f"<interface type='bridge'>{inner}</interface>" for inner in cards]
+    cards += [f"<interface type='network'><source network='trunk' portgroup='{name}'/></interface>" for name in "ab"]
+    names = [network["multus"]["networkName"] for network in with_devices("".join(cards)).spec["networks"]]
+    assert names == ["ovs0-vlan-10", "ovs0-vlan-20", "trunk-a", "trunk-b"]
+
+
+@pytest.mark.parametrize(
+    ("inner", "is_secure"),
+    [
+        ("<loader secure='yes'/><firmware><feature enabled='no' name='enrolled-keys'/></firmware>", False),
+        ("<firmware><feature enabled='yes' name='enrolled-keys'/></firmware>", True),
+        ("<loader secure='yes'>/a</loader><nvram template='/usr/share/OVMF/OVMF_VARS_4M.fd'/>", False),
+        ("<loader secure='yes'>/a</loader><nvram template='/usr/share/OVMF/OVMF_VARS_4M.ms.fd'/>", True),
+    ],
+)  # fmt: skip
+def test_secure_boot_is_on_only_with_enrolled_keys(inner, is_secure):
+    firmware = with_devices("", f"<os firmware='efi'>{inner}</os>").spec["domain"]["firmware"]
+    assert firmware["bootloader"]["efi"]["secureBoot"] is is_secure
 
 
 def test_the_policy_has_the_limits_and_finds_the_guest():

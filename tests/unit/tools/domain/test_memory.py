@@ -1,16 +1,17 @@
-"""What a definition asks of the node that it is started on."""
+"""The memory that a definition asks of its node."""
 
 from __future__ import annotations
 
 import pytest
 
-from kvmha.tools.domain_xml import DiskNeed, DomainXmlError, Needs, parse_needs
+from kvmha.tools.domain import DomainXmlError
+from kvmha.tools.domain.memory import parse_memory, parse_vcpus
 
 MIB, GIB = 1024, 1024 * 1024
 
 
 def needs(text):
-    return parse_needs(f"<domain type='kvm'><name>web1</name>{text}</domain>")
+    return parse_memory(f"<domain type='kvm'><name>web1</name>{text}</domain>")
 
 
 @pytest.mark.parametrize(
@@ -31,7 +32,7 @@ def needs(text):
     ],
 )
 def test_the_memory_is_read_in_every_unit(text, kib):
-    assert needs(text) == Needs(memory_kib=kib)
+    assert needs(text).ordinary_kib == kib
 
 
 BALLOON = "<memory unit='GiB'>8</memory><currentMemory unit='GiB'>2</currentMemory>"
@@ -47,7 +48,7 @@ BALLOON = "<memory unit='GiB'>8</memory><currentMemory unit='GiB'>2</currentMemo
     ],
 )
 def test_memory_that_is_there_from_the_first_moment_counts_in_full(pinned):
-    assert needs(BALLOON + pinned).memory_kib == 8 * GIB
+    assert needs(BALLOON + pinned).ordinary_kib == 8 * GIB
 
 
 HUGE = "<memory unit='GiB'>8</memory><memoryBacking><hugepages>{}</hugepages></memoryBacking>"
@@ -71,7 +72,7 @@ CELLS = "<cpu><numa><cell id='0' memory='6' unit='GiB'/><cell id='1' memory='2' 
 )  # fmt: skip
 def test_huge_pages_are_taken_by_size(text, pages, ordinary):
     found = needs(text)
-    assert (found.huge_pages, found.memory_kib) == (pages, ordinary)
+    assert (found.huge_pages, found.ordinary_kib) == (pages, ordinary)
 
 
 @pytest.mark.parametrize(
@@ -88,27 +89,23 @@ def test_the_numa_nodes_that_memory_must_come_from(text, nodes):
     assert needs(f"<numatune>{text}</numatune>").numa_nodes == nodes
 
 
-DISKS = """
-<devices>
- <disk type='file'><driver type='qcow2'/><source file='/a.qcow2'/><backingStore><source file='/base'/></backingStore></disk>
- <disk type='block'><source dev='/dev/vg/a'/><shareable/></disk>
- <disk type='file' device='cdrom'><source file='/a.iso' startupPolicy='optional'/></disk>
- <disk type='file' device='cdrom'/>
- <disk type='dir'><source dir='/srv'/><readonly/></disk>
- <disk type='network'><source protocol='rbd' name='pool/a'><host name='m'/></source></disk>
-</devices>
-"""  # noqa: E501
+@pytest.mark.parametrize(
+    ("text", "gib"),
+    [
+        pytest.param(f"<memory unit='GiB'>1</memory>{CELLS}", 8, id="less-than-the-cells"),
+        pytest.param(CELLS, 8, id="cells-alone"),
+        pytest.param(
+            f"{CELLS}<devices><memory model='dimm'><target><size unit='GiB'>2</size></target></memory></devices>", 10,
+            id="with-a-module",
+        ),
+    ],
+)  # fmt: skip
+def test_with_numa_cells_their_sum_counts(text, gib):
+    assert needs(text).mib == gib * 1024
 
 
-def test_disks_are_read_with_how_the_guest_opens_them():
-    assert needs(DISKS).disks == (
-        DiskNeed(kind="file", path="/a.qcow2"),
-        DiskNeed(kind="block", path="/dev/vg/a", is_shareable=True),
-        DiskNeed(kind="file", path="/a.iso", is_read_only=True, is_optional=True),
-        DiskNeed(kind="file", path="", is_read_only=True),
-        DiskNeed(kind="dir", path="/srv", is_read_only=True),
-        DiskNeed(kind="network", path=""),
-    )
+def test_a_comment_is_no_part_of_a_number():
+    assert parse_vcpus("<domain><vcpu><!-- was 2 -->8</vcpu></domain>") == 8
 
 
 @pytest.mark.parametrize(
@@ -118,6 +115,7 @@ def test_disks_are_read_with_how_the_guest_opens_them():
         "<memory unit='pages'>1</memory>",
         "<memory>-1</memory>",
         "<numatune><memory mode='strict' nodeset='a'/></numatune>",
+        "<numatune><memory mode='strict' nodeset='0-4294967295'/></numatune>",
         "<memory>",
     ],
 )

@@ -6,7 +6,7 @@ from xml.etree import ElementTree
 
 import pytest
 
-from kvmha.tools.proof_definition import list_taps, make_definition
+from kvmha.tools.domain.proof_definition import list_taps, make_definition
 
 DOMAIN = """\
 <domain type='kvm' id='3' xmlns:qemu='http://libvirt.org/schemas/domain/qemu/1.0'>

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import html
 
-from kvmha.tools.domain_text import DomainText
+from kvmha.tools.domain import parse_tree
+from kvmha.tools.domain.disks import read_disk
+from kvmha.tools.domain.text import DomainText
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -15,16 +17,10 @@ if TYPE_CHECKING:
 def move_disks(xml: str, running: str, targets: Collection[str]) -> str:
     """Return a definition in which these disks are where the running guest has them: kind, source and image format.
 
-    What the definition says of the images below the old one is removed: a start finds them in the new one. Both texts
-    are definitions that ``domain_xml.parse_identity`` has accepted, and have these targets.
+    The images below are named only if a start could not open them by their headers. Both texts are definitions that
+    ``parse_identity`` has accepted, and have these targets.
     """
-    from xml.etree import ElementTree
-
-    running_disks = {
-        target.get("dev", ""): disk
-        for disk in ElementTree.fromstring(running).findall("devices/disk")
-        for target in disk.findall("target")
-    }
+    running_disks = {read_disk(disk).target: disk for disk in parse_tree(running).findall("devices/disk")}
     text = DomainText(xml)
     for target in text.find("devices/disk/target"):
         name = target.attributes.get("dev", "")
@@ -62,15 +58,19 @@ def _move_disk(text: DomainText, target_start: int, running: Element) -> None:
     """Change the disk whose element ``target`` starts there."""
     from xml.etree import ElementTree
 
-    source = running.find("source")
-    if source is None:
+    moved, new = read_disk(running), ""
+    if running.find("source") is None:
         return
-    # The number of the image in this very QEMU.
-    source.attrib.pop("index", None)
-    source.tail = None
-    new = ElementTree.tostring(source, encoding="unicode").replace(" />", "/>")
-    driver = running.find("driver")
-    image_format = driver.get("type", "raw") if driver is not None else "raw"
+    # A header names the image below it, and not the secrets with which that is opened.
+    keeps_chain = any(image.key or image.password or image.slice for image in moved.chain)
+    for child in running:
+        if child.tag in ("source", "auth", "encryption") or (child.tag == "backingStore" and keeps_chain):
+            for element in child.iter():
+                # The number of the image in this very QEMU.
+                element.attrib.pop("index", None)
+            child.tail = None
+            new += ElementTree.tostring(child, encoding="unicode").replace(" />", "/>")
+    image_format = moved.image.image_format or "raw"
     disk = next(disk for disk in text.find("devices/disk") if disk.start < target_start < disk.end)
     children = {child.path[-1]: child for child in text.children(disk)}
     text.set_attribute(disk, "type", running.get("type", "file"))
@@ -82,5 +82,5 @@ def _move_disk(text: DomainText, target_start: int, running: Element) -> None:
         text.replace(children["source"], new)
     else:
         text.insert_before(children["target"], new)
-    if "backingStore" in children:
-        text.remove(children["backingStore"])
+    for tag in children.keys() & {"auth", "encryption", "backingStore"}:
+        text.remove(children[tag])

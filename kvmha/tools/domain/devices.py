@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from kvmha.policy.migration_devices import GuestDevice
+from kvmha.tools.domain import QEMU_ARGUMENTS, parse_tree
+from kvmha.tools.domain.disks import PATH_ATTRIBUTES, read_disks
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -23,25 +25,14 @@ MOVABLE_MEMORY = ("", "dimm", "virtio-mem")
 
 CHARACTER_DEVICES = ("serial", "parallel", "console", "channel")
 
-QEMU_ARGUMENT = (
-    "{http://libvirt.org/schemas/domain/qemu/1.0}commandline/{http://libvirt.org/schemas/domain/qemu/1.0}arg"
-)
-
 ANY_RANDOM = ("", "/dev/random", "/dev/urandom")
 
 ANY_ADDRESS = ("", "0.0.0.0", "::", "127.0.0.1", "::1", "localhost")
 
 
 def parse(xml: str) -> tuple[GuestDevice, ...]:
-    """Return them in the definition's order. Raises ValueError if it is not a domain definition."""
-    from xml.etree import ElementTree
-
-    try:
-        domain = ElementTree.fromstring(xml)
-    except ElementTree.ParseError as error:
-        raise ValueError(f"it is not well-formed XML: {error}") from None
-    if domain.tag != "domain":
-        raise ValueError(f"its root is <{domain.tag}> (expected <domain>)")
+    """Return them in the definition's order. Raises DomainXmlError."""
+    domain = parse_tree(xml)
     parts = (_settings, _disks, _interfaces, _host_devices, _other_devices, _immovable_devices)
     return tuple(device for part in parts for device in part(domain))
 
@@ -67,7 +58,7 @@ def _settings(domain: Element) -> Iterator[GuestDevice]:
     machine_type = machine.get("machine", "") if machine is not None else ""
     if machine_type in ("pc", "q35"):
         yield GuestDevice(kind="machine-alias", name=f"the machine type {machine_type}")
-    if domain.find(QEMU_ARGUMENT) is not None:
+    if domain.find(QEMU_ARGUMENTS) is not None:
         yield GuestDevice(kind="qemu-arguments", name="qemu:commandline")
     if domain.find("launchSecurity") is not None:
         yield GuestDevice(kind="sev", name="launchSecurity")
@@ -91,34 +82,25 @@ def _has_invtsc(cpu: Element | None) -> bool:
 
 
 def _disks(domain: Element) -> Iterator[GuestDevice]:
-    for disk in domain.findall("devices/disk"):
-        source, target, driver = disk.find("source"), disk.find("target"), disk.find("driver")
-        kind, device = disk.get("type", "file"), disk.get("device", "disk")
-        path = (
-            next((source.get(key, "") for key in ("file", "dev", "dir", "volume", "name") if source.get(key)), "")
-            if (source is not None)
-            else ""
-        )
-        if source is None or (not path and kind in ("file", "block", "dir")):
+    device_kinds = {
+        "network": "disk-shared", "file": "disk-file", "block": "disk-block", "dir": "disk-file",
+        "volume": "disk-volume", "nvme": "disk-nvme", "vhostuser": "disk-vhost", "vhostvdpa": "disk-vhost",
+    }  # fmt: skip
+    for disk in read_disks(domain):
+        image = disk.image
+        if not image.label and (disk.is_drive or image.kind in PATH_ATTRIBUTES):
             continue
-        name = f"{target.get('dev', '') if target is not None else ''} {path}".strip()
-        formats = [driver.get("type", "") if driver is not None else ""]
-        formats += [image_format.get("type", "") for image_format in disk.iterfind(".//backingStore/format")]
-        for immovable in sorted({image_format for image_format in formats if image_format in IMMOVABLE_FORMATS}):
+        name = f"{disk.target} {image.path or image.volume or image.name}".strip()
+        for immovable in sorted({each.image_format for each in disk.images}.intersection(IMMOVABLE_FORMATS)):
             yield GuestDevice(kind="disk-format", name=f"{name} ({immovable})")
-        if disk.find("transient") is not None:
+        if disk.is_transient:
             yield GuestDevice(kind="disk-transient", name=name)
-        if device in ("cdrom", "floppy"):
-            yield GuestDevice(kind="disk-shared" if kind == "network" else f"{device}-local", name=name)
-            continue
-        device_kinds = {
-            "network": "disk-shared", "file": "disk-file", "block": "disk-block", "dir": "disk-file",
-            "volume": "disk-volume", "nvme": "disk-nvme", "vhostuser": "disk-vhost", "vhostvdpa": "disk-vhost",
-        }  # fmt: skip
-        if kind == "network" and source.find("host[@transport='unix']") is not None:
+        if disk.is_drive:
+            yield GuestDevice(kind="disk-shared" if image.kind == "network" else f"{disk.device}-local", name=name)
+        elif any(server.get("transport") == "unix" for server in image.servers):
             yield GuestDevice(kind="disk-socket", name=name)
-            continue
-        yield GuestDevice(kind=device_kinds.get(kind, "disk-unknown"), name=name)
+        else:
+            yield GuestDevice(kind=device_kinds.get(image.kind, "disk-unknown"), name=name)
 
 
 def _interfaces(domain: Element) -> Iterator[GuestDevice]:

@@ -1,19 +1,22 @@
 """Change single values in the text of a domain definition; the rest stays as the administrator wrote it, byte for byte.
 
-All functions take a definition that ``domain_xml.parse_identity`` has accepted.
+All functions take a definition that ``parse_identity`` has accepted.
 """
 
 from __future__ import annotations
 
 import html
+import itertools
 import re
 from xml.parsers import expat
 
 from kvmha.record import Record
+from kvmha.tools.domain import find_attribute, parse_identity, parse_tree
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping
+    from collections.abc import Callable, Iterable, Mapping, Sequence
+    from xml.etree.ElementTree import Element
 
 START_TAG = re.compile(rb"""<[^\s/>]+(?:\s+[^\s=]+\s*=\s*(?:"[^"]*"|'[^']*'))*\s*/?>""")
 ATTRIBUTE = re.compile(rb"""\s+([^\s=]+)\s*=\s*("[^"]*"|'[^']*')""")
@@ -63,26 +66,10 @@ class DomainText:
             end = stop
         return b"".join((*parts, self._bytes[end:])).decode()
 
-    @property
-    def domain_type(self) -> str:
-        """The type of the hypervisor, such as kvm."""
-        return self._elements[0].attributes.get("type", "")
-
     def find(self, path: str) -> list[_Element]:
         """Return the elements with this path below ``domain``, such as ``devices/interface``."""
         wanted = ("domain", *path.split("/"))
         return [element for element in self._elements if element.path == wanted]
-
-    def find_inside(self, path: str, name: str) -> list[_Element]:
-        """Return the elements of this name at any depth inside those with this path."""
-        outer = ("domain", *path.split("/"))
-        return [
-            element for element in self._elements if element.path[: len(outer)] == outer and element.path[-1] == name
-        ]
-
-    def value(self, element: _Element) -> str:
-        """Return the text inside an element."""
-        return html.unescape(self._bytes[element.inner : element.inner_end].decode()).strip()
 
     def children(self, parent: _Element) -> list[_Element]:
         """Return the elements directly inside another."""
@@ -198,48 +185,86 @@ class Identity(Record):
     """What libvirt invents anew at every start where a definition does not say it."""
 
     uuid: str = ""
-    macs: tuple[str, ...] = ()
-    """The MAC address of each interface; empty for one that has none."""
+    cards: tuple[Card, ...] = ()
     machine: str = ""
+
+
+class Card(Record):
+    """A network card: its MAC address, if it has one, and what tells it from the guest's others."""
+
+    mac: str
+    network: tuple[str, ...]
+    model: str
 
 
 def read_identity(xml: str) -> Identity:
     """Return what a definition says of these."""
-    text = DomainText(xml)
-    uuids = text.find("uuid")
-    machines = [element.attributes.get("machine", "") for element in text.find("os/type")]
+    domain = parse_tree(xml)
+    # libvirt takes the UUID from there too, and refuses a definition with two.
+    uuid = (domain.findtext("uuid") or "").strip() or domain.findtext("sysinfo/system/entry[@name='uuid']") or ""
     return Identity(
-        uuid=text.value(uuids[0]) if uuids else "",
-        macs=tuple(_mac(text, interface) for interface in text.find("devices/interface")),
-        machine=machines[0] if machines else "",
+        uuid=uuid.strip(),
+        cards=tuple(_read_card(card) for card in domain.findall("devices/interface")),
+        machine=find_attribute(domain, "os/type", "machine"),
     )
 
 
-def _mac(text: DomainText, interface: _Element) -> str:
-    return next(
-        (child.attributes.get("address", "") for child in text.children(interface) if child.path[-1] == "mac"), ""
+def _read_card(card: Element) -> Card:
+    # A running guest's network names its bridge as well.
+    names = ("network", "portgroup") if card.get("type") == "network" else ("bridge", "dev", "path")
+    return Card(
+        mac=find_attribute(card, "mac", "address"),
+        network=(
+            *(find_attribute(card, "source", name) for name in names),
+            *(tag.get("id", "") for tag in card.findall("vlan/tag")),
+        ),
+        model=find_attribute(card, "model", "type"),
     )
+
+
+def inherit_macs(cards: Sequence[Card], earlier: Sequence[Card]) -> list[str]:
+    """Return the address of each card: its own, that of the same card before, or nothing. None is given twice.
+
+    A card is the same by its network and model; else by its network; else by its place, if the number is as it was.
+    """
+    macs = [card.mac for card in cards]
+    tests: tuple[Callable[[int, int], bool], ...] = (
+        lambda new, old: cards[new].replace(mac="") == earlier[old].replace(mac=""),
+        lambda new, old: cards[new].network == earlier[old].network,
+        lambda new, old: new == old and len(cards) == len(earlier),
+    )
+    for is_same, new, old in itertools.product(tests, range(len(cards)), range(len(earlier))):
+        if not macs[new] and earlier[old].mac.lower() not in map(str.lower, macs) and is_same(new, old):
+            macs[new] = earlier[old].mac
+    return macs
 
 
 def complete(
-    xml: str, *, uuid: Callable[[], str], mac: Callable[[int], str], machine: Callable[[], str]
+    xml: str, earlier: Identity, *, uuid: Callable[[], str], mac: Callable[[], str], machine: Callable[[], str]
 ) -> tuple[str, tuple[str, ...]]:
     """Return the definition with UUID, MAC addresses and exact machine type, and a note on each that was missing.
 
-    The functions return what to fill in; ``mac`` gets the number of the interface. An empty machine type leaves the
+    They come from the guest's ``earlier`` definition, or else from the functions. An empty machine type leaves the
     definition's own.
     """
     text, known, notes = DomainText(xml), read_identity(xml), []
-    if not known.uuid:
-        new_uuid = uuid()
-        text.insert_after(text.find("name")[0], _format_element("uuid", {}, new_uuid))
+    if not parse_identity(xml.encode()).uuid:
+        new_uuid = known.uuid or earlier.uuid or uuid()
+        text.set_value("uuid", new_uuid)
         notes.append(f"UUID {new_uuid}")
-    for number, interface in enumerate(text.find("devices/interface")):
-        if not known.macs[number]:
-            address = mac(number)
-            text.insert_into(interface, f"<mac address='{address}'/>")
+    for interface, card, inherited in zip(
+        text.find("devices/interface"), known.cards, inherit_macs(known.cards, earlier.cards)
+    ):
+        if not card.mac:
+            address = inherited or mac()
+            empty = [child for child in text.children(interface) if child.path[-1] == "mac"]
+            if empty:
+                text.set_attribute(empty[0], "address", address)
+            else:
+                text.insert_into(interface, f"<mac address='{address}'/>")
             notes.append(f"MAC address {address}")
-    exact = machine() if MACHINE_ALIAS.fullmatch(known.machine) else ""
+    is_same_family = earlier.machine and (not known.machine or ("q35" in earlier.machine) == (known.machine == "q35"))
+    exact = (earlier.machine if is_same_family else machine()) if MACHINE_ALIAS.fullmatch(known.machine) else ""
     for element in text.find("os/type") if exact and exact != known.machine else ():
         text.set_attribute(element, "machine", exact)
         notes.append(f"machine type {exact}")
@@ -250,7 +275,7 @@ def complete(
 
 
 def _forgetful_tpms(text: DomainText) -> Iterable[_Element]:
-    """Return the emulated TPMs that do not say that their state outlives a stop (domain_xml.forgets_tpm)."""
+    """Return the emulated TPMs that do not say that their state outlives a stop (``forgets_tpm``)."""
     return [
         backend
         for backend in text.find("devices/tpm/backend")

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from kvmha.policy.migrated_guest import GuestTraits
+from kvmha.tools.domain import parse_tree
+from kvmha.tools.domain.disks import read_disk
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -14,13 +16,8 @@ NOT_COMPARED = ("emulator", "audio", "graphics")
 
 
 def parse_traits(xml: str) -> GuestTraits:
-    """Return the traits. Raises ValueError if it is not a domain definition."""
-    from xml.etree import ElementTree
-
-    try:
-        domain = ElementTree.fromstring(xml)
-    except ElementTree.ParseError as error:
-        raise ValueError(f"it is not well-formed XML: {error}") from None
+    """Return the traits. Raises DomainXmlError."""
+    domain = parse_tree(xml)
     devices = domain.find("devices")
     return GuestTraits(
         devices=tuple(_describe(device) for device in devices if device.tag not in NOT_COMPARED)
@@ -33,12 +30,11 @@ def parse_traits(xml: str) -> GuestTraits:
 
 def _describe(device: Element) -> str:
     """Return a device in a few words that are the same on every node."""
-    target, source, mac = device.find("target"), device.find("source"), device.find("mac")
     if device.tag == "disk":
-        places = ("file", "dev", "dir", "volume", "name")
-        path = next((source.get(key, "") for key in places if source.get(key)), "") if source is not None else ""
-        name = target.get("dev", "") if target is not None else ""
-        return " ".join(filter(None, (device.get("device", "disk"), name, path)))
+        disk = read_disk(device)
+        name = disk.path or disk.image.volume or (disk.image.name if disk.image.protocol else "")
+        return " ".join(filter(None, (disk.device, disk.target, name)))
+    mac = device.find("mac")
     if mac is not None:
         return f"{device.tag} {mac.get('address', '')}"
     model = device.find("model")

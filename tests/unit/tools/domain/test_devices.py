@@ -17,7 +17,7 @@ from kvmha.policy.migration_devices import (
     combine_reasons,
     judge_devices,
 )
-from kvmha.tools.domain_devices import parse
+from kvmha.tools.domain.devices import parse
 
 
 def definition(devices="", *, head="<uuid>3f1f9a52-0c1b-4b6f-9d3e-5f7c2f6b1a01</uuid>", machine="pc-q35-7.2"):

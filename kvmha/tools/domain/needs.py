@@ -4,6 +4,9 @@ from __future__ import annotations
 
 from kvmha.policy import normalize
 from kvmha.policy.guest_needs import GuestNeeds
+from kvmha.tools.domain import parse_number, parse_tree
+from kvmha.tools.domain.disks import read_disks
+from kvmha.tools.domain.memory import parse_vcpus
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -18,20 +21,12 @@ DEFAULT_MENU_S = 2.5
 
 
 def parse(xml: str) -> GuestNeeds:
-    """Return the needs that a definition names; pages and memory are not among them.
-
-    Raises ValueError if it is not a definition.
-    """
-    from xml.etree import ElementTree
-
-    try:
-        domain = ElementTree.fromstring(xml)
-    except ElementTree.ParseError as error:
-        raise ValueError(f"it is not well-formed XML: {error}") from None
+    """Return the needs that a definition names; pages and memory are not among them. Raises DomainXmlError."""
+    domain = parse_tree(xml)
     return GuestNeeds(
-        vcpus=_vcpus(domain),
+        vcpus=parse_vcpus(xml),
         features=_unique(_features(domain)),
-        devices=_unique(_devices(domain)),
+        devices=_unique(find_host_devices(domain)),
         networks=_unique(_networks(domain)),
         storage=_unique(_storage(domain)),
         tries_network_first=_tries_network_first(domain),
@@ -48,8 +43,8 @@ def _tries_network_first(domain: Element) -> bool:
     if order:
         return {"network", "hd"} <= {*order} and order.index("network") < order.index("hd")
     card_order, disk_order = (
-        [_parse_number(boot, "order") for device in devices for boot in device.findall("boot")]
-        for devices in (cards, domain.findall("devices/disk"))
+        [parse_number(boot.get("order", "")) for device in devices for boot in device.findall("boot")]
+        for devices in (cards, domain.findall("devices/disk[boot]"))
     )
     # Without a disk in it, the guest lives from the network.
     return bool(card_order and disk_order) and min(card_order) < min(disk_order)
@@ -64,17 +59,11 @@ def _boot_menu_s(domain: Element) -> float:
     menu = domain.find("os/bootmenu")
     if menu is None or menu.get("enable") != "yes" or domain.find("os/kernel") is not None:
         return 0.0
-    return _parse_number(menu, "timeout") / 1000.0 if menu.get("timeout") else DEFAULT_MENU_S
+    return parse_number(menu.get("timeout", "")) / 1000.0 if menu.get("timeout") else DEFAULT_MENU_S
 
 
 def _unique(names: Iterable[str]) -> tuple[str, ...]:
     return tuple(sorted({name for name in names if name}))
-
-
-def _vcpus(domain: Element) -> int | None:
-    element = domain.find("vcpu")
-    text = "" if element is None else (element.text or "").strip()
-    return int(text) if text.isascii() and text.isdecimal() and len(text) < 6 else None
 
 
 def _features(domain: Element) -> Iterator[str]:
@@ -87,29 +76,20 @@ def _features(domain: Element) -> Iterator[str]:
             yield feature.get("name", "")
 
 
-def _devices(domain: Element) -> Iterator[str]:
+def find_host_devices(domain: Element) -> Iterator[str]:
+    """Yield the devices that a guest gets of its host, as ``GuestNeeds.devices`` names them."""
     for device in (*domain.findall("devices/hostdev"), *domain.findall("devices/interface[@type='hostdev']")):
         address = device.find("source/address")
         vendor, product = device.find("source/vendor"), device.find("source/product")
         if vendor is not None and product is not None:
-            yield ":".join(f"{_parse_number(element, 'id'):04x}" for element in (vendor, product))
+            yield ":".join(f"{parse_number(element.get('id', '')):04x}" for element in (vendor, product))
         elif address is not None and address.get("uuid"):
             yield normalize.normalize_device(address.get("uuid", ""))
         elif address is not None and address.get("bus") and address.get("slot") is not None:
             domain_, bus, slot, function = (
-                _parse_number(address, name) for name in ("domain", "bus", "slot", "function")
+                parse_number(address.get(name, "")) for name in ("domain", "bus", "slot", "function")
             )
             yield f"{domain_:04x}:{bus:02x}:{slot:02x}.{function:x}"
-
-
-def _parse_number(element: Element, name: str) -> int:
-    """Return a number as C reads it, and so libvirt: 0x10, 16 and 020 are the same; 0 for what is none."""
-    text = element.get(name, "").strip().lower()
-    is_octal = len(text) > 1 and text.isdecimal() and text[0] == "0"
-    try:
-        return int(text, 8 if is_octal else 0)
-    except ValueError:
-        return 0
 
 
 def _networks(domain: Element) -> Iterator[str]:
@@ -119,11 +99,8 @@ def _networks(domain: Element) -> Iterator[str]:
 
 
 def _storage(domain: Element) -> Iterator[str]:
-    for disk in domain.findall("devices/disk"):
-        source = disk.find("source")
+    for disk in read_disks(domain):
+        path = disk.path or disk.image.pool
         # An image of a CD or a floppy can be ejected, and one that is optional need not be there.
-        if source is None or disk.get("device", "disk") not in ("disk", "lun") or source.get("startupPolicy"):
-            continue
-        path = source.get("file") or source.get("dev") or source.get("dir") or source.get("pool") or ""
-        if disk.get("type") != "network" and not path.startswith(DRBD):
+        if not (disk.is_drive or disk.is_optional or path.startswith(DRBD)):
             yield normalize.normalize_path(path)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.tools.disk_sources import move_disks
+from kvmha.tools.domain.disk_sources import move_disks
 
 XML = """<domain type='kvm'>  <!-- für Anna -->
   <devices>

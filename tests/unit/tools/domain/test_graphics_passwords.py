@@ -6,7 +6,7 @@ from xml.etree import ElementTree
 
 import pytest
 
-from kvmha.tools.graphics_passwords import put_back, take_out
+from kvmha.tools.domain.graphics_passwords import put_back, take_out
 
 XML = """<?xml version='1.0' encoding='ISO-8859-1'?>
 <!-- für Anna: <graphics type='vnc' passwd='old'/> -->

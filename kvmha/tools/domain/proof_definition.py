@@ -7,12 +7,16 @@ from __future__ import annotations
 
 from xml.etree import ElementTree
 
+from kvmha.tools.domain import parse_tree
+from kvmha.tools.domain.disks import read_disk
+from kvmha.tools.domain.memory import parse_memory
+
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
     from xml.etree.ElementTree import Element
 
-SETTINGS = ("memory", "os", "features", "cpu", "clock", "sysinfo", "pm")
+SETTINGS = ("os", "features", "cpu", "clock", "sysinfo", "pm")
 DEVICES = ("emulator", "controller", "video", "input")
 
 DISK_PARTS = ("target", "address", "boot", "serial", "wwn")
@@ -29,14 +33,13 @@ def make_definition(xml: str, *, name: str, uuid: str, disks: Mapping[str, str],
 
     ``disks`` has the sockets by target, ``nvram`` is a file for the variables of UEFI. Raises ValueError.
     """
-    try:
-        domain = ElementTree.fromstring(xml)
-    except ElementTree.ParseError as error:
-        raise ValueError(f"it is not well-formed XML: {error}") from None
+    domain = parse_tree(xml)
     new = ElementTree.Element("domain", type=domain.get("type", "kvm"))
     ElementTree.SubElement(new, "name").text = name
     ElementTree.SubElement(new, "uuid").text = uuid
     ElementTree.SubElement(new, "vcpu").text = str(_half_of_cpus(domain))
+    # Its NUMA cells, which may be all that says how much it has, are left out.
+    ElementTree.SubElement(new, "memory").text = str(parse_memory(xml).most_kib)
     new.extend(child for child in domain if child.tag in SETTINGS)
     _remove(new, "cpu", "topology", "numa")
     for cpu in new.findall("cpu[model]"):
@@ -66,7 +69,7 @@ def make_definition(xml: str, *, name: str, uuid: str, disks: Mapping[str, str],
 
 def list_taps(definition: str) -> list[str]:
     """Return the links that a guest with such a definition has on the node."""
-    return [target.get("dev", "") for target in ElementTree.fromstring(definition).findall("devices/interface/target")]
+    return [target.get("dev", "") for target in parse_tree(definition).findall("devices/interface/target")]
 
 
 def _half_of_cpus(domain: Element) -> int:
@@ -126,8 +129,7 @@ def _copy_tpm(device: Element) -> Element | None:
 
 
 def _copy_disk(device: Element, disks: Mapping[str, str]) -> Element | None:
-    target = device.find("target")
-    socket = disks.get(target.get("dev", "")) if target is not None else None
+    socket = disks.get(read_disk(device).target)
     if socket is None:
         return None
     disk = _copy_parts(device, DISK_PARTS, type="network", device="disk")

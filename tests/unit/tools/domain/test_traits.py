@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kvmha.policy.migrated_guest import GuestCondition, GuestTraits, compare_conditions
-from kvmha.tools.domain_traits import parse_traits
+from kvmha.tools.domain.traits import parse_traits
 
 XML = """<domain type='kvm' id='{id}'><name>web1</name>
 <cpu mode='custom' match='exact' check='full'><model fallback='forbid'>Nehalem</model>

@@ -1,0 +1,97 @@
+"""What guests claim for themselves, and where two of them claim the same: disks, addresses, ports, devices."""
+
+from __future__ import annotations
+
+from kvmha.record import Record
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Mapping, Sequence
+
+WRITES, SHARES, READS, STANDS_ON = "writes", "shares", "reads", "stands on"
+"""The uses of storage: alone, as <shareable/>, as <readonly/>, and as what lies below a disk."""
+
+ADDRESS, ON_NODE = "address", "on node"
+"""The other uses: a MAC address, and what a node has only once, such as a port or a device."""
+
+SAME_DISK, BELOW_DISK, READ_DISK, SAME_ADDRESS, SAME_ON_NODE = (
+    "same-disk", "below-disk", "read-disk", "same-mac", "same-port-or-device",
+)  # fmt: skip
+
+CODES = {
+    (WRITES, WRITES): SAME_DISK, (WRITES, SHARES): SAME_DISK, (WRITES, STANDS_ON): BELOW_DISK,
+    (SHARES, STANDS_ON): BELOW_DISK, (WRITES, READS): READ_DISK, (ADDRESS, ADDRESS): SAME_ADDRESS,
+    (ON_NODE, ON_NODE): SAME_ON_NODE,
+}  # fmt: skip
+"""By the uses that two claims make of one thing, what is wrong with that."""
+
+REMEDIES = {
+    SAME_DISK: "give each a disk of its own, or both <shareable/> if they are made for that",
+    BELOW_DISK: "nothing may write to what a disk stands on: give the writer a copy",
+    READ_DISK: "QEMU starts only one of the two, unless both are <shareable/>",
+    SAME_ADDRESS: "leave <mac> out, and the card gets one of its own",
+    SAME_ON_NODE: "change one, as by autoport='yes', or keep them apart by never_with",
+}
+
+
+class Claim(Record):
+    """One thing that a guest uses."""
+
+    use: str
+    label: str
+    """What the definition calls it."""
+    keys: tuple[str, ...]
+    """All names that it has on the node that was asked."""
+    start: int = 0
+    end: int = 0
+    """The part that is used, of a disk with a slice; 0 for up to its end."""
+
+
+class Conflict(Record):
+    """Two claims that do not go together; the two guests may be the same."""
+
+    code: str
+    guest: str
+    label: str
+    other: str
+    other_label: str
+
+    @property
+    def said(self) -> str:
+        """What is wrong, in words that follow the name of ``guest``."""
+        alias = "" if self.label == self.other_label else f" as {self.other_label}"
+        if self.guest == self.other and self.code != BELOW_DISK:
+            return f"has {self.label} twice{f', once{alias}' if alias else ''}"
+        return {
+            SAME_DISK: f"{self.label} is a disk of {self.other}{alias}",
+            BELOW_DISK: f"writes to {self.label}, and {self.other_label} of {self.other} stands on that",
+            READ_DISK: f"writes to {self.label}, and {self.other} reads that{alias}",
+            SAME_ADDRESS: f"has the {self.label} of {self.other}",
+            SAME_ON_NODE: f"cannot run beside {self.other}: both need {self.label}",
+        }[self.code]
+
+    def seen_from(self, guest: str) -> Conflict:
+        """Return the same with this guest first, where the order means nothing."""
+        if guest != self.other or self.code in (BELOW_DISK, READ_DISK):
+            return self
+        return self.replace(guest=self.other, label=self.other_label, other=self.guest, other_label=self.label)
+
+
+def find_conflicts(claims: Mapping[str, Sequence[Claim]]) -> tuple[Conflict, ...]:
+    """Return the conflicts among the claims of guests, by name; each once, in the order of the names."""
+    by_key: dict[str, dict[str, list[tuple[str, Claim]]]] = {}
+    for guest in sorted(claims):
+        for claim in claims[guest]:
+            for key in claim.keys:
+                by_key.setdefault(key, {}).setdefault(claim.use, []).append((guest, claim))
+    return tuple(dict.fromkeys(conflict for by_use in by_key.values() for conflict in _compare(by_use)))
+
+
+def _compare(by_use: Mapping[str, Sequence[tuple[str, Claim]]]) -> Iterator[Conflict]:
+    for (use, other_use), code in CODES.items():
+        for number, (guest, claim) in enumerate(by_use.get(use, ())):
+            for other, other_claim in by_use.get(other_use, ())[: number if use == other_use else None]:
+                if not (0 < claim.end <= other_claim.start or 0 < other_claim.end <= claim.start):
+                    yield Conflict(
+                        code=code, guest=guest, label=claim.label, other=other, other_label=other_claim.label
+                    )

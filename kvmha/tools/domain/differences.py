@@ -1,0 +1,149 @@
+"""How two definitions of a guest differ, in a line for each setting or device.
+
+What libvirt adds by itself to a definition that somebody wrote is no difference: addresses, controllers, defaults.
+"""
+
+from __future__ import annotations
+
+import re
+
+from kvmha.tools.domain import find_attribute, parse_tree
+from kvmha.tools.domain.disks import read_disk
+from kvmha.tools.domain.memory import parse_memory
+from kvmha.tools.domain.needs import find_host_devices
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator
+    from xml.etree.ElementTree import Element
+
+    Parts = dict[str, dict[str, str]]
+    """By the name of a setting or device, its values by their places in it."""
+
+NOT_COMPARED = ("name", "uuid", "metadata", "resource", "memory", "currentMemory", "devices", "emulator")
+
+OWN_PLACES = re.compile(
+    r"(address|alias|backingStore|source (index|seclabel|portid)|mirror|target (state|chassis|port|model)|tty)\b.*"
+)
+"""Places that only libvirt fills."""
+
+ADDED_PARTS = re.compile(
+    r"(controller|audio|console|memballoon|seclabel|input (mouse|keyboard) ps2|video cirrus|serial pty|watchdog itco).*"
+)
+"""Settings and devices that libvirt adds to a guest that has none of their kind."""
+
+ADDED_VALUES = re.compile(
+    r"""on_poweroff=destroy | on_reboot=restart | on_crash=destroy | clock\ offset=utc | vcpu\ placement=static | vcpu=1
+    | os\ (boot\ dev=hd | type\ arch=.* | (loader|nvram|firmware)\b.*) | features\ (smm|acpi|hyperv\ mode)\b.*
+    | cpu(\ (mode=custom | (match|check|migratable)=.* | model\ fallback=.* | model=qemu64 | topology\ (dies|clusters)=1
+        | feature\b.* | numa\ cell\ \d*\ ?(id|unit)=.*))
+    | disk\ .*\ (driver\ (name=qemu|type=raw) | device=disk | type=file | target\ bus=.* | readonly=)
+    | interface\ .*\ (target\ dev=(vnet|macvtap).* | model\ type=rtl8139 | source\ bridge=virbr.*
+        | virtualport\ parameters\ interfaceid=.* | backend\b.*)
+    | graphics\ .*\ (port=.* | autoport=yes | listen(\ address)?=127.0.0.1 | listen\ (type|address)=.*)
+    | (serial|console|channel|parallel)\ .*\ (target\ type=.* | source\ (path=/(dev/pts|var/lib|run)/.* | mode=bind))
+    | controller\ .*\ (index|model(\ name)?|master\ .*|target\ .*)=.* | disk\ .*\ encryption\ engine=qemu
+    | video\ .*\ model\ .* | tpm\ .*\ (model|backend\ (version|active_pcr_banks|profile)\b).* | input\ .*\ bus=.*
+    | filesystem\ .*\ (binary\ path=.* | accessmode=passthrough) | rng\ .*\ backend=/dev/u?random""",
+    re.VERBOSE,
+)
+"""Values that libvirt adds where a definition has none in that place."""
+
+
+def describe_differences(old: str, new: str) -> list[str]:
+    """Return a line for each setting or device that is another in ``new``. Raises DomainXmlError."""
+    before, after = _read_parts(old), _read_parts(new)
+    lines = []
+    for name in dict.fromkeys((*before, *after)):
+        changes = _compare(name, before, after)
+        if changes and (name not in before or name not in after):
+            values = after.get(name) or before[name]
+            source = next((f" ({value})" for place, value in values.items() if place.startswith("source ")), "")
+            lines.append(f"{name}: {'added' if name in after else 'removed'}{source}")
+        elif changes:
+            lines.append(f"{name}: {', '.join(_format_change(place, *values) for place, values in changes.items())}")
+    return lines
+
+
+def find_dropped(current: str, earlier: Iterable[str], running: str) -> list[str]:
+    """Return the settings and devices in which ``current`` has a change that the running guest has not got yet.
+
+    There the guest has what one of the ``earlier`` definitions had. Raises DomainXmlError.
+    """
+    wanted, now, olds = _read_parts(current), _read_parts(running), [_read_parts(xml) for xml in earlier]
+    return [
+        name
+        for name in dict.fromkeys((*wanted, *now))
+        if any(
+            old.get(name, {}).get(place) == value
+            for place, (_wanted, value) in _compare(name, wanted, now).items()
+            for old in olds
+        )
+    ]
+
+
+def _format_change(place: str, old: str | None, new: str | None) -> str:
+    shown = ("none" if value is None else value or "set" for value in (old, new))
+    return f"{place} {' -> '.join(shown)}".lstrip()
+
+
+def _compare(name: str, before: Parts, after: Parts) -> dict[str, tuple[str | None, str | None]]:
+    """Return the old and the new value in each place of a part where they differ."""
+    if (name not in before or name not in after) and ADDED_PARTS.fullmatch(name):
+        return {}
+    old, new = before.get(name, {}), after.get(name, {})
+    pairs = {place: (old.get(place), new.get(place)) for place in (*old, *new) if old.get(place) != new.get(place)}
+    return {
+        place: values
+        for place, values in pairs.items()
+        if None not in values
+        or not ADDED_VALUES.fullmatch(f"{f'{name} {place}'.rstrip()}={values[0] or values[1] or ''}")
+    }
+
+
+def _read_parts(xml: str) -> Parts:
+    domain, memory = parse_tree(xml), parse_memory(xml)
+    parts = {"memory": {"": f"{memory.mib} MiB"}, "memory with its balloon": {"": f"{-(-memory.most_kib // 1024)} MiB"}}
+    if parts["memory"] == parts["memory with its balloon"]:
+        del parts["memory with its balloon"]
+    for element in (*domain, *domain.findall("devices/*")):
+        if element.tag in NOT_COMPARED and element.get("model") is None:
+            continue
+        name = first = _name_part(element)
+        while name in parts:
+            name = f"{first} {sum(other.startswith(first) for other in parts) + 1}"
+        parts[name] = {place: value for place, value in _read_values(element) if not OWN_PLACES.fullmatch(place)}
+    return parts
+
+
+def _name_part(element: Element) -> str:
+    tag = element.tag.rpartition("}")[2]
+    if tag == "disk":
+        return f"disk {read_disk(element).target}"
+    if tag == "hostdev":
+        domain = parse_tree("<domain><devices/></domain>")
+        domain[0].append(element)
+        return " ".join((tag, *find_host_devices(domain)))
+    kind = element.get("type") or element.get("model") or find_attribute(element, "model", "type")
+    if tag == "input":
+        kind += f" {element.get('bus', 'usb' if kind == 'tablet' else 'ps2')}"
+    return f"{tag} {find_attribute(element, 'mac', 'address').lower() or kind}".rstrip()
+
+
+def _read_values(element: Element, place: str = "") -> Iterator[tuple[str, str]]:
+    """Yield the texts and attributes in an element, by their places; a size is in KiB."""
+    attributes = {name: value for name, value in element.attrib.items() if name != "passwd"}
+    text = (element.text or "").strip()
+    if "unit" in attributes and element.tag != "address":
+        name = next((name for name in ("memory", "size") if name in attributes), "")
+        size = f"<memory unit='{attributes.pop('unit')}'>{attributes.pop(name, text)}</memory>"
+        text = str(parse_memory(f"<domain>{size}</domain>").most_kib)
+    yield from ((f"{place} {name}".lstrip(), value) for name, value in attributes.items())
+    if text or not (attributes or len(element)):
+        yield place, text
+    counts: dict[str, int] = {}
+    for child in element:
+        tag = child.tag.rpartition("}")[2]
+        counts[tag] = counts.get(tag, 0) + 1
+        key = child.get("name") if tag in ("timer", "feature", "entry") else counts[tag] if counts[tag] > 1 else ""
+        yield from _read_values(child, f"{place} {tag} {key or ''}".strip())

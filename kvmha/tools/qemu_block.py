@@ -1,0 +1,94 @@
+"""A disk in the words of QEMU's block layer (its qapi/block-core.json), for qemu-nbd and qemu-img.
+
+Every layer is named, so QEMU guesses none.
+"""
+
+from __future__ import annotations
+
+import json
+
+from kvmha.record import Record
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+    from typing import Any
+
+    from kvmha.tools.domain.disks import Disk, Image, Secret
+
+PROTOCOLS = {"rbd": "0", "nbd": "10809"}
+"""The network disks that can be opened, and the port where a server has none; with 0 Ceph tries its own."""
+
+
+class BlockAccess(Record):
+    """What a program of QEMU needs to see a disk as its guest does."""
+
+    options: Mapping[str, Any]
+    secret_files: tuple[str, ...] = ()
+    """Files with secrets in base64; the options name them by their numbers."""
+    launcher: tuple[str, ...] = ()
+    """What stands before the command, if the disk's server refuses it to root."""
+    is_device: bool = False
+
+    def arguments(self, **more: object) -> tuple[str, ...]:
+        """Return the secrets and, last, the disk as arguments; ``more`` are further options of its top layer."""
+        objects = (
+            f"--object=secret,id=secret{number},format=base64,file={path.replace(',', ',,')}"
+            for number, path in enumerate(self.secret_files)
+        )
+        added = {name.replace("_", "-"): value for name, value in more.items()}
+        return (*objects, f"json:{json.dumps({**self.options, **added})}")
+
+
+def layers_error(disk: Disk) -> str:
+    """Return what of a disk cannot be opened outside of its guest; nothing if all can."""
+    for image in disk.images:
+        if image.unknown:
+            return f"kvmha does not know its {', '.join(image.unknown)}"
+        if image.kind not in ("file", "block", "volume") and image.protocol not in PROTOCOLS:
+            return (
+                f"kvmha opens no disk of the {'protocol' if image.protocol else 'type'} {image.protocol or image.kind}"
+            )
+        if not image.image_format:
+            return "its format is not named (add type to its <driver>)"
+        is_luks = image.encryption == "luks" and image.image_format in ("raw", "qcow2")
+        if image.encryption and not (is_luks and image.key):
+            return f"kvmha opens only LUKS with a secret, and not {image.encryption} in {image.image_format}"
+        if not image.label:
+            return "it has no source"
+    return ""
+
+
+def format_options(disk: Disk, secrets: tuple[Secret, ...]) -> dict[str, Any]:
+    """Return the options of a disk for which ``layers_error`` is empty, and whose volumes have their paths."""
+    ids = {secret: f"secret{number}" for number, secret in enumerate(secrets)}
+    below: dict[str, Any] = {"backing": None} if disk.is_chain_whole else {}
+    options: dict[str, Any] = {}
+    for image in reversed(disk.images):
+        storage = _storage_options(image, ids)
+        if image.slice:
+            storage = {"driver": "raw", "offset": image.slice[0], "size": image.slice[1], "file": storage}
+        options = {"driver": image.image_format, "file": storage, **({} if image.image_format == "raw" else below)}
+        if image.key and image.image_format == "raw":
+            options |= {"driver": "luks", "key-secret": ids[image.key]}
+        elif image.key:
+            options["encrypt"] = {"format": "luks", "key-secret": ids[image.key]}
+        below = {"backing": options}
+    return options
+
+
+def _storage_options(image: Image, ids: Mapping[Secret, str]) -> dict[str, Any]:
+    if image.path:
+        return {"driver": "host_device" if image.kind == "block" else "file", "filename": image.path}
+    port = PROTOCOLS[image.protocol]
+    servers = [{"host": server.get("name", ""), "port": server.get("port", port)} for server in image.servers]
+    if image.protocol == "nbd":
+        socket = image.servers[0].get("socket")
+        server = {"type": "unix", "path": socket} if socket else {"type": "inet", **servers[0]}
+        return {"driver": "nbd", "server": server, **({"export": image.name} if image.name else {})}
+    pool, _, rest = image.name.partition("/")
+    namespace, _, name = rest.rpartition("/")
+    options = {"pool": pool, "namespace": namespace, "image": name, "server": servers, "conf": image.config}
+    if image.password:
+        options |= {"user": image.user, "key-secret": ids[image.password], "auth-client-required": ["cephx", "none"]}
+    return {"driver": "rbd", **{name: value for name, value in options.items() if value}}

@@ -1,0 +1,162 @@
+"""For any valid guest and any one change: the change is there, and all else stays."""
+
+from __future__ import annotations
+
+import random
+
+import pytest
+
+from kvmha.cluster import description, render, stored_description
+from kvmha.record import plain
+from kvmha.tools import cib
+from kvmha.tools.cib import editor, guest_definitions, own_properties
+from kvmha.tools.guest_definitions import StoredDefinition
+from tests.unit.guests.cluster_in_memory import run, stored
+
+HEAD = """\
+cluster: demo
+nodes:
+  - {name: n1, addresses: [10.0.0.1], fencing: {agent: fence_ipmilan}}
+  - {name: n2, addresses: [10.0.0.2], fencing: {agent: fence_ipmilan}}
+backup: {repository: /srv/backup}
+guests:
+"""
+
+VALUES = {
+    "priority": ("5", "20"), "prefers": ("n1", "n2"), "migrate": ("yes", "no"), "recovery_limit": ("120", "300"),
+    "boot_time": ("10", "30"), "shutdown_time": ("30", "90"), "downtime_limit": ("100", "500"),
+    "nodes": ("[n1, n2]", "[n2, n1]"),
+    "backup.every": ("2h", "never"), "backup.freeze": ("yes", "no"), "backup.without": ("[vdb]", "[vdb, vdc]"),
+    "service.probe": ("'tcp://10.0.0.9:80'", "/usr/bin/true"), "service.interval": ("60", "90"),
+    "service.timeout": ("20", "40"),
+    "options.migration_mode": ("cold", "live"), "options.migration_tls": ("yes", "no"),
+    "options.migration_bandwidth": ("50", "100"),
+}  # fmt: skip
+
+NAMES = ("one", "two", "three")
+
+
+def draw_guests(draw):
+    """Return the text of three guests, who share single values, groups and all of their fields in any way."""
+    anchors, lines = {}, []
+
+    def share(place, text):
+        if place in anchors and draw.random() < 0.5:
+            return f"*{draw.choice(anchors[place])}"
+        anchors.setdefault(place, []).append(f"a{sum(map(len, anchors.values()))}")
+        return f"&{anchors[place][-1]} {text}"
+
+    for number, name in enumerate(NAMES):
+        chosen = [place for place in VALUES if draw.random() < 0.5 or place == "service.probe"]
+        lines += [f"  - &{name}  # guest {name}", f"    name: {name}"]
+        lines += [f"    <<: *{draw.choice(NAMES[:number])}"] if number and draw.random() < 0.4 else []
+        for field in dict.fromkeys(place.partition(".")[0] for place in chosen):
+            if field in VALUES or (field in anchors and draw.random() < 0.4):
+                value = share(field, draw.choice(VALUES[field])) if field in VALUES else f"*{anchors[field][-1]}"
+                lines.append(f"    {field}: {value}")
+                continue
+            inner = [place for place in chosen if place.startswith(f"{field}.")]
+            pairs = [f"{place.partition('.')[2]}: {share(place, draw.choice(VALUES[place]))}" for place in inner]
+            anchors.setdefault(field, []).append(f"{field}{number}")
+            group = f"{{{', '.join(pairs)}}}" if draw.random() < 0.5 else "".join(f"\n      {pair}" for pair in pairs)
+            lines.append(f"    {field}: &{field}{number} {group}")
+    return HEAD + "\n".join(lines) + "\n"
+
+
+def set_up(cluster, text):
+    cluster.root = cib.parse_tree(render.render_cib(description.parse(text, "cluster.yaml")))
+    stored_description.write(cluster.root, text)
+    xml = "<domain type='kvm'><name>{}</name><uuid>{:032}</uuid><memory>1024</memory></domain>"
+    guest_definitions.write(
+        cluster.root, {name: StoredDefinition(xml=xml.format(name, len(name) + ord(name[1]))) for name in NAMES}
+    )
+
+
+def described(cluster):
+    return {guest.name: plain(guest) for guest in stored_description.read(cluster.configuration).guests}
+
+
+@pytest.mark.parametrize("seed", range(80))
+def test_a_change_changes_what_was_asked_and_nothing_else(guest_cluster, seed):
+    draw, cluster = random.Random(seed), guest_cluster
+    set_up(cluster, draw_guests(draw))
+    name, place = draw.choice(NAMES), draw.choice(list(VALUES))
+    value, (field, _, inner) = draw.choice(VALUES[place]), place.partition(".")
+    expected, definitions = described(cluster), stored(cluster)
+    alone = (
+        f"{{probe: /bin/x, {inner}: {value}}}" if field == "service" and inner != "probe" else f"{{{inner}: {value}}}"
+    )
+    read = plain(description.parse(f"{HEAD}  - {{name: x, {field}: {alone if inner else value}}}", "x").guests[0])[
+        field
+    ]
+    expected[name][field] = {**expected[name][field], inner: read[inner]} if inner and expected[name][field] else read
+
+    assert run(cluster, "set", name, f"{place}={value}", "--override") == 0
+    assert described(cluster) == expected
+    assert stored(cluster) == definitions
+    assert all(f"# guest {name}" in stored_description.read_text(cluster.configuration) for name in NAMES)
+    wanted = cib.parse(render.render_cib(stored_description.read(cluster.configuration)))
+    for name in NAMES:
+        live, described_one = cluster.configuration.resource(name), wanted.resource(name)
+        assert (live.params, live.meta) == (described_one.params, described_one.meta)
+        live_ones, wanted_ones = ({str(op.replace(id="")) for op in each.operations} for each in (live, described_one))
+        assert live_ones == wanted_ones
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_a_removal_leaves_the_others_as_they_are(guest_cluster, seed):
+    draw = random.Random(seed)
+    set_up(guest_cluster, draw_guests(draw))
+    name, expected = draw.choice(NAMES), described(guest_cluster)
+    assert run(guest_cluster, "remove", name) == 0
+    assert described(guest_cluster) == {other: guest for other, guest in expected.items() if other != name}
+
+
+GUESTS = "  - {name: one, priority: 5, backup: {every: 1h, freeze: no}}\n  - {name: two}\n  - {name: three}\n"
+
+
+def test_a_group_that_is_given_as_a_whole_is_replaced(guest_cluster):
+    set_up(guest_cluster, HEAD + GUESTS)
+    assert run(guest_cluster, "set", "one", "backup={every: 2h}") == 0
+    assert "backup: {every: 2h}}" in stored_description.read_text(guest_cluster.configuration)
+
+
+def test_the_memory_of_a_guest_with_backups_changes(guest_cluster):
+    set_up(guest_cluster, HEAD + GUESTS)
+    assert run(guest_cluster, "set", "one", "memory=2048") == 0
+    assert ">2048<" in stored(guest_cluster)["one"].xml
+
+
+def test_what_was_changed_by_hand_is_set_back(guest_cluster):
+    set_up(guest_cluster, HEAD + GUESTS)
+    root = guest_cluster.root
+    editor.set_value(root, editor.find_element(root, "one"), "meta_attributes", "priority", "9")
+    assert run(guest_cluster, "set", "one", "priority=5") == 0
+    assert guest_cluster.configuration.resource("one").meta["priority"] == "5"
+
+
+def test_what_can_be_stored_nowhere_is_refused(guest_cluster, capsys):
+    set_up(guest_cluster, HEAD + GUESTS)
+    own_properties.write(guest_cluster.root, stored_description.PROPERTY, {})
+    assert run(guest_cluster, "set", "one", "recovery_limit=90", "priority=7") == 2
+    assert "one: recovery_limit: not stored: no cluster.yaml was applied" in capsys.readouterr().err
+    assert guest_cluster.configuration.resource("one").meta["priority"] == "5"
+
+
+@pytest.mark.parametrize(
+    ("domain", "more", "name"),
+    [
+        ("Windows 10", (), "Windows-10"),
+        ("2019-dc", (), "guest-2019-dc"),
+        ("Büro", (), "Buro"),
+        ("a b", ("name=c",), "c"),
+    ],
+)
+def test_a_domain_whose_name_is_none_for_a_resource_gets_one(guest_cluster, domain, more, name):
+    cluster = guest_cluster
+    cluster.files["/root/web1.xml"] = cluster.files["/root/web1.xml"].replace(b"web1<", f"{domain}<".encode())
+    for argv in (("add", "/root/web1.xml", *more), ("add", name), ("set", name, "options={on_paused: failed}")):
+        assert run(cluster, *argv) == 0
+        assert cluster.configuration.resource(name).params["domain"] == domain
+    assert stored(cluster)[domain].passwords == {"vnc": "secret1"}
+    assert all(each.get("id").isascii() and " " not in each.get("id") for each in cluster.root.iter("nvpair"))
