@@ -132,6 +132,7 @@ def test_what_is_made_from_code_is_current(checkout, pages):
     for name, renew in (
         ("docs/commands.md", pages.with_commands),
         ("docs/files-ports-security.md", pages.with_services_and_ports),
+        ("docs/guests.md", pages.with_zoo),
         ("packaging/kvmha.8", pages.with_verbs),
     ):
         text = (checkout / name).read_text()

@@ -1,0 +1,108 @@
+"""Each guest of the zoo through each operation, on a real cluster. One power cut is the failover of all."""
+
+from __future__ import annotations
+
+import os
+import traceback
+
+import pytest
+
+from tests.backup_workplace import Workplace
+from tests.lab.cluster_backups import backups_of
+from tests.lab.node_packages import unpack_packages
+from tests.lab.shared_folder import share
+from tests.private_ceph import running_ceph
+from tests.zoo.animals import ANIMALS, FOLDER, OPERATIONS
+from tests.zoo.keeper import Keeper, furnish
+from tests.zoo.one_node import ADDRESS, loop_device
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(7200)]
+
+
+class InLab:
+    """The place of a keeper. Guests start on the first node, and migrate to the one that loses its power."""
+
+    def __init__(self, cluster, folder):
+        self.cluster, self.folder, self.nodes, self.doomed = cluster, folder, cluster.nodes, cluster.nodes[1]
+        self.is_cut = False
+
+    def fields(self, animal):
+        return (f"prefers={self.doomed if 'migrate' in animal.refused else self.nodes[0]}",)
+
+    def sh(self, script, node=None):
+        return self.cluster.run(node or self.nodes[0], "sh", "-ec", f"cd {FOLDER}\n{script}", timeout=300).out
+
+    def kvmha(self, argv, node, env):
+        words = (f"{name}={value}" for name, value in env.items())
+        return self.cluster.run(node or self.nodes[0], "env", *words, "kvmha", *argv, timeout=600, ok=None)
+
+    def where(self, guest):
+        status = self.cluster.wait("the cluster answers", lambda: self.cluster.status(self.nodes[0]))
+        seen = status.resource(guest)
+        return seen.nodes[0] if seen is not None and seen.nodes and not seen.pending else ""
+
+    def stop(self, guest):
+        self._set_role(guest, "Stopped")
+        self.cluster.wait(f"{guest} is stopped", lambda: not self.where(guest))
+
+    def start(self, guest):
+        self._set_role(guest, "Started")
+        self.cluster.wait(f"{guest} runs", lambda: self.where(guest))
+
+    def _set_role(self, guest, role):
+        self.sh(f"crm_resource -r {guest} --meta -p target-role -v {role}; crm_resource --wait --timeout 240s")
+
+    def fail_over(self, guest):
+        if not self.is_cut:
+            self.is_cut = True
+            self.cluster.lab.power(self.doomed, "off")
+            # Its fencing would switch it on again, without the shared folder.
+            self.sh(f"crm_attribute --node {self.doomed} --name standby --update on")
+        self.cluster.wait(f"{guest} runs elsewhere", lambda: self.where(guest) not in ("", self.doomed), limit=600)
+        self.sh("crm_resource --wait --timeout 280s")
+
+
+@pytest.fixture
+def place(cluster, tmp_path):
+    """The lab with the zoo's folder, a Ceph, a block device and backups; its own guests are stopped."""
+    if cluster.host.which("ceph-osd") is None:
+        pytest.skip("Ceph is not installed")
+    unpack_packages(cluster.lab, cluster.nodes, "openvswitch-switch", "qemu-block-extra")
+    furnish(tmp_path)
+    Workplace(tmp_path)
+    lab, first = InLab(cluster, tmp_path), cluster.nodes[0]
+    settings = {"repository": f"{FOLDER}/repository", "password_file": f"{FOLDER}/password"}
+    with (
+        loop_device(tmp_path) as device,
+        running_ceph(tmp_path / "ceph", ADDRESS, "nsenter", f"--net=/run/netns/{cluster.plan.netns}"),
+        backups_of(cluster, "", first, **settings),
+    ):
+        number = os.stat(device).st_rdev
+        for node in cluster.nodes:
+            share(tmp_path, cluster.lab.leader(node), FOLDER)
+            lab.sh(f"[ -e {device} ] || mknod {device} b {os.major(number)} {os.minor(number)}", node)
+        try:
+            for guest in cluster.guests:
+                lab.stop(guest)
+            yield lab
+        finally:
+            for animal in ANIMALS:
+                lab.kvmha(("guest", "remove", animal.name), first, {})
+            lab.sh(f"crm_attribute --node {lab.doomed} --name standby --delete")
+            for guest in cluster.guests:
+                lab.start(guest)
+            cluster.restore()
+
+
+def test_every_guest_goes_through_every_operation(place):
+    keepers, failures = [Keeper(place, animal) for animal in ANIMALS], []
+    for operation in OPERATIONS:
+        for keeper in list(keepers):
+            try:
+                keeper.run(operation)
+                print(f"{keeper.name}: {operation}: right", flush=True)
+            except Exception:
+                failures.append(f"{keeper.name}: {operation}: {traceback.format_exc(limit=-2)}")
+                print(failures[-1], flush=True)
+                keepers.remove(keeper)
+    assert not failures, "\n".join(failures)

@@ -1,0 +1,19 @@
+<domain type='qemu'>
+  <name>device</name>
+  <memory unit='MiB'>32</memory>
+  <vcpu>1</vcpu>
+  <os>
+    <type arch='x86_64' machine='pc'>hvm</type>
+  </os>
+  <features>
+    <acpi/>
+    <tcg><tb-cache unit='MiB'>16</tb-cache></tcg>
+  </features>
+  <devices>
+    <disk type='block' device='disk'>
+      <driver name='qemu' type='raw' cache='none' io='native'/>
+      <source dev='/srv/zoo/lun'/>
+      <target dev='vda' bus='virtio'/>
+    </disk>
+  </devices>
+</domain>

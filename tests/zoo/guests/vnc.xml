@@ -1,0 +1,23 @@
+<domain type='qemu'>
+  <name>vnc</name>
+  <memory unit='MiB'>32</memory>
+  <vcpu>1</vcpu>
+  <os>
+    <type arch='x86_64' machine='pc'>hvm</type>
+  </os>
+  <features>
+    <acpi/>
+    <tcg><tb-cache unit='MiB'>16</tb-cache></tcg>
+  </features>
+  <devices>
+    <disk type='file' device='disk'>
+      <driver name='qemu' type='qcow2' cache='none'/>
+      <source file='/srv/zoo/vnc.qcow2'/>
+      <target dev='vda' bus='virtio'/>
+    </disk>
+    <graphics type='vnc' port='5951' autoport='no' listen='127.0.0.1' passwd='example'/>
+    <video>
+      <model type='vga'/>
+    </video>
+  </devices>
+</domain>

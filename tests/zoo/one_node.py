@@ -1,0 +1,203 @@
+"""One real node for the zoo: a private libvirt, kvmha's commands and its agent. Only Pacemaker is played."""
+
+from __future__ import annotations
+
+import contextlib
+import io
+import os
+import signal
+import subprocess
+from pathlib import Path
+from unittest import mock
+
+from kvmha.backup import cluster_records
+from kvmha.cli.main import main
+from kvmha.cluster import description, render, stored_description
+from kvmha.guests import old_configurations
+from kvmha.host import Completed, Host
+from kvmha.policy.cluster_snapshot import GUEST, ClusterSnapshot, Node, Resource
+from kvmha.tools import cib
+from kvmha.tools.cib import editor, own_properties
+from tests.conftest import CHECKOUT
+from tests.private_libvirt import PrivateLibvirt
+from tests.unit.guests.cluster_in_memory import ClusterInMemory
+from tests.zoo.animals import FOLDER
+
+ADDRESS = "10.77.0.1"
+
+# What kvmha and its tools write on a node stays in the test's folder.
+PREPARE = f"""\
+mount -t sysfs sysfs /sys
+for path in etc var/lib var/cache var/log srv usr/sbin; do
+    mkdir -p "upper/$path" "work/$path"
+    mount -t overlay overlay -o "lowerdir=/$path,upperdir=$PWD/upper/$path,workdir=$PWD/work/$path" "/$path"
+done
+mkdir -p zoo {FOLDER}
+mount --bind zoo {FOLDER}
+ip link set lo up
+ip link add br0 type bridge
+ip address add {ADDRESS}/24 dev br0
+ip link set br0 up
+"""
+
+PROGRAMS = {
+    "cibadmin": '[ "$1" != --query ] || cat cib.xml',
+    "crm_mon": "cat crm_mon.xml",
+    "crm_attribute": 'for word; do case $last in --name) name=$word ;; --update) echo "$word" > "$name"; exit ;; esac\n'
+    'last=$word; done; cat "$name" 2>/dev/null || true',
+}
+"""What the agent asks of Pacemaker."""
+
+DESCRIPTION = f"""\
+cluster: demo
+nodes:
+  - {{name: n1, addresses: [10.77.0.11], fencing: {{agent: fence_ipmilan}}}}
+  - {{name: n2, addresses: [10.77.0.12], fencing: {{agent: fence_ipmilan}}}}
+backup: {{repository: {FOLDER}/repository, password_file: {FOLDER}/password}}
+"""
+
+
+class Pacemaker(ClusterInMemory):
+    """It has the real agent start and stop the guests whenever somebody waits for it. n2 is off."""
+
+    def __init__(self):
+        super().__init__(render.render_cib(description.parse(DESCRIPTION, "cluster.yaml")))
+        stored_description.write(self.root, DESCRIPTION)
+        own_properties.write(self.root, "by-corosync", {"cluster-name": "demo"})
+        self.states["n2"] = (False, False)
+        self.running = {}
+        """The parameters with which each guest was started."""
+
+    def read(self, path):
+        return Path(path).read_text()
+
+    def _answer(self, argv):
+        if argv[:2] == ("crm_resource", "--wait"):
+            self.settle()
+        if argv[:3] == ("cibadmin", "--query", "--xpath"):
+            argv = argv[:2]
+        return super()._answer(argv)
+
+    def settle(self):
+        live = self.configuration
+        # For the agent, and among the old configurations.
+        self.root.set("epoch", str(int(self.root.get("epoch", "0")) + 1))
+        for path in (f"{FOLDER}/cib.xml", f"{old_configurations.FOLDER}/cib-{int(self.root.get('epoch')) % 10}.raw"):
+            Host().write(path, cib.format_tree(self.root))
+        Host().write(f"{FOLDER}/crm_mon.xml", self._crm_mon())
+        wanted = {
+            each.id: each.params
+            for each in live.primitives()
+            if each.params.get("definition") and each.meta.get("target-role") != "Stopped"
+        }
+        for name in self.running.keys() - wanted.keys():
+            self.call_agent(name, "stop")
+            del self.running[name]
+        for name in wanted.keys() - self.running.keys():
+            self.running[name] = wanted[name]
+            self.call_agent(name, "start")
+
+    def call_agent(self, name, action, *, code=0):
+        params = {**self.running[name], "peer_check": "false", "CRM_meta_on_node": "n1", "CRM_meta_timeout": "120000"}
+        params["CRM_meta_interval"] = "10000" if action == "monitor" else "0"
+        env = {f"OCF_RESKEY_{key}": value for key, value in params.items()}
+        env |= {"OCF_RESOURCE_INSTANCE": name, "PATH": "/usr/sbin:/usr/bin"}
+        done = subprocess.run([CHECKOUT / "agents/VirtualDomain", action], env=env, capture_output=True, check=False)
+        assert done.returncode == code, done.stderr.decode()
+        return done.stderr.decode()
+
+    def snapshot(self, host):
+        guests = (
+            Resource(
+                name=each.id, kind=GUEST, agent=each.agent, nodes=("n1",) * (each.id in self.running),
+                target_role=each.meta.get("target-role", "Started"),
+            )
+            for each in self.configuration.primitives()
+            if each.params.get("definition")
+        )  # fmt: skip
+        nodes = (Node(name="n1"), Node(name="n2", is_online=False))
+        return ClusterSnapshot(
+            is_quorate=True, nodes=nodes, resources=tuple(guests), backups=cluster_records.read(host)
+        )
+
+
+class OneNode(Host):
+    """The place of a keeper, and the host of its commands."""
+
+    nodes = ("n1",)
+
+    def __init__(self, libvirt):
+        self.folder, self.pacemaker = Path(FOLDER), Pacemaker()
+        self._network = os.readlink(f"/proc/{libvirt.daemon.pid}/ns/net")
+        for name, script in PROGRAMS.items():
+            self.write(f"/usr/sbin/{name}", f"#!/bin/sh\ncd {FOLDER}\n{script}\n", 0o755)
+
+    def name(self):
+        return "n1"
+
+    def pids(self):
+        """Yield the processes without the guests of others, which a lab may have on this machine."""
+        for pid in super().pids():
+            with contextlib.suppress(OSError):
+                if os.readlink(f"/proc/{pid}/ns/net") == self._network:
+                    yield pid
+
+    def lower_priority(self, niceness):
+        """Leave the tests that follow as fast as they were."""
+
+    def run(self, *argv, **how):
+        is_pacemakers = argv[0].startswith(("crm_", "cibadmin")) and argv[0] != "crm_attribute"
+        return self.pacemaker.run(*argv, **how) if is_pacemakers else super().run(*argv, **how)
+
+    def fields(self, _animal):
+        return ()
+
+    def sh(self, script, _node=None):
+        return super().run("sh", "-ec", f"cd {FOLDER}\n{script}", timeout=240).out
+
+    def kvmha(self, argv, _node=None, env=()):
+        out, err = io.StringIO(), io.StringIO()
+        with mock.patch.dict(os.environ, env), contextlib.redirect_stdout(out), contextlib.redirect_stderr(err):
+            code = main(list(argv), self)
+        return Completed(argv=argv, rc=code, out=out.getvalue(), err=err.getvalue())
+
+    def where(self, guest):
+        return "n1" if guest in self.pacemaker.running else ""
+
+    def stop(self, guest):
+        self._set_role(guest, "Stopped")
+
+    def start(self, guest):
+        self._set_role(guest, None)
+
+    def _set_role(self, guest, role):
+        root = self.pacemaker.root
+        editor.set_value(root, editor.find_element(root, guest), "meta_attributes", "target-role", role)
+        self.pacemaker.settle()
+
+
+@contextlib.contextmanager
+def one_node(folder):
+    """Give the node; this process is in its name spaces meanwhile."""
+    libvirt = PrivateLibvirt(folder, PREPARE)
+    try:
+        with libvirt, libvirt.in_network():
+            node = OneNode(libvirt)
+            with mock.patch("kvmha.backup.schedule.gather_snapshot", node.pacemaker.snapshot):
+                yield node
+    finally:
+        for path in (folder / "run").glob("openvswitch/*.pid"):
+            os.kill(int(path.read_text()), signal.SIGKILL)
+        libvirt.end()
+
+
+@contextlib.contextmanager
+def loop_device(folder):
+    """Give a block device of 8 MiB, to which the link lun in the folder leads."""
+    (folder / "lun.img").write_bytes(bytes(8 << 20))
+    device = Host().run("losetup", "--find", "--show", str(folder / "lun.img"), timeout=30).out.strip()
+    try:
+        (folder / "lun").symlink_to(device)
+        yield device
+    finally:
+        Host().run("losetup", "--detach", device, timeout=30)
