@@ -2,15 +2,74 @@
 
 from __future__ import annotations
 
+import contextlib
 import ctypes
 import os
 import subprocess
 import sys
+import time
 
 OPEN_TREE, MOVE_MOUNT = 428, 429
 """System calls that glibc of Debian 12 has no functions for (asm-generic/unistd.h)."""
 
 HERE, CLONE, EMPTY_PATH, CLONE_NEWNS = -100, 1, 4, 0x20000
+
+
+SERVER = """\
+volume posix
+  type storage/posix
+  option directory {parent}/brick
+  option glusterd-uuid 5e0f6a1c-0000-4000-8000-000000000001
+end-volume
+volume brick
+  type features/locks
+  subvolumes posix
+end-volume
+volume server
+  type protocol/server
+  option transport-type unix
+  option transport.socket.listen-path {parent}/socket
+  option auth-path brick
+  option auth.login.brick.allow lab
+  option auth.login.lab.password example
+  subvolumes brick
+end-volume
+"""
+
+CLIENT = """\
+volume client
+  type protocol/client
+  option transport-type unix
+  option transport.socket.connect-path {parent}/socket
+  option remote-host localhost
+  option remote-subvolume brick
+  option username lab
+  option password example
+end-volume
+"""
+
+
+@contextlib.contextmanager
+def gluster_folder(parent):
+    """Give a new folder on a GlusterFS of one brick, which libvirt and kvmha take for shared, unlike a local one."""
+    folder = parent / "gluster"
+    for path in (parent / "brick", folder):
+        path.mkdir()
+    with contextlib.ExitStack() as stack:
+        stack.callback(subprocess.run, ["umount", "--lazy", folder], check=False)
+        for program, volume, more, is_ready in (
+            ("glusterfsd", SERVER, (), (parent / "socket").exists),
+            ("glusterfs", CLIENT, (folder,), folder.is_mount),
+        ):
+            path = parent / program
+            path.write_text(volume.format(parent=parent))
+            argv = [program, "--no-daemon", f"--volfile={path}", f"--log-file={path}.log", *more]
+            daemon = stack.enter_context(subprocess.Popen(argv))
+            stack.callback(daemon.kill)
+            while not is_ready():
+                assert daemon.poll() is None, path.with_suffix(".log").read_text()
+                time.sleep(0.1)
+        yield folder
 
 
 def share(folder, pid, path):

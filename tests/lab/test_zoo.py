@@ -10,7 +10,7 @@ import pytest
 from tests.backup_workplace import Workplace
 from tests.lab.cluster_backups import backups_of
 from tests.lab.node_packages import unpack_packages
-from tests.lab.shared_folder import share
+from tests.lab.shared_folder import gluster_folder, share
 from tests.private_ceph import running_ceph
 from tests.zoo.animals import ANIMALS, FOLDER, OPERATIONS
 from tests.zoo.keeper import Keeper, furnish
@@ -27,7 +27,8 @@ class InLab:
         self.is_cut = False
 
     def fields(self, animal):
-        return (f"prefers={self.doomed if 'migrate' in animal.refused else self.nodes[0]}",)
+        home = self.doomed if "migrate" in animal.refused else self.nodes[0]
+        return f"prefers={home}", "options.migration_transport=tcp"
 
     def sh(self, script, node=None):
         return self.cluster.run(node or self.nodes[0], "sh", "-ec", f"cd {FOLDER}\n{script}", timeout=300).out
@@ -63,14 +64,20 @@ class InLab:
 
 
 @pytest.fixture
-def place(cluster, tmp_path):
+def folder(cluster, tmp_path):
+    if not all(map(cluster.host.which, ("ceph-osd", "glusterfs"))):
+        pytest.skip("Ceph or GlusterFS is not installed")
+    with gluster_folder(tmp_path) as folder:
+        yield folder
+
+
+@pytest.fixture
+def place(cluster, folder, tmp_path):
     """The lab with the zoo's folder, a Ceph, a block device and backups; its own guests are stopped."""
-    if cluster.host.which("ceph-osd") is None:
-        pytest.skip("Ceph is not installed")
     unpack_packages(cluster.lab, cluster.nodes, "openvswitch-switch", "qemu-block-extra")
-    furnish(tmp_path)
-    Workplace(tmp_path)
-    lab, first = InLab(cluster, tmp_path), cluster.nodes[0]
+    furnish(folder)
+    Workplace(folder)
+    lab, first = InLab(cluster, folder), cluster.nodes[0]
     settings = {"repository": f"{FOLDER}/repository", "password_file": f"{FOLDER}/password"}
     with (
         loop_device(tmp_path) as device,
@@ -78,8 +85,11 @@ def place(cluster, tmp_path):
         backups_of(cluster, "", first, **settings),
     ):
         number = os.stat(device).st_rdev
+        (folder / "lun").symlink_to(device)
+        (folder / "ceph").mkdir()
         for node in cluster.nodes:
-            share(tmp_path, cluster.lab.leader(node), FOLDER)
+            share(folder, cluster.lab.leader(node), FOLDER)
+            share(tmp_path / "ceph", cluster.lab.leader(node), f"{FOLDER}/ceph")
             lab.sh(f"[ -e {device} ] || mknod {device} b {os.major(number)} {os.minor(number)}", node)
         try:
             for guest in cluster.guests:
