@@ -6,8 +6,9 @@ import hashlib
 import os
 import shutil
 
+from kvmha.backup.catalog import find_backups
 from kvmha.backup.picture import DiskPicture, GuestPicture
-from kvmha.backup.store import find_backups, store_picture
+from kvmha.backup.store import store_picture
 from kvmha.host import Host
 from kvmha.tools.restic import Restic
 

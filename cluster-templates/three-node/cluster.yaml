@@ -228,7 +228,9 @@ backup:
   # The keys of the place above, as AWS_ACCESS_KEY_ID=... and AWS_SECRET_ACCESS_KEY=...
   environment_file: /etc/kvmha/backup.env
   every: 24h
-  keep: {hourly: 24, daily: 7, weekly: 5, monthly: 12, yearly: 0}
+  # The server of the second one lets nothing be removed: see backup.md.
+  append_only: [offsite]
+  keep: {within: 3d, by_hand: 30, hourly: 24, daily: 7, weekly: 5, monthly: 12, yearly: 0}
   # How often a guest is started from its backup, to prove that it can be.
   prove: 30d
   # By the nodes' clocks.

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from kvmha.cluster.fields import ClusterDescription
     from kvmha.host import Host
     from kvmha.policy.backup_plan import ClusterBackups
-    from kvmha.policy.backup_records import ProofRecord, UpkeepRecord
+    from kvmha.policy.backup_records import ProofRecord
 
 LOCK = "/run/kvmha/backup.lock"
 
@@ -92,15 +92,9 @@ def record_proof(host: Host, guest: str, proof: ProofRecord) -> None:
     _edit(host, lambda values: {**values, PROOF + guest: backup_records.format_record(proof)})
 
 
-def record_upkeep(host: Host, record: UpkeepRecord) -> None:
-    """Have the cluster keep when the repositories were last looked after. Raises CommandError."""
-
-    def change(values: dict[str, str]) -> dict[str, str]:
-        now = backup_records.parse_upkeep(values)
-        kept = record.replace(creating_at=now.creating_at, proving_at=now.proving_at)
-        return {**values, UPKEEP: backup_records.format_record(kept)}
-
-    _edit(host, change)
+def record_upkeep(host: Host, **fields: object) -> None:
+    """Have the cluster keep when the repositories were last looked after; other fields stay. Raises CommandError."""
+    _edit(host, lambda values: _with_upkeep(values, **fields))
 
 
 @contextlib.contextmanager
@@ -127,7 +121,7 @@ def claim_task(host: Host, what: str, limit_s: float) -> bool:
     def change(values: dict[str, str]) -> dict[str, str]:
         nonlocal is_free
         is_free = abs(now - getattr(backup_records.parse_upkeep(values), what)) > limit_s
-        return _with_note(values, what, now) if is_free else values
+        return _with_upkeep(values, **{what: now}) if is_free else values
 
     _edit(host, change)
     return is_free
@@ -136,18 +130,20 @@ def claim_task(host: Host, what: str, limit_s: float) -> bool:
 def release_task(host: Host, what: str) -> None:
     """Remove the note. Where that fails, it is void after a while."""
     with contextlib.suppress(CommandError):
-        _edit(host, lambda values: _with_note(values, what, 0.0))
+        record_upkeep(host, **{what: 0.0})
 
 
-def _with_note(values: dict[str, str], what: str, at: float) -> dict[str, str]:
-    record = backup_records.parse_upkeep(values).replace(**{what: at})
-    return {**values, UPKEEP: backup_records.format_record(record)}
+def _with_upkeep(values: dict[str, str], **fields: object) -> dict[str, str]:
+    return {**values, UPKEEP: backup_records.format_record(backup_records.parse_upkeep(values).replace(**fields))}
 
 
 def _write(host: Host, guest: str, change: Callable[[BackupRecord], BackupRecord]) -> None:
     def edit(values: dict[str, str]) -> dict[str, str]:
         before = backup_records.parse_records(values)[0].get(guest, BackupRecord())
-        return {**values, BACKUP + guest: backup_records.format_record(change(before))}
+        record = change(before)
+        if record.at and not backup_records.parse_upkeep(values).first_at:
+            values = _with_upkeep(values, first_at=host.wall_clock())
+        return {**values, BACKUP + guest: backup_records.format_record(record)}
 
     _edit(host, edit)
 

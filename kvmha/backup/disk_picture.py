@@ -10,20 +10,18 @@ from __future__ import annotations
 import contextlib
 import glob
 import os
-import secrets
 import threading
 
+from kvmha.backup.change_tracking import ChangeTracker
 from kvmha.backup.guest_files import read_guest_files
 from kvmha.backup.picture import DiskPicture, GuestPicture
 from kvmha.host import CommandError
 from kvmha.interruption import Undisturbed
 from kvmha.record import Record
-from kvmha.storage.disks import find_disks
-from kvmha.tools import nbd_export, qemu_img, qemu_process
+from kvmha.tools import nbd_export, qemu_process
 from kvmha.tools.domain import has_connected_agent
 from kvmha.tools.libvirt import BACKUP, LibvirtError, LibvirtUnreachable
 from kvmha.tools.libvirt.backup import (
-    BITMAP_CONTEXT,
     BackupOrder,
     GuestBackup,
     scratch_path,
@@ -62,11 +60,6 @@ RESERVE_S = 10
 
 WATCH_INTERVAL = 0.25
 
-INFO_LIMIT = 10.0
-
-PREFIX = "kvmha-"
-"""What the names of our checkpoints begin with."""
-
 
 class PictureError(CommandError):
     """There is no picture, or no longer; the message begins with the guest's name."""
@@ -97,10 +90,11 @@ def frozen_picture(
     without: tuple[str, ...] = (),
     freeze: bool = True,
     reserve: int = RESERVE,
-) -> Iterator[tuple[GuestPicture, Callable[[], None]]]:
+) -> Iterator[tuple[GuestPicture, Callable[..., None]]]:
     """Give a picture of a guest that runs on this node, and end it in any case.
 
-    With it comes a function that raises the reason once the picture is gone: call it while the picture is read.
+    With it comes a function that raises the reason once the picture is gone: call it while the picture is read,
+    and with ``is_last`` afterwards.
 
     ``without`` are disks that are left out, by their targets. The caller makes sure that this node makes only one
     picture at a time: what another process left is ended. A body that ends without an error says that the
@@ -119,20 +113,23 @@ def frozen_picture(
         raise PictureError(guest.name, "has no disk to back up")
     watch = _Watch(host, uri, guest, folder, disks, reserve)
     watch.check_room()
-    order = _prepare_checkpoints(host, libvirt, guest, BackupOrder(disks=disks, folder=folder), base)
+    tracker = ChangeTracker(host, uri, lambda: LONGEST, guest, base.checkpoint if base is not None else "")
     is_stored = False
     try:
-        order, is_frozen = _start_job(host, libvirt, guest, uri, order, freeze=freeze)
+        tracker.start([disk.target for disk in disks])
+        disks = tuple(disk.replace(since=tracker.find_since(disk.target)) for disk in disks)
+        order, is_frozen = _start_job(host, libvirt, guest, uri, BackupOrder(disks=disks, folder=folder), freeze=freeze)
         watch.start()
         try:
+            pictures = tuple(_disk_picture(disk, tracker, socket_path(folder)) for disk in order.disks)
             picture = GuestPicture(
                 guest=guest.name,
                 uuid=guest.uuid,
-                disks=tuple(_disk_picture(disk, order) for disk in disks),
+                disks=pictures,
                 files=definition_files(host, libvirt, guest),
                 frozen=is_frozen,
-                base=base.id if base is not None and order.since else None,
-                checkpoint=order.checkpoint,
+                base=base.id if base is not None and any(disk.changed is not None for disk in pictures) else None,
+                checkpoint=tracker.checkpoint,
             )
             yield picture, watch.check
             is_stored = True
@@ -148,7 +145,7 @@ def frozen_picture(
         # Nobody watches the scratch files of a job that stays: once they fill the disk, the guest stands still.
         with Undisturbed():
             watch.stop()
-            _clean_up(host, libvirt, guest, folder, order, is_stored=is_stored)
+            _clean_up(host, libvirt, guest, folder, tracker, is_stored=is_stored)
 
 
 def end_dead_jobs(host: Host) -> None:
@@ -199,51 +196,14 @@ def _abort(host: Host, libvirt: GuestBackup, guest: GuestIdentity) -> None:
     libvirt.resume_after_io_error(guest)
 
 
-def _prepare_checkpoints(
-    host: Host, libvirt: GuestBackup, guest: GuestIdentity, order: BackupOrder, base: Base | None
-) -> BackupOrder:
-    """Return the order with a new checkpoint, and with that of the base if all disks still have its notes.
-
-    The other checkpoints of ours are of backups that were not stored, or are no longer the last: they are removed.
-    """
-    noting = tuple(disk.target for disk in order.disks if disk.notes_writes)
-    if not noting:
-        return order
-    known = libvirt.checkpoints(guest)
-    old: dict[str, tuple[str, ...]] = dict.fromkeys(known, noting)
-    paths = {disk.target: disk.path for disk in find_disks(host, libvirt.live_definition(guest) or "<domain/>")}
-    has_snapshots = False
-    for target in noting:
-        with contextlib.suppress(CommandError):
-            info = host.run(*qemu_img.info_argv(paths.get(target, ""), "qcow2"), timeout=INFO_LIMIT).out
-            has_snapshots |= qemu_img.has_snapshots(info)
-            old.update(
-                {name: (*old.get(name, ()), target) for name in qemu_img.parse_bitmaps(info) if name not in known}
-            )
-    since = base.checkpoint if base is not None and not has_snapshots else ""
-    if since and since not in known and not (since in old and libvirt.restore_checkpoint(guest, since, noting)):
-        since = ""
-    for name, targets in old.items():
-        if name.startswith(PREFIX) and name != since:
-            with contextlib.suppress(LibvirtError):
-                libvirt.remove_checkpoint(guest, name, targets)
-    if has_snapshots:
-        # QEMU does not go back to a snapshot of an image that has notes: the guest would end instead.
-        return order.replace(disks=tuple(disk.replace(notes_writes=False) for disk in order.disks))
-    return order.replace(checkpoint=f"{PREFIX}{secrets.token_hex(8)}", since=since)
-
-
 def _start_job(
     host: Host, libvirt: GuestBackup, guest: GuestIdentity, uri: str, order: BackupOrder, *, freeze: bool
 ) -> tuple[BackupOrder, bool]:
     """Begin the job; return what was ordered in the end, and whether the file systems were frozen at that moment."""
     orders = [order]
-    if order.since:
-        # A disk may have come since.
-        orders.append(order.replace(since=""))
-    if order.checkpoint:
-        # An image of an old version has no room for notes.
-        orders.append(order.replace(since="", checkpoint=""))
+    if any(disk.since for disk in order.disks):
+        # An image may have been replaced while the guest ran.
+        orders.append(order.replace(disks=tuple(disk.replace(since="") for disk in order.disks)))
     while True:
         attempt = orders.pop(0)
         frozen = FrozenGuest(host, libvirt, guest, uri) if freeze and has_agent(libvirt, guest) else None
@@ -296,14 +256,11 @@ class FrozenGuest:
         self.was_frozen = bool(self._count) and thawed > 0
 
 
-def _disk_picture(disk: RunningDisk, order: BackupOrder) -> DiskPicture:
-    uri = nbd_export.export_uri(disk.target, socket_path(order.folder))
-    changed = None
-    if order.since and disk.notes_writes:
-        # What cannot be read is unknown.
-        with contextlib.suppress(CommandError):
-            changed = nbd_export.read_marked_parts(uri, f"{BITMAP_CONTEXT}{disk.target}")
-    return DiskPicture(target=disk.target, size=disk.size, source=uri, changed=changed)
+def _disk_picture(disk: RunningDisk, tracker: ChangeTracker, socket: str) -> DiskPicture:
+    return DiskPicture(
+        target=disk.target, size=disk.size, source=nbd_export.export_uri(disk.target, socket),
+        changed=tracker.read_changes(disk, socket), identity=tracker.identities.get(disk.target, ""),
+    )  # fmt: skip
 
 
 def definition_files(host: Host, libvirt: GuestBackup, guest: GuestIdentity) -> dict[str, bytes]:
@@ -330,17 +287,15 @@ def _end_reason(libvirt: GuestBackup, guest: GuestIdentity, folder: str) -> Pict
 
 
 def _clean_up(
-    host: Host, libvirt: GuestBackup, guest: GuestIdentity, folder: str, order: BackupOrder, *, is_stored: bool
+    host: Host, libvirt: GuestBackup, guest: GuestIdentity, folder: str, tracker: ChangeTracker, *, is_stored: bool
 ) -> None:
-    """End the job if it is still there, and keep one checkpoint: that of the last backup that was stored."""
-    outdated = order.since if is_stored else order.checkpoint
+    """End the job if it is still there, and remove the bitmaps that are of no more use."""
     deadline = host.now() + END_LIMIT
     while True:
         try:
             if libvirt.backup_socket(guest) == socket_path(folder):
                 _abort(host, libvirt, guest)
-            if outdated:
-                libvirt.remove_checkpoint(guest, outdated)
+            tracker.end(is_stored=is_stored)
             return
         except LibvirtUnreachable:
             # The daemon may be restarting; the job goes on in QEMU.
@@ -376,10 +331,12 @@ class _Watch:
                 "during the backup)",
             )
 
-    def check(self) -> None:
-        """Raise the reason if the job is over."""
+    def check(self, *, is_last: bool = False) -> None:
+        """Raise the reason if the job is over. QEMU's server outlasts it by a moment, and gives newer data then."""
         if self.reason is not None:
             raise self.reason
+        if is_last and self._libvirt.backup_socket(self._guest) != socket_path(self._folder):
+            raise PictureInterruptedError(self._guest.name, "backup interrupted at its end (it can be made again)")
 
     def start(self) -> None:
         """Begin to look."""

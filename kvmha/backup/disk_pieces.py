@@ -13,11 +13,12 @@ import select
 import sys
 
 from kvmha.host import CommandError
-from kvmha.policy.disk_pieces import ZEROS, piece_path, piece_sizes
+from kvmha.policy.disk_pieces import SECOND, piece_path, piece_sizes
+from kvmha.tools import nbd_export
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping, Sequence
+    from collections.abc import Iterator, Mapping
 
     from kvmha.backup.picture import GuestPicture
     from kvmha.host import Host
@@ -42,7 +43,7 @@ class MountedPieces:
 
     def __init__(self, host: Host, pid: int, fd: int) -> None:
         self._host, self._pid, self._fd = host, pid, fd
-        self._rest = b""
+        self._rest, self._last = b"", ""
         self.folder = FOLDER
         self.launcher = ("nsenter", f"--mount=/proc/{pid}/ns/mnt", "--")
         """Starts a command that sees them."""
@@ -76,6 +77,7 @@ class MountedPieces:
             for line in whole:
                 text = line.decode("utf-8", "replace")
                 lines.append(text)
+                self._last = text
                 word, _, value = text.partition(" ")
                 if word == "read":
                     self.bytes_read = int(value)
@@ -84,16 +86,16 @@ class MountedPieces:
                     self._host.end(self._pid)
                     raise PiecesError(value)
             if not chunk:
-                raise PiecesError(f"their file system has ended{f' ({lines[-1]})' if lines else ''}")
+                raise PiecesError(f"their file system has ended{f' ({self._last})' if self._last else ''}")
             wait_s = 0.0
         return lines
 
 
 @contextlib.contextmanager
 def mounted_pieces(
-    host: Host, picture: GuestPicture, stamps: Mapping[str, Sequence[int]], now: int
+    host: Host, picture: GuestPicture, stamps: Mapping[str, Mapping[int, int]], now: int
 ) -> Iterator[MountedPieces]:
-    """Show the disks of a picture as pieces, with the time stamps given by disk, and its files beside them.
+    """Show the disks of a picture as pieces, those that have time stamps, and its files beside them.
 
     Raises PiecesError, CommandError.
     """
@@ -110,19 +112,18 @@ def mounted_pieces(
         os.close(fd)
 
 
-def _format_order(picture: GuestPicture, stamps: Mapping[str, Sequence[int]], now: int) -> str:
+def _format_order(picture: GuestPicture, stamps: Mapping[str, Mapping[int, int]], now: int) -> str:
     """Return what the file system is told: which file is which part of which disk."""
     pieces = []
     for number, disk in enumerate(picture.disks):
-        start = 0
-        for index, (size, stamp) in enumerate(zip(piece_sizes(disk.size), stamps[disk.target])):
-            source = None if stamp == ZEROS else number
-            pieces.append((piece_path(disk.target, index), size, stamp, source, start))
-            start += size
+        sizes = piece_sizes(disk.size)
+        for index, stamp in sorted(stamps[disk.target].items()):
+            pieces.append((piece_path(disk.target, index), sizes[index], stamp, number, index * sizes[0]))
     order = {
         "folder": FOLDER,
         "sources": [disk.source for disk in picture.disks],
+        "nbd": os.path.dirname(nbd_export.import_binding().__file__),
         "pieces": pieces,
-        "files": [(name, content.hex(), now) for name, content in sorted(picture.files.items())],
+        "files": [(name, content.hex(), now * SECOND) for name, content in sorted(picture.files.items())],
     }
     return json.dumps(order)

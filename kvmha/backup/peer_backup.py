@@ -11,17 +11,19 @@ import json
 
 from kvmha import system_log
 from kvmha.backup import cluster_records, schedule, snapshot_volumes, thin_replicas
+from kvmha.backup.catalog import find_backups
 from kvmha.backup.disk_picture import FrozenGuest, definition_files, has_agent
 from kvmha.backup.picture import DiskPicture, GuestPicture
 from kvmha.backup.schedule import InterruptedBackup
 from kvmha.backup.snapshot_create import SnapshotMaker
-from kvmha.backup.store import Backup, BackupCost, find_backups, store_picture
+from kvmha.backup.store import USUAL, BackupCost, BackupRequest, store_picture
 from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.interruption import Undisturbed
 from kvmha.nodes import own_name
 from kvmha.policy import backup_plan
 from kvmha.policy.disk_snapshots import BACKUP, KEEP_LIMIT_PERCENT
+from kvmha.policy.stored_backups import Backup
 from kvmha.record import plain
 from kvmha.tools import drbd, lvm
 from kvmha.tools.domain.disks import parse_hard_disks
@@ -30,6 +32,7 @@ from kvmha.tools.libvirt.backup import GuestBackup
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+    from typing import Any
 
     from kvmha.backup.snapshot_volumes import StoredSnapshot
     from kvmha.host import Host
@@ -44,12 +47,16 @@ STORE_COMMAND = ("nice", "-n", "15", "ionice", "--class", "idle", "kvmha", "back
 
 STORE_LIMIT_S = 7 * 86_400.0
 
+ANSWERED = ("id", "guest", "uuid", "at", "is_frozen", "checkpoint", "disks")
+ANSWERED_COST = ("bytes_read", "bytes_stored", "seconds")
+"""The fields of backup and cost in the answer: an older node refuses others."""
+
 WATCH_INTERVAL_S, POOL_INTERVAL_S = 1.0, 30.0
 
 
 def back_up_by_peer(
     host: Host, guest: str, identity: GuestIdentity, uri: str, own: GuestBackupSettings,
-    cluster_files: Callable[[bool], dict[str, bytes]],
+    cluster_files: Callable[[bool], dict[str, bytes]], request: BackupRequest = USUAL,
 ) -> tuple[str, Backup, BackupCost] | None:  # fmt: skip
     """Have another node back up a guest that runs here; return that node and the backup, or None if no node can.
 
@@ -87,8 +94,9 @@ def back_up_by_peer(
             order = {
                 "id": new.snapshot.id, "uuid": identity.uuid, "resources": [disk.resource for disk in disks],
                 "files": {name: content.hex() for name, content in files.items()}, "is_identical": new.is_identical,
+                "request": plain(request),
             }  # fmt: skip
-            return reader, *_store_on(nodes[reader], order)
+            return reader, *_store_on(nodes[reader], order, request)
     except thin_replicas.NotThinError:
         return None
     except (CommandError, UserError) as error:
@@ -120,14 +128,16 @@ def _only_base(nodes: Iterable[Host], guest: str, new_id: str) -> Iterator[None]
                 snapshot_volumes.remove_snapshots(node, (old for old in outdated if old.snapshot.kind == BACKUP))
 
 
-def _store_on(node: Host, order: Mapping[str, object]) -> tuple[Backup, BackupCost]:
+def _store_on(node: Host, order: Mapping[str, object], request: BackupRequest) -> tuple[Backup, BackupCost]:
     """Run ``store_snapshot`` on another node. Raises InterruptedBackup, CommandError."""
     output = node.run(*STORE_COMMAND, timeout=STORE_LIMIT_S, given=json.dumps(order)).out
     try:
         answer = json.loads(output.strip().rpartition("\n")[2])
         if "interrupted" in answer:
             raise InterruptedBackup(answer["interrupted"])
-        return Backup(**answer["backup"]), BackupCost(**answer["cost"])
+        if request.is_full and "warning" not in answer:
+            raise CommandError(("kvmha",), "on the other node is too old to read all")
+        return Backup(**answer["backup"]), BackupCost(**answer["cost"], warning=answer.get("warning", ""))
     except (KeyError, TypeError, ValueError):
         raise CommandError(("kvmha",), "on the other node gave no answer (is it the same version?)") from None
 
@@ -145,6 +155,7 @@ def store_snapshot(host: Host, restic: Restic, order_text: str, heartbeat: Calla
         order = json.loads(order_text)
         stored, uuid, resources = by_id[order["id"]], order["uuid"], order["resources"]
         files = {name: bytes.fromhex(content) for name, content in order["files"].items()}
+        request = BackupRequest(**_only(order.get("request", {}), BackupRequest._fields))
         suffix = "" if order["is_identical"] else f"@{own_name(host)}"
     except (AttributeError, KeyError, TypeError, ValueError):
         raise UserError("--from-snapshot: no snapshot of this node is named (run kvmha backup run GUEST)") from None
@@ -162,10 +173,16 @@ def store_snapshot(host: Host, restic: Restic, order_text: str, heartbeat: Calla
     )  # fmt: skip
     try:
         with lvm.activated(host, stored.volumes.values()):
-            backup, cost = store_picture(host, restic, picture, watch=_Watch(host, stored, resources, heartbeat).check)
+            watch = _Watch(host, stored, resources, heartbeat)
+            backup, cost = store_picture(host, restic, picture, watch=watch.check, request=request)
     except InterruptedBackup as error:
         return json.dumps({"interrupted": str(error)})
-    return json.dumps({"backup": plain(backup), "cost": plain(cost)})
+    answer = {"backup": _only(plain(backup), ANSWERED), "cost": _only(plain(cost), ANSWERED_COST)}
+    return json.dumps({**answer, "warning": cost.warning})
+
+
+def _only(values: Mapping[str, Any], names: Collection[str]) -> dict[str, Any]:
+    return {name: value for name, value in values.items() if name in names}
 
 
 def _disk_pictures(host: Host, stored: StoredSnapshot, older: Mapping[str, lvm.ThinVolume]) -> Iterator[DiskPicture]:

@@ -18,6 +18,8 @@ class DiskPicture(Record):
     """Start and length of what was written since the backup ``base``, in bytes. None: unknown, so all is read."""
     zeros: tuple[tuple[int, int], ...] = ()
     """Start and length of parts that are zeros, where the source itself does not tell."""
+    identity: str = ""
+    """``changed`` counts only if the backup ``base`` has the same word for this target."""
 
 
 class GuestPicture(Record):

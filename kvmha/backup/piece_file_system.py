@@ -36,10 +36,10 @@ class Node:
 
     __slots__ = ("children", "offset", "read", "size", "stamp")
 
-    def __init__(self, size: int = 0, stamp: int = 1) -> None:
+    def __init__(self, size: int = 0, stamp: int = 10**9) -> None:
         self.size, self.stamp, self.offset = size, stamp, 0
         self.read: Callable[[int, int], bytes] | None = None
-        """Gives that many bytes from an offset in the source; None: the file is all zeros."""
+        """Gives that many bytes from an offset in the source; None for a folder."""
         self.children: dict[bytes, int] | None = None
 
 
@@ -74,7 +74,7 @@ class PieceFileSystem(pyfuse3.Operations):  # type: ignore[misc]
         for path, size, stamp, source, offset in order["pieces"]:
             node = self._add(path, size, stamp)
             node.offset = offset
-            node.read = None if source is None else sources[source]
+            node.read = sources[source]
         for path, content, stamp in order["files"]:
             data = bytes.fromhex(content)
             self._add(path, len(data), stamp).read = lambda size, offset, data=data: data[offset : offset + size]
@@ -104,7 +104,7 @@ class PieceFileSystem(pyfuse3.Operations):  # type: ignore[misc]
         attributes.st_nlink = 2 if is_folder else 1
         attributes.st_size = node.size
         attributes.st_uid = attributes.st_gid = 0
-        attributes.st_atime_ns = attributes.st_mtime_ns = attributes.st_ctime_ns = node.stamp * 10**9
+        attributes.st_atime_ns = attributes.st_mtime_ns = attributes.st_ctime_ns = node.stamp
         attributes.entry_timeout = attributes.attr_timeout = FOREVER
         return attributes
 
@@ -138,8 +138,7 @@ class PieceFileSystem(pyfuse3.Operations):  # type: ignore[misc]
             # Whoever reads to the end is told so here, and so the sum is told before the last reader has ended.
             tell(f"read {self._bytes_read}")
             return b""
-        if node.read is None:
-            return bytes(size)
+        assert node.read is not None
         data = b""
         try:
             while len(data) < size:
@@ -162,6 +161,7 @@ def tell(line: str) -> None:
 def main() -> None:
     """Mount what standard input says, and serve it until the process is ended."""
     order = json.load(sys.stdin)
+    sys.path.append(order["nbd"])
     try:
         pyfuse3.init(PieceFileSystem(order), order["folder"], {*pyfuse3.default_options, "fsname=kvmha", "ro"})
     except (OSError, RuntimeError) as error:

@@ -12,18 +12,19 @@ import shutil
 import uuid as uuids
 
 from kvmha.backup import cluster_records
+from kvmha.backup.catalog import Catalog, is_whole
 from kvmha.backup.guest_files import write_tpm_state
 from kvmha.backup.proof_boot import CALL_LIMIT, URI, BootResult, watch_boot
 from kvmha.backup.proof_network import proof_network
 from kvmha.backup.proof_watch import ProofInterruptedError, ProofWatch
 from kvmha.backup.repository import open_repository
-from kvmha.backup.restore import choose_backup, read_files
-from kvmha.backup.store import find_backups, is_whole
+from kvmha.backup.restore import choose_backup
+from kvmha.backup.served_disks import served_disks
+from kvmha.backup.stored_pieces import read_files
 from kvmha.firmware.paths import TPM_FOLDER
 from kvmha.host import CommandError
 from kvmha.policy import start_checks
 from kvmha.policy.backup_records import FAILED, ProofRecord
-from kvmha.policy.disk_pieces import count_pieces, piece_path
 from kvmha.policy.guest import PROOF_UUID, GuestIdentity
 from kvmha.policy.start_checks import MemoryNeed
 from kvmha.tools import meminfo, nbdkit, qemu_memory, qemu_process, security_modules
@@ -33,19 +34,16 @@ from kvmha.tools.libvirt import Libvirt, LibvirtError, LibvirtUnreachable
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterator, Mapping
 
-    from kvmha.backup.store import Backup
     from kvmha.host import Host
     from kvmha.policy.backup_plan import BackupSettings
-    from kvmha.tools.restic import Restic
+    from kvmha.policy.stored_backups import Backup
+    from kvmha.tools.restic import Restic, StoredFile
 
 FOLDER = "/run/libvirt/kvmha-proof"
 """Where the sockets of the disks are. AppArmor lets a guest's QEMU open files below /run/libvirt that are called as
 ``socket_path`` has them, and no others that libvirt does not know as disks (libvirt's virt-aa-helper)."""
-
-MOUNT_FOLDER = "/run/kvmha/repository"
-"""Where the repository is mounted; whoever is not in its namespace sees an empty folder."""
 
 QEMU_FOLDER = "/var/lib/libvirt/qemu"
 """It belongs to the user as whom guests run."""
@@ -79,7 +77,7 @@ def prove_backup(
     identity = GuestIdentity(name=f"{guest}-proof", uuid=uuid)
     with ProofWatch(host, guest, identity) as watch:
         restic = open_repository(host, settings)
-        backup = choose_backup(find_backups(restic, guest), guest)
+        backup = choose_backup(Catalog(host, restic, guest), guest)
         try:
             proof = _prove(host, restic, backup, identity, watch, probe, limit_s)
         except CommandError:
@@ -96,7 +94,8 @@ def _prove(
     host: Host, restic: Restic, backup: Backup, identity: GuestIdentity, watch: ProofWatch, probe: str, limit_s: float
 ) -> ProofRecord:
     record = ProofRecord(at=host.wall_clock(), id=backup.id, state=FAILED)
-    if not is_whole(backup, restic.list_files(backup.id)):
+    stored = restic.list_files(backup.id)
+    if not is_whole(backup, stored):
         return record.replace(said="it lacks a part of its disks")
     files = read_files(restic, backup)
     sockets = {target: _socket_path(target, identity.name) for target in backup.disks}
@@ -110,7 +109,7 @@ def _prove(
     check_room(host, backup.guest, parse_memory(xml).ordinary_kib)
     watch.check()
     begun = host.now()
-    with _shown_disks(host, restic, backup, sockets), proof_network(host, probe) as network:
+    with _shown_disks(host, restic, backup, stored, sockets), proof_network(host, probe) as network:
         if "nvram" in files:
             with open(nvram, "wb") as file:
                 file.write(files["nvram"])
@@ -164,25 +163,17 @@ def check_room(host: Host, guest: str, memory_kib: int) -> None:
 
 
 @contextlib.contextmanager
-def _shown_disks(host: Host, restic: Restic, backup: Backup, sockets: dict[str, str]) -> Iterator[None]:
+def _shown_disks(
+    host: Host, restic: Restic, backup: Backup, stored: Mapping[str, StoredFile], sockets: dict[str, str]
+) -> Iterator[None]:
     """Serve the disks of a backup at these sockets, by target, to the user as whom guests run."""
     owner = host.mode_and_owner(QEMU_FOLDER)[1]
     has_labels = security_modules.is_selinux_enforcing(host)
     shutil.rmtree(FOLDER, ignore_errors=True)
     os.makedirs(FOLDER, mode=0o700)
-    os.makedirs(MOUNT_FOLDER, mode=0o700, exist_ok=True)
     os.chown(FOLDER, owner, -1)
     try:
-        with contextlib.ExitStack() as stack:
-            launcher = stack.enter_context(restic.mounted(MOUNT_FOLDER, host=backup.guest))
-            for target, socket in sockets.items():
-                pieces = [piece_path(target, index) for index in range(count_pieces(backup.disks[target]))]
-                folder = f"{MOUNT_FOLDER}/ids/{backup.id}"
-                stack.enter_context(
-                    nbdkit.serve_files(
-                        host, folder, pieces, socket, launcher=launcher, owner=owner, has_labels=has_labels
-                    )
-                )
+        with served_disks(host, restic, backup, stored, sockets, owner=owner, has_labels=has_labels):
             yield
     finally:
         shutil.rmtree(FOLDER, ignore_errors=True)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.policy.backup_records import ANSWERS, BOOTED, FAILED
+from kvmha.policy.backup_records import ANSWERS, BOOTED, FAILED, UNKNOWN
 from kvmha.record import Record
 from kvmha.tools import qemu_process
 from kvmha.tools.libvirt.statistics import StatisticsReader
@@ -25,6 +25,9 @@ CALL_LIMIT = 120.0
 STEADY_S = 20.0
 """Seconds between the first and the last write of a system that has started. A boot loader writes once, if at all, and
 one that fails early is reset before."""
+
+KERNEL_BYTES = 1 << 20
+"""A guest that has read less than this, and written nothing, has found nothing to boot."""
 
 RESTARTS = 2
 """How often a guest may restart or end by itself, as after a repair of its file systems."""
@@ -121,6 +124,9 @@ def _judge(host: Host, activity: Activity, notes: list[str], has_agent: bool, li
         silent = [f"its guest agent did not answer within {limit_s:.0f} s"] if has_agent else []
         return BootResult(state=BOOTED, at=activity.booted_at, said="; ".join([*silent, *notes]))
     read, written = (f"{size / 1024:.0f} KiB" for size in (activity.read, activity.written))
+    if not has_agent and (activity.written or activity.read >= KERNEL_BYTES):
+        seen = f"it ran for {limit_s:.0f} s without a sign of life ({read} read, {written} written)"
+        return BootResult(state=UNKNOWN, at=host.now(), said="; ".join([seen, *notes]))
     return _failure(
         host, "; ".join([f"no system started within {limit_s:.0f} s ({read} read, {written} written)", *notes])
     )

@@ -59,7 +59,7 @@ def prove_due_backup(host: Host) -> ProofOutcome | None:
     cluster_records.release_task(host, PROVING)
     before = known.proofs.get(guest)
     return ProofOutcome(
-        guest=guest, proof=found, is_alert_due=not found.has_passed and (before is None or before.has_passed)
+        guest=guest, proof=found, is_alert_due=found.has_failed and (before is None or not before.has_failed)
     )
 
 

@@ -1,125 +1,89 @@
-"""Backups back from the repository: a disk, or the files that define the guest."""
+"""Backups back from the repository: which one, and one of its disks into a disk that is there."""
 
 from __future__ import annotations
 
-import json
-import tarfile
-
-from kvmha.backup.store import is_whole
+from kvmha.backup.catalog import AHEAD
+from kvmha.backup.progress import Progress, say_nothing
+from kvmha.backup.stored_pieces import STEP, PieceReader
 from kvmha.errors import UserError
-from kvmha.policy.disk_pieces import piece_path, piece_sizes
+from kvmha.policy.disk_pieces import piece_sizes, whole_pieces
 from kvmha.storage import layers
 from kvmha.tools import qemu_nbd
-from kvmha.tools.domain.disks import parse_hard_disks
-from kvmha.tools.restic import ResticError
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Sequence
+    from collections.abc import Callable, Sequence
 
-    from kvmha.backup.store import Backup
+    from kvmha.backup.catalog import Catalog
+    from kvmha.backup.progress import Say
     from kvmha.host import Host
+    from kvmha.policy.stored_backups import Backup
     from kvmha.tools.domain.disks import Disk
     from kvmha.tools.restic import Restic
 
-LUKS_MAGIC = b"LUKS\xba\xbe"
-
-AS_GUEST_SEES = 2
-"""The version of facts.json from which on every disk is stored as its guest sees it."""
-
-STEP = 256 << 10
-"""Bytes that are compared, and written if they differ."""
+SHORTEST_ID = 4
 
 
-def choose_backup(backups: Sequence[Backup], guest: str, at: float | None = None) -> Backup:
-    """Return the last backup of a guest, or the last that had been begun at a time. Raises UserError."""
-    own = [backup for backup in backups if backup.guest == guest]
+def choose_backup(catalog: Catalog, guest: str, until: Sequence[float] = ()) -> Backup:
+    """Return the last backup of a guest that counts, or the last that had been begun at a time. Raises UserError.
+
+    ``until`` has two moments for a local time in the night in which the clocks change.
+    """
+    own = catalog.of_guest(guest)
     if not own:
         raise UserError(f"{guest}: no backup in the repository")
-    chosen = [backup for backup in own if at is None or backup.at <= at]
-    if not chosen:
+    first, last = (catalog.newest(guest, at) for at in (min(until, default=None), max(until, default=None)))
+    if last is not None and first != last:
+        ids = " or ".join(backup.id for backup in (first, last) if backup is not None)
+        raise UserError(f"--at: the clocks change at that time (add an offset such as +02:00, or use --id: {ids})")
+    if last is not None:
+        return last
+    if until and catalog.newest(guest) is not None:
         raise UserError(f"{guest}: no backup is as old as that (the first is {own[0].id})")
-    return max(chosen, key=lambda backup: backup.at)
+    raise UserError(f"{guest}: its last backup {own[-1].id} {catalog.objection(own[-1])} (see kvmha backup list)")
 
 
-def read_files(restic: Restic, backup: Backup) -> dict[str, bytes]:
-    """Return what is kept beside the disks, by name, such as domain.xml. Raises ResticError."""
-    names = [path for path in restic.list_files(backup.id) if path.count("/") == 1]
-    return {name.lstrip("/"): b"".join(restic.read_archive(backup.id, name)) for name in names}
+def find_by_id(catalog: Catalog, guest: str, wanted: str) -> Backup:
+    """Return the backup of a guest whose id begins like this, whether it counts or not. Raises UserError."""
+    found = [
+        backup for backup in catalog.backups
+        if backup.guest == guest and len(wanted) >= SHORTEST_ID and backup.id.startswith(wanted[: len(backup.id)])
+    ]  # fmt: skip
+    if len(found) != 1:
+        raise UserError(f"{guest}: no such backup: {wanted or 'nothing'} (kvmha backup list {guest} has the ids)")
+    return found[0]
+
+
+def choose_by_id(catalog: Catalog, guest: str, wanted: str) -> Backup:
+    """Return the same if it is whole, whatever its date. Raises UserError."""
+    backup = find_by_id(catalog, guest, wanted)
+    if catalog.objection(backup) not in ("", AHEAD):
+        raise UserError(f"{guest}: backup {backup.id} {catalog.objection(backup)} (choose another one)")
+    return backup
 
 
 def restore_disk(
     host: Host, restic: Restic, backup: Backup, target: str, into: Disk | str, *,
-    watch: Callable[[], object] = lambda: None,
+    watch: Callable[[], object] = lambda: None, say: Say = say_nothing,
 ) -> None:  # fmt: skip
     """Write a disk of a backup into a guest's disk, or a raw file or device, that is there and is large enough.
 
     What is the same already is not written, so that holes stay holes, and a DRBD peer gets only the differences.
     Raises UserError before anything is written; ResticError and ImageError leave the disk half restored.
     """
-    if target not in backup.disks:
-        raise UserError(f"{backup.guest}: no disk {target} in this backup (disks: {', '.join(backup.disks)})")
-    if not is_whole(backup, restic.list_files(backup.id)):
-        raise UserError(f"{backup.guest}: backup {backup.id} lacks a part of its disks (choose another one)")
-    size = backup.disks[target]
     disk = layers.plain_disk(host, into) if isinstance(into, str) else into
+    reader = PieceReader(host, restic, backup, target, is_secret=bool(disk.image.encryption), watch=watch, say=say)
+    size = backup.disks[target]
     with layers.reach(host, disk, write=True) as access, qemu_nbd.open_image(host, access) as image:
         if image.size < size:
             raise UserError(f"{disk.image.label}: too small: {image.size} bytes ({target} has {size})")
-        offset = 0
-        for data in _read_disk(restic, backup, target, watch):
-            image.write_if_other(data, offset)
-            offset += len(data)
-
-
-def refuse_encrypted_bytes(restic: Restic, backup: Backup, targets: Sequence[str]) -> None:
-    """Raise UserError for a disk of which an older kvmha has stored the encrypted bytes, and not what the guest sees.
-
-    It did so for a raw LUKS image of a stopped guest, or on DRBD. Written through the key they would be of no use.
-    """
-    files = read_files(restic, backup)
-    if json.loads(files.get("facts.json", b"{}")).get("version", 0) >= AS_GUEST_SEES:
-        return
-    for target, disk in parse_hard_disks(files.get("domain.xml", b"<domain/>").decode()).items():
-        if target in targets and disk.image.encryption:
-            head = b"".join(restic.read_archive(backup.id, f"/{piece_path(target, 0)}"))
-            if head.startswith(LUKS_MAGIC):
-                raise UserError(
-                    f"{backup.guest}: backup {backup.id} has the encrypted bytes of {target}, and may lack their end "
-                    "(choose one of the running guest; --as FOLDER writes them to a file); nothing was changed"
-                )
-
-
-def _read_disk(restic: Restic, backup: Backup, target: str, watch: Callable[[], object]) -> Iterator[bytes]:
-    """Yield a disk from its first to its last byte. Raises ResticError if a piece is missing."""
-    archive = _ArchiveFile(restic.read_archive(backup.id, f"/{target}", watch=watch))
-    sizes = enumerate(piece_sizes(backup.disks[target]))
-    try:
-        with tarfile.open(fileobj=archive, mode="r|") as members:  # type: ignore[call-overload]
-            for member in members:
-                if not member.isfile():
-                    continue
-                index, size = next(sizes, (-1, 0))
-                file = members.extractfile(member)
-                if file is None or (member.name.lstrip("/"), member.size) != (piece_path(target, index), size):
-                    raise ResticError(f"backup {backup.id}: unexpected piece {member.name}")
-                while data := file.read(STEP):
-                    yield data
-    except tarfile.TarError as error:
-        raise ResticError(f"backup {backup.id}: {target} cannot be read: {error}") from None
-    missing = len(list(sizes))
-    if missing:
-        raise ResticError(f"backup {backup.id}: {missing} pieces of {target} are missing")
-
-
-class _ArchiveFile:
-    """Chunks of an archive as a file that tarfile can read."""
-
-    def __init__(self, chunks: Iterator[bytes]) -> None:
-        self._chunks, self._rest = chunks, b""
-
-    def read(self, size: int) -> bytes:
-        """Return the next bytes, at most that many; none at the end."""
-        data = self._rest or next(self._chunks, b"")
-        self._rest = data[size:]
-        return data[:size]
+        reader.read(image.write_if_other)
+        sizes = piece_sizes(size)
+        zeros = [(start, min(length, size - start)) for start, length in image.find_zeros() if start < size]
+        rest = sorted(set(range(len(sizes))) - reader.found - whole_pieces(zeros, size))
+        progress = Progress(host, say, f"{backup.guest}: emptying the rest of {target}", len(rest) * sizes[0])
+        for index in rest:
+            watch()
+            for offset in range(0, sizes[index], STEP):
+                image.write_if_other(bytes(min(STEP, sizes[index] - offset)), index * sizes[0] + offset)
+            progress.add(sizes[index])

@@ -6,7 +6,8 @@ import functools
 import os
 import shutil
 
-from kvmha.backup import restore
+from kvmha.backup.progress import say_nothing
+from kvmha.backup.stored_pieces import PieceReader, read_files
 from kvmha.errors import UserError, cannot_write
 from kvmha.host import CommandError
 from kvmha.interruption import Undisturbed
@@ -16,19 +17,22 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
     from typing import BinaryIO
 
-    from kvmha.backup.store import Backup
+    from kvmha.backup.progress import Say
     from kvmha.host import Host
+    from kvmha.policy.stored_backups import Backup
     from kvmha.tools.restic import Restic
 
 UNFINISHED = ".unfinished"
 """What the name of an image ends in until it is whole: after a power cut nobody takes it for the disk."""
+
+HOLE = bytes(256 << 10)
 
 RESERVE = 1 << 30
 """Bytes that stay free, or a twentieth of a small file system: it may be the one that the node runs from."""
 
 
 def restore_to_folder(
-    host: Host, restic: Restic, backup: Backup, targets: Sequence[str], folder: str
+    host: Host, restic: Restic, backup: Backup, targets: Sequence[str], folder: str, say: Say = say_nothing
 ) -> tuple[str, ...]:
     """Write disks of a backup, and its files, to a folder that is made for them; return the paths of the images.
 
@@ -43,16 +47,20 @@ def restore_to_folder(
     written: list[str] = []
     images = tuple(f"{folder}/{target}.img" for target in targets)
     try:
-        for name, content in restore.read_files(restic, backup).items():
-            with _create(f"{folder}/{name}", written) as file:
-                file.write(content)
+        files, check = None, functools.partial(_check_room, backup.guest, folder)
         for target, path in zip(targets, images):
+            reader = PieceReader(host, restic, backup, target, watch=check, say=say)
             with _create(path + UNFINISHED, written) as file:
                 file.truncate(backup.disks[target])
-            check = functools.partial(_check_room, backup.guest, folder)
-            restore.restore_disk(host, restic, backup, target, path + UNFINISHED, watch=check)
+                reader.read(functools.partial(_write_sparse, file))
+                file.flush()
+                os.fsync(file.fileno())
             os.rename(path + UNFINISHED, path)
             written.append(path)
+            files = files or reader.files
+        for name, content in (files or read_files(restic, backup)).items():
+            with _create(f"{folder}/{name}", written) as file:
+                file.write(content)
     except BaseException as error:
         with Undisturbed():
             for path in written:
@@ -62,6 +70,14 @@ def restore_to_folder(
             raise cannot_write(folder, error) from None
         raise
     return images
+
+
+def _write_sparse(file: BinaryIO, data: bytes, offset: int) -> None:
+    """Write to a new file; zeros stay holes."""
+    for at in range(0, len(data), len(HOLE)):
+        if not data.startswith(HOLE[: len(data) - at], at):
+            file.seek(offset + at)
+            file.write(memoryview(data)[at : at + len(HOLE)])
 
 
 def _check_room(guest: str, folder: str) -> None:

@@ -10,14 +10,17 @@ import contextlib
 import functools
 import os
 
-from kvmha.backup import guest_files, restore, stopped_disks
+from kvmha.backup import cluster_records, guest_files, repository, restore, restore_checks, stopped_disks
+from kvmha.backup.catalog import Catalog, protect_backup
 from kvmha.backup.run import find_params, read_definition
+from kvmha.backup.stored_pieces import read_files
 from kvmha.cluster import merge
 from kvmha.cluster.adopt_evidence import libvirt_uri
 from kvmha.errors import UserError, no_such
 from kvmha.firmware.paths import parse_paths
 from kvmha.host import CommandError
 from kvmha.nodes import own_name
+from kvmha.policy.backup_records import BackupRecord
 from kvmha.record import Record
 from kvmha.storage import layers
 from kvmha.tools import cib, libvirt, qemu_nbd, qemu_process
@@ -29,10 +32,11 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
     from typing import Any as Element
 
-    from kvmha.backup.store import Backup
+    from kvmha.backup.progress import Say
     from kvmha.host import Host
     from kvmha.policy.cluster_snapshot import ClusterSnapshot
     from kvmha.policy.guest import GuestIdentity
+    from kvmha.policy.stored_backups import Backup
     from kvmha.tools.restic import Restic
 
 LIBVIRT_TIMEOUT_S = 15.0
@@ -57,6 +61,24 @@ def find_disks(host: Host, backup: Backup, targets: Sequence[str]) -> tuple[Gues
     return find_guest_disks(host, backup.guest, {target: backup.disks[target] for target in targets})
 
 
+def find_objections(host: Host, restic: Restic, backup: Backup, targets: Sequence[str]) -> list[str]:
+    """Return how the guest, or these disks of it, are not those of a backup. Raises UserError, CommandError."""
+    definition = read_definition(host, cib.parse_tree(cib.query(host)), backup.guest)
+    return restore_checks.find_objections(host, restic, backup, targets, definition)
+
+
+def record_restore(host: Host, restic: Restic, guest: str) -> None:
+    """Have a cluster that has restored a guest go on from its backups, whoever made them. Raises CommandError."""
+    known = cluster_records.read(host)
+    foreign = repository.find_foreign(host, Catalog(host, restic, guest), known, guest) if known else None
+    if foreign is not None:
+        # It may be read-only.
+        with contextlib.suppress(CommandError):
+            protect_backup(restic, foreign)
+        record = BackupRecord(at=foreign.at, id=foreign.id, is_frozen=foreign.is_frozen)
+        cluster_records.record_backup(host, guest, record)
+
+
 def find_guest_disks(
     host: Host, guest: str, targets: Mapping[str, int], *, without_layers: bool = False
 ) -> tuple[GuestDisk, ...]:
@@ -65,7 +87,12 @@ def find_guest_disks(
     ``without_layers`` is for what was read from the storage itself, below encryption and slices.
     """
     root = cib.parse_tree(cib.query(host))
-    params, definition = find_params(root, guest), read_definition(host, root, guest)
+    try:
+        params = find_params(root, guest)
+    except UserError as error:
+        remedy = "--as FOLDER writes its disks and its definition to files, for kvmha guest add"
+        raise UserError(f"{error}; {remedy}") from None
+    definition = read_definition(host, root, guest)
     snapshot = stopped_disks.gather_snapshot(host, guest)
     reason = stop_error(snapshot, guest)
     if reason:
@@ -181,7 +208,7 @@ def _open_disk(host: Host, target: str, disk: Disk, size: int) -> GuestDisk:
     return GuestDisk(target=target, disk=disk, size=found)
 
 
-def overwrite_disks(host: Host, restic: Restic, backup: Backup, disks: Sequence[GuestDisk]) -> list[str]:
+def overwrite_disks(host: Host, restic: Restic, backup: Backup, disks: Sequence[GuestDisk], say: Say) -> list[str]:
     """Write a backup onto a guest's disks; return what to know of its firmware. Raises what ``write_disks`` raises.
 
     With all disks of the backup go its UEFI variables and its TPM, which may hold the keys of those disks.
@@ -189,7 +216,7 @@ def overwrite_disks(host: Host, restic: Restic, backup: Backup, disks: Sequence[
     notes = []
 
     def write(disk: GuestDisk, watch: Callable[[], None]) -> None:
-        restore.restore_disk(host, restic, backup, disk.target, disk.disk, watch=watch)
+        restore.restore_disk(host, restic, backup, disk.target, disk.disk, watch=watch, say=say)
         if disk == disks[-1] and len(disks) == len(backup.disks):
             notes.extend(_restore_firmware(host, restic, backup))
 
@@ -203,7 +230,7 @@ def _restore_firmware(host: Host, restic: Restic, backup: Backup) -> list[str]:
     if not parse_paths(definition):
         return []
     try:
-        return guest_files.restore_firmware(host, backup.guest, params, definition, restore.read_files(restic, backup))
+        return guest_files.restore_firmware(host, backup.guest, params, definition, read_files(restic, backup))
     except OSError as error:
         raise CommandError((f"{error.filename}:",), f"cannot be written: {error.strerror}") from None
 

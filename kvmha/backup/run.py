@@ -7,16 +7,17 @@ import json
 
 import kvmha
 from kvmha import gather, system_log
+from kvmha.backup.catalog import find_backups
 from kvmha.backup.disk_picture import URI, Base, PictureError, PictureInterruptedError, frozen_picture
 from kvmha.backup.peer_backup import back_up_by_peer
-from kvmha.backup.repository import open_repository
+from kvmha.backup.progress import say_nothing
+from kvmha.backup.repository import open_repository, refuse_missing_programs
 from kvmha.backup.schedule import InterruptedBackup
 from kvmha.backup.stopped_disks import stopped_picture
-from kvmha.backup.store import find_backups, store_picture
+from kvmha.backup.store import USUAL, store_picture
 from kvmha.cluster.facts.records import GUEST_AGENTS, definition_path
 from kvmha.errors import no_such
 from kvmha.gather.guest_identity import effective_params
-from kvmha.host import CommandError
 from kvmha.nodes import own_name
 from kvmha.policy.backup_records import BackupRecord
 from kvmha.policy.guest import GuestIdentity
@@ -30,19 +31,22 @@ if TYPE_CHECKING:
     from typing import Any as Element
 
     from kvmha.backup.picture import GuestPicture
-    from kvmha.backup.store import Backup, BackupCost
+    from kvmha.backup.progress import Say
+    from kvmha.backup.store import BackupRequest
     from kvmha.host import Host
     from kvmha.policy.backup_plan import BackupSettings, GuestBackupSettings
     from kvmha.tools.restic import Restic
 
-    OpenPicture = AbstractContextManager[tuple[GuestPicture, Callable[[], None]]]
+    OpenPicture = AbstractContextManager[tuple[GuestPicture, Callable[..., None]]]
 
 FACTS_VERSION = 2
 
 MIB = 1024 * 1024
 
 
-def back_up_guest(host: Host, settings: BackupSettings, guest: str) -> BackupRecord:
+def back_up_guest(
+    host: Host, settings: BackupSettings, guest: str, request: BackupRequest = USUAL, say: Say = say_nothing
+) -> BackupRecord:
     """Back up a guest that runs on this node, or on none, and return what the cluster is to know of it.
 
     The caller makes sure that this node makes no other backup meanwhile. Raises InterruptedBackup if the cluster needed
@@ -50,54 +54,48 @@ def back_up_guest(host: Host, settings: BackupSettings, guest: str) -> BackupRec
     """
     root = cib.parse_tree(cib.query(host))
     own, repository = settings.of_guest(guest), open_repository(host, settings)
-    begun, at = host.now(), host.wall_clock()
+    refuse_missing_programs(host)
+    begun = host.now()
     identity, result = find_running_guest(host, root, guest), None
     cluster_files = functools.partial(_cluster_files, host, root, guest, identity.name if identity else guest)
     if identity is not None:
         uri = find_params(root, guest).get("hypervisor") or URI
-        result = back_up_by_peer(host, guest, identity, uri, own, cluster_files)
+        result = back_up_by_peer(host, guest, identity, uri, own, cluster_files, request)
     if result is None:
-        picture = _open_picture(host, root, repository, guest, identity, own)
-        result = own_name(host), *_store_here(host, repository, guest, picture, cluster_files)
+        try:
+            with _open_picture(host, root, repository, guest, identity, own) as (picture, check):
+                picture = picture.replace(guest=guest, files={**picture.files, **cluster_files(picture.frozen)})
+                confirm = functools.partial(check, is_last=True)
+                made = store_picture(host, repository, picture, watch=check, confirm=confirm, request=request, say=say)
+        except PictureInterruptedError as error:
+            raise InterruptedBackup(str(error)) from None
+        result = own_name(host), *made
     node, stored, cost = result
     read, added = (f"{-(-size // MIB)} MiB" for size in (cost.bytes_read, cost.bytes_stored))
     text = f"{guest}: backed up: {read} read, {added} stored, in {host.now() - begun:.0f} s, by {node}"
-    system_log.write("kvmha", text, fields={"EVENT": "backup", "GUEST": guest, "NODE": own_name(host)})
-    return BackupRecord(at=at, id=stored.id, node=node, seconds=host.now() - begun, is_frozen=stored.is_frozen)
-
-
-def _store_here(
-    host: Host, repository: Restic, guest: str, opened: OpenPicture, cluster_files: Callable[[bool], dict[str, bytes]]
-) -> tuple[Backup, BackupCost]:
-    """Read the guest's disks on this node. Raises InterruptedBackup, CommandError."""
-    stored: Backup | None = None
-    try:
-        with opened as (picture, check):
-            files = {**picture.files, **cluster_files(picture.frozen)}
-            stored, cost = store_picture(host, repository, picture.replace(guest=guest, files=files), watch=check)
-    except CommandError as error:
-        if stored is not None:
-            # The guest has started meanwhile, or nobody can tell.
-            repository.forget(stored.id)
-        if isinstance(error, PictureInterruptedError):
-            raise InterruptedBackup(str(error)) from None
-        raise
-    return stored, cost
+    fields = {"EVENT": "backup", "GUEST": guest, "NODE": own_name(host)}
+    if cost.warning:
+        system_log.write("kvmha", f"{guest}: {cost.warning}", priority=system_log.WARNING, fields=fields)
+    system_log.write("kvmha", text, fields=fields)
+    return BackupRecord(
+        at=stored.at, id=stored.id, node=node, seconds=host.now() - begun, is_frozen=stored.is_frozen,
+        warning=cost.warning,
+    )  # fmt: skip
 
 
 def _open_picture(
     host: Host, root: Element, repository: Restic, guest: str, identity: GuestIdentity | None, own: GuestBackupSettings
 ) -> OpenPicture:
     """Return the context with the guest's picture, from its QEMU if that runs here. Raises UserError, CommandError."""
+    # Only the very last one can be a base; whether it counts is seen when the picture is stored.
+    last, params = next(reversed(find_backups(repository, guest)), None), find_params(root, guest)
     if identity is None:
         definition = read_definition(host, root, guest)
-        return stopped_picture(host, guest, definition, without=own.without, params=find_params(root, guest))
-    bases = (
-        Base(id=backup.id, checkpoint=backup.checkpoint) for backup in reversed(find_backups(repository, guest))
-        if backup.uuid == identity.uuid and backup.checkpoint
-    )  # fmt: skip
-    uri = find_params(root, guest).get("hypervisor") or URI
-    return frozen_picture(host, identity, uri=uri, base=next(bases, None), without=own.without, freeze=own.freeze)
+        last_id = last.id if last is not None else None
+        return stopped_picture(host, guest, definition, without=own.without, params=params, base=last_id)
+    base = Base(id=last.id, checkpoint=last.checkpoint) if last is not None and last.checkpoint else None
+    uri = params.get("hypervisor") or URI
+    return frozen_picture(host, identity, uri=uri, base=base, without=own.without, freeze=own.freeze)
 
 
 def find_running_guest(host: Host, root: Element, guest: str) -> GuestIdentity | None:

@@ -41,7 +41,7 @@ class BackupOutcome(Record):
     is_interrupted: bool = False
     """The cluster ended it, which is no failure."""
     is_alert_due: bool = False
-    """The guest has no backup, or an overdue one, and nobody has heard of that yet."""
+    """The guest has no backup, or an overdue one, and nobody has heard of that yet; or this one looks wrong."""
 
 
 def gather_snapshot(host: Host) -> ClusterSnapshot:
@@ -99,9 +99,10 @@ def _find_due(host: Host) -> tuple[str, ...]:
     return backup_plan.choose_due(snapshot, own_name(host), now=now, utc_offset_s=local_offset_s(now))
 
 
-def make_backup(host: Host, guest: str, make: MakeBackup) -> BackupOutcome:
+def make_backup(host: Host, guest: str, make: MakeBackup, *, is_told: bool = False) -> BackupOutcome:
     """Make a backup of a guest on this node now, mark it while it is made, and have the cluster keep what came of it.
 
+    ``is_told`` has it go on from backups that this cluster did not make.
     Raises UserError if none are set up, or another one is being made here; CommandError if the cluster does not answer.
     """
     known = cluster_records.read_known(host)
@@ -109,8 +110,9 @@ def make_backup(host: Host, guest: str, make: MakeBackup) -> BackupOutcome:
     limit_s = backup_plan.overdue_after_s(settings.of_guest(guest).every_s, settings.window)
     with cluster_records.running_backup(host, guest):
         try:
-            if not any(each.at for each in known.backups.values()):
+            if not any(each.node for each in known.backups.values()):
                 repository.create_missing(host, settings)
+            repository.claim_guest(host, known, guest, is_told=is_told)
             record = make(host, settings, guest)
         except InterruptedBackup as error:
             return BackupOutcome(guest=guest, failure=str(error), is_interrupted=True)
@@ -119,4 +121,4 @@ def make_backup(host: Host, guest: str, make: MakeBackup) -> BackupOutcome:
             is_alert_due = backup_plan.is_alert_due(before, limit_s, now=host.wall_clock())
             return BackupOutcome(guest=guest, failure=str(error), is_alert_due=is_alert_due)
         cluster_records.record_backup(host, guest, record)
-        return BackupOutcome(guest=guest, record=record)
+        return BackupOutcome(guest=guest, record=record, is_alert_due=bool(record.warning))

@@ -10,7 +10,6 @@ import contextlib
 import os
 
 from kvmha.backup import restore_in_place, stopped_disks, thin_replicas
-from kvmha.backup.restore import STEP
 from kvmha.backup.run import find_params, read_definition
 from kvmha.cluster import merge
 from kvmha.errors import UserError
@@ -19,6 +18,7 @@ from kvmha.interruption import Undisturbed
 from kvmha.policy.disk_snapshots import KEEP_LIMIT_PERCENT
 from kvmha.storage import layers
 from kvmha.tools import cib, lvm, qemu_nbd
+from kvmha.tools.qemu_nbd import STEP
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

@@ -8,6 +8,7 @@ from __future__ import annotations
 import contextlib
 
 from kvmha.backup import schedule
+from kvmha.backup.disk_identity import identify_stopped
 from kvmha.backup.disk_picture import PictureError, PictureInterruptedError
 from kvmha.backup.guest_files import read_stopped_guest_files
 from kvmha.backup.picture import DiskPicture, GuestPicture
@@ -70,12 +71,13 @@ def obstacle(snapshot: ClusterSnapshot, guest: str) -> str:
 
 @contextlib.contextmanager
 def stopped_picture(
-    host: Host, guest: str, definition: str, *, without: tuple[str, ...] = (), params: Mapping[str, str] | None = None
-) -> Iterator[tuple[GuestPicture, Callable[[], None]]]:
+    host: Host, guest: str, definition: str, *, without: tuple[str, ...] = (), params: Mapping[str, str] | None = None,
+    base: str | None = None,
+) -> Iterator[tuple[GuestPicture, Callable[..., None]]]:  # fmt: skip
     """Give a picture of a stopped guest, as ``frozen_picture`` does of a running one.
 
-    ``params`` are those of its resource, which say how the other nodes are reached.
-    Raises PictureInterruptedError if the guest runs, or is started before the body has ended; CommandError.
+    ``params`` are those of its resource, which say how the other nodes are reached; ``base`` is the id of its last
+    backup. Raises PictureInterruptedError if the guest runs; CommandError.
     """
     watch = StartWatch(host, guest)
     reason = obstacle(gather_snapshot(host, guest), guest)
@@ -88,11 +90,12 @@ def stopped_picture(
             if target in without:
                 continue
             try:
+                word = identify_stopped(host, layers.locate(host, disk))
                 access = stack.enter_context(layers.reach(host, disk, write=False))
                 uri, size = stack.enter_context(qemu_nbd.serve_image(host, access))
             except CommandError as error:
                 raise PictureError(guest, f"cannot read {target} ({disk.image.label}) on this node: {error}") from None
-            disks.append(DiskPicture(target=target, size=size, source=uri))
+            disks.append(DiskPicture(target=target, size=size, source=uri, identity=word, changed=() if word else None))
         if not disks:
             raise PictureError(guest, "has no disk to back up")
         try:
@@ -100,8 +103,7 @@ def stopped_picture(
         except OSError as error:
             raise PictureError(guest, f"cannot read {error.filename}: {error.strerror}") from None
         # Nobody has noted whether it was shut down or switched off.
-        yield GuestPicture(guest=guest, uuid=identity.uuid, disks=tuple(disks), files=files), watch.check
-        watch.check(is_last=True)
+        yield GuestPicture(guest=guest, uuid=identity.uuid, disks=tuple(disks), files=files, base=base), watch.check
 
 
 class StartWatch:

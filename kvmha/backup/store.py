@@ -1,48 +1,55 @@
-"""Pictures of guests into the repository, and what is there.
+"""Pictures of guests into the repository.
 
-Invariant: each backup is complete in itself; the one before only saves reading.
+Invariant: each backup names all of its data; the one before only saves reading, and is distrusted.
 """
 
 from __future__ import annotations
 
-import contextlib
-
 from kvmha import system_log
+from kvmha.backup.catalog import (
+    FORMAT,
+    FORMATS,
+    Catalog,
+    confirm_backup,
+    find_pieces,
+    format_tags,
+    is_whole,
+    protect_backup,
+)
 from kvmha.backup.disk_pieces import mounted_pieces
-from kvmha.backup.zero_parts import find_zero_parts
-from kvmha.policy.disk_pieces import count_pieces, piece_path, stamp_pieces
+from kvmha.backup.progress import Progress, say_nothing
+from kvmha.backup.zero_parts import find_empty_pieces, find_zero_parts
+from kvmha.gather.secret_files import keyed_digest
+from kvmha.policy import stored_backups
+from kvmha.policy.disk_pieces import piece_path, piece_size, piece_sizes, plan_pieces
+from kvmha.policy.formats import format_bytes
+from kvmha.policy.stored_backups import Backup
 from kvmha.record import Record
-from kvmha.tools.restic import QUERY_LIMIT, RepositoryLockedError, ResticError, Snapshot
+from kvmha.tools.restic import IncompleteBackupError, ResticError
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
-    from kvmha.backup.picture import GuestPicture
+    from kvmha.backup.picture import DiskPicture, GuestPicture
+    from kvmha.backup.progress import Say
     from kvmha.host import Host
+    from kvmha.policy.disk_pieces import PiecePlan
     from kvmha.tools.restic import Restic, StoredFile
 
-FORMAT = "kvmha-1"
-"""The tag of our snapshots, with the version of how a guest is laid out in them."""
-
-FROZEN = "frozen"
-UUID, CHECKPOINT, DISK = "uuid=", "checkpoint=", "disk="
-"""What other tags begin with. That of a disk has its target and its bytes: ``disk=vda=1073741824``."""
+MOMENT_S = 0.001
+"""The least by which the times of two backups of a guest differ: a note finds its backup by that time."""
 
 
-class Backup(Record):
-    """One backup of a guest."""
+class BackupRequest(Record):
+    """How a backup is to be made."""
 
-    id: str
-    guest: str
-    uuid: str
-    at: float
-    """When it was begun, as seconds since the epoch."""
-    is_frozen: bool
-    """The guest agent held the file systems still; otherwise it is like a disk after a power cut."""
-    checkpoint: str
-    disks: dict[str, int]
-    """Bytes by target."""
+    is_full: bool = False
+    """All is read, whatever is known of changes."""
+    is_by_hand: bool = False
+
+
+USUAL = BackupRequest()
 
 
 class BackupCost(Record):
@@ -51,81 +58,60 @@ class BackupCost(Record):
     bytes_read: int
     bytes_stored: int
     seconds: float
+    warning: str = ""
+    """What looked wrong, and people have to hear of."""
 
 
-def find_backups(restic: Restic, guest: str = "", *, timeout: float = QUERY_LIMIT) -> tuple[Backup, ...]:
-    """Return the backups of a guest, or of all, the oldest first. Raises ResticError."""
-    return tuple(_parse_backup(snapshot) for snapshot in restic.snapshots(host=guest, tag=FORMAT, timeout=timeout))
+class _Base(Record):
+    backup: Backup
+    files: Mapping[str, StoredFile]
 
 
-def _parse_backup(snapshot: Snapshot) -> Backup:
-    def value(prefix: str) -> str:
-        return next((tag[len(prefix) :] for tag in snapshot.tags if tag.startswith(prefix)), "")
-
-    disks = [tag[len(DISK) :].partition("=") for tag in snapshot.tags if tag.startswith(DISK)]
-    return Backup(
-        id=snapshot.id,
-        guest=snapshot.host,
-        uuid=value(UUID),
-        at=snapshot.at,
-        is_frozen=FROZEN in snapshot.tags,
-        checkpoint=value(CHECKPOINT),
-        disks={target: int(size) for target, _, size in disks},
-    )
-
-
-def _format_tags(picture: GuestPicture) -> tuple[str, ...]:
-    return (
-        FORMAT,
-        *((FROZEN,) if picture.frozen else ()),
-        UUID + picture.uuid,
-        *((CHECKPOINT + picture.checkpoint,) if picture.checkpoint else ()),
-        *(f"{DISK}{disk.target}={disk.size}" for disk in picture.disks),
-    )
+def name_cluster(host: Host) -> str:
+    """Return a word that the nodes of this cluster have, and no others; empty without a cluster."""
+    return keyed_digest(host, b"backups")
 
 
 def store_picture(
-    host: Host, restic: Restic, picture: GuestPicture, *, watch: Callable[[], object] = lambda: None
-) -> tuple[Backup, BackupCost]:
-    """Store a picture as a backup that is complete in itself; read only what may have changed since the one before.
+    host: Host, restic: Restic, picture: GuestPicture, *, watch: Callable[[], object] = lambda: None,
+    confirm: Callable[[], object] = lambda: None, request: BackupRequest = USUAL, say: Say = say_nothing,
+) -> tuple[Backup, BackupCost]:  # fmt: skip
+    """Store a picture as a backup; read what may have changed since the one before, and a part of the rest.
 
-    ``watch`` is called several times a second; what it raises ends the backup at once. Whatever fails, no part of a
-    backup is left. Raises CommandError.
+    ``watch`` is called several times a second; what it raises ends the backup at once. ``confirm`` is called when all
+    is read, and raises unless the picture has lasted until then. Whatever fails, no backup counts. Raises CommandError.
     """
-    begun, at, tags = host.now(), host.wall_clock(), _format_tags(picture)
-    _repair_index(restic, watch)
-    base, files = _find_base(restic, picture)
-    now = max([int(at), *(file.changed_at + 1 for file in files.values())])
-    stamps = {}
-    for disk in picture.disks:
-        paths = ((index, files.get(f"/{piece_path(disk.target, index)}")) for index in range(count_pieces(disk.size)))
-        stamps[disk.target] = stamp_pieces(
-            disk.size,
-            changed=disk.changed if base == picture.base else None,
-            zeros=disk.zeros or find_zero_parts(disk.source, disk.size),
-            before={index: (file.size, file.changed_at) for index, file in paths if file},
-            now=now,
-        )
-    with mounted_pieces(host, picture, stamps, now) as pieces:
-
-        def check() -> None:
-            pieces.check()
-            watch()
-
-        try:
-            result = restic.back_up(
-                pieces.folder, host=picture.guest, tags=tags, parent=base, launcher=pieces.launcher, watch=check
-            )
-        except ResticError:
-            # What restic could not read has its reason there.
-            pieces.check()
+    begun = host.now()
+    repair_index(restic, watch)
+    catalog = Catalog(host, restic, picture.guest)
+    run, warnings = _Run(host, restic, picture, catalog, request, watch, say), []
+    base = None if request.is_full else _find_base(restic, catalog, picture)
+    try:
+        backup = run.store(base)
+    except IncompleteBackupError:
+        if base is None:
             raise
-    backup = _parse_backup(Snapshot(id=result.id, at=at, host=picture.guest, tags=tags))
-    cost = BackupCost(bytes_read=pieces.bytes_read, bytes_stored=result.bytes_stored, seconds=host.now() - begun)
-    return backup, cost
+        # The repository has lost data of the base.
+        backup = run.store(None)
+    if run.missed:
+        warnings.append(f"{', '.join(run.missed)} had changed unnoticed, so earlier backups may be wrong; all was read")
+        backup = run.store(None)
+    confirm()
+    before = catalog.newest(picture.guest)
+    usual = stored_backups.find_usual(catalog.of_guest(picture.guest), run.bytes_stored, sum(backup.data.values()))
+    if usual is not None and before is not None:
+        protect_backup(restic, before)
+        amounts = f"stored {format_bytes(run.bytes_stored)}, usually {format_bytes(usual)}"
+        warnings.append(f"{amounts}, as when a guest is being encrypted; backup {before.id} is now protected")
+    return confirm_backup(restic, backup, run.bytes_stored), BackupCost(
+        bytes_read=run.bytes_read,
+        bytes_stored=run.bytes_stored,
+        seconds=host.now() - begun,
+        warning="; ".join(warnings),
+    )
 
 
-def _repair_index(restic: Restic, watch: Callable[[], object] = lambda: None) -> None:
+def repair_index(restic: Restic, watch: Callable[[], object] = lambda: None) -> None:
     """Take out of the index what the server has lost. Raises ResticError.
 
     restic would go by its cache, and not store that data again: each later backup would succeed, and lack it.
@@ -136,41 +122,112 @@ def _repair_index(restic: Restic, watch: Callable[[], object] = lambda: None) ->
         system_log.write("kvmha", text, priority=system_log.WARNING, fields={"EVENT": "backup"})
 
 
-def _find_base(restic: Restic, picture: GuestPicture) -> tuple[str, Mapping[str, StoredFile]]:
-    """Return the id and the files of the backup before, or nothing for the first one.
-
-    One that lacks a piece is removed, unless others work on the repository: a run died, and its restic went on.
-    """
-    for backup in reversed(find_backups(restic, picture.guest)):
-        if picture.base not in (None, backup.id):
-            continue
-        try:
-            files = restic.list_files(backup.id)
-        except ResticError:
-            # The server may have lost its list of files. A base only saves reading.
-            break
-        if is_whole(backup, files):
-            return backup.id, files
-        with contextlib.suppress(RepositoryLockedError):
-            restic.forget(backup.id)
-    return "", {}
+def _find_base(restic: Restic, catalog: Catalog, picture: GuestPicture) -> _Base | None:
+    """Return the backup that the picture's changes count from, if that counts and is of the same guest."""
+    backup = next((each for each in catalog.backups if each.id == picture.base and each.uuid == picture.uuid), None)
+    try:
+        if backup is None or not any(_is_same(backup, disk) for disk in picture.disks) or catalog.objection(backup):
+            return None
+        files = restic.list_files(backup.id)
+    except ResticError:
+        # The server may have lost its list of files.
+        return None
+    return _Base(backup=backup, files=files) if is_whole(backup, files) else None
 
 
-def is_whole(backup: Backup, files: Mapping[str, StoredFile]) -> bool:
-    """Tell whether a backup has all pieces of all its disks."""
-    return all(
-        sum(file.size for path, file in files.items() if path.startswith(f"/{target}/")) == size
-        for target, size in backup.disks.items()
-    )
+def _is_same(backup: Backup, disk: DiskPicture) -> bool:
+    """Tell whether a disk's changes are known, and count from the very disk that a backup has under its target."""
+    stored = backup.identities.get(disk.target, ""), backup.disks.get(disk.target)
+    return disk.changed is not None and stored == (disk.identity, disk.size)
 
 
-def copy_offsite(restic: Restic, offsite: Restic) -> None:
-    """Copy the backups that the second repository does not have yet. Raises ResticError."""
-    for repository in (restic, offsite):
-        _repair_index(repository)
-    offsite.copy_from(restic, tag=FORMAT)
+class _Run:
+    """Makes snapshots of one picture, none of which counts yet."""
 
+    def __init__(
+        self, host: Host, restic: Restic, picture: GuestPicture, catalog: Catalog, request: BackupRequest,
+        watch: Callable[[], object], say: Say,
+    ) -> None:  # fmt: skip
+        self._host, self._restic, self._picture, self._watch, self._say = host, restic, picture, watch, say
+        self._request, self._earlier, self._at = request, list(catalog.backups), host.wall_clock()
+        self.bytes_read = self.bytes_stored = 0
+        self.missed: list[str] = []
+        """The disks that have changed where they were said not to."""
 
-def forget_old(restic: Restic, guest: str, keep: Mapping[str, int]) -> tuple[str, ...]:
-    """Remove the backups of a guest that are not to be kept, never the last one; return their ids."""
-    return restic.forget_old(host=guest, tag=FORMAT, keep=keep)
+    def store(self, base: _Base | None) -> Backup:
+        """Make a snapshot; without a base, all is read. Raises CommandError."""
+        while any(abs(self._at - each.at) < 2 * MOMENT_S for each in self._earlier):
+            self._at += MOMENT_S
+        plans = {disk.target: self._plan(disk, base) for disk in self._picture.disks}
+        backup = self._describe(plans)
+        self._earlier.append(backup)
+        backup = backup.replace(id=self._run_restic(backup, plans, base))
+        checked = {f"/{piece_path(target, index)}" for target, plan in plans.items() for index in plan.checked}
+        if checked and base is not None:
+            wrong = checked & self._restic.list_differences(base.backup.id, backup.id, watch=self._watch)
+            self.missed = sorted({path.split("/")[1] for path in wrong})
+        return backup
+
+    def _plan(self, disk: DiskPicture, base: _Base | None) -> PiecePlan:
+        """Return what is done with a disk's pieces, without those that are found to be zeros."""
+        before = find_pieces(base.files, disk.target) if base is not None else {}
+        plan = plan_pieces(
+            disk.size,
+            changed=disk.changed if base is not None and _is_same(base.backup, disk) else None,
+            zeros=disk.zeros or find_zero_parts(disk.source, disk.size),
+            before=before,
+            span=(base.backup.at if base is not None else 0.0, self._at),
+        )
+        size, what = piece_size(disk.size), f"{self._picture.guest}: looking for empty parts of {disk.target}"
+        progress, stamps = Progress(self._host, self._say, what, len(plan.unknown) * size), dict(plan.stamps)
+        for index, is_empty, bytes_read in find_empty_pieces(disk.source, disk.size, sorted(plan.unknown)):
+            self._watch()
+            progress.add(size)
+            self.bytes_read += bytes_read
+            if is_empty:
+                del stamps[index]
+        return plan.replace(stamps=stamps)
+
+    def _describe(self, plans: Mapping[str, PiecePlan]) -> Backup:
+        picture, at = self._picture, round(self._at, 3)
+        latest = max((each.order or each.at for each in self._earlier), default=0.0)
+        sizes = {disk.target: piece_sizes(disk.size) for disk in picture.disks}
+        return Backup(
+            id="", guest=picture.guest, uuid=picture.uuid, at=at, is_frozen=picture.frozen,
+            checkpoint=picture.checkpoint, disks={disk.target: disk.size for disk in picture.disks},
+            version=FORMATS[FORMAT], order=round(latest + 2 * MOMENT_S, 3) if latest >= at else 0.0,
+            data={target: sum(sizes[target][index] for index in plan.stamps) for target, plan in plans.items()},
+            identities={disk.target: disk.identity for disk in picture.disks if disk.identity},
+            cluster=name_cluster(self._host), is_by_hand=self._request.is_by_hand,
+        )  # fmt: skip
+
+    def _run_restic(self, backup: Backup, plans: Mapping[str, PiecePlan], base: _Base | None) -> str:
+        """Have restic read the pieces, and return the id of its snapshot."""
+        total = sum(
+            piece_size(backup.disks[target]) * len((plan.unknown | plan.checked) & plan.stamps.keys())
+            for target, plan in plans.items()
+        )
+        progress = Progress(self._host, self._say, f"{backup.guest}: reading", total)
+        stamps = {target: plan.stamps for target, plan in plans.items()}
+        # The files beside the disks are always read.
+        now = max([int(backup.at), *(file.stamp // 10**9 + 1 for file in (base.files.values() if base else ()))])
+        with mounted_pieces(self._host, self._picture, stamps, now) as pieces:
+
+            def check() -> None:
+                pieces.check()
+                self._watch()
+                progress.update(pieces.bytes_read)
+
+            try:
+                result = self._restic.back_up(
+                    pieces.folder, host=backup.guest, at=backup.at, tags=format_tags(backup),
+                    parent=base.backup.id if base else "", launcher=pieces.launcher, watch=check,
+                )  # fmt: skip
+            except ResticError:
+                # What restic could not read has its reason there.
+                pieces.check()
+                raise
+            pieces.check()
+        self.bytes_read += pieces.bytes_read
+        self.bytes_stored += result.bytes_stored
+        return result.id

@@ -1,13 +1,24 @@
-"""The parts of a disk that are known to be zeros without reading them."""
+"""The parts of a disk that are zeros: its holes, and pieces that have nothing else."""
 
 from __future__ import annotations
 
 import contextlib
 import errno
+import functools
 import os
 import stat
 
+from kvmha.host import CommandError
+from kvmha.policy.disk_pieces import piece_size
 from kvmha.tools import nbd_export
+from kvmha.tools.qemu_nbd import OpenImage
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator, Sequence
+
+FIRST_STEP, LARGEST_STEP = 4 << 10, 4 << 20
+"""Bytes that are read at a time; most pieces with data show it in their first ones."""
 
 
 def find_zero_parts(source: str, size: int) -> tuple[tuple[int, int], ...]:
@@ -42,3 +53,37 @@ def _find_holes(fd: int, size: int) -> tuple[tuple[int, int], ...]:
         holes.append((end, start - end))
         end = os.lseek(fd, start, os.SEEK_HOLE)
     return tuple(hole for hole in holes if hole[1] > 0)
+
+
+def find_empty_pieces(source: str, disk_size: int, indexes: Sequence[int]) -> Iterator[tuple[int, bool, int]]:
+    """Yield of each of these pieces its number, whether it is all zeros, and how many bytes were read to tell.
+
+    What cannot be read is not empty. Raises OSError, CommandError.
+    """
+    size = piece_size(disk_size)
+    with _reader(source) as read:
+        for index in indexes:
+            start, end = index * size, min((index + 1) * size, disk_size)
+            offset, step, is_empty = start, FIRST_STEP, True
+            while is_empty and offset < end:
+                length = min(step, end - offset)
+                try:
+                    is_empty = read(length, offset) == bytes(length)
+                except (OSError, CommandError):
+                    is_empty = False
+                offset, step = offset + length, min(step * 16, LARGEST_STEP)
+            yield index, is_empty, offset - start
+
+
+@contextlib.contextmanager
+def _reader(source: str) -> Iterator[Callable[[int, int], bytes]]:
+    if source.startswith("nbd"):
+        image = OpenImage(source)
+        try:
+            yield image.read
+        finally:
+            with contextlib.suppress(CommandError):
+                image.disconnect()
+        return
+    with open(source, "rb", buffering=0) as file:
+        yield functools.partial(os.pread, file.fileno())

@@ -7,11 +7,15 @@ import sys
 import time
 
 from kvmha.backup import cluster_records, repository, schedule
+from kvmha.backup.repository import StoredState
 from kvmha.cli import output
+from kvmha.cli.backup_choice import format_ahead, format_made_at, read_settings
 from kvmha.errors import UserError
 from kvmha.host import CommandError
-from kvmha.policy import backup_plan, backup_records
+from kvmha.policy import backup_plan, backup_records, backup_upkeep
+from kvmha.policy.backup_upkeep import format_done
 from kvmha.policy.fencing_proof import format_age
+from kvmha.policy.formats import format_bytes
 from kvmha.record import plain
 from kvmha.tools.pacemaker_errors import no_answer_error
 
@@ -19,9 +23,10 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
 
-    from kvmha.backup.store import Backup
     from kvmha.host import Host
     from kvmha.policy.backup_plan import GuestBackupState
+    from kvmha.policy.backup_upkeep import RepositoryState
+    from kvmha.policy.stored_backups import Backup
 
 NOT_WELL = 1
 """The exit code if a guest has no backup, or one that is too old."""
@@ -33,7 +38,7 @@ LIST_TIMEOUT_S = 120.0
 
 
 def print_status(args: argparse.Namespace, host: Host) -> int:
-    """Print the state of each guest's backups."""
+    """Print the state of each guest's backups, and of the repositories."""
     try:
         snapshot = schedule.gather_snapshot(host)
     except CommandError as error:
@@ -41,29 +46,43 @@ def print_status(args: argparse.Namespace, host: Host) -> int:
     known, problem = snapshot.backups, ""
     if known is None:
         raise UserError(cluster_records.NOT_SET_UP)
+    stored = StoredState(last=known.backups)
     try:
-        known = known.with_stored(repository.read_last_backups(host, known.settings, timeout=STATUS_TIMEOUT_S))
+        repository.refuse_missing_programs(host)
+        guests = [guest.name for guest in snapshot.guests if known.settings.of_guest(guest.name).every_s]
+        stored = repository.read_state(host, known, guests, timeout=STATUS_TIMEOUT_S)
     except (CommandError, UserError) as error:
         problem = str(error)
-    now = host.wall_clock()
+    known, now, failure = known.with_stored(stored.last), host.wall_clock(), known.upkeep.failure
     states = backup_plan.judge_backups(
         snapshot.replace(backups=known), now=now, utc_offset_s=schedule.local_offset_s(now)
     )
-    failure = known.upkeep.failure
+    places = backup_upkeep.judge_repositories(known, now=now)
     if args.json:
-        guests = [{**plain(state), "is_well": state.is_well} for state in states]
         values = {"repository": known.settings.repository, "repository_error": problem, "upkeep_error": failure}
-        print(json.dumps({**values, "guests": guests}, indent=2))
+        more = {"repositories": plain(places), "dated_ahead": plain(stored.ahead), "foreign": plain(stored.foreign)}
+        rows = [{**plain(state), "is_well": state.is_well} for state in states]
+        print(json.dumps({**values, "guests": rows, **more}, indent=2))
     else:
-        for state in states:
-            print(format_state(state, now))
-        if not states:
-            print("no guest is backed up")
+        lines = [format_state(state, now) for state in states] or ["no guest is backed up"]
+        lines += [f"{each.guest}: not backed up: {repository.format_foreign(each)}" for each in stored.foreign]
+        lines += [*map(format_ahead, stored.ahead), *map(_format_repository, places)]
         if problem:
-            print(f"{known.settings.repository}: {problem}; the ages are those that the cluster knows")
+            lines.append(f"{known.settings.repository}: {problem}; the ages are those that the cluster knows")
         if failure:
-            print(f"upkeep of the repositories: failed {format_age(now - known.upkeep.failed_at)}: {failure}")
-    return 0 if all(state.is_well for state in states) and not problem and not failure else NOT_WELL
+            lines.append(f"upkeep of the repositories: failed {format_age(now - known.upkeep.failed_at)}: {failure}")
+        print(*lines, sep="\n")
+    is_well = all(state.is_well for state in states) and not any(place.problem for place in places)
+    return 0 if is_well and not (problem or failure or stored.foreign) else NOT_WELL
+
+
+def _format_repository(place: RepositoryState) -> str:
+    parts = [format_done("verified", place.verified_age_s) + ", overdue" * place.is_verify_overdue]
+    if place.name == backup_upkeep.OFFSITE:
+        parts.insert(0, format_done("copied", place.copied_age_s) + ", overdue" * place.is_copy_overdue)
+    if place.damage:
+        parts.append(f"damaged: {place.damage} (see backup.md, Repair a repository)")
+    return f"{place.address}: {', '.join(parts)}"
 
 
 def format_state(state: GuestBackupState, now: float) -> str:
@@ -73,7 +92,7 @@ def format_state(state: GuestBackupState, now: float) -> str:
     else:
         suffix = "" if state.last.is_frozen else " without frozen file systems"
         parts = [f"backed up {format_age(state.age_s or 0.0)}{suffix}{', overdue' if state.is_overdue else ''}"]
-        parts.append(_format_proof(state, now))
+        parts += filter(None, (state.last.warning, _format_proof(state, now)))
     if state.failure:
         parts.append(f"the last try failed: {state.failure}")
     if state.running_since is not None:
@@ -92,7 +111,7 @@ def _format_proof(state: GuestBackupState, now: float) -> str:
         return "never started from it"
     age = format_age(now - proof.at)
     if not proof.has_passed:
-        return f"did not start from it {age} ({proof.said})"
+        return f"{'did not start' if proof.has_failed else 'not known whether it started'} from it {age} ({proof.said})"
     word = "answered" if proof.state == backup_records.ANSWERS else "booted"
     return f"{word} from it {age} after {proof.seconds:.0f} s" + (f" ({proof.said})" if proof.said else "")
 
@@ -102,23 +121,25 @@ def _format_time(at: float, now: float) -> str:
     return time.strftime("%H:%M" if abs(at - now) < backup_plan.DAY_S else "%Y-%m-%d %H:%M", time.localtime(at))
 
 
-COLUMNS = ("made at", "id", "disks", "file systems")
+COLUMNS = ("made at", "id", "disks", "file systems", "")
 
 
 def print_backups(args: argparse.Namespace, host: Host) -> int:
     """Print the backups of a guest that the repository has."""
-    settings = cluster_records.read_known(host).settings
+    settings = read_settings(args, host)
     backups = repository.list_backups(host, settings, args.guest, timeout=LIST_TIMEOUT_S)
     if args.json:
         print(json.dumps(plain(backups), indent=2))
     elif backups:
-        output.print_table(COLUMNS, map(_table_row, backups))
+        output.print_table(COLUMNS, (_table_row(backup, host.wall_clock()) for backup in backups))
     else:
         print(f"kvmha: {args.guest}: no backup in {settings.repository}", file=sys.stderr)
     return 0 if backups else NOT_WELL
 
 
-def _table_row(backup: Backup) -> tuple[str, ...]:
-    made_at = time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(backup.at))
-    disks = ", ".join(f"{target} {size / (1 << 30):.1f} GiB" for target, size in sorted(backup.disks.items()))
-    return made_at, backup.id[:8], disks, "frozen" if backup.is_frozen else "as after a power cut"
+def _table_row(backup: Backup, now: float) -> tuple[str, ...]:
+    disks = ", ".join(f"{target} {format_bytes(size)}" for target, size in sorted(backup.disks.items()))
+    is_ahead = not backup_records.is_past(backup.at, now)
+    notes = {"by hand": backup.is_by_hand, "protected": backup.is_protected, "dated ahead": is_ahead}
+    state = "frozen" if backup.is_frozen else "as after a power cut"
+    return format_made_at(backup), backup.id[:8], disks, state, ", ".join(note for note in notes if notes[note])

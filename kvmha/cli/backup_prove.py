@@ -37,8 +37,10 @@ def prove(args: argparse.Namespace, host: Host) -> int:
 
 def format_proof(guest: str, proof: ProofRecord) -> str:
     """Return the line about a start from a backup."""
-    if not proof.has_passed:
+    if proof.has_failed:
         return f"{guest}: did not start from backup {proof.id}: {proof.said}"
+    if not proof.has_passed:
+        return f"{guest}: not known whether it started from backup {proof.id}: {proof.said}"
     note = f" ({proof.said})" if proof.said else ""
     if proof.state == ANSWERS:
         who = f"its service {proof.service}" if proof.service else "its guest agent"

@@ -18,6 +18,8 @@ if TYPE_CHECKING:
     from kvmha.cluster.fields import Backup, ClusterDescription, GuestBackup
     from kvmha.tools.cib import Cib
 
+PERIODS = ("hourly", "daily", "weekly", "monthly", "yearly")
+
 
 def from_description(description: ClusterDescription | None) -> BackupSettings | None:
     """Return how guests are backed up; None without the section ``backup``."""
@@ -30,7 +32,10 @@ def from_description(description: ClusterDescription | None) -> BackupSettings |
         password_file=backup.password_file,
         environment_file=backup.environment_file or "",
         every_s=backup_plan.parse_duration(backup.every),
-        keep={period: count for period, count in plain(backup.keep).items() if count is not None},
+        keep={period: count for period, count in plain(backup.keep).items() if period in PERIODS and count is not None},
+        keep_within_s=backup_plan.parse_duration(backup.keep.within),
+        keep_by_hand=backup.keep.by_hand,
+        append_only=backup.append_only,
         prove_s=backup_plan.parse_duration(backup.prove),
         window=backup.window or "",
         guests={

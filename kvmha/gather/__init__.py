@@ -9,6 +9,7 @@ from __future__ import annotations
 import hashlib
 
 from kvmha.cluster.facts.records import KEPT
+from kvmha.gather.backup_programs import find_missing_programs
 from kvmha.gather.missing_files import add_missing_files
 from kvmha.gather.secret_files import read_secret_files
 from kvmha.host import CommandError, CommandFailed
@@ -72,7 +73,7 @@ def gather_node(
     settings = try_query(why_unknown, "sbd", lambda: sbd.read_settings(host))
     watchdog = try_query(why_unknown, "has_watchdog", lambda: sbd.find_watchdog(host))
     try_query(why_unknown, "corosync_conf", lambda: _test_corosync_conf(host))
-    kept = query_kept_definitions(host, guests)
+    kept, secrets = query_kept_definitions(host, guests), read_secret_files(host, secret_files)
     definitions = tuple(read_definition(host, path, kept) for path in guests)
     return NodeFacts(
         node=node,
@@ -98,7 +99,8 @@ def gather_node(
         drbd=try_query(why_unknown, "drbd", lambda: read_drbd_conf(host)),
         booth=try_query(why_unknown, "booth", lambda: booth_conf.read(host)),
         memory_mib=try_query(why_unknown, "memory_mib", lambda: _read_memory_mib(host)),
-        secret_files=read_secret_files(host, secret_files),
+        secret_files=secrets,
+        backups_lack=find_missing_programs(host) if secrets else (),
         why_unknown=why_unknown,
     )
 

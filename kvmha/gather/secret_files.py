@@ -28,11 +28,11 @@ def _read_secret_file(host: Host, path: str) -> SecretFile:
     except OSError as error:
         return SecretFile(path=path, error=error.strerror or "cannot be read")
     return SecretFile(
-        path=path, mode=mode, owner=owner, digest=_keyed_digest(host, content), error="" if content else "empty"
+        path=path, mode=mode, owner=owner, digest=keyed_digest(host, content), error="" if content else "empty"
     )
 
 
-def _keyed_digest(host: Host, content: bytes) -> str:
+def keyed_digest(host: Host, content: bytes) -> str:
     """Return a word that is the same on two nodes for the same content; empty where the nodes share no key.
 
     With the key, who reads the word cannot try passwords by it.

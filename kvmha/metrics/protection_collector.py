@@ -8,7 +8,15 @@ from kvmha.gather import cluster_source
 from kvmha.metrics.cluster_collectors import add_constraints
 from kvmha.metrics.cluster_status import SchedulerAnswers, gather_status
 from kvmha.metrics.samples import Samples
-from kvmha.policy import backup_plan, fencing_proof, placement, protection, recovery_objectives, stopped_resources
+from kvmha.policy import (
+    backup_plan,
+    backup_upkeep,
+    fencing_proof,
+    placement,
+    protection,
+    recovery_objectives,
+    stopped_resources,
+)
 from kvmha.policy.placement.host_fit import MEMORY
 from kvmha.policy.protection import BAD, REDUCED, UNKNOWN, WELL
 from kvmha.record import Record
@@ -153,7 +161,15 @@ def add_backups(snapshot: ClusterSnapshot, samples: Samples, *, now: float) -> N
         samples.add("kvmha_backup_limit_seconds", state.limit_s if state.guest in runs else None, state.guest)
         if state.proof is not None:
             samples.add("kvmha_backup_proof_age_seconds", now - state.proof.at, state.guest)
-            samples.add("kvmha_backup_proof_passed", state.proof.has_passed, state.guest)
+            if state.proof.has_passed or state.proof.has_failed:
+                samples.add("kvmha_backup_proof_passed", state.proof.has_passed, state.guest)
+    for place in backup_upkeep.judge_repositories(snapshot.backups, now=now) if snapshot.backups else ():
+        samples.add("kvmha_backup_verified_age_seconds", place.verified_age_s, place.name)
+        samples.add("kvmha_backup_verify_overdue", place.is_verify_overdue, place.name)
+        samples.add("kvmha_backup_damaged", bool(place.damage), place.name)
+        if place.name == backup_upkeep.OFFSITE:
+            samples.add("kvmha_backup_copied_age_seconds", place.copied_age_s, place.name)
+            samples.add("kvmha_backup_copy_overdue", place.is_copy_overdue, place.name)
 
 
 def add_recoveries(

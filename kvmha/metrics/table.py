@@ -157,7 +157,12 @@ PROTECTION = (*_metrics("protection", "ha_cluster_pacemaker_", {
     "backup_age_seconds": ("guest", "Age of the guest's last backup"),
     "backup_limit_seconds": ("guest", "Age from which on it is overdue: twice its interval, for guests that run"),
     "backup_proof_age_seconds": ("guest", "Time since the guest was last started from its backup, to prove it"),
-    "backup_proof_passed": ("guest", "1 if it started then"),
+    "backup_proof_passed": ("guest", "1 if it started then, 0 if not; absent if that is not known"),
+    "backup_verified_age_seconds": ("repository", "Time since a part of the repository's data was read and checked"),
+    "backup_verify_overdue": ("repository", "1 if that was not done for two weeks"),
+    "backup_damaged": ("repository", "1 if it found damage"),
+    "backup_copied_age_seconds": ("repository", "Age of the last copy to the second repository"),
+    "backup_copy_overdue": ("repository", "1 if that lacks backups, and got none for two days or two intervals"),
 }))  # fmt: skip
 
 HISTORY = (

@@ -72,6 +72,12 @@ class BackupSettings(Record):
     every_s: int = DAY_S
     keep: Mapping[str, int] = {}
     """By period (daily, weekly, monthly, yearly, and hourly if it is given), for how many a backup is kept."""
+    keep_within_s: int = 3 * DAY_S
+    """All backups are kept that are at most this much older than the newest."""
+    keep_by_hand: int = 30
+    """How many of those that were made by hand are kept."""
+    append_only: tuple[str, ...] = ()
+    """Of repository and offsite, those from which the nodes cannot remove anything."""
     prove_s: int = 30 * DAY_S
     window: str = ""
     """HH:MM-HH:MM in which backups begin; empty for any time."""
@@ -134,7 +140,7 @@ class GuestBackupState(Record):
     @property
     def is_well(self) -> bool:
         """Whether there is a backup as fresh as it has to be, and the last proof did not fail."""
-        return not (self.is_overdue or self.is_missing or (self.proof is not None and not self.proof.has_passed))
+        return not (self.is_overdue or self.is_missing or (self.proof is not None and self.proof.has_failed))
 
 
 def judge_backups(snapshot: ClusterSnapshot, *, now: float, utc_offset_s: int = 0) -> tuple[GuestBackupState, ...]:
@@ -252,7 +258,7 @@ def choose_proofs(
             continue
         if proof is None or not backup_records.is_past(proof.at, now):
             due.append((0.0, guest))
-        elif now - proof.at >= known.settings.prove_s or (not proof.has_passed and proof.id != last.id):
+        elif now - proof.at >= known.settings.prove_s or (proof.has_failed and proof.id != last.id):
             due.append((proof.at, guest))
     return tuple(guest for _at, guest in sorted(due))
 
@@ -311,6 +317,6 @@ def format_problems(states: Iterable[GuestBackupState]) -> tuple[str, ...]:
             problems.append(f"{state.guest}: no backup{reason}")
         elif state.is_overdue:
             problems.append(f"{state.guest}: last backup {format_age(state.age_s or 0.0)}{reason}")
-        elif state.proof is not None and not state.proof.has_passed:
+        elif state.proof is not None and state.proof.has_failed:
             problems.append(f"{state.guest}: its backup did not start ({state.proof.said})")
     return tuple(problems)

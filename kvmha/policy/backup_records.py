@@ -35,8 +35,9 @@ VERSION = 1
 
 SAID_LIMIT = 160
 
-ANSWERS, BOOTED, FAILED = "answers", "booted", "failed"
-"""What a proof found: the guest's service or agent answered, it started and no more can be seen, or neither."""
+ANSWERS, BOOTED, UNKNOWN, FAILED = "answers", "booted", "unknown", "failed"
+"""What a proof found: the guest's service or agent answered; it started and no more can be seen; nothing either way;
+it did not start."""
 
 
 class BackupRecord(Record):
@@ -53,6 +54,8 @@ class BackupRecord(Record):
     """The file systems were frozen by the guest agent; otherwise it is like a disk after a power cut."""
     failed_at: float = 0.0
     failure: str = ""
+    warning: str = ""
+    """What looked wrong when it was made."""
 
 
 class ProofRecord(Record):
@@ -74,6 +77,11 @@ class ProofRecord(Record):
         """Whether the guest started."""
         return self.state in (ANSWERS, BOOTED)
 
+    @property
+    def has_failed(self) -> bool:
+        """Whether the guest is known not to have started."""
+        return not self.has_passed and self.state != UNKNOWN
+
 
 class UpkeepRecord(Record):
     """When the repositories were last looked after; seconds since the epoch, 0 for never."""
@@ -84,6 +92,17 @@ class UpkeepRecord(Record):
     """When old backups were last removed."""
     offsite_pruned_at: float = 0.0
     """The same in the second repository."""
+    verified_at: float = 0.0
+    """When a part of the data was last read, and compared with its checksums."""
+    verified_parts: int = 0
+    """How many parts were found whole so far; it tells which is next."""
+    damage: str = ""
+    """What was wrong with the last one."""
+    offsite_verified_at: float = 0.0
+    offsite_verified_parts: int = 0
+    offsite_damage: str = ""
+    first_at: float = 0.0
+    """Since when there are backups: what was never done is late from then on."""
     failed_at: float = 0.0
     failure: str = ""
     creating_at: float = 0.0
@@ -114,9 +133,8 @@ def _parse(text: str, kind: type[R]) -> R | None:
             return None
         record = kind(**{name: value for name, value in values.items() if name in kind._fields})
         for name, value in plain(record).items():
-            expected = (
-                (int, float) if name == "seconds" or name.endswith("at") else (bool if name == "is_frozen" else str)
-            )
+            is_number = name.endswith(("seconds", "at", "parts"))
+            expected = (int, float) if is_number else (bool if name == "is_frozen" else str)
             if not isinstance(value, expected):
                 return None
     except (ValueError, TypeError, KeyError, AttributeError):

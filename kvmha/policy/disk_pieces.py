@@ -1,10 +1,14 @@
 """How a disk is cut into pieces for a backup, and which of them need not be read again.
 
 A piece has the time stamp of the backup in which it was read last. restic reads no file whose size and time stamp are
-those of the backup before. Invariant: what is not known to be unchanged gets a new time stamp.
+those of the backup before. Pieces of zeros are left out.
+
+Invariant: what is not known to be unchanged gets a new time stamp, and all else gets one within a month.
 """
 
 from __future__ import annotations
+
+from kvmha.record import Record
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -20,7 +24,27 @@ IN_FOLDER = 256
 """Pieces in a folder: restic stores a folder's list anew when one of its files has changed."""
 
 ZEROS = 1
-"""The time stamp of a piece that is all zeros, in every backup."""
+"""The time stamp of a piece that is all zeros. Only backups of the first format have such pieces."""
+
+CHECK_S = 30 * 86_400
+"""Seconds within which every piece is read again, also if nobody knows of a change."""
+
+GOLDEN = 0.6180339887498949
+"""Its multiples spread evenly, so each night has its share of any part of a disk."""
+
+SECOND, SECTOR = 10**9, 512
+
+
+class PiecePlan(Record):
+    """What a backup does with the pieces of one disk."""
+
+    stamps: Mapping[int, int]
+    """The time stamp of each piece that may have data, in nanoseconds. Its fraction is the number of the piece's
+    sectors that are holes: where that changes, so may its data have."""
+    unknown: frozenset[int]
+    """Those that are read, and may turn out to be zeros."""
+    checked: frozenset[int]
+    """Those that are said to be unchanged, and are read all the same."""
 
 
 def piece_size(disk_size: int) -> int:
@@ -39,6 +63,12 @@ def count_pieces(disk_size: int) -> int:
 def piece_path(target: str, index: int) -> str:
     """Return the path of a piece; in the order of their paths, the pieces are the disk."""
     return f"{target}/{index // IN_FOLDER:06x}/{index % IN_FOLDER:02x}"
+
+
+def piece_index(path: str) -> int:
+    """Return the number of the piece with this path. Raises ValueError."""
+    _target, folder, name = path.lstrip("/").split("/")
+    return int(folder, 16) * IN_FOLDER + int(name, 16)
 
 
 def piece_sizes(disk_size: int) -> list[int]:
@@ -91,3 +121,50 @@ def stamp_pieces(
         else:
             stamps.append(now)
     return stamps
+
+
+def plan_pieces(
+    disk_size: int,
+    *,
+    changed: Iterable[tuple[int, int]] | None,
+    zeros: Sequence[tuple[int, int]],
+    before: Mapping[int, int],
+    span: tuple[float, float],
+) -> PiecePlan:
+    """Return which pieces are read, and their time stamps.
+
+    ``before`` has the time stamps of the last backup, which was of this very disk; ``span`` when that was made, and
+    when this one is.
+    """
+    now = max([int(span[1]), ZEROS + 1, *(stamp // SECOND + 1 for stamp in before.values())])
+    sizes, holes = piece_sizes(disk_size), _count_holes(zeros, disk_size)
+    old = {index: (size, before.get(index, ZEROS * SECOND) // SECOND) for index, size in enumerate(sizes)}
+    seconds = stamp_pieces(disk_size, changed=changed, zeros=zeros, before=old, now=now)
+    used = set(range(len(sizes))) - whole_pieces(zeros, disk_size)
+    written = {index for index in used if seconds[index] == now}
+    unchanged = used - written
+    checked = {
+        index for index in unchanged
+        if _has_turn(index, *span) or before.get(index, 0) % SECOND != holes.get(index, 0) // SECTOR
+    }  # fmt: skip
+    if unchanged and not checked & before.keys():
+        checked.add(min(unchanged, key=lambda index: (index not in before, seconds[index], index)))
+    read = written | checked
+    stamps = {index: before[index] for index in unchanged & before.keys()}
+    stamps.update({index: now * SECOND + holes.get(index, 0) // SECTOR for index in read})
+    return PiecePlan(stamps=stamps, unknown=frozenset(read - (checked & before.keys())), checked=frozenset(checked))
+
+
+def _has_turn(index: int, since: float, now: float) -> bool:
+    """Tell whether the moment of each month at which a piece is checked lies between two backups."""
+    return (index * GOLDEN * CHECK_S - since) % CHECK_S <= now - since
+
+
+def _count_holes(zeros: Iterable[tuple[int, int]], disk_size: int) -> dict[int, int]:
+    """Return by piece how many of its bytes lie in these parts."""
+    size, counts = piece_size(disk_size), dict[int, int]()
+    for start, length in zeros:
+        for index in touched_pieces([(start, length)], disk_size):
+            end = min(start + length, (index + 1) * size)
+            counts[index] = counts.get(index, 0) + end - max(start, index * size)
+    return counts

@@ -225,4 +225,6 @@ def format_age(seconds: float) -> str:
     hours = seconds / 3600
     if hours >= 48:
         return f"{hours / 24:.0f} days ago"
-    return f"{format_count(round(hours), 'hour')} ago" if hours >= 1 else "just now"
+    if hours >= 2:
+        return f"{round(hours)} hours ago"
+    return f"{format_count(int(seconds // 60), 'minute')} ago" if seconds >= 60 else "just now"

@@ -17,3 +17,10 @@ def format_duration(seconds: float) -> str:
         if count or (name == "s" and not parts):
             parts.append(f"{count} {name}")
     return " ".join(parts[:2])
+
+
+def format_bytes(size: int) -> str:
+    """Return an amount of data, never rounded to nothing."""
+    if size >= 1 << 30:
+        return f"{size / (1 << 30):.1f} GiB"
+    return f"{round(size / (1 << 20))} MiB" if size >= 1 << 20 else f"{-(-size // 1024)} KiB"

@@ -121,6 +121,8 @@ class NodeFacts(Record):
     memory_mib: int | None = None
     secret_files: tuple[SecretFile, ...] | None = None
     """Those that backups need; empty where none are set up."""
+    backups_lack: tuple[str, ...] = ()
+    """The programs that they need, and that are not installed."""
     host: HostFacts | None = None
     """The machine itself, for ``kvmha host check``."""
     why_unknown: Mapping[str, str] = {}
@@ -138,13 +140,16 @@ class NodeFacts(Record):
 
 
 FORMATS = (1, 2)
-ADDED_FIELDS = ("lock_s", "claims", "is_judged", "has_endless_locks", "missing_boolean", "is_refused_to_root")
+ADDED_FIELDS = (
+    "lock_s", "claims", "is_judged", "has_endless_locks", "missing_boolean", "is_refused_to_root", "backups_lack",
+)  # fmt: skip
 """What format 2 has more. A release that knows only format 1 takes facts with an unknown field for none at all."""
 
 
 def format_node_facts(facts: NodeFacts, version: int) -> Any:
     """Return facts as the values of a JSON document in one of the FORMATS."""
-    return plain(facts) if version > 1 else _without_added_fields(plain(facts))
+    values = plain(facts) if version > 1 else _without_added_fields(plain(facts))
+    return {name: value for name, value in values.items() if value or name != "backups_lack"}
 
 
 def _without_added_fields(value: Any) -> Any:
@@ -161,7 +166,7 @@ def parse_node_facts(values: Mapping[str, Any]) -> NodeFacts:
         "definitions": _parse_definition,
         "secret_files": SecretFile,
     }
-    fields = dict(values)
+    fields = {name: value for name, value in values.items() if name in NodeFacts._fields}
     for name, kind in inner.items():
         if fields.get(name) is not None:
             fields[name] = tuple(kind(**_lists_to_tuples(item)) for item in fields[name])

@@ -8,6 +8,7 @@ from __future__ import annotations
 from kvmha.policy import (
     action_times,
     backup_plan,
+    backup_upkeep,
     failover,
     fencing_proof,
     placement,
@@ -350,16 +351,23 @@ def _split_point(snapshot: ClusterSnapshot) -> Iterable[ProtectionPoint]:
 def _backup_point(snapshot: ClusterSnapshot, now: float | None) -> Iterable[ProtectionPoint]:
     """Say how old the guests' backups are, if any are made."""
     states = backup_plan.judge_backups(snapshot, now=now) if now is not None else ()
-    if not states:
+    if not states or snapshot.backups is None or now is None:
         return
-    problems = backup_plan.format_problems(states)
+    places = backup_upkeep.judge_repositories(snapshot.backups, now=now)
+    problems = (
+        *(f"{place.address}: {place.problem}" for place in places if place.problem),
+        *backup_plan.format_problems(states),
+    )
     if problems:
-        level = REDUCED if all(state.is_well or state.is_missing for state in states) else BAD
+        is_bad = any(place.damage for place in places) or not all(each.is_well or each.is_missing for each in states)
+        level = BAD if is_bad else REDUCED
         yield ProtectionPoint(name="backup", level=level, said=_first_three(problems), remedy="kvmha backup status")
         return
     oldest = max((state for state in states if state.last), key=lambda state: state.age_s or 0.0, default=None)
     age = f"oldest backup: {oldest.guest}, {fencing_proof.format_age(oldest.age_s or 0.0)}" if oldest else "none runs"
-    yield ProtectionPoint(name="backup", level=WELL, said=f"{format_count(len(states), 'guest')}, {age}")
+    parts = [format_count(len(states), "guest"), age, backup_upkeep.format_done("verified", places[0].verified_age_s)]
+    parts += [backup_upkeep.format_done("copied", place.copied_age_s) for place in places[1:]]
+    yield ProtectionPoint(name="backup", level=WELL, said=", ".join(parts))
 
 
 def _is_replica_of(snapshot: ClusterSnapshot, name: str, disk: str) -> bool:

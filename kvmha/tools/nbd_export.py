@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from kvmha.host import CommandError, CommandMissing
+from kvmha.host import CommandError
+from kvmha.tools.system_modules import import_from_system
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -17,6 +18,11 @@ class NbdError(CommandError):
 
     def __init__(self, message: str) -> None:
         super().__init__(("NBD",), message)
+
+
+def import_binding() -> Any:
+    """Return libnbd's module. It is not on PyPI, so a virtual environment takes the system's. Raises CommandMissing."""
+    return import_from_system("nbd", "python3-libnbd")
 
 
 def export_uri(name: str, socket: str) -> str:
@@ -38,11 +44,20 @@ def read_marked_parts(uri: str, context: str, mark: int = WRITTEN) -> tuple[tupl
 
     Raises NbdError, CommandMissing.
     """
+    nbd = import_binding()
+    handle = nbd.NBD()
     try:
-        import nbd
-    except ImportError:
-        raise CommandMissing(("libnbd",), "cannot be used (install python3-libnbd)") from None
+        handle.add_meta_context(context)
+        handle.connect_uri(uri)
+        parts = query_marked_parts(handle, context, mark)
+        handle.shutdown()
+    except nbd.Error as error:
+        raise NbdError(f"says: {error.string}") from None
+    return parts
 
+
+def query_marked_parts(handle: Any, context: str, mark: int) -> tuple[tuple[int, int], ...]:
+    """Return the same by a connection that has asked for the context. Raises NbdError, and libnbd's errors."""
     parts: list[tuple[int, int]] = []
     seen = [0]
 
@@ -55,19 +70,12 @@ def read_marked_parts(uri: str, context: str, mark: int = WRITTEN) -> tuple[tupl
             seen[0] = offset
         return 0
 
-    handle = nbd.NBD()
-    try:
-        handle.add_meta_context(context)
-        handle.connect_uri(uri)
-        if not handle.can_meta_context(context):
-            raise NbdError(f"server does not offer {context} at {uri}")
-        size = handle.get_size()
-        while seen[0] < size:
-            before = seen[0]
-            handle.block_status(min(STEP, size - before), before, add)
-            if seen[0] <= before:
-                raise NbdError(f"server does not tell what is marked at {uri}")
-        handle.shutdown()
-    except nbd.Error as error:
-        raise NbdError(f"says: {error.string}") from None
+    if not handle.can_meta_context(context):
+        raise NbdError(f"server does not offer {context}")
+    size = handle.get_size()
+    while seen[0] < size:
+        before = seen[0]
+        handle.block_status(min(STEP, size - before), before, add)
+        if seen[0] <= before:
+            raise NbdError(f"server does not tell what {context} marks")
     return tuple(parts)

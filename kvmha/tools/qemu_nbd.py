@@ -11,7 +11,8 @@ import re
 import select
 import tempfile
 
-from kvmha.host import CommandError, CommandMissing
+from kvmha.host import CommandError
+from kvmha.tools import nbd_export
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -23,6 +24,9 @@ if TYPE_CHECKING:
 PROGRAM = "qemu-nbd"
 
 START_LIMIT = 60.0
+
+STEP = 256 << 10
+"""Bytes that are compared, and written if they differ."""
 
 
 class ImageError(CommandError):
@@ -36,12 +40,10 @@ class OpenImage:
     """A disk that can be read and written at any place."""
 
     def __init__(self, uri: str) -> None:
-        try:
-            import nbd
-        except ImportError:
-            raise CommandMissing(("libnbd",), "is not installed (install python3-libnbd)") from None
+        nbd = nbd_export.import_binding()
         self._error = nbd.Error
         self._handle = nbd.NBD()
+        self._handle.add_meta_context(nbd_export.ALLOCATION)
         with self._errors():
             self._handle.connect_uri(uri)
             self.size: int = self._handle.get_size()
@@ -53,11 +55,26 @@ class OpenImage:
         except self._error as error:
             raise ImageError(error.string) from None
 
+    def read(self, size: int, offset: int) -> bytes:
+        """Return so many bytes from an offset on; at most 32 MiB."""
+        with self._errors():
+            return self._handle.pread(size, offset)  # type: ignore[no-any-return]
+
+    def find_zeros(self) -> tuple[tuple[int, int], ...]:
+        """Return start and length of what is known to be zeros without reading it."""
+        with self._errors():
+            return nbd_export.query_marked_parts(self._handle, nbd_export.ALLOCATION, nbd_export.ZEROS)
+
     def write_if_other(self, data: bytes, offset: int) -> None:
         """Have these bytes at an offset. What is there already is not written again, so holes stay holes."""
+        old = self.read(len(data), offset)
+        steps = [at for at in range(0, len(data), STEP) if old[at : at + STEP] != data[at : at + STEP]]
         with self._errors():
-            if self._handle.pread(len(data), offset) != data:
+            if len(steps) * STEP >= len(data):
                 self._handle.pwrite(data, offset)
+                return
+            for at in steps:
+                self._handle.pwrite(data[at : at + STEP], offset + at)
 
     def close(self) -> None:
         """Return once everything is on the disk."""
@@ -77,9 +94,11 @@ def open_image(host: Host, access: BlockAccess) -> Iterator[OpenImage]:
 
     Raises ImageError, CommandMissing.
     """
-    with _run_server(host, access.launcher, "--discard", "unmap", *access.arguments()) as (image, _uri):
+    with _run_server(host, access, "--discard", "unmap", *access.arguments()) as (image, _uri, pid):
         yield image
         image.close()
+        # It ends by itself now, and writes the image's bitmaps back.
+        host.wait(pid, timeout=START_LIMIT)
 
 
 @contextlib.contextmanager
@@ -88,24 +107,24 @@ def serve_image(host: Host, access: BlockAccess) -> Iterator[tuple[str, int]]:
 
     A guest can start from it meanwhile: it is not locked. Raises ImageError, CommandMissing.
     """
-    # What another node has written may not be in this one's cache.
-    cache = ("--cache", "none") if access.launcher or access.is_device else ()
-    options = ("--read-only", "--persistent", "--shared", "8", *cache, *access.arguments(force_share=True))
-    with _run_server(host, access.launcher, *options) as (image, uri):
+    options = ("--read-only", "--persistent", "--shared", "8", *access.arguments(force_share=True))
+    with _run_server(host, access, *options) as (image, uri, _pid):
         image.disconnect()
         yield uri, image.size
 
 
 @contextlib.contextmanager
-def _run_server(host: Host, launcher: tuple[str, ...], *options: str) -> Iterator[tuple[OpenImage, str]]:
+def _run_server(host: Host, access: BlockAccess, *options: str) -> Iterator[tuple[OpenImage, str, int]]:
+    # What another node has written may not be in this one's cache.
+    cache = ("--cache", "none") if access.launcher or access.is_device else ()
     with tempfile.TemporaryDirectory(prefix="kvmha-nbd-") as folder:
         socket = f"{folder}/socket"
         # With its parent process it ends too, also where nobody has connected yet.
         pid, fd = host.start_streaming(
-            *launcher, "setpriv", "--pdeathsig", "KILL", PROGRAM, "--socket", socket, *options
+            *access.launcher, "setpriv", "--pdeathsig", "KILL", PROGRAM, "--socket", socket, *cache, *options
         )
         try:
-            yield _connect(host, socket, fd), f"nbd+unix:///?socket={socket}"
+            yield _connect(host, socket, fd), f"nbd+unix:///?socket={socket}", pid
         finally:
             host.end(pid)
             os.close(fd)

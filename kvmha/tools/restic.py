@@ -12,13 +12,14 @@ import os
 import re
 import select
 import tempfile
+import time
 
 from kvmha.host import CommandError, CommandTimeout
 from kvmha.record import Record
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Callable, Generator, Iterator, Mapping
+    from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
     from typing import Any, TypeVar
 
     from kvmha.host import Host
@@ -39,7 +40,9 @@ ID_LENGTH = 8
 QUERY_LIMIT = 300.0
 """Seconds for what only reads or writes lists."""
 
-BACKUP_LIMIT = 24 * 3600.0
+DATA_LIMIT = 7 * 86_400.0
+"""Seconds for what moves data: a first backup or copy of terabytes takes days."""
+
 PRUNE_LIMIT = 24 * 3600.0
 
 WATCH_INTERVAL = 0.25
@@ -60,6 +63,15 @@ DAMAGE = re.compile(r"error loading index .*invalid data|^pack \w+: (unexpected 
 TREES_BEGIN = "check snapshots, trees and blobs"
 """What ``check`` prints before its last part, which takes longest."""
 
+DAMAGED = ("repository contains errors", "LoadIndex returned errors", "invalid data returned")
+"""How ``check`` ends if it has found something."""
+
+FINDING = re.compile(r"[Pp]ack (ID|\w{8}).*\S[^:]$|blob \w{8}|invalid data")
+"""What a line of ``check`` about a damaged thing has."""
+
+NOT_RESTORED = "ignoring error for "
+"""What ``restore`` prints before a file that it could not write whole."""
+
 TIME = re.compile(r"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(\.\d+)?(Z|[+-]\d\d:\d\d)", re.ASCII)
 
 
@@ -78,6 +90,14 @@ class RepositoryLockedError(ResticError):
     """Another run of restic works on the repository, and lives."""
 
 
+class RepositoryDamagedError(ResticError):
+    """Data in the repository are lost, or are not what was stored."""
+
+
+class IncompleteBackupError(ResticError):
+    """A file was not read, or one that was taken for unchanged lacks its data in the repository."""
+
+
 class Snapshot(Record):
     """One backup in a repository."""
 
@@ -93,8 +113,8 @@ class StoredFile(Record):
     """One file of a snapshot."""
 
     size: int
-    changed_at: int
-    """Seconds since the epoch."""
+    stamp: int
+    """When it was changed, as nanoseconds since the epoch."""
 
 
 class BackupResult(Record):
@@ -124,6 +144,7 @@ class Restic:
         self.can_lose_writes = repository.startswith("sftp:")
         """restic does not flush files there: a power cut of the server leaves the last ones empty."""
         self._cache = cache
+        self._lock_options: tuple[str, ...] = ()
         self._environment = {
             # rclone and the keys of clouds are found by it.
             "HOME": os.environ.get("HOME", "/root"),
@@ -143,9 +164,11 @@ class Restic:
         words = ("init", "--copy-chunker-params") if like else ("init",)
         self._run(*words, source=like)
 
-    def snapshots(self, *, host: str = "", tag: str = "", timeout: float = QUERY_LIMIT) -> tuple[Snapshot, ...]:
-        """Return the snapshots of a host, or of all, with this tag; the oldest first."""
-        words = [*(("--host", host) if host else ()), *(("--tag", tag) if tag else ())]
+    def snapshots(
+        self, *, host: str = "", tags: Sequence[str] = (), timeout: float = QUERY_LIMIT
+    ) -> tuple[Snapshot, ...]:
+        """Return the snapshots of a host, or of all, with one of these tags; the oldest first."""
+        words = [*(("--host", host) if host else ()), *_repeat("--tag", tags)]
         # Without a lock: they are listed while another node cleans up, and from a full or read-only repository.
         return parse_snapshots(self._run("--no-lock", "snapshots", *words, *self._cache_options(), timeout=timeout))
 
@@ -159,35 +182,38 @@ class Restic:
         for line in self._lines("--no-lock", "ls", snapshot, timeout=QUERY_LIMIT):
             node = _parse_message(line)
             if node.get("type") == "file":
-                files[node["path"]] = StoredFile(
-                    size=node.get("size", 0), changed_at=int(parse_time(node["mtime"]))
-                )  # fmt: skip
+                files[node["path"]] = StoredFile(size=node.get("size", 0), stamp=parse_nanoseconds(node["mtime"]))
         return files
 
-    def forget(self, snapshot: str) -> None:
-        """Remove one snapshot; its data stays until the next ``prune``."""
-        self._run("forget", snapshot)
+    def list_differences(self, old: str, new: str, *, watch: Callable[[], object] = _nothing) -> set[str]:
+        """Return the paths of what has another content in a snapshot than in an older one, or is new."""
+        lines = self._lines("--no-lock", "diff", old, new, timeout=PRUNE_LIMIT, watch=watch)
+        return {change["path"] for change in map(_parse_message, lines) if {"M", "+"} & {*change.get("modifier", "")}}
 
-    def forget_old(self, *, host: str, tag: str, keep: Mapping[str, int]) -> tuple[str, ...]:
-        """Remove the snapshots of a host that are not to be kept, and return their ids.
-
-        ``keep`` has by period (hourly, daily, weekly, monthly, yearly) for how many the last snapshot stays. Where it
-        names none, all stay.
-        """
-        rules = [word for period, count in keep.items() if count for word in (f"--keep-{period}", str(count))]
-        if not rules:
-            return ()
-        out = self._run("forget", "--host", host, "--tag", tag, "--group-by", "host", *rules)
-        groups: list[dict[str, Any]] = next((json.loads(line) for line in out.splitlines() if line.startswith("[")), [])
-        return tuple(snapshot["id"][:ID_LENGTH] for group in groups for snapshot in group["remove"] or ())
+    def forget(self, *snapshots: str) -> None:
+        """Remove snapshots; their data stays until the next ``prune``. It needs the repository for itself."""
+        self._run("forget", *snapshots, timeout=PRUNE_LIMIT)
 
     def prune(self) -> None:
         """Remove the data that no snapshot needs. Nobody else can write to the repository meanwhile."""
         self._run("prune", timeout=PRUNE_LIMIT)
 
-    def check(self) -> None:
-        """Check that the repository is whole, without reading all data."""
-        self._run("check", timeout=PRUNE_LIMIT)
+    def verify(self, part: int = 1, parts: int = 1, *, watch: Callable[[], object] = _nothing) -> None:
+        """Check the repository's structure, and read one of so many parts of its data. Raises RepositoryDamagedError.
+
+        It takes no lock, which would be an exclusive one: backups go on meanwhile.
+        """
+        words = ("--no-lock", "--no-cache", "check", f"--read-data-subset={part}/{parts}")
+        lines: list[str] = []
+        try:
+            for line in self._lines(*words, is_text=True, timeout=DATA_LIMIT, watch=watch):
+                lines = [*lines[:100], *lines[100:][-20:], line]
+        except ResticError:
+            text = "\n".join(lines)
+            findings = [line.strip() for line in lines if FINDING.search(line)]
+            if any(words in text for words in DAMAGED):
+                raise RepositoryDamagedError(next(iter(findings), lines[-1])) from None
+            raise parse_error(1, text) from None
 
     def is_index_damaged(self, *, watch: Callable[[], object] = _nothing) -> bool:
         """Tell whether a file of the index is not whole, or a pack that it names. No data is read."""
@@ -207,9 +233,10 @@ class Restic:
         """Rebuild the index from the packs that are whole. Nobody else can write to the repository meanwhile."""
         self._run("--no-cache", "rebuild-index", timeout=PRUNE_LIMIT, watch=watch)
 
-    def copy_from(self, source: Restic, *, tag: str, watch: Callable[[], object] = _nothing) -> None:
-        """Copy the snapshots with this tag that are not yet here from another repository."""
-        self._run("copy", "--tag", tag, *self._cache_options(), source=source, timeout=BACKUP_LIMIT, watch=watch)
+    def copy_from(self, source: Restic, *, tags: Sequence[str], watch: Callable[[], object] = _nothing) -> None:
+        """Copy the snapshots with one of these tags that are not yet here from another repository."""
+        words = ("copy", *_repeat("--tag", tags), *self._cache_options())
+        self._run(*words, source=source, timeout=DATA_LIMIT, watch=watch)
 
     # -------------------------------------------------------------------- data
 
@@ -218,49 +245,69 @@ class Restic:
         folder: str,
         *,
         host: str,
-        tags: tuple[str, ...],
+        at: float,
+        tags: Sequence[str],
         parent: str = "",
         launcher: tuple[str, ...] = (),
         watch: Callable[[], object] = _nothing,
-        timeout: float = BACKUP_LIMIT,
     ) -> BackupResult:
         """Store what is in a folder. A file with the size and time that it has in ``parent`` is not read.
 
         ``launcher`` is a command that starts another one where the folder can be seen. ``watch`` is called again and
-        again; what it raises ends restic, and no snapshot is made. Nor is there one if a file could not be read.
+        again; what it raises ends restic. A run that fails may have made a snapshot all the same.
         """
-        words = ["backup", "--host", host, "--ignore-inode", *(word for tag in tags for word in ("--tag", tag))]
-        words += ["--parent", parent] if parent else ["--force"]
+        words = ("--ignore-inode", *(("--parent", parent) if parent else ("--force",)), ".")
+        return self._back_up(words, host, at, tags, (*launcher, "env", f"--chdir={folder}"), watch)
+
+    def add_note(self, name: str, *, host: str, at: float, tags: Sequence[str]) -> str:
+        """Make a snapshot that has tags, and one small file of that name; return its id.
+
+        Unlike a change of tags, this needs no exclusive lock, and removes nothing.
+        """
+        return self._back_up(("--stdin", "--stdin-filename", name), host, at, tags, ("env",), _nothing, name).id
+
+    def _back_up(
+        self, words: Sequence[str], host: str, at: float, tags: Sequence[str], env: tuple[str, ...],
+        watch: Callable[[], object], given: str = "",
+    ) -> BackupResult:  # fmt: skip
+        words = ("backup", "--host", host, "--time", format_time(at), *_repeat("--tag", tags), *words)
         # With its parent process ends restic too, which would otherwise store what it can still read.
-        prefix = ("setpriv", "--pdeathsig", "KILL", *launcher, "env", f"--chdir={folder}")
+        prefix = ("setpriv", "--pdeathsig", "KILL", *env, "TZ=UTC")
         summary: dict[str, Any] = {}
 
         def run() -> None:
-            for line in self._lines(*words, ".", prefix=prefix, timeout=timeout, watch=watch):
+            for line in self._lines(*words, prefix=prefix, given=given, timeout=DATA_LIMIT, watch=watch):
                 message = _parse_message(line)
                 if message.get("message_type") == "summary":
                     summary.update(message)
 
-        try:
-            self._without_dead_locks(run)
-        except ResticError:
-            if summary.get("snapshot_id"):
-                # Where others work on the repository, the next backup of this host finds it.
-                with contextlib.suppress(RepositoryLockedError):
-                    self.forget(summary["snapshot_id"])
-            raise
+        self._without_dead_locks(run)
         if not summary.get("snapshot_id"):
             raise ResticError("backup: no snapshot was made")
         stored = summary.get("data_added_packed", summary["data_added"])
         return BackupResult(id=summary["snapshot_id"][:ID_LENGTH], bytes_stored=stored)
 
-    def read_archive(
-        self, snapshot: str, folder: str, *, watch: Callable[[], object] = _nothing, timeout: float = BACKUP_LIMIT
-    ) -> Iterator[bytes]:
-        """Yield a folder of a snapshot as the parts of a tar archive, its files in the order of their names."""
-        yield from self._chunks(
-            *self._read_options(), "dump", "--archive", "tar", snapshot, folder, timeout=timeout, watch=watch
-        )
+    def restore(
+        self, snapshot: str, folder: str, *, only: Iterable[str] = (), without: Iterable[str] = (),
+        watch: Callable[[], object] = _nothing,
+    ) -> None:  # fmt: skip
+        """Write the files of a snapshot to a folder: only these paths, or all but those. Each pack is fetched once.
+
+        It holds a lock, so that nobody cleans up meanwhile, unless the repository is full or read-only.
+        """
+        words = ("restore", snapshot, "--target", folder, *_repeat("--include", only), *_repeat("--exclude", without))
+        prefix = ("setpriv", "--pdeathsig", "KILL") if os.geteuid() == 0 else ()
+        try:
+            self._run(*self._lock_options, *words, prefix=prefix, timeout=DATA_LIMIT, watch=watch)
+        except ResticError:
+            if self._lock_options or self.can_lock():
+                raise
+            self._lock_options = ("--no-lock",)
+            self._run(*self._lock_options, *words, prefix=prefix, timeout=DATA_LIMIT, watch=watch)
+
+    def read_file(self, snapshot: str, path: str) -> bytes:
+        """Return one file of a snapshot."""
+        return b"".join(self._chunks("--no-lock", "dump", snapshot, path, timeout=QUERY_LIMIT))
 
     def can_lock(self) -> bool:
         """Tell whether the repository takes a lock: one that is full or read-only does not.
@@ -320,12 +367,12 @@ class Restic:
         *words: str,
         source: Restic | None = None,
         timeout: float = QUERY_LIMIT,
-        watch: Callable[[], object] = _nothing,
+        **how: Any,
     ) -> str:
         """Return what restic prints."""
 
         def run() -> str:
-            return "\n".join(self._lines(*words, source=source, timeout=timeout, watch=watch))
+            return "\n".join(self._lines(*words, source=source, timeout=timeout, **how))
 
         return self._without_dead_locks(run, source)
 
@@ -358,6 +405,7 @@ class Restic:
         prefix: tuple[str, ...] = (),
         source: Restic | None = None,
         with_errors: bool = False,
+        given: str = "",
         timeout: float,
         watch: Callable[[], object] = _nothing,
     ) -> Iterator[bytes]:
@@ -370,7 +418,8 @@ class Restic:
         argv = (*prefix, PROGRAM, "--cache-dir", self._cache, "--cleanup-cache", *words)
         deadline = self._host.now() + timeout
         with tempfile.NamedTemporaryFile(prefix="kvmha-restic-") as errors:
-            pid, fd = self._host.start_streaming(*argv, env=environment, log="" if with_errors else errors.name)
+            log = "" if with_errors else errors.name
+            pid, fd = self._host.start_streaming(*argv, env=environment, given=given, log=log)
             code = None
             try:
                 poll = select.poll()
@@ -399,6 +448,10 @@ class Restic:
                     raise parse_error(code or -1, file.read())
 
 
+def _repeat(option: str, values: Iterable[str]) -> list[str]:
+    return [word for value in values for word in (option, value)]
+
+
 def _last_words(path: str) -> str:
     """Return the end of the last line of a file."""
     with open(path, encoding="utf-8", errors="replace") as file:
@@ -419,8 +472,12 @@ def parse_error(code: int, errors: str) -> ResticError:
     """Return the error for a run that failed, from its exit code and its standard error."""
     lines = [line.strip() for line in errors.splitlines() if line.strip()]
     messages = [_parse_message(line) for line in lines]
+    unwritten = [line.partition(NOT_RESTORED)[2] for line in lines if line.startswith(NOT_RESTORED)]
+    unwritten += [each["error"].get("message", "") for each in messages if each.get("during") == "restore"]
     # 0.17 and later say why they end in JSON, the older ones in a line that begins with Fatal.
-    reasons = [message["message"] for message in messages if message.get("message_type") == "exit_error"]
+    reasons = unwritten[:1] + [
+        message["message"] for message in messages if message.get("message_type") == "exit_error"
+    ]
     reasons += [line for line in lines if line.startswith("Fatal: ")]
     # What could not be read, or stored, comes before.
     reasons += [message["error"].get("message", "") for message in messages if isinstance(message.get("error"), dict)]
@@ -434,18 +491,30 @@ def parse_error(code: int, errors: str) -> ResticError:
         return RepositoryMissingError(f"no repository in this place ({text})")
     if "<index/" in text and "invalid data" in text:
         return ResticError(f"the repository's index is damaged (run restic rebuild-index): {text}")
-    return ResticError(text)
+    return IncompleteBackupError(text) if code == SOURCE_UNREADABLE else ResticError(text)
+
+
+def format_time(at: float) -> str:
+    """Return a moment as restic takes it where its time zone is UTC, to the millisecond."""
+    seconds, milliseconds = divmod(round(at * 1000), 1000)
+    return f"{time.strftime('%Y-%m-%d %H:%M:%S', time.gmtime(seconds))}.{milliseconds:03}"
 
 
 def parse_time(text: str) -> float:
     """Return the seconds since the epoch of a time as restic writes it (RFC 3339). Raises ValueError."""
+    return parse_nanoseconds(text) / 10**9
+
+
+def parse_nanoseconds(text: str) -> int:
+    """Return the same as nanoseconds."""
     from datetime import datetime
 
     match = TIME.fullmatch(text)
     if match is None:
         raise ValueError(text)
     # Python before 3.11 knows neither nanoseconds nor Z.
-    return datetime.fromisoformat(match[1] + match[3].replace("Z", "+00:00")).timestamp() + float(match[2] or 0)
+    seconds = int(datetime.fromisoformat(match[1] + match[3].replace("Z", "+00:00")).timestamp())
+    return seconds * 10**9 + int((match[2] or ".")[1:10].ljust(9, "0"))
 
 
 def parse_snapshots(out: str) -> tuple[Snapshot, ...]:

@@ -6,6 +6,10 @@ import shlex
 
 from kvmha.host import CommandError, CommandFailed, CommandMissing, Completed, Host
 
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+
 CONNECT_LIMIT = 5
 """Seconds to reach the other node."""
 
@@ -27,6 +31,21 @@ def argv(node: str, *command: str) -> tuple[str, ...]:
         node,
         shlex.join(command),
     )  # fmt: skip
+
+
+def follow(host: Host, node: str, command: Sequence[str], take: Callable[[str], object]) -> int:
+    """Run a command on a node for as long as it takes, hand on each line that it prints, and return its exit code."""
+    pid, fd = host.start_streaming(*argv(node, *command))
+    code = None
+    try:
+        with open(fd, encoding="utf-8", errors="replace") as output:
+            for line in output:
+                take(line.rstrip("\n"))
+        code = host.wait(pid, timeout=CONNECT_LIMIT)
+    finally:
+        if code is None:
+            host.end(pid)
+    return UNREACHED if code is None else code
 
 
 class RemoteHost(Host):

@@ -127,6 +127,26 @@ groups:
         annotations:
           summary: "{{ $labels.guest }}: did not start from its backup (run kvmha backup status)"
 
+      - alert: KvmhaBackupDamaged
+        expr: max by (job, repository) (last_over_time(kvmha_backup_damaged[5m])) == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.repository }}: backups are damaged (run kvmha backup status)"
+
+      - alert: KvmhaBackupNotVerified
+        expr: min by (job, repository) (last_over_time(kvmha_backup_verify_overdue[5m])) == 1
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.repository }}: backups were not verified for two weeks (run kvmha backup status)"
+
+      - alert: KvmhaBackupNotCopied
+        expr: min by (job, repository) (last_over_time(kvmha_backup_copy_overdue[5m])) == 1
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.repository }}: lacks backups, and its last copy is overdue (run kvmha backup status)"
+
       - alert: KvmhaDrbdNotUpToDate
         # 1 is reduced, 2 is bad, 3 is unknown.
         expr: max by (job, instance) (last_over_time(kvmha_point_level{point=~"disks|drbd here"}[5m]) < 3) > 0

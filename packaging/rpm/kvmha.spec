@@ -26,11 +26,11 @@ AutoReqProv: no
 
 %if 0%{?suse_version}
 Requires: iproute2 procps python311 python311-Jinja2 python311-PyYAML python311-lxml python311-rich
-Recommends: libvirt-daemon-qemu qemu-tools
+Recommends: libvirt-daemon-qemu nbdkit python311-pyfuse3 python3-libnbd qemu-tools restic
 %else
 # python3-rich is in EPEL.
 Requires: iproute procps-ng python3 >= 3.9 python3-jinja2 python3-libvirt python3-lxml python3-pyyaml python3-rich
-Recommends: dnsmasq libvirt-daemon-kvm nbdkit pcs python3-libnbd python3-prometheus_client qemu-img restic
+Recommends: dnsmasq libvirt-daemon-kvm nbdkit pcs python3-libnbd python3-prometheus_client python3-pyfuse3 qemu-img restic
 %endif
 Requires(pre): /usr/sbin/useradd
 Recommends: pacemaker

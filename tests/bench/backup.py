@@ -2,6 +2,7 @@
 
 First all is new, then nothing has changed, then a hundredth was written in one place, and then as much in blocks of
 64 KiB all over the disk. virtnbdbackup works on a second guest with the same disk: it wants no notes but its own.
+A second table has first backups and restores by the disk's size, and from a distant repository.
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ from kvmha.policy.guest import GuestIdentity
 from kvmha.record import Record, plain
 from tests import private_libvirt
 from tests.backup_workplace import MIB, Workplace, missing_parts
-from tests.bench import backup_latency, bench_runner
+from tests.bench import backup_latency, backup_scale, bench_runner
 from tests.bench.tables import WIDTH
 from tests.private_libvirt import PrivateLibvirt
 
@@ -79,15 +80,17 @@ def _run_latency(args: argparse.Namespace, host: Host) -> int:
 
 def _run(args: argparse.Namespace, host: Host) -> int:
     missing = [*missing_parts(), *filter(None, [private_libvirt.missing()])]
-    missing += [program for program in (PEER, "nbdcopy") if host.which(program) is None]
+    missing += [program for program in (PEER, "nbdcopy", "rclone") if host.which(program) is None]
     if missing:
         raise UserError(f"missing: {', '.join(missing)}")
     if args.size < 64:
         raise UserError(f"--size: at least 64 MiB are needed, not {args.size}")
     with tempfile.TemporaryDirectory(prefix="kvmha-bench-") as folder:
         runs = _measure(Workplace(Path(folder), args.size * MIB))
+    with tempfile.TemporaryDirectory(prefix="kvmha-bench-") as folder:
+        rows = _measure_scale(Workplace(Path(folder), args.size * MIB))
     if args.json:
-        print(json.dumps(plain(runs), indent=2))
+        print(json.dumps(plain([*runs, *rows]), indent=2))
         return 0
     table = Table(title=f"backups of a disk of {args.size} MiB, 40 % of it written")
     for column in ("", "by", "seconds", "read", "stored"):
@@ -95,8 +98,23 @@ def _run(args: argparse.Namespace, host: Host) -> int:
     for run in runs:
         read = f"{run.read / MIB:.1f} MiB ({100 * run.read / args.size / MIB:.1f} %)"
         table.add_row(run.case, run.way, f"{run.seconds:.1f}", read, f"{run.stored / MIB:.1f} MiB")
-    Console(width=None if sys.stdout.isatty() else WIDTH).print(table)
+    scale = Table("", "kvmha", "beside", "ratio", "aim", "memory", title=f"{args.size} MiB of data")
+    for row in rows:
+        ours, theirs = f"{row.value:.1f} {row.unit}", f"{row.peer}: {row.peer_value:.1f}"
+        scale.add_row(
+            row.case, ours, theirs, f"{row.value / row.peer_value:.2f}", str(row.aim), f"{row.memory_mib} MiB"
+        )
+    Console(width=None if sys.stdout.isatty() else WIDTH).print(table, scale)
     return 0
+
+
+def _measure_scale(workplace: Workplace) -> list[backup_scale.Row]:
+    libvirt = PrivateLibvirt(workplace.folder / "libvirt", "ip link set lo up")
+    try:
+        with libvirt, libvirt.in_network():
+            return backup_scale.measure(workplace, libvirt)
+    finally:
+        libvirt.end()
 
 
 def _measure(workplace: Workplace) -> list[Run]:

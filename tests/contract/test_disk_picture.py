@@ -75,10 +75,10 @@ def test_a_picture_stays_as_it_was_and_the_next_one_tells_what_was_written(libvi
     with frozen_picture(HOST, guest, base=base_of(first)) as (second, _check):
         assert second.base == "first"
         assert [disk.changed for disk in second.disks] == [
-            None, ((5 * MIB, PART), (9 * MIB, PART), (20 * MIB, 2 * PART)),
+            ((5 * MIB, PART), (9 * MIB, PART)), ((5 * MIB, PART), (9 * MIB, PART), (20 * MIB, 2 * PART)),
         ]  # fmt: skip
         assert read(second.disks[1], 20) == b"\3" * PART
-    assert libvirt.virsh("checkpoint-list", "both", "--name").split() == [second.checkpoint]
+    assert libvirt.virsh("checkpoint-list", "both", "--name").split() == [f"{second.checkpoint}-vdb"]
 
 
 def test_a_backup_that_was_not_stored_leaves_the_one_before_as_the_base(libvirt):
@@ -110,7 +110,7 @@ def test_what_was_written_is_known_after_a_stop_and_unknown_after_a_crash(libvir
     with frozen_picture(HOST, guest, base=base_of(second)) as (third, _check):
         assert (third.base, third.disks[0].changed) == (None, None)
     libvirt.virsh("destroy", "stopped")
-    assert bitmaps(libvirt, "stopped", "vda") == (third.checkpoint,)
+    assert bitmaps(libvirt, "stopped", "vda") == (f"{third.checkpoint}-vda",)
 
 
 def test_a_guest_can_go_back_to_a_snapshot_that_it_had_at_its_backup(libvirt):

@@ -65,6 +65,8 @@ STRANGERS = ("tools", "resources")
 
 # Definitions, their disks for QEMU, and what the configuration keeps and agents read: its whole reader needs lxml.
 SHARED = ("kvmha.tools.domain", "kvmha.tools.qemu_block", "kvmha.tools.guest_definitions")
+# The protocol that several programs speak, and the way to the bindings of the operating system.
+SHARED += ("kvmha.tools.nbd_export", "kvmha.tools.system_modules")
 
 # Loaded by every monitor, many times a second.
 HOT = {
@@ -86,7 +88,7 @@ IMPURE = {"os", "time", "subprocess", "datetime", "random", "socket", "pathlib",
 
 ONLY_IN = {
     "libvirt": {"kvmha.tools.libvirt.connection"},
-    "libvirt_qemu": {"kvmha.tools.libvirt", "kvmha.tools.libvirt.backup"},
+    "libvirt_qemu": {"kvmha.tools.libvirt", "kvmha.tools.libvirt.backup", "kvmha.tools.libvirt.memory_bitmaps"},
     "lxml": {"kvmha.tools.cib"},
     "psutil": {"kvmha.tools.load"},
     **{name: {"kvmha.host"} for name in ("subprocess", "multiprocessing", "pty", "_posixsubprocess", "asyncio")},

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import argparse
 
-from kvmha.cli.arguments import run_late
+from kvmha.cli.arguments import add_override, run_late
 from kvmha.policy.backup_plan import PASSWORD_FILE
 
 TYPE_CHECKING = False
@@ -21,14 +21,15 @@ def add(subparsers: Any) -> None:
         help="show how old each guest's backup is, and who makes the next one",
         description="Show of each guest how old its last backup is, whether it was started from it, and which node "
         "makes the next one. Exit code 0: all is well; 1: a guest has no backup, or one older than twice its interval, "
-        "or did not start from it, or the repository does not answer, or was not copied or cleaned; 2: bad input, or "
-        "no backups are set up.",
+        "or did not start from it, or a repository does not answer, is damaged, or was not copied, verified or "
+        "cleaned; 2: bad input, or no backups are set up.",
     )
     status.add_argument("--json", action="store_true", help="as JSON")
     status.set_defaults(handler=run_late("backup.print_status"))
     _add_run(verbs)
     _add_prove(verbs)
     _add_restore(verbs)
+    _add_files(verbs)
     listing = verbs.add_parser(
         "list",
         help="list the backups of a guest",
@@ -36,8 +37,10 @@ def add(subparsers: Any) -> None:
         "backups; 1: there are no backups, or the repository does not answer; 2: bad input, or no backups are set up.",
     )
     listing.add_argument("guest", metavar="GUEST", help="the guest's name; it may have been removed since")
+    _add_repository(listing)
     listing.add_argument("--json", action="store_true", help="as JSON")
     listing.set_defaults(handler=run_late("backup.print_backups"))
+    _add_upkeep(verbs)
 
 
 def _add_run(verbs: Any) -> None:
@@ -55,6 +58,8 @@ def _add_run(verbs: Any) -> None:
         help="those that are due on this node, and one start of a guest from its backup (kvmha-backup.timer does so "
         "every 5 minutes)",
     )  # fmt: skip
+    parser.add_argument("--full", action="store_true", help="read all of each disk, whatever is known of changes")
+    add_override(parser, "go on from backups that this cluster did not make; the last of them is protected")
     parser.add_argument("--json", action="store_true", help="as JSON")
     # What the guest's node runs on the node that reads the disks.
     parser.add_argument("--from-snapshot", action="store_true", help=argparse.SUPPRESS)
@@ -67,8 +72,8 @@ def _add_prove(verbs: Any) -> None:
         "prove",
         help="start a guest from its last backup, to see whether that works",
         description="Start a guest from its last backup on this node, beside the guest itself and in a network of "
-        "its own, ask its service, and end it. Nothing is restored. Exit code 0: it started; 1: it did not, or the "
-        "node has no room for it; 2: bad input, or no backups are set up.",
+        "its own, ask its service, and end it. Nothing is restored. Exit code 0: it started; 1: it did not, or "
+        "that is not known, or the node has no room for it; 2: bad input, or no backups are set up.",
     )
     parser.add_argument("guest", metavar="GUEST", help="the guest's name")
     parser.add_argument(
@@ -92,10 +97,7 @@ def _add_restore(verbs: Any) -> None:
     )
     parser.add_argument("guest", metavar="GUEST", help="the guest's name; it may have been removed since")
     parser.add_argument("--as", dest="folder", metavar="FOLDER", help="write to this folder, which is made")
-    parser.add_argument(
-        "--at", metavar="TIME",
-        help="the last backup up to this local time, such as 2026-12-24 or '2026-12-24 13:30'; by default the newest",
-    )  # fmt: skip
+    _add_choice(parser)
     parser.add_argument(
         "--disk", dest="disks", metavar="DISK", action="append", default=[],
         help="only this disk, such as vda (can be repeated)",
@@ -103,6 +105,88 @@ def _add_restore(verbs: Any) -> None:
     parser.add_argument(
         "--confirm", metavar="GUEST", help="the guest's name again: overwrite its disks without a question"
     )
+    parser.add_argument(
+        "--verify", action="store_true",
+        help="read the whole backup once before the guest's disks are touched; that takes twice as long",
+    )  # fmt: skip
+    add_override(parser, "continue although the backup is of another guest, or of another disk")
+    _add_repository(parser)
+    parser.set_defaults(handler=run_late("backup_restore.restore_guest"))
+
+
+def _add_files(verbs: Any) -> None:
+    """Add the verb to those of kvmha backup."""
+    parser = verbs.add_parser(
+        "files",
+        help="list files in a backup, or copy them out",
+        description="List a folder of a guest as it is in a backup, or copy a file or folder out of it. The guest goes "
+        "on running. Exit code 0: done; 1: the repository or libguestfs failed; 2: bad input, or no such file.",
+    )
+    parser.add_argument("guest", metavar="GUEST", help="the guest's name; it may have been removed since")
+    parser.add_argument("path", metavar="PATH", help="a file or folder of the guest, such as /etc/nginx")
+    parser.add_argument("--to", metavar="FOLDER", help="copy it into this folder; nothing there is overwritten")
+    parser.add_argument(
+        "--from", dest="device", metavar="DEVICE", default="",
+        help="PATH is in this file system, such as /dev/sdb1; by default as the guest's system mounts them",
+    )  # fmt: skip
+    _add_choice(parser)
+    _add_repository(parser)
+    parser.add_argument("--json", action="store_true", help="as JSON")
+    parser.set_defaults(handler=run_late("backup_files.get_files"))
+
+
+def _add_upkeep(verbs: Any) -> None:
+    """Add the verbs that look after the repositories."""
+    verify = verbs.add_parser(
+        "verify",
+        help="read all data of the repositories, and check them",
+        description="Read all data of both repositories, and compare them with their checksums; backups go on "
+        "meanwhile. The cluster does so with a fifth each week. Exit code 0: they are whole; 1: one is damaged, or "
+        "does not answer; 2: bad input, or no backups are set up.",
+    )
+    verify.set_defaults(handler=run_late("backup_upkeep.verify"))
+    prune = verbs.add_parser(
+        "prune",
+        help="remove the backups that are not to be kept",
+        description="Remove the backups that backup.keep does not keep from one repository, and their data. The "
+        "cluster does so each week. Exit code 0: done; 1: the repository failed; 2: bad input.",
+    )
+    prune.add_argument(
+        "file", metavar="FILE", nargs="?",
+        help="a cluster.yaml: go by it, for all guests in the repository, and without a cluster",
+    )  # fmt: skip
+    prune.set_defaults(handler=run_late("backup_upkeep.prune"))
+    remove = verbs.add_parser(
+        "remove",
+        help="remove backups of a guest",
+        description="Remove backups of a guest from both repositories, also protected ones. Their data go with the "
+        "next prune. Exit code 0: done; 1: a repository failed; 2: bad input.",
+    )
+    remove.add_argument("guest", metavar="GUEST", help="the guest's name; it may have been removed since")
+    remove.add_argument("ids", metavar="ID", nargs="*", help="the backups, as kvmha backup list shows them")
+    remove.add_argument("--all", action="store_true", help="all backups of the guest")
+    remove.add_argument("--confirm", metavar="GUEST", help="the guest's name again: remove without a question")
+    remove.set_defaults(handler=run_late("backup_upkeep.remove"))
+    for parser in (prune, remove):
+        _add_repository(parser)
+        parser.add_argument("--dry-run", action="store_true", help="only show what would be removed")
+    for parser in (verify, prune, remove):
+        parser.add_argument("--json", action="store_true", help="as JSON")
+
+
+def _add_choice(parser: argparse.ArgumentParser) -> None:
+    """Add the options that choose a backup."""
+    choice = parser.add_mutually_exclusive_group()
+    choice.add_argument(
+        "--at", metavar="TIME",
+        help="the last backup up to this time, such as 2026-12-24, '2026-12-24 13:30' or '2026-10-25 02:30+02:00'; by "
+        "default the newest",
+    )  # fmt: skip
+    choice.add_argument("--id", metavar="ID", help="this backup, as kvmha backup list shows it")
+
+
+def _add_repository(parser: argparse.ArgumentParser) -> None:
+    """Add the options that name a repository."""
     parser.add_argument("--repository", metavar="ADDRESS", help="this repository, and not that of the cluster")
     parser.add_argument(
         "--password-file", metavar="FILE", help=f"the file with its password (with --repository: {PASSWORD_FILE})"
@@ -110,4 +194,3 @@ def _add_restore(verbs: Any) -> None:
     parser.add_argument(
         "--environment-file", metavar="FILE", help="a file with variables for restic, such as the keys of a cloud"
     )
-    parser.set_defaults(handler=run_late("backup_restore.restore_guest"))

@@ -21,6 +21,10 @@ def duration_field(name: str, least: str, most: str, help: str, **more: Any) -> 
 
 
 RETENTION = (
+    duration_field("within", "0m", "366d", default="3d",
+           help="All backups are kept that are at most this much older than the guest's newest."),
+    number_field("by_hand", "", 0, 1000, default=30,
+           help="How many of the backups that kvmha backup run GUEST or --all made are kept, the newest ones."),
     number_field("hourly", "", 0, 1000,
            help="For how many hours, the last ones with a backup, one is kept. Default: 24 for guests that are backed "
            "up more than once a day, and 0 for others."),
@@ -54,7 +58,11 @@ BACKUP = (
           help="How often each guest is backed up."),
     Field(name="keep", shape="fields", inner=RETENTION, make=Retention,
           help="How many backups of each guest are kept.",
-          expects="the fields hourly, daily, weekly, monthly and yearly"),
+          expects="the fields within, by_hand, hourly, daily, weekly, monthly and yearly"),
+    Field(name="append_only", shape="values", parse=parsers.one_of("repository", "offsite"), default=(),
+          help="The repositories whose server lets the nodes remove nothing. Old backups are removed there by kvmha "
+          "backup prune on another machine.",
+          expects="a list of repository and offsite"),
     duration_field("prove", "1d", "366d", default="30d",
           help="How often a guest is started from its backup, to prove that it can be."),
     Field(name="window", parse=parsers.window,

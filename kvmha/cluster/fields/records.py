@@ -245,8 +245,10 @@ class Hosts(Record):
 
 
 class Retention(Record):
-    """How many hours, days, weeks, months and years have a backup that is kept."""
+    """How many hours, days, weeks, months and years have a backup that is kept, and which others are."""
 
+    within: str
+    by_hand: int
     hourly: int | None
     daily: int
     weekly: int
@@ -263,6 +265,7 @@ class Backup(Record):
     environment_file: str | None
     every: str
     keep: Retention
+    append_only: tuple[str, ...]
     prove: str
     window: str | None
 

@@ -49,6 +49,20 @@ def _check_password_files(facts: Facts) -> Iterator[RuleResult]:
                 )
 
 
+def _check_programs(facts: Facts) -> Iterator[RuleResult]:
+    if facts.nodes and not any(node.secret_files or node.backups_lack for node in facts.nodes):
+        return
+    for node, unknown in nodes_with(facts, "backups_lack"):
+        if unknown:
+            yield unknown
+        if node and node.backups_lack:
+            yield Problem(
+                subject=node.node,
+                said=f"lacks {', '.join(node.backups_lack)}, so the guests on this node are not backed up",
+                by_hand=(f"install what is named   # on {node.node}",),
+            )
+
+
 def _is_readable_by_others(file: SecretFile) -> bool:
     return bool(file.mode & 0o077 or file.owner)
 
@@ -57,4 +71,7 @@ RULES = (
     Rule(id="backup-password", severity=WARNING, area=AREA, needs=(NODES,), find=_check_password_files,
          looks_at="The files with the password and the variables for restic, on each node.",
          why="A guest is backed up by the node on which it runs, and any node may have to restore it."),
+    Rule(id="backup-programs", severity=WARNING, area=AREA, needs=(NODES,), find=_check_programs,
+         looks_at="restic, qemu-nbd, pyfuse3 and libnbd, on each node of a cluster with backups.",
+         why="Without one of them the node's first backup fails, which may be after a failover."),
 )  # fmt: skip

@@ -63,6 +63,8 @@ class Image(Record):
     """Offset and size of the part that is used, in bytes."""
     unknown: tuple[str, ...] = ()
     """What else the definition says of the way to its bytes."""
+    index: str = ""
+    """Its number among the images of a running guest."""
 
     @property
     def label(self) -> str:
@@ -93,6 +95,8 @@ class Disk(Record):
     """The guest is started without it where it is not there (startupPolicy)."""
     error_policy: str = ""
     """stop, report, ignore, enospace; empty for QEMU's default."""
+    serial: str = ""
+    """The serial number or WWN that the guest sees."""
     merges_into: str = ""
     """The label of the image into which a block commit is just writing the content, to go on from there."""
     names_owner: bool = False
@@ -158,6 +162,7 @@ def read_disk(disk: Element, *, names_owner: bool = False) -> Disk:
         is_shareable=disk.find("shareable") is not None,
         is_optional=find_attribute(disk, "source", "startupPolicy") == "optional",
         error_policy=find_attribute(disk, "driver", "error_policy"),
+        serial=disk.findtext("serial") or disk.findtext("wwn") or "",
         merges_into=_read_image(merged, "").label if merged is not None else "",
         names_owner=names_owner or disk.find("source/seclabel[@model='dac']") is not None,
     )
@@ -188,6 +193,7 @@ def _read_image(parent: Element, image_format: str) -> Image:
         config=find_attribute(source, "config", "file"),
         slice=None if part is None else (parse_number(part.get("offset", "")), parse_number(part.get("size", ""))),
         unknown=tuple(unknown),
+        index=source.get("index", ""),
     )
 
 

@@ -52,8 +52,8 @@ class RunningDisk(Record):
     target: str
     size: int
     """Bytes."""
-    notes_writes: bool
-    """A checkpoint can be made on it."""
+    since: str = ""
+    """The checkpoint from which on the job tells its written blocks; empty for none."""
 
 
 class BackupOrder(Record):
@@ -62,10 +62,6 @@ class BackupOrder(Record):
     disks: tuple[RunningDisk, ...]
     folder: str
     """Where socket and scratch files are made."""
-    checkpoint: str = ""
-    """The name of the checkpoint that is made at the same moment; empty for none."""
-    since: str = ""
-    """The checkpoint from which on written blocks are told; empty for none."""
 
 
 class GuestBackup(Libvirt):
@@ -76,13 +72,8 @@ class GuestBackup(Libvirt):
 
         def query(_libvirt: Any, domain: Any) -> tuple[RunningDisk, ...]:
             return tuple(
-                # Only qcow2 has room for notes.
-                RunningDisk(
-                    target=target,
-                    size=domain.blockInfo(target)[0],
-                    notes_writes=disk.is_written and disk.image.image_format == "qcow2",
-                )
-                for target, disk in parse_hard_disks(domain.XMLDesc(0)).items()
+                RunningDisk(target=target, size=domain.blockInfo(target)[0])
+                for target in parse_hard_disks(domain.XMLDesc(0))
             )
 
         return self._on_domain(guest, query) or ()
@@ -91,7 +82,7 @@ class GuestBackup(Libvirt):
         """Begin a job that serves each disk under its target's name. Raises LibvirtError."""
 
         def act(_libvirt: Any, domain: Any) -> bool:
-            domain.backupBegin(backup_xml(order), checkpoint_xml(order) if order.checkpoint else None, 0)
+            domain.backupBegin(backup_xml(order), None, 0)
             return True
 
         if not self._on_domain(guest, act, limit=BEGIN_LIMIT):
@@ -121,12 +112,17 @@ class GuestBackup(Libvirt):
             or ()
         )
 
+    def add_checkpoint(self, guest: GuestIdentity, name: str, target: str) -> None:
+        """Have QEMU note in one qcow2 image what is written from now on. Raises LibvirtError."""
+        xml = _checkpoint_xml(name, (target,))
+        self._on_domain(guest, lambda _libvirt, domain: bool(domain.checkpointCreateXML(xml, 0)), limit=BEGIN_LIMIT)
+
     def restore_checkpoint(self, guest: GuestIdentity, name: str, disks: tuple[str, ...]) -> bool:
         """Have libvirt know a checkpoint again, of which the disks still have the notes; tell whether they all do."""
 
         def define(libvirt: Any, domain: Any) -> bool:
             flags = libvirt.VIR_DOMAIN_CHECKPOINT_CREATE_REDEFINE
-            xml = _old_checkpoint_xml(name, disks)
+            xml = _checkpoint_xml(name, disks)
             try:
                 domain.checkpointCreateXML(xml, flags | libvirt.VIR_DOMAIN_CHECKPOINT_CREATE_REDEFINE_VALIDATE)
             except libvirt.libvirtError as error:
@@ -149,7 +145,7 @@ class GuestBackup(Libvirt):
                 if not disks:
                     return
                 flags = libvirt.VIR_DOMAIN_CHECKPOINT_CREATE_REDEFINE
-                checkpoint = domain.checkpointCreateXML(_old_checkpoint_xml(name, disks), flags)
+                checkpoint = domain.checkpointCreateXML(_checkpoint_xml(name, disks), flags)
             try:
                 checkpoint.delete(0)
             except libvirt.libvirtError:
@@ -202,11 +198,7 @@ def backup_xml(order: BackupOrder) -> str:
 
     disks = []
     for disk in order.disks:
-        since = (
-            f" backupmode='incremental' incremental={quoteattr(order.since)}"
-            if order.since and disk.notes_writes
-            else ""
-        )
+        since = f" backupmode='incremental' incremental={quoteattr(disk.since)}" if disk.since else ""
         disks.append(
             f"<disk name={quoteattr(disk.target)} backup='yes' type='file'{since} exportname={quoteattr(disk.target)}>"
             f"<scratch file={quoteattr(scratch_path(order.folder, disk.target))}/></disk>"
@@ -218,19 +210,8 @@ def backup_xml(order: BackupOrder) -> str:
     )
 
 
-def checkpoint_xml(order: BackupOrder) -> str:
-    """Return the description of the checkpoint that begins with a job (libvirt's formatcheckpoint)."""
-    from xml.sax.saxutils import quoteattr
-
-    disks = "".join(
-        f"<disk name={quoteattr(disk.target)} checkpoint='{'bitmap' if disk.notes_writes else 'no'}'/>"
-        for disk in order.disks
-    )
-    return f"<domaincheckpoint><name>{order.checkpoint}</name><disks>{disks}</disks></domaincheckpoint>"
-
-
-def _old_checkpoint_xml(name: str, targets: tuple[str, ...]) -> str:
-    """Return the description of a checkpoint that was made before; each disk's notes have its name."""
+def _checkpoint_xml(name: str, targets: tuple[str, ...]) -> str:
+    """Return the description of a checkpoint (libvirt's formatcheckpoint); each disk's notes have its name."""
     disks = "".join(f"<disk name='{target}' checkpoint='bitmap' bitmap='{name}'/>" for target in targets)
     return (
         f"<domaincheckpoint><name>{name}</name><creationTime>1</creationTime><disks>{disks}</disks></domaincheckpoint>"

@@ -29,7 +29,27 @@ tests:
       # This one does not run, and its disks do not change.
       - {series: 'kvmha_backup_age_seconds{job="c",instance="a",guest="web8"}', values: '180000x300'}
       - {series: 'kvmha_backup_proof_passed{job="c",instance="a",guest="web8"}', values: '0x300'}
+      - {series: 'kvmha_backup_damaged{job="c",instance="a",repository="repository"}', values: '1x300'}
+      - {series: 'kvmha_backup_damaged{job="c",instance="a",repository="offsite"}', values: '0x300'}
+      - {series: 'kvmha_backup_verify_overdue{job="c",instance="a",repository="offsite"}', values: '1x300'}
+      - {series: 'kvmha_backup_copy_overdue{job="c",instance="a",repository="offsite"}', values: '1x300'}
     alert_rule_test:
+      - eval_time: 15m
+        alertname: KvmhaBackupDamaged
+        exp_alerts:
+          - exp_labels: {severity: critical, job: c, repository: repository}
+            exp_annotations: {summary: "repository: backups are damaged (run kvmha backup status)"}
+      - eval_time: 2h
+        alertname: KvmhaBackupNotVerified
+        exp_alerts:
+          - exp_labels: {severity: warning, job: c, repository: offsite}
+            exp_annotations: {summary: "offsite: backups were not verified for two weeks (run kvmha backup status)"}
+      - {eval_time: 15m, alertname: KvmhaBackupNotCopied, exp_alerts: []}
+      - eval_time: 2h
+        alertname: KvmhaBackupNotCopied
+        exp_alerts:
+          - exp_labels: {severity: warning, job: c, repository: offsite}
+            exp_annotations: {summary: "offsite: lacks backups, and its last copy is overdue (run kvmha backup status)"}
       - {eval_time: 5m, alertname: KvmhaBackupOverdue, exp_alerts: []}
       - eval_time: 15m
         alertname: KvmhaBackupOverdue

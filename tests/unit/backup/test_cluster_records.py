@@ -12,7 +12,7 @@ from kvmha.cluster import stored_description
 from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.policy.backup_plan import DAY_S
-from kvmha.policy.backup_records import ANSWERS, BackupRecord, ProofRecord, UpkeepRecord
+from kvmha.policy.backup_records import ANSWERS, BackupRecord, ProofRecord
 from kvmha.policy.backup_upkeep import PRUNE_S
 from kvmha.policy.cluster_snapshot import ClusterSnapshot, Node
 from kvmha.tools.libvirt import LibvirtUnreachable
@@ -27,6 +27,11 @@ backup: {repository: /srv/backup}
 """
 DONE = BackupRecord(at=1000.0, id="ab12", node="n1", seconds=2.0, is_frozen=True)
 MARK = "kvmha-backup-db1"
+
+
+@pytest.fixture(autouse=True)
+def _no_other_cluster(monkeypatch):
+    monkeypatch.setattr(repository, "claim_guest", lambda *_args, **_how: None)
 
 
 class Cluster(ClusterInMemory):
@@ -173,47 +178,58 @@ def test_the_backup_of_a_process_that_died_is_ended_also_if_nothing_is_due(monke
     assert (host.marks, ended) == ({}, [MARK])
 
 
-def test_the_upkeep_is_done_by_one_node_and_kept(monkeypatch):
-    host = Cluster(DESCRIPTION.replace("/srv/backup}", "/srv/backup, offsite: /far}"))
-    cluster_records.record_backup(host, "db1", DONE)
-    copied = []
-    monkeypatch.setattr(upkeep, "_copy_offsite", lambda _host, known: copied.append(known.settings.offsite))
-    nodes = (Node(name="n1"), Node(name="n2"))
-    monkeypatch.setattr(schedule, "gather_snapshot", lambda _host: ClusterSnapshot(is_quorate=True, nodes=nodes))
-    host.files["/proc/sys/kernel/hostname"] = b"n2\n"
-    assert (upkeep.do_upkeep(host), copied) == ("", [])
-    host.files["/proc/sys/kernel/hostname"] = b"n1\n"
-    assert (upkeep.do_upkeep(host), copied) == ("", ["/far"])
-    assert cluster_records.read_known(host).upkeep == UpkeepRecord(copied_at=5000.0)
-    assert (upkeep.do_upkeep(host), copied) == ("", ["/far"]), "nothing new"
+@pytest.fixture
+def tasks(monkeypatch):
+    """The tasks of the upkeep that were done; those in ``failing`` fail."""
+    seen = SimpleNamespace(done=[], failing=(), nodes=(Node(name="n1"), Node(name="n2")))
 
-
-def test_old_backups_are_removed_by_the_upkeep_as_that_needs_the_repository_alone(monkeypatch):
-    host = Cluster(DESCRIPTION.replace("/srv/backup}", "/srv/backup, offsite: /far}"))
-    host.wall_clock = lambda: PRUNE_S + 1.0
-    cluster_records.record_backup(host, "db1", DONE)
-    cluster_records.record_upkeep(host, UpkeepRecord(copied_at=1.0))
-    done = []
+    def note(task):
+        if task in seen.failing:
+            raise CommandError(("restic",), "no route to host")
+        seen.done.append(task)
 
     def open_repository(_host, settings, *, is_offsite):
-        place = settings.offsite if is_offsite else settings.repository
-        return SimpleNamespace(
-            forget_old=lambda *, host, tag, keep: done.append((place, host, keep["daily"])),
-            prune=lambda: done.append(f"prune {place}"),
-        )
-
-    def fail(*_args):
-        raise CommandError(("restic",), "no route to host")
+        return SimpleNamespace(verify=lambda part, parts, watch: note(f"verify {is_offsite:d}: {part}/{parts}"))
 
     monkeypatch.setattr(upkeep, "open_repository", open_repository)
-    monkeypatch.setattr(upkeep, "_copy_offsite", fail)
-    monkeypatch.setattr(
-        schedule, "gather_snapshot", lambda _host: ClusterSnapshot(is_quorate=True, nodes=(Node(name="n1"),))
-    )
-    host.files["/proc/sys/kernel/hostname"] = b"n1\n"
-    assert upkeep.do_upkeep(host) == "/far: restic no route to host"
-    assert done == [("/srv/backup", "db1", 7), "prune /srv/backup"], "the first one is cleaned all the same"
-    done.clear()
-    host.wall_clock = lambda: PRUNE_S + DAY_S
-    monkeypatch.setattr(upkeep, "_copy_offsite", lambda *_args: None)
-    assert (upkeep.do_upkeep(host), done) == ("", [("/far", "db1", 7), "prune /far"])
+    monkeypatch.setattr(upkeep, "_copy_offsite", lambda *_args: note("copy"))
+    monkeypatch.setattr(upkeep, "_remove_old", lambda *_args, is_offsite: note(f"prune {is_offsite:d}"))
+    monkeypatch.setattr(schedule, "gather_snapshot", lambda _host: ClusterSnapshot(is_quorate=True, nodes=seen.nodes))
+    return seen
+
+
+def with_offsite(name):
+    host = Cluster(DESCRIPTION.replace("/srv/backup}", "/srv/backup, offsite: /far}"))
+    host.files["/proc/sys/kernel/hostname"] = name.encode()
+    host.wall_clock = lambda: 2.0 * PRUNE_S + host.now()
+    cluster_records.record_backup(host, "db1", DONE)
+    return host
+
+
+def test_the_upkeep_is_done_by_one_node_and_each_week_reads_another_part(tasks):
+    assert (upkeep.do_upkeep(with_offsite("n2")), tasks.done) == ((), [])
+    host = with_offsite("n1")
+    assert upkeep.do_upkeep(host) == upkeep.do_upkeep(host) == ()
+    assert tasks.done[:4] == ["copy", "verify 0: 1/5", "prune 0", "verify 1: 1/5"]
+    for _ in range(5):
+        host.sleep(PRUNE_S + 1)
+        upkeep.do_upkeep(host)
+    assert [task[10] for task in tasks.done if task.startswith("verify 1")] == list("123451")
+    assert tasks.done.count("prune 0") == tasks.done.count("prune 1") == 6
+
+
+def test_a_copy_that_fails_keeps_nothing_else_from_being_done(tasks):
+    host, tasks.failing = with_offsite("n1"), ("copy",)
+    assert [problem.said for problem in upkeep.do_upkeep(host)] == ["restic no route to host"]
+    assert tasks.done == ["verify 0: 1/5", "prune 0"]
+    assert cluster_records.read_known(host).upkeep.failure == "/far: restic no route to host"
+    tasks.failing = ()
+    host.sleep(DAY_S)
+    assert (upkeep.do_upkeep(host), tasks.done[2:]) == ((), ["copy", "verify 1: 1/5", "prune 1"])
+    assert cluster_records.read_known(host).upkeep.failure == ""
+
+
+def test_only_the_removal_waits_for_the_backups_of_other_nodes(tasks):
+    tasks.nodes = (Node(name="n1"), Node(name="n2", attributes={MARK: "1"}))
+    upkeep.do_upkeep(with_offsite("n1"))
+    assert tasks.done == ["copy", "verify 0: 1/5", "verify 1: 1/5"]

@@ -9,7 +9,7 @@ import pytest
 from kvmha.backup import disk_picture
 from kvmha.policy.guest import GuestIdentity
 from kvmha.tools.libvirt import BACKUP, LibvirtUnreachable
-from kvmha.tools.libvirt.backup import BackupOrder, socket_path
+from kvmha.tools.libvirt.backup import socket_path
 from kvmha.tools.qemu_process import STATUS_FOLDER
 from tests.fakes import FakeHost, qemu_cmdline
 
@@ -41,8 +41,8 @@ class RestartingLibvirt:
 
 def test_the_job_is_ended_also_if_libvirt_restarts_meanwhile():
     libvirt = RestartingLibvirt()
-    order = BackupOrder(disks=(), folder=FOLDER)
-    disk_picture._clean_up(FakeHost(), libvirt, WEB1, FOLDER, order, is_stored=True)
+    tracker = SimpleNamespace(end=lambda is_stored: None)
+    disk_picture._clean_up(FakeHost(), libvirt, WEB1, FOLDER, tracker, is_stored=True)
     assert not libvirt.has_job
 
 

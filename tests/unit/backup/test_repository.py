@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import subprocess
 from types import SimpleNamespace
 
 import pytest
@@ -24,6 +25,28 @@ def test_the_variables_are_read_as_a_shell_or_systemd_would():
     host = FakeHost()
     host.files["/env"] = b"\xef\xbb\xbf# keys\r\nexport AWS_ACCESS_KEY_ID=AB=C\r\n\r\nAWS_SECRET_ACCESS_KEY='d e'\r\n"
     assert _read_environment(host, "/env") == {"AWS_ACCESS_KEY_ID": "AB=C", "AWS_SECRET_ACCESS_KEY": "d e"}
+
+
+@pytest.mark.parametrize(
+    "value",
+    [
+        '"abc" # new key', "abc # new key", "abc#def", '"a\\"b"', "'a'\\''b'", "a\\ b", '"a\\nb"', "", "'a #b'",
+        " # none", "a=b/c+d", "'\"'", '"it\'s"',
+    ],
+)  # fmt: skip
+def test_a_value_is_what_a_shell_makes_of_it(value):
+    host = FakeHost()
+    host.files["/env"] = f"export K={value}".encode()
+    shell = subprocess.run(["sh", "-c", f'K={value}\nprintf %s "$K"'], capture_output=True, text=True, check=True)
+    assert _read_environment(host, "/env") == {"K": shell.stdout}
+
+
+@pytest.mark.parametrize("line", ["export K=abc L=def", "K='abc", 'K="a" "b'])
+def test_what_is_not_one_value_is_refused(line):
+    host = FakeHost()
+    host.files["/env"] = line.encode()
+    with pytest.raises(UserError, match="/env:1: K: not one value"):
+        _read_environment(host, "/env")
 
 
 def test_a_line_that_is_none_is_named_without_its_text():

@@ -10,8 +10,8 @@ import pytest
 
 from kvmha.backup import restore as restore_module
 from kvmha.backup import restore_folder, restore_in_place, schedule
-from kvmha.backup.store import find_backups
-from kvmha.cli import backup_restore
+from kvmha.backup.catalog import find_backups
+from kvmha.cli import backup_choice
 from kvmha.cli.main import main
 from kvmha.cluster import merge
 from kvmha.host import CommandError
@@ -64,10 +64,10 @@ def test_a_restore_that_ends_early_leaves_no_folder(workplace, restore, monkeypa
     for error, expected in ((restic.ResticError("no route to host"), 1), (KeyboardInterrupt(), 130)):
 
         def fail(*_args, error=error, **_options):
-            assert sorted(os.listdir(folder)) == ["domain.xml", "vda.img.unfinished"]
+            assert os.listdir(folder) == ["vda.img.unfinished"]
             raise error
 
-        monkeypatch.setattr(restore_module, "restore_disk", fail)
+        monkeypatch.setattr(restic.Restic, "restore", fail)
         assert restore("--as", str(folder))[0] == expected
         assert not folder.exists()
 
@@ -107,7 +107,7 @@ def test_a_time_includes_all_of_its_last_part():
         ("2026-12-24T13:30:05", "2026-12-24 13:30:06"),
     ):
         expected = time.mktime(time.strptime(end, "%Y-%m-%d %H:%M:%S"))
-        assert 0 < expected - backup_restore.parse_until(text) < 0.01
+        assert 0 < expected - max(backup_choice.parse_until(text)) < 0.01
 
 
 @pytest.fixture
@@ -116,7 +116,7 @@ def guest_disk(workplace, monkeypatch):
     disk, definition = workplace.folder / "web1.img", workplace.folder / "web1.xml"
     disk.write_bytes(b"since" + bytes(workplace.size - 5))
     definition.write_text(
-        "<domain type='kvm'><name>web1</name><uuid>8f3c4d52-6f0a-4a1e-9d37-0c5f2c1a7b10</uuid><devices><disk "
+        "<domain type='kvm'><name>web1</name><devices><disk "
         f"type='file' device='disk'><driver name='qemu' type='raw'/><source file='{disk}'/><target dev='vda'/></disk>"
         "</devices></domain>"
     )
@@ -222,19 +222,19 @@ def test_a_half_written_disk_is_named_with_the_command_that_repeats_the_restore(
 
     monkeypatch.setattr(restore_module, "restore_disk", fail)
     code, said = restore("--confirm", "web1", "--disk", "vda")
-    at = time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(backup.at))
     assert code == 1
     assert "web1: its disks may be half written, and the cluster keeps it stopped" in said
-    assert f"until they are restored: kvmha backup restore web1 --at '{at}' --disk vda --repository " in said
+    assert f"until they are restored: kvmha backup restore web1 --id {backup.id} --disk vda --repository " in said
     # Whoever enables the guest now, it does not start from such a disk.
     assert 'name="target-role" value="Stopped"' in cib.format_tree(guest_disk.tree)
     assert merge.read_stop_note(guest_disk.tree, "web1") == "vda"
 
 
 def test_a_refused_backup_does_not_lift_the_stop_after_a_failed_restore(workplace, restore, guest_disk, monkeypatch):
+    workplace.write(0, b"data")
     workplace.back_up()
     monkeypatch.setattr(restore_in_place.cib, "query", lambda *_args, **_options: cib.format_tree(guest_disk.tree))
-    monkeypatch.setattr(restore_module, "is_whole", lambda *_args: False)
+    monkeypatch.setattr(restic.Restic, "restore", lambda *_args, **_how: None)
     for stop, is_kept in ((lambda *_args: None, False), (merge.stop_resources, True)):
         stop(guest_disk.tree, ["web1"])
         code, said = restore("--confirm", "web1")

@@ -26,6 +26,7 @@ def cluster(monkeypatch):
 
     monkeypatch.setattr(schedule, "gather_snapshot", gather)
     monkeypatch.setattr(repository, "create_missing", lambda _host, _settings: None)
+    monkeypatch.setattr(repository, "claim_guest", lambda *_args, **_how: None)
     return host
 
 

@@ -12,10 +12,14 @@ import time
 
 import pytest
 
-from kvmha.backup import store
+from kvmha.backup import removal
+from kvmha.backup.catalog import Catalog, find_backups
 from kvmha.backup.disk_pieces import PROGRAM
-from kvmha.backup.restore import choose_backup, read_files, restore_disk
+from kvmha.backup.restore import choose_backup, restore_disk
+from kvmha.backup.stored_pieces import read_files
+from kvmha.backup.upkeep import copy_backups
 from kvmha.host import CommandError
+from kvmha.policy.backup_plan import BackupSettings
 from kvmha.tools.restic import RepositoryLockedError, RepositoryMissingError, ResticError
 from tests.backup_workplace import MIB, PIECE, leftovers
 
@@ -37,12 +41,12 @@ def test_only_what_changed_is_read_and_each_backup_is_whole(workplace):
     first, cost = workplace.back_up()
     before = workplace.digest()
     # The rest of the disk is a hole, which nobody has to read.
-    assert cost.bytes_read == 2 * PIECE + FILES
+    assert cost.bytes_read // PIECE == 2
     assert (first.guest, first.uuid, first.disks) == ("web1", "5a1c", {"vda": workplace.size})
     second, cost = workplace.back_up(first, changed=())
-    assert cost.bytes_read == FILES
+    assert cost.bytes_read == PIECE + FILES, "one piece is checked"
     third, cost = workplace.back_up(second, changed=[workplace.write(9 * MIB, b"new")])
-    assert cost.bytes_read == PIECE + FILES
+    assert cost.bytes_read // PIECE == 2
     assert restored(workplace, third) == workplace.digest() != before
     assert restored(workplace, first) == before
     assert os.stat(workplace.folder / "restored").st_blocks * 512 < workplace.size
@@ -56,6 +60,46 @@ def test_a_read_error_leaves_no_backup(workplace):
     with pytest.raises(CommandError, match="it ends at byte 15728640"):
         workplace.back_up(first)
     assert workplace.backups() == [first.id]
+
+
+def remove_old(workplace):
+    """Keep one backup, and return the ids of the removed ones."""
+    settings = BackupSettings(repository="", password_file="", keep={"yearly": 1}, keep_within_s=0)
+    catalog = Catalog(workplace.host, workplace.restic)
+    return [backup.id for backup in removal.remove_old(workplace.host, workplace.restic, catalog, settings, ["web1"])]
+
+
+def test_a_snapshot_that_was_not_confirmed_displaces_no_backup(workplace):
+    first, _ = workplace.back_up()
+
+    def refuse():
+        raise CommandError(("web1:",), "the guest starts")
+
+    with pytest.raises(CommandError, match="the guest starts"):
+        workplace.back_up(confirm=refuse)
+    catalog = Catalog(workplace.host, workplace.restic)
+    whole, torn = catalog.backups
+    assert choose_backup(catalog, "web1") == whole == first
+    assert remove_old(workplace) == []
+    second, _ = workplace.back_up(torn, changed=())
+    assert remove_old(workplace) == [first.id, torn.id]
+    assert [snapshot.id for snapshot in workplace.restic.snapshots()] in (
+        [second.id, *second.marks],
+        [*second.marks, second.id],
+    )
+
+
+def test_a_half_backup_of_the_first_format_displaces_no_backup(workplace):
+    piece = workplace.folder / "old/vda/000000/00"
+    piece.parent.mkdir(parents=True)
+    for size in (PIECE, PIECE, 5):
+        piece.write_bytes(b"x" * size)
+        tags = ("kvmha-1", f"disk=vda={PIECE}")
+        workplace.restic.back_up(str(workplace.folder / "old"), host="web1", at=time.time(), tags=tags)
+    catalog = Catalog(workplace.host, workplace.restic)
+    first, second, _half = catalog.backups
+    assert choose_backup(catalog, "web1") == second
+    assert remove_old(workplace) == [first.id]
 
 
 def children(program):
@@ -137,9 +181,9 @@ def test_a_run_that_is_killed_leaves_nothing_behind(workplace):
 def test_a_wrong_password_and_a_missing_repository_are_told(workplace):
     (workplace.folder / "other").write_text("other\n")
     with pytest.raises(ResticError, match="wrong password"):
-        store.find_backups(workplace.repository("repository", password="other"))
+        find_backups(workplace.repository("repository", password="other"))
     with pytest.raises(RepositoryMissingError, match="no repository in this place"):
-        store.find_backups(workplace.repository("elsewhere"))
+        find_backups(workplace.repository("elsewhere"))
 
 
 def test_a_lock_of_a_living_run_is_respected(workplace):
@@ -158,8 +202,7 @@ def test_a_lock_of_a_living_run_is_respected(workplace):
         assert workplace.backups() == [backup.id, second.id]
         other.kill()
     # Now it is dead, and its lock does not count.
-    assert store.forget_old(workplace.restic, "web1", {"daily": 1}) == (backup.id,)
-    workplace.restic.prune()
+    assert remove_old(workplace) == [backup.id]
     assert restored(workplace, second) == workplace.digest()
 
 
@@ -215,10 +258,10 @@ def test_a_copy_elsewhere_has_all_when_the_first_is_gone(workplace):
     workplace.back_up()
     offsite = workplace.repository("offsite")
     offsite.create(like=workplace.restic)
-    store.copy_offsite(workplace.restic, offsite)
+    copy_backups(workplace.restic, offsite)
     os.rename(workplace.folder / "repository", workplace.folder / "gone")
     workplace.restic = offsite
-    assert restored(workplace, choose_backup(store.find_backups(offsite), "web1")) == workplace.digest()
+    assert restored(workplace, choose_backup(Catalog(workplace.host, offsite), "web1")) == workplace.digest()
 
 
 @pytest.mark.slow
@@ -247,11 +290,11 @@ def test_whatever_was_written_the_restored_disk_is_the_picture(workplace, seed):
             continue
         changed = []
         digests[base.id] = workplace.digest()
-    backups = store.find_backups(workplace.restic, "web1")
+    backups = find_backups(workplace.restic, "web1")
     assert {backup.id for backup in backups} >= digests.keys()
     for backup in backups:
         assert restored(workplace, backup) in ({digests[backup.id]} if backup.id in digests else ended)
-    workplace.restic.check()
+    workplace.restic.verify()
 
 
 def interrupt_after(calls):

@@ -9,14 +9,15 @@ import pytest
 from kvmha.alert import Alert
 from kvmha.backup import cluster_records, proof, repository, schedule
 from kvmha.backup.proof_schedule import ProofOutcome
+from kvmha.backup.repository import StoredState
 from kvmha.backup.schedule import BackupOutcome
-from kvmha.backup.store import Backup
 from kvmha.cli import backup_run
 from kvmha.cli.main import main
-from kvmha.host import CommandTimeout
+from kvmha.host import CommandTimeout, Host
 from kvmha.policy.backup_plan import BackupSettings, ClusterBackups
 from kvmha.policy.backup_records import ANSWERS, BOOTED, FAILED, BackupRecord, ProofRecord, UpkeepRecord
 from kvmha.policy.cluster_snapshot import GUEST, ClusterSnapshot, Node, Resource
+from kvmha.policy.stored_backups import Backup
 from kvmha.tools import ssh
 from tests.fakes import FakeHost
 
@@ -26,6 +27,11 @@ DAY = 24 * HOUR
 DONE = BackupRecord(at=NOW - 6 * HOUR, id="ab12", node="n1", seconds=30.0, is_frozen=True)
 PROOF = ProofRecord(at=NOW - 3 * DAY, id="ab11", state=BOOTED, seconds=14.2)
 SETTINGS = BackupSettings(repository="/srv/backup", password_file="/etc/kvmha/backup.key")
+
+
+@pytest.fixture(autouse=True)
+def _programs(monkeypatch):
+    monkeypatch.setattr(repository, "find_missing_programs", lambda _host: ())
 
 
 @pytest.fixture
@@ -43,7 +49,7 @@ def status(monkeypatch, capsys):
             resources=(Resource(name="web1", agent="a", kind=GUEST, nodes=nodes),),
         )  # fmt: skip
         monkeypatch.setattr(schedule, "gather_snapshot", lambda _host: snapshot)
-        monkeypatch.setattr(repository, "read_last_backups", lambda *_args, **_options: known.backups)
+        monkeypatch.setattr(repository, "read_state", lambda *_args, **_options: StoredState(last=known.backups))
         host = FakeHost()
         host.wall_clock = lambda: NOW
         code = main(["backup", "status", *options], host)
@@ -54,7 +60,8 @@ def status(monkeypatch, capsys):
 
 def test_a_line_says_how_old_a_backup_is_whether_it_boots_and_who_makes_the_next(status):
     assert status() == (
-        0, "web1: backed up 6 hours ago, booted from it 3 days ago after 14 s, n2 makes the next at 01:00\n",
+        0, "web1: backed up 6 hours ago, booted from it 3 days ago after 14 s, n2 makes the next at 01:00\n"
+        "/srv/backup: never verified\n",
     )  # fmt: skip
 
 
@@ -66,6 +73,8 @@ def test_a_line_says_how_old_a_backup_is_whether_it_boots_and_who_makes_the_next
         (DONE.replace(is_frozen=False), None, 0, "backed up 6 hours ago without frozen file systems, never"),
         (DONE, PROOF.replace(state=ANSWERS), 0, "answered from it 3 days ago after 14 s"),
         (DONE, PROOF.replace(state=FAILED, said="no disk"), 1, "did not start from it 3 days ago (no disk)"),
+        (DONE, PROOF.replace(state="unknown", said="x"), 0, "not known whether it started from it 3 days ago (x)"),
+        (DONE.replace(at=NOW - 44 * 60), None, 0, "backed up 44 minutes ago"),
         (DONE.replace(failed_at=NOW, failure="nas: no route"), None, 0, "the last try failed: nas: no route, n2 makes"),
     ],
 )  # fmt: skip
@@ -102,11 +111,11 @@ def test_a_repository_that_does_not_answer_leaves_what_the_cluster_knows(monkeyp
     web1 = Resource(name="web1", agent="a", kind=GUEST, nodes=("n1",))
     snapshot = ClusterSnapshot(is_quorate=True, nodes=(Node(name="n1"),), backups=known, resources=(web1,))
     monkeypatch.setattr(schedule, "gather_snapshot", lambda _host: snapshot)
-    monkeypatch.setattr(repository, "read_last_backups", silent)
+    monkeypatch.setattr(repository, "read_state", silent)
     host = FakeHost()
     host.wall_clock = lambda: NOW
     assert main(["backup", "status"], host) == 1
-    first, last = capsys.readouterr().out.splitlines()
+    first, _repository, last = capsys.readouterr().out.splitlines()
     assert first.startswith("web1: backed up 6 hours ago")
     assert last == "/srv/backup: restic did not end within 15 s; the ages are those that the cluster knows"
 
@@ -117,7 +126,7 @@ def test_a_failed_copy_to_the_second_repository_is_not_well(monkeypatch, capsys)
     web1 = Resource(name="web1", agent="a", kind=GUEST, nodes=("n1",))
     snapshot = ClusterSnapshot(is_quorate=True, nodes=(Node(name="n1"),), backups=known, resources=(web1,))
     monkeypatch.setattr(schedule, "gather_snapshot", lambda _host: snapshot)
-    monkeypatch.setattr(repository, "read_last_backups", lambda *_args, **_options: known.backups)
+    monkeypatch.setattr(repository, "read_state", lambda *_args, **_options: StoredState(last=known.backups))
     host = FakeHost()
     host.wall_clock = lambda: NOW
     assert main(["backup", "status"], host) == 1
@@ -134,7 +143,7 @@ def test_what_is_due_is_made_and_a_failure_is_told(monkeypatch, capsys):
     ]
     alerts: list[Alert] = []
     monkeypatch.setattr(schedule, "make_due_backups", lambda _host, _make: iter(outcomes))
-    monkeypatch.setattr(backup_run.upkeep, "do_upkeep", lambda _host: "")
+    monkeypatch.setattr(backup_run.upkeep, "do_upkeep", lambda _host, _meanwhile: ())
     monkeypatch.setattr(backup_run.proof_schedule, "prove_due_backup", lambda _host: None)
     monkeypatch.setattr(backup_run.alert, "send", lambda _host, each, seconds: alerts.append(each))
     assert main(["backup", "run", "--due"], FakeHost()) == 0, "what the cluster ended is made again"
@@ -159,7 +168,7 @@ def test_what_is_due_is_made_and_a_failure_is_told(monkeypatch, capsys):
 def test_a_guest_is_started_from_its_backup_after_the_backups(monkeypatch, capsys, outcome, code, said, alerts):
     told: list[Alert] = []
     monkeypatch.setattr(schedule, "make_due_backups", lambda _host, _make: iter(()))
-    monkeypatch.setattr(backup_run.upkeep, "do_upkeep", lambda _host: "")
+    monkeypatch.setattr(backup_run.upkeep, "do_upkeep", lambda _host, _meanwhile: ())
     monkeypatch.setattr(backup_run.proof_schedule, "prove_due_backup", lambda _host: outcome)
     monkeypatch.setattr(backup_run.alert, "send", lambda _host, each, seconds: told.append(each))
     assert main(["backup", "run", "--due"], FakeHost()) == code
@@ -177,15 +186,19 @@ def test_each_guest_is_backed_up_on_its_node(monkeypatch, capsys):
         backups=ClusterBackups(settings=SETTINGS, backups={}),
     )  # fmt: skip
     monkeypatch.setattr(schedule, "gather_snapshot", lambda _host: snapshot)
-    monkeypatch.setattr(schedule, "make_backup", lambda _host, name, _make: BackupOutcome(guest=name, record=DONE))
+    monkeypatch.setattr(
+        schedule, "make_backup", lambda _host, name, _make, is_told: BackupOutcome(guest=name, record=DONE)
+    )
     host = FakeHost()
     host.files["/proc/sys/kernel/hostname"] = b"n1\n"
-    refusal = "there: runs on n2\nkvmha: there: not backed up: nas: full\n"
-    host.commands[ssh.argv("n2", "kvmha", "backup", "run", "there")] = (1, "", refusal)
-    assert main(["backup", "run", "--all"], host) == 1
+    said = "there: reading: 5 % of 1 MiB, about 1 s left"
+    script = f"echo '{said}'; echo kvmha: there: not backed up: nas: full, \"$*\" >&2; exit 1"
+    monkeypatch.setattr(ssh, "argv", lambda *words: ("sh", "-c", script, "sh", *words))
+    host.start_streaming, host.wait = Host().start_streaming, Host().wait
+    assert main(["backup", "run", "--all", "--full"], host) == 1
     shown = capsys.readouterr()
     assert shown.out == "here: backed up in 30 s\noff: backed up in 30 s\n"
-    assert "kvmha: there: not backed up: n2: nas: full\n" in shown.err
+    assert f"{said}\nkvmha: there: not backed up: n2: nas: full, n2 kvmha backup run there --full\n" in shown.err
     assert "kvmha: moving: not backed up: it is on several nodes\n" in shown.err
     assert main(["backup", "run", "here"], host) == 0
     assert host.niceness == 15

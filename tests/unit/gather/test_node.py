@@ -281,10 +281,11 @@ def test_what_drbd_keeps_secret_stays_on_the_node(host):
 
 def test_facts_survive_the_way_as_json(host):
     told = facts(host)
+    assert parse_node_facts({**json.loads(json.dumps(plain(told))), "of_a_later_version": 1}) == told
     assert parse_node_facts(json.loads(json.dumps(plain(told)))) == told
 
 
-@pytest.mark.parametrize("text", ["{}", '{"node": "n1", "strange": 1}', '{"node": "n1", "units": [{"strange": 1}]}'])
+@pytest.mark.parametrize("text", ["{}", '{"node": "n1", "units": [{"strange": 1}]}'])
 def test_json_that_is_no_facts_is_refused(text):
     with pytest.raises((KeyError, TypeError, ValueError)):
         parse_node_facts(json.loads(text))

@@ -60,8 +60,8 @@ def test_what_is_not_well_has_its_remedy_beside_it():
 
 def test_each_node_has_the_age_of_its_last_fencing_and_each_path_that_of_its_test():
     text = text_of(page.format_page(content()))
-    assert "n1 1 hour ago" in text
-    assert "n1 fence-n1 n2 works just now" in text
+    assert "n1 60 minutes ago" in text
+    assert "n1 fence-n1 n2 works 1 minute ago" in text
 
 
 def test_a_limit_that_is_not_kept_is_said():

@@ -158,4 +158,6 @@ def test_a_backup_has_its_age_and_the_age_at_which_it_is_overdue():
         "kvmha_backup_limit_seconds": {("a",): 2 * DAY_S, ("c",): 2 * DAY_S},
         "kvmha_backup_proof_age_seconds": {("a",): DAY_S},
         "kvmha_backup_proof_passed": {("a",): True},
+        "kvmha_backup_verify_overdue": {("repository",): False},
+        "kvmha_backup_damaged": {("repository",): False},
     }

@@ -7,7 +7,7 @@ import pytest
 from kvmha.policy import backup_upkeep
 from kvmha.policy.backup_plan import DAY_S, BackupSettings, ClusterBackups
 from kvmha.policy.backup_records import RUNNING, UPKEEP, BackupRecord, UpkeepRecord, format_record, parse_upkeep
-from kvmha.policy.backup_upkeep import COPY, PRUNE, PRUNE_OFFSITE
+from kvmha.policy.backup_upkeep import COPY, PRUNE, PRUNE_OFFSITE, VERIFY, VERIFY_OFFSITE
 from kvmha.policy.cluster_snapshot import ClusterSnapshot, Node
 
 NOW = 1_800_000_000.0
@@ -16,27 +16,60 @@ KNOWN = ClusterBackups(
     settings=BackupSettings(repository="/srv/backup", offsite="/far", password_file="/key"),
     backups={"a": BackupRecord(at=NOW - 60), "b": BackupRecord(at=NOW - DAY_S)},
 )
-DONE = UpkeepRecord(copied_at=NOW - 30, pruned_at=NOW - DAY_S, offsite_pruned_at=NOW - DAY_S + 300)
+DONE = UpkeepRecord(
+    copied_at=NOW - 30, pruned_at=NOW - DAY_S, offsite_pruned_at=NOW - DAY_S + 300, verified_at=NOW - DAY_S,
+    offsite_verified_at=NOW - DAY_S, first_at=NOW - 90 * DAY_S,
+)  # fmt: skip
 AT_NIGHT = KNOWN.settings.replace(window="22:00-06:00")
+WEEK_AGO, LONG_AGO = NOW - 7 * DAY_S, NOW - 20 * DAY_S
+
+
+def after(settings=KNOWN.settings, **changes):
+    return KNOWN.replace(settings=settings, upkeep=DONE.replace(**changes))
 
 
 @pytest.mark.parametrize(
     ("known", "tasks"),
     [
-        pytest.param(KNOWN, (COPY, PRUNE), id="never-done"),
+        pytest.param(KNOWN, (COPY, VERIFY, PRUNE), id="never-done"),
         pytest.param(KNOWN.replace(backups={}), (), id="no-backup-yet"),
-        pytest.param(KNOWN.replace(upkeep=DONE), (), id="all-done"),
-        pytest.param(KNOWN.replace(upkeep=DONE.replace(copied_at=NOW - 90)), (COPY,), id="a-new-backup"),
-        pytest.param(KNOWN.replace(upkeep=DONE.replace(pruned_at=NOW - 8 * DAY_S)), (PRUNE,), id="a-week-later"),
-        pytest.param(KNOWN.replace(upkeep=DONE.replace(pruned_at=NOW - 300)), (PRUNE_OFFSITE,), id="after-the-first"),
-        pytest.param(KNOWN.replace(upkeep=DONE.replace(copied_at=0.0, failed_at=NOW - 60)), (), id="just-failed"),
-        pytest.param(KNOWN.replace(upkeep=DONE.replace(copied_at=NOW + DAY_S)), (COPY,), id="by-a-wrong-clock"),
-        pytest.param(KNOWN.replace(settings=AT_NIGHT), (), id="the-window-is-closed"),
-        pytest.param(KNOWN.replace(settings=KNOWN.settings.replace(offsite="")), (PRUNE,), id="no-second-repository"),
+        pytest.param(after(), (), id="all-done"),
+        pytest.param(after(copied_at=NOW - 90), (COPY,), id="a-new-backup"),
+        pytest.param(
+            after().replace(backups={"a": BackupRecord(at=NOW - 60, seconds=50)}), (COPY,), id="it-ended-after-the-copy"
+        ),
+        pytest.param(after(pruned_at=WEEK_AGO, verified_at=WEEK_AGO), (VERIFY, PRUNE), id="a-week-later"),
+        pytest.param(after(offsite_pruned_at=WEEK_AGO), (PRUNE_OFFSITE,), id="after-the-first"),
+        pytest.param(after(offsite_verified_at=WEEK_AGO), (VERIFY_OFFSITE,), id="the-second-is-verified"),
+        pytest.param(after(copied_at=0.0, failed_at=NOW - 60), (), id="just-failed"),
+        pytest.param(after(copied_at=NOW + DAY_S), (COPY,), id="by-a-wrong-clock"),
+        pytest.param(KNOWN.replace(settings=AT_NIGHT), (COPY,), id="the-window-is-closed"),
+        pytest.param(after(AT_NIGHT, pruned_at=WEEK_AGO), (), id="waiting-for-the-window"),
+        pytest.param(after(AT_NIGHT, pruned_at=WEEK_AGO - DAY_S), (PRUNE,), id="backups-fill-the-window"),
+        pytest.param(after(pruned_at=WEEK_AGO, offsite_pruned_at=LONG_AGO, damage="x"), (), id="damaged"),
+        pytest.param(
+            after(KNOWN.settings.replace(append_only=("repository",)), pruned_at=0.0, offsite_pruned_at=WEEK_AGO),
+            (PRUNE_OFFSITE,), id="append-only",
+        ),
+        pytest.param(KNOWN.replace(settings=KNOWN.settings.replace(offsite="")), (VERIFY, PRUNE), id="no-second-one"),
     ],
-)
+)  # fmt: skip
 def test_copies_are_made_after_backups_and_old_data_goes_once_a_week(known, tasks):
     assert backup_upkeep.list_due_tasks(known, now=NOW) == tasks
+
+
+@pytest.mark.parametrize(
+    ("known", "problems"),
+    [
+        (after(), ["", ""]),
+        (KNOWN, ["", ""]),
+        (after(copied_at=NOW - 3 * DAY_S), ["", "lacks backups, copied 3 days ago"]),
+        (after(copied_at=0.0, verified_at=0.0), ["never verified", "lacks backups, never copied"]),
+        (after(verified_at=LONG_AGO, offsite_damage="pack 1"), ["verified 20 days ago", "damaged: pack 1"]),
+    ],
+)
+def test_what_was_not_done_for_long_is_a_problem(known, problems):
+    assert [place.problem for place in backup_upkeep.judge_repositories(known, now=NOW)] == problems
 
 
 def test_the_first_usable_node_does_it_while_nobody_makes_a_backup():

@@ -6,6 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from kvmha.policy import disk_pieces
 from kvmha.policy.disk_pieces import (
     SMALLEST,
     ZEROS,
@@ -85,3 +86,19 @@ def test_a_changed_byte_is_in_a_new_piece_or_a_hole(data):
                 if start <= covered:
                     covered = max(covered, start + length)
             assert covered >= last
+
+
+@pytest.mark.parametrize("interval_s", [6 * 3600, 86_400, 7 * 86_400])
+def test_every_piece_is_read_again_within_a_month_and_each_backup_has_its_share(interval_s):
+    count, at = 500, 1.8e9
+    size = count * disk_pieces.SMALLEST
+    stamps = disk_pieces.plan_pieces(size, changed=None, zeros=(), before={}, span=(0, at)).stamps
+    # Every tenth was found to be zeros, and is left out.
+    stamps, unread = {index: stamp for index, stamp in stamps.items() if index % 10}, set(range(count))
+    for _ in range(-(-disk_pieces.CHECK_S // interval_s)):
+        plan = disk_pieces.plan_pieces(size, changed=(), zeros=(), before=stamps, span=(at, at + interval_s))
+        assert plan.checked == {index for index, stamp in plan.stamps.items() if stamp != stamps.get(index)}
+        assert 0 < len(plan.checked) <= count * interval_s / disk_pieces.CHECK_S + 4
+        stamps = {index: stamp for index, stamp in plan.stamps.items() if index % 10}
+        at, unread = at + interval_s, unread - plan.checked
+    assert unread == set()

@@ -258,7 +258,7 @@ def test_what_is_well_needs_no_remedy():
 @pytest.mark.parametrize(
     ("age", "level", "said"),
     [
-        (6 * 3600, WELL, "1 guest, oldest backup: web1, 6 hours ago"),
+        (6 * 3600, WELL, "1 guest, oldest backup: web1, 6 hours ago, never verified"),
         (3 * 86400, BAD, "web1: last backup 3 days ago"),
         (None, REDUCED, "web1: no backup"),
     ],

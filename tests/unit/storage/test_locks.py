@@ -30,7 +30,8 @@ def test_the_lease_is_that_which_the_server_has_given(inside, expected):
     mount_nfs(host, lease_s=45)
     host.links["/vm"] = "/srv/shared"
     host.files["/run/libvirt/storage/nas.xml"] = POOL
-    xml = f"<domain><devices><disk>{inside}<target dev='vda'/></disk></devices></domain>"
+    kind = "volume" if "pool" in inside else "file"
+    xml = f"<domain><devices><disk type='{kind}'>{inside}<target dev='vda'/></disk></devices></domain>"
     assert locks.guest_lock_s(host, xml) == expected
     assert locks.guest_lock_s(host, xml, ["/srv/shared/tpm2-00.permall"]) == 45
 

@@ -45,7 +45,7 @@ MISSING = "unable to open config file: stat /srv/guests/config: no such file or 
             11, f'{{"message_type":"exit_error","code":11,"message":"{LOCKED}"}}\n', RepositoryLockedError,
             LOCKED.partition(": ")[2], id="locked-0.18",
         ),
-        pytest.param(3, "", ResticError, "ended with 3", id="silent"),
+        pytest.param(2, "", ResticError, "ended with 2", id="silent"),
     ],
 )  # fmt: skip
 def test_the_reason_of_a_failure_is_told(code, errors, kind, message):

@@ -474,6 +474,7 @@ BREAKS = {
     "ticket-retries": ("ticket", booth("expire = 300", "expire = 120"), booth("expire = 300", "expire = 122"), ()),
     "ticket-voters": ("ticket", booth("arbitrator = 203.0.113.1", ""), None, ()),
     "ticket-unknown": ("ticket", booth('"t2"', '"t3"'), None, ()),
+    "backup-programs": ("three", fields(backups_lack=("restic (install restic)",)), fields(backups_lack=()), ()),
     "backup-password": (
         "three",
         fields(secret_files=(SecretFile(path="/etc/kvmha/backup.key", error="No such file or directory"),)),

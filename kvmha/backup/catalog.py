@@ -1,0 +1,172 @@
+"""What a repository has, and the one rule for which backups count: for status, restore, proof, base and removal.
+
+restic also makes a snapshot of what it could read only in part. So a backup counts once a second, tiny snapshot with
+the same host and time confirms it. One of the first format has none, and counts if it has all its pieces.
+"""
+
+from __future__ import annotations
+
+from kvmha.policy.backup_records import is_past
+from kvmha.policy.disk_pieces import SECOND, ZEROS, piece_index
+from kvmha.policy.stored_backups import Backup
+from kvmha.tools.restic import QUERY_LIMIT, Snapshot
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Collection, Iterable, Mapping, Sequence
+
+    from kvmha.host import Host
+    from kvmha.tools.restic import Restic, StoredFile
+
+FORMATS = {"kvmha-1": 1, "kvmha-2": 2}
+"""The tags of backups, with the version of how a guest is laid out in them."""
+
+FORMAT, NOTE = "kvmha-2", "kvmha-note"
+TAGS = (*FORMATS, NOTE)
+
+FROZEN, BY_HAND = "frozen", "by-hand"
+UUID, CHECKPOINT, CLUSTER, ORDER = "uuid=", "checkpoint=", "cluster=", "order="
+DISK, DATA, IDENTITY = "disk=", "data=", "identity="
+"""What other tags begin with. The last three have a target and a value: ``disk=vda=1073741824``."""
+
+CONFIRMED, PROTECTED, STORED = "confirmed", "protected", "stored="
+"""The tags of notes."""
+
+AHEAD, UNCONFIRMED, NOT_WHOLE = "is dated ahead", "was not finished", "lacks a part of its disks"
+"""Why a backup does not count."""
+
+
+class Catalog:
+    """The backups of a guest, or of all, at one moment. Methods raise ResticError."""
+
+    def __init__(
+        self, host: Host, restic: Restic, guest: str = "", *, timeout: float = QUERY_LIMIT, whole: Collection[str] = ()
+    ) -> None:
+        """``whole`` are the ids of backups that the cluster has recorded, which it does only with whole ones."""
+        self._restic = restic
+        snapshots = restic.snapshots(host=guest, tags=TAGS, timeout=timeout)
+        self._now = host.wall_clock()
+        self.backups = parse_backups(snapshots)
+        """In the order in which they were made, also those that do not count."""
+        used = {mark for backup in self.backups for mark in backup.marks}
+        self.stray_notes = tuple(each.id for each in snapshots if NOTE in each.tags and each.id not in used)
+        self._is_whole = dict.fromkeys(whole, True)
+
+    def of_guest(self, guest: str) -> tuple[Backup, ...]:
+        """Return the backups of a guest but those that were not finished."""
+        return tuple(backup for backup in self.backups if backup.guest == guest and is_finished(backup))
+
+    def objection(self, backup: Backup) -> str:
+        """Return why a backup does not count; nothing if it does."""
+        if not is_finished(backup):
+            return UNCONFIRMED
+        if backup.version == 1 and not self.has_all_pieces(backup):
+            return NOT_WHOLE
+        return "" if is_past(backup.at, self._now) else AHEAD
+
+    def has_all_pieces(self, backup: Backup) -> bool:
+        """Tell it by the backup's list of files."""
+        if backup.id not in self._is_whole:
+            self._is_whole[backup.id] = is_whole(backup, self._restic.list_files(backup.id))
+        return self._is_whole[backup.id]
+
+    def newest(self, guest: str, until: float | None = None) -> Backup | None:
+        """Return the last backup of a guest that counts, or the last that had been begun at a time."""
+        early = (each for each in reversed(self.of_guest(guest)) if until is None or each.at <= until)
+        return next((backup for backup in early if not self.objection(backup)), None)
+
+    def dated_ahead(self, guest: str) -> tuple[Backup, ...]:
+        """Return the backups of a guest that a wrong clock has dated in the future."""
+        return tuple(backup for backup in self.of_guest(guest) if not is_past(backup.at, self._now))
+
+
+def is_finished(backup: Backup) -> bool:
+    """Tell whether a backup was confirmed, or is from before there were confirmations."""
+    return backup.version == 1 or backup.bytes_stored is not None
+
+
+def find_backups(restic: Restic, guest: str = "", *, timeout: float = QUERY_LIMIT) -> tuple[Backup, ...]:
+    """Return the finished backups of a guest, or of all, the oldest first. Raises ResticError."""
+    return tuple(filter(is_finished, parse_backups(restic.snapshots(host=guest, tags=TAGS, timeout=timeout))))
+
+
+def is_whole(backup: Backup, files: Mapping[str, StoredFile]) -> bool:
+    """Tell whether a backup has all pieces of all its disks."""
+    return all(
+        sum(file.size for path, file in files.items() if path.startswith(f"/{target}/")) == size
+        for target, size in {**backup.disks, **backup.data}.items()
+    )
+
+
+def find_pieces(files: Mapping[str, StoredFile], target: str) -> dict[int, int]:
+    """Return the time stamps of a disk's pieces by their numbers, but for those that are known to be zeros."""
+    own = ((path, file) for path, file in files.items() if path.startswith(f"/{target}/"))
+    return {piece_index(path): file.stamp for path, file in own if file.stamp != ZEROS * SECOND}
+
+
+def confirm_backup(restic: Restic, backup: Backup, bytes_stored: int) -> Backup:
+    """Have a backup count. Raises ResticError."""
+    tags = (NOTE, CONFIRMED, f"{STORED}{bytes_stored}")
+    mark = restic.add_note(CONFIRMED, host=backup.guest, at=backup.at, tags=tags)
+    return backup.replace(bytes_stored=bytes_stored, marks=(mark,))
+
+
+def protect_backup(restic: Restic, backup: Backup) -> None:
+    """Have a backup stay until a person removes it. Raises ResticError."""
+    if not backup.is_protected:
+        restic.add_note(PROTECTED, host=backup.guest, at=backup.at, tags=(NOTE, PROTECTED))
+
+
+def format_tags(backup: Backup) -> tuple[str, ...]:
+    """Return the tags of a backup's snapshot."""
+    values = {UUID: backup.uuid, CHECKPOINT: backup.checkpoint, CLUSTER: backup.cluster, ORDER: backup.order}
+    by_target: dict[str, Mapping[str, object]] = {DISK: backup.disks, DATA: backup.data, IDENTITY: backup.identities}
+    return (
+        FORMAT,
+        *(tag for tag, is_so in ((FROZEN, backup.is_frozen), (BY_HAND, backup.is_by_hand)) if is_so),
+        *(f"{prefix}{value}" for prefix, value in values.items() if value),
+        *(f"{prefix}{target}={value}" for prefix, each in by_target.items() for target, value in each.items()),
+    )
+
+
+def parse_backups(snapshots: Sequence[Snapshot]) -> tuple[Backup, ...]:
+    """Return the backups among snapshots, with what their notes say, in the order in which they were made."""
+    notes: dict[tuple[str, int], list[Snapshot]] = {}
+    for note in (snapshot for snapshot in snapshots if NOTE in snapshot.tags):
+        notes.setdefault((note.host, round(note.at * 1000)), []).append(note)
+    backups = (
+        _parse_backup(snapshot, notes.get((snapshot.host, round(snapshot.at * 1000)), ()))
+        for snapshot in snapshots
+        if FORMATS.keys() & snapshot.tags
+    )
+    return tuple(sorted(backups, key=lambda backup: backup.order or backup.at))
+
+
+def _parse_backup(snapshot: Snapshot, notes: Sequence[Snapshot]) -> Backup:
+    tags, noted = snapshot.tags, [tag for note in notes for tag in note.tags]
+
+    def by_target(prefix: str) -> dict[str, str]:
+        return dict(tag[len(prefix) :].partition("=")[::2] for tag in tags if tag.startswith(prefix))
+
+    return Backup(
+        id=snapshot.id,
+        guest=snapshot.host,
+        uuid=_find_value(tags, UUID),
+        at=snapshot.at,
+        is_frozen=FROZEN in tags,
+        checkpoint=_find_value(tags, CHECKPOINT),
+        disks={target: int(size) for target, size in by_target(DISK).items()},
+        version=max(FORMATS.get(tag, 0) for tag in tags),
+        data={target: int(size) for target, size in by_target(DATA).items()},
+        identities=by_target(IDENTITY),
+        order=float(_find_value(tags, ORDER) or 0),
+        cluster=_find_value(tags, CLUSTER),
+        is_by_hand=BY_HAND in tags,
+        bytes_stored=int(_find_value(noted, STORED) or 0) if CONFIRMED in noted else None,
+        is_protected=PROTECTED in noted,
+        marks=tuple(note.id for note in notes),
+    )
+
+
+def _find_value(tags: Iterable[str], prefix: str) -> str:
+    return next((tag[len(prefix) :] for tag in tags if tag.startswith(prefix)), "")

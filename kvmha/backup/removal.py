@@ -1,0 +1,68 @@
+"""Remove backups from a repository: those that are not to be kept, or those that a person names.
+
+Invariant: the backup that takes the place of a removed one counts, and has all its pieces. Each removal is logged.
+"""
+
+from __future__ import annotations
+
+import time
+
+from kvmha import system_log
+from kvmha.backup.catalog import is_finished
+from kvmha.policy import stored_backups
+from kvmha.tools.restic import format_time
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from kvmha.backup.catalog import Catalog
+    from kvmha.host import Host
+    from kvmha.policy.backup_plan import BackupSettings
+    from kvmha.policy.stored_backups import Backup
+    from kvmha.tools.restic import Restic
+
+
+def choose_old(host: Host, catalog: Catalog, settings: BackupSettings, guest: str) -> tuple[Backup, ...]:
+    """Return the backups of a guest that are not to be kept, and what failed runs have left. Raises ResticError."""
+    ahead = catalog.dated_ahead(guest)
+    counted = [each for each in catalog.of_guest(guest) if each not in ahead]
+    broken: list[Backup] = []
+    while True:
+        outdated = stored_backups.choose_outdated(counted, settings, now=host.wall_clock(), local_time=time.localtime)
+        heirs = [new for old, new in zip(counted, counted[1:]) if old in outdated and new not in outdated]
+        lacking = [heir for heir in heirs if not catalog.has_all_pieces(heir)]
+        if not lacking:
+            break
+        counted, broken = [each for each in counted if each not in lacking], broken + lacking
+    if not counted:
+        return ()
+    # A later one may be about to be confirmed.
+    earlier = catalog.backups[: catalog.backups.index(counted[-1])]
+    failed = [each for each in earlier if each.guest == guest and (not is_finished(each) or each in broken)]
+    return tuple(each for each in earlier if each in outdated or each in failed)
+
+
+def remove_backups(restic: Restic, backups: Sequence[Backup], why: str, notes: Sequence[str] = ()) -> None:
+    """Remove backups with their notes, and some more notes; their data stay until a prune. Raises ResticError."""
+    snapshots = [*(backup.id for backup in backups), *(mark for backup in backups for mark in backup.marks), *notes]
+    if snapshots:
+        restic.forget(*snapshots)
+    for backup in backups:
+        reason = why if is_finished(backup) else "it was not finished"
+        made_at = format_time(backup.at).partition(".")[0]
+        text = f"{backup.guest}: removed backup {backup.id} of {made_at} UTC from {restic.repository}: {reason}"
+        system_log.write("kvmha", text, fields={"EVENT": "backup", "GUEST": backup.guest})
+
+
+def remove_old(
+    host: Host, restic: Restic, catalog: Catalog, settings: BackupSettings, guests: Sequence[str]
+) -> tuple[Backup, ...]:
+    """Remove what is not to be kept of these guests, and all data that no backup needs. Raises ResticError.
+
+    restic locks the repository for both, also against backups of other nodes.
+    """
+    old = tuple(backup for guest in guests for backup in choose_old(host, catalog, settings, guest))
+    remove_backups(restic, old, "backup.keep does not keep it", catalog.stray_notes)
+    restic.prune()
+    return old

@@ -1,0 +1,96 @@
+"""Which repository and which backup the options of a command name."""
+
+from __future__ import annotations
+
+import contextlib
+import datetime
+import sys
+import time
+
+from kvmha.backup import cluster_records, repository, restore
+from kvmha.backup.catalog import Catalog
+from kvmha.cli.log import DATES
+from kvmha.errors import UserError
+from kvmha.policy.backup_plan import PASSWORD_FILE, BackupSettings
+from kvmha.policy.backup_records import is_past
+from kvmha.policy.fencing_proof import format_age
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    import argparse
+
+    from kvmha.host import Host
+    from kvmha.policy.stored_backups import Backup
+    from kvmha.tools.restic import Restic
+
+LENGTHS_S = dict(zip(DATES, (86_400, 60, 1)))
+"""By form of a date, the seconds of its last part."""
+
+
+def read_settings(args: argparse.Namespace, host: Host, settings: BackupSettings | None = None) -> BackupSettings:
+    """Return the settings of the cluster, or those of the options, which need no cluster. Raises UserError."""
+    given = {name: getattr(args, name) for name in ("repository", "password_file", "environment_file")}
+    given = {name: value for name, value in given.items() if value}
+    if settings is None and args.repository:
+        settings = BackupSettings(repository=args.repository, password_file=PASSWORD_FILE)
+    try:
+        return (settings or cluster_records.read_known(host).settings).replace(**given)
+    except UserError as error:
+        raise UserError(
+            f"{error}; without a cluster, --repository and --password-file say where the backups are"
+        ) from None
+
+
+def choose(args: argparse.Namespace, host: Host) -> tuple[Restic, Backup]:
+    """Return the repository and the backup; name those that are passed over for their date. Raises UserError."""
+    until = parse_until(args.at) if args.at is not None else ()
+    restic = repository.open_repository(host, read_settings(args, host))
+    catalog = Catalog(host, restic, args.guest)
+    if args.id is not None:
+        return restic, restore.choose_by_id(catalog, args.guest, args.id)
+    for backup in catalog.dated_ahead(args.guest):
+        print(f"kvmha: {format_ahead(backup)}", file=sys.stderr)
+    return restic, restore.choose_backup(catalog, args.guest, until)
+
+
+def parse_until(text: str) -> tuple[float, ...]:
+    """Return the end of a day, minute or second, in seconds since the epoch. Raises UserError.
+
+    A local time has two in the night in which the clocks change. Lists show times without their fractions, and the
+    backup of a day is meant by its date.
+    """
+    for form, length_s in LENGTHS_S.items():
+        for zone in ("", "%z", " %z"):
+            with contextlib.suppress(ValueError, OverflowError, OSError):
+                start = datetime.datetime.strptime(text.strip().replace("T", " "), form + zone)
+                if length_s == LENGTHS_S[DATES[0]]:
+                    # It may have 23 or 25 hours.
+                    return ((start + datetime.timedelta(days=1)).timestamp() - 0.001,)
+                return tuple({start.replace(fold=fold).timestamp() + length_s - 0.001 for fold in (0, 1)})
+    examples = "2026-12-24, '2026-12-24 13:30', or '2026-12-24 13:30+01:00'"
+    raise UserError(f"--at: not a time: {text or 'nothing'} (expected a date such as {examples})")
+
+
+def format_made_at(backup: Backup) -> str:
+    """Return when a backup was made, in local time."""
+    return time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(backup.at))
+
+
+def format_backup(backup: Backup, now: float) -> str:
+    """Return which backup it is, its age, and the state of its file systems."""
+    age = format_age(now - backup.at) if is_past(backup.at, now) else "dated ahead"
+    state = "frozen" if backup.is_frozen else "as after a power cut"
+    return f"backup {backup.id} of {format_made_at(backup)} ({age}), file systems {state}"
+
+
+def format_ahead(backup: Backup) -> str:
+    """Return the line about a backup from the future."""
+    return (
+        f"{backup.guest}: backup {backup.id} is dated ahead, {format_made_at(backup)}, and does not count "
+        "(check the clocks; --id chooses it)"
+    )
+
+
+def print_progress(line: str) -> None:
+    """Print how far something is."""
+    print(line, file=sys.stderr, flush=True)

@@ -1,0 +1,81 @@
+"""kvmha backup files: list what a guest had in a folder, or copy it out."""
+
+from __future__ import annotations
+
+import getpass
+import json
+import os
+import sys
+import time
+
+from kvmha.backup import single_files
+from kvmha.cli import output
+from kvmha.cli.backup_choice import choose, format_backup
+from kvmha.errors import UserError
+from kvmha.interruption import Interruptible
+from kvmha.policy.formats import format_bytes, format_count
+from kvmha.record import plain
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    import argparse
+
+    from kvmha.host import Host
+    from kvmha.tools.guestfs import Entry, GuestFiles
+
+
+def get_files(args: argparse.Namespace, host: Host) -> int:
+    """Print the names, or what was copied."""
+    path = parse_path(args.path)
+    destination = "" if args.to is None else os.path.join(args.to, os.path.basename(path) or args.guest)
+    if os.path.lexists(destination):
+        raise UserError(f"{destination}: exists already (name another folder with --to)")
+    restic, backup = choose(args, host)
+    with Interruptible(), single_files.opened_backup(host, restic, backup, args.device, _read_key) as (files, system):
+        print(f"{args.guest}: {format_backup(backup, host.wall_clock())}; {_show(system)}", file=sys.stderr)
+        found = files.find(path)
+        if not found:
+            raise UserError(f"{args.guest}: no such file or folder in this backup: {path}")
+        if destination:
+            _copy(args, files, found, destination)
+        else:
+            _list(args, files.list_folder(found) if files.is_folder(found) else [files.describe(found)])
+    return 0
+
+
+def parse_path(text: str) -> str:
+    """Return a path of the guest, also one of Windows's drive C, with slashes. Raises UserError."""
+    path = text[2:].replace("\\", "/") if text[:3].lower() in ("c:\\", "c:/") else text
+    if not path.startswith("/"):
+        raise UserError(f"not an absolute path: {text or 'nothing'} (expected one such as /etc/nginx or 'C:\\Users')")
+    return "/" + os.path.normpath(path).lstrip("/")
+
+
+def _copy(args: argparse.Namespace, files: GuestFiles, path: str, destination: str) -> None:
+    copied = single_files.copy_out(files, path, destination)
+    left_out = f"; {format_count(copied.left_out, 'special file')} left out" if copied.left_out else ""
+    text = f"{format_count(copied.files, 'file')}, {format_bytes(copied.size)}, written to {copied.path}{left_out}"
+    print(json.dumps(plain(copied), indent=2) if args.json else f"{args.guest}: {text}")
+
+
+def _list(args: argparse.Namespace, entries: list[Entry]) -> None:
+    if args.json:
+        print(json.dumps(plain(entries), indent=2))
+    else:
+        rows = ((each.mode, str(each.size), _format_time(each.changed_at), _show(each.name)) for each in entries)
+        output.print_table(("mode", "bytes", "changed at", "name"), rows)
+
+
+def _format_time(at: int) -> str:
+    return time.strftime("%Y-%m-%d %H:%M", time.localtime(at)) if 0 < at < 1 << 37 else "-"
+
+
+def _show(text: str) -> str:
+    """Return a guest's text without what a terminal would obey."""
+    return "".join(letter if letter.isprintable() else "?" for letter in text)
+
+
+def _read_key(device: str) -> str:
+    if sys.stdin.isatty():
+        return getpass.getpass(f"Passphrase of {device} (Enter leaves it closed): ")
+    return sys.stdin.readline().rstrip("\n")

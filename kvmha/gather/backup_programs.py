@@ -1,0 +1,27 @@
+"""The programs and libraries that backups need, and that this node lacks."""
+
+from __future__ import annotations
+
+import importlib.util
+
+from kvmha.host import CommandMissing
+from kvmha.tools import nbd_export, qemu_nbd, restic
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from kvmha.host import Host
+
+PROGRAMS = {restic.PROGRAM: "restic", qemu_nbd.PROGRAM: "qemu-utils or qemu-img"}
+"""With their packages."""
+
+
+def find_missing_programs(host: Host) -> tuple[str, ...]:
+    """Return each with what installs it."""
+    missing = [f"{program} (install {package})" for program, package in PROGRAMS.items() if not host.which(program)]
+    if importlib.util.find_spec("pyfuse3") is None:
+        missing.append("pyfuse3 (install python3-pyfuse3, or run pip install 'kvmha[backup]')")
+    try:
+        nbd_export.import_binding()
+    except CommandMissing:
+        missing.append("libnbd (install python3-libnbd)")
+    return tuple(missing)
