@@ -23,5 +23,5 @@ def find_missing_programs(host: Host) -> tuple[str, ...]:
     try:
         nbd_export.import_binding()
     except CommandMissing:
-        missing.append("libnbd (install python3-libnbd)")
+        missing.append("libnbd (install python3-libnbd, and run kvmha with the system's version of Python)")
     return tuple(missing)

@@ -100,10 +100,8 @@ def _find_missing(host: Host, there: libvirt.Libvirt, params: Mapping[str, str],
         folder = folders[os.path.dirname(file)]
         if (folder is None or os.path.basename(file) not in folder.names) and not _is_special(host, file):
             yield file
-    # libvirt lists no taps, which the bridges of an Open vSwitch in user space are.
-    listed = [name for name in needs.links if not host.exists(f"/sys/class/net/{name}/tun_flags")]
-    links = there.links() if listed else None
-    yield from (f"bridge {name}" for name in listed if links is not None and name not in links)
+    links = there.links() if needs.links else None
+    yield from (f"bridge {name}" for name in needs.links if links is not None and name not in links)
     if needs.needs_libvirt:
         yield from there.find_missing(needs, starts_resources=is_true(params.get("start_resources", "false")))
     if machine := there.missing_machine_type(xml):

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import importlib
-import site
 import sys
 
 from kvmha.host import CommandMissing
@@ -12,14 +11,19 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any
 
+VERSION = "{}.{}".format(*sys.version_info)
+
+FOLDERS = ("/usr/lib/python3/dist-packages", f"/usr/lib64/python{VERSION}/site-packages")
+"""Where Debian has them, and RHEL and SLES."""
+
 
 def import_from_system(name: str, package: str) -> Any:
     """Return a module, from the system's Python if ours lacks it. Raises CommandMissing, which names the package."""
-    added = [folder for folder in site.getsitepackages([sys.base_prefix]) if folder not in sys.path]
+    added = [folder for folder in FOLDERS if folder not in sys.path]
     sys.path += added
     try:
         return importlib.import_module(name)
     except ImportError:
-        raise CommandMissing((package,), "is not installed") from None
+        raise CommandMissing((package,), f"is not installed for Python {VERSION}") from None
     finally:
         sys.path[:] = [folder for folder in sys.path if folder not in added]

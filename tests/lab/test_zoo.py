@@ -105,7 +105,9 @@ def place(cluster, folder, tmp_path):
 
 
 def test_every_guest_goes_through_every_operation(place):
-    keepers, failures = [Keeper(place, animal) for animal in ANIMALS], []
+    """KVMHA_ZOO="luks vnc" chooses some guests."""
+    chosen = os.environ.get("KVMHA_ZOO", "").split()
+    keepers, failures = [Keeper(place, animal) for animal in ANIMALS if animal.name in chosen or not chosen], []
     for operation in OPERATIONS:
         for keeper in list(keepers):
             try:

@@ -119,6 +119,7 @@ ANIMALS = (
     Animal(
         name="device", title="a block device", disks={"vda": "-T none -f raw lun"},
         make="dd if=boot.raw of=lun conv=fsync status=none", marks=("devices/disk[@type='block']",),
+        on_nodes='ln -sf "$(readlink lun)" /run/zoo-lun',
     ),
     Animal(
         name="three-disks", title="three disks, one a slice of its file", marks=("devices/disk/source/slices",),

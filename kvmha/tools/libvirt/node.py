@@ -122,14 +122,17 @@ class NodeQueries(Connection):
         """Return the names of the node's bridges and other interfaces; None where libvirt does not know them.
 
         It reads them anew each time, where its list of node devices is that of udev, which a container does not have.
+        It lists no taps, which the bridges of an Open vSwitch in user space are: this node's are taken to be there.
         """
+        own = self._host.list_names("/sys/class/net")
+        taps = {name for name in own if self._host.exists(f"/sys/class/net/{name}/tun_flags")}
 
         def query(libvirt: Any, connection: Any) -> tuple[str, ...] | None:
             try:
                 names = {interface.name() for interface in connection.listAllInterfaces(0)}
             except libvirt.libvirtError:
                 return None
-            return tuple(sorted(names)) if "lo" in names else None
+            return tuple(sorted(names | taps)) if "lo" in names else None
 
         return self._call(query)
 

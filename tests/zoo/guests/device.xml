@@ -12,7 +12,7 @@
   <devices>
     <disk type='block' device='disk'>
       <driver name='qemu' type='raw' cache='none' io='native'/>
-      <source dev='/srv/zoo/lun'/>
+      <source dev='/run/zoo-lun'/>
       <target dev='vda' bus='virtio'/>
     </disk>
   </devices>
