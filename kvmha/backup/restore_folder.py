@@ -78,6 +78,8 @@ def _write_sparse(file: BinaryIO, data: bytes, offset: int) -> None:
         if not data.startswith(HOLE[: len(data) - at], at):
             file.seek(offset + at)
             file.write(memoryview(data)[at : at + len(HOLE)])
+    # That has the kernel write it out while the rest comes.
+    os.posix_fadvise(file.fileno(), offset, len(data), os.POSIX_FADV_DONTNEED)
 
 
 def _check_room(guest: str, folder: str) -> None:

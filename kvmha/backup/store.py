@@ -204,8 +204,7 @@ class _Run:
     def _run_restic(self, backup: Backup, plans: Mapping[str, PiecePlan], base: _Base | None) -> str:
         """Have restic read the pieces, and return the id of its snapshot."""
         total = sum(
-            piece_size(backup.disks[target]) * len((plan.unknown | plan.checked) & plan.stamps.keys())
-            for target, plan in plans.items()
+            piece_size(backup.disks[target]) * len(plan.read & plan.stamps.keys()) for target, plan in plans.items()
         )
         progress = Progress(self._host, self._say, f"{backup.guest}: reading", total)
         stamps = {target: plan.stamps for target, plan in plans.items()}

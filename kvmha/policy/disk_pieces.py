@@ -41,8 +41,9 @@ class PiecePlan(Record):
     stamps: Mapping[int, int]
     """The time stamp of each piece that may have data, in nanoseconds. Its fraction is the number of the piece's
     sectors that are holes: where that changes, so may its data have."""
+    read: frozenset[int]
     unknown: frozenset[int]
-    """Those that are read, and may turn out to be zeros."""
+    """Those of them that may turn out to be zeros."""
     checked: frozenset[int]
     """Those that are said to be unchanged, and are read all the same."""
 
@@ -152,7 +153,9 @@ def plan_pieces(
     read = written | checked
     stamps = {index: before[index] for index in unchanged & before.keys()}
     stamps.update({index: now * SECOND + holes.get(index, 0) // SECTOR for index in read})
-    return PiecePlan(stamps=stamps, unknown=frozenset(read - (checked & before.keys())), checked=frozenset(checked))
+    # Where a disk has holes, what was written beside them is data.
+    unknown = (written - holes.keys()) | (checked - before.keys())
+    return PiecePlan(stamps=stamps, read=frozenset(read), unknown=frozenset(unknown), checked=frozenset(checked))
 
 
 def _has_turn(index: int, since: float, now: float) -> bool:
