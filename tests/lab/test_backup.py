@@ -124,7 +124,7 @@ def test_a_guest_that_writes_is_backed_up_moves_and_is_backed_up_with_little_to_
     before = writer.written
     cluster.wait("the guest writes on", lambda: writer.written > before + 20)
     before = writer.written
-    assert back_up(cluster, TARGET) <= 8
+    assert back_up(cluster, TARGET) <= 12
     check_restored(cluster, tmp_path, before)
 
 

@@ -154,6 +154,6 @@ def test_the_offsite_copy_is_restored_when_the_first_repository_is_gone(guest):
     guest.cluster.run(SERVER, "restic", "unlock", "--remove-all", "--repo", f"{FOLDER}/first", "--password-file", KEY)
     upkeep = "from kvmha.backup.upkeep import do_upkeep; from kvmha.host import Host; print(do_upkeep(Host()))"
     for node in guest.cluster.nodes:
-        assert guest.cluster.run(node, "/usr/bin/python3", "-c", upkeep, timeout=600).out == "\n"
+        assert guest.cluster.run(node, "/usr/bin/python3", "-c", upkeep, timeout=600).out == "()\n"
     guest.cluster.run(SERVER, "rm", "-r", f"{FOLDER}/first")
     assert guest.restored_sha256("--repository", OFFSITE) == guest.sha256()

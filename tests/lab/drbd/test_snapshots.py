@@ -52,11 +52,12 @@ def test_the_other_node_reads_the_backups_and_only_what_changed_also_after_a_mig
     write(thin, "first", 0, 20, 40, 90)
     # The last piece shares a block of the pool with DRBD's metadata, which may change with each write.
     assert back_up(thin) in [(4, other), (5, other)]
-    assert back_up(thin) == (0, other)
+    # One piece is checked in any case.
+    assert back_up(thin) == (1, other)
     write(thin, "second", 40)
     move(thin, home, other)
     thin.wait("the pair is well", thin.is_well)
-    assert back_up(thin) in [(1, home), (2, home)]
+    assert back_up(thin) in [(2, home), (3, home)]
     assert sha256(thin, thin.nodes[0], restore_backup(thin)) == sha256(thin, home)
     assert [snapshot["nodes"] for snapshot in listed(thin, "backup")] == [list(thin.nodes)]
 
