@@ -334,7 +334,10 @@ def test_the_ages_of_the_backups_are_those_that_the_cluster_keeps(capsys):
     words = ["status", "--cib", "/cib.xml", "--corosync-conf", "/corosync.conf", "--json"]
     main(words, host)
     out = capsys.readouterr().out
-    assert (levels(out)["backup"], said(out, "backup")) == (WELL, "2 guests, oldest backup: web2, 2 hours ago")
+    assert (levels(out)["backup"], said(out, "backup")) == (
+        WELL,
+        "2 guests, oldest backup: web2, 2 hours ago, never verified",
+    )
     own_properties.write(root, BLOCK, {f"{BACKUP}web1": format_record(BackupRecord(at=now - 90_000))})
     host.files["/cib.xml"] = cib.format_tree(root).encode()
     main(words, host)
