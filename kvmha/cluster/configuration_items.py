@@ -9,6 +9,7 @@ from __future__ import annotations
 from kvmha.policy.cluster_snapshot import INFINITY
 from kvmha.policy.network_links import normalize_address
 from kvmha.policy.placement import node_attributes
+from kvmha.policy.secret_names import is_secret
 from kvmha.record import Record
 from kvmha.tools.cib import records as cib
 from kvmha.tools.cib import values as words
@@ -93,11 +94,18 @@ def is_same_value(field: str, first: str, second: str) -> bool:
         return _normalise_score(first) == _normalise_score(second)
     if name in BOOLEAN_FIELDS:
         return words.is_true(first) == words.is_true(second)
+    if not name.endswith(TEXT_FIELDS) and not is_secret(name):
+        spellings = {first.lower(), second.lower()}
+        if spellings <= {"true", "yes", "on"} or spellings <= {"false", "no", "off"}:
+            return True
     if name == "ip":
         return normalize_address(first) == normalize_address(second)
     kind = next((kind for kind, attribute in node_attributes.ATTRIBUTES.items() if attribute == name), "")
     return bool(kind) and node_attributes.parse_names(first, kind) == node_attributes.parse_names(second, kind)
 
+
+TEXT_FIELDS = ("action", "name", "login", "user", "plug", "port", "domain", "nic", "description")
+"""How the names of fields end in which "off" or "no" is a word, and no way to say false."""
 
 TIMEOUT_FIELDS = ("timeout", "start-delay", "stonith-watchdog-timeout")
 TIME_FIELDS = (

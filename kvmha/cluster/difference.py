@@ -221,7 +221,9 @@ def digests_after(comparison: Comparison, live: cib.Cib, done: Collection[str]) 
     before = applied_digests.read(live)
     differences = {difference.item.id: difference for difference in comparison.differences}
     after: applied_digests.Digests = {}
-    for item in comparison.wanted:
+    live_items = items(live)
+    for described in comparison.wanted:
+        item = _in_live_words(described, live_items.get(described.id))
         difference = differences.get(item.id)
         old = before.get(item.id, {})
         if difference is None:
@@ -241,3 +243,12 @@ def digests_after(comparison: Comparison, live: cib.Cib, done: Collection[str]) 
         if difference.act == REMOVE and difference.item.id in before and difference.item.id not in done:
             after[difference.item.id] = before[difference.item.id]
     return after
+
+
+def _in_live_words(item: Item, live_item: Item | None) -> Item:
+    """Return an item with the live spelling of each value that means the same, as that one stays."""
+    live = live_item.fields if live_item is not None else {}
+    same = {
+        name: live[name] for name in item.fields if name in live and is_same_value(name, item.fields[name], live[name])
+    }
+    return item.replace(fields={**item.fields, **same})

@@ -388,3 +388,18 @@ def test_crmsh_tells_the_parameters_of_an_operation_from_its_attributes():
     monitor = cib.Operation(name="monitor", interval="60s", options={"OCF_CHECK_LEVEL": "20", "start-delay": "5s"})
     (argv,) = crmsh_commands.create(cib.Resource(id="web1", agent="ocf:kvmha:VirtualDomain", operations=(monitor,)))
     assert argv[5:] == ("op", "monitor", "interval=60s", "start-delay=5s", "op_params", "OCF_CHECK_LEVEL=20")
+
+
+@pytest.mark.parametrize(("applied", "described"), [("true", "yes"), ("true", "On"), ("false", "no")])
+def test_another_spelling_of_a_boolean_changes_nothing_and_a_later_change_is_followed(applied, described):
+    """d10af15 wrote true for each yes of YAML."""
+    story = Story(YAML.replace("follows: web1", f"options: {{noprefixroute: {applied}}}")).apply()
+    story.describe(f"noprefixroute: {applied}", f"noprefixroute: {described}")
+    assert story.open() == story.kept() == {}
+    story.apply().describe(f"noprefixroute: {described}", f"noprefixroute: {'no' if applied == 'true' else 'yes'}")
+    assert (story.open(), story.kept()) == ({"vip": difference.CHANGE}, {})
+
+
+@pytest.mark.parametrize("name", ["pcmk_reboot_action", "password", "username"])
+def test_off_is_not_false_where_it_is_a_word(name):
+    assert not configuration_items.is_same_value(f"params.{name}", "false", "off")
