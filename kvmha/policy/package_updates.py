@@ -38,8 +38,9 @@ class PackageManager(Record):
     list_updates: tuple[str, ...]
     """Print what would be installed, and change nothing."""
     list_codes: tuple[int, ...]
-    """The exit codes of ``list_updates`` that are answers."""
+    """The exit codes of ``list_updates`` that are answers; all but 0 say that there are updates."""
     parse_updates: Callable[[str], tuple[PackageUpdate, ...]]
+    """It may raise ValueError."""
     install: str
     """A shell script that installs all of it and asks nothing. It may be run again after it was killed."""
     find_error: Callable[[str], str]

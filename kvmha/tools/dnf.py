@@ -9,14 +9,15 @@ from kvmha.policy.package_updates import PackageManager, PackageUpdate
 # A repository that is away would otherwise be skipped, where the configuration says so.
 DNF = "dnf --quiet --assumeyes --setopt=*.skip_if_unavailable=False"
 
-# bash.x86_64    5.1.8-9.el9    baseos; a long name has the rest in the next line.
-_AVAILABLE = re.compile(r"^(\S+)\.[^\s.]+\s+(\S+)\s+\S+$", re.MULTILINE)
+# bash.x86_64    5.1.8-9.el9    baseos; a long name has the rest in the next line. The last column is padded too.
+_AVAILABLE = re.compile(r"^(\S+)\.[^\s.]+\s+(\S+)\s+\S+ *$", re.MULTILINE)
 
 
 def parse_updates(text: str) -> tuple[PackageUpdate, ...]:
     """Return the packages that ``dnf check-update`` lists; it does not print the installed versions."""
-    available = text.partition("Obsoleting Packages")[0]
-    return tuple(PackageUpdate(name=name, version=version) for name, version in _AVAILABLE.findall(available))
+    # Below "Obsoleting Packages" stand those that take the place of others, and those others indented.
+    found = dict(_AVAILABLE.findall(text))
+    return tuple(PackageUpdate(name=name, version=version) for name, version in found.items())
 
 
 def find_error(text: str) -> str:

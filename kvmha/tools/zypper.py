@@ -19,13 +19,15 @@ exit $code
 
 
 def parse_updates(text: str) -> tuple[PackageUpdate, ...]:
-    """Return the packages that ``zypper --xmlout list-updates`` lists; none if it is no XML."""
+    """Return the packages that ``zypper --xmlout list-updates`` lists. Raises ValueError for another text."""
     from xml.etree import ElementTree
 
     try:
         root = ElementTree.fromstring(text)
-    except ElementTree.ParseError:
-        return ()
+    except ElementTree.ParseError as error:
+        raise ValueError(str(error)) from None
+    if root.find(".//update-list") is None:
+        raise ValueError("no <update-list>")
     return tuple(
         PackageUpdate(
             name=update.get("name", ""), version=update.get("edition", ""), installed=update.get("edition-old", "")

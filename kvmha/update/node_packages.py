@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import contextlib
+
 from kvmha.errors import UserError
-from kvmha.host import CommandError, CommandFailed, CommandTimeout
+from kvmha.host import CommandError, CommandFailed, CommandTimeout, Completed
 from kvmha.tools import apt, dnf, systemctl, zypper
 from kvmha.update import node_boot
 
@@ -70,14 +72,20 @@ def fetch_lists(access: NodeAccess, node: str, manager: PackageManager) -> None:
 
 def query_updates(access: NodeAccess, node: str, manager: PackageManager) -> tuple[PackageUpdate, ...]:
     """Return the packages that can be updated on a node, by the lists that it has. Raises UserError, CommandError."""
-    return manager.parse_updates(_run_manager(access, node, manager, manager.list_updates, manager.list_codes))
+    done = _run_manager(access, node, manager, manager.list_updates, manager.list_codes)
+    with contextlib.suppress(ValueError):
+        updates = manager.parse_updates(done.out)
+        if updates or not done.rc:
+            return updates
+    begin = " ".join(done.out.split())[:80] or "nothing"
+    raise UserError(f"{node}: the answer of {manager.name} is not understood: {begin} (update this node by hand)")
 
 
 def _run_manager(
     access: NodeAccess, node: str, manager: PackageManager, argv: tuple[str, ...], codes: tuple[int, ...]
-) -> str:
+) -> Completed:
     try:
-        return access.run(node, *ENGLISH, *argv, timeout=REFRESH_TIMEOUT_S, ok=codes).out
+        return access.run(node, *ENGLISH, *argv, timeout=REFRESH_TIMEOUT_S, ok=codes)
     except CommandFailed as error:
         reason = manager.find_error(f"{error.done.err}\n{error.done.out}") or str(error)
         raise UserError(f"{node}: packages cannot be listed: {reason}") from None

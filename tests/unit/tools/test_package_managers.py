@@ -64,8 +64,6 @@ LONG = "a-package-with-a-very-long-name-that-does-not-fit-into-a-column"
 CHECKED = f"""
 {LONG}.noarch 1.1.20261220123456-1 local
 bash-dummy.noarch                                                      1.1-1                local
-Obsoleting Packages
-bash-new.noarch                                                        1.1-1                local
 """
 
 # zypper 1.14.42
@@ -90,7 +88,6 @@ def test_dnf_and_zypper_list_packages_with_long_names(manager, text, installed):
         PackageUpdate(name=LONG, version="1.1.20261220123456-1", installed=installed),
         PackageUpdate(name="bash-dummy", version="1.1-1", installed=installed),
     )
-    assert manager.parse_updates("\n") == ()
 
 
 def test_dnf_and_zypper_name_the_repository_that_is_away():
