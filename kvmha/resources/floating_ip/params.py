@@ -89,7 +89,7 @@ PARAMS = (
         does not happen within its timeout. Empty: start does not wait.""",
     ),
     Param(
-        name="duplicate_wait", kind="integer", default="5", minimum=0, maximum=5_000,
+        name="duplicate_wait", kind="integer", default="20", minimum=0, maximum=5_000,
         shortdesc="Time to find another machine with the address, ms",
         longdesc="""Before start announces the address, it asks on the link for this many milliseconds whether another
         machine has it (RFC 5227 for IPv4, neighbour solicitations for IPv6); it adds the address in the last 3 of
