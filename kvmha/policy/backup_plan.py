@@ -215,7 +215,7 @@ def node_obstacle(snapshot: ClusterSnapshot, name: str) -> str:
     node = snapshot.node(name)
     if node is None or not node.is_online or node.is_unclean or node.is_pending:
         return f"{name} is not online"
-    if node.is_maintenance or snapshot.properties.get("maintenance-mode", "").lower() in ("true", "yes", "on", "1"):
+    if node.is_maintenance or snapshot.is_property_true("maintenance-mode"):
         return f"{name} is in maintenance"
     if node.is_standby or node.attributes.get("shutdown", "0") != "0":
         return f"{name} is being emptied"

@@ -267,6 +267,10 @@ class ClusterSnapshot(Record):
         value = self.properties.get("symmetric-cluster", "true").strip().lower()
         return value not in ("false", "off", "no", "n", "0")
 
+    def is_property_true(self, name: str) -> bool:
+        """Tell whether a property that is false by default is set."""
+        return self.properties.get(name, "").strip().lower() in ("true", "on", "yes", "y", "1")
+
     def seconds(self, name: str) -> float:
         """Return a property that is a time, which stands here in seconds or milliseconds; 0 where it is not set."""
         value = self.properties.get(name, "0")

@@ -95,6 +95,7 @@ def judge_protection(
     points = (
         _nodes_point(snapshot),
         _quorum_point(snapshot),
+        *_management_point(snapshot),
         _fencing_point(snapshot, now),
         _room_point(snapshot, losses),
         *_apart_point(snapshot),
@@ -124,8 +125,14 @@ def _resources_point(down: tuple[StoppedResource, ...]) -> Iterable[ProtectionPo
         yield ProtectionPoint(name="resources", level=level, said="; ".join(map(str, down)), remedy=remedy)
 
 
+CLUSTER_SWITCHES = {
+    "maintenance-mode": "no guest is watched or recovered",
+    "stop-all-resources": "no guest is started",
+}
+
 NODE_REMEDIES = {
-    "unclean": "stonith_admin --history {node} shows why it is not fenced",
+    "unclean": "if its fencing fails (stonith_admin --history {node} --verbose), make sure that {node} has no power, "
+    "and only then run pcs stonith confirm {node}",
     "offline": "bring {node} back (if it can be reached, kvmha log --node {node} shows its log)",
     "pending": "wait until {node} has joined",
     "in maintenance": "end the maintenance of {node} when the work is done",
@@ -150,6 +157,23 @@ def _nodes_point(snapshot: ClusterSnapshot) -> ProtectionPoint:
         return ProtectionPoint(name="nodes", level=WELL, said=f"{len(snapshot.nodes)} nodes are online")
     level = BAD if any(node.is_unclean for node in snapshot.nodes) else REDUCED
     return ProtectionPoint(name="nodes", level=level, said=", ".join(problems), remedy="; ".join(remedies))
+
+
+def _management_point(snapshot: ClusterSnapshot) -> Iterable[ProtectionPoint]:
+    """Say which running guests the cluster neither watches nor recovers, if any."""
+    point = ProtectionPoint(name="management", level=BAD, said="")
+    for name, effect in CLUSTER_SWITCHES.items():
+        if snapshot.is_property_true(name):
+            yield point.replace(
+                said=f"{name} is set: {effect}", remedy=f"when the work is done: pcs property set {name}="
+            )
+            return
+    names = [guest.name for guest in snapshot.guests if guest.nodes and not guest.is_managed]
+    if names:
+        remedy = "when the work is done, end the maintenance of the guest or its node, or remove is-managed=false"
+        yield point.replace(
+            said=_first_three([f"{name}: not managed, so not recovered" for name in names]), remedy=remedy
+        )
 
 
 def _quorum_point(snapshot: ClusterSnapshot) -> ProtectionPoint:
@@ -212,7 +236,9 @@ def _fencing_point(snapshot: ClusterSnapshot, now: float | None) -> ProtectionPo
 def _judge_power_cycles(snapshot: ClusterSnapshot, now: float | None) -> ProtectionPoint:
     """Say how long ago each node was really fenced."""
     point = ProtectionPoint(name="fencing", level=WELL, said="proven on every node")
-    remedy = "kvmha fence prove --node {} --power-cycle"
+    # While a node is missing, one more without power may be the end of the cluster.
+    is_whole = snapshot.is_quorate is not False and all(node.is_usable for node in snapshot.members)
+    remedy = "kvmha fence prove --node {} --power-cycle" if is_whole else ""
     unproven = [node.name for node in snapshot.members if node.fenced_at is None]
     if unproven:
         message = f"the devices answer, and never switched off {', '.join(unproven)} in a test"
@@ -424,6 +450,11 @@ def _judge_guest(
         return status.replace(said=reason)
     if len(guest.nodes) != 1:
         return status
+    obstacle = stopped_resources.find_recovery_obstacle(snapshot, guest)
+    if obstacle:
+        return status.replace(
+            is_within=False if guest.limit_s is not None else None, said=f"it would not come back: {obstacle}"
+        )
     outlook = looks.get(guest.nodes[0])
     fencing = (
         next((planned for planned in outlook.fencings if planned.node == guest.nodes[0]), None)

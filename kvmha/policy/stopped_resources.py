@@ -106,6 +106,20 @@ def _why_not_running(snapshot: ClusterSnapshot, resource: Resource) -> str | Non
     return f"it does not run on {', '.join(idle)}: {why_not_started(snapshot, resource)}"
 
 
+def find_recovery_obstacle(snapshot: ClusterSnapshot, guest: Resource) -> str:
+    """Return a setting that would keep Pacemaker from starting a running guest elsewhere; nothing if there is none."""
+    if not guest.is_managed or snapshot.is_property_true("maintenance-mode"):
+        return "the cluster does not manage it"
+    if snapshot.is_property_true("stop-all-resources"):
+        return "stop-all-resources is set"
+    if not guest.is_wanted:
+        return "it is disabled"
+    others = [node for node in snapshot.members if node.name not in guest.nodes and node.is_online]
+    if others and not any(node.is_usable and _may_run(snapshot, guest.name, node.name) for node in others):
+        return "the other nodes are in standby or maintenance, or ban it"
+    return ""
+
+
 def _has_usable(snapshot: ClusterSnapshot) -> bool:
     return any(node.is_usable for node in snapshot.members)
 
@@ -132,6 +146,11 @@ def why_not_started(snapshot: ClusterSnapshot, resource: Resource) -> str:
     """Return why Pacemaker does not start something that should run."""
     if snapshot.is_quorate is False:
         return "the cluster has no quorum, and starts nothing"
+    if snapshot.is_property_true("stop-all-resources"):
+        return "stop-all-resources is set"
+    unclean = [node.name for node in snapshot.nodes if node.is_unclean]
+    if unclean and snapshot.is_fencing_on and not any(start_obstacles(snapshot, resource.name)):
+        return f"it waits until {', '.join(unclean)} is fenced"
     by_name = {other.name: other for other in snapshot.resources}
     for name in resource.requires:
         if name in by_name and not by_name[name].nodes:

@@ -57,6 +57,13 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: after the loss of a node, guests would stay down (run kvmha status)"
 
+      - alert: KvmhaGuestsUnmanaged
+        expr: max by (job) (last_over_time(kvmha_point_level{point="management"}[5m]) == 2)
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: guests are not watched and not recovered, as in maintenance (run kvmha status)"
+
       - alert: KvmhaGuestDown
         expr: >-
           max by (job, guest) (last_over_time(kvmha_guest_running[2m])) == 0

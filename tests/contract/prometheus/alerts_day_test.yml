@@ -33,7 +33,14 @@ tests:
       - {series: 'kvmha_backup_damaged{job="c",instance="a",repository="offsite"}', values: '0x300'}
       - {series: 'kvmha_backup_verify_overdue{job="c",instance="a",repository="offsite"}', values: '1x300'}
       - {series: 'kvmha_backup_copy_overdue{job="c",instance="a",repository="offsite"}', values: '1x300'}
+      - {series: 'kvmha_point_level{job="c",instance="a",point="management"}', values: '2x300'}
     alert_rule_test:
+      - {eval_time: 15m, alertname: KvmhaGuestsUnmanaged, exp_alerts: []}
+      - eval_time: 2h
+        alertname: KvmhaGuestsUnmanaged
+        exp_alerts:
+          - exp_labels: {severity: warning, job: c}
+            exp_annotations: {summary: "c: guests are not watched and not recovered, as in maintenance (run kvmha status)"}
       - eval_time: 15m
         alertname: KvmhaBackupDamaged
         exp_alerts:

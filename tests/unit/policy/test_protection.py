@@ -10,10 +10,12 @@ from kvmha.policy.backup_records import BackupRecord
 from kvmha.policy.cluster_snapshot import (
     FENCING,
     GUEST,
+    INFINITY,
     REPLICA,
     ClusterSnapshot,
     ColocationScore,
     FailedOperation,
+    LocationScore,
     Node,
     NodeFenceDevice,
     ReplicaScore,
@@ -279,3 +281,37 @@ def test_the_failure_of_a_running_guest_is_cleared_last_on_its_own_node(nodes, c
     snapshot = WHOLE.replace(resources=(*FENCES, WEB1.replace(nodes=nodes)), failures=(failure,))
     (point,) = (each for each in protection.judge_protection(snapshot, now=NOW).points if each.name == "actions")
     assert f"; then {command}" in point.remedy
+
+
+BANS = tuple(LocationScore(id=f"ban-{node}", resource="web1", node=node, score=-INFINITY) for node in ("n2", "n3"))
+
+
+@pytest.mark.parametrize(
+    ("change", "point"),
+    [
+        pytest.param({"properties": {"maintenance-mode": "On"}}, "management", id="maintenance"),
+        pytest.param({"properties": {"stop-all-resources": "true"}}, "management", id="stop-all"),
+        pytest.param({"resources": (*FENCES, WEB1.replace(is_managed=False))}, "management", id="unmanaged"),
+        pytest.param({"preferences": BANS}, "room", id="banned"),
+        pytest.param(
+            {"nodes": (NODES[0], *(node.replace(is_standby=True) for node in NODES[1:]))}, "room", id="standby"
+        ),
+    ],
+)
+def test_a_guest_that_pacemaker_would_not_recover_has_no_time(change, point):
+    status = protection.judge_protection(WHOLE.replace(**change), now=NOW)
+    assert point in [each.name for each in status.points if each.level == BAD]
+    (guest,) = status.guests
+    assert (guest.usual_s, guest.is_within, guest.said.partition(":")[0]) == (None, False, "it would not come back")
+
+
+def test_a_cold_start_with_a_dead_node_says_what_is_waited_for_and_advises_no_power_cycle():
+    alive = tuple(node.replace(fenced_at=None) for node in NODES[:2])
+    nodes = (*alive, NODES[2].replace(is_online=False, is_unclean=True))
+    status = protection.judge_protection(
+        WHOLE.replace(nodes=nodes, resources=(*FENCES, WEB1.replace(nodes=()))), now=NOW
+    )
+    points = {point.name: point for point in status.points}
+    assert "make sure that n3 has no power, and only then run pcs stonith confirm n3" in points["nodes"].remedy
+    assert points["resources"].said == "web1: it waits until n3 is fenced"
+    assert not [point for point in status.points if "--power-cycle" in point.remedy]
