@@ -63,7 +63,11 @@ def find_disks(host: Host, backup: Backup, targets: Sequence[str]) -> tuple[Gues
 
 def find_objections(host: Host, restic: Restic, backup: Backup, targets: Sequence[str]) -> list[str]:
     """Return how the guest, or these disks of it, are not those of a backup. Raises UserError, CommandError."""
-    definition = read_definition(host, cib.parse_tree(cib.query(host)), backup.guest)
+    try:
+        definition = read_definition(host, cib.parse_tree(cib.query(host)), backup.guest)
+    except UserError as error:
+        remedy = "--as FOLDER writes its disks and its definition to files, for kvmha guest add"
+        raise UserError(f"{error}; {remedy}") from None
     return restore_checks.find_objections(host, restic, backup, targets, definition)
 
 
@@ -87,12 +91,7 @@ def find_guest_disks(
     ``without_layers`` is for what was read from the storage itself, below encryption and slices.
     """
     root = cib.parse_tree(cib.query(host))
-    try:
-        params = find_params(root, guest)
-    except UserError as error:
-        remedy = "--as FOLDER writes its disks and its definition to files, for kvmha guest add"
-        raise UserError(f"{error}; {remedy}") from None
-    definition = read_definition(host, root, guest)
+    params, definition = find_params(root, guest), read_definition(host, root, guest)
     snapshot = stopped_disks.gather_snapshot(host, guest)
     reason = stop_error(snapshot, guest)
     if reason:

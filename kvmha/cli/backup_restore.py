@@ -52,8 +52,8 @@ def _write_folder(args: argparse.Namespace, host: Host, restic: Restic, backup: 
 def _overwrite(args: argparse.Namespace, host: Host, restic: Restic, backup: Backup, targets: list[str]) -> None:
     """Overwrite the guest's own disks, once a person has confirmed it."""
     guest = args.guest
-    disks = _find_disks(args, host, backup, targets)
     objections = [f"{guest}: {text}" for text in restore_in_place.find_objections(host, restic, backup, targets)]
+    disks = _find_disks(args, host, backup, targets)
     if objections and not args.override:
         remedy = "--as FOLDER writes the disks to files; --override continues"
         raise UserError("\n".join((*objections, f"nothing was changed ({remedy})")))

@@ -1,4 +1,7 @@
-"""What people do wrong with their guests, against a real libvirt and QEMU: each is refused or named in time."""
+"""What people do wrong with their guests, against a real libvirt and QEMU: each is refused or named in time.
+
+No guest has the name of a lab's: the agent finds guests among all processes of the machine, and would stop that one.
+"""
 
 from __future__ import annotations
 
@@ -31,16 +34,16 @@ def kvmha(node, *argv, code=0):
 
 
 def write(node, xml):
-    (node.folder / "web1.xml").write_text(xml)
-    return f"{FOLDER}/web1.xml"
+    (node.folder / "shop7.xml").write_text(xml)
+    return f"{FOLDER}/shop7.xml"
 
 
 @pytest.fixture
 def xml(node):
-    """The definition of web1, with a new disk. The guest is removed afterwards."""
-    node.sh("qemu-img convert -O qcow2 boot.raw web1.qcow2")
-    yield definition("web1", f"{FOLDER}/web1.qcow2")
-    node.kvmha(("guest", "remove", "web1"))
+    """The definition of shop7, with a new disk. The guest is removed afterwards."""
+    node.sh("qemu-img convert -O qcow2 boot.raw shop7.qcow2")
+    yield definition("shop7", f"{FOLDER}/shop7.qcow2")
+    node.kvmha(("guest", "remove", "shop7"))
 
 
 @pytest.fixture
@@ -64,10 +67,10 @@ def missing(node):
     ],
 )
 def test_what_libvirt_refuses_is_not_stored(node, added, old, new, error):
-    said = kvmha(node, "guest", "edit", "web1", write(node, added.replace(old, new)), "--override", code=2)
-    assert "web1: libvirt refuses its definition" in said
+    said = kvmha(node, "guest", "edit", "shop7", write(node, added.replace(old, new)), "--override", code=2)
+    assert "shop7: libvirt refuses its definition" in said
     assert error in said
-    assert json.loads(kvmha(node, "guest", "show", "web1", "--json"))["revision"] == 1
+    assert json.loads(kvmha(node, "guest", "show", "shop7", "--json"))["revision"] == 1
 
 
 def test_the_memory_is_what_libvirt_gives_to_qemu(node, xml):
@@ -75,7 +78,7 @@ def test_the_memory_is_what_libvirt_gives_to_qemu(node, xml):
     said = kvmha(
         node, "guest", "add", write(node, xml.replace("</domain>", f"{more}</q:commandline></domain>")), code=2
     )
-    assert "web1: libvirt gives it 1024 MiB, and the cluster would count 32" in said
+    assert "shop7: libvirt gives it 1024 MiB, and the cluster would count 32" in said
 
 
 def test_libvirt_survives_the_question_about_a_virtual_function(node, xml):
@@ -101,15 +104,15 @@ def test_libvirt_survives_the_question_about_a_virtual_function(node, xml):
 )  # fmt: skip
 def test_what_a_start_needs_is_named_when_it_is_stored_and_from_then_on(node, added, device, lack):
     path = write(node, added.replace("<devices>", f"<devices>{device}"))
-    assert f"web1: n1 has no {lack}" in kvmha(node, "guest", "edit", "web1", path, code=2)
-    kvmha(node, "guest", "edit", "web1", path, "--override")
+    assert f"shop7: n1 has no {lack}" in kvmha(node, "guest", "edit", "shop7", path, code=2)
+    kvmha(node, "guest", "edit", "shop7", path, "--override")
     assert missing(node) == (lack,)
 
 
 def test_a_volume_that_was_deleted_and_a_secret_without_its_value_are_missed(node, added):
     node.sh(f"mkdir isos; truncate -s 1M isos/a.iso; virsh -q pool-create-as isos dir --target {FOLDER}/isos")
     drive = "<disk type='volume' device='cdrom'><source pool='isos' volume='a.iso'/><target dev='hdc'/></disk>"
-    kvmha(node, "guest", "edit", "web1", write(node, added.replace("<devices>", f"<devices>{drive}")))
+    kvmha(node, "guest", "edit", "shop7", write(node, added.replace("<devices>", f"<devices>{drive}")))
     assert missing(node) == ()
     node.sh("rm isos/a.iso")
     assert missing(node) == (f"{FOLDER}/isos/a.iso",)
@@ -117,35 +120,35 @@ def test_a_volume_that_was_deleted_and_a_secret_without_its_value_are_missed(nod
     uuid = node.sh("echo \"<secret private='yes'/>\" | virsh secret-define /dev/stdin").split()[1]
     key = f"<encryption format='luks'><secret type='passphrase' uuid='{uuid}'/></encryption><target"
     path = write(node, added.replace("<target", key))
-    assert "does not have a value" in kvmha(node, "guest", "edit", "web1", path, code=2)
-    kvmha(node, "guest", "edit", "web1", path, "--override")
+    assert "does not have a value" in kvmha(node, "guest", "edit", "shop7", path, code=2)
+    kvmha(node, "guest", "edit", "shop7", path, "--override")
     assert "does not have a value" in missing(node)[0]
 
 
 def test_snapshots_are_not_forgotten_without_a_word(node, xml):
-    node.sh(f"virsh -q define {write(node, xml)}; virsh -q snapshot-create-as web1 before-upgrade")
-    assert "libvirt on n1 will forget its snapshots before-upgrade" in kvmha(node, "guest", "add", "web1", code=2)
-    assert "before-upgrade" in node.sh("virsh snapshot-list web1")
-    assert "keeps its own" not in kvmha(node, "guest", "add", "web1", "options.force_stop=true", "--override")
-    assert "before-upgrade" in node.sh("qemu-img snapshot -U -l web1.qcow2")
+    node.sh(f"virsh -q define {write(node, xml)}; virsh -q snapshot-create-as shop7 before-upgrade")
+    assert "libvirt on n1 will forget its snapshots before-upgrade" in kvmha(node, "guest", "add", "shop7", code=2)
+    assert "before-upgrade" in node.sh("virsh snapshot-list shop7")
+    assert "keeps its own" not in kvmha(node, "guest", "add", "shop7", "options.force_stop=true", "--override")
+    assert "before-upgrade" in node.sh("qemu-img snapshot -U -l shop7.qcow2")
 
 
 def test_a_disk_that_was_attached_is_reported_and_taken_without_dropping_what_waits(node, added):
-    kvmha(node, "guest", "set", "web1", "memory=64")
-    node.sh(f"truncate -s 1M hot.img; virsh -q attach-disk web1 {FOLDER}/hot.img vdc")
+    kvmha(node, "guest", "set", "shop7", "memory=64")
+    node.sh(f"truncate -s 1M hot.img; virsh -q attach-disk shop7 {FOLDER}/hot.img vdc")
     assert "the definition has no vdc: a restart would detach it" in node.pacemaker.call_agent(
-        "web1", "monitor", code=190
+        "shop7", "monitor", code=190
     )
-    assert kvmha(node, "guest", "take", "web1", code=2).splitlines()[:3] == [
+    assert kvmha(node, "guest", "take", "shop7", code=2).splitlines()[:3] == [
         "    memory: 64 MiB -> 32 MiB",
         f"    disk vdc: added ({FOLDER}/hot.img)",
-        "kvmha: web1: memory: a change waits for its next start, and would be dropped (make your change with kvmha "
+        "kvmha: shop7: memory: a change waits for its next start, and would be dropped (make your change with kvmha "
         "guest edit instead)",
     ]
-    kvmha(node, "guest", "undo", "web1")
-    kvmha(node, "guest", "take", "web1")
-    node.pacemaker.call_agent("web1", "monitor")
-    assert f"disk vdc: added ({FOLDER}/hot.img)\nrevision" in kvmha(node, "guest", "log", "web1")
+    kvmha(node, "guest", "undo", "shop7")
+    kvmha(node, "guest", "take", "shop7")
+    node.pacemaker.call_agent("shop7", "monitor")
+    assert f"disk vdc: added ({FOLDER}/hot.img)\nrevision" in kvmha(node, "guest", "log", "shop7")
 
 
 def test_an_encrypted_guest_starts_again_after_an_external_snapshot(node):
@@ -193,14 +196,14 @@ def test_a_raw_disk_is_as_large_as_its_file_whatever_its_guest_has_written(node)
 
 
 def test_a_header_that_another_guest_has_written_does_not_keep_a_guest_from_its_start(node, added):
-    node.sh("qemu-img create -q -u -f qcow2 -F qcow2 -b web1.qcow2 other.img 8M; truncate -s 1M other.img")
+    node.sh("qemu-img create -q -u -f qcow2 -F qcow2 -b shop7.qcow2 other.img 8M; truncate -s 1M other.img")
     (node.folder / "other.xml").write_text(definition("other", f"{FOLDER}/other.img"))
     try:
         kvmha(node, "guest", "add", f"{FOLDER}/other.xml", "options.force_stop=true")
         node.stop("other")
-        node.stop("web1")
+        node.stop("shop7")
         node.sh("qemu-io -c 'write -q 0 512' other.img; touch -d +1hour other.img")
-        node.start("web1")
+        node.start("shop7")
     finally:
         node.kvmha(("guest", "remove", "other"))
         node.sh("rm other.img")

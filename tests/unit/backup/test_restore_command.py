@@ -142,6 +142,8 @@ def guest_disk(workplace, monkeypatch):
     monkeypatch.setattr(restore_in_place.cib, "apply_edit", lambda _host, edit: edit(cluster.tree))
     monkeypatch.setattr(restore_in_place.libvirt, "import_binding", lambda: None)
     monkeypatch.setattr(restore_in_place, "_is_active", is_active)
+    # A lab on this machine has a web1 too.
+    monkeypatch.setattr(restore_in_place.qemu_process, "find_processes", lambda *_args: ())
     return cluster
 
 
