@@ -7,6 +7,7 @@ import random
 import pytest
 
 from kvmha.cluster import description, render, stored_description
+from kvmha.cluster.configuration_items import is_same_value
 from kvmha.record import plain
 from kvmha.tools import cib
 from kvmha.tools.cib import editor, guest_definitions, own_properties
@@ -98,7 +99,8 @@ def test_a_change_changes_what_was_asked_and_nothing_else(guest_cluster, seed):
     wanted = cib.parse(render.render_cib(stored_description.read(cluster.configuration)))
     for name in NAMES:
         live, described_one = cluster.configuration.resource(name), wanted.resource(name)
-        assert (live.params, live.meta) == (described_one.params, described_one.meta)
+        assert (live.params.keys(), live.meta) == (described_one.params.keys(), described_one.meta)
+        assert all(is_same_value(f"params.{key}", live.params[key], text) for key, text in described_one.params.items())
         live_ones, wanted_ones = ({str(op.replace(id="")) for op in each.operations} for each in (live, described_one))
         assert live_ones == wanted_ones
 
