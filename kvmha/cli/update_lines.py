@@ -23,6 +23,7 @@ def plan_lines(plans: Sequence[NodeUpdatePlan], closed: Sequence[Gate]) -> Itera
     for plan in plans:
         yield f"{plan.node}: {_format_work(plan)}"
         yield from _package_lines(plan.node, plan.updates, same_as)
+        yield from _left_out_lines([f"{update.name} {update.version}" for update in plan.left_out])
         for move in plan.moves:
             yield f"    {move.guest} to {move.target}, live, {move.seconds:.0f} s"
         for problem in plan.problems:
@@ -42,9 +43,21 @@ def _package_lines(node: str, updates: Sequence[PackageUpdate], same_as: dict[st
         yield f"    packages: {packages if first == node else f'the same as on {first}'}"
 
 
+def _left_out_lines(packages: Sequence[str]) -> Iterator[str]:
+    if packages:
+        yield f"    left out ({update_run.WHY_LEFT_OUT}): {', '.join(packages)}"
+
+
+def difference_lines(differences: Sequence[str]) -> Iterator[str]:
+    """Yield the packages of which the nodes have different versions."""
+    if differences:
+        yield "the nodes have different packages:"
+        yield from (f"    {sentence}" for sentence in differences)
+
+
 def _format_work(plan: NodeUpdatePlan) -> str:
     if not plan.has_work:
-        return "not known" if plan.problems else "up to date"
+        return "not known" if plan.problems else update_run.describe_idle_node(plan.left_out)
     work = format_count(len(plan.updates), "package")
     reboot = "a reboot" if plan.needs_reboot else "no reboot"
     return f"{work}, {reboot}, about {format_duration(plan.seconds)}"
@@ -64,7 +77,9 @@ def status_lines(run: UpdateRun, now: float, safe_state: str = "") -> Iterator[s
     for node in run.nodes:
         yield f"{node.node}: {update_run.describe_node(node, now)}"
         yield from _package_lines(node.node, node.updates, same_as)
+        yield from _left_out_lines(node.left_out)
         for name, seconds in sorted(node.pauses.items()):
             yield f"    a client of {name} waited {seconds:.2f} s at most"
+    yield from difference_lines(run.differences)
     if safe_state:
         yield f"{safe_state} (kvmha update run --continue goes on)"

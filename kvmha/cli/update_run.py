@@ -10,7 +10,7 @@ from kvmha import alert
 from kvmha.alert import Alert
 from kvmha.cli import output
 from kvmha.cli.migration_progress import TerminalReporter
-from kvmha.cli.update_lines import plan_lines, status_lines
+from kvmha.cli.update_lines import difference_lines, plan_lines, status_lines
 from kvmha.drill import drill_store, orphaned
 from kvmha.drill.node_access import NodeAccess
 from kvmha.errors import UserError, no_such
@@ -60,7 +60,6 @@ def _run_update(args: argparse.Namespace, host: Host) -> int:
             print(line, flush=True)
         run = _continue_run(args, access) if args.continues else _prepare_run(args, access)
         if run is None:
-            print("every node is up to date")
             return 0
         runner = UpdateRunner(
             access, run, TerminalReporter(host, is_quiet=False),
@@ -94,12 +93,17 @@ def _prepare_run(args: argparse.Namespace, access: NodeAccess) -> UpdateRun | No
     problems = [f"{plan.node}: {problem}" for plan in plans for problem in plan.problems]
     if problems:
         raise UserError(f"nothing was changed: {'; '.join(problems)}")
-    return None if all(plan.is_up_to_date for plan in plans) else UpdateRun(
+    if all(plan.is_up_to_date for plan in plans):
+        output.print_wrapped(difference_lines(update_run.shorten_differences(update_plan.compare_packages(access))))
+        print("nothing can be installed" if any(plan.left_out for plan in plans) else "every node is up to date")
+        return None
+    return UpdateRun(
         began_at=access.host.wall_clock(), runner=access.here, state=update_run.RUNNING, despite=tuple(args.despite),
         nodes=tuple(
             NodeUpdate(
                 node=plan.node, phase=update_run.DONE if plan.is_up_to_date else update_run.WAITING,
                 updates=plan.updates, needs_reboot=plan.needs_reboot, expected_s=round(plan.seconds),
+                left_out=tuple(update.name for update in plan.left_out),
             )
             for plan in plans
         ),
@@ -154,12 +158,12 @@ def _send_alert(host: Host, sentence: str) -> None:
 
 
 def _accepts_one_way(args: argparse.Namespace, problem: str) -> bool:
-    """Tell whether to go on although guests cannot return to nodes that are not updated yet."""
+    """Tell whether to go on although guests cannot return to old nodes, or those cannot join again."""
     print(f"no way back from here: {problem}", flush=True)
     if args.one_way or not sys.stdin.isatty():
         return bool(args.one_way)
     try:
-        answer = input("Guests on updated nodes cannot return to the others. Go on? [y/N] ")
+        answer = input("Go on all the same? [y/N] ")
     except EOFError:
         return False
     return answer.strip().lower() in ("y", "yes")

@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+from kvmha.policy.program_version import parse_version
 from kvmha.record import Record
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
+    from collections.abc import Callable, Iterable, Mapping
+
+RPM_INSTALLED = ("rpm", "--query", "--all", "--queryformat=installed %{NAME} %{EVR}\\n")
+"""``list_installed`` of the managers whose packages are RPMs."""
 
 
 class PackageUpdate(Record):
@@ -25,6 +29,37 @@ def merge_updates(earlier: Iterable[PackageUpdate], later: Iterable[PackageUpdat
         first = merged.get(update.name, update)
         merged[update.name] = update.replace(installed=first.installed)
     return tuple(merged.values())
+
+
+def find_differences(installed: Mapping[str, Mapping[str, str]]) -> tuple[str, ...]:
+    """Return a sentence on each package of which nodes have different versions; ``installed`` is by node and name."""
+    by_package: dict[str, dict[str, str]] = {}
+    for node, packages in sorted(installed.items()):
+        for name, version in packages.items():
+            by_package.setdefault(name, {})[node] = version
+    return tuple(
+        f"{name} is {', '.join(f'{version} on {node}' for node, version in versions.items())}"
+        for name, versions in sorted(by_package.items())
+        if len(set(versions.values())) > 1
+    )
+
+
+def find_rejoin_problem(feature_sets: Mapping[str, str]) -> str:
+    """Return which nodes cannot join a cluster that an updated node coordinates; nothing if all can.
+
+    The coordinator rejects a Pacemaker whose feature set is older in its first two numbers (Pacemaker Administration,
+    "Rolling (node by node)").
+    """
+    numbers = {node: parse_version(text)[:2] for node, text in feature_sets.items() if text}
+    newest = max(numbers, key=lambda node: numbers[node], default="")
+    old = sorted(node for node in numbers if numbers[node] < numbers[newest])
+    if not old:
+        return ""
+    return (
+        f"Pacemaker has the feature set {feature_sets[newest]} on {newest}, and {feature_sets[old[0]]} on "
+        f"{', '.join(old)}: once an updated node coordinates, an old one that is stopped or fenced cannot join again "
+        "until it is updated"
+    )
 
 
 class PackageManager(Record):
@@ -49,6 +84,12 @@ class PackageManager(Record):
     """How the names of kernels begin."""
     needs_reboot: tuple[str, ...]
     """How the names of other packages begin that take effect only after a reboot."""
+    list_all: tuple[str, ...] = ()
+    """Like ``list_updates``, with what is held, locked, excluded or kept back as well."""
+    list_installed: tuple[str, ...] = ()
+    """Print a line for each package: its state, such as "installed", its name and its version."""
+    locked: str = ""
+    """What ``refresh`` says if it does not wait for another program's lock."""
 
     def has_kernel(self, updates: Iterable[PackageUpdate]) -> bool:
         """Tell whether a kernel is among the packages."""

@@ -35,6 +35,8 @@ class NodeUpdatePlan(Record):
     drain_s: float = 0.0
     problems: tuple[str, ...] = ()
     """What keeps it from being updated."""
+    left_out: tuple[PackageUpdate, ...] = ()
+    """Newer packages that are not installed: held, excluded, out in phases, or possible only if another is removed."""
 
     @property
     def has_work(self) -> bool:

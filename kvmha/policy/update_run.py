@@ -14,7 +14,7 @@ from kvmha.record import Record, plain
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Mapping, Sequence, Sized
     from typing import Any
 
 WAITING, DRAINING, INSTALLING, REBOOTING, RETURNING, DONE = (
@@ -25,6 +25,10 @@ WAITING, DRAINING, INSTALLING, REBOOTING, RETURNING, DONE = (
 RUNNING, STOPPED, FINISHED = "running", "stopped", "finished"
 
 FORMAT = 1
+
+MOST_DIFFERENCES = 20
+
+WHY_LEFT_OUT = "held, excluded, phased, or in conflict with another package"
 
 
 class UnreadableUpdate(ValueError):
@@ -62,6 +66,8 @@ class NodeUpdate(Record):
     ended_at: float = 0.0
     pauses: Mapping[str, float] = {}
     """The longest time in seconds that a client of each service waited meanwhile."""
+    left_out: tuple[str, ...] = ()
+    """The names of packages whose newer versions are not installed."""
 
     @property
     def is_in_progress(self) -> bool:
@@ -81,6 +87,8 @@ class UpdateRun(Record):
     """The gates that were not to count."""
     said: str = ""
     """Why it has stopped."""
+    differences: tuple[str, ...] = ()
+    """Of one that is finished, the packages of which the nodes have different versions, as sentences."""
 
     def with_node(self, changed: NodeUpdate) -> UpdateRun:
         """Return the run with a node's new state."""
@@ -136,6 +144,12 @@ def _parse_record(record_class: Any, values: dict[str, Any]) -> Any:
     return record_class(**{name: tuple(value) if isinstance(value, list) else value for name, value in known.items()})
 
 
+def shorten_differences(differences: Sequence[str]) -> tuple[str, ...]:
+    """Return the first differences between the nodes' packages, and how many more there are."""
+    more = len(differences) - MOST_DIFFERENCES
+    return (*differences[:MOST_DIFFERENCES], *([f"and {more} more"] if more > 0 else []))
+
+
 def find_network_loss(before: NodeNetwork, now: NodeNetwork) -> str:
     """Return what of a node's network is missing since the update; empty if nothing is."""
     for name in before.connected:
@@ -159,6 +173,11 @@ def describe_safe_state(node: NodeUpdate, *, is_in_use: bool) -> str:
     return f"{node.node} is updated, and its guests run" if node.phase == RETURNING else f"{node.node} stays in use"
 
 
+def describe_idle_node(left_out: Sized) -> str:
+    """Return the state of a node on which nothing is to be done."""
+    return "nothing can be installed" if len(left_out) else "up to date"
+
+
 def describe_node(node: NodeUpdate, now: float) -> str:
     """Return a node's progress in words."""
     if node.phase == WAITING:
@@ -166,7 +185,7 @@ def describe_node(node: NodeUpdate, now: float) -> str:
     if node.phase != DONE:
         return f"{node.phase}, begun {format_duration(now - node.began_at)} ago"
     if not node.began_at:
-        return "up to date"
+        return describe_idle_node(node.left_out)
     reboot = "rebooted" if node.needs_reboot else "no reboot"
     duration = format_duration(node.ended_at - node.began_at)
     return f"done in {duration}, {format_count(len(node.updates), 'package')}, {reboot}"

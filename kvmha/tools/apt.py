@@ -9,7 +9,10 @@ from kvmha.policy.package_updates import PackageManager, PackageUpdate
 LOCK_TIMEOUT_S = 300
 """Seconds to wait for another apt, such as unattended-upgrades."""
 
-APT = f"apt-get --quiet --yes -o DPkg::Lock::Timeout={LOCK_TIMEOUT_S}"
+APT = f"apt-get --quiet --yes -o DPkg::Lock::Timeout={LOCK_TIMEOUT_S} -o APT::Get::Never-Include-Phased-Updates=true"
+"""An update in phases reaches each machine on another day; all nodes take it when it is out for everybody."""
+
+LIST_ALL = "apt-get --quiet --simulate -o APT::Get::Always-Include-Phased-Updates=true --ignore-hold -f dist-upgrade"
 
 UPGRADE = "--fix-broken --no-remove upgrade --with-new-pkgs"
 """New packages are installed, such as the kernel's next version; none is removed. After a power cut in the middle, apt
@@ -32,11 +35,16 @@ dpkg --force-confdef --force-confold --configure --pending
 # Inst bash [5.2.15-2+b8] (5.2.15-2+b13 Debian:12.15/oldstable [amd64])
 _INSTALLED = re.compile(r"^Inst (\S+) (?:\[(\S+)\] )?\((\S+)", re.MULTILINE)
 
+_SUMMARY = re.compile(r"^(\d+) upgraded, \d+ newly installed", re.MULTILINE)
+
 _BROKEN = "Errors were encountered while processing:"
 
 
 def parse_updates(text: str) -> tuple[PackageUpdate, ...]:
-    """Return the packages that a simulated upgrade would install."""
+    """Return the packages that a simulated upgrade would install. Raises ValueError for another text."""
+    summary = _SUMMARY.search(text)
+    if summary is None or int(summary[1]) > len(_INSTALLED.findall(text)):
+        raise ValueError("no summary, or fewer packages than it counts")
     return tuple(
         PackageUpdate(name=name, version=version, installed=installed)
         for name, installed, version in _INSTALLED.findall(text)
@@ -59,7 +67,10 @@ MANAGER = PackageManager(
     # Without this an archive that is away is only a warning, and old lists are used.
     refresh=(*APT.split(), "-o", "APT::Update::Error-Mode=any", "update"),
     list_updates=(*APT.split(), "--simulate", *UPGRADE.split()),
+    list_all=tuple(LIST_ALL.split()),
     list_codes=(0,),
+    list_installed=("dpkg-query", "--show", "--showformat=${db:Status-Status} ${binary:Package} ${Version}\\n"),
+    locked="Could not get lock",
     parse_updates=parse_updates,
     install=INSTALL,
     find_error=find_error,

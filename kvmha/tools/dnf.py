@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from kvmha.policy.package_updates import PackageManager, PackageUpdate
+from kvmha.policy.package_updates import RPM_INSTALLED, PackageManager, PackageUpdate
 
 # A repository that is away would otherwise be skipped, where the configuration says so.
 DNF = "dnf --quiet --assumeyes --setopt=*.skip_if_unavailable=False"
@@ -31,6 +31,8 @@ MANAGER = PackageManager(
     found_by="/usr/bin/dnf",
     refresh=(*DNF.split(), "--refresh", "makecache"),
     list_updates=(*DNF.split(), "check-update"),
+    list_all=(*DNF.split(), "--disableexcludes=all", "--disableplugin=versionlock*", "check-update"),
+    list_installed=RPM_INSTALLED,
     # 100: there are updates.
     list_codes=(0, 100),
     parse_updates=parse_updates,

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.policy.package_updates import PackageManager, PackageUpdate
+from kvmha.policy.package_updates import RPM_INSTALLED, PackageManager, PackageUpdate
 
 LOCK_TIMEOUT_S = 300
 """Seconds to wait for another program, such as PackageKit: without this, zypper fails at once."""
@@ -49,6 +49,8 @@ MANAGER = PackageManager(
     found_by="/usr/bin/zypper",
     refresh=(*ZYPPER.split(), "refresh"),
     list_updates=(*ZYPPER.split(), "--xmlout", "list-updates"),
+    list_all=(*ZYPPER.split(), "--xmlout", "list-updates", "--all"),
+    list_installed=RPM_INSTALLED,
     list_codes=(0,),
     parse_updates=parse_updates,
     install=INSTALL,

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import contextlib
+import re
 
 from kvmha.errors import UserError
 from kvmha.host import CommandError, CommandFailed, CommandTimeout, Completed
+from kvmha.policy.program_version import parse_version
 from kvmha.tools import apt, dnf, systemctl, zypper
 from kvmha.update import node_boot
 
@@ -26,6 +28,8 @@ QUERY_TIMEOUT_S = 60.0
 REFRESH_TIMEOUT_S = 600.0
 """Another program may hold the package manager's lock for minutes."""
 
+FEATURE_SET = re.compile(r"Supporting v([0-9.]+):")
+
 INSTALL_UNIT = "kvmha-update-install"
 """The service in which packages are installed: it goes on if the connection or this process ends."""
 
@@ -43,7 +47,7 @@ SILENCE_LIMIT_S = 300.0
 # installation on this machine.
 REBOOT_CHECK = """\
 test -e /run/reboot-required || test -e /run/reboot-needed ||
-test -n "$(find /boot -maxdepth 1 -name 'vmlinuz*' -newerct "$(uptime -s)" -print -quit)"
+test -n "$(find /boot -maxdepth 1 -name 'vmlinuz*' -newerct "@$(sed -n 's/^btime //p' /proc/stat)" -print -quit)"
 """
 
 # The free space, and what the files of the running kernel take, in MiB.
@@ -67,12 +71,54 @@ def find_manager(access: NodeAccess, node: str) -> PackageManager:
 
 def fetch_lists(access: NodeAccess, node: str, manager: PackageManager) -> None:
     """Have a node fetch the lists of packages. Raises UserError if a repository is away, CommandError."""
-    _run_manager(access, node, manager, manager.refresh, (0,))
+    deadline = access.host.now() + apt.LOCK_TIMEOUT_S
+    while True:
+        try:
+            _run_manager(access, node, manager, manager.refresh, (0,))
+            return
+        except UserError as error:
+            if not manager.locked or manager.locked not in str(error) or access.host.now() > deadline:
+                raise
+        access.host.sleep(INSTALL_INTERVAL_S)
 
 
 def query_updates(access: NodeAccess, node: str, manager: PackageManager) -> tuple[PackageUpdate, ...]:
     """Return the packages that can be updated on a node, by the lists that it has. Raises UserError, CommandError."""
-    done = _run_manager(access, node, manager, manager.list_updates, manager.list_codes)
+    return _query_list(access, node, manager, manager.list_updates)
+
+
+def query_left_out(
+    access: NodeAccess, node: str, manager: PackageManager, updates: Sequence[PackageUpdate]
+) -> tuple[PackageUpdate, ...]:
+    """Return the newer packages that are not among a node's updates. Raises UserError, CommandError."""
+    planned = {(update.name, update.version) for update in updates}
+    newer = _query_list(access, node, manager, manager.list_all)
+    return tuple(update for update in newer if (update.name, update.version) not in planned)
+
+
+def query_installed(access: NodeAccess, node: str, manager: PackageManager) -> dict[str, str]:
+    """Return the versions of a node's packages by name; of several, the newest. Raises UserError, CommandError."""
+    lines = (
+        line.split() for line in _run_manager(access, node, manager, manager.list_installed, (0,)).out.splitlines()
+    )
+    # rpm lists the keys that it trusts as packages.
+    found = [words[1:] for words in lines if len(words) == 3 and words[0] == "installed" and words[1] != "gpg-pubkey"]
+    return dict(sorted(((name, version) for name, version in found), key=lambda pair: parse_version(pair[1])))
+
+
+def query_feature_set(access: NodeAccess, node: str) -> str:
+    """Return the feature set of the Pacemaker that is installed on a node; empty if it does not tell."""
+    try:
+        match = FEATURE_SET.search(access.run(node, "pacemakerd", "--features", timeout=QUERY_TIMEOUT_S).out)
+    except CommandError:
+        return ""
+    return match[1] if match else ""
+
+
+def _query_list(
+    access: NodeAccess, node: str, manager: PackageManager, argv: tuple[str, ...]
+) -> tuple[PackageUpdate, ...]:
+    done = _run_manager(access, node, manager, argv, manager.list_codes)
     with contextlib.suppress(ValueError):
         updates = manager.parse_updates(done.out)
         if updates or not done.rc:

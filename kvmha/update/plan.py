@@ -10,7 +10,7 @@ from kvmha.gather import cluster_source, service_targets
 from kvmha.host import CommandError
 from kvmha.migration.context import MigrationContext
 from kvmha.migration.drain import plan_drain
-from kvmha.policy import drill_gates
+from kvmha.policy import drill_gates, package_updates
 from kvmha.policy.update_plan import DEFAULT_BOOT_S, NodeUpdatePlan, order_nodes
 from kvmha.tools import cib, crm_mon
 from kvmha.update import node_packages
@@ -55,9 +55,28 @@ def plan_packages(access: NodeAccess, node: str) -> NodeUpdatePlan:
     return NodeUpdatePlan(
         node=node,
         updates=updates,
+        left_out=node_packages.query_left_out(access, node, manager, updates),
         needs_reboot=manager.is_reboot_needed(updates) or node_packages.is_reboot_pending(access, node),
         boot_s=node_packages.query_boot_s(access, node) or DEFAULT_BOOT_S,
         problems=(shortage,) if shortage else (),
+    )
+
+
+def compare_packages(access: NodeAccess) -> tuple[str, ...]:
+    """Return a sentence on each package of which the nodes have different versions, and on each that does not tell."""
+    installed, silent = {}, []
+    for node in query_nodes(access.host):
+        try:
+            installed[node] = node_packages.query_installed(access, node, node_packages.find_manager(access, node))
+        except (CommandError, UserError) as error:
+            silent.append(f"not known of {node}: {str(error).removeprefix(f'{node}: ')}")
+    return (*silent, *package_updates.find_differences(installed))
+
+
+def find_rejoin_problem(access: NodeAccess) -> str:
+    """Return which nodes' Pacemaker is too old to join the others; nothing if none is. Raises CommandError."""
+    return package_updates.find_rejoin_problem(
+        {node: node_packages.query_feature_set(access, node) for node in query_nodes(access.host)}
     )
 
 

@@ -23,8 +23,15 @@ def render_html(run: UpdateRun, now: float) -> str:
 <h1>Update of the nodes <span class="badge {badge}">{escape(run.state)}</span></h1>
 {html_page.make_paragraph(run.said, "ill")}{html_page.make_tiles(_tiles(run, now))}
 {html_page.make_table(("node", "", "longest pause"), [_row(node, now) for node in run.nodes], 1)}
-{"".join(_packages(node) for node in run.nodes if node.updates)}"""
+{_remarks(run)}{"".join(_packages(node) for node in run.nodes if node.updates)}"""
     return html_page.make_page("Update of the nodes", body)
+
+
+def _remarks(run: UpdateRun) -> str:
+    """Return what was left out, and in what the nodes differ."""
+    nodes = (node for node in run.nodes if node.left_out)
+    left_out = [f"{node.node}: left out ({update_run.WHY_LEFT_OUT}): {', '.join(node.left_out)}" for node in nodes]
+    return "".join(html_page.make_paragraph(text, "ill") for text in (*left_out, *run.differences))
 
 
 def _tiles(run: UpdateRun, now: float) -> list[tuple[str, str]]:

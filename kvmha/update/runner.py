@@ -26,6 +26,7 @@ from kvmha.policy.update_run import (
     WAITING,
     NodeUpdate,
     UpdateRun,
+    shorten_differences,
 )
 from kvmha.tools.service_clients import Clients
 from kvmha.update import cluster_record, node_boot, node_membership, node_packages
@@ -58,7 +59,7 @@ class UpdateRunner:
         services: tuple[ProbeTarget, ...] = (),
         accepts_one_way: Callable[[str], bool],
     ) -> None:
-        """``accepts_one_way`` is asked whether to go on although guests cannot return to the old version."""
+        """``accepts_one_way`` is asked whether to go on although guests or nodes of the old version are left behind."""
         self.access = access
         self.host = access.host
         self.run = run
@@ -120,7 +121,11 @@ class UpdateRunner:
             if answers
         }
         run = self.run.with_node(node.replace(phase=DONE, ended_at=now, pauses=pauses))
-        self._save(run if run.next_node is not None else run.replace(state=FINISHED))
+        if run.next_node is None:
+            run = run.replace(
+                state=FINISHED, differences=shorten_differences(update_plan.compare_packages(self.access))
+            )
+        self._save(run)
         self._report(f"{node.node}: done after {format_duration(now - node.began_at)}")
 
     def _find_phase(self, node: NodeUpdate) -> str:
@@ -164,6 +169,7 @@ class UpdateRunner:
         if plan.problems:
             raise UserError(f"{node.node}: {'; '.join(plan.problems)}")
         updates = merge_updates(node.updates, plan.updates)
+        node = node.replace(left_out=tuple(update.name for update in plan.left_out))
         return node.replace(updates=updates, needs_reboot=node.needs_reboot or plan.needs_reboot)
 
     def _leave_cluster(self, name: str) -> None:
@@ -195,16 +201,24 @@ class UpdateRunner:
     def _try_to_join(self, node: NodeUpdate) -> str:
         """Start the cluster on a node; return why that was not possible, or nothing."""
         try:
-            node_membership.join_cluster(self.access, node.node, node.network)
+            self._join(node)
         except UserError as error:
             return str(error)
         return ""
+
+    def _join(self, node: NodeUpdate) -> None:
+        try:
+            node_membership.join_cluster(self.access, node.node, node.network)
+        except UserError as error:
+            raise UserError(
+                "; ".join(filter(None, (str(error), update_plan.find_rejoin_problem(self.access))))
+            ) from None
 
     def _return_to_service(self, node: NodeUpdate) -> None:
         name = node.node
         self._save_node(node)
         self._report(f"{name}: joining the cluster")
-        node_membership.join_cluster(self.access, name, node.network)
+        self._join(node)
         if drill_gates.FENCING not in self.run.despite:
             others = tuple(member for member in update_plan.query_nodes(self.host) if member != name)
             node_membership.prove_fencing(self.access, name, others)
@@ -235,16 +249,17 @@ class UpdateRunner:
             self.host.sleep(DISKS_INTERVAL_S)
 
     def _prove_way_back(self, node: NodeUpdate) -> None:
-        """Prove that guests can migrate between the old version and the new one. Raises UserError."""
+        """Prove that guests can migrate to the old version, and that its nodes can join again. Raises UserError."""
         updated = {other.node for other in self.run.nodes if other.phase == DONE} | {node.node}
         old_nodes = [name for name in update_plan.query_nodes(self.host) if name not in updated]
         if not old_nodes:
             return
         self._report(f"{node.node}: a guest migrates to {old_nodes[0]} and back")
         problem = self.moves.find_way_back_problem(node.node, old_nodes)
-        if problem and not self.accepts_one_way(problem):
-            raise UserError(f"no way back from here: {problem}")
         if not problem:
             # The cluster may be moving it already.
             self.moves.finish_interrupted_moves(node.guests)
             self.moves.bring_back(node.node, node.guests)
+        problems = "; ".join(filter(None, (problem, update_plan.find_rejoin_problem(self.access))))
+        if problems and not self.accepts_one_way(problems):
+            raise UserError(f"no way back from here: {problems}")

@@ -9,8 +9,8 @@ import pytest
 
 from kvmha.errors import UserError
 from kvmha.host import Completed, Host
-from kvmha.tools import dnf, zypper
-from kvmha.update.node_packages import query_updates
+from kvmha.tools import apt, dnf, zypper
+from kvmha.update.node_packages import query_installed, query_left_out, query_updates
 
 pytestmark = pytest.mark.skipif(
     not all(map(shutil.which, ("dnf", "zypper", "rpmbuild", "createrepo_c"))),
@@ -36,8 +36,9 @@ class System:
         }[self.name]  # fmt: skip
 
     def run(self, _node, *argv, **how):
-        place = argv.index(self.name) + 1
-        return Host().run(*argv[:place], *self.options, *argv[place:], env={"HOME": str(self.folder)}, **how)
+        program, options = ("rpm", ("--root", f"{self.folder}/root")) if "rpm" in argv else (self.name, self.options)
+        place = argv.index(program) + 1
+        return Host().run(*argv[:place], *options, *argv[place:], env={"HOME": str(self.folder)}, **how)
 
     def offer(self, repository, version, *names, line=""):
         path = self.folder / repository
@@ -66,12 +67,21 @@ def test_updates_of_all_repositories_are_read(tmp_path, manager):
     system.offer("appstream", 2, "vim-common")
     assert sorted((each.name, each.version) for each in system.updates()) == [("glibc", "2-1"), ("vim-common", "2-1")]
     assert manager.is_reboot_needed(system.updates())
+    assert query_left_out(system, "n1", manager, system.updates()) == ()
+    assert query_installed(system, "n1", manager) == dict.fromkeys(("glibc", "grub2-tools", "vim-common"), "1-1")
     if manager is dnf.MANAGER:
         system.offer("baseos", 2, "grub2-tools-efi", line="Obsoletes: grub2-tools < 2")
         assert sorted(each.name for each in system.updates()) == ["glibc", "grub2-tools-efi", "vim-common"]
+        (tmp_path / "dnf.conf").write_text("[main]\nexclude=glibc\n")
+    else:
+        system.run("n1", "zypper", yes, "addlock", "glibc", timeout=120)
+    assert not manager.is_reboot_needed(system.updates())
+    assert [each.name for each in query_left_out(system, "n1", manager, system.updates())] == ["glibc"]
 
 
-@pytest.mark.parametrize(("manager", "code"), [(dnf.MANAGER, 100), (zypper.MANAGER, 0)], ids=["dnf", "zypper"])
+@pytest.mark.parametrize(
+    ("manager", "code"), [(dnf.MANAGER, 100), (zypper.MANAGER, 0), (apt.MANAGER, 0)], ids=["dnf", "zypper", "apt"]
+)
 def test_an_answer_that_is_not_understood_is_not_up_to_date(manager, code):
     access = SimpleNamespace(run=lambda _node, *argv, **_how: Completed(argv=argv, rc=code, out="new words\n", err=""))
     with pytest.raises(UserError, match=f"n1: the answer of {manager.name} is not understood: new words"):

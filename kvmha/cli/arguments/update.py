@@ -55,8 +55,9 @@ def _add_run(verbs: Any) -> None:
         "--continue", dest="continues", action="store_true", help="go on with the update that has stopped"
     )
     parser.add_argument(
-        "--one-way", action="store_true", help="go on although guests cannot migrate from an updated node to an old one"
-    )
+        "--one-way", action="store_true",
+        help="go on although guests cannot migrate from an updated node to an old one, or an old one cannot join again",
+    )  # fmt: skip
     parser.add_argument(
         "--despite", metavar="GATE", action="append", default=[],
         help="run although this gate is closed (kvmha update plan names the closed ones)",

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from kvmha.cli.update_lines import plan_lines
 from kvmha.drill.node_access import NodeAccess
 from kvmha.errors import UserError
 from kvmha.policy.package_updates import PackageUpdate
@@ -12,6 +13,7 @@ from kvmha.update import node_packages, plan
 from tests.fakes import FakeHost
 
 KERNEL = "Inst linux-image-6.1.0-41-amd64 (6.1.158-1 Debian:12 [amd64])\n"
+SUMMARY = "{} upgraded, 0 newly installed, 0 to remove and 0 not upgraded.\n"
 SHELL = "Inst bash [5.2.15-2+b8] (5.2.15-2+b13 Debian:12 [amd64])\n"
 
 
@@ -20,19 +22,23 @@ def node():
     """A Debian node that is up to date, seen from another one: what it answers, by the command's first words."""
     host = FakeHost()
     answers = {
-        "ls": "/var/lib/dpkg/status\n", "refresh": "", "list": "", "reboot": (1, "", ""), "boot": "",
+        "ls": "/var/lib/dpkg/status\n", "refresh": "", "list": "", "all": "", "reboot": (1, "", ""), "boot": "",
         "space": "400\n90\ttotal\n",
     }  # fmt: skip
     commands = {
         "ls": ("ls", "-d", *(manager.found_by for manager in node_packages.MANAGERS)),
         "refresh": (*node_packages.ENGLISH, *apt.MANAGER.refresh),
         "list": (*node_packages.ENGLISH, *apt.MANAGER.list_updates),
+        "all": (*node_packages.ENGLISH, *apt.MANAGER.list_all),
         "reboot": ("sh", "-c", node_packages.REBOOT_CHECK),
         "boot": systemctl.BOOT_TIME,
         "space": ("sh", "-c", node_packages.BOOT_SPACE),
     }
     for name, argv in commands.items():
-        host.commands[ssh.argv("n2", *argv)] = lambda name=name: answers[name]
+        host.commands[ssh.argv("n2", *argv)] = lambda name=name: answer(name)
+
+    def answer(name):
+        return SUMMARY.format(answers[name].count("[5.")) + answers[name] if name in ("list", "all") else answers[name]
 
     def plan_node(**changes):
         answers.update(changes)
@@ -45,6 +51,13 @@ def test_a_node_without_updates_is_left_alone(node):
     planned = node()
     assert planned.is_up_to_date
     assert planned.seconds == 0
+
+
+def test_a_node_with_packages_that_are_left_out_is_not_called_up_to_date(node):
+    assert list(plan_lines([node(all=SHELL)], ())) == [
+        "n2: nothing can be installed",
+        "    left out (held, excluded, phased, or in conflict with another package): bash 5.2.15-2+b13",
+    ]
 
 
 def test_packages_a_kernel_and_the_time_of_the_last_boot_are_counted(node):

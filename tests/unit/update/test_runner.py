@@ -51,6 +51,8 @@ class World:
         """A guest is on its way, and would be restarted if the configuration changed."""
         self.one_way = False
         """Guests cannot migrate from an updated node to an old one."""
+        self.feature_sets = ("3.16.2", "3.16.1")
+        """Pacemaker's, on a node that is updated and on an old one."""
         self.broken_package = False
         self.disk_problems: Iterator[str] = iter(())
         """What is said of DRBD, one after the other."""
@@ -153,6 +155,8 @@ def world(monkeypatch):
         (node_packages, "find_manager", lambda _access, _node: apt.MANAGER),
         (node_packages, "wait_for_installation", lambda _access, _node: None),
         (node_packages, "install_updates", world.install),
+        (node_packages, "query_installed", lambda _access, node, _manager: {"foo": "21"[node in world.old_packages]}),
+        (node_packages, "query_feature_set", lambda _access, node: world.feature_sets[node in world.old_packages]),
         (node_packages, "is_reboot_pending", lambda _access, _node: False),
         (node_boot, "query_boot", lambda _access, node: str(world.boots[node])),
         (node_boot, "reboot", world.reboot),
@@ -295,6 +299,21 @@ def test_before_the_second_node_it_is_known_whether_guests_can_return(world):
     assert world.places == HOMES
     go_on(world.saved, accepts=True)
     assert_updated(world)
+
+
+def test_before_the_second_node_it_is_said_that_an_old_one_cannot_join_again(world):
+    world.feature_sets = ("3.19.0", "3.16.2")
+    with pytest.raises(UserError, match=r"no way back from here: .* 3\.19\.0 on n2, and 3\.16\.2 on n1, n3: .* join"):
+        go_on(new_run())
+    assert "standby n3" not in world.steps
+    assert world.places == HOMES
+    go_on(world.saved, accepts=True)
+    assert_updated(world)
+
+
+def test_at_the_end_the_versions_of_the_nodes_are_compared(world):
+    go_on(new_run())
+    assert world.saved.differences == ("foo is 1 on n1, 2 on n2, 2 on n3",)
 
 
 def test_nothing_begins_while_a_gate_is_closed(world):
