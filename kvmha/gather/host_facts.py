@@ -10,7 +10,16 @@ from kvmha.gather.host_storage import gather_guest_disks, mark_refused_disks, re
 from kvmha.gather.write_latency import measure_write_latency
 from kvmha.policy.host_facts import HostFacts, Stall
 from kvmha.policy.node_facts import NodeFacts
-from kvmha.tools import block_device, network_path, pressure, proc_stat, process_memory, processor, qemu_process
+from kvmha.tools import (
+    block_device,
+    network_path,
+    pressure,
+    proc_stat,
+    process_memory,
+    processor,
+    qemu_process,
+    unattended_upgrades,
+)
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -80,6 +89,9 @@ def gather_host(host: Host, node: str, configuration: Facts, *, measures: bool =
             stalls=query("stalls", lambda: _stalls(host)),
             zoned_disks=query("zoned_disks", lambda: block_device.zoned_disks(host)),
             write_latency=latency,
+            unattended_upgrades=query(
+                "unattended_upgrades", lambda: unattended_upgrades.find_active(host, timeout=PROCESSES_LIMIT)
+            ),
             why_unknown=why_unknown,
         ),
     )

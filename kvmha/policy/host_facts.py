@@ -9,10 +9,11 @@ from kvmha.record import Record
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping
+    from collections.abc import Iterable, Mapping
     from typing import Any
 
 MULTIPATH, ISCSI, FC, DRBD, NFS, OTHER = "multipath", "iscsi", "fc", "drbd", "nfs", "other"
+NVME, RBD = "nvme", "rbd"
 """The kinds of storage that can be away while the host runs on."""
 
 
@@ -164,46 +165,32 @@ class HostFacts(Record):
     write_latency: tuple[WriteLatency, ...] | None = None
     drills: tuple[str, ...] | None = None
     """The drills that were run from here and passed."""
+    unattended_upgrades: tuple[str, ...] | None = None
+    """The programs that would install a new corosync or Pacemaker by themselves."""
     why_unknown: Mapping[str, str] = {}
     """By the name of a field, why it is not known."""
 
 
+INNER_KINDS: Mapping[str, type[Record]] = {
+    "disks": GuestDisk, "layers": StorageLayer, "guest_memory": GuestMemory, "huge_pages": HugePagePool,
+    "paths": PeerPath, "bonds": Bond, "stalls": Stall, "write_latency": WriteLatency,
+}  # fmt: skip
+"""The fields that are lists of records."""
+
+
 def parse_host_facts(values: Mapping[str, Any]) -> HostFacts:
     """Return the facts that ``record.plain`` has made of HostFacts. Raises KeyError, TypeError or ValueError."""
-    inner: dict[str, Callable[..., Any]] = {
-        "disks": _parse_disk, "guest_memory": _parse_guest_memory, "huge_pages": HugePagePool, "paths": PeerPath,
-        "bonds": _parse_bond, "stalls": Stall, "write_latency": WriteLatency,
-    }  # fmt: skip
-    return HostFacts(**_parse_fields(HostFacts, values, inner))
+    return HostFacts(**_parse_fields(HostFacts, values))
 
 
-def _parse_disk(**values: Any) -> GuestDisk:
-    return GuestDisk(**_parse_fields(GuestDisk, values, {"layers": _parse_layer}))
-
-
-def _parse_guest_memory(**values: Any) -> GuestMemory:
-    return GuestMemory(**_parse_fields(GuestMemory, values, {}))
-
-
-def _parse_bond(**values: Any) -> Bond:
-    return Bond(**_parse_fields(Bond, values, {}))
-
-
-def _parse_layer(**values: Any) -> StorageLayer:
-    return StorageLayer(**_parse_fields(StorageLayer, values, {}))
-
-
-def _parse_fields(
-    kind: type[Record], values: Mapping[str, Any], inner: Mapping[str, Callable[..., Any]]
-) -> dict[str, Any]:
-    """Return the fields that a kind has, with tuples for lists, and records in those that ``inner`` names."""
-    return {
-        name: tuple(inner[name](**item) if name in inner else item for item in value)
-        if isinstance(value, list)
-        else value
-        for name, value in values.items()
-        if name in kind._fields
-    }
+def _parse_fields(kind: type[Record], values: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the fields that a kind has, with tuples for lists; what only a later kvmha knows is left out."""
+    fields = {name: value for name, value in dict(values).items() if name in kind._fields}
+    for name, value in fields.items():
+        if isinstance(value, list):
+            inner = INNER_KINDS.get(name)
+            fields[name] = tuple(item if inner is None else inner(**_parse_fields(inner, item)) for item in value)
+    return fields
 
 
 def nfs_soft_wait_s(timeo: int, retrans: int) -> float:

@@ -12,8 +12,10 @@ from kvmha.record import Record, plain
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
-    from typing import Any
+    from collections.abc import Mapping
+    from typing import Any, TypeVar
+
+    R = TypeVar("R", bound=Record)
 
 
 REFUSED = "is refused: "
@@ -123,6 +125,8 @@ class NodeFacts(Record):
     """Those that backups need; empty where none are set up."""
     backups_lack: tuple[str, ...] = ()
     """The programs that they need, and that are not installed."""
+    alert_mistakes: tuple[str, ...] = ()
+    """What is wrong with the file that says who gets alerts."""
     host: HostFacts | None = None
     """The machine itself, for ``kvmha host check``."""
     why_unknown: Mapping[str, str] = {}
@@ -142,6 +146,7 @@ class NodeFacts(Record):
 FORMATS = (1, 2)
 ADDED_FIELDS = (
     "lock_s", "claims", "is_judged", "has_endless_locks", "missing_boolean", "is_refused_to_root", "backups_lack",
+    "unattended_upgrades", "alert_mistakes",
 )  # fmt: skip
 """What format 2 has more. A release that knows only format 1 takes facts with an unknown field for none at all."""
 
@@ -149,7 +154,7 @@ ADDED_FIELDS = (
 def format_node_facts(facts: NodeFacts, version: int) -> Any:
     """Return facts as the values of a JSON document in one of the FORMATS."""
     values = plain(facts) if version > 1 else _without_added_fields(plain(facts))
-    return {name: value for name, value in values.items() if value or name != "backups_lack"}
+    return {name: value for name, value in values.items() if value or name not in ("backups_lack", "alert_mistakes")}
 
 
 def _without_added_fields(value: Any) -> Any:
@@ -159,30 +164,30 @@ def _without_added_fields(value: Any) -> Any:
 
 
 def parse_node_facts(values: Mapping[str, Any]) -> NodeFacts:
-    """Return the facts that ``record.plain`` has made of NodeFacts. Raises KeyError, TypeError or ValueError."""
-    inner: dict[str, Callable[..., Any]] = {
-        "units": SystemdUnit,
-        "addresses": LinkAddress,
-        "definitions": _parse_definition,
-        "secret_files": SecretFile,
-    }
-    fields = {name: value for name, value in values.items() if name in NodeFacts._fields}
+    """Return the facts that ``record.plain`` has made of NodeFacts, without what only a later kvmha knows.
+
+    Raises KeyError, TypeError or ValueError.
+    """
+    inner = {"units": SystemdUnit, "addresses": LinkAddress, "secret_files": SecretFile}
+    fields = dict(values)
     for name, kind in inner.items():
         if fields.get(name) is not None:
-            fields[name] = tuple(kind(**_lists_to_tuples(item)) for item in fields[name])
+            fields[name] = tuple(_parse_record(kind, item) for item in fields[name])
+    if fields.get("definitions") is not None:
+        fields["definitions"] = tuple(_parse_definition(dict(item)) for item in fields["definitions"])
     if fields.get("watchdog") is not None:
-        fields["watchdog"] = Watchdog(**fields["watchdog"])
+        fields["watchdog"] = _parse_record(Watchdog, fields["watchdog"])
     if fields.get("host") is not None:
         fields["host"] = parse_host_facts(fields["host"])
-    return NodeFacts(**_lists_to_tuples(fields))
+    return _parse_record(NodeFacts, fields)
 
 
-def _parse_definition(**values: Any) -> GuestDefinition:
-    values = {name: value for name, value in values.items() if name in GuestDefinition._fields}
-    needs = values.get("needs")
-    values["claims"] = tuple(Claim(**_lists_to_tuples(claim)) for claim in values.get("claims", ()))
-    return GuestDefinition(**{**values, "needs": None if needs is None else GuestNeeds(**_lists_to_tuples(needs))})
+def _parse_definition(values: Mapping[str, Any]) -> GuestDefinition:
+    needs = None if values.get("needs") is None else _parse_record(GuestNeeds, values["needs"])
+    claims = tuple(_parse_record(Claim, claim) for claim in values.get("claims", ()))
+    return _parse_record(GuestDefinition, {**values, "needs": needs, "claims": claims})
 
 
-def _lists_to_tuples(values: Mapping[str, Any]) -> dict[str, Any]:
-    return {name: tuple(value) if isinstance(value, list) else value for name, value in values.items()}
+def _parse_record(kind: type[R], values: Mapping[str, Any]) -> R:
+    known = {name: value for name, value in dict(values).items() if name in kind._fields}
+    return kind(**{name: tuple(value) if isinstance(value, list) else value for name, value in known.items()})

@@ -17,6 +17,10 @@ BY_NUMBER = "/sys/dev/block"
 ISCSI_SESSIONS = "/sys/class/iscsi_session"
 ISCSI_CONNECTIONS = "/sys/class/iscsi_connection"
 FC_PORTS = "/sys/class/fc_remote_ports"
+RBD_DEVICES = "/sys/bus/rbd/devices"
+
+OTHER_NETWORK_DISKS = ("nbd", "etherd", "rnbd")
+"""How the names of disks begin whose time-outs sysfs does not tell."""
 
 DRBD = "drbd"
 """How the names of DRBD's devices begin."""
@@ -26,10 +30,10 @@ MULTIPATH_ID = "mpath-"
 
 
 class Transport(Record):
-    """The iSCSI session or the port of a Fibre Channel fabric that a disk is reached by."""
+    """What a disk that is not in the host is reached by, such as an iSCSI session."""
 
     kind: str
-    """iscsi or fc."""
+    """iscsi, fc, nvme, rbd, or other."""
     name: str
     """The target's name."""
     wait_s: float | None
@@ -76,6 +80,14 @@ def zoned_disks(host: Host) -> tuple[str, ...]:
 
 def find_transport(host: Host, name: str) -> Transport | None:
     """Return what a disk is reached by; None for one that is in the host."""
+    if host.exists(f"{BLOCK}/{name}/partition"):
+        return None
+    if name.startswith("nvme"):
+        return _read_nvme(host, name)
+    if re.fullmatch(r"rbd\d+", name):
+        return _read_rbd(host, name)
+    if name.startswith(OTHER_NETWORK_DISKS):
+        return Transport(kind="other", name=name, wait_s=None, is_endless=False, setting="a disk on the network")
     # ../../devices/platform/host6/session1/target6:0:0/6:0:0:1/block/sdb
     path = host.link(f"{BLOCK}/{name}")
     session = re.search(r"/(session\d+)/", path)
@@ -116,6 +128,45 @@ def _read_port(host: Host, port: str) -> Transport:
         wait_s=_parse_seconds(times[name]),
         is_endless=False,
         setting=f"Fibre Channel {name} {times[name]} s",
+    )
+
+
+def _read_nvme(host: Host, name: str) -> Transport | None:
+    """Return the fabric of a namespace: I/O waits for the last of its controllers (drivers/nvme/host/sysfs.c).
+
+    Its device is a controller, or a subsystem with several. The time begins when a keep-alive was not answered.
+    """
+    device = f"{BLOCK}/{name}/device"
+    folders = [f"{device}/{each}" for each in host.list_names(device) if re.fullmatch(r"nvme\d+", each)] or [device]
+    transports = []
+    for folder in (each for each in folders if _read(host, f"{each}/transport") != "pcie"):
+        times = {key: _read(host, f"{folder}/{key}") for key in ("fast_io_fail_tmo", "ctrl_loss_tmo", "kato")}
+        key = "ctrl_loss_tmo" if _parse_seconds(times["fast_io_fail_tmo"]) is None else "fast_io_fail_tmo"
+        seconds, silence = _parse_seconds(times[key]), _parse_seconds(times["kato"]) or 0.0
+        setting = f"NVMe keep-alive {silence:g} s + {key} {times[key]}{'' if seconds is None else ' s'}"
+        transports.append(
+            Transport(
+                kind="nvme",
+                name=_read(host, f"{folder}/subsysnqn") or name,
+                wait_s=None if seconds is None else silence + seconds,
+                is_endless=times[key] == "off",
+                setting=setting if times[key] else "NVMe, whose controller does not tell",
+            )
+        )
+    return max(transports, key=lambda each: (each.is_endless, each.wait_s is None, each.wait_s or 0.0), default=None)
+
+
+def _read_rbd(host: Host, name: str) -> Transport:
+    """Return an image of Ceph that the kernel has mapped; without osd_request_timeout I/O waits for ever (rbd(8))."""
+    folder = f"{RBD_DEVICES}/{name[len('rbd') :]}"
+    options = _read(host, f"{folder}/config_info")
+    match = re.search(r"\bosd_request_timeout=([1-9]\d{0,9})", options)
+    return Transport(
+        kind="rbd",
+        name=f"{_read(host, f'{folder}/pool')}/{_read(host, f'{folder}/name')}" if options else name,
+        wait_s=float(match[1]) if match else None,
+        is_endless=bool(options) and match is None,
+        setting=f"rbd osd_request_timeout {f'{match[1]} s' if match else 'not set' if options else 'not known'}",
     )
 
 

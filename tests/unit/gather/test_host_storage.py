@@ -166,3 +166,44 @@ def test_a_ring_of_links_ends():
     host = host_with(source="file='/a/web1.img'")
     host.links |= {"/a": "/b", "/b": "/a"}
     assert disk_of(host).why_unknown
+
+
+def host_with_device(name, **files):
+    """Return a host whose guest is on that device; ``files`` are below /sys, as the kernel's source prints them."""
+    host = host_with("block", f"dev='/dev/{name}'")
+    host.devices[f"/dev/{name}"] = (259, 1)
+    host.links["/sys/dev/block/259:1"] = f"../../devices/virtual/block/{name}"
+    host.files |= {f"/sys/{path}": f"{text}\n".encode() for path, text in files.items()}
+    return host
+
+
+@pytest.mark.parametrize(
+    ("controllers", "wait"),
+    [
+        ({".": ("pcie", "", "")}, None),
+        ({".": ("tcp", "off", "600")}, (605, False)),
+        ({"nvme1": ("tcp", "20", "600"), "nvme2": ("rdma", "30", "off")}, (35, False)),
+        ({"nvme1": ("tcp", "20", "600"), "nvme2": ("fc", "off", "off")}, (None, True)),
+        ({".": ("tcp", "", "")}, (None, False)),
+    ],
+)
+def test_nvme_over_fabrics_waits_for_its_last_controller(controllers, wait):
+    files = {
+        f"class/block/nvme1n1/device/{controller}/{name}".replace("/./", "/"): text
+        for controller, values in controllers.items()
+        for name, text in zip(("transport", "fast_io_fail_tmo", "ctrl_loss_tmo", "kato"), (*values, "5"))
+    }
+    layers = disk_of(host_with_device("nvme1n1", **files)).layers
+    assert [(layer.wait_s, layer.is_endless) for layer in layers] == ([wait] if wait else [])
+
+
+@pytest.mark.parametrize(("options", "wait"), [("", (None, True)), (",osd_request_timeout=40", (40, False))])
+def test_an_image_of_ceph_in_the_kernel_waits_for_ever_unless_it_is_told(options, wait):
+    info = {"bus/rbd/devices/0/config_info": f"10.0.0.5:6789 name=admin,key=client.admin{options} vms web1 -"}
+    (layer,) = disk_of(host_with_device("rbd0", **info)).layers
+    assert (layer.wait_s, layer.is_endless) == wait
+
+
+def test_another_disk_on_the_network_is_not_taken_for_a_local_one():
+    (layer,) = disk_of(host_with_device("nbd0")).layers
+    assert (layer.wait_s, layer.is_endless) == (None, False)

@@ -33,6 +33,13 @@ SHORTAGES = {
 }
 """What a stall means and what to do, by resource."""
 
+LEAVE_OUT = {
+    "unattended-upgrades": """echo 'Unattended-Upgrade::Package-Blacklist { "corosync"; "pacemaker"; };' """
+    "> /etc/apt/apt.conf.d/60kvmha",
+    "dnf-automatic": "excludepkgs=corosync* pacemaker* in the section [base] of /etc/dnf/automatic.conf",
+}
+"""How each program that installs updates is kept from the cluster's packages."""
+
 SLOW_CLOCKS = ("acpi_pm", "hpet", "jiffies", "pit", "refined-jiffies")
 
 
@@ -124,7 +131,24 @@ def _check_microcode_differs(facts: Facts) -> Iterator[RuleResult]:
             )
 
 
+def _check_unattended_upgrades(facts: Facts) -> Iterator[RuleResult]:
+    for node, host, unknown in hosts_with(facts, "unattended_upgrades"):
+        if unknown:
+            yield unknown
+        for program in (host and host.unattended_upgrades) or ():
+            yield Problem(
+                subject=node,
+                said="installs new versions of corosync and Pacemaker by itself: their packages restart the cluster "
+                "under running guests, on all nodes in the same hour",
+                chain=f"{program} is on, and does not leave out corosync and pacemaker",
+                by_hand=(f"{LEAVE_OUT.get(program, f'turn {program} off')}   # on {node}; kvmha update installs them",),
+            )
+
+
 RULES = (
+    Rule(id="unattended-upgrades", severity=WARNING, area=AREA, needs=(NODES,), find=_check_unattended_upgrades,
+         looks_at="Whether unattended-upgrades or dnf-automatic would install corosync or Pacemaker.",
+         why="A node whose corosync restarts may be fenced."),
     Rule(id="steal", severity=WARNING, area=AREA, needs=(NODES,), find=_check_steal,
          looks_at="Processor time that a machine below this one took.",
          why="A host that waits for its processor passes the token too late."),

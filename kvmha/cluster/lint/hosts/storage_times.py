@@ -12,7 +12,7 @@ from kvmha.cluster.lint.recovery import predict_recovery
 from kvmha.cluster.lint.remedies import set_timeout
 from kvmha.cluster.lint.rule import CIB, ERROR, NODES, NOTE, WARNING, Problem, Rule, Unknown
 from kvmha.policy import guest_state, timing
-from kvmha.policy.host_facts import DRBD, FC, ISCSI, MULTIPATH, NFS, storage_wait
+from kvmha.policy.host_facts import DRBD, FC, ISCSI, MULTIPATH, NFS, NVME, RBD, storage_wait
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -74,7 +74,7 @@ def _check_storage_queue(facts: Facts) -> Iterator[RuleResult]:
 
 def _wait_in_kernel(layers: tuple[StorageLayer, ...]) -> StorageWait | None:
     """Return how long I/O waits that not even SIGKILL ends; a process that waits for NFS can be killed."""
-    return storage_wait(layer for layer in layers if layer.kind in (MULTIPATH, ISCSI, FC, DRBD))
+    return storage_wait(layer for layer in layers if layer.kind in (MULTIPATH, ISCSI, FC, NVME, RBD, DRBD))
 
 
 def _with_drbd(facts: Facts, node: str, disk: GuestDisk) -> tuple[StorageLayer, ...]:
@@ -141,6 +141,13 @@ def _shorter_wait(disk: GuestDisk, stop_s: float, node: str) -> tuple[str, ...]:
             f"{node}, for the next login",
             f"echo {limit} | tee /sys/class/iscsi_session/session*/recovery_tmo   # on {node}, for all sessions now",
         )
+    if NVME in kinds:
+        return (
+            f"--fast_io_fail_tmo={limit} in the line of /etc/nvme/discovery.conf   # on {node}, for the next boot",
+            f"echo {limit} | tee /sys/class/nvme-fabrics/ctl/nvme*/fast_io_fail_tmo   # on {node}, for all now",
+        )
+    if RBD in kinds:
+        return (f"map the image with the option osd_request_timeout={limit}   # on {node}, after kvmha drain",)
     return (f"echo {limit} | tee /sys/class/fc_remote_ports/rport-*/fast_io_fail_tmo   # on {node}, until it boots",)
 
 
@@ -213,14 +220,14 @@ def _check_disk_error_policy(facts: Facts) -> Iterator[RuleResult]:
 
 RULES = (
     Rule(id="storage-wait", severity=ERROR, area=AREA, needs=(CIB, NODES), find=_check_storage_wait,
-         looks_at="How long multipath, iSCSI, Fibre Channel and DRBD keep the I/O of lost storage, against the stop of "
-                  "each guest.",
+         looks_at="How long multipath, iSCSI, Fibre Channel, NVMe over fabrics, rbd and DRBD keep the I/O of lost "
+                  "storage, against the stop of each guest.",
          why="QEMU cannot end before its I/O does, and a stop that takes too long fences the node."),
     Rule(id="nfs-soft", severity=ERROR, area=AREA, needs=(CIB, NODES), find=_check_nfs_soft,
          looks_at="The mount options of NFS below guests' disks.",
          why="nfs(5): a soft mount can corrupt data silently."),
     Rule(id="storage-queue", severity=WARNING, area=AREA, needs=(CIB, NODES), find=_check_storage_queue,
-         looks_at="Multipath, iSCSI and Fibre Channel that keep I/O until the storage is back.",
+         looks_at="Multipath, iSCSI, NVMe over fabrics and rbd that keep I/O until the storage is back.",
          why="After the loss of all paths each stop ends in fencing."),
     Rule(id="disk-error-policy", severity=WARNING, area=AREA, needs=(CIB, NODES), find=_check_disk_error_policy,
          looks_at="error_policy of disks on storage that can be away, and who resumes a paused guest.",

@@ -32,6 +32,10 @@ def test_nothing_is_wrong_with_healthy_hosts():
             {"stalls": (Stall(resource="io", kind="full", percent=31.0),)},
             "stalls", "all processes waited for io during 31 % of the last 5 minutes", id="stalls",
         ),
+        pytest.param(
+            {"unattended_upgrades": ("dnf-automatic",)}, "unattended-upgrades",
+            "dnf-automatic is on, and does not leave out corosync and pacemaker", id="unattended",
+        ),
         pytest.param({"clock_source": "hpet"}, "slow-clock", "clock source hpet; expected tsc", id="clock"),
         pytest.param(
             {"zoned_disks": ("sdb host-aware",)}, "zoned-disk", "/sys/block/sdb/queue/zoned: host-aware", id="zoned"
