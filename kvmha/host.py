@@ -396,7 +396,9 @@ class Host:
         parent = _parent_of(path)
         _make_folder(parent)
         draft = f"{path}.{posix.getpid()}.new"
-        fd = posix.open(draft, posix.O_WRONLY | posix.O_CREAT | posix.O_TRUNC | posix.O_CLOEXEC, mode)
+        # What has that name already is not written through: it may be another user's link.
+        self.remove(draft)
+        fd = posix.open(draft, posix.O_WRONLY | posix.O_CREAT | posix.O_EXCL | posix.O_CLOEXEC, mode)
         try:
             try:
                 rest = text.encode() if isinstance(text, str) else text
@@ -640,6 +642,16 @@ class Host:
             return bool(poll.poll(wait * 1000))
         finally:
             posix.close(fd)
+
+
+def _add_system_calls() -> None:
+    from kvmha import system_calls
+
+    system_calls.add_missing()
+
+
+if not (hasattr(posix, "pidfd_open") and hasattr(posix, "memfd_create")):
+    _add_system_calls()
 
 
 def _parent_of(path: str) -> str:

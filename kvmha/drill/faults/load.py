@@ -30,7 +30,7 @@ PER_PROCESSOR = 2
 """Programs that want each processor: so everybody else waits for it as often as not."""
 
 WRITE = """\
-exec 3<>"$1" && rm -f "$1" || exit
+file=$(mktemp "$1.XXXXXX") && exec 3<>"$file" && rm -f "$file" || exit
 while :; do dd if=/dev/zero of=/proc/self/fd/3 bs=1M count="$2" conv=fsync status=none || sleep 1; done
 """
 """The file has no name, and goes with the program, or with the power."""

@@ -34,7 +34,7 @@ SHARED_SPACE = ("overlay", "nfs", "nfs4", "cifs", "ceph", "fuse.glusterfs", "ocf
 FILL_NAME = ".kvmha-drill-fill"
 
 FILL = """\
-exec 3<>"$1" && rm -f "$1" || exit
+file=$(mktemp "$1.XXXXXX") && exec 3<>"$file" && rm -f "$file" || exit
 file=/proc/self/fd/3 used=0
 size=$(stat --file-system --format='%a' "$2") block=$(stat --file-system --format='%S' "$2")
 while [ "$size" -gt 0 ]; do
