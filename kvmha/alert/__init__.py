@@ -44,39 +44,45 @@ class Alert(Record):
     """The same as HTML, attached to mails."""
 
 
-def send(host: Host, alert: Alert, *, seconds: float, recipient: str = "", event: str = "") -> tuple[str, ...]:
+def send(
+    host: Host, alert: Alert, *, seconds: float, recipient: str = "", event: str = "", failures: list[str] | None = None
+) -> tuple[str, ...]:
     """Send an alert within that time, and return the programs and channels that it reached. Never raises.
 
     ``recipient`` is a mail address or the URL of a webhook, beside those of the configuration. Calls that send one
-    event to several recipients have the same ``event``.
+    event to several recipients have the same ``event``. Why it did not reach somebody is logged, and added to
+    ``failures``.
     """
     from kvmha.alert import channels
+    from kvmha.tools import alert_conf
 
     alert = _make_alert_readable(alert)
     deadline = host.now() + seconds
     _log(host, alert, min(PROGRAM_TIMEOUT_S, seconds))
-    delivered = []
+    delivered: list[str] = []
+    failed = [] if failures is None else failures
     for path in find_programs(host):
         remaining = deadline - host.now()
         if remaining <= 0:
-            log_failure(alert, f"{path}: not started: no time left")
+            failed.append(f"{path}: not started: no time left")
             continue
         try:
             host.run(path, timeout=min(PROGRAM_TIMEOUT_S, remaining), env=make_environment(alert))
             delivered.append(path)
         except (CommandError, OSError) as error:
-            log_failure(alert, str(error))
-    configured = channels.read_channels(host)
+            failed.append(str(error))
+    configured = alert_conf.read_channels(host)
     groups = [("", configured)]
     if recipient.strip():
         groups.append((recipient, channels.with_recipient(configured, recipient)))
     for key, group in groups:
-        reached, failed = channels.send(
+        reached, reasons = channels.send(
             host, alert, group, seconds=max(deadline - host.now(), 0.0), recipient=key, event=event
         )
         delivered += reached
-        for reason in failed:
-            log_failure(alert, reason)
+        failed += reasons
+    for reason in failed:
+        log_failure(alert, reason)
     return tuple(delivered)
 
 

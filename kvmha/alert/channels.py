@@ -1,13 +1,5 @@
 """Send alerts by mail and webhook, as /etc/kvmha/alert.conf says, and limit how many.
 
-The file has one setting to a line::
-
-    mail ops@example.org
-    webhook https://chat.example.org/hook
-    repeat 600
-    most 20
-
-``repeat``: seconds in which the same alert is not sent again; ``most``: alerts in an hour, without the urgent ones.
 Alerts that are held back are counted: the next one of the same kind and subject has their number, or else the summary
 at the end of the hour (``held_back``). The system's journal has every alert.
 """
@@ -15,7 +7,8 @@ at the end of the hour (``held_back``). The system's journal has every alert.
 from __future__ import annotations
 
 from kvmha.host import CommandError
-from kvmha.record import Record
+from kvmha.policy.secret_names import hide_addresses
+from kvmha.tools.alert_conf import Channels, ascii_address, is_address, is_url
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -28,14 +21,10 @@ if TYPE_CHECKING:
     Decision = tuple[bool, int, dict[str, Any]]
     """Whether an alert is sent, how many like it were held back before, and the new state."""
 
-CONFIGURATION = "/etc/kvmha/alert.conf"
-
 STATE_FILES = ("/run/kvmha/alerts.json", "/var/lib/pacemaker/kvmha-alerts.json")
 """When which alert was sent: by root, and by hacluster, as whom Pacemaker runs its alert agents."""
 
 HOUR_S = 3600.0
-DEFAULT_REPEAT_S = 600.0
-DEFAULT_MOST = 20
 MAX_REMEMBERED = 200
 """How many kinds and subjects are remembered."""
 
@@ -54,74 +43,6 @@ MAX_EVENTS = 50
 """How many events are remembered: Pacemaker starts a process for each recipient of one."""
 
 
-class Channels(Record):
-    """The recipients, and the limits."""
-
-    mail: tuple[str, ...] = ()
-    webhooks: tuple[str, ...] = ()
-    repeat_s: float = DEFAULT_REPEAT_S
-    most: int = DEFAULT_MOST
-    mistakes: tuple[str, ...] = ()
-    """Lines that are not valid; the others count."""
-
-    @property
-    def is_empty(self) -> bool:
-        """Whether there is no recipient."""
-        return not (self.mail or self.webhooks)
-
-
-def parse_channels(text: str) -> Channels:
-    """Return the channels of a configuration file's text."""
-    channels = Channels()
-    for number, line in enumerate(text.splitlines(), 1):
-        parts = line.partition("#")[0].split(None, 1)
-        if not parts:
-            continue
-        setting, value = parts[0], parts[-1].strip() if len(parts) > 1 else ""
-        if setting == "mail" and is_address(value):
-            channels = channels.replace(mail=(*channels.mail, value))
-        elif setting == "webhook" and is_url(value):
-            channels = channels.replace(webhooks=(*channels.webhooks, value))
-        elif setting == "repeat" and value.isdecimal():
-            channels = channels.replace(repeat_s=float(value))
-        elif setting == "most" and value.isdecimal() and int(value):
-            channels = channels.replace(most=int(value))
-        else:
-            expected = "mail ADDRESS, webhook URL, repeat SECONDS or most NUMBER"
-            problem = f"{CONFIGURATION}:{number}: not valid (expected: {expected})"
-            channels = channels.replace(mistakes=(*channels.mistakes, problem))
-    return channels
-
-
-def is_address(text: str) -> bool:
-    """Tell whether a text is one mail address or local user, and nothing that sendmail would take for more."""
-    plain = text.replace("@", "a", 1)
-    return bool(text) and text[0] not in "-@" and all(letter.isalnum() or letter in "._+-" for letter in plain)
-
-
-def is_url(text: str) -> bool:
-    """Tell whether a text is the URL of a webhook; urllib cannot use one with a user and a password."""
-    from urllib.parse import urlsplit
-
-    try:
-        parts = urlsplit(text)
-        is_complete = bool(parts.hostname) and parts.port != 0 and parts.username is None
-    except ValueError:
-        return False
-    return parts.scheme in ("http", "https") and is_complete and not any(letter.isspace() for letter in text)
-
-
-def read_channels(host: Host) -> Channels:
-    """Return the channels that this machine's configuration has."""
-    try:
-        return parse_channels(host.read_user_text(CONFIGURATION))
-    except FileNotFoundError:
-        return Channels()
-    except OSError as error:
-        # Pacemaker's alert agent is hacluster, and the file often root's alone.
-        return Channels(mistakes=(f"{CONFIGURATION}: cannot read: {error.strerror}",))
-
-
 def with_recipient(configured: Channels, text: str) -> Channels:
     """Return the channels that a recipient of a Pacemaker alert adds to those of the file.
 
@@ -136,7 +57,8 @@ def with_recipient(configured: Channels, text: str) -> Channels:
         mail=tuple(part for part in parts if is_address(part) and part not in configured.mail),
         webhooks=tuple(part for part in parts if is_url(part) and part not in configured.webhooks),
         mistakes=tuple(
-            f"recipient {part}: not valid (expected a mail address, or the URL of a webhook)" for part in invalid
+            f"recipient {hide_addresses(part)}: not valid (expected a mail address, or the URL of a webhook)"
+            for part in invalid
         ),
     )
 
@@ -303,7 +225,7 @@ def render_mail(host: Host, alert: Alert, address: str, held_back: int) -> str:
     from email.utils import formatdate
 
     mail = EmailMessage()
-    mail["To"] = address
+    mail["To"] = ascii_address(address)
     mail["Subject"] = " ".join(f"[kvmha] {_own_name(host)}: {alert.kind} {alert.subject}".split())
     mail["Date"] = formatdate(host.wall_clock())
     # Prevents automatic replies (RFC 3834).

@@ -5,6 +5,7 @@ from __future__ import annotations
 from kvmha import alert
 from kvmha.alert import Alert, channels
 from kvmha.host import CommandError
+from kvmha.tools import alert_conf
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -37,7 +38,7 @@ def read_counts(host: Host, path: str) -> dict[str, dict[str, int]]:
 
 def send_summary(host: Host, *, seconds: float = TIMEOUT_S) -> tuple[tuple[str, ...], tuple[str, ...]]:
     """Send each recipient a summary of its alerts; return the channels that it reached, and why others failed."""
-    configured, deadline = channels.read_channels(host), host.now() + seconds
+    configured, deadline = alert_conf.read_channels(host), host.now() + seconds
     delivered: list[str] = []
     failed: list[str] = []
     for path in channels.STATE_FILES:

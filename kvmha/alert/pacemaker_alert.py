@@ -7,6 +7,7 @@ so nothing here needs root.
 from __future__ import annotations
 
 import os
+import sys
 
 from kvmha import alert
 from kvmha.alert import Alert
@@ -63,13 +64,17 @@ def parse_event(environ: Mapping[str, str]) -> Alert | None:
 
 
 def run(environ: Mapping[str, str], host: Host) -> int:
-    """Send the alert for one event; Pacemaker only logs the exit code."""
+    """Send the alert for one event; return 1 if it did not reach all who should get it, which Pacemaker only logs."""
     event_alert = parse_event(environ)
+    failures: list[str] = []
     if event_alert is not None:
         # The same for all recipients, for each of whom Pacemaker starts a process.
         event = ".".join(environ.get(f"CRM_alert_timestamp_{part}", "") for part in ("epoch", "usec")).strip(".")
-        alert.send(host, event_alert, seconds=TIMEOUT_S, recipient=environ.get("CRM_alert_recipient", ""), event=event)
-    return 0
+        recipient = environ.get("CRM_alert_recipient", "")
+        alert.send(host, event_alert, seconds=TIMEOUT_S, recipient=recipient, event=event, failures=failures)
+    for reason in failures:
+        print(f"kvmha: not sent: {reason}", file=sys.stderr, flush=True)
+    return 1 if failures else 0
 
 
 def main() -> NoReturn:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 
 from kvmha.alert import channels, held_back
+from kvmha.tools import alert_conf
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -41,8 +42,9 @@ def run(args: argparse.Namespace, host: Host) -> int:
             # One alert may have been held back from several people.
             counts.update({key: max(count, counts.get(key, 0)) for key, count in of_recipient.items()})
     delivered, failed = held_back.send_summary(host) if args.tell else ((), ())
+    mistakes = alert_conf.find_mistakes(host)
     if args.json:
-        print(json.dumps({"held_back": counts, "told": delivered, "failed": failed}, indent=2))
+        print(json.dumps({"held_back": counts, "told": delivered, "failed": failed, "mistakes": mistakes}, indent=2))
         return UNDELIVERED if failed else 0
     for line in held_back.make_summary(counts).sentence.splitlines() if counts else ("no alerts are held back",):
         print(line)
@@ -50,4 +52,6 @@ def run(args: argparse.Namespace, host: Host) -> int:
         print(f"sent: {channel}")
     for reason in failed:
         print(f"not sent: {reason}")
+    for mistake in mistakes:
+        print(mistake)
     return UNDELIVERED if failed else 0

@@ -16,6 +16,7 @@ from kvmha.host import CommandError, CommandFailed
 from kvmha.policy.node_facts import REFUSED, GuestDefinition, NodeFacts
 from kvmha.tools import (
     acpid,
+    alert_conf,
     booth_conf,
     busctl,
     corosync_cmapctl,
@@ -101,6 +102,7 @@ def gather_node(
         memory_mib=try_query(why_unknown, "memory_mib", lambda: _read_memory_mib(host)),
         secret_files=secrets,
         backups_lack=find_missing_programs(host) if secrets else (),
+        alert_mistakes=alert_conf.find_mistakes(host),
         why_unknown=why_unknown,
     )
 

@@ -148,7 +148,23 @@ def _check_configuration_refused(facts: Facts) -> Iterator[RuleResult]:
                 )
 
 
+def _check_alert_conf(facts: Facts) -> Iterator[RuleResult]:
+    for node, unknown in nodes_with(facts, "alert_mistakes"):
+        if unknown:
+            yield unknown
+        for mistake in node.alert_mistakes if node else ():
+            yield Problem(
+                subject=node.node if node else "",
+                said="a line of alert.conf is ignored, so whom it names gets no alerts",
+                chain=mistake,
+                by_hand=("correct that line there, until kvmha alerts no longer names it",),
+            )
+
+
 RULES = (
+    Rule(id="alert-conf", severity=ERROR, area=AREA, needs=(NODES,), find=_check_alert_conf,
+         looks_at="The lines of /etc/kvmha/alert.conf on each node.",
+         why="An alert that reaches nobody is not missed until it is too late."),
     Rule(id="configuration-refused", severity=ERROR, area=AREA, needs=(NODES,), find=_check_configuration_refused,
          looks_at="What corosync, drbdadm and sbd say about their own configuration on each node.",
          why="The node keeps what it read last, and fails at its next start."),

@@ -12,9 +12,10 @@ import pytest
 
 from kvmha import alert
 from kvmha.alert import Alert, channels, held_back, pacemaker_alert
-from kvmha.alert.channels import Channels
 from kvmha.cli.main import main
 from kvmha.host import CommandMissing, Host
+from kvmha.tools import alert_conf
+from kvmha.tools.alert_conf import Channels
 from tests.unit.alert.test_alert import Listener
 
 FENCED = Alert(kind="fenced", subject="n2", sentence="fencing of n2: größer", facts={"rc": "0"})
@@ -42,11 +43,11 @@ def logged(monkeypatch):
 
 
 def configured(host, *lines):
-    host.files[channels.CONFIGURATION] = "\n".join(lines).encode()
+    host.files[alert_conf.CONFIGURATION] = "\n".join(lines).encode()
 
 
 def test_the_file_is_read_and_what_is_not_understood_is_named():
-    found = channels.parse_channels(
+    found = alert_conf.parse_channels(
         "# who\nmail ops@example.org  # us\nmail -oQ/tmp\nwebhook ftp://x\nwebhook https://x/y\nrepeat 60\nmost 0"
     )
     assert (found.mail, found.webhooks, found.repeat_s, found.most) == (
@@ -66,22 +67,22 @@ def test_the_file_is_read_and_what_is_not_understood_is_named():
     ],
 )  # fmt: skip
 def test_what_no_request_can_be_made_of_is_no_webhook(url):
-    assert not channels.is_url(url)
-    assert channels.parse_channels(f"webhook\t{url}\nmail\troot").webhooks == ()
+    assert not alert_conf.is_url(url)
+    assert alert_conf.parse_channels(f"webhook\t{url}\nmail\troot").webhooks == ()
 
 
 def test_a_file_that_cannot_be_read_and_a_recipient_that_is_none_are_told(host, logged):
     """hacluster, as whom Pacemaker runs its alert agents, often cannot."""
-    host.files[channels.CONFIGURATION] = PermissionError(13, "Permission denied")
+    host.files[alert_conf.CONFIGURATION] = PermissionError(13, "Permission denied")
     assert alert.send(host, FENCED, seconds=30, recipient="ops@example.org") == ("mail ops@example.org",)
     assert alert.send(host, FENCED, seconds=30, recipient="Ops Team") == ()
-    assert any(f"{channels.CONFIGURATION}: cannot read: Permission denied" in line for line in logged)
+    assert any(f"{alert_conf.CONFIGURATION}: cannot read: Permission denied" in line for line in logged)
     assert any("recipient Ops Team: not valid" in line for line in logged)
 
 
 @pytest.mark.parametrize("text", ["", "-t", "a b", "a@b@c", "a\nBcc: x", "@x", "a,b", "a;b", "|cat"])
 def test_what_sendmail_would_take_for_more_is_no_address(text):
-    assert not channels.is_address(text)
+    assert not alert_conf.is_address(text)
 
 
 def test_a_mail_says_it_all_and_asks_for_no_answer(host):
@@ -229,18 +230,18 @@ def test_two_addresses_never_become_one(host, text, want):
 
 
 def test_a_byte_order_mark_does_not_cost_the_first_line(host):
-    host.files[channels.CONFIGURATION] = "\ufeffmail ops@example.org\r\nrepeat 900\r\n".encode()
+    host.files[alert_conf.CONFIGURATION] = "\ufeffmail ops@example.org\r\nrepeat 900\r\n".encode()
     assert (
-        channels.read_channels(host).mail,
-        channels.read_channels(host).repeat_s,
-        channels.read_channels(host).mistakes,
+        alert_conf.read_channels(host).mail,
+        alert_conf.read_channels(host).repeat_s,
+        alert_conf.read_channels(host).mistakes,
     ) == (
         ("ops@example.org",),
         900.0,
         (),
     )
-    host.files[channels.CONFIGURATION] = "mail ops@example.org\n".encode("utf-16")
-    assert "UTF-16" in channels.read_channels(host).mistakes[0]
+    host.files[alert_conf.CONFIGURATION] = "mail ops@example.org\n".encode("utf-16")
+    assert "UTF-16" in alert_conf.read_channels(host).mistakes[0]
 
 
 @pytest.mark.parametrize(
@@ -438,3 +439,19 @@ def test_a_flood_of_many_things_is_remembered_only_so_far():
     for number in range(channels.MAX_REMEMBERED * 2):
         _, _, kept = channels.decide_sending(kept, f"k{number}", now=1e6 + number, channels=Channels(most=1))
     assert len(kept["last"]) <= channels.MAX_REMEMBERED
+
+
+@pytest.mark.parametrize("line", ["mail a@x.org, b@x.org", "mail: a@x.org", "Mail a@x.org", 'webhook "https://x/KEY"'])
+def test_a_wrong_line_is_told_before_an_alert_is_lost(host, capsys, line):
+    configured(host, line)
+    assert main(["alerts"], host) == 0
+    assert "alert.conf:1: not valid" in capsys.readouterr().out
+    assert pacemaker_alert.run({"CRM_alert_kind": "node", "CRM_alert_node": "a", "CRM_alert_desc": "lost"}, host) == 1
+    said = capsys.readouterr().err
+    assert "not sent: /etc/kvmha/alert.conf:1" in said
+    assert "KEY" not in said
+
+
+def test_a_domain_with_an_umlaut_is_written_as_mail_servers_know_it(host):
+    assert "To: ops@xn--mller-kva.de" in channels.render_mail(host, FENCED, "ops@müller.de", 0)
+    assert not alert_conf.is_address("jörg@example.org")

@@ -15,6 +15,7 @@ from aiosmtpd.controller import Controller
 from kvmha import alert
 from kvmha.alert import Alert, channels
 from kvmha.host import Host
+from kvmha.tools import alert_conf
 
 FENCED = Alert(kind="fenced", subject="n2", sentence="fencing of n2: größer\n.\nthe end", facts={"rc": "0"})
 MSMTP = shutil.which("msmtp")
@@ -52,7 +53,7 @@ def machine(tmp_path, monkeypatch):
     host = Later()
     host.logged = []
     monkeypatch.setattr(channels, "STATE_FILES", (str(tmp_path / "state.json"),))
-    monkeypatch.setattr(channels, "CONFIGURATION", str(tmp_path / "alert.conf"))
+    monkeypatch.setattr(alert_conf, "CONFIGURATION", str(tmp_path / "alert.conf"))
     monkeypatch.setattr(alert, "PROGRAMS_FOLDER", str(tmp_path / "alert.d"))
     monkeypatch.setattr(alert, "_log", lambda _host, made, _limit: host.logged.append(made.sentence))
     monkeypatch.setattr(alert, "_syslog", lambda text, is_alert: host.logged.append(text))

@@ -1,0 +1,117 @@
+"""/etc/kvmha/alert.conf: who gets alerts by mail and webhook, and how many.
+
+The file has one setting to a line::
+
+    mail ops@example.org
+    webhook https://chat.example.org/hook
+    repeat 600
+    most 20
+
+``repeat``: seconds in which the same alert is not sent again; ``most``: alerts in an hour, without the urgent ones.
+"""
+
+from __future__ import annotations
+
+from kvmha.record import Record
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from kvmha.host import Host
+
+CONFIGURATION = "/etc/kvmha/alert.conf"
+
+DEFAULT_REPEAT_S = 600.0
+DEFAULT_MOST = 20
+
+
+class Channels(Record):
+    """The recipients, and the limits."""
+
+    mail: tuple[str, ...] = ()
+    webhooks: tuple[str, ...] = ()
+    repeat_s: float = DEFAULT_REPEAT_S
+    most: int = DEFAULT_MOST
+    mistakes: tuple[str, ...] = ()
+    """Lines that are not valid; the others count."""
+
+    @property
+    def is_empty(self) -> bool:
+        """Whether there is no recipient."""
+        return not (self.mail or self.webhooks)
+
+
+def parse_channels(text: str) -> Channels:
+    """Return the channels of a configuration file's text."""
+    channels = Channels()
+    for number, line in enumerate(text.splitlines(), 1):
+        parts = line.partition("#")[0].split(None, 1)
+        if not parts:
+            continue
+        setting, value = parts[0], parts[-1].strip() if len(parts) > 1 else ""
+        if setting == "mail" and is_address(value):
+            channels = channels.replace(mail=(*channels.mail, value))
+        elif setting == "webhook" and is_url(value):
+            channels = channels.replace(webhooks=(*channels.webhooks, value))
+        elif setting == "repeat" and value.isdecimal():
+            channels = channels.replace(repeat_s=float(value))
+        elif setting == "most" and value.isdecimal() and int(value):
+            channels = channels.replace(most=int(value))
+        else:
+            expected = "mail ADDRESS, webhook URL, repeat SECONDS or most NUMBER; one to a line, without quotes"
+            # The rest of a line that is meant for a webhook may be its key.
+            shown = " ".join(parts).strip()[:80] if setting.lower().startswith(("mail", "repeat", "most")) else ""
+            problem = f"{CONFIGURATION}:{number}: not valid{shown and f': {shown}'} (expected: {expected})"
+            channels = channels.replace(mistakes=(*channels.mistakes, problem))
+    return channels
+
+
+def is_address(text: str) -> bool:
+    """Tell whether a text is one mail address or local user, and nothing that sendmail would take for more."""
+    plain = text.replace("@", "a", 1)
+    return (
+        bool(ascii_address(text))
+        and text[0] not in "-@"
+        and all(letter.isalnum() or letter in "._+-" for letter in plain)
+    )
+
+
+def ascii_address(text: str) -> str:
+    """Return a mail address with its domain as mail servers know it; empty where that is not possible."""
+    user, at, domain = text.partition("@")
+    try:
+        return text if text.isascii() else f"{user}{at}".encode("ascii").decode() + domain.encode("idna").decode()
+    except UnicodeError:
+        return ""
+
+
+def is_url(text: str) -> bool:
+    """Tell whether a text is the URL of a webhook; urllib cannot use one with a user and a password."""
+    from urllib.parse import urlsplit
+
+    try:
+        parts = urlsplit(text)
+        is_complete = bool(parts.hostname) and parts.port != 0 and parts.username is None
+    except ValueError:
+        return False
+    return parts.scheme in ("http", "https") and is_complete and not any(letter.isspace() for letter in text)
+
+
+def read_channels(host: Host) -> Channels:
+    """Return the channels that this machine's configuration has."""
+    try:
+        return parse_channels(host.read_user_text(CONFIGURATION))
+    except FileNotFoundError:
+        return Channels()
+    except OSError as error:
+        # Pacemaker's alert agent is hacluster, and the file often root's alone.
+        return Channels(mistakes=(f"{CONFIGURATION}: cannot read: {error.strerror}",))
+
+
+def find_mistakes(host: Host) -> tuple[str, ...]:
+    """Return what is wrong with this machine's configuration; nothing where it is only not for this user to read."""
+    try:
+        return parse_channels(host.read_user_text(CONFIGURATION)).mistakes
+    except (FileNotFoundError, PermissionError):
+        return ()
+    except OSError:
+        return read_channels(host).mistakes
