@@ -56,6 +56,7 @@ read -r conf
 read -r key
 read -r other
 install --directory --mode=755 /etc/corosync
+mkdir -p /var/log/corosync
 install --directory --mode=750 --owner=hacluster --group=haclient /etc/pacemaker
 put "$other" /etc/pacemaker/authkey hacluster:haclient 640
 put "$key" /etc/corosync/authkey root:root 400

@@ -31,7 +31,8 @@ class NodeFile(Record):
     """One file: its name below the rendered folder, the template and what it is given, its place on the node.
 
     ``condition`` is a shell command that decides on the node whether to install it, for the reason ``why``; ``after``
-    are the commands, or functions of node.sh, that activate a changed file; ``node`` is the only node that gets it.
+    are the commands, or functions of node.sh, that activate a changed file; ``then`` is a function that is called
+    whether it has changed or not; ``node`` is the only node that gets it.
     """
 
     source: str
@@ -42,6 +43,7 @@ class NodeFile(Record):
     condition: str = ""
     why: str = ""
     after: tuple[tuple[str, ...], ...] = ()
+    then: str = ""
     node: str | None = None
 
 
@@ -129,13 +131,11 @@ def _time_files(description: ClusterDescription) -> Iterator[NodeFile]:
     for node in description.nodes:
         yield _same_named_file(f"chrony/{node.name}.conf", "/etc/chrony/conf.d/kvmha.conf",
                     template="chrony/kvmha.conf", words={"node": node}, node=node.name,
-                    condition=f"is_here {node.name}",
-                    after=(("systemctl", "try-restart", "chrony"),))  # fmt: skip
+                    condition=f"is_here {node.name}", then="use_chrony_conf")  # fmt: skip
 
 
 def _system_files(description: ClusterDescription) -> Iterator[NodeFile]:
-    yield _same_named_file("systemd/logind.conf", f"{SYSTEMD}/logind.conf.d/kvmha.conf",
-                after=(("systemctl", "kill", "--signal=HUP", "systemd-logind"),))  # fmt: skip
+    yield _same_named_file("systemd/logind.conf", f"{SYSTEMD}/logind.conf.d/kvmha.conf", after=(("reload_logind",),))
     place = "system/pacemaker.service.d/kvmha.conf"
     yield _same_named_file("systemd/pacemaker.conf", f"{SYSTEMD}/{place}", after=(RELOAD_UNITS,),
                 condition=f"[ ! -e /usr/lib/systemd/{place} ] && [ ! -e /lib/systemd/{place} ]",

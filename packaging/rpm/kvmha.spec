@@ -26,11 +26,15 @@ AutoReqProv: no
 
 %if 0%{?suse_version}
 Requires: iproute2 procps python311 python311-Jinja2 python311-PyYAML python311-lxml python311-rich
-Recommends: libvirt-daemon-qemu nbdkit python311-pyfuse3 python3-libnbd qemu-tools restic
+Recommends: chrony crmsh fence-agents-ipmilan fuse3 libvirt-daemon-qemu nbdkit qemu-tools restic
+Recommends: python311-pyfuse3 python3-libnbd
 %else
 # python3-rich is in EPEL.
-Requires: iproute procps-ng python3 >= 3.9 python3-jinja2 python3-libvirt python3-lxml python3-pyyaml python3-rich
-Recommends: dnsmasq libvirt-daemon-kvm nbdkit pcs python3-libnbd python3-prometheus_client python3-pyfuse3 qemu-img restic
+# The library is installed for one Python, and RHEL 10 has another.
+Requires: python(abi) = 3.9
+Requires: iproute procps-ng python3 python3-jinja2 python3-libvirt python3-lxml python3-pyyaml python3-rich
+Recommends: chrony dnsmasq fence-agents-ipmilan fuse3 libvirt-daemon-kvm nbdkit pcs qemu-img restic
+Recommends: python3-libnbd python3-prometheus_client python3-pyfuse3
 %endif
 Requires(pre): /usr/sbin/useradd
 Recommends: pacemaker

@@ -274,15 +274,18 @@ def test_node_sh_puts_the_files_in_place_once(wanted, rendered, tmp_path):
     need_root()
     programs = tmp_path / "bin"
     programs.mkdir()
-    for name in ("systemctl", "sysctl", "nft", "drbdadm", "modprobe"):
+    for name in ("systemctl", "sysctl", "nft", "drbdadm", "modprobe", "modinfo"):
         (programs / name).write_text(CALLED + (DRBD_IS_DOWN if name == "drbdadm" else ""))
         (programs / name).chmod(0o755)
     etc = tmp_path / "etc"
     (etc / "default").mkdir(parents=True)
+    (etc / "chrony").mkdir()
+    (etc / "chrony/chrony.conf").write_text("confdir /etc/chrony/conf.d\n")
     (etc / "hosts").write_text("127.0.0.1 localhost\n")
     (etc / "sysctl.d").mkdir()
     (etc / "sysctl.d/60-kvmha.conf").write_text("mine\n")
-    script = 'hostname "$1" && mount --bind "$2" /etc && PATH="$3" sh "$4" && echo -- && PATH="$3" sh "$4"'
+    script = 'hostname "$1" && mount --bind "$2" /etc && mount -t tmpfs x /var/log && mount -t tmpfs x /sys/module'
+    script += ' && PATH="$3" sh "$4" && echo -- && PATH="$3" sh "$4"'
     path = f"{programs}:/usr/sbin:/usr/bin:/sbin:/bin"
     env = {"CALLS": f"{tmp_path}/calls"}
     name = wanted.nodes[0].name
@@ -316,14 +319,20 @@ def test_node_sh_puts_the_files_in_place_once(wanted, rendered, tmp_path):
 SYSTEMCTL = """#!/bin/sh
 echo "systemctl $*" >>"$CALLS"
 case "$*" in
-    "cat $HAS"*) ;;
+    "cat $HAS"* | "cat $ALSO"*) ;;
     is-active*-t[cl][ps].socket | cat*) exit 3 ;;
+    is-active*libvirtd* | is-enabled*libvirtd*) [ "$HAS" = libvirtd ] ;;
+    is-active*virtqemud*) exit 3 ;;
+    is-enabled*virtqemud*) [ "$HAS" = virtproxyd ] ;;
 esac
 """
 
 
-def set_libvirt_up(rendered: Path, etc: Path, tmp_path: Path, *, has: str = "libvirtd") -> tuple[Completed, list[str]]:
-    """Run libvirt/setup.sh over this /etc, where a guest runs, and return what it calls systemctl with."""
+def set_libvirt_up(rendered, etc, tmp_path, *, has="libvirtd", also="nothing") -> tuple[Completed, list[str]]:
+    """Run libvirt/setup.sh over this /etc, and return what it calls systemctl with.
+
+    ``has`` is the daemon in use, of which the modular one is enabled and not started; ``also`` one that is installed.
+    """
     need("unshare", "mount")
     need_root()
     programs = tmp_path / "bin"
@@ -336,7 +345,7 @@ def set_libvirt_up(rendered: Path, etc: Path, tmp_path: Path, *, has: str = "lib
     script = 'mount --bind "$1" /etc && PATH="$2" exec sh "$3"'
     path = f"{programs}:/usr/sbin:/usr/bin:/sbin:/bin"
     argv = ("unshare", "--mount", "sh", "-c", script, "sh", str(etc), path, f"{rendered}/libvirt/setup.sh")
-    done = HOST.run(*argv, timeout=60, ok=None, env={"CALLS": str(calls), "HAS": has})
+    done = HOST.run(*argv, timeout=60, ok=None, env={"CALLS": str(calls), "HAS": has, "ALSO": also})
     return done, calls.read_text().splitlines()
 
 
@@ -392,6 +401,68 @@ def test_the_daemon_that_other_nodes_call_by_tcp_asks_for_no_login_until_that_is
     conf.write_text('auth_tcp = "sasl"\n')
     assert "stays" in set_up("tcp")[0].err
     assert conf.read_text() == 'auth_tcp = "sasl"\n'
+
+
+@pytest.mark.parametrize(
+    ("has", "also"), [("virtproxyd", "libvirtd"), ("virtproxyd", "nothing"), ("nothing", "nothing")]
+)
+def test_a_fresh_host_gets_the_listener_of_its_own_libvirt_or_the_script_fails(has, also, tmp_path):
+    text = PROBED.format(scheme="tcp", port=80, path="") + "migration: {transport: tcp}\n"
+    output_folder.write(HOST, f"{tmp_path}/out", render.render(description.parse(text, "")), render.file_mode)
+    (tmp_path / "etc/libvirt").mkdir(parents=True)
+    done, calls = set_libvirt_up(tmp_path / "out", tmp_path / "etc", tmp_path, has=has, also=also)
+    assert not [call for call in calls if "libvirtd" in call and (" start " in call or " enable " in call)]
+    if has == "nothing":
+        assert (done.rc, "libvirtd-tcp.socket is missing" in done.err) == (1, True)
+    else:
+        assert done.rc == 0, done.err
+        assert {"systemctl start virtqemud.socket", "systemctl enable --now virtproxyd-tcp.socket"} <= {*calls}
+
+
+def run_node_sh(tmp_path, more, files, programs):
+    """Run the node.sh of a description with more lines on a host with these files below /etc and these programs."""
+    need("unshare", "mount", "hostname")
+    need_root()
+    text = PROBED.format(scheme="tcp", port=80, path="") + more
+    shutil.rmtree(tmp_path / "out", ignore_errors=True)
+    output_folder.write(HOST, f"{tmp_path}/out", render.render(description.parse(text, "")), render.file_mode)
+    scripts = {name: CALLED + programs.get(name, "") for name in ("systemctl", "sysctl", "nft", "drbdadm", "modinfo")}
+    for folder, contents in (("etc", {"hosts": "", **files}), ("bin", scripts), ("log", {})):
+        (tmp_path / folder).mkdir(exist_ok=True)
+        for name, content in contents.items():
+            (tmp_path / folder / name).write_text(content)
+            (tmp_path / folder / name).chmod(0o755)
+    script = (
+        'hostname n1 && mount --bind "$1/etc" /etc && mount --bind "$1/log" /var/log && mount -t tmpfs x /sys/module'
+        ' && PATH="$1/bin:$PATH" exec sh "$1/out/node.sh"'
+    )
+    argv = ("unshare", "--mount", "--uts", "sh", "-c", script, "sh", str(tmp_path))
+    return HOST.run(*argv, timeout=60, ok=None, env={"CALLS": f"{tmp_path}/calls"})
+
+
+def test_node_sh_makes_the_chrony_of_rhel_read_its_file_and_corosync_find_its_log(tmp_path):
+    servers = "hosts: {time_servers: [ntp.example.org]}\n"
+    done = run_node_sh(tmp_path, servers, {}, {})
+    assert (done.rc, "chrony is not installed" in done.err) == (1, True)
+    assert run_node_sh(tmp_path, servers, {"chrony.conf": "rtcsync"}, {}).rc == 0
+    assert run_node_sh(tmp_path, servers, {}, {}).rc == 0
+    assert (tmp_path / "etc/chrony.conf").read_text() == "rtcsync\ninclude /etc/chrony/conf.d/kvmha.conf\n"
+    assert (tmp_path / "calls").read_text().count("systemctl try-restart chronyd") == 1
+    assert (tmp_path / "log/corosync").is_dir()
+
+
+def test_node_sh_does_the_rest_after_a_command_that_failed_and_ends_with_1(tmp_path):
+    done = run_node_sh(tmp_path, "", {}, {"nft": "exit 1"})
+    assert (done.rc, "nft --file /etc/kvmha/kvmha.nft failed" in done.err) == (1, True)
+    assert (tmp_path / "etc/kvmha/probes/web1").exists()
+
+
+def test_node_sh_refuses_another_version_of_drbd_than_the_kernel_has(tmp_path):
+    disks = "drbd: [{name: r0, minor: 0, disk: /dev/vg/r0, port: 7788}]\n"
+    done = run_node_sh(tmp_path, disks, {}, {"modinfo": "echo 8.4.11"})
+    assert (done.rc, "replication.version 9, and the kernel has DRBD 8.4.11" in done.err) == (2, True)
+    assert os.listdir(tmp_path / "etc") == ["hosts"]
+    assert run_node_sh(tmp_path, disks + "replication: {version: '8.4'}\n", {}, {"modinfo": "echo 8.4.11"}).rc == 0
 
 
 @pytest.mark.parametrize("flavour", ["crmsh", "cib"])

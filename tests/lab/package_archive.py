@@ -8,6 +8,10 @@ import shutil
 import sys
 from pathlib import Path
 
+import pytest
+
+from kvmha.lab import container
+
 PORT = 8080
 
 SOURCE = "deb [trusted=yes] http://{address}:{port} ./\n"
@@ -75,3 +79,51 @@ def served(lab, folder: Path):
         yield
     finally:
         lab.host.end(pid)
+
+
+BROUGHT = (
+    "libvirt*", "qemu*", "pacemaker*", "corosync*", "pcs", "crmsh", "resource-agents", "fence-agents*", "sbd", "booth*",
+    "restic", "nbdkit", "fuse3", "python3-libvirt", "python3-libnbd", "python3-pyfuse3", "python3-prometheus-client",
+    "python3-rich", "python3-lxml", "virtinst", "xorriso", "dnsmasq-base",
+)  # fmt: skip
+"""What the lab's image has, and a host that was just installed has not."""
+
+PURGE = """\
+set -e
+export DEBIAN_FRONTEND=noninteractive
+apt-get --yes --quiet purge $(dpkg-query --show --showformat='${db:Status-Status} ${Package}\\n' "$@" 2>/dev/null |
+    sed -n 's/^installed //p')
+echo 'APT::Get::Assume-Yes "true"; Dpkg::Options { "--force-confold"; };' >/etc/apt/apt.conf.d/99lab
+echo 'debconf debconf/frontend select Noninteractive' | debconf-set-selections
+"""
+
+FETCH = """\
+set -e
+cd "$0"
+mkdir -p archives/partial
+apt-get --quiet --yes --download-only --install-recommends -o Dir::State::status="$0/status" -o Dir::Cache="$0" \\
+    -o Debug::NoLocking=true -o APT::Sandbox::User=root install "$@"
+cd archives
+for name in *%*; do [ ! -e "$name" ] || mv "$name" "$(echo "$name" | tr % _)"; done
+dpkg-scanpackages . >Packages
+"""
+
+
+@contextlib.contextmanager
+def as_installed(lab, folder: Path, *packages: str):
+    """Take from the nodes all that kvmha brings, and offer them these packages of Debian with what they recommend."""
+    if f"VERSION_CODENAME={lab.plan.suite}" not in Path("/etc/os-release").read_text():
+        pytest.skip(f"this machine gets no packages of {lab.plan.suite}")
+    nodes = [node.name for node in lab.plan.nodes]
+    for node in nodes:
+        lab.run(node, "sh", "-c", PURGE, "sh", *BROUGHT, timeout=900)
+        assert not lab.run(node, "which", "virsh", "libvirtd", "pacemakerd", "restic", timeout=60, ok=None).out
+        for path, text in container.FILES.items():
+            lab.write_file(node, path, text)
+    folder.mkdir(parents=True, exist_ok=True)
+    (folder / "status").write_text(lab.run(nodes[0], "cat", "/var/lib/dpkg/status", timeout=60).out)
+    lab.host.run("sh", "-c", FETCH, str(folder), *packages, timeout=1800)
+    with served(lab, folder / "archives"):
+        for node in nodes:
+            lab.run(node, "apt-get", "--quiet", "-o", "Acquire::Retries=5", "update", timeout=300)
+        yield

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import io
 import os
 import re
 import shutil
@@ -12,14 +13,15 @@ from kvmha.host import Host
 from kvmha.lab import cluster_setup, root_ssh
 from kvmha.lab.lab import Lab
 from kvmha.lab.plan import HACLUSTER_PASSWORD, make_plan
-from tests.lab import typed_page
+from tests.lab import package_archive, typed_page
 from tests.lab.conftest import LAB, Cluster
 from tests.lab.fresh_cluster import newest
 
-pytestmark = [pytest.mark.slow, pytest.mark.skipif(not shutil.which("ansible-playbook"), reason="needs ansible-core")]
-
-MODULES = ("python3-apt", "python-apt-common", "distro-info-data")
-"""What Ansible needs to install packages on Debian, which every host but a minimal one has."""
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.timeout(3000),
+    pytest.mark.skipif(not shutil.which("ansible-playbook"), reason="needs ansible-core"),
+]
 
 
 class Controller:
@@ -39,7 +41,7 @@ class Controller:
         script = 'cd "$1" && shift && exec "$@" 2>&1'
         done = self.lab.host.run(
             "nsenter", f"--net=/run/netns/{self.lab.plan.netns}", "sh", "-c", script, "sh", str(self.folder), *argv,
-            timeout=600, ok=None, env=env,
+            timeout=1800, ok=None, env=env,
         )  # fmt: skip
         with (self.folder / f"{book}.log").open("a") as log:
             log.write(f"{done.out}\n")
@@ -57,8 +59,9 @@ def controller(request, tmp_path_factory):
     request.session.stash[LAB] = lab
     try:
         lab.up(lambda _phase, _text: None, bare=True)
-        prepare(lab, folder, request.config.rootpath)
-        yield Controller(lab, folder)
+        with package_archive.as_installed(lab, folder / "archive", newest(request.config.rootpath), "python3-apt"):
+            prepare(lab, folder, request.config.rootpath)
+            yield Controller(lab, folder)
     finally:
         lab.down()
         if before is None:
@@ -73,12 +76,13 @@ def prepare(lab, folder, checkout):
     root_ssh.allow_root_ssh(lab, lambda _phase, text: pytest.fail(text))
     (folder / "key").write_text(lab.run("n1", "cat", "/root/.ssh/id_ed25519", timeout=10).out)
     (folder / "key").chmod(0o600)
-    host.run("sh", "-c", f"cd {folder} && apt-get download {' '.join(MODULES)}", timeout=120)
+    page = (checkout / "docs/ansible.md").read_text()
     for node in lab.plan.nodes:
-        for package in folder.glob("*.deb"):
-            host.run("cp", str(package), f"/proc/{lab.leader(node.name)}/root/root/", timeout=10)
-        lab.run(node.name, "sh", "-c", "dpkg --install /root/*.deb", timeout=60)
-    for name, content in typed_page.files((checkout / "docs/ansible.md").read_text()).items():
+        # What Ansible needs to install packages on Debian, which every host but a minimal one has.
+        lab.run(node.name, "apt-get", "install", "--no-install-recommends", "python3-apt", timeout=300)
+    steps = page.partition("\nThen write")[0]
+    assert typed_page.type_in(lab, steps, io.StringIO(), given=f"{HACLUSTER_PASSWORD}\n" * 2) == []
+    for name, content in typed_page.files(page).items():
         (folder / name).write_text(content)
     (folder / "passwords.yaml").write_text(f"hacluster_password: {HACLUSTER_PASSWORD}\nipmi_password: kvmha\n")
     text = cluster_setup.describe_cluster(lab.plan).replace("transport: tcp", "transport: tls")
@@ -100,6 +104,7 @@ def test_the_role_sets_a_cluster_up_once_and_drains_its_nodes(controller):
     _, changed = controller.play("site.yaml")
     assert all(changed.values())
     assert cluster.is_well()
+    controller.lab.run("n2", "which", "restic", "nbdkit", timeout=10)
     _, changed = controller.play("site.yaml")
     assert changed == {"n1": 0, "n2": 0}
 

@@ -11,7 +11,7 @@ from kvmha.host import Host
 from kvmha.lab import root_ssh
 from kvmha.lab.lab import Lab
 from kvmha.lab.plan import make_plan
-from tests.lab import typed_page
+from tests.lab import package_archive, typed_page
 from tests.lab.conftest import LAB
 from tests.lab.fresh_cluster import newest
 from tests.lab.test_guest_create import POWER_OFF_ONCE
@@ -21,11 +21,11 @@ DISK = "/dev/san1"
 PASSWORD = "PASSWORD\n" * 2
 """What the page types into HACLUSTER_PASSWORD, for commands that ask for it."""
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(3000)]
 
 
 @pytest.fixture(scope="module")
-def bare(request):
+def bare(request, tmp_path_factory):
     """What the page asks for: hosts with a shared disk, root's key, the package, and an image.
 
     The guest of that image needs no system, and is up at once.
@@ -50,7 +50,8 @@ def bare(request):
         image = f"/proc/{lab.leader('n1')}/root/root/debian-12.raw"
         with open(image, "wb") as file:
             file.write((POWER_OFF_ONCE.ljust(510, b"\0") + b"\x55\xaa").ljust(1 << 20, b"\0"))
-        yield lab
+        with package_archive.as_installed(lab, tmp_path_factory.mktemp("archive"), package, "virtinst", "xorriso"):
+            yield lab
     finally:
         lab.down()
         if device:
@@ -102,9 +103,11 @@ def test_a_host_that_was_replaced_gets_its_place_again(bare, checkout, log):
     # As good as a new host: the same files of getting-started are in place, and nothing of the cluster.
     bare.run("n2", "pcs", "cluster", "destroy", timeout=300)
     forget = "rm -rf /etc/corosync/* /etc/pacemaker/authkey /var/lib/pcsd/*; systemctl restart pcsd"
+    bare.write_file("n1", "/etc/kvmha/backup.key", "secret\n", mode=0o600)
     bare.run("n2", "sh", "-c", forget, timeout=60)
     assert typed_page.type_in(bare, typed_page.section(page, "Replace a broken host"), log, given=PASSWORD) == []
     assert list_online(bare) == ["n1", "n2"]
+    assert bare.run("n2", "cat", "/etc/kvmha/backup.key", timeout=60).out == "secret\n"
 
 
 @pytest.mark.usefixtures("started")
@@ -118,6 +121,7 @@ def test_the_whole_configuration_is_restored(bare, checkout, log):
 @pytest.mark.usefixtures("started")
 def test_getting_started_leads_to_a_guest_that_survives_a_power_cut(bare, checkout, log):
     page = (checkout / "docs/getting-started.md").read_text()
+    bare.run("n1", "apt-get", "install", "--no-install-recommends", "virtinst", "xorriso", timeout=900)
     for title in ("6. Create a guest", "7. Cut the power"):
         assert typed_page.type_in(bare, typed_page.section(page, title), log, given=PASSWORD) == []
 

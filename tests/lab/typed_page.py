@@ -12,7 +12,7 @@ PROMPT = re.compile(r" {4,}(n\d|every)# (.+)")
 
 FILE = re.compile(r"`([\w-]+\.yaml)`(?:(?!`[\w-]+\.yaml`).)*?\n```yaml\n(.*?)\n```", re.DOTALL)
 
-TIMEOUT_S = 600.0
+TIMEOUT_S = 1200.0
 
 ANSWERS = ("kvmha status",)
 """Commands whose exit code 1 is an answer."""

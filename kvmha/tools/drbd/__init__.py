@@ -21,6 +21,8 @@ TIMEOUT = 5.0
 PROMOTED = PRIMARY
 """DRBD's own word for the role in which a device can be written."""
 
+MODULE_VERSION = "/sys/module/drbd/version"
+
 LOADED = "/proc/drbd"
 """A file that is there while the module is, in 8.4 and in 9. drbdsetup itself would load the module to ask it."""
 
@@ -147,6 +149,16 @@ def replica(host: Host, resource: str, *, timeout: float = TIMEOUT, statistics: 
     if done.rc == 0:
         raise CommandError(argv, f"gave an incomplete answer: {done.out.strip()[-80:]!r}")
     raise CommandFailed(done)
+
+
+def module_version(host: Host) -> str:
+    """Return the version of the kernel's module, loaded or not; empty where there is none."""
+    try:
+        if host.exists(MODULE_VERSION):
+            return host.read(MODULE_VERSION).strip()
+        return host.run("modinfo", "--field", "version", "drbd", timeout=TIMEOUT).out.strip()
+    except (OSError, CommandError):
+        return ""
 
 
 def replicas(host: Host, *, timeout: float = TIMEOUT) -> tuple[Replica, ...]:

@@ -6,10 +6,14 @@
     mode: "0644"
   when: kvmha_package.endswith('.deb')
 
+# The module apt installs a file without what it recommends, and libvirt's service is among that.
 - name: Install the package from the file
-  ansible.builtin.apt:
-    deb: /var/cache/kvmha.deb
-  when: kvmha_package.endswith('.deb') and not ansible_check_mode
+  ansible.builtin.command:
+    cmd: apt-get install --yes --install-recommends -o DPkg::Lock::Timeout=300 /var/cache/kvmha.deb
+  environment: {DEBIAN_FRONTEND: noninteractive, LC_ALL: C}
+  register: kvmha_installed
+  changed_when: "'Setting up ' in kvmha_installed.stdout"
+  when: kvmha_package.endswith('.deb')
 
 - name: Install the package from a repository
   ansible.builtin.package:
