@@ -142,7 +142,11 @@ def read_entry(host: Host, name: str) -> Decision:
     if len(matching_ids) != 1 and name not in matching_ids:
         problem = f"{len(matching_ids)} decisions begin with {name}" if matching_ids else f"no such decision: {name}"
         raise UserError(f"{problem} (kvmha decisions lists those of this node)")
-    path = f"{FOLDER}/{name if name in matching_ids else matching_ids[0]}{SUFFIX}"
+    return _read_file(host, name if name in matching_ids else matching_ids[0])
+
+
+def _read_file(host: Host, entry_id: str) -> Decision:
+    path = f"{FOLDER}/{entry_id}{SUFFIX}"
     try:
         values = json.loads(host.read_bytes(path, MAX_LARGE_BYTES))
         if not isinstance(values, dict):
@@ -156,6 +160,6 @@ def read_entries(host: Host) -> Iterator[Decision]:
     """Yield all decisions that can be read, the newest first."""
     for name in reversed(entry_ids(host)):
         try:
-            yield read_entry(host, name)
+            yield _read_file(host, name)
         except UserError:
             continue

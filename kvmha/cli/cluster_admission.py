@@ -24,7 +24,7 @@ def find_objections(
 ) -> tuple[str, ...]:
     """Return the reasons to refuse a plan, and write the decision into the journal.
 
-    What cannot be judged is not refused: a cluster that is not set up yet, or guests of unknown size.
+    A cluster that is not set up yet and guests of unknown size are none; a scheduler that fails is one.
     """
     if not plan.is_there or plan.refused or not plan.result or not plan.comparison.to_do():
         return ()
@@ -37,8 +37,8 @@ def find_objections(
             # The cluster was started a moment ago, and has no coordinator yet.
             return ()
         placed_after = with_new_guests_placed(host, plan.result, after)
-    except (OSError, CommandError, UserError):
-        return ()
+    except (OSError, CommandError, UserError) as error:
+        return (f"not known whether every guest keeps its room: {error}",)
     placed_before = placement.cluster_from_snapshot(before)
     answer = admission.judge_admission(placed_before, placed_after)
     without_place = _guests_without_place(placed_before, placed_after)
@@ -64,7 +64,7 @@ def with_new_guests_placed(host: Host, cib: str, after: ClusterSnapshot) -> Plac
     if all(guest.nodes for guest in after.guests):
         return placement.cluster_from_snapshot(after)
     with crm_simulate.temporary_folder() as folder:
-        idle = cluster.gather_snapshot(host, simulate_until_idle(host, cib, folder=folder), folder=folder)
+        idle = simulate_until_idle(host, cib, folder=folder)
     nodes = {resource.name: resource.nodes for resource in idle.resources}
     resources = tuple(
         resource.replace(nodes=nodes.get(resource.name, ()))

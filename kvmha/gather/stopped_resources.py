@@ -12,6 +12,7 @@ from kvmha.tools import cib, crm_mon, crm_resource, crm_simulate
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
+    from kvmha.policy.cluster_snapshot import ClusterSnapshot
     from kvmha.policy.stopped_resources import StoppedResource
 
 ROUNDS = 6
@@ -41,7 +42,7 @@ def predict_stopped(host: Host, text: str) -> dict[str, str] | None:
     """Return the resources that would stay down with a CIB, with their reasons; None if that is unknown."""
     try:
         with crm_simulate.temporary_folder() as folder:
-            snapshot = gather_snapshot(host, simulate_until_idle(host, text, folder=folder), folder=folder)
+            snapshot = simulate_until_idle(host, text, folder=folder)
     except (OSError, CommandError, UserError):
         return None
     return {
@@ -49,14 +50,14 @@ def predict_stopped(host: Host, text: str) -> dict[str, str] | None:
     }
 
 
-def simulate_until_idle(host: Host, text: str, *, folder: str) -> str:
-    """Return a CIB as Pacemaker leaves it once it has nothing more to do, by its own scheduler.
+def simulate_until_idle(host: Host, text: str, *, folder: str) -> ClusterSnapshot:
+    """Return the cluster of a CIB as Pacemaker leaves it once it has nothing more to do, by its own scheduler.
 
     Raises CommandError, UserError for a CIB that the scheduler does not take, and OSError.
     """
     for _ in range(ROUNDS):
         transition = crm_simulate.transition(host, text, folder=folder)
         text = host.read_bytes(f"{folder}/{crm_simulate.AFTER}", crm_simulate.GRAPH_LIMIT).decode()
-        if not transition.disruptions():
+        if transition.is_last or not transition.disruptions():
             break
-    return text
+    return gather_snapshot(host, text, folder=folder, scheduler_status=transition.status("revised_cluster_status"))

@@ -122,7 +122,7 @@ def plan_addition(
     if not has_resource:
         own = own.replace(memory=own.memory or new.memory_mib, vcpu=own.vcpu or new.vcpus)
     change = _plan(host, complete, own, new, previous, assignments, source=source, author=author)
-    refuse_taken_uuid(stored, change.definition, source)
+    refuse_taken_uuid(list_uuids(stored), change.definition, source)
     return change if has_resource else change.replace(before=resource_change.without_guest(complete, name))
 
 
@@ -244,10 +244,15 @@ def _refuse_taken_name(live: Cib, name: str, domain: str, source: str) -> None:
     )
 
 
-def refuse_taken_uuid(stored: Mapping[str, StoredDefinition], new: Definition, source: str) -> None:
-    """Raise UserError if another guest has the UUID of this definition."""
-    for name, other in stored.items():
-        if name != new.name and parse_identity(other.xml.encode()).uuid == new.uuid:
+def list_uuids(stored: Mapping[str, StoredDefinition]) -> dict[str, str]:
+    """Return the UUIDs of definitions by name."""
+    return {name: parse_identity(each.xml.encode()).uuid for name, each in stored.items()}
+
+
+def refuse_taken_uuid(uuids: Mapping[str, str], new: Definition, source: str) -> None:
+    """Raise UserError if another guest has the UUID of this definition; ``uuids`` are those of all by name."""
+    for name, uuid in uuids.items():
+        if uuid == new.uuid and name != new.name:
             raise UserError(f"{source}: has the UUID of {name} (give it one of its own, or leave <uuid> out)")
 
 

@@ -7,7 +7,7 @@ import os
 from kvmha.cluster import apply_plan, guest_sizes
 from kvmha.errors import UserError
 from kvmha.guests import definition, old_configurations
-from kvmha.guests.change import refuse_taken_uuid
+from kvmha.guests.change import list_uuids, refuse_taken_uuid
 from kvmha.tools import cib, guest_definitions
 from kvmha.tools.domain import graphics_passwords
 from kvmha.tools.guest_definitions import StoredDefinition
@@ -31,12 +31,15 @@ def read_definitions(
     guests = [guest for guest in described.guests if guest.definition]
     stored = guest_sizes.query_stored(host) if guests else {}
     brought: dict[str, StoredDefinition] = {}
+    uuids = list_uuids(stored)
     for guest in guests:
         source = os.path.join(os.path.dirname(path), guest.definition or "")
         new = definition.parse(definition.read_file(host, source), source)
         text, passwords = graphics_passwords.take_out(new.xml)
         text, _notes = definition.complete(host, text, stored[new.name].xml if new.name in stored else "")
-        refuse_taken_uuid({**stored, **brought}, definition.parse(text, source), source)
+        new = definition.parse(text, source)
+        refuse_taken_uuid(uuids, new, source)
+        uuids[new.name] = new.uuid
         brought[new.name] = StoredDefinition(
             xml=text, passwords=passwords, changed_at=author.at, changed_by=author.name, changed_on=author.node
         )

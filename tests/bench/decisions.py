@@ -15,18 +15,25 @@ import sys
 import tempfile
 import time
 from pathlib import Path
+from unittest import mock
 
 from rich.console import Console
 from rich.table import Table
 
+from kvmha import decision_journal
+from kvmha.cli import cluster_admission
+from kvmha.cli.author import find_author
 from kvmha.cli.lab import progress_printer
+from kvmha.cluster import apply_plan, description, difference
 from kvmha.cluster.facts import facts_from_files
 from kvmha.gather import cluster as gather
+from kvmha.guests import described
 from kvmha.policy import placement
 from kvmha.policy.placement import admission
 from kvmha.record import Record, plain
 from kvmha.tools import cib as cib_reader
 from kvmha.tools import crm_mon, crm_simulate
+from kvmha.tools.cib import simulated_events
 from kvmha.whatif.simulation import Simulation
 from tests import pacemaker
 
@@ -41,6 +48,8 @@ GROWTH = ((32, 500), (32, 1000), (32, 2000), (32, 4000))
 LIMIT_S = 1.0
 SLACK = 1.5
 """How far above n log n the growth may seem: one measurement of some tenths of a second is no better than that."""
+
+MOST_RUNS, MOST_GROWTH = 5, 12
 
 GUEST_MIB = (1024, 2048, 2048, 4096, 8192)
 
@@ -157,6 +166,124 @@ def measured(host: pacemaker.ImageHost, nodes: int, guests: int, folder: str, *,
     )
 
 
+class Growth(Record):
+    """What grows with the guests of three nodes, in seconds."""
+
+    guests: int
+    plan_s: float
+    """One crm_simulate --run --save-graph after the loss of a node."""
+    whatif_s: float
+    """What crm_simulate takes of whatif kill."""
+    admission_s: float
+    """The same for the admission of one more guest."""
+    diff_s: float
+    """Our own processor time to read a description with its definitions, and to compare it with a CIB."""
+    decisions_s: float
+    """To read a journal of ten decisions for each guest."""
+
+
+class Stopwatch(pacemaker.ImageHost):
+    """Counts the time of the scheduler; it has a journal of decisions of its own."""
+
+    seconds = 0.0
+
+    def run(self, *argv, **more):
+        begun = time.perf_counter()
+        try:
+            return super().run(*argv, **more)
+        finally:
+            self.seconds += time.perf_counter() - begun
+
+    def scheduler_time(self, call: Callable[[], object]) -> float:
+        """Return the scheduler's seconds in the faster of two calls."""
+        times = []
+        for _ in range(2):
+            self.seconds = 0.0
+            call()
+            times.append(self.seconds)
+        return min(times)
+
+
+DEFINITION = (
+    "<domain type='kvm'><name>web{}</name><memory unit='MiB'>512</memory><vcpu>1</vcpu>"
+    "<os><type machine='pc-q35-7.2'>hvm</type></os><devices/></domain>"
+)
+
+
+def measure_growth(host: Stopwatch, guests: int, folder: str) -> Growth:
+    """Measure a cluster of three nodes."""
+    text = cib(3, guests)
+    lost, larger = cib_reader.parse_tree(text), cib_reader.parse_tree(text)
+    simulated_events.lose_node(lost, "n1")
+    simulated_events.add_guest(larger, "new", {"hv_memory": 1024})
+    argv, more = (*crm_simulate.PLAN_ARGV, "--save-graph", f"{folder}/graph"), cib_reader.format_tree(larger)
+
+    def read(what: str, status: str = "") -> ClusterSnapshot:
+        return gather.gather_snapshot(host, what, folder=folder, scheduler_status=status)
+
+    def admit() -> None:
+        read(text)
+        cluster_admission.with_new_guests_placed(host, more, read(more))
+
+    return Growth(
+        guests=guests,
+        plan_s=host.scheduler_time(lambda: host.run(*argv, given=cib_reader.format_tree(lost), timeout=600)),
+        whatif_s=host.scheduler_time(
+            lambda: Simulation(host, text, read=read, folder=folder, bandwidth=100.0).run(("kill", "n1"))
+        ),
+        admission_s=host.scheduler_time(admit),
+        diff_s=measure_diff(host, guests, Path(folder)),
+        decisions_s=measure_journal(host, guests, f"{folder}/decisions-{guests}"),
+    )
+
+
+def measure_diff(host: Stopwatch, guests: int, folder: Path) -> float:
+    """Return the seconds of what kvmha cluster diff does itself."""
+    nodes = (f"  - {{name: n{n}, addresses: [10.0.0.{n}], fencing: {{agent: fence_ipmilan}}}}\n" for n in (1, 2, 3))
+    listed = (f"  - {{name: web{n}, definition: web{n}.xml, prefers: n{n % 3 + 1}}}\n" for n in range(guests))
+    text, path = f"cluster: demo\nnodes:\n{''.join(nodes)}guests:\n{''.join(listed)}", f"{folder}/cluster.yaml"
+    for number in range(guests):
+        (folder / f"web{number}.xml").write_text(DEFINITION.format(number))
+
+    def compare() -> None:
+        wanted = description.parse_complete(host, text, path)
+        definitions = described.read_definitions(host, wanted, path, find_author(host))
+        rendered = apply_plan.render_wanted(wanted).cib()
+        difference.compare(rendered, rendered, definitions=definitions)
+
+    return timed(compare)[1]
+
+
+def measure_journal(host: Stopwatch, guests: int, folder: str) -> float:
+    """Return the seconds in which kvmha decisions --guest looks at all entries."""
+    with mock.patch.object(decision_journal, "FOLDER", folder):
+        decision_journal.record(host, "admission", {}, None, subject="bench", said="admitted", guests=["web1"])
+        (first,) = Path(folder).glob(f"*{decision_journal.SUFFIX}")
+        for number in range(1, 10 * guests):
+            first.with_name(f"{number:06d}{first.name}").write_bytes(first.read_bytes())
+        entries, seconds = timed(lambda: list(decision_journal.read_entries(host)))
+    assert len(entries) == 10 * guests
+    return seconds
+
+
+def show_growth(small: Growth, large: Growth) -> bool:
+    """Print what grows with the guests; tell whether the aims are met."""
+    table = Table(title="Three nodes, seconds")
+    for name in ("", f"{small.guests} guests", f"{large.guests} guests", "ratio", "at most"):
+        table.add_column(name, justify="right" if name else "left")
+    rows = (
+        ("one crm_simulate --run --save-graph", small.plan_s, large.plan_s, None, None),
+        ("the scheduler in whatif, and in such runs", small.whatif_s, large.whatif_s, large.plan_s, MOST_RUNS),
+        ("the same in admission", small.admission_s, large.admission_s, large.plan_s, MOST_RUNS),
+        ("cluster diff, and how it grows", small.diff_s, large.diff_s, small.diff_s, MOST_GROWTH),
+        ("decisions --guest, and how it grows", small.decisions_s, large.decisions_s, small.decisions_s, MOST_GROWTH),
+    )
+    for name, first, second, base, most in rows:
+        table.add_row(name, f"{first:.3f}", f"{second:.3f}", *((f"{second / base:.1f}", str(most)) if base else ()))
+    Console(emoji=False, width=None if sys.stdout.isatty() else 140).print(table)
+    return all(second / base <= most for _, _, second, base, most in rows if base)
+
+
 def timed(call: Callable[[], object]) -> tuple[object, float]:
     """Return what a call gives, and the seconds of the faster of two."""
     best = math.inf
@@ -209,19 +336,21 @@ def main(words: list[str]) -> int:
     args = parser.parse_args(words)
     with tempfile.TemporaryDirectory() as folder:
         with progress_printer(quiet=args.json) as progress:
-            host = pacemaker.ImageHost(pacemaker.scheduler(args.suite, Path(folder), progress))
+            host = Stopwatch(pacemaker.scheduler(args.suite, Path(folder), progress))
 
         def say(row: Row) -> Row:
             if not args.json:
                 print(f"{row.nodes} nodes with {row.guests} guests are measured", flush=True)
             return row
 
+        three = [measure_growth(host, guests, folder) for guests in (30, 300)]
         rows = [say(measured(host, nodes, guests, folder)) for nodes, guests in SIZES]
         grown = [say(measured(host, nodes, guests, folder, asks=False)) for nodes, guests in GROWTH]
     if args.json:
-        print(json.dumps({"sizes": plain(rows), "growth": plain(grown), "n_log_n": growth(grown)}, indent=2))
+        values = {"sizes": plain(rows), "growth": plain(grown), "n_log_n": growth(grown), "three_nodes": plain(three)}
+        print(json.dumps(values, indent=2))
         return 0 if rows[-1].decisions_s < LIMIT_S and growth(grown) <= SLACK else 1
-    return 0 if show(rows, grown) else 1
+    return 0 if all((show(rows, grown), show_growth(*three))) else 1
 
 
 if __name__ == "__main__":

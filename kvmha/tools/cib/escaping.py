@@ -12,7 +12,7 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
 
-TRUNCATED = re.compile(r'[^\x00-\x7f].*["&<]', re.DOTALL)
+TRUNCATED = re.compile(r'[\x00-\x7f]*[^\x00-\x7f][^"&<]*["&<]')
 FIXED_IN = (2, 1, 8)
 """The release that escapes all of a value."""
 
@@ -21,7 +21,7 @@ REASON = 'has one of " & < after a letter that is not ASCII, which corrupts the 
 
 def is_truncated(text: str) -> bool:
     """Tell whether a value would be broken."""
-    return TRUNCATED.search(text) is not None
+    return TRUNCATED.match(text) is not None
 
 
 def escapes_fully(version: str) -> bool:

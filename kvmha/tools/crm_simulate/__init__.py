@@ -21,6 +21,9 @@ if TYPE_CHECKING:
 ARGV = ("crm_simulate", "--simulate", "--xml-pipe", "--output-as=xml")
 """Take a CIB from standard input and run the transition on paper (crm_simulate(8))."""
 
+PLAN_ARGV = ("crm_simulate", "--run", "--xml-pipe", "--output-as=xml")
+"""Only say what would be done."""
+
 STATE_ARGV = ("crm_simulate", "--xml-pipe", "--output-as=xml")
 """Only read the CIB and say what it shows."""
 
@@ -56,17 +59,24 @@ class Transition(Record):
     changes: tuple[PlannedChange, ...]
     steps: tuple[Step, ...]
     fenced: tuple[str, ...]
+    """Both are empty for a cluster of MANY_RESOURCES or more."""
     graph: tuple[PlannedAction, ...] = ()
     """Filled by ``transition`` only."""
     text: str = ""
     """All that was printed, for its part revised_cluster_status."""
     took_s: float = 0.0
     """How long the scheduler itself took. Filled by ``transition`` only."""
+    is_last: bool = False
+    """The scheduler is known to change nothing after it."""
 
     def disruptions(self, *subjects: str) -> tuple[PlannedChange, ...]:
         """Return the changes that interrupt, begin or move a service, of these resources or, none named, of all."""
         chosen = (change for change in self.changes if not subjects or change.subject.partition(":")[0] in subjects)
         return tuple(change for change in chosen if change.action in DISRUPTIVE)
+
+    def status(self, part: str) -> str:
+        """Return the part of what the scheduler printed that shows nodes and resources: before, or at the end."""
+        return f"<shown>{self.text[self.text.find(f'<{part}>') : self.text.find(f'</{part}>')]}</{part}></shown>"
 
     @property
     def starting(self) -> frozenset[str]:
@@ -77,10 +87,10 @@ class Transition(Record):
 
 def simulate(host: Host, cib: str, *, timeout: float = 60.0) -> Transition:
     """Return what the scheduler would do with a CIB that holds the state of the nodes. Raises CommandError."""
-    done = host.run(*ARGV, given=cib, timeout=timeout)
-    transition = parse(done.out)
+    argv = ARGV if cib.count("<primitive ") < MANY_RESOURCES else PLAN_ARGV
+    transition = parse(host.run(*argv, given=cib, timeout=timeout).out, is_played=argv == ARGV)
     if transition is None:
-        raise CommandError(ARGV, "printed no readable result")
+        raise CommandError(argv, "printed no readable result")
     return transition
 
 
@@ -119,6 +129,8 @@ def transition(
     """
     if injected:
         cib = _inject(host, cib, injected, folder=folder, timeout=timeout)
+    if cib.count("<primitive ") >= MANY_RESOURCES and (quick := _plan_and_play(host, cib, folder, timeout)):
+        return quick
     graph, after = f"{folder}/{GRAPH}", f"{folder}/{AFTER}"
     argv = (*ARGV, "--save-graph", graph, "--save-output", after)
     began = host.now()
@@ -130,6 +142,43 @@ def transition(
     actions = parse_graph(host.read_bytes(graph, GRAPH_LIMIT).decode())
     return result.replace(graph=actions, text=done.out, took_s=took)
 
+
+MANY_RESOURCES = 20
+"""From so many on crm_simulate takes longer to play a plan than to make two."""
+
+
+def _plan_and_play(host: Host, cib: str, folder: str, timeout: float) -> Transition | None:
+    """Return the same as ``transition``, with the plan played here; None if that is not possible.
+
+    The scheduler reads the result again: if it takes anything there for a changed definition, it is not used.
+    """
+    from kvmha.tools.crm_simulate import played_graph
+
+    def plan(text: str, *options: str) -> Transition | None:
+        began = host.now()
+        argv = (*PLAN_ARGV, *options)
+        done = _run_scheduler(host, argv, text, timeout=timeout, env=_draft_environment(folder), ok=(0, INCOMPLETE))
+        result = parse(done.out, is_played=False)
+        return result.replace(text=done.out, took_s=host.now() - began) if result and not done.rc else None
+
+    first = plan(cib, "--save-graph", f"{folder}/{GRAPH}")
+    if first is None:
+        return None
+    graph = host.read_bytes(f"{folder}/{GRAPH}", GRAPH_LIMIT).decode()
+    actions = parse_graph(graph)
+    after = played_graph.play(cib, graph, now=host.wall_clock()) if actions else cib
+    second = first.replace(changes=(), took_s=0.0) if after is cib else None if after is None else plan(after)
+    if after is None or second is None or any(change.action not in FOLLOWING for change in second.changes):
+        return None
+    host.write(f"{folder}/{AFTER}", after)
+    status = second.text[second.text.find("<cluster_status>") : second.text.find("</cluster_status>")]
+    revised = f"<revised_{status[1:]}</revised_cluster_status>{RESULT_END}"
+    text, took_s = first.text.replace(RESULT_END, revised), first.took_s + second.took_s
+    return first.replace(graph=actions, text=text, took_s=took_s, is_last=not second.changes)
+
+
+FOLLOWING = ("start", "stop", "move", "migrate", "promote", "demote")
+"""Changes that a plan may leave for the next one."""
 
 INCOMPLETE = 1
 """The exit code where a plan could not be carried out to its end, such as a stop on a node that cannot be fenced; the
@@ -221,8 +270,8 @@ def _action(element: Element, after: tuple[int, ...]) -> PlannedAction:
     )
 
 
-def parse(xml: str) -> Transition | None:
-    """Read crm_simulate's XML; None if it cannot be parsed."""
+def parse(xml: str, *, is_played: bool = True) -> Transition | None:
+    """Read crm_simulate's XML; None if it cannot be parsed. A plan that was not played has no steps."""
     from xml.etree import ElementTree
 
     try:
@@ -231,8 +280,9 @@ def parse(xml: str) -> Transition | None:
         return None
     # What it logs at the same time may leave several results in one document; the first is that of the simulation.
     actions, transition = root.find("actions"), root.find("transition")
-    if transition is None:
+    if transition is None and (is_played or STATUS not in xml):
         return None
+    transition = ElementTree.Element("transition") if transition is None else transition
     return Transition(
         changes=tuple(_change(action) for action in ([] if actions is None else actions)),
         steps=tuple(

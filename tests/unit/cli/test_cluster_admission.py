@@ -37,9 +37,9 @@ def judged(mocker):
 
     def against(before, after, *, is_overridden=False, to_do=("web",), is_there=True):
         host = FakeHost()
-        snapshots = [before, after, idle(after)] if after is not None else [before]
+        snapshots = [before, after] if after is not None else [before]
         mocker.patch("kvmha.gather.cluster.gather_snapshot", side_effect=snapshots)
-        mocker.patch("kvmha.cli.cluster_admission.simulate_until_idle", return_value="<idle/>")
+        mocker.patch("kvmha.cli.cluster_admission.simulate_until_idle", side_effect=lambda *_a, **_k: idle(after))
         mocker.patch("kvmha.gather.cluster.gather_definitions", return_value=())
         comparison = SimpleNamespace(to_do=lambda: to_do)
         plan = SimpleNamespace(is_there=is_there, refused=(), before="<b/>", result="<r/>", comparison=comparison)
@@ -89,5 +89,6 @@ def test_what_changes_nothing_or_makes_a_cluster_is_not_judged(judged, more):
     assert judged(snapshot(*HALF_FULL), snapshot(*HALF_FULL), **more) == ((), [])
 
 
-def test_what_cannot_be_read_forbids_nothing(judged, mocker):
-    assert judged(UserError("it is no CIB"), None) == ((), [])
+def test_a_change_is_not_admitted_because_the_scheduler_has_failed(judged):
+    said, _ = judged(UserError("it refuses this CIB"), None)
+    assert said == ("not known whether every guest keeps its room: it refuses this CIB",)
