@@ -117,20 +117,22 @@ def _choose_paths(facts: Facts, node: str | None) -> tuple[fencing_proof.FencePa
 def _try_here(host: Host, facts: Facts, own_name: str, own_paths: list[fencing_proof.FencePath], count: int) -> None:
     for name in sorted({path.device for path in own_paths}):
         print(f"trying {name} from {own_name}", file=sys.stderr, flush=True)
-    trials = fence_trials.try_paths(host, facts, own_paths, count=count, running=_online_nodes(host))
+    status = _query_status(host)
+    online = [node.name for node in status.nodes if node.is_online] if status is not None else []
+    trials = fence_trials.try_paths(host, facts, own_paths, count=count, running=online)
     fence_trials.record_trials(host, own_name, facts, trials)
+    if status is not None:
+        fence_trials.record_fencings(host, facts, status)
     for trial in trials:
         if not trial.is_good:
             alert.send(host, _failure_alert(trial), seconds=ALERT_TIMEOUT_S)
 
 
-def _online_nodes(host: Host) -> frozenset[str]:
-    """Return the nodes that are online; none if the cluster does not answer."""
+def _query_status(host: Host) -> crm_mon.ClusterStatus | None:
     try:
-        status = crm_mon.query(host, timeout=STATUS_TIMEOUT_S)
+        return crm_mon.query(host, timeout=STATUS_TIMEOUT_S)
     except CommandError:
-        return frozenset()
-    return frozenset(node.name for node in status.nodes if node.is_online) if status is not None else frozenset()
+        return None
 
 
 def _failure_alert(trial: FenceTrial) -> Alert:

@@ -202,6 +202,7 @@ def _nodes(
     nodes = []
     watches = facts.uses_sbd and bool(facts.watchdog_wait_s)
     query_times = durations.fence_query_times(facts, ran)
+    online = {name for name in facts.member_names if name in live and live[name].is_online}
     for name in dict.fromkeys((*names, *live)):
         node, status = configured.get(name), live.get(name)
         utilization = integer_values(node.utilization if node is not None else {})
@@ -222,7 +223,7 @@ def _nodes(
                 utilization=utilization,
                 memory_mib=facts.node_memory.get(name) or first_value(counted, MEMORY_NAMES),
                 cpus=first_value(counted, CPU_NAMES),
-                fencing=tuple(_devices(facts, name, query_times)),
+                fencing=tuple(_devices(facts, name, query_times, online)),
                 has_watchdog_fencing=watches,
             )
         )
@@ -230,12 +231,14 @@ def _nodes(
 
 
 def _devices(
-    facts: Facts, name: str, asked: Mapping[str, durations.QueryTime]
+    facts: Facts, name: str, asked: Mapping[str, durations.QueryTime], online: set[str]
 ) -> list[cluster_snapshot.NodeFenceDevice]:
+    """Return the devices that would fence a node: not those that every other node is banned from."""
+    users = online - {name} or set(facts.member_names) - {name}
     has_levels = any(level.target == name for level in (facts.cib.levels if facts.cib is not None else ()))
     devices = []
     for place, level in enumerate(facts.fencing_of(name), 1):
-        for device in level:
+        for device in () if users and any(users <= set(each.banned) for each in level) else level:
             usual, most, is_measured = durations.fence_device_duration(facts, device, asked.get(device.id))
             delay, own = device.delay_base_s(name), device.configured_delay_s(name)
             devices.append(

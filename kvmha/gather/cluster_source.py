@@ -8,7 +8,7 @@ from kvmha.gather.cluster import FactsCache, gather_definitions, gather_snapshot
 from kvmha.gather.parallel import run_parallel
 from kvmha.gather.update_record import find_updated_node
 from kvmha.host import CommandError
-from kvmha.policy import backup_records
+from kvmha.policy import backup_records, fencing_proof
 from kvmha.policy.backup_plan import ClusterBackups
 from kvmha.record import Record
 from kvmha.tools import cib as cib_reader
@@ -249,15 +249,16 @@ def _definitions_folder(files: ClusterFiles, host: Host) -> str | None:
 
 
 def with_fence_times(snapshot: ClusterSnapshot, status: crm_mon.ClusterStatus | None) -> ClusterSnapshot:
-    """Return the snapshot with the time at which each node was fenced last."""
-    if status is None:
-        return snapshot
-    last: dict[str, float] = {}
-    for event in status.fencings:
-        completed_at = crm_mon.parse_time(event.completed)
-        if event.has_taken_power and completed_at is not None:
-            last[event.target] = max(last.get(event.target, 0.0), completed_at)
-    return snapshot.replace(nodes=tuple(node.replace(fenced_at=last.get(node.name)) for node in snapshot.nodes))
+    """Return the snapshot with when each node was fenced last: by the history, or by what was kept of an older one."""
+    done, failed = (status.last_fencings(), status.last_fencings("failed")) if status is not None else ({}, {})
+    nodes = []
+    for node in snapshot.nodes:
+        kept = fencing_proof.find_kept_fencing(node.name, node.attributes, snapshot.fence_paths, snapshot.fence_trials)
+        last = done.get(node.name, 0.0)
+        nodes.append(
+            node.replace(fenced_at=max(last, kept) or None, has_failed_fencing=failed.get(node.name, 0.0) > last)
+        )
+    return snapshot.replace(nodes=tuple(nodes))
 
 
 def with_live_state(snapshot: ClusterSnapshot, status: crm_mon.ClusterStatus | None) -> ClusterSnapshot:

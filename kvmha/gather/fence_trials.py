@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from kvmha.cluster.facts import Facts
     from kvmha.cluster.facts.records import FenceDevice
     from kvmha.host import Host
+    from kvmha.tools.crm_mon import ClusterStatus
     from kvmha.tools.fence_agent import Metadata
 
 INTERNAL_AGENTS = ("fence_watchdog",)
@@ -135,6 +136,20 @@ def record_trials(host: Host, node: str, facts: Facts, new_trials: Iterable[Fenc
     text = fencing_proof.format_trials(fencing_proof.merge_trials(before, new_trials, mine))
     argv = crm_attribute.set_node_attribute_argv(node, fencing_proof.ATTRIBUTE, text)
     host.run(*argv, timeout=CLUSTER_LIMIT)
+
+
+def record_fencings(host: Host, facts: Facts, status: ClusterStatus) -> None:
+    """Keep the real fencings of the cluster's history with the proofs. Raises CommandError."""
+    attributes = {node.name: node.attributes for node in facts.cib.nodes} if facts.cib is not None else {}
+    # A change of the configuration ends the transition of a guest that is moving.
+    if any(resource.pending for resource in status.resources):
+        return
+    for node, at in status.last_fencings().items():
+        kept = attributes.get(node, {}).get(fencing_proof.FENCED_ATTRIBUTE, "")
+        if node in attributes and kept.partition(" ")[0] != str(int(at)):
+            text = fencing_proof.format_fencing(node, at, fence_paths(facts))
+            argv = crm_attribute.set_node_attribute_argv(node, fencing_proof.FENCED_ATTRIBUTE, text)
+            host.run(*argv, timeout=CLUSTER_LIMIT)
 
 
 def switch_power(host: Host, facts: Facts, target: str, node: str, action: str) -> str:

@@ -9,10 +9,10 @@ from kvmha.gather import cluster_source
 from kvmha.gather.cluster_source import ClusterFiles
 from kvmha.host import CommandError
 from kvmha.nodes import own_name
-from kvmha.policy import protection, stopped_resources, timing
+from kvmha.policy import protection, recovery_verdict, stopped_resources, timing
 from kvmha.policy.formats import format_count
-from kvmha.policy.protection import BAD, REDUCED, ROOM, UNKNOWN, WELL, ProtectionPoint
-from kvmha.tools import cib, crm_simulate, drbd, qemu_process
+from kvmha.policy.protection import BAD, REDUCED, UNKNOWN, WELL, ProtectionPoint
+from kvmha.tools import alert_conf, cib, crm_simulate, drbd, qemu_process
 from kvmha.whatif import simulation
 from kvmha.whatif.simulation import Simulation
 
@@ -33,15 +33,15 @@ class SchedulerAnswers:
 
     def __init__(self) -> None:
         self.cib, self.state = "", ""
-        self.room: list[ProtectionPoint | None] = []
-        """Empty until it is asked."""
+        self.left_down: dict[str, dict[str, str]] | None = None
+        """By node, the guests that its loss leaves down, with the reasons; None until it is asked."""
         self._status: ClusterStatus | None = None
 
     def update(self, host: Host, source: Source, folder: str) -> None:
         """Ask again if the cluster has changed; rules with a time change its status, and not its CIB."""
         if (source.text, source.status) != (self.cib, self._status):
             self.state = crm_simulate.query_state(host, source.text, folder=folder)
-            self.cib, self._status, self.room = source.text, source.status, []
+            self.cib, self._status, self.left_down = source.text, source.status, None
 
 
 def gather_status(
@@ -67,12 +67,15 @@ def gather_status(
         snapshot = cluster_source.with_live_state(snapshot, source.status)
         starting = _starting_resources(scheduler, snapshot)
         status = protection.judge_protection(snapshot, now=snapshot.at, losses=losses, starting=starting)
-        if any(point.name == ROOM and point.level == WELL for point in status.points):
-            answers.room = answers.room or [_check_room(scheduler, snapshot)]
-            status = status.with_point(answers.room[0])
+        try:
+            if answers.left_down is None and any(guest.usual_s is not None for guest in status.guests):
+                answers.left_down = simulation.guests_left_down(scheduler.simulate_loss, snapshot)
+            status = recovery_verdict.with_losses(status, answers.left_down or {})
+        except CommandError as error:
+            status = recovery_verdict.without_scheduler(status, str(error))
     if source.status is not None:
         own = find_own_definitions(host, cib.parse(source.text, cluster_source.LIVE), source.status)
-        status = status.replace(points=(*status.points, *_local_drbd(host), *own))
+        status = status.replace(points=(*status.points, *_local_drbd(host), *own, *_local_alerts(host)))
     return snapshot, status
 
 
@@ -110,19 +113,11 @@ def _starting_resources(scheduler: _Scheduler, snapshot: ClusterSnapshot) -> fro
         return frozenset()
 
 
-def _check_room(scheduler: _Scheduler, snapshot: ClusterSnapshot) -> ProtectionPoint | None:
-    """Return the guests that Pacemaker would leave down after the loss of a node although there is room, or None."""
-    try:
-        left_down = simulation.guests_left_down(scheduler.simulate_loss, snapshot)
-    except CommandError as error:
-        message = f"enough by the guests' sizes, but Pacemaker's scheduler does not answer: {error}"
-        return ProtectionPoint(name=ROOM, level=UNKNOWN, said=message)
-    message = "; ".join(
-        f"after the loss of {node}, Pacemaker would not start {', '.join(names)} although there is room (kvmha whatif "
-        f"kill {node})"
-        for node, names in left_down.items()
-    )
-    return ProtectionPoint(name=ROOM, level=BAD, said=message) if message else None
+def _local_alerts(host: Host) -> tuple[ProtectionPoint, ...]:
+    """Return the first line of this node's alert.conf that is ignored, if any is."""
+    remedy = "correct that line; kvmha alerts names all that are ignored"
+    mistakes = alert_conf.find_mistakes(host)[:1]
+    return tuple(ProtectionPoint(name="alerts here", level=REDUCED, said=said, remedy=remedy) for said in mistakes)
 
 
 def _local_drbd(host: Host) -> tuple[ProtectionPoint, ...]:

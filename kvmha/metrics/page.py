@@ -151,13 +151,17 @@ def _tiles(snapshot: ClusterSnapshot, status: ProtectionStatus, entries: tuple[R
     running = sum(guest.state.startswith("running") for guest in status.guests)
     predictions = [(entry.foretold_s, entry.guest) for entry in entries if entry.foretold_s is not None]
     longest = max(predictions, default=None)
+    exposed = sum(bool(guest.nodes and guest.said) and guest.usual_s is None for guest in status.guests)
+    outage = ("-", "no guest runs" if not running else "no prediction")
+    if exposed:
+        outage = (f"{exposed} of {len(status.guests)}", "guests are not protected")
+    elif longest is not None:
+        outage = (_format_seconds(longest[0]), f"longest predicted outage: {longest[1]}")
     return make_tiles(
         (
             (f"{online} of {len(snapshot.nodes)}", "nodes online"),
             (f"{running} of {len(status.guests)}", "guests running"),
-            (_format_seconds(longest[0]), f"longest predicted outage: {longest[1]}")
-            if longest is not None
-            else ("-", "no outage predicted"),
+            outage,
         )
     )
 

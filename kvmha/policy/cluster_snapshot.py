@@ -80,8 +80,10 @@ class Node(Record):
     cpus: int | None = None
     fencing: tuple[NodeFenceDevice, ...] = ()
     fenced_at: float | None = None
-    """When it was last fenced with success, in seconds since the epoch; None where no history tells of it."""
+    """When a device has last switched it off, in seconds since the epoch; None where nothing tells of that."""
     has_watchdog_fencing: bool = False
+    has_failed_fencing: bool = False
+    """Since the last one that succeeded."""
 
     @property
     def states(self) -> tuple[str, ...]:

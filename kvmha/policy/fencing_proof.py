@@ -20,6 +20,9 @@ if TYPE_CHECKING:
 ATTRIBUTE = "kvmha-fence-proof"
 """The permanent attribute in which each node keeps what came of its own trials, so that every node knows of all."""
 
+FENCED_ATTRIBUTE = "kvmha-fenced"
+"""The permanent attribute that keeps when a node was last fenced: Pacemaker's history ends with the cluster's stop."""
+
 DAY_S = 86_400.0
 
 FRESH_S = 2 * DAY_S
@@ -186,6 +189,21 @@ def power_cycle_trial(path: FencePath, *, at: float) -> FenceTrial:
     return FenceTrial(
         device=path.device, target=path.target, node=path.node, options=path.options, at=at, state=ON, cycled_at=at
     )  # fmt: skip
+
+
+def format_fencing(node: str, at: float, paths: Iterable[FencePath]) -> str:
+    """Return the value of FENCED_ATTRIBUTE: the time, and the options with which the node's devices have done it."""
+    return " ".join((str(int(at)), *sorted({path.options for path in paths if path.target == node})))
+
+
+def find_kept_fencing(
+    node: str, attributes: Mapping[str, str], paths: Sequence[FencePath], trials: Iterable[FenceTrial]
+) -> float:
+    """Return when a node was last switched off by the devices that it has now; 0 if nothing is kept of that."""
+    text = attributes.get(FENCED_ATTRIBUTE, "")
+    at = text.partition(" ")[0][:12]
+    kept = float(at) if at.isdecimal() and text == format_fencing(node, float(at), paths) else 0.0
+    return max([kept, *(trial.cycled_at for trial in trials if trial.target == node and trial.path in paths)])
 
 
 def parse_node_trials(attributes: Mapping[str, Mapping[str, str]]) -> tuple[FenceTrial, ...]:

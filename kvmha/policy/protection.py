@@ -34,6 +34,8 @@ WELL, REDUCED, BAD, UNKNOWN = "well", "reduced", "bad", "unknown"
 
 ROOM = "room"
 
+NOT_BACK = "it would not come back"
+
 DAY_S = 86_400.0
 STALE_PROOF_S = 90 * DAY_S
 """A fencing that worked longer ago than this proves little: firmware, cables and passwords have changed since."""
@@ -104,7 +106,7 @@ def judge_protection(
         *_split_point(snapshot),
         *_backup_point(snapshot, now),
         _actions_point(snapshot),
-        *_resources_point(down),
+        *_resources_point(down, is_delayed=stopped_resources.is_start_delayed(snapshot)),
     )
     failovers = {
         node.name: failover.predict_failover(snapshot, FailureEvent(dead=(node.name,))) for node in snapshot.members
@@ -117,11 +119,11 @@ def judge_protection(
     return ProtectionStatus(points=points, guests=guests)
 
 
-def _resources_point(down: tuple[StoppedResource, ...]) -> Iterable[ProtectionPoint]:
-    """Say what should run and does not, if anything."""
+def _resources_point(down: tuple[StoppedResource, ...], *, is_delayed: bool) -> Iterable[ProtectionPoint]:
+    """Say what should run and does not, if anything; where all starts are delayed, the cause has the remedy."""
     if down:
         level = BAD if any(resource.code == stopped_resources.DOWN for resource in down) else REDUCED
-        remedy = f"kvmha log --guest {down[0].name} shows its last actions"
+        remedy = "" if is_delayed else f"kvmha log --guest {down[0].name} shows its last actions"
         yield ProtectionPoint(name="resources", level=level, said="; ".join(map(str, down)), remedy=remedy)
 
 
@@ -133,9 +135,11 @@ CLUSTER_SWITCHES = {
 NODE_REMEDIES = {
     "unclean": "if its fencing fails (stonith_admin --history {node} --verbose), make sure that {node} has no power, "
     "and only then run pcs stonith confirm {node}",
+    "unclean, and its fencing has failed": "make sure that {node} has no power, at its plugs if need be, and only then "
+    "run pcs stonith confirm {node}",
     "offline": "bring {node} back (if it can be reached, kvmha log --node {node} shows its log)",
     "pending": "wait until {node} has joined",
-    "in maintenance": "end the maintenance of {node} when the work is done",
+    "in maintenance": "when the work is done: pcs node unmaintenance {node}",
     "in standby": "kvmha undrain {node}",
     "being updated": "kvmha update status shows how far the update of {node} is",
 }
@@ -149,6 +153,7 @@ def _nodes_point(snapshot: ClusterSnapshot) -> ProtectionPoint:
             "unclean" if node.is_unclean else "offline" if not node.is_online else "pending" if node.is_pending
             else "in maintenance" if node.is_maintenance else "in standby" if node.is_standby else ""
         )  # fmt: skip
+        state += ", and its fencing has failed" if node.is_unclean and node.has_failed_fencing else ""
         problems += [f"{node.name} is {state}"] if state else []
         # Until its update is done, its standby stays, also while it is offline; unless no other node can run guests.
         is_updated = node.name == snapshot.updated_node and node.is_standby and not node.is_unclean and is_any_usable
@@ -168,9 +173,12 @@ def _management_point(snapshot: ClusterSnapshot) -> Iterable[ProtectionPoint]:
                 said=f"{name} is set: {effect}", remedy=f"when the work is done: pcs property set {name}="
             )
             return
-    names = [guest.name for guest in snapshot.guests if guest.nodes and not guest.is_managed]
-    if names:
-        remedy = "when the work is done, end the maintenance of the guest or its node, or remove is-managed=false"
+    guests = [guest for guest in snapshot.guests if guest.nodes and not guest.is_managed]
+    names = [guest.name for guest in guests]
+    if guests:
+        remedy = f"when the work is done: pcs resource meta {names[0]} is-managed=true maintenance=false"
+        if any(node.is_maintenance and node.name in guests[0].nodes for node in snapshot.nodes):
+            remedy = NODE_REMEDIES["in maintenance"].format(node=guests[0].nodes[0])
         yield point.replace(
             said=_first_three([f"{name}: not managed, so not recovered" for name in names]), remedy=remedy
         )
@@ -209,10 +217,13 @@ def _judge_quorum(snapshot: ClusterSnapshot) -> ProtectionPoint:
 def _fencing_point(snapshot: ClusterSnapshot, now: float | None) -> ProtectionPoint:
     point = ProtectionPoint(name="fencing", level=BAD, said="off: a guest of a lost node may run twice")
     if not snapshot.is_fencing_on:
-        return point.replace(remedy="set the property stonith-enabled to true")
+        return point.replace(remedy="pcs property set stonith-enabled=true")
+    disabled = [device.name for device in snapshot.resources if device.kind == FENCING and not device.is_wanted]
+    enable = f"pcs stonith enable {' '.join(disabled)}" if disabled else ""
     bare = ", ".join(node.name for node in snapshot.members if not node.fencing and not node.has_watchdog_fencing)
     if bare:
-        return point.replace(said=f"nothing can fence {bare}", remedy=f"add a fence device for {bare}")
+        remedy = f"add a fence device for {bare}, or let the other nodes use the one that is there (pcs constraint)"
+        return point.replace(said=f"nothing can fence {bare}", remedy=enable or remedy)
     failed = {failure.resource for failure in snapshot.failures}
     devices = [resource for resource in snapshot.resources if resource.kind == FENCING]
     ill = [device.name for device in devices if device.is_failed or device.name in failed]
@@ -222,7 +233,11 @@ def _fencing_point(snapshot: ClusterSnapshot, now: float | None) -> ProtectionPo
     idle = [device.name for device in devices if not device.nodes]
     if idle:
         message = f"{', '.join(idle)}: stopped, so nothing monitors it"
-        return point.replace(level=REDUCED, said=message, remedy=f"start {', '.join(idle)}")
+        # While nothing is started, the cause stands above with its remedy.
+        is_held = stopped_resources.is_start_delayed(snapshot) or snapshot.is_property_true("stop-all-resources")
+        is_whole = all(node.is_usable for node in snapshot.members)
+        remedy = f"pcs constraint shows what keeps {idle[0]} from the nodes" if is_whole and not is_held else ""
+        return point.replace(level=REDUCED, said=message, remedy=enable or remedy)
     tried = _judge_trials(snapshot, now)
     if tried.level == BAD:
         return tried
@@ -415,6 +430,7 @@ def _actions_point(snapshot: ClusterSnapshot) -> ProtectionPoint:
         f"{failure.resource} {failure.operation} on {failure.node}" + (f" ({failure.reason})" if failure.reason else "")
         for failure in snapshot.failures
     ]
+    failed += [f"fencing of {node.name}" for node in snapshot.nodes if node.is_unclean and node.has_failed_fencing]
     stuck = [resource.name for resource in snapshot.resources if resource.is_blocked]
     twice = find_double_runs(snapshot)
     problems = [f"{name} runs on more than one node" for name in twice]
@@ -452,9 +468,7 @@ def _judge_guest(
         return status
     obstacle = stopped_resources.find_recovery_obstacle(snapshot, guest)
     if obstacle:
-        return status.replace(
-            is_within=False if guest.limit_s is not None else None, said=f"it would not come back: {obstacle}"
-        )
+        return status.replace(is_within=False if guest.limit_s is not None else None, said=f"{NOT_BACK}: {obstacle}")
     outlook = looks.get(guest.nodes[0])
     fencing = (
         next((planned for planned in outlook.fencings if planned.node == guest.nodes[0]), None)
@@ -463,9 +477,7 @@ def _judge_guest(
     )
     if fencing is None or fencing.fails:
         why = "without quorum" if outlook is not None and not outlook.acting else "its node cannot be fenced"
-        return status.replace(
-            is_within=False if guest.limit_s is not None else None, said=f"it would not come back: {why}"
-        )
+        return status.replace(is_within=False if guest.limit_s is not None else None, said=f"{NOT_BACK}: {why}")
     decided = action_times.time_of_decision(snapshot, action_times.time_to_detect_loss(snapshot))
     fenced = decided.plus(timing.TimeRange(least_s=fencing.least_s, usual_s=fencing.usual_s, most_s=fencing.most_s))
     recovery = timing.predict_guest_back(
@@ -487,7 +499,7 @@ def _with_missing_files(cluster: placement.PlacementCluster, guest: GuestProtect
     if not obstacles:
         return guest
     is_known = all(reason.numbers for reason in obstacles)
-    message = "it would not come back" if is_known else "not known whether it would come back"
+    message = NOT_BACK if is_known else "not known whether it would come back"
     return guest.replace(
         usual_s=None,
         is_within=False if is_known and guest.limit_s is not None else None,

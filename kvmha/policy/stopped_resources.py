@@ -10,6 +10,7 @@ from itertools import islice
 
 from kvmha.policy import placement
 from kvmha.policy.cluster_snapshot import FENCING, GUEST, REDUCED, add_scores
+from kvmha.policy.placement.host_fit import CPUS, HUGE_PAGES, MEMORY, UTILIZATION
 from kvmha.policy.placement.hosts_and_guests import MEMORY_UNKNOWN
 from kvmha.record import Record
 
@@ -21,7 +22,10 @@ if TYPE_CHECKING:
 
 DOWN, STARTING, UNMANAGED = "down", "starting", "unmanaged"
 
-NO_PLACE = "Pacemaker has no place for it"
+NO_PLACE, NOT_STARTED = "Pacemaker has no place for it", "Pacemaker starts it on no node"
+"""Where a node would run it but for its room, and in all other cases."""
+
+ROOM_CODES = (MEMORY, CPUS, HUGE_PAGES, UTILIZATION)
 
 MOST_NODES = 4
 """For how many nodes it is said what speaks against each."""
@@ -114,6 +118,8 @@ def find_recovery_obstacle(snapshot: ClusterSnapshot, guest: Resource) -> str:
         return "stop-all-resources is set"
     if not guest.is_wanted:
         return "it is disabled"
+    if snapshot.is_quorate is False and snapshot.quorum_policy != "ignore":
+        return "without quorum"
     others = [node for node in snapshot.members if node.name not in guest.nodes and node.is_online]
     if others and not any(node.is_usable and _may_run(snapshot, guest.name, node.name) for node in others):
         return "the other nodes are in standby or maintenance, or ban it"
@@ -158,14 +164,25 @@ def why_not_started(snapshot: ClusterSnapshot, resource: Resource) -> str:
     for name in resource.requires_promoted:
         if name in by_name and not by_name[name].promoted:
             return f"it cannot run without {name}, which is promoted nowhere"
-    obstacles = "; ".join(islice(start_obstacles(snapshot, resource.name), MOST_NODES))
-    if not obstacles and not _has_usable(snapshot):
-        obstacles = "no node is online and may run it"
-    return f"{NO_PLACE} ({obstacles})" if obstacles else NO_PLACE
+    head, obstacles = explain_no_start(snapshot, resource.name)
+    return f"{head} ({obstacles})" if obstacles else head
+
+
+def explain_no_start(snapshot: ClusterSnapshot, name: str) -> tuple[str, str]:
+    """Return NO_PLACE or NOT_STARTED for a resource that no node takes, and what speaks against the first nodes."""
+    obstacles = list(islice(_judge_nodes(snapshot, name), MOST_NODES))
+    if not _has_usable(snapshot):
+        return NOT_STARTED, "no node is online and may run it"
+    return NO_PLACE if any(is_room for _, is_room in obstacles) else NOT_STARTED, "; ".join(t for t, _ in obstacles)
 
 
 def start_obstacles(snapshot: ClusterSnapshot, name: str) -> Iterator[str]:
-    """Yield what speaks against each node that is up: the first reason, or else a wish not to be with what runs there.
+    """Yield what speaks against each node that is up."""
+    return (text for text, _ in _judge_nodes(snapshot, name))
+
+
+def _judge_nodes(snapshot: ClusterSnapshot, name: str) -> Iterator[tuple[str, bool]]:
+    """Yield the first reason against each node, or else a wish not to be with what runs there, and whether it is room.
 
     A wish with a score below 0 is as good as a ban to Pacemaker while any other node may be had, full or not.
     """
@@ -178,20 +195,25 @@ def start_obstacles(snapshot: ClusterSnapshot, name: str) -> Iterator[str]:
         fatal = [
             failure for failure in failed if failure.operation in FATAL_OPERATIONS or failure.rc in HARD_EXIT_CODES
         ]
-        reasons = [f"{node.name}: {_format_failure(failure)}" for failure in fatal]
+        reasons = [(f"{node.name}: {_format_failure(failure)}", False) for failure in fatal]
         reasons += _scheduler_obstacles(snapshot, resource, node)
         if there is not None:
             # What nobody here knows does not keep Pacemaker from a start.
             reasons += [
-                reason.said
+                (reason.said, reason.code in ROOM_CODES)
                 for reason in placement.reasons_against(there, name, node.name)
                 if reason.code != MEMORY_UNKNOWN
             ]
         reasons += [
-            f"{node.name}: {other} runs there, from which it is kept apart by a score of {score}"
+            (f"{node.name}: {other} runs there, from which it is kept apart by a score of {score}", False)
             for other, score in _avoided_neighbours(snapshot, name, node.name)
         ]
-        reasons += [f"{node.name}: {_format_failure(failure)}" for failure in failed]
+        reasons += [(f"{node.name}: {_format_failure(failure)}", False) for failure in failed]
+        reasons += [
+            (f"{node.name}: its fail count there is {count}", False)
+            for attribute, count in node.attributes.items()
+            if attribute.startswith(f"fail-count-{name}#") and count != "0"
+        ]
         yield from reasons[:1]
 
 
@@ -210,10 +232,10 @@ def _format_failure(failure: FailedOperation) -> str:
     return f"{failure.operation} failed" + (f" ({failure.reason})" if failure.reason else "")
 
 
-def _scheduler_obstacles(snapshot: ClusterSnapshot, resource: Resource, node: Node) -> Iterator[str]:
+def _scheduler_obstacles(snapshot: ClusterSnapshot, resource: Resource, node: Node) -> Iterator[tuple[str, bool]]:
     """Yield what the scheduler itself has against a node: a location rule, or utilization that is not left there."""
     if not _may_run(snapshot, resource.name, node.name):
-        yield f"{node.name}: a location constraint bans {resource.name}"
+        yield f"{node.name}: a location constraint bans {resource.name}", False
     if snapshot.properties.get("placement-strategy", "default") in placement.COUNTING_STRATEGIES:
         for name, amount in sorted(resource.utilization.items()):
             used = sum(
@@ -221,7 +243,7 @@ def _scheduler_obstacles(snapshot: ClusterSnapshot, resource: Resource, node: No
             )
             short = amount - node.utilization.get(name, 0) + used
             if amount > 0 and short > 0:
-                yield f"{node.name}: short of {short} of the utilization {name} for {resource.name}"
+                yield f"{node.name}: short of {short} of the utilization {name} for {resource.name}", True
 
 
 def _avoided_neighbours(snapshot: ClusterSnapshot, guest: str, node: str) -> Iterator[tuple[str, int]]:

@@ -5,14 +5,12 @@ Invariant: what the scheduler planned is taken as it is; where it would not work
 
 from __future__ import annotations
 
-from itertools import islice
-
 from kvmha.policy import action_times, failover, placement
 from kvmha.policy.action_times import PlanMoment
 from kvmha.policy.cluster_snapshot import GUEST, ClusterSnapshot
 from kvmha.policy.failover import ERROR, NOTE, UP_TO_DATE_SCORE, WARNING, Caution
 from kvmha.policy.placement import admission, node_attributes
-from kvmha.policy.stopped_resources import NO_PLACE, start_obstacles
+from kvmha.policy.stopped_resources import NO_PLACE, NOT_STARTED, explain_no_start
 from kvmha.policy.timing import TimeRange, exact_time
 from kvmha.record import Record
 
@@ -114,6 +112,7 @@ def judge_phase(asked: SimulatedEvents, look: FailoverOutlook, *, bandwidth: flo
     outcomes = _with_missing_files(
         planned, predict_fates(before, after, look, moments, rounds, dead=asked.trouble.dead)
     )
+    outcomes = _with_reasons(planned, outcomes)
     moments = _without_refused(moments, outcomes)
     warnings = [*asked.known, *find_cautions(before, planned, look, outcomes)]
     if asked.is_voluntary:
@@ -188,6 +187,11 @@ def predict_fates(
             fate = _fate_without_fencing(fate, resource, dead)
         if fate.how == STAYS:
             fate = _predict_fate(fate, by_subject.get(name, []), planned.get(name), unreached - unfenced, boot)
+        if resource is not None and not resource.is_managed and set(fate.before) & set(outlook.lost):
+            how = STOPS if fate.how == STOPS or set(fate.before) <= set(dead) else HELD
+            fate = fate.replace(how=how, after=(), said="the cluster does not manage it, and starts it nowhere else")
+        elif fate.how == STAYS and fate.before and set(fate.before) <= set(dead):
+            fate = fate.replace(how=STOPS, after=(), said="the cluster takes it for running on a node without power")
         outcomes.append(fate)
     return tuple(outcomes)
 
@@ -208,6 +212,14 @@ def _with_missing_files(planned: ClusterSnapshot, outcomes: tuple[Fate, ...]) ->
         else:
             fates.append(fate)
     return tuple(fates)
+
+
+def _with_reasons(planned: ClusterSnapshot, outcomes: tuple[Fate, ...]) -> tuple[Fate, ...]:
+    """Return the fates with "no place" only where room is the reason; after the first ones that is not looked into."""
+    unplaced = [fate.name for fate in outcomes if fate.said == NO_PLACE]
+    heads = {name: explain_no_start(planned, name)[0] for name in unplaced[:EXPLAINED]}
+    rest = NO_PLACE if {*heads.values()} == {NO_PLACE} else NOT_STARTED
+    return tuple(fate.replace(said=heads.get(fate.name, rest)) if fate.said == NO_PLACE else fate for fate in outcomes)
 
 
 def _fate_without_fencing(fate: Fate, resource: Resource | None, dead: tuple[str, ...]) -> Fate:
@@ -262,11 +274,11 @@ def find_cautions(
             fate.before or (fate.kind == GUEST and not _was_stopped(before, fate.name))
         ):
             verb = "come back" if fate.before else "start"
-            message = f"it does not {verb}: {fate.said or NO_PLACE}"
-            if fate.kind == GUEST and fate.said in ("", NO_PLACE) and explained < EXPLAINED:
+            message = f"it does not {verb}: {fate.said or NOT_STARTED}"
+            if fate.kind == GUEST and fate.said in ("", NO_PLACE, NOT_STARTED) and explained < EXPLAINED:
                 explained += 1
-                reasons = "; ".join(islice(start_obstacles(planned, fate.name), EXPLAINED))
-                message += f" ({reasons})" if reasons else ""
+                head, reasons = explain_no_start(planned, fate.name)
+                message = f"it does not {verb}: {head}{reasons and f' ({reasons})'}"
             yield Caution(code="not-recovered", severity=ERROR, subject=fate.name, said=message)
         end = fate.answers or fate.back
         if fate.limit_s is not None and end is not None and end.usual_s > fate.limit_s:

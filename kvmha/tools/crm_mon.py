@@ -68,6 +68,8 @@ class FenceEvent(Record):
     """success, failed or pending."""
     completed: str
     """When it ended, as crm_mon writes it; empty while it is under way."""
+    is_confirmed_by_hand: bool = False
+    """Somebody has said that the node is off; no device has done anything."""
 
     @property
     def takes_power(self) -> bool:
@@ -100,6 +102,15 @@ class ClusterStatus(Record):
         return tuple(
             fencing.completed for fencing in self.fencings if fencing.target == name and fencing.has_taken_power
         )
+
+    def last_fencings(self, status: str = "success") -> dict[str, float]:
+        """Return by node when a device has last switched it off, or has failed to, in seconds since the epoch."""
+        last: dict[str, float] = {}
+        for event in self.fencings:
+            at = parse_time(event.completed)
+            if event.takes_power and event.status == status and not event.is_confirmed_by_hand and at is not None:
+                last[event.target] = max(last.get(event.target, 0.0), at)
+        return last
 
     def node(self, name: str) -> NodeStatus | None:
         """Return the node of that name, or None."""
@@ -190,6 +201,7 @@ def _status(root: Element, *, is_quorate: bool) -> ClusterStatus | None:
                 action=event.get("action", ""),
                 status=event.get("status", ""),
                 completed=event.get("completed", ""),
+                is_confirmed_by_hand=event.get("delegate") == "a human",
             )
             for event in root.iterfind("fence_history/fence_event")
         ),

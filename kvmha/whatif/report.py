@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kvmha.policy.failover import ERROR
-from kvmha.policy.stopped_resources import NO_PLACE
+from kvmha.policy.stopped_resources import NOT_STARTED
 from kvmha.policy.whatif_answer import DOWN, HELD, STARTS, STAYS, STOPS, TWICE
 
 TYPE_CHECKING = False
@@ -74,7 +74,7 @@ def _format_fate(fate: Fate) -> str:
         return f"{fate.how}: {fate.said}"
     if fate.how in (STOPS, DOWN):
         ran = f" (it ran on {before})" if fate.before else ""
-        return f"{fate.how}{ran}: {fate.said or NO_PLACE}"
+        return f"{fate.how}{ran}: {fate.said or NOT_STARTED}"
     back = f", after {_format_seconds(fate.back)}" if fate.back is not None else ""
     answers = f", answers after {_format_seconds(fate.answers)}" if fate.answers is not None else ""
     limit = f", limit {fate.limit_s:g} s" if fate.limit_s is not None else ""

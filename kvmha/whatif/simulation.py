@@ -10,7 +10,7 @@ from kvmha.policy import failover, placement, whatif_answer
 from kvmha.policy.cluster_snapshot import GUEST, REPLICA
 from kvmha.policy.failover import ERROR, NOTE, WARNING, Caution, FailureEvent
 from kvmha.policy.scheduler_plan import PlannedTransition
-from kvmha.policy.whatif_answer import STOPS, Answer, SimulatedEvents
+from kvmha.policy.whatif_answer import DOWN, HELD, STOPS, Answer, SimulatedEvents
 from kvmha.tools import cib as cib_reader
 from kvmha.tools import crm_simulate
 from kvmha.tools.cib import simulated_events
@@ -31,10 +31,7 @@ ROUNDS = 6
 """The most transitions that are simulated until the cluster is idle."""
 
 SCHEDULER_LIMIT_S = 300.0
-"""Seconds that the scheduler may take for one simulation.
-
-With 200 guests that all restart, one plan takes 8 s of processor time with Pacemaker 2.1.5 and 5 s with 3.0.0; a
-simulation makes two such plans."""
+"""Seconds that the scheduler may take for one simulation."""
 
 MAX_NODES = 4
 """The scheduler runs once for each node: with many nodes that takes minutes."""
@@ -68,7 +65,7 @@ class Simulation:
         """Return what becomes of the events. Raises UserError, CommandError."""
         began = self.host.now()
         now = self.now or self._run_scheduler(self.text)
-        snapshot = self.read(self.text, status_part(now, "cluster_status"))
+        snapshot = self.read(self.text, now.status("cluster_status"))
         phases = events.parse(words, snapshot)
         restless = (*_not_at_rest(snapshot, now), *_not_looked_at(snapshot))
         trouble = FailureEvent()
@@ -139,12 +136,12 @@ class Simulation:
         self.text = text
         while len(transitions) < ROUNDS:
             transition = self._run_scheduler(self.text, inject)
-            self.text, inject, self.status = self._read_result(), (), status_part(transition, "revised_cluster_status")
+            self.text, inject, self.status = self._read_result(), (), transition.status("revised_cluster_status")
             if transitions and not any(change.action not in UNDISTURBING for change in transition.changes):
                 break
             transitions.append(PlannedTransition(changes=transition.changes, actions=transition.graph))
             # crm_simulate takes every fencing for done; where one fails, only the first plan is real.
-            if fails:
+            if fails or transition.is_last:
                 break
         return tuple(transitions)
 
@@ -163,12 +160,6 @@ class Simulation:
 
     def _read_result(self) -> str:
         return self.host.read_bytes(f"{self.folder}/{crm_simulate.AFTER}", crm_simulate.GRAPH_LIMIT).decode()
-
-
-def status_part(transition: crm_simulate.Transition, part: str) -> str:
-    """Return the part of what the scheduler printed that shows nodes and resources: before, or at the end."""
-    text = transition.text
-    return f"<shown>{text[text.find(f'<{part}>') : text.find(f'</{part}>')]}</{part}></shown>"
 
 
 def _not_at_rest(snapshot: ClusterSnapshot, now: crm_simulate.Transition) -> tuple[Caution, ...]:
@@ -276,8 +267,8 @@ def _link_cautions(phase: Sequence[Event], snapshot: ClusterSnapshot, before: tu
     return cautions
 
 
-def guests_left_down(new: Callable[[str], Simulation], snapshot: ClusterSnapshot) -> dict[str, tuple[str, ...]]:
-    """Return the guests that stay down after the loss of a node, by that node; ``new`` makes the Simulation for one.
+def guests_left_down(new: Callable[[str], Simulation], snapshot: ClusterSnapshot) -> dict[str, dict[str, str]]:
+    """Return by node the guests that stay down after its loss, with the reasons; ``new`` makes the Simulation for one.
 
     Empty for a cluster of more than MAX_NODES nodes. Raises UserError, CommandError.
     """
@@ -288,9 +279,16 @@ def guests_left_down(new: Callable[[str], Simulation], snapshot: ClusterSnapshot
         if any(resource.kind == GUEST and node in resource.nodes for resource in snapshot.resources)
     ]
 
-    def find_stopped(node: str) -> tuple[str, ...]:
-        fates = new(node).run(["kill", node]).phases[-1].fates
-        return tuple(fate.name for fate in fates if fate.kind == GUEST and fate.how == STOPS)
+    def find_stopped(node: str) -> dict[str, str]:
+        phase = new(node).run(["kill", node]).phases[-1]
+        explained = {
+            each.subject: each.said.partition(": ")[2] for each in phase.cautions if each.code == "not-recovered"
+        }
+        return {
+            fate.name: explained.get(fate.name, fate.said)
+            for fate in phase.fates
+            if fate.kind == GUEST and fate.before and fate.how in (STOPS, DOWN, HELD)
+        }
 
     stopped = run_parallel(*(functools.partial(find_stopped, node) for node in nodes))
     return {node: names for node, names in zip(nodes, stopped) if names}

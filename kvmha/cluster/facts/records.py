@@ -332,6 +332,10 @@ def _fence_device(cib: Cib, resource: Resource) -> FenceDevice:
     for location in cib.locations:
         if location.resource == resource.id and location.node:
             scores[location.node] = add_scores(scores.get(location.node, 0), parse_score(location.score) or 0)
+    has_rules = any(not location.node or not location.resource for location in cib.locations)
+    if not is_true(cib.properties.get("symmetric-cluster", ""), True) and not has_rules and not resource.parent:
+        # There a device is used only where a constraint allows it.
+        scores = {**{node.name: -1 for node in cib.nodes}, **scores}
     monitors = [
         operation
         for operation in resource.operations
@@ -342,7 +346,7 @@ def _fence_device(cib: Cib, resource: Resource) -> FenceDevice:
         agent=resource.agent.partition(":")[2],
         params=params,
         targets=targets,
-        is_enabled=resource.meta.get("target-role", "Started") != "Stopped",
+        is_enabled=resource.meta.get("target-role", "").lower() != "stopped",
         has_monitor=bool(monitors),
         banned=tuple(name for name, score in scores.items() if score < 0),
         configured_delay=resource.params.get("pcmk_delay_base", ""),

@@ -45,7 +45,7 @@ def test_what_does_not_run_in_the_end_is_said(made, capsys):  # noqa: F811
     made.broken = {"web3"}
     assert made.kvmha("apply") == 1
     out, err = capsys.readouterr()
-    assert "kvmha: web3: not running: Pacemaker has no place for it" in err
+    assert "kvmha: web3: not running: Pacemaker starts it on no node" in err
     assert "waiting for all resources to start" in out
     assert made.kvmha("apply", "--json") == 1
     assert [each["name"] for each in json.loads(capsys.readouterr().out)["down"]] == ["web3"]

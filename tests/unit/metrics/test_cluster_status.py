@@ -37,7 +37,7 @@ def test_a_definition_that_virsh_edit_left_is_named(definition, node, file, name
 
 @pytest.mark.parametrize(
     ("text", "is_quorate", "expected"),
-    [("<cib/>", True, ("old", [None])), ("<cib></cib>", True, ("new", [])), ("<cib/>", False, ("new", []))],
+    [("<cib/>", True, ("old", {})), ("<cib></cib>", True, ("new", None)), ("<cib/>", False, ("new", None))],
 )
 def test_the_scheduler_is_asked_again_after_a_change_of_the_cib_or_the_status(text, is_quorate, expected):
     host, answers = FakeHost(), SchedulerAnswers()
@@ -45,7 +45,7 @@ def test_the_scheduler_is_asked_again_after_a_change_of_the_cib_or_the_status(te
     source = Source(text="<cib/>", read=None, bandwidth=None, status=status)
     host.commands[crm_simulate.STATE_ARGV] = "old"
     answers.update(host, source, "")
-    answers.room = [None]
+    answers.left_down = {}
     host.commands[crm_simulate.STATE_ARGV] = "new"
     answers.update(host, source.replace(text=text, status=status.replace(is_quorate=is_quorate)), "")
-    assert (answers.state, answers.room) == expected
+    assert (answers.state, answers.left_down) == expected

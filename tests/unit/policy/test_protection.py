@@ -249,7 +249,7 @@ def test_what_is_not_well_says_what_to_do():
     assert remedies["nodes"].startswith(f"kvmha undrain {WHOLE.nodes[0].name}; ")
     off = protection.judge_protection(WHOLE.replace(properties={"stonith-enabled": "false"}), now=NOW)
     assert next(point.remedy for point in off.points if point.name == "fencing") == (
-        "set the property stonith-enabled to true"
+        "pcs property set stonith-enabled=true"
     )
 
 

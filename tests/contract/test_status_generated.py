@@ -1,0 +1,215 @@
+"""Clusters with all that people set and forget: status, rto, the page and the metrics beside Pacemaker's scheduler."""
+
+from __future__ import annotations
+
+import json
+import os
+import random
+from pathlib import Path
+
+import pytest
+from lxml import etree
+
+from kvmha.cli.main import main
+from kvmha.errors import UserError
+from kvmha.gather import cluster_source
+from kvmha.gather.cluster_source import ClusterFiles
+from kvmha.metrics import page, protection_collector
+from kvmha.metrics.cluster_status import gather_status
+from kvmha.metrics.samples import Samples
+from kvmha.policy import fencing_proof
+from kvmha.tools import cib, crm_simulate
+from kvmha.tools.cib import editor, simulated_events
+from kvmha.whatif.simulation import Simulation
+from tests import pacemaker
+
+RECORDED = Path(__file__).parent / "recorded/pacemaker-2.1.5/cluster"
+NODES, GUESTS = ("n1", "n2", "n3"), ("web1", "web2", "web3")
+
+pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="the scheduler is that of a lab's image, which needs root")
+
+
+class Cluster:
+    """The recorded cluster with sizes and with its fencing proven, so that it is well; and what people do to it."""
+
+    def __init__(self, host, folder):
+        self.host, self.folder = host, folder
+        self.root = cib.parse_tree((RECORDED / "well.cib.xml").read_text())
+        for node in NODES:
+            editor.set_value(self.root, self.node(node), "utilization", "hv_memory", "8192", block=f"u-{node}")
+        for guest in GUESTS:
+            editor.set_value(self.root, editor.find_element(self.root, guest), "utilization", "hv_memory", "256")
+        paths, now = self.status()[0].fence_paths, host.wall_clock()
+        for node in NODES:
+            trials = [fencing_proof.power_cycle_trial(path, at=now) for path in paths if path.node == node]
+            self.attribute(node, fencing_proof.ATTRIBUTE, fencing_proof.format_trials(trials))
+
+    def node(self, name):
+        return self.root.find(f"configuration/nodes/node[@uname='{name}']")
+
+    def attribute(self, node, name, value):
+        editor.set_value(self.root, self.node(node), "instance_attributes", name, value, block=f"a-{node}")
+
+    def property(self, name, value):
+        section = editor.find_or_add_section(self.root, "crm_config")
+        editor.set_value(self.root, section, "cluster_property_set", name, value)
+
+    def meta(self, resource, name, value):
+        editor.set_value(self.root, editor.find_element(self.root, resource), "meta_attributes", name, value)
+
+    def constrain(self, tag, **values):
+        section = editor.find_or_add_section(self.root, "constraints")
+        pairs = {name.replace("_", "-"): value for name, value in values.items()}
+        etree.SubElement(section, tag, id=f"c{len(section)}", **pairs)
+
+    def ticket(self, guest, is_granted):
+        self.constrain("rsc_ticket", rsc=guest, ticket=f"t-{guest}", loss_policy="stop")
+        tickets = self.root.find("status/tickets")
+        tickets = etree.SubElement(self.root.find("status"), "tickets") if tickets is None else tickets
+        if tickets.find(f"*[@id='t-{guest}']") is None:
+            etree.SubElement(tickets, "ticket_state", id=f"t-{guest}", granted=str(is_granted).lower())
+
+    def fall_ill(self, node):
+        self.property("node-health-strategy", "only-green")
+        simulated_events.set_transient_attribute(self.root, node, "#health-disk", "red")
+
+    def fail_count(self, resource, node):
+        for name, value in (("fail-count", "INFINITY"), ("last-failure", str(int(self.host.wall_clock())))):
+            simulated_events.set_transient_attribute(self.root, node, f"{name}-{resource}#start_0", value)
+
+    def forget(self, draw):
+        """Set one thing."""
+        node, guest, other = draw.choice(NODES), *draw.sample(GUESTS, 2)
+        others = [name for name in NODES if name != f"n{guest[-1]}"]
+        draw.choice((
+            lambda: self.property(draw.choice(("maintenance-mode", "stop-all-resources")), draw.choice(("true", "on"))),
+            lambda: self.property("no-quorum-policy", draw.choice(("stop", "ignore"))),
+            lambda: self.property("symmetric-cluster", "false"),
+            lambda: self.attribute(node, draw.choice(("standby", "maintenance")), "on"),
+            lambda: simulated_events.set_transient_attribute(self.root, node, "standby", "on"),
+            lambda: self.fall_ill(node),
+            lambda: self.meta(guest, *draw.choice((("is-managed", "false"), ("maintenance", "true")))),
+            lambda: self.meta(draw.choice((guest, f"fence-{node}")), "target-role", "Stopped"),
+            lambda: self.constrain("rsc_location", rsc=guest, node=node, score="-INFINITY"),
+            lambda: [self.constrain("rsc_location", rsc=guest, node=name, score="-1") for name in others],
+            lambda: [self.constrain("rsc_location", rsc=f"fence-{node}", node=n, score="-INFINITY") for n in NODES],
+            lambda: self.constrain("rsc_colocation", rsc=guest, with_rsc=other, score=draw.choice("+-") + "INFINITY"),
+            lambda: self.constrain("rsc_order", first=other, then=guest),
+            lambda: self.ticket(guest, draw.random() < 0.5),
+            lambda: self.fail_count(guest, node),
+            lambda: [self.fail_count(guest, name) for name in others],
+            lambda: self.root.set("have-quorum", "0"),
+        ))()  # fmt: skip
+
+    def simulate(self, text, *options):
+        """Return the CIB once crm_simulate has brought it to rest, and where the guests run then."""
+        after = self.folder / "after.xml"
+        for _ in range(4):
+            argv = (*crm_simulate.ARGV, "--save-output", str(after), *options)
+            result = etree.fromstring(self.host.run(*argv, given=text, timeout=120, ok=(0, 1)).out.encode())
+            text, options = after.read_text(), ()
+            if result.find("transition/*") is None:
+                break
+        found = {each.get("id"): each.find("node") for each in result.iterfind("revised_cluster_status//resource")}
+        return text, {guest: found[guest].get("name") for guest in GUESTS if found[guest] is not None}
+
+    def would_return(self, guest, node):
+        """Tell whether a guest would run again after the loss of its node; for crm_simulate any fencing succeeds."""
+        root = cib.parse_tree(cib.format_tree(self.root))
+        device = editor.find_element(root, f"fence-{node}")
+        bans = root.findall(f"configuration/constraints/rsc_location[@rsc='fence-{node}'][@score='-INFINITY']")
+        is_opt_in = root.find(".//nvpair[@name='symmetric-cluster']") is not None
+        if device.find(".//nvpair[@value='Stopped']") is not None or len(bans) > 1 or is_opt_in:
+            return False
+        simulated_events.lose_node(root, node)
+        return self.simulate(cib.format_tree(root))[1].get(guest, node) != node
+
+    def save(self):
+        (self.folder / "cib.xml").write_text(cib.format_tree(self.root))
+        return ClusterFiles(cib=str(self.folder / "cib.xml"), corosync_conf=str(RECORDED / "corosync.conf"))
+
+    def status(self):
+        return gather_status(self.host, self.save())
+
+
+@pytest.fixture
+def cluster(tmp_path):
+    return Cluster(pacemaker.ImageHost(pacemaker.scheduler("bookworm", tmp_path)), tmp_path)
+
+
+def test_the_cluster_from_which_all_begin_is_well(cluster):
+    status = cluster.status()[1]
+    assert (status.level, [guest.usual_s is not None for guest in status.guests]) == ("well", [True] * 3)
+
+
+def seeds(quick, more):
+    return [*range(quick), *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(quick, more))]
+
+
+def draw_cluster(cluster, seed):
+    """Set a few things; in most clusters Pacemaker has done what follows from them."""
+    draw = random.Random(seed)
+    for _ in range(draw.randint(1, 3)):
+        cluster.forget(draw)
+    if draw.random() < 0.8:
+        cluster.root = cib.parse_tree(cluster.simulate(cib.format_tree(cluster.root))[0])
+    return draw
+
+
+@pytest.mark.parametrize("seed", seeds(30, 400))
+def test_a_guest_has_a_time_and_the_cluster_is_well_only_if_the_scheduler_would_start_it(cluster, seed, capsys):
+    draw_cluster(cluster, seed)
+    snapshot, status = cluster.status()
+    running = [guest for guest in status.guests if guest.nodes]
+    protected = {guest.name for guest in running if cluster.would_return(guest.name, guest.nodes[0])}
+    predicted = {guest.name for guest in status.guests if guest.usual_s is not None}
+    assert predicted <= protected
+    # The scheduler does not ask whether a node is left that may fence; and a node in maintenance recovers no guest that
+    # dies alone.
+    doubted = {guest.name for guest in running if "fenced" in guest.said or "unmanaged" in guest.state}
+    assert protected - doubted <= predicted
+    if len(protected) < len(running):
+        assert status.level != "well"
+        shown = page.format_page(page.PageContent(node="n1", at=snapshot.at, snapshot=snapshot, status=status))
+        assert "guests are not protected" in shown
+    samples = Samples()
+    protection_collector.add_status(snapshot, status, samples)
+    protection_collector.add_recoveries(status, (), samples, now=snapshot.at)
+    assert samples.values["kvmha_protected"] == {(): status.level == "well"}
+    assert {guest for guest, _ in samples.values.get("kvmha_guest_recovery_seconds", {})} == predicted
+    files = cluster.save()
+    main(["rto", "--json", "--cib", files.cib, "--corosync-conf", files.corosync_conf], cluster.host)
+    assert {
+        each["guest"] for each in json.loads(capsys.readouterr().out) if each["foretold_s"] is not None
+    } == predicted
+
+
+def test_whatif_does_not_leave_unmanaged_guests_on_a_dead_node(cluster, capsys):
+    cluster.property("maintenance-mode", "true")
+    assert main(["whatif", "kill", "n1", "--cib", cluster.save().cib], cluster.host) == 1
+    assert "web1: it does not come back: the cluster does not manage it" in " ".join(capsys.readouterr().out.split())
+
+
+@pytest.mark.parametrize("seed", seeds(12, 200))
+def test_a_plan_that_kvmha_plays_ends_as_one_that_crm_simulate_plays(cluster, seed, monkeypatch):
+    draw = draw_cluster(cluster, seed)
+    events = draw.choice(("kill n1", "cut n2 then kill n3", "add-guest 1G then kill n2", "migrate web1 n2 then cut n2"))
+    answers = []
+    for many in (0, 1000):
+        monkeypatch.setattr(crm_simulate, "MANY_RESOURCES", many)
+        source = cluster_source.load(cluster.save(), cluster.host, str(cluster.folder))
+        simulation = Simulation(
+            cluster.host, source.text, read=source.read, folder=str(cluster.folder), bandwidth=100.0
+        )
+        try:
+            answers.append(simulation.run(events.split()).phases)
+        except UserError as error:
+            answers.append(str(error))
+    assert answers[0] == answers[1]
+
+
+@pytest.mark.parametrize("events", ["kill n1", "standby n2 then online n2", "add-guest 1G", "migrate web1 n2"])
+def test_ordinary_plans_are_not_left_to_crm_simulate(cluster, events, monkeypatch):
+    monkeypatch.setattr(crm_simulate, "MANY_RESOURCES", 0)
+    monkeypatch.setattr(crm_simulate, "ARGV", ("false",))
+    assert main(["whatif", *events.split(), "--cib", cluster.save().cib], cluster.host) == 0
