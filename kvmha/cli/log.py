@@ -29,6 +29,9 @@ INCOMPLETE = 1
 
 UNITS_S = {"s": 1, "m": 60, "h": 3600, "d": 86_400}
 
+ORDER = re.compile(r"\b(?:Initiating \w+ operation|Requesting local execution of|Asking \S+ to execute) ")
+"""What Pacemaker says before each action; the agent's lines and the result follow."""
+
 DATES = ("%Y-%m-%d", "%Y-%m-%d %H:%M", "%Y-%m-%d %H:%M:%S")
 
 
@@ -49,7 +52,7 @@ def run(args: argparse.Namespace, host: Host) -> int:
         for line in lines:
             print(json.dumps(plain(line)))
     else:
-        output.print_wrapped(map(format_line, lines))
+        output.print_wrapped(format_line(line) for line in lines if args.guest is None or not ORDER.search(line.text))
     sys.stdout.flush()
     for node, problem in log.problems.items():
         print(f"kvmha: {node}: {problem}", file=sys.stderr)

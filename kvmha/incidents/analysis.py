@@ -17,7 +17,7 @@ from kvmha.tools import cluster_log
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping, Sequence
+    from collections.abc import Iterable, Iterator, Mapping, Sequence
 
     from kvmha.policy.cluster_snapshot import ClusterSnapshot, Resource
     from kvmha.tools.cluster_log import ClusterEvent, LogLine
@@ -29,6 +29,8 @@ STARTS = (cluster_log.AGENT_STARTED, cluster_log.STARTED)
 
 SAME_S = 5.0
 """Seconds in which several daemons and nodes tell of the same event."""
+
+UNRELATED_S = 60.0
 
 MAX_MOMENTS = 60
 
@@ -189,8 +191,11 @@ def find_moments(evidence: Evidence, faults: Sequence[Fault]) -> tuple[IncidentM
         for fault in faults
         if fault.node and not any(_is_same(fault.at, event) for event in evidence.events)
     ]
+    for lost_at, back_at in find_quorum_waits(evidence, faults):
+        moments.append(IncidentMoment(at=lost_at, said="quorum is lost: nothing is fenced or started"))
+        moments += [IncidentMoment(at=back_at, said="quorum is back")] if back_at is not None else []
     last: dict[str, float] = {}
-    for entry in evidence.entries:
+    for entry in _without_repetitions(evidence.entries):
         text = _describe_event(entry, services, evidence.entries) if entry.at >= since else ""
         if text and entry.at - last.get(text, float("-inf")) > SAME_S:
             moments.append(IncidentMoment(at=entry.at, said=text))
@@ -200,6 +205,30 @@ def find_moments(evidence: Evidence, faults: Sequence[Fault]) -> tuple[IncidentM
         more = f"and {format_count(len(moments) - MAX_MOMENTS, 'more event')} (kvmha log shows them)"
         moments = [*moments[:MAX_MOMENTS], IncidentMoment(at=moments[MAX_MOMENTS].at, said=more)]
     return tuple(moments)
+
+
+def _without_repetitions(entries: Iterable[ClusterEvent]) -> Iterator[ClusterEvent]:
+    """Yield the events, each loss and return of a node once: a node that starts says of all others how they are."""
+    states: dict[str, str] = {}
+    for entry in entries:
+        if entry.kind in (cluster_log.LOST, cluster_log.RETURNED):
+            if states.get(entry.subject, cluster_log.RETURNED) == entry.kind:
+                continue
+            states[entry.subject] = entry.kind
+        yield entry
+
+
+def find_quorum_waits(evidence: Evidence, faults: Sequence[Fault]) -> list[tuple[float, float | None]]:
+    """Return from when until when the nodes that went on had no quorum; None where they have none yet."""
+    failed, since = {fault.node for fault in faults}, min((fault.at for fault in faults), default=float("inf"))
+    waits: list[tuple[float, float | None]] = []
+    for entry in (each for each in evidence.entries if each.at >= since and each.node not in failed):
+        is_waiting = bool(waits) and waits[-1][1] is None
+        if entry.kind == cluster_log.QUORUM_LOST and not is_waiting:
+            waits.append((entry.at, None))
+        elif entry.kind == cluster_log.QUORUM_BACK and is_waiting:
+            waits[-1] = (waits[-1][0], entry.at)
+    return [(lost_at, back_at) for lost_at, back_at in waits if back_at is None or back_at - lost_at >= 1.0]
 
 
 SENTENCES = {
@@ -214,9 +243,6 @@ SENTENCES = {
 
 def _describe_event(entry: ClusterEvent, services: set[str], entries: Iterable[ClusterEvent]) -> str:
     """Return an event in words; empty for one that does not matter here."""
-    if entry.kind == cluster_log.RETURNED and not _was_lost(entry, entries):
-        # A node that comes back says the same of those that it finds there.
-        return ""
     if entry.kind in SENTENCES and entry.subject:
         return SENTENCES[entry.kind].format(entry)
     if entry.kind == cluster_log.START_ASKED and entry.subject in services:
@@ -226,12 +252,6 @@ def _describe_event(entry: ClusterEvent, services: set[str], entries: Iterable[C
     if entry.kind == cluster_log.OPERATION_FAILED:
         return f"{describe_failure(entry)}: {_find_reason(entry, entries)}"
     return ""
-
-
-def _was_lost(event: ClusterEvent, entries: Iterable[ClusterEvent]) -> bool:
-    return any(
-        entry.kind == cluster_log.LOST and entry.subject == event.subject and entry.at < event.at for entry in entries
-    )
 
 
 def describe_failure(event: ClusterEvent) -> str:
@@ -248,6 +268,15 @@ def _find_reason(event: ClusterEvent, entries: Iterable[ClusterEvent]) -> str:
         if entry.kind == cluster_log.RESULT and is_same_operation and _is_same(entry.at, event):
             return entry.reason
     return event.reason
+
+
+def select_related(trouble: Sequence[ClusterEvent]) -> tuple[ClusterEvent, ...]:
+    """Return the trouble before a failed monitor that follows a fencing by a minute or more, and is no part of it."""
+    for number, event in enumerate(trouble[1:], 1):
+        is_late = event.operation == "monitor" and event.at - trouble[number - 1].at > UNRELATED_S
+        if is_late and any(earlier.kind == cluster_log.FENCING_CONFIRMED for earlier in trouble[:number]):
+            return tuple(trouble[:number])
+    return tuple(trouble)
 
 
 def make_title(events: Sequence[ClusterEvent], recoveries: Sequence[Recovery]) -> str:
@@ -318,7 +347,12 @@ def find_savings(evidence: Evidence, phases: Mapping[str, float], recoveries: Se
         if event.kind == cluster_log.OPERATION_FAILED and event.subject in away
     }
     savings = recovery_savings.find_savings(evidence.before or evidence.now, node, phases)
-    return (*savings, *filter(None, map(_describe_saving, failures.values())))
+    waits = [
+        f"the cluster {'still has no quorum' if back_at is None else f'waited {back_at - lost_at:.1f} s for quorum'}, "
+        "without which it fences and starts nothing (kvmha quorum shows how many nodes may be missing at a time)"
+        for lost_at, back_at in find_quorum_waits(evidence, find_faults(evidence))
+    ]
+    return (*waits, *savings, *filter(None, map(_describe_saving, failures.values())))
 
 
 def _describe_saving(failure: ClusterEvent) -> str:

@@ -6,6 +6,7 @@ dies meanwhile, the next one finds the same trouble in its own journal, beside t
 
 from __future__ import annotations
 
+import contextlib
 import json
 
 from kvmha import alert
@@ -13,7 +14,7 @@ from kvmha.alert import Alert
 from kvmha.drill import node_journals
 from kvmha.drill.node_access import NodeAccess
 from kvmha.errors import UserError
-from kvmha.gather import cluster_source
+from kvmha.gather import cluster_source, fence_trials
 from kvmha.gather.cluster_source import ClusterFiles
 from kvmha.host import CommandError
 from kvmha.incidents import analysis, page, store
@@ -84,7 +85,13 @@ def write_due_reports(host: Host) -> tuple[Incident, ...]:
                 # In steps: another node may become the coordinator, or something worse happen.
                 host.sleep(min(remaining, POLL_S))
                 continue
-            written.append(_write_report(host, status, trouble, until=now))
+            related = analysis.select_related(trouble)
+            until = now if related == trouble else trouble[len(related)].at - analysis.SAME_S
+            written.append(_write_report(host, status, related, until=until))
+            # If that fails, kvmha fence prove does it within a day.
+            with contextlib.suppress(CommandError, UserError):
+                if status.last_fencings():
+                    fence_trials.record_fencings(host, fence_trials.gather_facts(host), status)
         elif _is_fencing(status) and host.now() < deadline:
             host.sleep(POLL_S)
         else:
@@ -162,6 +169,11 @@ def make_incident(host: Host, status: ClusterStatus, trouble: tuple[ClusterEvent
     access = NodeAccess(host)
     log = node_journals.gather_log(access, _list_members(status), trouble[0].at - EARLIER_S)
     entries = tuple(filter(None, map(cluster_log.event_of, log.lines)))
+    # What has failed since belongs to the next report.
+    end = min(
+        (each.at for each in entries if each.kind == cluster_log.OPERATION_FAILED and each.at > until), default=None
+    )
+    entries = tuple(entry for entry in entries if end is None or entry.at < end)
     lost_at = analysis.find_loss(entries, trouble[0].subject, trouble[0].at)
     before, problem = read_cluster_before(host, trouble[0].at if lost_at is None else lost_at)
     evidence = Evidence(events=trouble, entries=entries, before=before, now=now)

@@ -74,6 +74,7 @@ LOST, DECIDED, FENCING_ASKED, FENCING_CONFIRMED, START_ASKED, STARTED, AGENT_STA
     "lost", "decided", "fencing asked", "fencing confirmed", "start asked", "started", "agent done",
 )  # fmt: skip
 FENCING_FAILED, OPERATION_FAILED, RESULT, RETURNED = "fencing failed", "operation failed", "result", "returned"
+QUORUM_LOST, QUORUM_BACK = "quorum lost", "quorum back"
 
 
 class LogLine(Record):
@@ -111,7 +112,7 @@ class ClusterEvent(Record):
     subject: str
     """The node that was lost or fenced, or the resource that starts; empty where the sentence names none."""
     node: str = ""
-    """Where it starts, or has failed."""
+    """Where it starts, or has failed; of quorum, who says so."""
     text: str = ""
     operation: str = ""
     """What has failed: monitor, migrate_to."""
@@ -150,8 +151,10 @@ _TROUBLE = (
      re.compile(r"Result of (?P<operation>\w+) operation for (?P<subject>\S+) on (?P<node>\S+): "
                 r"(?!(?:ok|OK)\b)(?P<reason>.+)")),
     (RETURNED, re.compile(r"Node (?P<subject>\S+) state is now member")),
+    (QUORUM_LOST, re.compile(r"\bQuorum lost\b")),
+    (QUORUM_BACK, re.compile(r"\bQuorum acquired\b")),
 )  # fmt: skip
-"""What a drill does not need: failures, and the return of a node."""
+"""What a drill does not need: failures, the return of a node, and quorum."""
 
 _AGENT = re.compile(r"VirtualDomain\((?P<subject>.+)\)")
 """The name by which our agent of a guest writes to the journal."""
@@ -201,6 +204,8 @@ def event_of(line: LogLine) -> ClusterEvent | None:
         if match and not (kind in (LOST, RETURNED) and line.by == "pacemaker-fenced"):
             parts = {name: value or "" for name, value in match.groupdict().items()}
             interval_ms = int(parts.pop("interval_ms", 0))
+            if kind in (QUORUM_LOST, QUORUM_BACK):
+                parts["node"] = line.node
             return ClusterEvent(
                 **{"subject": "", **parts}, at=line.at, kind=kind, text=line.text, interval_ms=interval_ms
             )

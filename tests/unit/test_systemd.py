@@ -47,6 +47,8 @@ def test_every_unit_calls_a_verb_with_options_that_it_has(checkout):
     for text in units(checkout, "service").values():
         (line,) = (line for line in text.splitlines() if line.startswith("ExecStart="))
         program, *words = shlex.split(line.partition("=")[2])
+        if program == "/bin/sh":
+            program, *words = shlex.split(words[-1].partition("exec ")[2])
         assert program == "/usr/bin/kvmha"
         assert callable(main.make_parser(words).parse_args(words).handler)
 

@@ -102,3 +102,28 @@ def test_only_a_node_that_was_lost_is_a_member_again():
     evidence = Evidence(events=(FENCED,), entries=(LOST, FENCED, *returns), before=BEFORE, now=BEFORE)
     moments = analysis.find_moments(evidence, analysis.find_faults(evidence))
     assert [moment.said for moment in moments if "again" in moment.said] == ["n2 is a member again"]
+
+
+def test_the_wait_for_quorum_is_told_and_each_loss_and_return_once():
+    """n3 is stopped, n2 loses its power, n3 is started; each node that starts says of the others how they are."""
+    fenced = event(40, cluster_log.FENCING_CONFIRMED, "n2")
+    entries = (
+        event(-60, cluster_log.LOST, "n3"), LOST, event(0.1, cluster_log.QUORUM_LOST, "", "n1"),
+        event(28, cluster_log.QUORUM_LOST, "", "n3"), event(30, cluster_log.RETURNED, "n3"),
+        event(30.1, cluster_log.QUORUM_BACK, "", "n1"), event(31, cluster_log.LOST, "n2"), fenced,
+        event(80, cluster_log.QUORUM_LOST, "", "n2"), event(90, cluster_log.RETURNED, "n2"),
+        event(92, cluster_log.RETURNED, "n3"), event(92, cluster_log.QUORUM_BACK, "", "n2"),
+    )  # fmt: skip
+    evidence = Evidence(events=(fenced,), entries=entries, before=BEFORE, now=moved())
+    assert [moment.said for moment in analysis.find_moments(evidence, analysis.find_faults(evidence))] == [
+        "n2 fails (calculated)", "n2 is lost", "quorum is lost: nothing is fenced or started", "n3 is a member again",
+        "quorum is back", "n2 is fenced", "n2 is a member again",
+    ]  # fmt: skip
+    assert analysis.find_savings(evidence, {}, ())[0].startswith("the cluster waited 30.0 s for quorum")
+
+
+def test_a_monitor_that_fails_long_after_a_fencing_gets_a_report_of_its_own():
+    start = event(100, cluster_log.OPERATION_FAILED, "web1", "n1", operation="start")
+    monitor = event(170, cluster_log.OPERATION_FAILED, "web2", "n3", operation="monitor")
+    assert analysis.select_related((FENCED, start, monitor)) == (FENCED, start)
+    assert analysis.select_related((start, monitor)) == (start, monitor)
