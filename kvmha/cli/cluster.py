@@ -4,10 +4,13 @@ from __future__ import annotations
 
 import json
 
-from kvmha.cluster import description, output_folder, render, stored_description
+from kvmha.cluster import description, description_text, first_description, output_folder, render, stored_description
+from kvmha.cluster.facts import facts_from_files
 from kvmha.errors import UserError
+from kvmha.gather.cluster_source import read_text_file
 from kvmha.host import CommandError
-from kvmha.tools import cib
+from kvmha.policy.secret_names import hide_logins
+from kvmha.tools import cib, corosync_conf
 from kvmha.tools.pacemaker_errors import no_answer_error
 
 TYPE_CHECKING = False
@@ -17,15 +20,24 @@ if TYPE_CHECKING:
     from kvmha.host import Host
 
 
-def show_description(_args: argparse.Namespace, host: Host) -> int:
+def show_description(args: argparse.Namespace, host: Host) -> int:
     """Print the description that was applied last. Raises UserError if there is none."""
     try:
-        live = cib.parse(cib.query(host))
+        configuration = cib.query(host)
     except CommandError as error:
         raise no_answer_error(error) from None
-    text = stored_description.read_text(live)
+    if args.draft:
+        facts = facts_from_files(conf=read_text_file(host, corosync_conf.PATH), cib=configuration)
+        assert facts.ring is not None
+        print(first_description.draft(facts, facts.ring), end="")
+        return 0
+    text = stored_description.read_text(cib.parse(configuration))
     if text is None:
-        raise UserError("no description in the cluster (kvmha cluster apply cluster.yaml stores it)")
+        raise UserError(
+            "no description in the cluster (kvmha cluster apply cluster.yaml stores it; --draft prints a first one)"
+        )
+    # An earlier kvmha has stored more of it.
+    text = hide_logins(description_text.hide_secrets(text))
     print(text, end="" if text.endswith("\n") else "\n")
     return 0
 

@@ -21,21 +21,22 @@ from kvmha.cluster import (
     new_cluster,
 )
 from kvmha.cluster import difference as differences
+from kvmha.cluster.configuration_items import CONSTRAINT, FENCE_DEVICE
 from kvmha.errors import UserError
 from kvmha.gather import stopped_resources
 from kvmha.guests import conflicts, definition, limits, safety
 from kvmha.guests.described import read_definitions
 from kvmha.host import CommandError
 from kvmha.nodes import own_name
-from kvmha.policy.secret_names import HIDDEN
+from kvmha.policy.secret_names import HIDDEN, hide_addresses
 from kvmha.record import plain
-from kvmha.tools import cib, crmsh, pcs
+from kvmha.tools import cib, crmsh, drbd, pcs
 from kvmha.tools.cib import guest_definitions as cib_definitions
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
-    from collections.abc import Callable, Iterable, Iterator, Mapping
+    from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
     from typing import Any
 
     from kvmha.cluster.apply_plan import ApplyPlan, WantedCluster
@@ -64,6 +65,7 @@ def apply_description(args: argparse.Namespace, host: Host) -> int:
         findings = "\n".join(f"{finding.rule}: {finding.said}" for finding in lint_errors)
         raise UserError(f"{findings}\nnothing was changed (correct the description, or continue with --force)")
     reason = _missing_definitions(wanted, plan) or apply.why_refused(plan, allows_restart=args.allow_restart)
+    reason = reason or ("" if args.force else _find_other_drbd(host, wanted))
     try:
         lacks = () if reason else tuple(_find_node_objections(host, wanted, plan))
     except UserError as error:
@@ -99,6 +101,15 @@ def apply_description(args: argparse.Namespace, host: Host) -> int:
         print(f"kvmha: {error}", file=sys.stderr)
         return FAILED
     return _report(args, plan, remaining, stopped)
+
+
+def _find_other_drbd(host: Host, wanted: WantedCluster) -> str:
+    """Return a message if this node's kernel has another DRBD than the description says."""
+    said = wanted.description.replication.version
+    module = drbd.module_version(host) if wanted.description.drbd else ""
+    if not module or module.startswith(f"{said}."):
+        return ""
+    return f"replication.version: {said}, and the kernel has DRBD {module} (correct it, or install the other module)"
 
 
 def _wait_for_start(host: Host, wanted: WantedCluster, say: Callable[[str], None]) -> tuple[StoppedResource, ...]:
@@ -228,11 +239,16 @@ def _print_plan(args: argparse.Namespace, host: Host, wanted: WantedCluster, pla
         print(_headline(difference))
         for change in difference.fields if difference.act == differences.CHANGE else ():
             print(f"    {_format_change(change)}")
-    for difference in plan.comparison.by_hand():
+    guests, by_hand = _without_added_guests(plan.comparison.by_hand())
+    if guests:
+        print(f"guests that are not in the description, kept: {', '.join(guests)}")
+    for line in _double_fencing_lines(plan):
+        print(line)
+    for difference in by_hand:
         print(_manual_headline(difference))
         for change in difference.kept:
             print(
-                f"    {change.field}: {_format_value(change, change.live)} (in the description: "
+                f"    {hide_addresses(change.field)}: {_format_value(change, change.live)} (in the description: "
                 f"{_format_value(change, change.wanted)})"
             )
     if plan.comparison.by_hand() and plan.is_there and not plan.comparison.was_applied:
@@ -264,6 +280,32 @@ def _headline(difference: Difference) -> str:
     return f"{labels[difference.act]}: {difference.item.title}"
 
 
+def _without_added_guests(by_hand: Sequence[Difference]) -> tuple[list[str], list[Difference]]:
+    """Return the guests of kvmha guest add, and the differences that are not about them or their constraints."""
+    added = [each for each in by_hand if each.act == differences.REMOVE]
+    guests = [each.item.id for each in added if each.item.fields.get("params.definition") == "cluster"]
+    prefixes = tuple(f"{guest}-" for guest in guests)
+    own = {
+        *guests,
+        *(each.item.id for each in added if each.item.kind == CONSTRAINT and each.item.id.startswith(prefixes)),
+    }
+    return guests, [each for each in by_hand if each.item.id not in own]
+
+
+def _double_fencing_lines(plan: ApplyPlan) -> Iterator[str]:
+    """Yield the fence devices of people's own at whose address a new one is made."""
+
+    def list_devices(found: Sequence[Difference], act: str) -> list[tuple[str, str]]:
+        items = (each.item for each in found if each.act == act and each.item.kind == FENCE_DEVICE)
+        return [(item.id, item.fields.get("params.ip") or item.fields.get("params.ipaddr", "")) for item in items]
+
+    new = list_devices(plan.to_do(), differences.MAKE)
+    for old, address in list_devices(plan.comparison.by_hand(), differences.REMOVE):
+        twins = ", ".join(name for name, other in new if address and other == address)
+        if twins:
+            yield f"{old} has the same address as the new {twins} (after kvmha fence prove: pcs stonith delete {old})"
+
+
 def _manual_headline(difference: Difference) -> str:
     labels = {
         differences.MAKE: "removed by hand, not created again",
@@ -274,18 +316,19 @@ def _manual_headline(difference: Difference) -> str:
 
 
 def _format_change(change: FieldChange) -> str:
+    field = hide_addresses(change.field)
     if change.live is None:
-        return f"{change.field}: {_format_value(change, change.wanted)}"
+        return f"{field}: {_format_value(change, change.wanted)}"
     if change.wanted is None:
-        return f"{change.field}: {_format_value(change, change.live)} goes"
+        return f"{field}: {_format_value(change, change.live)} goes"
     suffix = " (holds from the guest's next start on)" if change.field == definition_changes.FIELD else ""
-    return f"{change.field}: {_format_value(change, change.live)} -> {_format_value(change, change.wanted)}{suffix}"
+    return f"{field}: {_format_value(change, change.live)} -> {_format_value(change, change.wanted)}{suffix}"
 
 
 def _format_value(change: FieldChange, value: str | None) -> str:
     if value is None:
         return "absent"
-    return HIDDEN if change.is_secret else value
+    return HIDDEN if change.is_secret else hide_addresses(value)
 
 
 def _plan_as_json(plan: ApplyPlan, lines: list[str]) -> dict[str, object]:
@@ -315,4 +358,4 @@ def _difference_as_json(difference: Difference) -> dict[str, object]:
 
 def _field_as_json(change: FieldChange) -> dict[str, str | None]:
     live, wanted = (None if value is None else _format_value(change, value) for value in (change.live, change.wanted))
-    return {"field": change.field, "live": live, "wanted": wanted}
+    return {"field": hide_addresses(change.field), "live": live, "wanted": wanted}

@@ -15,6 +15,7 @@ from kvmha.cluster.facts.records import GUEST_AGENTS
 from kvmha.cluster.fields.resources import GUEST
 from kvmha.errors import UserError
 from kvmha.guests import change, definition, old_configurations, overview, remove, safety
+from kvmha.guests.machine_fields import check_memory
 from kvmha.record import plain
 from kvmha.tools import cib, guest_definitions, virt_xml
 from kvmha.tools.cib import own_properties
@@ -86,7 +87,7 @@ def set_values(args: argparse.Namespace, host: Host, root: Element, author: Auth
             problem = f'{args.guest}: {field}: not valid: "{value}" (expected {expected.expects})'
             raise UserError(problem) from None
         try:
-            xml = SIZES[field](xml, size)
+            xml = SIZES[field](xml, check_memory(args.guest, size) if field == "memory" else size)
         except domain_text.SizeError as error:
             raise UserError(f"{args.guest}: {field}: {error} (change it with kvmha guest edit {args.guest})") from None
     if options:

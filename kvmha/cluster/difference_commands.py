@@ -11,7 +11,7 @@ import shlex
 from kvmha.cluster import configuration_items as kinds
 from kvmha.cluster import crmsh_commands, definition_changes, merge_alert, pcs_commands
 from kvmha.cluster.difference import CHANGE, MAKE, REMOVE, FieldChange
-from kvmha.policy.secret_names import HIDDEN, is_secret
+from kvmha.policy.secret_names import HIDDEN, hide_addresses, is_secret
 from kvmha.record import Record
 from kvmha.tools.cib.records import Alert, Colocation, FencingLevel, Location, Node, Order, Resource, Ticket
 
@@ -61,7 +61,7 @@ def _format_command(argv: tuple[str, ...]) -> str:
             # crmsh takes the value as a separate argument: crm resource param fence-n1 set password VALUE.
             masked_argv.append(HIDDEN if "set" in argv and is_secret(previous) and not equals else argument)
         previous = argument
-    return shlex.join(masked_argv)
+    return shlex.join(map(hide_addresses, masked_argv))
 
 
 def _difference_argvs(

@@ -9,6 +9,7 @@ from __future__ import annotations
 import functools
 import os
 import re
+from collections import Counter
 
 import jinja2
 
@@ -18,6 +19,7 @@ from kvmha.cluster.description import template_folder
 from kvmha.cluster.difference_commands import creation_argvs
 from kvmha.cluster.host_network import certificate_names, firewall_ports, migration_names
 from kvmha.cluster.validation import TEMPLATE_BY_SIZE
+from kvmha.errors import UserError
 from kvmha.policy.secret_names import is_secret
 from kvmha.policy.timing import HOLD_MS
 from kvmha.tools.cib import Resource
@@ -95,7 +97,18 @@ class Templates:
         places = [f"{folder}/{name}.j2" for folder in self._chain] + [f"shared/{name}"]
         template = _environment(os.path.splitext(name)[1]).select_template(places)
         # Omitted parts of a template may leave several empty lines.
-        return EMPTY_LINES.sub("\n\n", template.render({**self._words, **more}))
+        text = EMPTY_LINES.sub("\n\n", template.render({**self._words, **more}))
+        if name == "cib.xml":
+            _refuse_double_ids(text)
+        return text
+
+
+def _refuse_double_ids(cib: str) -> None:
+    """Raise UserError for a CIB that Pacemaker would refuse: its ids are made of the names in cluster.yaml."""
+    for made_id, count in Counter(re.findall(r'<(?!resource_ref)\w+ id="([^"]*)"', cib)).most_common(1):
+        if count > 1:
+            remedy = "rename what has that name; options are written with dashes, as Pacemaker has them"
+            raise UserError(f"two names in the description make the same id in the cluster: {made_id} ({remedy})")
 
 
 @functools.cache

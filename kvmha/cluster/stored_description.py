@@ -11,7 +11,7 @@ import zlib
 
 from kvmha.cluster import description, description_text
 from kvmha.errors import UserError
-from kvmha.policy.secret_names import HIDDEN, is_secret
+from kvmha.policy.secret_names import HIDDEN, has_secret_address, is_secret
 from kvmha.record import plain
 from kvmha.tools import cib
 from kvmha.tools.cib import own_properties
@@ -95,8 +95,15 @@ def is_same(first: ClusterDescription, second: ClusterDescription) -> bool:
 
 def _without_secrets(value: Any) -> Any:
     if isinstance(value, dict):
+        # The addresses of services and repositories are kept whole.
         return {
-            name: HIDDEN if isinstance(inner, str) and is_secret(name) else _without_secrets(inner)
+            name: HIDDEN
+            if isinstance(inner, str) and is_secret(name)
+            else inner
+            if name in ("probe", "repository", "offsite")
+            else _without_secrets(inner)
             for name, inner in value.items()
         }
-    return [_without_secrets(inner) for inner in value] if isinstance(value, (list, tuple)) else value
+    if isinstance(value, (list, tuple)):
+        return [_without_secrets(inner) for inner in value]
+    return HIDDEN if isinstance(value, str) and has_secret_address(value) else value

@@ -12,7 +12,7 @@ import re
 import yaml
 
 from kvmha.cluster import parsers
-from kvmha.policy.secret_names import HIDDEN, is_secret
+from kvmha.policy.secret_names import HIDDEN, has_secret_address, hide_logins, is_secret
 from kvmha.record import Record
 from kvmha.tools.cib import escaping
 
@@ -226,7 +226,9 @@ class Reader:
         try:
             value = field.parse(text)
         except ValueError:
-            raise ValueError(f'not valid: "{_shorten(text)}"') from None
+            raise ValueError(f'not valid: "{_shorten(hide_logins(text))}"') from None
+        if not (field.free or self._keeps_all) and hide_logins(text) != text:
+            raise ValueError(f'has a password: "{_shorten(hide_logins(text))}"')
         if self._is_cut(text):
             raise ValueError(f'"{_shorten(text)}" {escaping.REASON}')
         return value
@@ -242,6 +244,8 @@ class Reader:
             self._visit(item, inside)
             try:
                 values.append(self._read_value(item, field))
+                if field.name == "recipients" and (has_secret_address(values[-1]) or values[-1] == HIDDEN):
+                    self.secrets[inside] = item
             except ValueError as error:
                 self.report(inside, f"{error} (expected {field.expects})")
                 values.append(None)
@@ -277,7 +281,7 @@ class Reader:
                 self.report(inside, f"{escaping.REASON} (expected other text)")
             else:
                 options[name] = value.value
-                if is_secret(name):
+                if is_secret(name) or has_secret_address(value.value) or value.value == HIDDEN:
                     self.secrets[inside] = value
             last = last if is_rest else name
         return options

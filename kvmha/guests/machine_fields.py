@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+from kvmha.errors import UserError
+
+LEAST_MEMORY_MIB = 16
+
 EXPECTED = {
     "memory": "MiB, such as 4096",
     "vcpu": "a number, such as 2",
@@ -18,3 +22,10 @@ EXPECTED = {
     "tpm": "true or false",
 }
 """The fields that become the guest's machine, and what is right for each."""
+
+
+def check_memory(guest: str, mib: int) -> int:
+    """Return a guest's memory as it was typed. Raises UserError if no system boots in it, as where GiB were meant."""
+    if mib < LEAST_MEMORY_MIB:
+        raise UserError(f"{guest}: memory: too small: {mib} (expected MiB, such as {mib * 1024} for {mib} GiB)")
+    return mib

@@ -8,7 +8,7 @@ from kvmha.cluster import parsers
 from kvmha.cluster.fields.resources import GUEST
 from kvmha.errors import UserError, no_such
 from kvmha.guests.guest_fields import FIXED, FROM_DEFINITION
-from kvmha.guests.machine_fields import EXPECTED
+from kvmha.guests.machine_fields import EXPECTED, check_memory
 from kvmha.record import Record
 
 TYPE_CHECKING = False
@@ -85,7 +85,8 @@ def parse(name: str, assignments: Iterable[str]) -> NewGuest:
     return NewGuest(
         firmware="uefi" if has_secure_boot else firmware, has_secure_boot=has_secure_boot,
         has_tpm=_boolean(name, "tpm", values),
-        name=name, memory_mib=_number(name, "memory", values), vcpus=_number(name, "vcpu", values),
+        name=name, memory_mib=check_memory(name, _number(name, "memory", values)),
+        vcpus=_number(name, "vcpu", values),
         disk=values["disk"], network=values["network"], image=values.get("image", ""), iso=values.get("iso", ""),
         size=int(size[1]) * UNITS[size[2]] if "size" in values else None, user_data=values.get("user-data", ""),
         network_config=values.get("network-config", ""), os=values.get("os", ""), fields=tuple(fields),

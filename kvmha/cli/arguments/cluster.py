@@ -41,6 +41,9 @@ def add(subparsers: Any) -> None:
         description="Print the cluster.yaml that was applied last, as the cluster keeps it for all nodes: with ... in "
         "place of passwords. Exit code 0: printed; 2: none was applied, or the cluster does not answer.",
     )
+    verb.add_argument(
+        "--draft", action="store_true", help="print a first cluster.yaml for a cluster that was set up by hand"
+    )
     verb.set_defaults(handler=run_late("cluster.show_description"))
     _add_check(verbs)
     _add_apply(verbs)

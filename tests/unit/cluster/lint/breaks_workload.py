@@ -474,6 +474,9 @@ BREAKS = {
     "ticket-retries": ("ticket", booth("expire = 300", "expire = 120"), booth("expire = 300", "expire = 122"), ()),
     "ticket-voters": ("ticket", booth("arbitrator = 203.0.113.1", ""), None, ()),
     "ticket-unknown": ("ticket", booth('"t2"', '"t3"'), None, ()),
+    "alert-conf": ("three", fields(alert_mistakes=("alert.conf:1: not valid",)), fields(alert_mistakes=()), ()),
+    "property-invalid": ("three", prop("stop-orphan-actions", "nein"), prop("stop-orphan-actions", "No"), ()),
+    "name-misspelt": ("three", prop("batch_limit", "5"), prop("rack-number", "5"), ()),
     "backup-programs": ("three", fields(backups_lack=("restic (install restic)",)), fields(backups_lack=()), ()),
     "backup-password": (
         "three",

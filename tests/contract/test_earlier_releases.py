@@ -1,0 +1,76 @@
+"""What an earlier release has made of a cluster.yaml, today's kvmha changes in nothing that would restart anything."""
+
+from __future__ import annotations
+
+import functools
+import re
+import sys
+
+import pytest
+
+from kvmha.cluster import description, difference, render
+from kvmha.cluster.configuration_items import RESOURCE
+from kvmha.host import Host
+from kvmha.tools import cib
+
+RELEASES = ("d10af15", "064374f5")
+
+UNUSUAL = """\
+cluster: demo
+nodes:
+  - {{name: n1, addresses: [10.0.0.1], fencing: {{agent: fence_ipmilan, options: {{ip: a, lanplus: {0}}}}}}}
+  - {{name: n2, addresses: [10.0.0.2], fencing: {{agent: fence_ipmilan, options: {{ip: b, power_wait: {1}}}}}}}
+guests:
+  - {{name: web1, config: /etc/web1.xml, options: {{force_stop: {0}, migration_speed: {1}}}}}
+floating_ips:
+  - {{name: vip, ip: 10.0.0.9, cidr_netmask: 24, nic: br0, options: {{noprefixroute: {0}, arp_count: {1}}}}}
+"""
+
+VALUES = (("yes", "5"), ("On", "'5'"), ("NO", "10"), ("off", "0"), ("True", "1"), ("'yes'", "100"), ("1", "3"))
+VALUES += (("true", "010"), ("true", "1_000"), ("true", "0x1F"), ("true", "1.50"))
+
+
+@pytest.fixture(scope="module", params=RELEASES)
+def release(request, checkout, tmp_path_factory):
+    """The sources of an earlier release."""
+    folder = tmp_path_factory.mktemp("release")
+    script = (
+        'git -C "$1" archive --output="$3/all.tar" "$2" kvmha agents cluster-templates && tar -C "$3" -xf "$3/all.tar"'
+    )
+    if Host().run("sh", "-c", script, "sh", str(checkout), request.param, str(folder), timeout=120, ok=None).rc:
+        pytest.skip(f"this checkout has no history back to {request.param}")
+    return folder
+
+
+def find_restarts(release, path, folder):
+    """Return what today's kvmha would change by a restart in what the release has made of a description."""
+    argv = (sys.executable, "-m", "kvmha", "cluster", "render", str(path), "--out", str(folder))
+    Host().run("env", f"--chdir={release}", *argv, timeout=120)
+    wanted = cib.parse(render.render_cib(description.read(Host(), str(path))))
+    changes = difference.compare(wanted, cib.parse((folder / "cib.xml").read_text()), ("all",)).to_do()
+    return [
+        (each.item.id, each.act, change)
+        for each in changes
+        if each.item.kind == RESOURCE
+        for change in (each.fields if each.act == difference.CHANGE else (None,))
+        if change is None or change.field == "agent" or change.field.startswith("params.")
+        if change is None or change.field not in list_reloadable(release, wanted.resource(each.item.id).agent)
+    ]
+
+
+@functools.cache
+def list_reloadable(release, agent):
+    """Return the parameters that Pacemaker changes without a restart: it goes by the agent that did the start."""
+    text = Host().run(str(release / "agents" / agent.rpartition(":")[2]), "meta-data", timeout=60).out
+    return {f"params.{name}" for name in re.findall(r'<parameter name="(\w+)"[^>]* reloadable="1"', text)}
+
+
+@pytest.mark.parametrize("template", description.TEMPLATES)
+def test_a_template_restarts_nothing(release, template, tmp_path):
+    assert find_restarts(release, release / f"cluster-templates/{template}/cluster.yaml", tmp_path / "out") == []
+
+
+@pytest.mark.parametrize("values", VALUES, ids="-".join)
+def test_unusual_values_restart_nothing(release, values, tmp_path):
+    (tmp_path / "cluster.yaml").write_text(UNUSUAL.format(*values))
+    assert find_restarts(release, tmp_path / "cluster.yaml", tmp_path / "out") == []
