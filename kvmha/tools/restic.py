@@ -14,7 +14,7 @@ import select
 import tempfile
 import time
 
-from kvmha.host import CommandError, CommandTimeout
+from kvmha.host import PATH, CommandError, CommandTimeout
 from kvmha.record import Record
 
 TYPE_CHECKING = False
@@ -33,6 +33,12 @@ FUSE_PROGRAM = "fusermount"
 
 CACHE = "/var/cache/kvmha/restic"
 """Lists of files and indexes of the repositories, which restic would fetch again and again; it may be deleted."""
+
+SSH = """\
+#!/bin/sh
+PATH=${PATH#*:}
+exec ssh -o ServerAliveInterval=15 -o ServerAliveCountMax=8 "$@"
+"""
 
 ID_LENGTH = 8
 """Letters of an id that restic prints for people, and takes as well."""
@@ -156,6 +162,22 @@ class Restic:
             "RESTIC_REPOSITORY": repository,
             "RESTIC_PASSWORD_FILE": password_file,
         }
+
+    def _with_keepalive(self, environment: dict[str, str]) -> dict[str, str]:
+        """Return an environment in which restic finds an ssh that notices a dead server, if it needs one.
+
+        restic has no option for that before 0.16.1, and would wait for hours for the answer of one that lost its power.
+        """
+        addresses = (self.repository, environment.get("RESTIC_FROM_REPOSITORY", ""))
+        if not any(address.startswith("sftp:") for address in addresses):
+            return environment
+        folder = f"{self._cache}-programs"
+        with contextlib.suppress(OSError):
+            if not self._host.exists(f"{folder}/ssh"):
+                self._host.write(f"{folder}/ssh", SSH, mode=0o755)
+        if self._host.which(f"{folder}/ssh") is None:
+            return environment
+        return {**environment, "PATH": f"{folder}:{environment.get('PATH', ':'.join(PATH))}"}
 
     # -------------------------------------------------------------- repository
 
@@ -336,7 +358,7 @@ class Restic:
             "setpriv", "--pdeathsig", "KILL", "unshare", "--mount", "--propagation", "slave", "--",
             PROGRAM, "--cache-dir", self._cache, *self._read_options(), "mount", "--host", host, folder,
         )  # fmt: skip
-        pid, fd = self._host.start_streaming(*argv, env=self._environment)
+        pid, fd = self._host.start_streaming(*argv, env=self._with_keepalive(self._environment))
         try:
             self._wait_for_mount(fd)
             yield ("nsenter", f"--mount=/proc/{pid}/ns/mnt", "--")
@@ -419,7 +441,7 @@ class Restic:
         deadline = self._host.now() + timeout
         with tempfile.NamedTemporaryFile(prefix="kvmha-restic-") as errors:
             log = "" if with_errors else errors.name
-            pid, fd = self._host.start_streaming(*argv, env=environment, given=given, log=log)
+            pid, fd = self._host.start_streaming(*argv, env=self._with_keepalive(environment), given=given, log=log)
             code = None
             try:
                 poll = select.poll()
