@@ -107,8 +107,7 @@ def _refuse_double_ids(cib: str) -> None:
     """Raise UserError for a CIB that Pacemaker would refuse: its ids are made of the names in cluster.yaml."""
     for made_id, count in Counter(re.findall(r'<(?!resource_ref)\w+ id="([^"]*)"', cib)).most_common(1):
         if count > 1:
-            remedy = "rename what has that name; options are written with dashes, as Pacemaker has them"
-            raise UserError(f"two names in the description make the same id in the cluster: {made_id} ({remedy})")
+            raise UserError(f"two names in the description make the same id in the cluster: {made_id} (rename one)")
 
 
 @functools.cache

@@ -57,10 +57,22 @@ def _expected(name: str, value: str) -> str:
     return " or ".join(CHOICES[name]) if name in CHOICES and value not in CHOICES[name] else ""
 
 
+def _has_underscores(name: str) -> bool:
+    return "_" in name and name.replace("_", "-") in PROPERTIES
+
+
 def _check_values(facts: Facts) -> Iterator[RuleResult]:
     for name, value in facts.cib.properties.items() if facts.cib is not None else ():
         expected = _expected(name, value) if value != "#default" else ""
-        if expected:
+        if _has_underscores(name):
+            yield Problem(
+                subject=name,
+                said="written with underscores: Pacemaker ignores such a name, or refuses the whole configuration",
+                chain=f"{name}={value}",
+                yaml=f"properties: {name.replace('_', '-')} in its place",
+                commands=(set_property(facts, name, "", force=True),),
+            )
+        elif expected:
             yield Problem(
                 subject=name,
                 said=f"not a valid value: {value}; Pacemaker uses its default",
@@ -77,7 +89,7 @@ def _check_names(facts: Facts) -> Iterator[RuleResult]:
         ("properties", facts.cib.properties, PROPERTIES, "pcs property set --force"),
         ("resource_defaults", facts.cib.resource_defaults, META_ATTRIBUTES, "pcs resource defaults update"),
     ):
-        for name in (name for name in names if name not in known):
+        for name in (name for name in names if name not in known and not _has_underscores(name)):
             for meant in difflib.get_close_matches(name.lower().replace("_", "-"), known, n=1, cutoff=LIKENESS):
                 yield Problem(
                     subject=name,
@@ -90,7 +102,7 @@ def _check_names(facts: Facts) -> Iterator[RuleResult]:
 
 RULES = (
     Rule(id="property-invalid", severity=ERROR, area=AREA, needs=(CIB,), find=_check_values,
-         looks_at="The values of properties that are booleans, numbers, or one of several words.",
+         looks_at="The values of properties that are booleans, numbers, or one of several words; names with _.",
          why="Pacemaker logs a value that it cannot read, and goes on with its default."),
     Rule(id="name-misspelt", severity=WARNING, area=AREA, needs=(CIB,), find=_check_names,
          looks_at="Names of properties and resource defaults that are nearly those of Pacemaker.",

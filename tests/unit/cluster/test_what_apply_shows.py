@@ -57,7 +57,7 @@ def test_what_an_earlier_kvmha_has_stored_in_the_clear_is_not_shown(made, capsys
             "backup: {repository: /b, offsite: 'rest:https://u:ge/heim@nas/'}",
             r"has a password: .rest:https://\.\.\.@nas/",
         ),
-        ("properties: {stonith_enabled: true}", "make the same id in the cluster: cib-bootstrap-options-stonith"),
+        ("alerts: [{name: web1-prefers-n1, path: /bin/x}]", "make the same id in the cluster: web1-prefers-n1"),
     ],
 )
 def test_what_would_harm_is_refused(made, more, message):

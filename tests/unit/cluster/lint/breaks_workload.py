@@ -476,7 +476,7 @@ BREAKS = {
     "ticket-unknown": ("ticket", booth('"t2"', '"t3"'), None, ()),
     "alert-conf": ("three", fields(alert_mistakes=("alert.conf:1: not valid",)), fields(alert_mistakes=()), ()),
     "property-invalid": ("three", prop("stop-orphan-actions", "nein"), prop("stop-orphan-actions", "No"), ()),
-    "name-misspelt": ("three", prop("batch_limit", "5"), prop("rack-number", "5"), ()),
+    "name-misspelt": ("three", prop("batch-limits", "5"), prop("rack-number", "5"), ()),
     "backup-programs": ("three", fields(backups_lack=("restic (install restic)",)), fields(backups_lack=()), ()),
     "backup-password": (
         "three",

@@ -274,3 +274,8 @@ def test_a_monitor_that_had_a_remark_is_cleaned_up_before_maintenance_ends():
         "crm_resource --cleanup --resource web1",
         "pcs property set maintenance-mode=false",
     ]
+
+
+@pytest.mark.parametrize(("name", "value"), [("stonith_enabled", "true"), ("stonith-action", "OFF")])
+def test_a_property_that_pacemaker_refuses_is_an_error(name, value):
+    assert "property-invalid" in found(examples.facts("three", breaks_fencing.prop(name, value)))
