@@ -61,6 +61,11 @@ def _add_up(verbs: Subparsers) -> None:
         help="add an NFS server outside of the cluster and a guest on it, and give the guest on DRBD UEFI and a TPM; "
              "implies --kernel uml",
     )  # fmt: skip
+    up.add_argument(
+        "--drbd-module", default="", metavar="FOLDER",
+        help="use DRBD 9: the folder with drbd.ko and drbd_transport_tcp.ko, built for the nodes' kernel; a third node "
+             "is then DRBD's tie-breaker; implies --kernel uml",
+    )  # fmt: skip
     up.add_argument("--short-names", action="store_true", help="call the hosts n1 instead of n1.lab.example")
     up.add_argument("--quorum-device", action="store_true", help="add a virtual machine that votes as quorum device")
     up.add_argument(
@@ -132,8 +137,9 @@ def _up(args: argparse.Namespace, host: Host) -> int:
             args.name,
             nodes=(2 if args.nfs else 3) if args.nodes is None else args.nodes,
             suite=args.suite,
-            kernel=("uml" if args.nfs else "container") if args.kernel is None else args.kernel,
+            kernel=("uml" if args.nfs or args.drbd_module else "container") if args.kernel is None else args.kernel,
             nfs=args.nfs,
+            drbd_modules=args.drbd_module,
             short_names=args.short_names,
             sbd=args.sbd,
             quorum_device=args.quorum_device,

@@ -115,13 +115,14 @@ def _describe_replication(plan: LabPlan, time_factor: int) -> list[str]:
         # So slow a network makes the timeouts of a move long; nothing is held back by it.
         f"migration: {{transport: {'tls' if plan.kernel == UML else 'tcp'}, bandwidth: 1}}",
         # A node answers a ping late where the machine has other work, and is not lost yet.
-        "replication: {version: '8.4', link: 1, ping_timeout: 30}",
+        f"replication: {{version: '{9 if plan.drbd_modules else 8.4}', link: 1, ping_timeout: 30}}",
         "drbd:",
         f"  - name: {plan.guests[0].name}",
         "    minor: 0",
         f"    disk: {uml_cluster_setup.DISK}",
         "    port: 7788",
         f"    nodes: [{_replicated_nodes(plan)}]",
+        *(f"    diskless: [{node.name}]" for node in plan.nodes[2:] if plan.drbd_modules),
     ]
 
 
@@ -139,7 +140,7 @@ def _describe_sbd(plan: LabPlan) -> list[str]:
 
 
 def _replicated_nodes(plan: LabPlan) -> str:
-    """Name the two nodes that DRBD 8.4 can have."""
+    """Name the two nodes that have a replica."""
     return ", ".join(node.name for node in plan.nodes[:2])
 
 

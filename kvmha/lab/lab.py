@@ -192,6 +192,8 @@ class Lab:
             if is_vagrant:
                 self._create_machines(progress, own, built, kit, package)
             self._start(progress)
+            for node in self.plan.nodes if self.plan.drbd_modules else ():
+                self.run(node.name, "depmod", timeout=300.0)
             self.host.write(f"{self.plan.folder}/up", "")
         except BaseException:
             # Whatever it was, also an impatient ^C: what is half made is of no use to anyone.

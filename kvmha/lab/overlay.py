@@ -55,6 +55,8 @@ def make_overlay(host: Host, plan: LabPlan, image: Image, kit: GuestFiles, packa
         shutil.copyfile(f"{kit.folder}/{name}", f"{upper}{FOLDER}/{name}")
     if plan.has_kernels:
         uml.install_shell_service(host, upper, "eth2" if plan.kernel == UML else vagrant.MANAGEMENT)
+        if plan.drbd_modules:
+            uml.install_drbd_modules(image, plan.drbd_modules, upper)
         if plan.servers:
             nfs.install_units(host, plan, upper)
         return upper

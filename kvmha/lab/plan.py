@@ -103,6 +103,8 @@ class LabPlan(Record):
     """What follows a node's name in its host name; the cluster's names are always short."""
     servers: tuple[NodePlan, ...] = ()
     """Machines outside of the cluster, without a BMC: the NFS server."""
+    drbd_modules: str = ""
+    """A folder with the modules of DRBD 9 for the nodes' kernel; empty for the kernel's own 8.4."""
 
     @property
     def machines(self) -> tuple[NodePlan, ...]:
@@ -162,6 +164,7 @@ def name_error(name: str) -> str | None:
 def make_plan(
     name: str, *, nodes: int = 3, suite: str = "bookworm", kernel: str = CONTAINER, sbd: str = "",
     quorum_device: bool = False, nfs: bool = False, short_names: bool = False, state: str | None = None,
+    drbd_modules: str = "",
 ) -> LabPlan:  # fmt: skip
     """Return the plan of a lab. Raises LabError for a name, a size, a suite, a kernel or sbd that no lab can have."""
     reason = name_error(name)
@@ -179,6 +182,8 @@ def make_plan(
         raise LabError(f"--quorum-device: needs two nodes and --kernel {VAGRANT}")
     if nfs and kernel != UML:
         raise LabError(f"--nfs: needs --kernel {UML}")
+    if drbd_modules and kernel != UML:
+        raise LabError(f"--drbd-module: needs --kernel {UML}")
     if sbd and kernel != VAGRANT:
         raise LabError(f"--sbd: needs --kernel {VAGRANT}")
     if sbd == DISKLESS and nodes == min(SIZES) and not quorum_device:
@@ -209,6 +214,7 @@ def make_plan(
         kernel=kernel,
         domain="" if short_names else DOMAIN,
         servers=(server,) if nfs else (),
+        drbd_modules=drbd_modules and os.path.abspath(drbd_modules),
     )
 
 

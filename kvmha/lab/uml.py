@@ -10,6 +10,7 @@ starts many, takes minutes for what it does in seconds elsewhere, and so its dae
 
 from __future__ import annotations
 
+import glob
 import os
 import sys
 
@@ -63,6 +64,8 @@ MASKED = ("pcsd.service", "pcsd-ruby.service", "systemd-logind.service",
 
 MODULES = ("overlay", "bridge", "tun", "softdog")
 """Loaded before the system starts; drbd is loaded by drbdadm(8), as on any host."""
+
+DRBD_MODULES = ("drbd.ko", "drbd_transport_tcp.ko")
 
 SETUP = """\
 #!/bin/busybox sh
@@ -193,6 +196,21 @@ def uml_error(host: Host, image: Image) -> str | None:
 def root_layers(image: Image) -> tuple[str, ...]:
     """Return the folders of an image of which the root of a node is made: the modules and the image."""
     return f"{image.uml}/layer", image.root
+
+
+def install_drbd_modules(image: Image, source: str, layer: str) -> None:
+    """Put the modules of a folder into the layer of a lab, where they come before the kernel's own. Raises LabError."""
+    (release,) = os.listdir(f"{root_layers(image)[0]}/usr/lib/modules")
+    modules = {
+        os.path.basename(path): _read(path) for path in glob.glob(f"{glob.escape(source)}/**/*.ko", recursive=True)
+    }
+    for name in DRBD_MODULES:
+        if f"vermagic={release} ".encode() not in modules.get(name, b""):
+            problem = "is for another kernel" if name in modules else "is missing"
+            raise LabError(f"--drbd-module: {source}: {name} {problem} (expected one for User Mode Linux {release})")
+    os.makedirs(f"{layer}/usr/lib/modules/{release}/updates")
+    for name, content in modules.items():
+        _write(f"{layer}/usr/lib/modules/{release}/updates/{name}", content)
 
 
 def guest_xml(guest: GuestPlan, *, suite: str) -> str:

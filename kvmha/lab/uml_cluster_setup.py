@@ -47,7 +47,7 @@ systemctl start {UNIT}
 """
 
 CREATE_REPLICA = 'drbdadm create-md --force "$1" && drbdadm up "$1"'
-WAIT_CONNECTED = 'until [ "$(drbdadm cstate "$1")" = Connected ]; do sleep 0.2; done'
+WAIT_CONNECTED = 'until [ "$(drbdadm cstate "$1" | uniq)" = Connected ]; do sleep 0.2; done'
 
 SERVICES = ("corosync.service", "pacemaker.service")
 
@@ -87,11 +87,12 @@ def _make_replicas(lab: Lab, description: ClusterDescription, progress: Progress
         progress("cluster", f"making the replicas of {resource.name}")
         names = resource.nodes or tuple(node.name for node in lab.plan.nodes)
         _run_on_each(lab, names, "sh", "-c", CREATE_REPLICA, "kvmha-lab", resource.name)
+        _run_on_each(lab, resource.diskless, "drbdadm", "up", resource.name)
         lab.run(names[0], "sh", "-c", WAIT_CONNECTED, "kvmha-lab", resource.name, timeout=TIMEOUT_S)
         # drbdsetup(8), "new-current-uuid": no resynchronization of disks that are known to be the same.
         clear = ("drbdadm", "new-current-uuid", "--clear-bitmap", f"{resource.name}/0")
         lab.run(names[0], *clear, timeout=TIMEOUT_S)
-        _run_on_each(lab, names, "drbdadm", "down", resource.name)
+        _run_on_each(lab, (*names, *resource.diskless), "drbdadm", "down", resource.name)
 
 
 def _run_on_each(lab: Lab, names: Sequence[str], *argv: str) -> None:

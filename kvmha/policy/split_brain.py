@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from kvmha.policy import peer_data
 from kvmha.policy.formats import format_duration
-from kvmha.policy.replica import CONNECTED, CONSISTENT, OUTDATED, PRIMARY, STANDALONE, UP_TO_DATE
+from kvmha.policy.replica import CONNECTED, CONSISTENT, DISKLESS, OUTDATED, PRIMARY, STANDALONE, UP_TO_DATE
 from kvmha.record import Record
 
 TYPE_CHECKING = False
@@ -43,6 +43,21 @@ class SplitReplica(Record):
     """The nodes that the cluster may not promote."""
     went_on: bool = False
     """By its own account it was promoted without its peer, and it has a generation that the peer does not have."""
+    peer_bases: tuple[str, ...] = ()
+    """With several peers, ``base`` for each of them: the volumes' generations with blanks between them."""
+
+    @property
+    def is_diskless(self) -> bool:
+        """Tell whether it has no data of its own."""
+        return bool(self.disks) and set(self.disks) == {DISKLESS}
+
+    def toward(self, peer: str) -> SplitReplica:
+        """Return it as if this were its only peer."""
+        if peer not in self.peers or len(self.peers) != len(self.connections):
+            return self
+        place = self.peers.index(peer)
+        base = tuple(self.peer_bases[place].split()) if self.peer_bases else self.base
+        return self.replace(peers=(peer,), connections=(self.connections[place],), base=base, peer_bases=())
 
     @property
     def is_connected(self) -> bool:
@@ -88,7 +103,7 @@ def compare_generations(mine: SplitReplica, theirs: SplitReplica | None) -> str:
     """Return how DRBD takes two sides when they meet, by the generations of both: the worst of all volumes."""
     if theirs is None or not mine.current or len(mine.current) != len(theirs.current):
         return UNSEEN
-    pairs = zip(mine.current, mine.base, theirs.current, theirs.base)
+    pairs = zip(mine.current, mine.toward(theirs.node).base, theirs.current, theirs.toward(mine.node).base)
     relations = {_compare_generation(*pair) for pair in pairs} - {SAME}
     if not relations:
         return SAME
@@ -113,10 +128,17 @@ def why_not_discard(sides: dict[str, SplitReplica | None], victim: str) -> str |
     """Return why one side's changes cannot be given up, or None. ``sides`` has every node of the resource."""
     if victim not in sides:
         return f"no such replica: {victim} (replicas: {', '.join(sorted(sides))})"
-    survivors = [side for name, side in sides.items() if name != victim and side is not None]
+    others = {name: side for name, side in sides.items() if name != victim}
     given_up = sides[victim]
-    for side in (given_up, *survivors):
-        if side is not None and side.is_connected and not side.stands_alone:
+    if given_up is not None and given_up.is_diskless and len(others) > 1:
+        return f"{victim} has no disk: nothing to discard"
+    # A tie-breaker has nothing to keep, and may be connected to either side.
+    others = {name: side for name, side in others.items() if side is None or not side.is_diskless} or others
+    survivors = [side for side in others.values() if side is not None]
+    # Of a node that is not seen, its peer's word counts: it may be the tie-breaker only if another one stands alone.
+    views = [given_up.toward(name) if side else given_up for name, side in others.items()] if given_up else []
+    for side in (*views, *(each.toward(victim) for each in survivors)):
+        if side.is_connected and not side.stands_alone:
             return f"{side.node} is connected: nothing to discard"
     if given_up is not None and given_up.role == "Primary":
         return f"{victim} is promoted: stop there what uses it, or discard the other side"

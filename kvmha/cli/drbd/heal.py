@@ -18,6 +18,7 @@ from kvmha.tools.drbd import commands
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
+    from collections.abc import Callable, Iterable
 
     from kvmha.host import Host
     from kvmha.policy.split_brain import SplitReplica
@@ -30,6 +31,8 @@ SETTLE_TIMEOUT_S = 10.0
 
 CONNECT_TIMEOUT_S = 15.0
 """Seconds for two nodes to connect."""
+
+REMOTE_TIMEOUT_S = COMMAND_TIMEOUT_S + CONNECT_TIMEOUT_S + ssh.CONNECT_LIMIT
 
 
 def run(args: argparse.Namespace, host: Host) -> int:
@@ -76,6 +79,9 @@ def explain(resource: str, own_name: str, replicas: dict[str, SplitReplica | Non
     for name, side in sorted(replicas.items()):
         if name == own_name:
             continue
+        if side is not None and len(replicas) > 2 and (side.is_diskless or own_replica.is_diskless):
+            lines.append(f"{own_name} and {name}: {name if side.is_diskless else own_name} has no data of its own")
+            continue
         lines.append(
             f"{own_name} and {name}: "
             f"{RELATION_TEXTS[split_brain.compare_data(own_replica, side)].format(mine=own_name, theirs=name)}"
@@ -101,10 +107,16 @@ def discard(args: argparse.Namespace, host: Host, local: LocalReplica, replicas:
         f"kvmha drbd heal {resource} --discard {victim} --here --confirm {resource}{' --whole' if is_whole else ''}"
     )
     missing = []
+    given_up = replicas[victim]
+    if not args.here and given_up is not None and {*given_up.connections} - {STANDALONE}:
+        # If the others met it as it is, DRBD would give the connection up once more.
+        argv = commands.disconnect_argv(resource)
+        host.run(*(argv if victim == local.node else ssh.argv(victim, *argv)), timeout=REMOTE_TIMEOUT_S)
+        local = LocalReplica(host, resource)
     # The node that keeps its data connects first; the other one then connects with --discard-my-data.
     for name in sorted(replicas, key=lambda name: name == victim):
         if name == local.node:
-            apply_locally(host, local, is_discarded=name == victim, is_full_copy=is_whole)
+            apply_locally(host, local, is_discarded=name == victim, is_full_copy=is_whole, victim=victim)
         elif args.here or replicas[name] is None or not _apply_by_ssh(host, name, command):
             missing.append(name)
     if missing and not args.here:
@@ -129,31 +141,60 @@ def _is_taken_for_newer(host: Host, resource: str, replicas: dict[str, SplitRepl
     return any(split_brain.compare_generations(side, other) == split_brain.AHEAD for other in peers)
 
 
-def apply_locally(host: Host, local: LocalReplica, *, is_discarded: bool, is_full_copy: bool = False) -> None:
+def apply_locally(
+    host: Host, local: LocalReplica, *, is_discarded: bool, is_full_copy: bool = False, victim: str = ""
+) -> None:
     """Do this node's part; ``is_full_copy`` copies the whole disk. Raises CommandError."""
     is_standalone = all(peer.connection == STANDALONE for peer in local.replica.peers)
     if is_discarded:
         if local.replica.is_promoted:
             raise UserError(f"{local.resource}: promoted on this node (stop what uses it first)")
         # Before anything is changed: a crash in the middle must not leave this data as the valid one.
-        peer_data_store.give_up_data(host, local.resource, local.peers, host.wall_clock())
+        holders = tuple(peer for peer in local.peers if peer not in local.clients)
+        peer_data_store.give_up_data(host, local.resource, holders, host.wall_clock())
         if not is_standalone:
             host.run(*commands.disconnect_argv(local.resource), timeout=COMMAND_TIMEOUT_S)
         if is_full_copy:
             host.run(*commands.invalidate_argv(local.resource), timeout=COMMAND_TIMEOUT_S)
-        host.run(*commands.connect_argv(local.resource, discard=True), timeout=COMMAND_TIMEOUT_S)
+        for name in [f"{local.resource}:{peer}" for peer in holders] if local.clients else [local.resource]:
+            host.run(*commands.connect_argv(name, discard=True), timeout=COMMAND_TIMEOUT_S)
         print(f"{local.node}: discards its changes, and waits for its peer")
+        if local.clients:
+            _connect_clients(host, local)
         return
     # This node has to know the decision, too, when DRBD asks whether it may copy.
-    peer_data_store.set_behind_fenced(host, local.resource, local.peers, host.wall_clock())
-    if is_standalone:
-        host.run(*commands.connect_argv(local.resource), timeout=COMMAND_TIMEOUT_S)
+    peer_data_store.set_behind_fenced(host, local.resource, (victim,) if victim else local.peers, host.wall_clock())
+    alone = [f"{local.resource}:{peer.name}" for peer in local.replica.peers if peer.connection == STANDALONE]
+    for name in [local.resource] if is_standalone else alone:
+        host.run(*commands.connect_argv(name), timeout=COMMAND_TIMEOUT_S)
+    if alone:
         print(f"{local.node}: keeps its data, and waits for its peer")
+
+
+def _connect_clients(host: Host, local: LocalReplica) -> None:
+    """Connect a discarded replica to the nodes without a disk, which decline it until it has met the other data."""
+    is_met = _wait_for_peers(host, local.resource, any)
+    for argv in (commands.connect_argv(f"{local.resource}:{client}") for client in local.clients):
+        if is_met:
+            host.run(*argv, timeout=COMMAND_TIMEOUT_S)
+        else:
+            print(f"{local.node}: once it is connected to its peer, run here: {' '.join(argv)}")
+
+
+def _wait_for_peers(host: Host, resource: str, enough: Callable[[Iterable[bool]], bool]) -> bool:
+    """Wait until any or all peers have connected, and tell whether they have."""
+    deadline = host.now() + CONNECT_TIMEOUT_S
+    while host.now() < deadline:
+        replica = drbd.replica(host, resource)
+        if replica is not None and enough(peer.agrees for peer in replica.peers):
+            return True
+        host.sleep(sync.POLL_S)
+    return False
 
 
 def _apply_by_ssh(host: Host, node: str, command: str) -> bool:
     try:
-        done = host.run(*ssh.argv(node, *command.split()), timeout=COMMAND_TIMEOUT_S + ssh.CONNECT_LIMIT)
+        done = host.run(*ssh.argv(node, *command.split()), timeout=REMOTE_TIMEOUT_S)
     except CommandError as error:
         print(f"{node}: {error}")
         return False
@@ -163,12 +204,7 @@ def _apply_by_ssh(host: Host, node: str, command: str) -> bool:
 
 def wait_for_sync(host: Host, resource: str) -> int:
     """Wait until the nodes have connected, and then until all replicas are up to date."""
-    deadline = host.now() + CONNECT_TIMEOUT_S
-    while host.now() < deadline:
-        replica = drbd.replica(host, resource)
-        if replica is not None and any(peer.agrees for peer in replica.peers):
-            break
-        host.sleep(sync.POLL_S)
+    _wait_for_peers(host, resource, all)
     return sync.follow(host, resource)
 
 

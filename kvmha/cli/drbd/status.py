@@ -35,7 +35,7 @@ def describe_replica(host: Host, resource: str, *, asks_peers: bool) -> dict[str
     """Return the state of a resource; peers are asked by ssh only if they are not connected."""
     local = local_replica.LocalReplica(host, resource)
     side = local.side
-    split = split_brain_mark.split_peers(host, resource)
+    split = split_brain_mark.unmet_peers(host, local.replica)
     health = replicas.judge_health(local.replica, suspended_for=0.0, patience=1.0, split=split)
     peers_by_ssh: list[SplitReplica] = []
     if asks_peers and side.stands_alone:

@@ -33,7 +33,7 @@ class LocalReplica:
             raise not_up_error(host, resource)
         self.host = host
         self.resource = resource
-        self.node, peers = _read_names(host, resource)
+        self.node, peers, self.clients = _read_names(host, resource)
         self.peers = peers or tuple(peer.name for peer in replica.peers)
         self.known = peer_data_store.read(host, resource)
         self.replica = with_peer_name(replica, self.peers)
@@ -43,12 +43,15 @@ class LocalReplica:
         """This node's replica as its peers read it."""
         replica, stored = self.replica, self.known
         changed_kib = [
-            volume.out_of_sync_kib
+            sum(volume.out_of_sync_kib or 0 for volume in peer.volumes)
             for peer in replica.peers
-            for volume in peer.volumes
-            if volume.out_of_sync_kib is not None
+            if any(volume.out_of_sync_kib is not None for volume in peer.volumes)
         ]
-        generations = _generations(self.host, self.resource)
+        names = [f"{self.resource}:{peer}" for peer in self.peers] if len(self.peers) > 1 else [self.resource]
+        by_peer = [_generations(self.host, name) for name in names]
+        # Only the base differs between peers, and is none for those that have missed nothing.
+        generations = [max(volume, key=lambda item: item.base) for volume in zip(*by_peer)]
+        states = {peer.name: peer.connection for peer in replica.peers}
         lost = [peer.lost for peer in stored.peers if peer.lost]
         is_known = stored.role == replica.role and stored.since
         return SplitReplica(
@@ -57,16 +60,17 @@ class LocalReplica:
             role=replica.role,
             disks=tuple(volume.disk for volume in replica.volumes),
             peers=self.peers,
-            connections=tuple(peer.connection for peer in replica.peers),
+            connections=tuple(map(states.__getitem__, self.peers if {*self.peers} == {*states} else states)),
             current=tuple(item.current for item in generations),
             base=tuple(item.base for item in generations),
-            changed_kib=sum(changed_kib) if changed_kib else None,
+            changed_kib=max(changed_kib, default=None),
             promoted_at=stored.since if is_known and _was_ever_promoted(replica, stored) else None,
             is_promoted_last=any(item.was_promoted for item in generations),
             parted_at=min(lost) if lost else None,
             excluded=_excluded_nodes(self.host, self.resource),
             went_on=any(item.standing in (BEHIND, PARTED) for item in stored.peers)
             and any(item.base != generation.NO_GENERATION for item in generations),
+            peer_bases=tuple(" ".join(item.base for item in each) for each in by_peer) if len(by_peer) > 1 else (),
         )
 
 
@@ -78,9 +82,7 @@ def local_replicas(host: Host) -> tuple[Replica, ...]:
 def gather_redundancies(host: Host) -> tuple[Redundancy, ...]:
     """Return the redundancy of each resource of this node. Raises CommandError."""
     replicas = [LocalReplica(host, replica.resource).replica for replica in local_replicas(host)]
-    return tuple(
-        judge_redundancy(local, split=split_brain_mark.split_peers(host, local.resource)) for local in replicas
-    )
+    return tuple(judge_redundancy(local, split=split_brain_mark.unmet_peers(host, local)) for local in replicas)
 
 
 def with_peer_name(replica: Replica, peers: tuple[str, ...]) -> Replica:
@@ -99,15 +101,16 @@ def not_up_error(host: Host, resource: str) -> UserError:
     return UserError(f"DRBD resource not up on this node: {resource} (up: {names}; drbdadm up brings it up)")
 
 
-def _read_names(host: Host, resource: str) -> tuple[str, tuple[str, ...]]:
-    """Return the name by which the peers know this node, and their names."""
+def _read_names(host: Host, resource: str) -> tuple[str, tuple[str, ...], tuple[str, ...]]:
+    """Return the name by which the peers know this node, their names, and those of the ones without a disk."""
     name = host.name()
     try:
         configured = configuration.read(host, resource, commands.DEFAULT_CONFIGURATION)
     except CommandError:
-        return name, ()
+        return name, (), ()
     own = configured.host(name)
-    return own.name if own is not None else name, configured.peers_of(name)
+    clients = tuple(peer.name for peer in configured.hosts if peer.is_client and peer is not own)
+    return own.name if own is not None else name, configured.peers_of(name), clients
 
 
 def _generations(host: Host, resource: str) -> tuple[generation.Generation, ...]:

@@ -45,6 +45,12 @@ def split_peers(host: Host, resource: str) -> tuple[str, ...]:
     return tuple(dict.fromkeys(map(_peer_name, _read_mark(host, resource))))
 
 
+def unmet_peers(host: Host, replica: Replica) -> tuple[str, ...]:
+    """Return those of them that it has not met since: in maintenance no monitor clears the mark."""
+    met = {peer.name for peer in replica.peers if peer.agrees}
+    return tuple(name for name in split_peers(host, replica.resource) if name not in met)
+
+
 def split_peers_of_drbd(host: Host, resource: str) -> tuple[str, ...]:
     """Return the peers of a split brain that DRBD itself has found: it does not connect to them automatically."""
     return tuple(entry for entry in _read_mark(host, resource) if _peer_name(entry) == entry)
@@ -69,13 +75,12 @@ def _peer_name(word: str) -> str:
 def clear_met_peers(agent: Agent, replica: Replica) -> tuple[str, ...]:
     """Remove connected peers from the mark, and return the others; a failure is only logged."""
     before = split_peers(agent.host, replica.resource)
-    met = {peer.name for peer in replica.peers if peer.agrees}
-    left = tuple(name for name in before if name not in met)
+    left = unmet_peers(agent.host, replica)
     if left != before:
         try:
             marked = _read_mark(agent.host, replica.resource)
             _write_mark(agent.host, replica.resource, tuple(entry for entry in marked if _peer_name(entry) in left))
-            over = ", ".join(name for name in before if name in met)
+            over = ", ".join(name for name in before if name not in left)
             agent.report.log(f"{replica.resource}: the split brain with {over} is over")
         except OSError as error:
             agent.report.log(f"{replica.resource}: cannot remove the mark of a split brain: {error}", warning=True)

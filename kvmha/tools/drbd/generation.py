@@ -28,14 +28,17 @@ class Generation(Record):
 
 
 def get_gi_argv(resource: str, configuration: str = DEFAULT_CONFIGURATION) -> tuple[str, ...]:
-    """Ask for the identifiers of a resource, up or down, a line for each volume (drbdadm(8))."""
+    """Ask for the identifiers of a resource, up or down, a line for each volume and peer (drbdadm(8)).
+
+    DRBD 9 takes RESOURCE:PEER for those of one peer.
+    """
     return (*drbdadm_argv(configuration), "get-gi", resource)
 
 
 def read(
     host: Host, resource: str, *, configuration: str = DEFAULT_CONFIGURATION, timeout: float = LIMIT
 ) -> tuple[Generation, ...]:
-    """Return the generation of each volume, none where they cannot be told. Raises CommandError."""
+    """Return the generation of each volume and peer, none where they cannot be told. Raises CommandError."""
     return parse(host.run(*get_gi_argv(resource, configuration), timeout=timeout).out)
 
 

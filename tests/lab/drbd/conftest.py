@@ -21,6 +21,10 @@ from tests.lab.drbd.pair import GUEST, NFS_GUEST, Pair
 KERNEL = os.environ.get("KVMHA_TEST_KERNEL", "uml")
 SBD = os.environ.get("KVMHA_TEST_SBD", DISK) if KERNEL == VAGRANT else ""
 SUITE = os.environ.get("KVMHA_TEST_SUITE", "bookworm")
+MODULES = os.environ.get("KVMHA_TEST_DRBD_MODULE", "")
+"""A folder with DRBD 9, as kvmha lab up --drbd-module takes it."""
+
+NODES = int(os.environ.get("KVMHA_TEST_NODES", "2"))
 LAB, MADE = pytest.StashKey(), pytest.StashKey()
 """The lab, and the lab if this session has made it."""
 
@@ -61,7 +65,10 @@ def pytest_sessionfinish(session):
 def new_lab(host):
     """Return the lab of this session, which is still to be made."""
     name, has_device = f"drbd-{os.getpid()}", SBD == DISKLESS
-    plan = make_plan(name, nodes=2, suite=SUITE, kernel=KERNEL, sbd=SBD, quorum_device=has_device, nfs=KERNEL == UML)
+    plan = make_plan(
+        name, nodes=NODES, suite=SUITE, kernel=KERNEL, sbd=SBD, quorum_device=has_device,
+        nfs=KERNEL == UML and NODES == 2, drbd_modules=MODULES,
+    )  # fmt: skip
     return Lab(host, plan)
 
 

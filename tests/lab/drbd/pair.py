@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 
 import pytest
@@ -27,7 +28,7 @@ STATE = re.compile(r"^ 0: cs:(\w+) ro:(\w+)/(\w+) ds:(\w+)/(\w+)", re.MULTILINE)
 
 
 class Replica:
-    """One side of the DRBD resource as the kernel of its node shows it in /proc/drbd."""
+    """One side of the DRBD resource as the kernel of its node shows it, in the words of DRBD 8.4."""
 
     def __init__(self, connection="", role="", peer_role="", disk="", peer_disk=""):
         self.connection = connection
@@ -47,7 +48,8 @@ class Pair:
         self.lab = lab
         self.host = host
         self.plan = lab.plan
-        self.nodes = tuple(node.name for node in lab.plan.nodes)
+        self.members = tuple(node.name for node in lab.plan.nodes)
+        self.nodes = self.members[:2]
         self.limit = EMULATED_LIMIT if lab.plan.kernel == VAGRANT else LIMIT
 
     def run(self, node, *argv, timeout=120, ok=(0,), given=""):
@@ -63,8 +65,18 @@ class Pair:
 
     def replica(self, node):
         """Return a node's side of the resource; all empty if it has none, or cannot be asked."""
-        found = STATE.search(self.ask(node, "cat", "/proc/drbd"))
-        return Replica(*found.groups()) if found else Replica()
+        if not self.plan.drbd_modules:
+            found = STATE.search(self.ask(node, "cat", "/proc/drbd"))
+            return Replica(*found.groups()) if found else Replica()
+        for own in json.loads(self.ask(node, "drbdsetup", "status", RESOURCE, "--json").strip() or "[]"):
+            for peer in (each for each in own["connections"] if each["name"] in self.nodes and own["devices"]):
+                volume, state = peer["peer_devices"][0], peer["connection-state"]
+                is_busy = state == "Connected" and volume["replication-state"] != "Established"
+                state = volume["replication-state"] if is_busy else state.replace("Connecting", "WFConnection")
+                return Replica(
+                    state, own["role"], peer["peer-role"], own["devices"][0]["disk-state"], volume["peer-disk-state"]
+                )
+        return Replica()
 
     def status(self):
         """Return what the first node that answers sees of the cluster, or None."""
@@ -122,10 +134,10 @@ class Pair:
         status = self.status()
         return (
             status is not None
-            and {node.name for node in status.nodes if node.is_online and not node.is_unclean} == set(self.nodes)
+            and {node.name for node in status.nodes if node.is_online and not node.is_unclean} == set(self.members)
             and not any(seen.is_failed or seen.pending for seen in status.resources)
             and len(self.places(PRIMARY, status)) == 1
-            and sorted(self.places(CLONE, status)) == sorted(self.nodes)
+            and set(self.places(CLONE, status)) >= set(self.nodes)
             and not self.constraints()
         )
 
@@ -143,12 +155,12 @@ class Pair:
 
     def restore(self):
         """Bring everything back that a drill has broken, and wait until the cluster is well."""
-        for node in self.nodes:
+        for node in self.members:
             self.lab.heal(node)
             if self.ask(node, "echo", "here") != "here\n":
                 # One that hangs has power, and would be waited for in vain.
                 self.lab.power(node, "off")
-        self.back(*self.nodes)
+        self.back(*self.members)
         for node in self.nodes:
             self.run(node, "pkill", "-KILL", "-f", f"^{HOLDER}", ok=(0, 1))
             self.ask(node, "sh", "-c", WHOLE_DISK)

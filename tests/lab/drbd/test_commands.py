@@ -85,6 +85,14 @@ def quiet(pair):
     pair.wait("the pair is well again", pair.is_well)
 
 
+def without_fencing(pair, node):
+    if not pair.plan.drbd_modules:
+        pair.run(node, "drbdsetup", "disk-options", "0", "--fencing=dont-care")
+        return
+    pair.run(node, "drbdsetup", "net-options", RESOURCE, str(1 - pair.nodes.index(node)), "--fencing=dont-care")
+    pair.run(node, "drbdsetup", "resource-options", RESOURCE, "--quorum=off")
+
+
 def test_status_tells_the_same_on_both_sides(pair):
     here, there = pair.sides()
     for node, role in ((here, "Primary"), (there, "Secondary")):
@@ -133,7 +141,7 @@ def test_a_split_brain_is_told_explained_and_healed_for_the_side_that_is_kept(qu
     for node in pair.nodes:
         pair.lab.write_file(node, "/etc/kvmha/alert.d/note", NOTE, mode=0o755)
         # With DRBD's fencing it would not come this far.
-        pair.run(node, "drbdsetup", "disk-options", "0", "--fencing=dont-care")
+        without_fencing(pair, node)
     writer = Writer(pair, here, f"split{pair.host.now():.0f}")
     pair.lab.cut(there, REPLICATION_LINK)
     for node in pair.nodes:
