@@ -118,7 +118,7 @@ def _sbd_files(description: ClusterDescription) -> Iterator[NodeFile]:
 
 def _network_files(description: ClusterDescription) -> Iterator[NodeFile]:
     path = "/etc/sysctl.d/60-kvmha.conf"
-    yield _same_named_file("sysctl/60-kvmha.conf", path, after=(("sysctl", "--quiet", "--load", path),))
+    yield _same_named_file("sysctl/60-kvmha.conf", path, after=(("load_sysctl", path),))
     if description.hosts.firewall:
         unit = "kvmha-firewall.service"
         table = "/etc/kvmha/kvmha.nft"

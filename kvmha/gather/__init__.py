@@ -54,7 +54,7 @@ MAX_MESSAGE = 300
 
 UNITS = (
     "corosync.service", "pacemaker.service", "sbd.service", "libvirt-guests.service", "libvirtd.service",
-    "virtqemud.service",
+    "virtqemud.service", "libvirtd.socket", "virtqemud.socket",
 )  # fmt: skip
 
 DEFAULT_PAGE_KIB = 2048

@@ -74,6 +74,7 @@ def test_updates_of_all_repositories_are_read(tmp_path, manager):
         assert sorted(each.name for each in system.updates()) == ["glibc", "grub2-tools-efi", "vim-common"]
         (tmp_path / "dnf.conf").write_text("[main]\nexclude=glibc\n")
     else:
+        (tmp_path / "root/etc/zypp").mkdir(parents=True, exist_ok=True)
         system.run("n1", "zypper", yes, "addlock", "glibc", timeout=120)
     assert not manager.is_reboot_needed(system.updates())
     assert [each.name for each in query_left_out(system, "n1", manager, system.updates())] == ["glibc"]

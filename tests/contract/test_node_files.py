@@ -303,7 +303,7 @@ def test_node_sh_puts_the_files_in_place_once(wanted, rendered, tmp_path):
     hosts = (etc / "hosts").read_text()
     assert all(f"{node.addresses[0]} {node.name}\n" in hosts for node in wanted.nodes)
     calls = (tmp_path / "calls").read_text()
-    assert "sysctl --quiet --load /etc/sysctl.d/60-kvmha.conf" in calls
+    assert "sysctl --quiet --load=/etc/sysctl.d/60-kvmha.conf" in calls
     # Only the cluster brings a resource up.
     adjusted = {disk.name for disk in wanted.drbd if f"drbdadm adjust {disk.name}" in calls}
     assert adjusted == {disk.name for disk in wanted.drbd} - {"db1"}

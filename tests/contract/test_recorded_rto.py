@@ -12,8 +12,10 @@ from kvmha.cluster import stored_description
 from kvmha.drill import drill_store
 from kvmha.drill.records import DrillOrder, Recovery
 from kvmha.tools import cib
-from tests.contract.test_recorded_status import machine
+from tests.contract.test_recorded_status import machine, no_losses
 from tests.unit.drill.test_drill_store import outcome
+
+__all__ = ["no_losses"]
 
 LIMIT = 30
 NODE = """\

@@ -27,9 +27,16 @@ from kvmha.policy.backup_records import BACKUP, BLOCK, BackupRecord, format_reco
 from kvmha.policy.protection import BAD, REDUCED, WELL
 from kvmha.tools import cib, crm_simulate
 from kvmha.tools.cib import own_properties
+from kvmha.whatif import simulation
 from tests.fakes import FakeHost
 
 RECORDED = Path(__file__).parent / "recorded/pacemaker-2.1.5/cluster"
+
+
+@pytest.fixture(autouse=True)
+def no_losses(monkeypatch):
+    """Only the state is recorded; what the scheduler does after the loss of a node is in test_status_generated.py."""
+    monkeypatch.setattr(simulation, "guests_left_down", lambda _new, _snapshot: {})
 
 
 def machine(name: str) -> FakeHost:
@@ -265,6 +272,7 @@ def test_watching_follows_the_cluster_and_outlives_its_silence(watched):
 
 WATCH = """\
 from tests.contract import test_recorded_status as recorded
+recorded.simulation.guests_left_down = lambda _new, _snapshot: {}
 host = recorded.machine("well")
 left = [1, 2]
 def sleep(_seconds):
@@ -328,7 +336,7 @@ def test_the_ages_of_the_backups_are_those_that_the_cluster_keeps(capsys):
     host = machine("well")
     root, now = cib.parse_tree(host.read("/cib.xml")), host.wall_clock()
     stored_description.write(root, DESCRIPTION)
-    records = {f"{BACKUP}web{number}": format_record(BackupRecord(at=now - 3600 * number)) for number in (1, 2)}
+    records = {f"{BACKUP}web{number}": format_record(BackupRecord(at=now - 3610 * number)) for number in (1, 2)}
     own_properties.write(root, BLOCK, records)
     host.files["/cib.xml"] = cib.format_tree(root).encode()
     words = ["status", "--cib", "/cib.xml", "--corosync-conf", "/corosync.conf", "--json"]

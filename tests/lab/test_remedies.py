@@ -27,7 +27,8 @@ def wait_for_point(cluster, name, words):
 def type_remedy(cluster, point):
     """Type the last command of a remedy."""
     command = re.findall(r"(?:pcs|kvmha) [^;,()]*", point["remedy"])[-1]
-    cluster.run("n1", "sh", "-c", command, timeout=240, given="y\n")
+    # pcs asks its question only on a terminal.
+    cluster.run("n1", "script", "--quiet", "--return", "--command", command, "/dev/null", timeout=240, given="y\n")
 
 
 @pytest.mark.parametrize(

@@ -155,7 +155,9 @@ def _guest_primitive(guest: Guest, description: ClusterDescription) -> Resource:
                   operation("migrate_from", times.migrate_from),
                   operation("monitor", times.monitor, MONITOR_INTERVAL)]  # fmt: skip
     if guest.service:
-        interval = f"{guest.service.interval}s"
+        # Pacemaker tells the monitors of a resource apart by their intervals.
+        is_taken = f"{guest.service.interval}s" == MONITOR_INTERVAL
+        interval = f"{guest.service.interval + is_taken}s"
         operations.append(operation("monitor", guest.service.timeout + 10, interval, OCF_CHECK_LEVEL="20"))
     # Fence devices have the priority 0: where things queue up, the guests of a lost node come before them.
     priority = PRIORITY if guest.priority is None else guest.priority

@@ -121,12 +121,16 @@ def _check_two_libvirts(facts: Facts) -> Iterator[RuleResult]:
     for node, unknown in nodes_with(facts, "units"):
         if unknown:
             yield unknown
-        units = [node.unit(name) for name in LIBVIRT_UNITS] if node else []
-        if node and len([unit for unit in units if unit and unit.is_enabled]) == 2:
+        # Either is started by its socket, too.
+        units = [unit.name for unit in (node and node.units) or () if unit.is_enabled]
+        enabled = [
+            next((name for name in units if name.startswith(daemon)), "") for daemon in ("libvirtd.", "virtqemud.")
+        ]
+        if node and all(enabled):
             yield Problem(
                 subject=node.node,
                 said="two libvirt daemons manage the same guests, and each knows only some of them",
-                chain="libvirtd.service and virtqemud.service are enabled",
+                chain=f"{' and '.join(enabled)} are enabled",
                 by_hand=("systemctl disable --now libvirtd.service libvirtd.socket   # or the modular ones",),
             )
 
