@@ -176,7 +176,7 @@ def _management_point(snapshot: ClusterSnapshot) -> Iterable[ProtectionPoint]:
     guests = [guest for guest in snapshot.guests if guest.nodes and not guest.is_managed]
     names = [guest.name for guest in guests]
     if guests:
-        remedy = f"when the work is done: pcs resource meta {names[0]} is-managed=true maintenance=false"
+        remedy = f"when the work is done: pcs resource meta {names[0]} is-managed= maintenance="
         if any(node.is_maintenance and node.name in guests[0].nodes for node in snapshot.nodes):
             remedy = NODE_REMEDIES["in maintenance"].format(node=guests[0].nodes[0])
         yield point.replace(

@@ -162,6 +162,7 @@ def guests_pair(uml_lab, request):
     pair.guest("Started")
     # A start that failed on the other node, for want of time, would keep the guest from there for all of the test.
     pair.run(pair.nodes[0], "crm_resource", "--cleanup", "--resource", GUEST)
+    pair.run(pair.nodes[0], "crm_resource", "--wait", timeout=pair.limit)
     pair.wait("the guest is known on both nodes", lambda: pair.is_quiet() and pair.places(GUEST))
     return pair
 

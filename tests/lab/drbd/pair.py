@@ -211,3 +211,12 @@ dmsetup load data --table "0 $size error" && dmsetup resume data
 def allows_two(pair, node):
     """Tell whether the kernel of a node allows two primaries."""
     return drbd.parse_option(pair.run(node, *drbd.show_argv(RESOURCE)).out, "allow-two-primaries") == "yes"
+
+
+def without_fencing(pair, node):
+    """Have DRBD on a node go on without its peers, until it is adjusted."""
+    if not pair.plan.drbd_modules:
+        pair.run(node, "drbdsetup", "disk-options", "0", "--fencing=dont-care")
+        return
+    pair.run(node, "drbdsetup", "net-options", RESOURCE, str(1 - pair.nodes.index(node)), "--fencing=dont-care")
+    pair.run(node, "drbdsetup", "resource-options", RESOURCE, "--quorum=off")

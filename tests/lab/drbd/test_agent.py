@@ -23,7 +23,6 @@ MINUTE = 60.0
 CONFIGURATION = f"""\
 resource {NAME} {{
     net {{ protocol C; ping-int 6; ping-timeout 50; timeout 50; connect-int 6; }}
-    disk {{ fencing dont-care; }}
     device {DEVICE}; disk /dev/loop19; meta-disk internal;
     on n1.lab.example {{ address 10.77.1.11:7819; }}
     on n2.lab.example {{ address 10.77.1.12:7819; }}
@@ -84,9 +83,9 @@ class Trial:
 @pytest.fixture
 def tested(pair):
     """The resource, up and connected on both nodes, which no guest keeps busy."""
-    found = Trial(pair.lab)
+    found, options = Trial(pair.lab), "    options { auto-promote no; }\n" if pair.plan.drbd_modules else ""
     for node in (found.here, found.peer):
-        pair.lab.write_file(node, f"/etc/drbd.d/{NAME}.res", CONFIGURATION)
+        pair.lab.write_file(node, f"/etc/drbd.d/{NAME}.res", CONFIGURATION.replace("    net", f"{options}    net"))
     found.on_both(SET_UP)
     found.sh(found.here, f"until drbdadm cstate {NAME} | grep -q Connected; do sleep 1; done")
     found.sh(found.here, "drbdsetup new-current-uuid --clear-bitmap 19")

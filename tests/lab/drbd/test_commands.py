@@ -8,7 +8,7 @@ import pytest
 
 from kvmha.lab.plan import VAGRANT
 from kvmha.tools.drbd import events_argv, statistics
-from tests.lab.drbd.pair import CLONE, RESOURCE, allows_two
+from tests.lab.drbd.pair import CLONE, RESOURCE, allows_two, without_fencing
 from tests.lab.drbd.test_power_cuts import move
 from tests.lab.drbd.writer import Writer, checksum
 from tests.lab.node_packages import unpack_packages
@@ -83,14 +83,6 @@ def quiet(pair):
     pair.wait("the replicas are known again", pair.is_quiet)
     pair.run(pair.nodes[0], "crm_attribute", "--name", "maintenance-mode", "--delete")
     pair.wait("the pair is well again", pair.is_well)
-
-
-def without_fencing(pair, node):
-    if not pair.plan.drbd_modules:
-        pair.run(node, "drbdsetup", "disk-options", "0", "--fencing=dont-care")
-        return
-    pair.run(node, "drbdsetup", "net-options", RESOURCE, str(1 - pair.nodes.index(node)), "--fencing=dont-care")
-    pair.run(node, "drbdsetup", "resource-options", RESOURCE, "--quorum=off")
 
 
 def test_status_tells_the_same_on_both_sides(pair):

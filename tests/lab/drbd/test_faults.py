@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.lab.drbd import test_story as story
-from tests.lab.drbd.pair import BROKEN_DISK, GUEST, HOLDER, PRIMARY, RESOURCE, allows_two
+from tests.lab.drbd.pair import BROKEN_DISK, GUEST, HOLDER, PRIMARY, RESOURCE, allows_two, without_fencing
 from tests.lab.drbd.test_power_cuts import move
 from tests.lab.drbd.writer import Customer, Writer, checksum
 
@@ -43,7 +43,7 @@ def test_a_stale_side_is_not_promoted_even_without_fencing_of_drbd(written):
     """Without the handler nothing tells the stale side that it is stale but its own memory of the lost peer."""
     pair, here, there, writer = written
     for node in pair.nodes:
-        pair.run(node, "drbdsetup", "disk-options", "0", "--fencing=dont-care")
+        without_fencing(pair, node)
     try:
         pair.lab.cut(there, REPLICATION_LINK)
         pair.wait("the connection is lost", lambda: pair.replica(here).connection != "Connected")
@@ -161,7 +161,8 @@ def test_the_replication_link_is_cut_as_a_guest_arrives_and_nobody_is_fenced(lea
 def test_the_source_of_a_full_resync_loses_its_power(written):
     pair, here, there, writer = written
     for node in pair.nodes:
-        pair.run(node, "drbdsetup", "disk-options", "0", "--c-plan-ahead=0", "--resync-rate=1M")
+        verb = "peer-device-options" if pair.plan.drbd_modules else "disk-options"
+        pair.run(node, "drbdadm", verb, "--c-plan-ahead=0", "--resync-rate=1M", RESOURCE)
     pair.run(there, "drbdadm", "invalidate", RESOURCE)
     pair.wait("a resync is under way", lambda: pair.replica(there).connection == "SyncTarget")
     writer.write_at_least(50)

@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from tests.lab.drbd.pair import PRIMARY, RESOURCE
+from tests.lab.drbd.pair import PRIMARY, RESOURCE, without_fencing
 from tests.lab.drbd.test_commands import told
 from tests.lab.drbd.writer import Writer, checksum
 
@@ -38,7 +38,7 @@ def test_a_loss_that_is_accepted_goes_on_with_the_old_data_and_the_lost_side_is_
     writer.write_at_least(50)
     for node in pair.nodes:
         # With DRBD's own fencing nothing would be acknowledged that only one side has.
-        pair.run(node, "drbdsetup", "disk-options", "0", "--fencing=dont-care")
+        without_fencing(pair, node)
     pair.lab.cut(there, REPLICATION_LINK)
     pair.wait("the connection is lost", lambda: pair.replica(here).connection != "Connected")
     common = writer.read(0.0)

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from tests.lab.drbd.conftest import MODULES, NODES
-from tests.lab.drbd.pair import RESOURCE
-from tests.lab.drbd.test_commands import ALONE, quiet, told, without_fencing
+from tests.lab.drbd.pair import RESOURCE, without_fencing
+from tests.lab.drbd.test_commands import ALONE, quiet, told
 from tests.lab.drbd.writer import Writer, checksum
 from tests.lab.root_logins import root_logins
 
