@@ -67,7 +67,7 @@ def run(args: argparse.Namespace, host: Host) -> int:
     if args.json:
         print(json.dumps({"verified": plain(results), **({"storage": plain(checks)} if checks else {})}))
     else:
-        _print_results(results)
+        _print_results(host, results)
         storage_report.print_checks(checks)
     if args.report:
         checks = [*map(_as_check, results), *checks]
@@ -104,7 +104,7 @@ def compare(host: Host, resource: str, *, is_quiet: bool = False) -> Comparison:
         raise not_up_error(host, resource)
     started_at = host.now()
     size = sync.size_kib(replica) or 0.0
-    trouble = find_obstacle(replica) or _start_verify(host, resource)
+    trouble = find_obstacle(replica) or _start_verify(host, replica)
     differs, total = None, size
     samples: tuple[ResyncSample, ...] = ()
     while not trouble:
@@ -130,9 +130,11 @@ def compare(host: Host, resource: str, *, is_quiet: bool = False) -> Comparison:
     )
 
 
-def _start_verify(host: Host, resource: str) -> str:
+def _start_verify(host: Host, replica: Replica) -> str:
+    holders = [f"{replica.resource}:{peer.name}" for peer in replica.peers if not peer.is_client]
     try:
-        host.run(*commands.verify_argv(resource), timeout=START_TIMEOUT_S)
+        for name in holders if 0 < len(holders) < len(replica.peers) else [replica.resource]:
+            host.run(*commands.verify_argv(name), timeout=START_TIMEOUT_S)
     except CommandError as error:
         return str(error)
     return ""
@@ -155,17 +157,26 @@ def out_of_sync_kib(replica: Replica) -> int:
     return sum(volume.out_of_sync_kib or 0 for peer in replica.peers for volume in peer.volumes)
 
 
-def _print_results(results: list[Comparison]) -> None:
+def _print_results(host: Host, results: list[Comparison]) -> None:
     if not results:
         print("no resource is promoted on this node")
         return
     output.print_table(("resource", "size", "differs", "took", ""), map(_table_row, results))
     for result in results:
         if result.differs_kib:
-            print(
-                f"{result.resource}: the next connection copies the differences from the promoted replica (on the "
-                f"other node: drbdadm disconnect {result.resource}, then drbdadm connect {result.resource})"
-            )
+            print(f"{result.resource}: {_describe_repair(LocalReplica(host, result.resource))}")
+
+
+def _describe_repair(local: LocalReplica) -> str:
+    """Return how the differences are copied. At a new connection DRBD 9 forgets them, and copies nothing."""
+    name = local.resource
+    if not commands.is_version_9(local.replica):
+        steps = f"on the other node: drbdadm disconnect {name}, then drbdadm connect {name}"
+        return f"the next connection copies the differences from the promoted replica ({steps})"
+    differing = [peer.name for peer in local.replica.peers if any(each.out_of_sync_kib for each in peer.volumes)]
+    targets = differing if local.replica.is_promoted else [local.node]
+    steps = "; ".join(f"drbdadm invalidate-remote --reset-bitmap=no {name}:{target}" for target in targets)
+    return f"to copy the differences, run on the promoted node: {steps}"
 
 
 def _table_row(result: Comparison) -> tuple[str, ...]:

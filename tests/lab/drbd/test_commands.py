@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 
 import pytest
 
@@ -85,6 +86,14 @@ def quiet(pair):
     pair.wait("the pair is well again", pair.is_well)
 
 
+def repair(pair, here, there):
+    """Type what kvmha drbd verify says of replicas that differ."""
+    remedy = pair.run(here, "kvmha", "drbd", "verify", RESOURCE, ok=(1,), timeout=300).out.splitlines()[-1]
+    for command in re.findall(r"drbdadm [^,;)]+", remedy):
+        pair.run(there if "on the other node" in remedy else here, *command.split())
+    pair.wait("the two blocks are copied", pair.is_in_step)
+
+
 def test_status_tells_the_same_on_both_sides(pair):
     here, there = pair.sides()
     for node, role in ((here, "Primary"), (there, "Secondary")):
@@ -94,15 +103,13 @@ def test_status_tells_the_same_on_both_sides(pair):
 
 
 @pytest.mark.slow
-def test_verify_finds_what_differs_and_the_next_connection_mends_it(quiet):
+def test_verify_finds_what_differs_and_its_remedy_mends_it(quiet):
     pair = quiet
     here, there = pair.sides()
     pair.run(there, "sh", "-c", SPOIL)
     (found,) = told(pair, here, "verify", "--all", codes=(1,))["verified"]
     assert (found["differs_kib"], found["trouble"]) == (8, "")
-    pair.run(there, "drbdadm", "disconnect", RESOURCE)
-    pair.run(there, "drbdadm", "connect", RESOURCE)
-    pair.wait("the two blocks are copied", pair.is_in_step)
+    repair(pair, here, there)
     (found,) = told(pair, here, "verify", RESOURCE, codes=(0,))["verified"]
     assert found["differs_kib"] == 0
 
@@ -117,9 +124,7 @@ def test_the_report_of_a_verification_has_checksum_and_speed_of_both_sides(quiet
         one, other = told(pair, here, *report, codes=(1,))["storage"]
         assert one["result"] != other["result"]
         assert ">failed<" in pair.run(here, "cat", report[-1]).out
-        pair.run(there, "drbdadm", "disconnect", RESOURCE)
-        pair.run(there, "drbdadm", "connect", RESOURCE)
-        pair.wait("the two blocks are copied", pair.is_in_step)
+        repair(pair, here, there)
         told(pair, here, *report, "--measure-disks", codes=(0,))
     page = pair.run(here, "cat", report[-1]).out
     (build / "verified.html").write_text(page)
