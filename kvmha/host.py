@@ -695,7 +695,13 @@ def _spawn(
     # Python ignores SIGPIPE, and an ignored signal stays ignored across exec: tools would then not end with their pipe.
     fate = {"setsigdef": [SIGPIPE], "setsigmask": []}
     if session:
-        return posix.posix_spawn(program, argv, environment, file_actions=actions, setsid=True, **fate)  # type: ignore[arg-type]
+        try:
+            return posix.posix_spawn(program, argv, environment, file_actions=actions, setsid=True, **fate)  # type: ignore[arg-type]
+        except NotImplementedError:
+            # A Python that was built for an old C library, as those of conda-forge are.
+            return posix.posix_spawnp(
+                "setsid", ("setsid", program, *argv[1:]), environment, file_actions=actions, **fate
+            )  # type: ignore[arg-type]
     return posix.posix_spawn(program, argv, environment, file_actions=actions, setpgroup=0, **fate)  # type: ignore[arg-type]
 
 

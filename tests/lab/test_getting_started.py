@@ -102,9 +102,11 @@ def test_a_host_that_was_replaced_gets_its_place_again(bare, checkout, log):
     page = (checkout / "docs/maintenance.md").read_text()
     # As good as a new host: the same files of getting-started are in place, and nothing of the cluster.
     bare.run("n2", "pcs", "cluster", "destroy", timeout=300)
-    forget = "rm -rf /etc/corosync/* /etc/pacemaker/authkey /var/lib/pcsd/*; systemctl restart pcsd"
+    forget = "rm -rf /etc/corosync/* /etc/pacemaker/authkey /var/lib/pcsd/*"
+    # pcsd may not end by itself right after a request.
+    forget += "; systemctl kill --signal=KILL pcsd; systemctl restart pcsd"
     bare.write_file("n1", "/etc/kvmha/backup.key", "secret\n", mode=0o600)
-    bare.run("n2", "sh", "-c", forget, timeout=60)
+    bare.run("n2", "sh", "-c", forget, timeout=240)
     assert typed_page.type_in(bare, typed_page.section(page, "Replace a broken host"), log, given=PASSWORD) == []
     assert list_online(bare) == ["n1", "n2"]
     assert bare.run("n2", "cat", "/etc/kvmha/backup.key", timeout=60).out == "secret\n"

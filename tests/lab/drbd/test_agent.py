@@ -109,7 +109,7 @@ def test_ocf_tester_passes_on_a_real_device(tested):
 def test_a_device_that_is_held_open_is_demoted_once_it_is_let_go(tested):
     assert tested.agent("promote") == (0, "")
     assert tested.agent("monitor") == (8, "")
-    tested.sh(tested.here, f"sleep 600 < {DEVICE} > /dev/null 2>&1 & echo $! > /run/holder")
+    tested.sh(tested.here, f"sleep 600 <> {DEVICE} > /dev/null 2>&1 & echo $! > /run/holder")
     begun = Host().now()
     code, reason = tested.agent("demote", timeout=30)
     assert code == 1

@@ -6,11 +6,13 @@ import pytest
 
 from tests.lab.drbd.conftest import MODULES, NODES
 from tests.lab.drbd.pair import RESOURCE, without_fencing
-from tests.lab.drbd.test_commands import ALONE, quiet, told
+from tests.lab.drbd.test_commands import ALONE, SPOIL, quiet, repair, told
 from tests.lab.drbd.writer import Writer, checksum
 from tests.lab.root_logins import root_logins
 
 __all__ = ["quiet"]
+
+SUM = "dd if=/dev/mapper/data bs=1M skip=100 count=3 iflag=direct | sha256sum"
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(not MODULES or NODES != 3, reason="needs three nodes with DRBD 9")]
 
@@ -59,4 +61,8 @@ def test_a_split_brain_is_healed_while_the_third_node_is_connected(quiet):
     assert len(sums) == 1
 
 
-SUM = "dd if=/dev/mapper/data bs=1M skip=100 count=3 iflag=direct | sha256sum"
+def test_replicas_are_compared_and_repaired_without_the_third_node(pair):
+    here, there = pair.sides()
+    pair.run(there, "sh", "-c", SPOIL)
+    repair(pair, here, there)
+    assert told(pair, here, "verify", RESOURCE, codes=(0,))["verified"][0]["differs_kib"] == 0
