@@ -140,9 +140,11 @@ def test_a_replica_that_came_up_alone_is_not_promoted_though_drbd_calls_it_curre
     assert tested.agent("stop") == (0, "")
     tested.sh(tested.peer, f"drbdsetup down {NAME}")
     assert tested.agent("start", wfc_timeout="1") == (0, "")
-    assert "disk:UpToDate" in tested.sh(tested.here, f"drbdsetup events2 --now {NAME}").out
+    # DRBD 9 has doubts of its own.
+    disk, why = ("Consistent",) * 2 if tested.lab.plan.drbd_modules else ("UpToDate", "may hold newer data")
+    assert f"disk:{disk}" in tested.sh(tested.here, f"drbdsetup events2 --now {NAME}").out
     code, reason = tested.agent("monitor")
-    assert (code, "may hold newer data" in reason) == (190, True)
+    assert (code, why in reason) == (190, True), reason
     code, reason = tested.agent("promote")
     assert (code, "may hold newer data" in reason) == (1, True)
     tested.sh(tested.peer, f"drbdadm up {NAME}")
