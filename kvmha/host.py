@@ -699,9 +699,8 @@ def _spawn(
             return posix.posix_spawn(program, argv, environment, file_actions=actions, setsid=True, **fate)  # type: ignore[arg-type]
         except NotImplementedError:
             # A Python that was built for an old C library, as those of conda-forge are.
-            return posix.posix_spawnp(
-                "setsid", ("setsid", program, *argv[1:]), environment, file_actions=actions, **fate
-            )  # type: ignore[arg-type]
+            words = ("setsid", program, *argv[1:])
+            return posix.posix_spawnp("setsid", words, environment, file_actions=actions, **fate)  # type: ignore[arg-type]
     return posix.posix_spawn(program, argv, environment, file_actions=actions, setpgroup=0, **fate)  # type: ignore[arg-type]
 
 
