@@ -1,7 +1,7 @@
 """A page of the manual typed into nodes: its commands as they stand there, and its outputs compared.
 
 In a page `n1# COMMAND` is typed on n1, and `every# COMMAND` on each node. The lines below it are what it prints:
-numbers may differ, and a line `...` stands for any lines.
+numbers and ages may differ, and a line `...` stands for any lines.
 """
 
 from __future__ import annotations
@@ -47,6 +47,7 @@ def commands(text):
 
 def simplify(line):
     """Return a line without what differs from run to run."""
+    line = re.sub(r"\d+ minutes? ago", "just now", line)
     return " ".join(re.sub(r"\d+(?:[.:]\d+)*", "0", line).split())
 
 
