@@ -284,7 +284,7 @@ def test_node_sh_puts_the_files_in_place_once(wanted, rendered, tmp_path):
     (etc / "hosts").write_text("127.0.0.1 localhost\n")
     (etc / "sysctl.d").mkdir()
     (etc / "sysctl.d/60-kvmha.conf").write_text("mine\n")
-    script = 'hostname "$1" && mount --bind "$2" /etc && mount -t tmpfs x /var/log && mount -t tmpfs x /sys/module'
+    script = 'hostname "$1" && mount --bind "$2" /etc && mount -t tmpfs x /var/log && mount -t tmpfs x /sys'
     script += ' && PATH="$3" sh "$4" && echo -- && PATH="$3" sh "$4"'
     path = f"{programs}:/usr/sbin:/usr/bin:/sbin:/bin"
     env = {"CALLS": f"{tmp_path}/calls"}
@@ -433,7 +433,7 @@ def run_node_sh(tmp_path, more, files, programs):
             (tmp_path / folder / name).write_text(content)
             (tmp_path / folder / name).chmod(0o755)
     script = (
-        'hostname n1 && mount --bind "$1/etc" /etc && mount --bind "$1/log" /var/log && mount -t tmpfs x /sys/module'
+        'hostname n1 && mount --bind "$1/etc" /etc && mount --bind "$1/log" /var/log && mount -t tmpfs x /sys'
         ' && PATH="$1/bin:$PATH" exec sh "$1/out/node.sh"'
     )
     argv = ("unshare", "--mount", "--uts", "sh", "-c", script, "sh", str(tmp_path))
