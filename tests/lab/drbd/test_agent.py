@@ -83,7 +83,8 @@ class Trial:
 @pytest.fixture
 def tested(pair):
     """The resource, up and connected on both nodes, which no guest keeps busy."""
-    found, options = Trial(pair.lab), "    options { auto-promote no; }\n" if pair.plan.drbd_modules else ""
+    found = Trial(pair.lab)
+    options = "    options { auto-promote no; }\n" if pair.plan.drbd_modules else "    disk { fencing dont-care; }\n"
     for node in (found.here, found.peer):
         pair.lab.write_file(node, f"/etc/drbd.d/{NAME}.res", CONFIGURATION.replace("    net", f"{options}    net"))
     found.on_both(SET_UP)
