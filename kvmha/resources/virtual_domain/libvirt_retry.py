@@ -56,6 +56,6 @@ class LibvirtRetry:
 
 
 def retry_of_action(agent: VirtualDomain) -> LibvirtRetry:
-    """Return the retries of a start or migration: all of them together have one deadline, counted from now."""
+    """Return the retries of a start or migration at one libvirt: together they have one deadline, counted from now."""
     deadline = agent.host.now() + min(AWAY_LIMIT, agent.time_left() / 3)
     return LibvirtRetry(agent.host, lambda: deadline, final=LibvirtMissing)

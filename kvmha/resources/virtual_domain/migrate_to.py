@@ -152,7 +152,8 @@ class GuestMigration:
             self.agent, name, target, migration_parameters.peer_uri(self.agent, target)
         )
         try:
-            copy = retry.call(lambda: self.peer.domain(self.guest))
+            # With a deadline of its own: the target's libvirt ends when it is idle, and may have to start first.
+            copy = retry_of_action(self.agent).call(lambda: self.peer.domain(self.guest))
         except LibvirtError as error:
             raise OcfError(
                 codes.ERR_GENERIC, f"{name}: cannot migrate to {target}, which does not answer: {error}"
