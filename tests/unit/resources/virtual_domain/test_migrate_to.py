@@ -72,6 +72,15 @@ def test_an_order_of_an_earlier_move_that_is_on_its_way_is_ended_first(host, lib
     assert any("closing the connections of an earlier migration to n2" in line for line in log)
 
 
+def test_a_slow_source_leaves_the_target_its_time_to_start_libvirt(host, libvirt, target):
+    libvirt.run_guest()
+    host.commands[LOOK] = lambda: (host.sleep(25), "")[1]
+    target.trouble[""] = HANGS
+    host.after(30, target.trouble.clear)
+    assert call(host, "migrate_to", timeout=300.0) == codes.SUCCESS
+    assert executes(target)
+
+
 def test_a_kernel_that_cannot_end_it_is_waited_for(host, libvirt, target):
     libvirt.run_guest()
     host.commands.update({LOOK: ORDER_ON_ITS_WAY, END: ""})
