@@ -32,7 +32,6 @@ It runs test_check_remedies.py, which takes minutes, only with --all."""
 
 # The files, the words of the skip, and why it is no gap.
 ALLOWED = (
-    ("", "chromium is not installed", "half a gigabyte; ./dev test --all installs it"),
     ("tests/backups/test_files.py", "python3-guestfs is not installed", "brings a kernel; --all installs it"),
     ("tests/backups/test_clone.py", "python3-guestfs is not installed", "brings a kernel; --all installs it"),
     ("tests/unit/lab/test_vagrant.py", "vagrant is not installed", "./dev test --vagrant installs it"),

@@ -38,7 +38,7 @@ FRAME = """<!DOCTYPE html><title></title><script>onmessage = told => { document.
 
 def why_not():
     """Return why there is no browser, or None."""
-    return None if PROGRAM else "chromium is not installed; ./dev test --all installs it"
+    return None if PROGRAM else "chromium is not installed; ./dev test installs it"
 
 
 def _run(tmp_path, *words):

@@ -18,6 +18,7 @@ from kvmha.backup.snapshots import log_snapshot
 from kvmha.errors import UserError
 from kvmha.host import CommandError, CommandMissing
 from kvmha.interruption import Undisturbed
+from kvmha.nodes.access import UNREACHED, NodeAccess
 from kvmha.policy.disk_snapshots import KEEP_LIMIT_PERCENT, join_parts
 from kvmha.policy.units import MIB
 from kvmha.record import Record
@@ -62,6 +63,18 @@ def choose_snapshot(
     if listed.hosts[node] is not host:
         raise UserError(f"{guest}: runs on {node} (run the command there)")
     return snapshot
+
+
+def restore_on_node(host: Host, node: str, guest: str, words: Sequence[str]) -> int:
+    """Have the guest's node run kvmha snapshot restore, and return its exit code. Raises CommandError."""
+    unknown = f"the restore may have begun there, and may go on (kvmha log --guest {guest} shows it)"
+    try:
+        code = NodeAccess(host).run_interactive(node, "kvmha", "snapshot", "restore", guest, *words)
+    except KeyboardInterrupt:
+        raise CommandError((f"{node}:",), f"no longer waited for: {unknown}") from None
+    if code == UNREACHED:
+        raise CommandError((f"{node}:",), f"cannot log in as root, or the connection broke: {unknown}")
+    return code
 
 
 def restore_snapshot(

@@ -11,7 +11,7 @@ import time
 from kvmha.admission import safety
 from kvmha.cli.output import print_table
 from kvmha.errors import no_such
-from kvmha.guests import first_boot, overview, undo
+from kvmha.guests import console, first_boot, overview, undo
 from kvmha.guests.guest_store import query_cluster
 from kvmha.record import plain
 from kvmha.tools.domain import differences
@@ -65,13 +65,14 @@ def _print_waiting(guests: tuple[GuestOverview, ...]) -> None:
 
 def show_guest(args: argparse.Namespace, host: Host) -> int:
     live = query_cluster(host)
-    guests = {guest.name: guest for guest in overview.list_guests(host, live, safety.query_status(host))}
+    listed = overview.list_guests(host, live, safety.query_status(host), only=args.guest)
+    guests = {guest.name: guest for guest in listed}
     if args.guest not in guests:
         raise no_such("guest", args.guest, sorted(guests))
     guest = guests[args.guest]
     xml = overview.read_definition(host, live, guest)
     if args.json:
-        print(json.dumps({**plain(guest), "xml": xml}))
+        print(json.dumps({**plain(guest), "xml": xml, "consoles": console.list_consoles(xml)}))
     elif args.xml:
         print(xml, end="" if xml.endswith("\n") else "\n")
     else:

@@ -48,8 +48,12 @@ def create(args: argparse.Namespace, host: Host) -> int:
 
 
 def _run_on_node(args: argparse.Namespace, host: Host, node: str, *words: str) -> int:
+    return snapshots.run_on_node(host, node, [*words, *_list_options(args)])
+
+
+def _list_options(args: argparse.Namespace) -> list[str]:
     # Only the options that were given: an older kvmha refuses them.
-    return snapshots.run_on_node(host, node, [*words, *["--dry-run"] * args.dry_run, *["--json"] * args.json])
+    return [*["--dry-run"] * args.dry_run, *["--json"] * args.json]
 
 
 def _print_created(
@@ -112,7 +116,11 @@ def remove(args: argparse.Namespace, host: Host) -> int:
 def restore(args: argparse.Namespace, host: Host) -> int:
     """Restore a snapshot, once a person has confirmed it."""
     guest, cluster, report = args.guest, schedule.gather_snapshot(host), start_report(args)
-    node, listed = find_node(host, cluster, guest), ClusterSnapshots(host, cluster, guest)
+    node = find_node(host, cluster, guest)
+    if args.confirm is not None and node != own_name(host):
+        words = [*filter(None, [args.id]), "--confirm", args.confirm, *_list_options(args)]
+        return snapshot_restore.restore_on_node(host, node, guest, words)
+    listed = ClusterSnapshots(host, cluster, guest)
     _report(listed.problems)
     snapshot = snapshot_restore.choose_snapshot(host, cluster, listed, guest, args.id)
     confirm_loss(args, f"{guest} is stopped, and what it has written since {_made_at(snapshot)} is lost.")

@@ -10,8 +10,8 @@ import time
 from kvmha.cli import cluster_options
 from kvmha.errors import UserError
 from kvmha.policy.protection import WELL
-from kvmha.record import plain
 from kvmha.status.cluster_status import gather_status, watch_status
+from kvmha.status.status_feed import StatusFeed, format_status
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -27,21 +27,15 @@ NOT_WELL = 1
 
 def run(args: argparse.Namespace, host: Host) -> int:
     """Print the status once, or keep it on the screen."""
-    if args.watch and args.json:
-        raise UserError("--watch: cannot be used with --json")
     if args.html is not None:
         return _write_page(args, host)
+    if args.watch and args.json:
+        return _feed(args, host)
     if args.watch:
         return _watch(args, host)
     snapshot, status = gather_status(host, cluster_options.chosen_files(args), losses=_count_losses(args))
     if args.json:
-        values = {"level": status.level, **plain(status), "nodes": plain(snapshot.nodes)}
-        for name in ("pools", "site"):
-            if not values[name]:
-                del values[name]
-        print(
-            json.dumps({**values, "resources": plain(snapshot.resources), "unread": plain(snapshot.unread)}, indent=2)
-        )
+        print(json.dumps(format_status(snapshot, status), indent=2))
     else:
         from rich.console import Console
 
@@ -49,6 +43,15 @@ def run(args: argparse.Namespace, host: Host) -> int:
 
         Console(highlight=False).print(render_status(snapshot, status, taken_at=_format_time(snapshot)))
     return 0 if status.level == WELL else NOT_WELL
+
+
+def _feed(args: argparse.Namespace, host: Host) -> int:
+    """Print an object to a line until the reader has gone."""
+    if args.cib:
+        raise UserError("--watch: with --json it needs the running cluster (leave out --cib)")
+    files, losses = cluster_options.chosen_files(args), _count_losses(args)
+    StatusFeed(host, files, losses=losses, send=lambda values: print(json.dumps(values), flush=True)).run()
+    return 0
 
 
 def _write_page(args: argparse.Namespace, host: Host) -> int:

@@ -265,9 +265,14 @@ def _query_live_cib(host: Host, remedy: str) -> str:
     try:
         return cib_reader.query(host)
     except CommandError as error:
-        with contextlib.suppress(OSError):
-            raise UserError(host.read(BOOT_WAIT_FILE)) from None
-        raise no_answer_error(error, remedy) from None
+        raise no_cluster_error(host, error, remedy) from None
+
+
+def no_cluster_error(host: Host, error: CommandError, remedy: str) -> UserError:
+    """Return the error for a CIB that cannot be queried: what this node waits for at its boot, if it does."""
+    with contextlib.suppress(OSError):
+        return UserError(host.read(BOOT_WAIT_FILE))
+    return no_answer_error(error, remedy)
 
 
 def is_quorum_device_alive(host: Host) -> bool | None:

@@ -31,6 +31,8 @@ PROCESSES_LIMIT = 20.0
 DISKS_LIMIT = 15.0
 """Seconds for a look at what is below the guests' disks; multipathd alone may take 10."""
 
+COCKPIT_MACHINES = "/usr/share/cockpit/machines/manifest.json"
+
 
 def gather_host(host: Host, node: str, configuration: Facts, *, measures: bool = False) -> NodeFacts:
     """Return what this host, which the cluster calls ``node``, can tell; ``configuration`` is that of the cluster.
@@ -87,6 +89,7 @@ def gather_host(host: Host, node: str, configuration: Facts, *, measures: bool =
             unattended_upgrades=query(
                 "unattended_upgrades", lambda: unattended_upgrades.find_active(host, timeout=PROCESSES_LIMIT)
             ),
+            has_cockpit_machines=query("has_cockpit_machines", lambda: host.exists(COCKPIT_MACHINES)),
             why_unknown=why_unknown,
         ),
     )

@@ -107,6 +107,16 @@ def open_here(host: Host, name: str, kind: str) -> int:
     return 0
 
 
+def list_consoles(xml: str) -> tuple[str, ...]:
+    """Return which of SCREEN and SERIAL a definition has; both where it is not known."""
+    try:
+        root = parse_tree(xml)
+    except ValueError:
+        return SCREEN, SERIAL
+    paths = {SCREEN: ("graphics[@type='vnc']",), SERIAL: ("console[@type='pty']", "serial[@type='pty']")}
+    return tuple(kind for kind in paths if any(root.find(f"devices/{path}") is not None for path in paths[kind]))
+
+
 def _refuse_no_console(name: str, xml: str) -> None:
     """Raise UserError unless libvirt can attach a terminal; it shows a running guest's first serial port as console."""
     console = parse_tree(xml).find("devices/console")

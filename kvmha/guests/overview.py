@@ -50,23 +50,23 @@ class GuestOverview(Record):
     """What differs while it runs, and holds from its next start on."""
 
 
-def list_guests(host: Host, live: cib.Document, status: ClusterStatus) -> tuple[GuestOverview, ...]:
-    """Return all guests of the cluster by name. Raises UserError if the definitions cannot be read."""
+def list_guests(host: Host, live: cib.Document, status: ClusterStatus, *, only: str = "") -> tuple[GuestOverview, ...]:
+    """Return all guests of the cluster by name; with ``only``, libvirt is asked what waits for that one alone.
+
+    Raises UserError if the definitions cannot be read.
+    """
     stored, primitives = read_definitions(live.root), live.records.primitives()
     guests = sorted((each for each in primitives if each.agent in GUEST_AGENTS), key=lambda guest: guest.id)
     overviews = [_overview(guest, stored, status) for guest in guests]
-    calls = [
-        functools.partial(_waiting_changes, host, guest.params, overview.node, stored[domain_name(guest)].xml)
-        for guest, overview in zip(guests, overviews)
-        if overview.node and overview.definition == IN_CLUSTER
-    ]
-    answers = iter(host.call_in_parallel(calls, what="libvirt", timeout=LIBVIRT_TIMEOUT_S + 1.0) if calls else ())
-    return tuple(
-        overview.replace(waiting=_read_answer(next(answers)))
-        if overview.node and overview.definition == IN_CLUSTER
-        else overview
-        for overview in overviews
-    )
+    calls = {
+        guest.id: functools.partial(_waiting_changes, host, guest.params, seen.node, stored[domain_name(guest)].xml)
+        for guest, seen in zip(guests, overviews)
+        if seen.node and seen.definition == IN_CLUSTER and only in ("", guest.id)
+    }
+    timeout = LIBVIRT_TIMEOUT_S + 1.0
+    answers = host.call_in_parallel(list(calls.values()), what="libvirt", timeout=timeout) if calls else ()
+    waiting = {name: _read_answer(answer) for name, answer in zip(calls, answers)}
+    return tuple(overview.replace(waiting=waiting.get(overview.name, ())) for overview in overviews)
 
 
 def read_definition(host: Host, live: cib.Document, guest: GuestOverview) -> str:

@@ -167,6 +167,7 @@ class HostFacts(Record):
     """The drills that were run from here and passed."""
     unattended_upgrades: tuple[str, ...] | None = None
     """The programs that would install a new corosync or Pacemaker by themselves."""
+    has_cockpit_machines: bool | None = None
     why_unknown: Mapping[str, str] = {}
     """By the name of a field, why it is not known."""
 

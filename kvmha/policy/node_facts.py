@@ -175,7 +175,7 @@ class NodeFacts(Record):
 FORMATS = (1, 2)
 ADDED_FIELDS = (
     "lock_s", "claims", "is_judged", "has_endless_locks", "missing_boolean", "is_refused_to_root", "backups_lack",
-    "unattended_upgrades", "alert_mistakes", "drbd_max_peers", "round_trips", "servers",
+    "unattended_upgrades", "alert_mistakes", "drbd_max_peers", "round_trips", "servers", "has_cockpit_machines",
 )  # fmt: skip
 """What format 2 has more. A release that knows only format 1 takes facts with an unknown field for none at all."""
 

@@ -61,6 +61,18 @@ Obsoletes: kvmha < 0.2.0
 kvmha lab brings up a real Pacemaker cluster with guests on one machine, in
 containers or virtual machines. A production host does not need this package.
 
+%package -n cockpit-kvmha
+Summary: A page in Cockpit for the daily work with a kvmha cluster
+AutoReqProv: no
+Requires: cockpit-system kvmha = %{version}-%{release}
+Recommends: cockpit-ws sudo
+Suggests: novnc
+
+%description -n cockpit-kvmha
+Shows whether the cluster is protected, and starts, stops, migrates, backs up
+and restores the guests of all nodes, by running kvmha's commands. With novnc
+it shows a guest's screen, and without it the serial console.
+
 %prep
 %setup -q
 
@@ -74,6 +86,7 @@ export PYTHON PYTHONDONTWRITEBYTECODE=1
     --single-version-externally-managed --prefix /usr --install-lib %{library} --install-scripts /usr/bin --install-data /usr
 mv %{buildroot}%{library}/kvmha-%{version}-py*.egg-info %{buildroot}%{library}/kvmha-%{version}.egg-info
 packaging/install %{buildroot}
+packaging/install-cockpit %{buildroot}
 gzip -9n %{buildroot}/usr/share/man/man*/*
 mkdir -p %{buildroot}/usr/lib/ocf/lib/kvmha
 ln -s %{library}/kvmha %{buildroot}/usr/lib/ocf/lib/kvmha/kvmha
@@ -165,6 +178,19 @@ fi
 
 %preun lab
 [ "$1" != 0 ] || rm -rf %{library}/kvmha/lab/__pycache__
+
+%triggerin -n cockpit-kvmha -- novnc
+/usr/libexec/cockpit-kvmha/link-novnc
+
+%triggerpostun -n cockpit-kvmha -- novnc
+/usr/libexec/cockpit-kvmha/link-novnc
+
+%preun -n cockpit-kvmha
+[ "$1" != 0 ] || /usr/libexec/cockpit-kvmha/link-novnc remove
+
+%files -n cockpit-kvmha
+/usr/libexec/cockpit-kvmha
+/usr/share/cockpit/kvmha
 
 %files lab
 %{library}/kvmha/lab

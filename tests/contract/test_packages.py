@@ -102,6 +102,10 @@ def test_the_rpm_has_what_the_debian_package_has(checkout, tmp_path):
     lab = {path: file for path, file in lab.items() if not path.startswith("/usr/share/doc/kvmha-lab/")}
     assert lab == rpm_files(checkout / f"dist/kvmha-lab-{version}-1.el9.noarch.rpm")
     assert "LIBRARY/kvmha/lab/lab.py" in set(lab) - set(debian)
+    page = debian_files(checkout / f"dist/cockpit-kvmha_{version}_all.deb", tmp_path)
+    page = {path: file for path, file in page.items() if not path.startswith("/usr/share/doc/")}
+    assert page == rpm_files(checkout / f"dist/cockpit-kvmha-{version}-1.el9.noarch.rpm")
+    assert "/usr/share/cockpit/kvmha/main.js" in page
     assert "LIBRARY/kvmha/cli/main.py" in rhel
     assert unexplained(set(debian) - set(rhel), ONLY_DEBIAN) == []
     assert unexplained(set(rhel) - set(debian), ONLY_RPM) == []

@@ -15,11 +15,12 @@ import pytest
         ("def test_a(): pytest.skip('restic is not installed')", 1),
         ("@pytest.mark.skipif(True, reason='needs root')\ndef test_a(): pass", 1),
         ("pytest.importorskip('no_such_module')", 2),
-        ("def test_a(): pytest.skip('chromium is not installed')", 0),
+        ("def test_a(): pytest.skip('vagrant is not installed')", 0),
     ],
 )
 def test_only_a_listed_skip_is_green(checkout, tmp_path, source, code):
-    (tmp_path / "test_a.py").write_text(f"import pytest\n{source}\n")
+    (tmp_path / "tests/unit/lab").mkdir(parents=True)
+    (tmp_path / "tests/unit/lab/test_vagrant.py").write_text(f"import pytest\n{source}\n")
     argv = (sys.executable, "-m", "pytest", "-p", "tests.allowed_skips", "--strict-skips")
     env = {**os.environ, "PYTHONPATH": str(checkout), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
     done = subprocess.run(argv, cwd=tmp_path, env=env, capture_output=True, text=True, check=False)

@@ -146,10 +146,27 @@ def _check_unattended_upgrades(facts: Facts) -> Iterator[RuleResult]:
             )
 
 
+def _check_cockpit_machines(facts: Facts) -> Iterator[RuleResult]:
+    for node, host, unknown in hosts_with(facts, "has_cockpit_machines"):
+        if unknown:
+            yield unknown
+        elif host and host.has_cockpit_machines:
+            yield Problem(
+                subject=node,
+                message="Cockpit's page Virtual machines shuts down, migrates and changes guests without the cluster, "
+                "which takes that for a failure",
+                chain="cockpit-machines is installed",
+                by_hand=(f"apt remove cockpit-machines   # on {node}; cockpit-kvmha has a page for the cluster",),
+            )
+
+
 RULES = (
     Rule(id="unattended-upgrades", severity=WARNING, area=AREA, needs=(NODES,), find=_check_unattended_upgrades,
          looks_at="Whether unattended-upgrades or dnf-automatic would install corosync or Pacemaker.",
          why="A node whose corosync restarts may be fenced."),
+    Rule(id="cockpit-machines", severity=WARNING, area=AREA, needs=(NODES,), find=_check_cockpit_machines,
+         looks_at="Whether Cockpit's page for libvirt is installed.",
+         why="The cluster starts a guest again that was shut down or migrated there."),
     Rule(id="steal", severity=WARNING, area=AREA, needs=(NODES,), find=_check_steal,
          looks_at="Steal time: processor time that this host's hypervisor gave to other machines.",
          why="A host that waits for its processor passes the token too late."),

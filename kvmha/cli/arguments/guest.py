@@ -61,6 +61,7 @@ def add(subparsers: Any) -> None:
     gone.set_defaults(verb="remove", override=False)
     daily = (*_add_power(verbs), _add_rename(verbs))
     _add_console(verbs)
+    _add_load(verbs)
     _add_try(verbs)
     guest_create.add_verbs(verbs)
     setter, editor, taker, logger, undoer = _add_changes(verbs)
@@ -130,6 +131,19 @@ def _add_console(verbs: Any) -> None:
     kind.add_argument("--stdio", action="store_true", help="speak VNC on standard input and output, for programs")
     kind.add_argument("--at-node", choices=("serial", "screen", "check"), help=argparse.SUPPRESS)
     parser.set_defaults(handler=run_late("guest_console.run"))
+
+
+def _add_load(verbs: Any) -> None:
+    parser = verbs.add_parser(
+        "load",
+        help="show how busy a guest is",
+        description="Measure a guest's use of processors, memory, disks and network for three seconds, on whichever "
+        "node it runs. Exit code 0: measured; 1: libvirt does not answer; 2: bad input, or the guest does not run.",
+    )
+    parser.add_argument("guest", metavar="GUEST")
+    parser.add_argument("--watch", action="store_true", help="go on, also after a migration; Ctrl-C ends it")
+    parser.add_argument("--json", action="store_true", help="as JSON, an object to a line")
+    parser.set_defaults(handler=run_late("guest_load.run"))
 
 
 def _add_try(verbs: Any) -> None:

@@ -23,7 +23,7 @@ def add(subparsers: Any) -> None:
         "--pairs", action="store_true", help="check for room after the loss of any two nodes, instead of one"
     )
     parser.add_argument("--watch", action="store_true", help="full screen, updated every few seconds; Ctrl-C ends it")
-    parser.add_argument("--json", action="store_true", help="as JSON")
+    parser.add_argument("--json", action="store_true", help="as JSON; with --watch an object to a line")
     parser.add_argument(
         "--html", metavar="FILE",
         help="as one page for a browser, with the recovery time of each guest, the last outages and drills; - for "

@@ -59,7 +59,7 @@ class DiskOverview(Record):
 def list_disks(host: Host, name: str = "") -> list[DiskOverview]:
     """Return the disks of one guest, which may have been removed, or of all. Raises UserError."""
     live = query_cluster(host)
-    guests, made = overview.list_guests(host, live, safety.query_status(host)), pool_disks.read(live.records)
+    guests, made = overview.list_guests(host, live, safety.query_status(host), only=name), pool_disks.read(live.records)
     names = sorted({*(guest.name for guest in guests), *(disk.guest for disk in made.values())})
     if name and name not in names:
         raise no_such("guest", name, names)

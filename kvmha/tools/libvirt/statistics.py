@@ -7,12 +7,14 @@ import functools
 
 from kvmha.policy.units import KIB
 from kvmha.record import Record
-from kvmha.tools.libvirt.connection import Connection
+from kvmha.tools.libvirt.connection import Connection, find_domain
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
     from typing import Any
+
+    from kvmha.policy.guest import GuestIdentity
 
 AT_ONCE = 3
 """Calls for statistics at the same time. In one call libvirt asks one QEMU after the other; it allows five
@@ -73,9 +75,7 @@ class StatisticsReader(Connection):
         """
 
         def query(libvirt: Any, connection: Any) -> tuple[DomainStatistics, ...]:
-            wanted = 0
-            for name in kinds:
-                wanted |= getattr(libvirt, f"VIR_DOMAIN_STATS_{name}")
+            wanted = _select_kinds(libvirt, kinds)
             domains, flags = connection.listAllDomains(), libvirt.VIR_CONNECT_GET_ALL_DOMAINS_STATS_NOWAIT
             # A domain that has ended since is left out by libvirt.
             calls = [
@@ -95,6 +95,25 @@ class StatisticsReader(Connection):
             )
 
         return self._call(query, limit=None)
+
+    def query_guest(self, guest: GuestIdentity) -> DomainStatistics | None:
+        """Return the statistics of one guest; None if it is not active here. Raises LibvirtError."""
+
+        def query(libvirt: Any, connection: Any) -> DomainStatistics | None:
+            domain = find_domain(libvirt, connection, guest)
+            if domain is None or domain.ID() < 0:
+                return None
+            flags = libvirt.VIR_CONNECT_GET_ALL_DOMAINS_STATS_NOWAIT
+            for _, answer in connection.domainListGetStats([domain], _select_kinds(libvirt, KINDS), flags):
+                cpu_ns = _query_cpu_times_ns(libvirt, [domain]).get(domain.name(), 0)
+                return parse(domain.name(), domain.UUIDString().lower(), answer, cpu_ns)
+            return None
+
+        return self._call(query)
+
+
+def _select_kinds(libvirt: Any, kinds: tuple[str, ...]) -> int:
+    return sum(getattr(libvirt, f"VIR_DOMAIN_STATS_{name}") for name in set(kinds))
 
 
 def _query_cpu_times_ns(libvirt: Any, domains: list[Any]) -> dict[str, int]:

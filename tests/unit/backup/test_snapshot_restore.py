@@ -103,10 +103,25 @@ def set_on(node, **values):
     return lambda thin: vars(thin.nodes[node] if node else thin).update(values)
 
 
+def test_a_person_is_sent_to_the_node_of_the_guest(thin, snapshot):
+    thin.runs_on = "n2"
+    code, _, err = snapshot("restore", "web1")
+    assert (code, "web1: runs on n2 (run the command there)" in err) == (2, True), err
+
+
+@pytest.mark.parametrize(("there", "here"), [(0, 0), (2, 2), (255, 1)])
+def test_what_is_confirmed_is_done_by_the_node_of_the_guest(thin, snapshot, there, here):
+    thin.runs_on, commands = "n2", []
+    thin.run_interactive = lambda *argv: commands.append(argv[-2:]) or there
+    code, _, err = snapshot("restore", "web1", "aa11", "--confirm", "web1", "--dry-run")
+    assert (code, "the restore may have begun there" in err) == (here, there == 255)
+    assert commands == [("n2", "kvmha snapshot restore web1 aa11 --confirm web1 --dry-run")]
+    assert not is_restored(thin)
+
+
 REFUSALS = {
     "web1: no snapshot (kvmha snapshot create web1": lambda thin: [n.snapshots.clear() for n in thin.nodes.values()],
     "snapshot aa11 is not on n1 (first: kvmha migrate web1 n2)": set_on("n1", snapshots={}),
-    "web1: runs on n2 (run the command there)": set_on("", runs_on="n2"),
     "another restore is under way": set_on("", locks={f"{snapshot_restore.LOCKS}/web1"}),
     "vda is not a raw disk on DRBD": lambda thin: thin.write(DEFINITION, DOMAIN.replace("'raw'", "'vmdk'")),
     "vda is not primary on this node": set_on("n1", state="connected-secondaries"),

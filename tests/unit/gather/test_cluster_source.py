@@ -68,9 +68,9 @@ def test_without_a_cluster_one_sentence_says_what_to_do(capsys, verb, answer):
     assert err.count("\n") == 1
 
 
-def test_watch_and_json_exclude_each_other(capsys):
-    assert main(["status", "--watch", "--json"], FakeHost()) == 2
-    assert "--watch: cannot be used with --json" in capsys.readouterr().err
+def test_a_saved_cluster_is_not_watched_as_json(capsys):
+    assert main(["status", "--watch", "--json", "--cib", "/cib.xml"], FakeHost()) == 2
+    assert "--watch: with --json it needs the running cluster" in capsys.readouterr().err
 
 
 def test_a_cib_that_cannot_be_read_is_named(capsys):

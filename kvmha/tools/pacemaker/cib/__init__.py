@@ -62,6 +62,11 @@ VERSION_ARGV = (PROGRAM, "--query", "--no-children")
 """Prints the root element alone, whose counters grow with each change of configuration or status."""
 
 
+def has_quorum(version: str) -> bool:
+    """Tell whether the answer of VERSION_ARGV says that this node has quorum."""
+    return is_true(version.partition(' have-quorum="')[2].partition('"')[0])
+
+
 def query_argv() -> tuple[str, ...]:
     """Return the command that prints the live CIB, state of the nodes included (cibadmin(8))."""
     return (PROGRAM, "--query")

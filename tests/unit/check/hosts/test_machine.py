@@ -36,6 +36,7 @@ def test_nothing_is_wrong_with_healthy_hosts():
             {"unattended_upgrades": ("dnf-automatic",)}, "unattended-upgrades",
             "dnf-automatic is on, and does not leave out corosync and pacemaker", id="unattended",
         ),
+        pytest.param({"has_cockpit_machines": True}, "cockpit-machines", "cockpit-machines is installed", id="cockpit"),
         pytest.param({"clock_source": "hpet"}, "slow-clock", "clock source hpet; expected tsc", id="clock"),
         pytest.param(
             {"zoned_disks": ("sdb host-aware",)}, "zoned-disk", "/sys/block/sdb/queue/zoned: host-aware", id="zoned"

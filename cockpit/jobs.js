@@ -1,0 +1,99 @@
+// Commands that change something. Each runs as a transient unit of systemd, and so goes on when the tab is closed.
+
+import {access} from "./access.js";
+import {follow, run} from "./commands.js";
+import {formatCommand} from "./format.js";
+
+const PREFIX = "kvmha-page-";
+
+const NOT_ENDED = "0", EXITED = "1"; // ExecMainCode, as si_code of waitid(2)
+
+/** Sends "change" when the list has changed, and "end" when a job has ended. */
+export const jobEvents = new EventTarget();
+
+/** @type {Job[]} */
+export let jobs = [];
+
+let timer = 0, round = 0;
+
+/**
+ * Start a command as a job.
+ * @param {string[]} argv
+ * @returns {Promise<{unit: string, error: string}>}
+ */
+export async function startJob(argv) {
+    const name = `${PREFIX}${Date.now()}`;
+    const {code, error} = await run([
+        "systemd-run", "--quiet", `--unit=${name}`, `--description=${formatCommand(argv)}`, "--uid=root",
+        `--property=SyslogIdentifier=${name}.service`, "--property=SyslogLevelPrefix=no",
+        // The unit keeps the exit code until it is dismissed; a refusal is no failed service of this host.
+        "--remain-after-exit", "--property=SuccessExitStatus=1 2 130",
+        "--setenv=PYTHONUNBUFFERED=1", `--setenv=SUDO_USER=${access.user}`, "--",
+        // systemd would put variables in the place of $NAME.
+        ...argv.map(word => word.split("$").join("$$")),
+    ], {superuser: "require"});
+    if (code) return {unit: "", error: error || "systemd-run has failed"};
+    jobs = [...jobs, {unit: `${name}.service`, command: formatCommand(argv), code: null}];
+    readJobs();
+    return {unit: `${name}.service`, error: ""};
+}
+
+/** Read the jobs of this node, and go on with that while one runs and the page is seen. */
+export async function readJobs() {
+    const own = ++round;
+    window.clearTimeout(timer);
+    if (cockpit.hidden) return;
+    const properties = "--property=Id,Description,ActiveState,ExecMainCode,ExecMainStatus";
+    const {code, out} = await run(["systemctl", "show", properties, `${PREFIX}*`]);
+    if (own !== round) return;
+    const running = jobs.filter(job => job.code === null);
+    if (!code) jobs = parseJobs(out);
+    jobEvents.dispatchEvent(new Event("change"));
+    if (running.some(old => !jobs.some(job => job.unit === old.unit && job.code === null))) {
+        jobEvents.dispatchEvent(new Event("end"));
+    }
+    if (jobs.some(job => job.code === null)) timer = window.setTimeout(readJobs, 1000);
+}
+
+/** @param {string} text @returns {Job[]} */
+function parseJobs(text) {
+    return text.split("\n\n")
+        .map(block => Object.fromEntries(block.split("\n").map(line => line.split(/=(.*)/s, 2))))
+        .filter(unit => unit.Id && unit.ActiveState !== "inactive")
+        .map(unit => ({
+            unit: unit.Id,
+            command: unit.Description,
+            code: unit.ExecMainCode === NOT_ENDED
+                ? null
+                : Number(unit.ExecMainStatus) + (unit.ExecMainCode === EXITED ? 0 : 128),
+        }))
+        .sort((one, other) => one.unit.localeCompare(other.unit));
+}
+
+/**
+ * Pass on all that a job has printed, and will print.
+ * @param {string} unit
+ * @param {(line: string) => void} onLine
+ */
+export function followJob(unit, onLine) {
+    const argv = ["journalctl", `--identifier=${unit}`, "--follow", "--lines=all", "--output=cat", "--all", "--quiet"];
+    return follow(argv, onLine, onLine);
+}
+
+/**
+ * Do what Ctrl-C does.
+ * @param {string} unit
+ */
+export function interruptJob(unit) {
+    return run(["systemctl", "kill", "--signal=SIGINT", "--kill-who=main", unit]);
+}
+
+/**
+ * Forget a job that has ended; the journal keeps its lines.
+ * @param {string} unit
+ */
+export async function dismissJob(unit) {
+    await run(["systemctl", "stop", unit]);
+    await run(["systemctl", "reset-failed", unit]);
+    await readJobs();
+}

@@ -1,0 +1,38 @@
+"""kvmha guest load: how busy a guest is."""
+
+from __future__ import annotations
+
+import json
+
+from kvmha.guests import load
+from kvmha.policy.formats import format_bytes
+from kvmha.record import plain
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    import argparse
+
+    from kvmha.host import Host
+    from kvmha.policy.guest_load import GuestLoad
+
+
+def run(args: argparse.Namespace, host: Host) -> int:
+    """Print one line, or one every few seconds."""
+    for node, sample in load.watch_load(host, args.guest):
+        values = {"guest": args.guest, "node": node, "at": host.wall_clock(), **plain(sample)}
+        print(json.dumps(values) if args.json else f"{args.guest} on {node}: {_format_load(sample)}", flush=True)
+        if not args.watch:
+            break
+    return 0
+
+
+def _format_load(sample: GuestLoad) -> str:
+    amounts = {
+        "of the node's memory": sample.resident_bytes, "read": sample.read_bytes_s, "written": sample.written_bytes_s,
+        "received": sample.received_bytes_s, "sent": sample.sent_bytes_s,
+    }  # fmt: skip
+    parts = [] if sample.cpu_percent is None else [f"{sample.cpu_percent:.0f} % of its processors"]
+    for what, amount in amounts.items():
+        if amount is not None:
+            parts.append(f"{format_bytes(round(amount))}{'' if what.endswith('memory') else '/s'} {what}")
+    return ", ".join(parts) or "libvirt tells nothing at the moment"
