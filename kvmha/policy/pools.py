@@ -50,7 +50,7 @@ class PoolDisk(Record):
     """As a definition names it: the path of a device or file, or POOL/IMAGE of Ceph."""
     state: str = MAKING
     work: str = ""
-    """The command that is at work on it, or was interrupted: create, clone, add, grow, move, remove or site."""
+    """The command that is at work on it, or was interrupted: create, clone, import, add, grow, move, remove or site."""
     work_size: int = 0
     """The size that it is growing to."""
     origin: str = ""

@@ -34,6 +34,19 @@ def with_terminal(command: tuple[str, ...]) -> tuple[str, ...]:
     return command if command[0] != "ssh" else ("ssh", "-t", "-e", "none", *command[1:])
 
 
+def format_address(name: str, port: str) -> str:
+    """Return a host, which need not be a node, with its port as ``argv`` takes it."""
+    return f"ssh://{f'[{name}]' if ':' in name else name}{f':{port}' if port else ''}"
+
+
+def with_socket(command: tuple[str, ...], here: str, there: str) -> tuple[str, ...]:
+    """Return a command line of ``argv`` that forwards a socket to the command's own.
+
+    The command gets a terminal, as only then does it end with the connection.
+    """
+    return ("ssh", "-tt", "-o", "ControlPath=none", "-L", f"{here}:{there}", *command[1:])
+
+
 def with_connect_timeout(command: tuple[str, ...], seconds: int) -> tuple[str, ...]:
     """Return a command line of ``argv`` that waits this long for its node; one without ssh stays as it is."""
     if command[0] != "ssh":

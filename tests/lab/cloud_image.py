@@ -47,24 +47,29 @@ PARTITION_MIB, DISK_MIB = 1, 2048
 
 def ensure_cloud_image(host: Host, suite: str = "bookworm") -> str:
     """Return the path of the image, a raw one, after building it if need be. Raises CommandError."""
-    key = hashlib.sha256("\0".join((*PACKAGES, CUSTOMIZE)).encode()).hexdigest()[:12]
+    return ensure_image(host, suite, PACKAGES, CUSTOMIZE)
+
+
+def ensure_image(host: Host, suite: str, packages: tuple[str, ...], customize: str) -> str:
+    """Do the same for other packages, and another script that leaves GRUB's images in /boot/grub."""
+    key = hashlib.sha256("\0".join((*packages, customize)).encode()).hexdigest()[:12]
     path = f"{cache_folder()}/cloud-{suite}-{key}.raw"
     with Lock(host, f"{cache_folder()}/cloud-{suite}.lock", timeout_s=BUILD_TIMEOUT_S, busy_message="cloud image"):
         if not host.exists(path):
-            _build(host, suite, path)
+            _build(host, suite, path, packages, customize)
     return path
 
 
-def _build(host: Host, suite: str, path: str) -> None:
+def _build(host: Host, suite: str, path: str, packages: tuple[str, ...], customize: str) -> None:
     folder = f"{cache_folder()}/building-cloud-{suite}"
     shutil.rmtree(folder, ignore_errors=True)
     root, disk = f"{folder}/root", f"{folder}/disk.raw"
     try:
-        host.write(f"{folder}/customize", CUSTOMIZE, mode=0o755)
+        host.write(f"{folder}/customize", customize, mode=0o755)
         host.run(
             *isolated_argv(
                 "mmdebstrap", "--mode=root", "--variant=important", "--architectures=amd64", "--format=directory",
-                f"--include={','.join(PACKAGES)}", "--dpkgopt=force-unsafe-io",
+                f"--include={','.join(packages)}", "--dpkgopt=force-unsafe-io",
                 *(f"--dpkgopt=path-exclude=/usr/share/{name}/*" for name in ("man", "locale", "doc")),
                 f"--customize-hook={folder}/customize", suite, root,
             ),
@@ -72,7 +77,7 @@ def _build(host: Host, suite: str, path: str) -> None:
         )  # fmt: skip
         host.run("truncate", f"--size={DISK_MIB}M", disk, timeout=10.0)
         host.run(
-            "mkfs.ext4", "-q", "-F", "-m", "0", "-E", f"offset={PARTITION_MIB << 20}", "-d", root, disk,
+            "mkfs.ext4", "-q", "-F", "-L", "root", "-m", "0", "-E", f"offset={PARTITION_MIB << 20}", "-d", root, disk,
             f"{DISK_MIB - PARTITION_MIB}M", timeout=300.0,
         )  # fmt: skip
         _install_grub(f"{root}/boot/grub", disk)

@@ -28,7 +28,7 @@ FLOORS = (
     {"apply", "adopt", "guests", "migration", "backup", "drill", "update",
      "incidents", "metrics", "lab"},
     {"recovery", "power"},
-    {"site"},
+    {"site", "imports"},
     {"cli"},
     {"__main__"},
 )  # fmt: skip

@@ -41,6 +41,33 @@ def add_verbs(verbs: Any) -> None:
     parser.add_argument("fields", metavar="field=value", nargs="*")
     parser.add_argument("--keep-identity", action="store_true", help="change nothing on the disks of the copy")
     _add_options(parser, "clone", timeout_min=15)
+    _add_import(verbs)
+
+
+def _add_import(verbs: Any) -> None:
+    parser = verbs.add_parser(
+        "import",
+        help="copy a guest of Proxmox or VMware into the cluster",
+        description="Copy a guest that is off to new disks in a pool, and add it to the cluster, stopped. The source "
+        "is only read. After an interruption the same command continues. Exit code 0: it was added; 1: it was not "
+        "finished, or has not passed --try; 2: refused, and nothing was changed. Fields: network: a bridge, none, or "
+        "pairs such as vmbr0:br0,vmbr0.20:br20; pool; others are those of guests[] in cluster.yaml, such as name.",
+    )
+    parser.add_argument(
+        "source", metavar="SOURCE",
+        help="ssh://root@HOST/NUMBER on Proxmox, ssh://root@HOST/PATH.vmx on ESXi, an OVA, OVF or VMX, or a folder",
+    )  # fmt: skip
+    parser.add_argument("fields", metavar="field=value", nargs="*")
+    parser.add_argument("--as-is", action="store_true", help="do not convert a guest of VMware by virt-v2v")
+    parser.add_argument(
+        "--try", dest="is_tried", action="store_true", help="boot a copy without an uplink, and ask its service"
+    )
+    parser.add_argument(
+        "--timeout", type=int, default=5, metavar="MINUTES", help="how long --try waits for an answer (default: 5)"
+    )
+    add_override(parser, "continue despite objections, such as snapshots on Proxmox or no room after a node's loss")
+    add_change_options(parser)
+    parser.set_defaults(handler=run_late("guest_import.run"))
 
 
 def _add_options(parser: argparse.ArgumentParser, verb: str, *, timeout_min: int) -> None:

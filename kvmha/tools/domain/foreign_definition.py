@@ -10,7 +10,7 @@ from __future__ import annotations
 import re
 from xml.etree import ElementTree
 
-from kvmha.tools.domain import parse_tree
+from kvmha.tools.domain import parse_tree, slot_numbers
 from kvmha.tools.domain.moved_definition import ANY_NETWORK, name_network
 
 TYPE_CHECKING = False
@@ -117,7 +117,7 @@ def keep_allowed(xml: str, *, mapped: Collection[str] = ()) -> tuple[str, list[s
     A card on a link of the host (macvtap) stays only if that link is ``mapped``, as it is going to be put on a bridge.
     """
     domain = parse_tree(xml)
-    lost = _replace_host_ends(domain, mapped)
+    lost, slots = _replace_host_ends(domain, mapped), slot_numbers.take_out(domain)
     quiet = {element for path in NO_LOSS for element in domain.findall(path)}
     new = ElementTree.Element("domain", type="qemu" if domain.get("type") == "qemu" else "kvm")
     _copy_children(domain, new, (), quiet, lost)
@@ -127,6 +127,8 @@ def keep_allowed(xml: str, *, mapped: Collection[str] = ()) -> tuple[str, list[s
             loader.attrib.update({"readonly": "yes"} if loader.text or "readonly" in loader.attrib else {})
         if settings.find("loader") is None and domain.find("os/loader[@type='pflash']") is not None:
             settings.set("firmware", "efi")
+    if slots is not None:
+        slot_numbers.add(new, slots)
     ElementTree.indent(new)
     return ElementTree.tostring(new, encoding="unicode"), lost
 

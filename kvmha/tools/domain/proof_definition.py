@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from xml.etree import ElementTree
 
-from kvmha.tools.domain import parse_tree
+from kvmha.tools.domain import parse_tree, slot_numbers
 from kvmha.tools.domain.disks import read_disk
 from kvmha.tools.domain.memory import parse_memory
 
@@ -72,6 +72,8 @@ def make_definition(
         # Some systems do not start without one.
         ElementTree.SubElement(devices, "serial", type="null")
     ElementTree.SubElement(devices, "memballoon", model="none")
+    if (slots := slot_numbers.take_out(domain)) is not None:
+        slot_numbers.add(new, slots)
     return ElementTree.tostring(new, encoding="unicode")
 
 

@@ -33,6 +33,12 @@ exec nbdkit --foreground --unix "$2" ${3:+"--selinux-label=$3"} --filter=cow --f
 After an error of reading, the filter retry opens them anew."""
 
 
+def serve_sftp_argv(name: str, port: str, path: str, socket: str) -> tuple[str, ...]:
+    """Return the command that serves a file of another host for reading; it logs in as root's ssh does."""
+    where = (f"host={name}", *((f"port={port}",) if port else ()), "user=root", f"path={path}")
+    return (PROGRAM, "--foreground", "--readonly", "--unix", socket, "ssh", *where)
+
+
 @contextlib.contextmanager
 def serve_files(
     host: Host, folder: str, paths: Sequence[str], socket: str, *, launcher: tuple[str, ...], owner: int,

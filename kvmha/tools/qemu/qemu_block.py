@@ -37,7 +37,17 @@ class BlockAccess(Record):
             for number, path in enumerate(self.secret_files)
         )
         added = {name.replace("_", "-"): value for name, value in more.items()}
-        return (*objects, f"json:{json.dumps({**self.options, **added})}")
+        return (*objects, format_name({**self.options, **added}))
+
+
+def format_name(options: Mapping[str, Any]) -> str:
+    """Return options as the name of an image."""
+    return f"json:{json.dumps(options)}"
+
+
+def format_slice(options: Mapping[str, Any], offset: int, size: int) -> dict[str, Any]:
+    """Return the options of a part of a disk or file; it has whole sectors."""
+    return {"driver": "raw", "offset": offset, "size": -(-size // 512) * 512, "file": options}
 
 
 def layers_error(disk: Disk) -> str:

@@ -116,6 +116,26 @@ def parse_required(out: str) -> int:
         return 0
 
 
+def parse_error(errors: str) -> str:
+    """Return the last line of its errors without the name of an image that was given as options."""
+    line = errors.strip().rpartition("\n")[2].removeprefix(f"{PROGRAM}: ")
+    return line.rpartition("}': ")[2]
+
+
+CHECK_PASSED = (0, 3)
+"""The exit codes of ``check`` for an image that has all its data; with 3 it wastes room."""
+
+
+def check_argv(path: str, image_format: str) -> tuple[str, ...]:
+    """Return the command that looks for errors in the tables of an image, and repairs none."""
+    return (PROGRAM, "check", "-q", "-f", image_format, path)
+
+
+def extract_argv(image: str, path: str) -> tuple[str, ...]:
+    """Return the command that writes a raw image to a file, whose mode stays."""
+    return (PROGRAM, "convert", "-f", "raw", "-O", "raw", image, path)
+
+
 def chain_argv(path: str) -> tuple[str, ...]:
     """Return the command that tells of a qcow2 image and of all that it stands on."""
     return (PROGRAM, "info", "-U", "--backing-chain", "-f", "qcow2", "--output=json", path)

@@ -104,6 +104,11 @@ class OpenImage:
             self._handle.shutdown()
 
 
+def serve_bytes_argv(path: str, socket: str) -> tuple[str, ...]:
+    """Return the command that serves a file or volume for reading as it is, whatever format it has."""
+    return (PROGRAM, "--read-only", "--persistent", "--shared=4", "--format=raw", f"--socket={socket}", "--", path)
+
+
 @contextlib.contextmanager
 def open_image(host: Host, access: BlockAccess) -> Iterator[OpenImage]:
     """Open a disk for writing; on the storage when the block ends without an error.

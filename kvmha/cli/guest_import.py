@@ -1,0 +1,47 @@
+"""kvmha guest import: a guest of Proxmox or VMware."""
+
+from __future__ import annotations
+
+import functools
+import sys
+
+from kvmha.admission.author import find_author
+from kvmha.cli.output import ChangeReport
+from kvmha.guests.guest_store import ChangeOptions, GuestError, query_cluster
+from kvmha.imports.guest_import import ImportOrder, import_guest
+from kvmha.record import plain
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    import argparse
+
+    from kvmha.host import Host
+
+FAILED = 1
+
+
+def run(args: argparse.Namespace, host: Host) -> int:
+    """Import the guest. Raises UserError if nothing was changed."""
+    live, report = query_cluster(host), ChangeReport(is_json=args.json, is_dry_run=args.dry_run)
+    warn = functools.partial(print, file=sys.stderr)
+    options = ChangeOptions(
+        command="guest import", author=find_author(host), report=report.step, warn=warn, is_overridden=args.override,
+        is_dry_run=args.dry_run,
+    )  # fmt: skip
+    order = ImportOrder(
+        source=args.source, arguments=tuple(args.fields), is_as_is=args.as_is, is_tried=args.is_tried,
+        timeout_s=args.timeout * 60.0,
+    )  # fmt: skip
+    try:
+        outcome = import_guest(host, live, order, options)
+    except GuestError as error:
+        warn(f"kvmha: {error}")
+        return FAILED
+    name = outcome.addition.guest
+    if outcome.addition.result == "added" and not args.json:
+        remedy = f"keep the old one off for good, then kvmha guest start {name}"
+        print(f"{name}: would be added, stopped" if args.dry_run else f"{name}: added, stopped ({remedy})")
+    report.finish(**plain(outcome.addition), left_out=outcome.left_out, changed=outcome.changed, trial=outcome.trial)
+    if outcome.has_failed_trial:
+        warn(f"kvmha: {name}: its copy has not passed --try (kvmha guest edit {name} changes its devices)")
+    return FAILED if outcome.has_failed_trial else 0

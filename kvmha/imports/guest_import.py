@@ -1,0 +1,258 @@
+"""Import a guest of Proxmox or VMware. All that can be refused is refused before a disk is made."""
+
+from __future__ import annotations
+
+import contextlib
+
+from kvmha.admission import definition
+from kvmha.backup import proof_copies
+from kvmha.backup.proof import format_proof
+from kvmha.errors import UserError
+from kvmha.firmware.paths import NVRAM
+from kvmha.guests import change, new_guest
+from kvmha.guests.add import Addition
+from kvmha.guests.guest_store import GuestStore
+from kvmha.guests.pool_guest import refuse_known_guest
+from kvmha.host import CommandError
+from kvmha.imports import node_fit, source_disks, sources, trial_boot
+from kvmha.imports.imported_disks import ImportedGuest
+from kvmha.interruption import Interruptible
+from kvmha.policy import vmware_devices
+from kvmha.policy.backup_records import ProofRecord
+from kvmha.policy.foreign_machine import SourceError, printable
+from kvmha.policy.vmware_devices import AS_IS, EMULATED, VIRTIO
+from kvmha.record import Record
+from kvmha.recovery import arrival_files, guest_restore
+from kvmha.recovery.trial import format_consoles
+from kvmha.tools.domain import imported_definition
+from kvmha.tools.guest_images import virt_v2v
+from kvmha.tools.proxmox import firmware_volumes
+from kvmha.tools.qemu import qemu_img
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Mapping
+
+    from kvmha.guests.guest_store import ChangeOptions
+    from kvmha.host import Host
+    from kvmha.imports.sources import Source
+    from kvmha.policy.foreign_machine import Machine
+    from kvmha.tools.pacemaker.cib import Document
+
+
+class ImportOrder(Record):
+    """What an import is told."""
+
+    source: str
+    arguments: tuple[str, ...] = ()
+    is_as_is: bool = False
+    is_tried: bool = False
+    timeout_s: float = proof_copies.BOOT_LIMIT
+
+
+class ImportOutcome(Record):
+    """A guest that was imported; in a dry run, one that would be."""
+
+    addition: Addition
+    left_out: tuple[str, ...] = ()
+    changed: tuple[str, ...] = ()
+    trial: ProofRecord | None = None
+    has_failed_trial: bool = False
+
+
+def import_guest(host: Host, live: Document, order: ImportOrder, options: ChangeOptions) -> ImportOutcome:
+    """Import a guest, or continue with that. Raises UserError if nothing was changed, and GuestError."""
+    if host.which(qemu_img.PROGRAM) is None:
+        raise UserError(f"not installed: {qemu_img.PROGRAM} (apt install qemu-utils)")
+    store = GuestStore(host, live, options)
+    with Interruptible(), contextlib.ExitStack() as stack:
+        with _refusing(order.source):
+            source = sources.open_source(
+                host, order.source, stack, lambda line: options.report(printable(f"{order.source}: {line}"))
+            )
+            run = _Import(store, source, order)
+            stack.enter_context(run.guest.hold())
+            if run.is_added():
+                return ImportOutcome(addition=Addition(guest=run.guest.name, result="unchanged"))
+            run.check()
+        return run.describe() if options.is_dry_run else run.carry_out()
+
+
+@contextlib.contextmanager
+def _refusing(subject: str) -> Iterator[None]:
+    try:
+        yield
+    except (SourceError, CommandError) as error:
+        raise UserError(printable(f"{subject}: {error}")) from None
+    except OSError as error:
+        raise UserError(printable(f"{error.filename or subject}: cannot read: {error.strerror}")) from None
+
+
+class _Import:
+    """Its methods are called in their order here."""
+
+    def __init__(self, store: GuestStore, source: Source, order: ImportOrder) -> None:
+        self._host, self._options, self._source, self._order = store.host, store.options, source, order
+        names = [word.partition("=")[2] for word in order.arguments if word.startswith("name=")]
+        self._name = names[0] if names else definition.resource_name(source.machine.name)
+        new_guest.split_arguments(self._name, order.arguments, ("pool", "network", "name"))
+        self._wishes = guest_restore.parse_order(self._name, [w for w in order.arguments if not w.startswith("name=")])
+        self.guest = ImportedGuest(store, self._name, self._wishes.fields)
+        self._converts = False
+        self._files: Mapping[str, bytes] = {}
+        self._stamp = self._xml = ""
+        self._machine = self._identify()
+        self._reported: set[str] = set()
+
+    def _identify(self) -> Machine:
+        return node_fit.with_identity(self._source.machine, self._name, self._source.digest)
+
+    def is_added(self) -> bool:
+        """Tell whether an earlier run has added the guest. Raises UserError if another one has its name."""
+        live, name = self.guest.store.live, self._name
+        kept = change.read_definitions(live.root).get(name)
+        if kept and live.records.resource(name) and definition.parse(kept.xml, name).uuid == self._machine.uuid:
+            self._options.report(f"{name}: is there already, and is not copied again (kvmha guest remove {name} first)")
+            return True
+        refuse_known_guest(self._host, live, name)
+        return False
+
+    def check(self) -> None:
+        """Make all checks, the quick ones first, and report what the guest becomes."""
+        guest, source = self.guest, self._source
+        if source.machine.snapshots and not self._options.is_overridden:
+            remedy = "delete them; --override imports its current state without them"
+            raise SourceError(f"has snapshots: {', '.join(source.machine.snapshots)} ({remedy})")
+        if source.machine.disks:
+            guest.pools.storage(self._wishes.pool)
+        devices = self._choose_devices()
+        self._define(devices)
+        source.open_disks()
+        self._stamp, self._files = source.query_stamp(), self._read_firmware()
+        self._define(devices)
+        disks = {drive.target: source.disks[drive.key] for drive in self._machine.disks}
+        guest.plan_copies(disks, self._stamp, self._wishes.pool, converts=self._converts)
+        planned = guest.check(self._xml)
+        if self._order.is_tried:
+            copy = trial_boot.plan_copy(guest, planned, self._xml, self._files)
+            proof_copies.refuse_no_room(self._host, [copy])
+        self._report_machine()
+        if self._options.is_dry_run:
+            guest.store.report_definition(planned)
+
+    def _choose_devices(self) -> str:
+        """Return the devices that a guest of VMware gets, if its conversion goes well."""
+        machine = self._source.machine
+        if self._source.kind != sources.VMWARE:
+            return ""
+        has_no_drivers = machine.is_windows and not self._host.exists(virt_v2v.WINDOWS_DRIVERS)
+        if self._order.is_as_is or has_no_drivers or not machine.disks:
+            return EMULATED if machine.is_windows else AS_IS
+        if not virt_v2v.find_program(self._host):
+            raise UserError(f"not installed: {virt_v2v.PROGRAM} (apt install virt-v2v; --as-is imports without it)")
+        if self.guest.pools.storage(self._wishes.pool).pool.kind == "rbd":
+            remedy = "choose another pool and kvmha disk move afterwards, or --as-is"
+            raise UserError(f"{self._name}: virt-v2v converts no disks on Ceph ({remedy})")
+        self._converts = True
+        return VIRTIO
+
+    def _define(self, devices: str) -> None:
+        machine = node_fit.with_bridges(self._host, self._identify(), self._wishes.networks)
+        if devices:
+            machine = vmware_devices.choose_devices(machine, devices, is_converted=self._converts)
+        machine, kind = node_fit.with_machine_type(self._host, machine)
+        self._machine = machine.with_notes(left_out=[f"the snapshot {name}" for name in machine.snapshots])
+        self._xml = imported_definition.render(machine, kind)
+
+    def _read_firmware(self) -> dict[str, bytes]:
+        machine, files = self._source.machine, {}
+        tpm = "tpm-00.permall" if machine.tpm_version == "1.2" else "tpm2-00.permall"
+        for name, drive, extract in (
+            (NVRAM, machine.variables, firmware_volumes.extract_variables),
+            (tpm, machine.tpm_state, firmware_volumes.extract_tpm_state),
+        ):
+            if drive is not None:
+                files[name] = extract(
+                    drive.key, source_disks.read_small_disk(self._host, self._source.disks[drive.key])
+                )
+        return {name: content for name, content in files.items() if content}
+
+    def _report_machine(self) -> None:
+        machine, source = self._machine, self._source
+        firmware = ("UEFI" if machine.is_uefi else "BIOS") + " with TPM" * bool(machine.tpm_version)
+        disks = "".join(f"; {drive.key} becomes {drive.target}" for drive in machine.disks)
+        vcpus = machine.vcpus or machine.sockets * machine.cores
+        self._say(f"from {source.kind}: {machine.memory_mib} MiB, {vcpus} vcpu, {firmware}{disks}")
+        kept = {
+            "UUID": source.machine.uuid, "SMBIOS": machine.smbios,
+            "MAC addresses": machine.cards and all(card.mac for card in source.machine.cards),
+            "PCI addresses": source.kind == sources.PROXMOX,
+            **{f"the name ens{bus.slot_number}": True for bus in machine.buses if bus.slot_number},
+            "VLAN tags": any(card.vlan or card.trunks for card in machine.cards),
+            "UEFI variables": NVRAM in self._files, "TPM": self._files.keys() - {NVRAM},
+        }  # fmt: skip
+        if any(kept.values()):
+            self._say(f"keeps {', '.join(name for name, is_kept in kept.items() if is_kept)}")
+        self._report_notes()
+
+    def _list_changes(self) -> tuple[str, ...]:
+        sizes = {drive.target: self._source.disks[drive.key].size for drive in self._machine.disks}
+        grown = (
+            f"{disk.target}: {disk.size - sizes[disk.target]} bytes larger, as its pool rounds sizes"
+            for disk in self.guest.disks
+            if disk.size != sizes[disk.target]
+        )
+        converted = ["its system: converted by virt-v2v, which removes VMware's tools"] * self._converts
+        return tuple(map(printable, (*self._machine.changed, *grown, *converted)))
+
+    def _report_notes(self) -> None:
+        lines = [f"left out: {note}" for note in self._machine.left_out]
+        for line in (*lines, *(f"changed: {note}" for note in self._list_changes())):
+            if line not in self._reported:
+                self._reported.add(line)
+                self._say(line)
+
+    def _say(self, line: str) -> None:
+        self._options.report(printable(f"{self._name}: {line}"))
+
+    def describe(self) -> ImportOutcome:
+        """Return the outcome of a dry run."""
+        self.guest.report_disks()
+        if self._order.is_tried:
+            self._say("a copy would be started without an uplink")
+        return self._finish(Addition(guest=self._name, result="added"))
+
+    def _finish(self, addition: Addition) -> ImportOutcome:
+        left_out = tuple(map(printable, self._machine.left_out))
+        return ImportOutcome(addition=addition, left_out=left_out, changed=self._list_changes())
+
+    def carry_out(self) -> ImportOutcome:
+        """Copy, convert, try and add the guest. Raises GuestError."""
+        guest, trial, has_failed = self.guest, None, False
+        with guest.changing():
+            guest.reserve()
+            guest.make()
+            guest.copy()
+            self._refuse_changed_source()
+            if self._converts:
+                guest.convert()
+                self._define(guest.conversion)
+                self._report_notes()
+            xml = guest.define(self._xml)
+            planned = guest.plan_addition(xml)
+            if self._order.is_tried:
+                copy = trial_boot.plan_copy(guest, planned, planned.stored.xml, self._files)
+                self._options.report(format_consoles(copy))
+                trial = trial_boot.boot_copy(guest, copy, self._order.timeout_s)
+                self._options.report(format_proof(self._name, trial, "its new disks"))
+                has_failed = not trial.has_passed or bool(copy.probe and not trial.service)
+            notes = arrival_files.install_firmware(self._host, planned, self._files)
+            notes = [note for note in notes if " not copied to " in note]
+            for note in (*notes, *arrival_files.install_probe(self._host, planned, guest.store.status)):
+                self._options.warn(f"{self._name}: {note}")
+            return self._finish(guest.add_stopped(xml)).replace(trial=trial, has_failed_trial=has_failed)
+
+    def _refuse_changed_source(self) -> None:
+        with _refusing(self._order.source):
+            if self._source.query_stamp() != self._stamp:
+                raise SourceError("has changed during the copy, which therefore begins again")

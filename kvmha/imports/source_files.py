@@ -1,0 +1,333 @@
+"""The files of a source: in a folder of this node, in an OVA, or in a folder of another host.
+
+Invariant: they are only opened for reading, and no name leads out of the folder.
+"""
+
+from __future__ import annotations
+
+import abc
+import contextlib
+import gzip
+import hashlib
+import os
+import posixpath
+import re
+import stat
+import tarfile
+import tempfile
+import zlib
+
+from kvmha.host import CommandError, ending_with_us
+from kvmha.nodes.access import LOGIN_TIMEOUT_S, NodeAccess
+from kvmha.policy.foreign_machine import SourceError
+from kvmha.policy.formats import format_bytes
+from kvmha.record import Record
+from kvmha.tools import ssh
+from kvmha.tools.nbd import nbdkit
+from kvmha.tools.qemu import qemu_block, qemu_img, qemu_nbd
+from kvmha.tools.vmware import vmdk
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator, Sequence
+    from typing import IO, Any
+
+    from kvmha.host import Host
+
+BLOCK = 1 << 20
+
+MOST_TEXT = 4 << 20
+"""Bytes of a configuration or a descriptor."""
+
+MOST_MEMBERS = 1000
+
+LIST_FOLDER = 'cd "$0" && stat -c "%s %Y %F/%n" ./*'
+"""ESXi's BusyBox knows these formats too."""
+
+
+class SourceFile(Record):
+    """A file, or a member of an archive."""
+
+    name: str
+    path: str
+    size: int
+    stamp: str
+    """Another one after each change."""
+    offset: int = 0
+
+
+class Folder(abc.ABC):
+    """Methods raise SourceError, OSError and CommandError."""
+
+    is_local = True
+
+    @abc.abstractmethod
+    def list_names(self) -> list[str]:
+        """Return the names that it has now."""
+
+    @abc.abstractmethod
+    def _find(self, name: str) -> SourceFile | None: ...
+
+    def find(self, name: str) -> SourceFile:
+        """Return the file of a name that another file of the source has."""
+        plain = posixpath.normpath(name.replace("\\", "/"))
+        if _is_outside(plain) or "\0" in name:
+            raise _outside(name)
+        file = self._find(plain)
+        if file is None:
+            raise SourceError(f"{name}: no such file (expected it with the guest's other files)")
+        return file
+
+    def read_head(self, file: SourceFile, size: int) -> bytes:
+        """Return the first bytes of a file."""
+        with open(file.path, "rb") as opened:
+            opened.seek(file.offset)
+            return opened.read(min(size, file.size))
+
+    def read_text(self, file: SourceFile) -> bytes:
+        """Return all of a configuration or descriptor."""
+        if file.size > MOST_TEXT:
+            raise SourceError(f"{file.name}: has {format_bytes(file.size)} (expected a short text)")
+        return self.read_head(file, MOST_TEXT)
+
+    def reach(self, file: SourceFile) -> dict[str, Any]:
+        """Return the options by which QEMU reads the bytes of a file."""
+        whole = {"driver": "file", "filename": file.path}
+        return qemu_block.format_slice(whole, file.offset, file.size) if file.offset else whole
+
+    def reach_sparse_extent(self, file: SourceFile, size: int) -> dict[str, Any]:
+        """Return the same for a descriptor that names only this extent of a VMDK."""
+        raise SourceError("is a part of a split disk (copy or unpack the guest to a folder of this node)")
+
+
+def _is_outside(name: str) -> bool:
+    return name.startswith("/") or name.split("/")[0] == ".." or re.match(r"\w+:/", name) is not None
+
+
+def _outside(name: str) -> SourceError:
+    return SourceError(f"{name}: points outside of the guest's folder (move the file there, and correct its name)")
+
+
+class LocalFolder(Folder):
+    """A folder of this node."""
+
+    def __init__(self, path: str, stack: contextlib.ExitStack) -> None:
+        self._path, self._stack = os.path.realpath(path), stack
+
+    def reach_sparse_extent(self, file: SourceFile, size: int) -> dict[str, Any]:
+        """Return the options by which QEMU reads a descriptor that names only this extent of a VMDK."""
+        folder = self._stack.enter_context(tempfile.TemporaryDirectory(prefix="kvmha-"))
+        os.symlink(file.path, f"{folder}/extent")
+        with open(f"{folder}/descriptor", "w", encoding="ascii") as descriptor:
+            descriptor.write(vmdk.format_descriptor("extent", size))
+        return {"driver": "file", "filename": descriptor.name}
+
+    def list_names(self) -> list[str]:
+        """Return the names that it has now."""
+        return sorted(os.listdir(self._path))
+
+    def _find(self, name: str) -> SourceFile | None:
+        path = os.path.realpath(os.path.join(self._path, name))
+        if os.path.commonpath((path, self._path)) != self._path:
+            raise _outside(name)
+        return describe_file(name, path) if os.path.exists(path) else None
+
+
+def describe_file(name: str, path: str) -> SourceFile:
+    """Return a file of this node. Raises SourceError for a device, or whatever else it is."""
+    status = os.stat(path)
+    if not stat.S_ISREG(status.st_mode):
+        raise SourceError(f"{name}: is not a plain file")
+    return SourceFile(name=name, path=path, size=status.st_size, stamp=f"{status.st_size} {status.st_mtime_ns}")
+
+
+class Archive(Folder):
+    """An OVA, whose members are read where they lie in it."""
+
+    def __init__(self, path: str) -> None:
+        self._path, self._members = os.path.realpath(path), dict[str, tuple[int, int]]()
+        size = describe_file(os.path.basename(path), self._path).size
+        try:
+            with tarfile.open(self._path, "r:") as archive:
+                for number, member in enumerate(archive):
+                    if number == MOST_MEMBERS:
+                        raise SourceError(f"has more than {MOST_MEMBERS} members (expected the files of one guest)")
+                    self._add(member, size)
+        except tarfile.TarError as error:
+            remedy = "if it is compressed, unpack it and name the folder"
+            raise SourceError(f"is not a whole tar archive: {error} ({remedy})") from None
+
+    def _add(self, member: tarfile.TarInfo, size: int) -> None:
+        name = posixpath.normpath(member.name)
+        if _is_outside(name):
+            raise SourceError(f"{member.name}: this member points outside of the archive (expected a plain name)")
+        if member.isdir():
+            return
+        if member.issparse():
+            raise SourceError(f"{name}: unpacks to more than the archive has of it (expected a tar without --sparse)")
+        if not member.isreg():
+            raise SourceError(f"{name}: this member is a link or a device (expected plain files)")
+        if not 0 <= member.size <= size - member.offset_data:
+            raise SourceError(f"{name}: is cut off (copy the archive again)")
+        if name in self._members:
+            raise SourceError(f"{name}: is in the archive twice (expected once)")
+        self._members[name] = (member.offset_data, member.size)
+
+    def list_names(self) -> list[str]:
+        """Return the names of its members."""
+        return list(self._members)
+
+    def _find(self, name: str) -> SourceFile | None:
+        if name not in self._members:
+            return None
+        offset, size = self._members[name]
+        return describe_file(name, self._path).replace(offset=offset, size=size)
+
+
+def compute_checksum(file: SourceFile, algorithm: str, count: Callable[[int], None]) -> str:
+    """Return the checksum of a file of this node; ``count`` gets the bytes as they are read."""
+    digest = hashlib.new(algorithm)
+    with open(file.path, "rb") as opened:
+        part = _Part(opened, file)
+        while block := part.read(BLOCK):
+            digest.update(block)
+            count(len(block))
+    return digest.hexdigest()
+
+
+def unpack(file: SourceFile, most: int, stack: contextlib.ExitStack) -> SourceFile:
+    """Return a file of gzip unpacked to ``most`` bytes at most; it has no name, and ends with the stack."""
+    plain = stack.enter_context(tempfile.TemporaryFile(dir=nbdkit.SCRATCH))  # noqa: SIM115
+    try:
+        with open(file.path, "rb") as opened, gzip.GzipFile(fileobj=_Part(opened, file), mode="rb") as packed:  # type: ignore[call-overload]
+            while block := packed.read(BLOCK):
+                if plain.tell() + len(block) > most:
+                    raise SourceError(f"{file.name}: unpacks to more than the disk that the descriptor names")
+                room = os.fstatvfs(plain.fileno())
+                if room.f_bavail < room.f_blocks // 20:
+                    raise SourceError(f"{file.name}: no room to unpack it in {nbdkit.SCRATCH} (export it uncompressed)")
+                plain.write(block)
+    except (gzip.BadGzipFile, EOFError, zlib.error) as error:
+        raise SourceError(f"{file.name}: cannot be unpacked: {error}") from None
+    plain.flush()
+    return file.replace(path=f"/proc/{os.getpid()}/fd/{plain.fileno()}", offset=0, size=plain.tell())
+
+
+class _Part:
+    """Reads a file that may be a member of an archive, up to its end."""
+
+    def __init__(self, opened: IO[bytes], file: SourceFile) -> None:
+        self._opened, self._left = opened, file.size
+        opened.seek(file.offset)
+
+    def read(self, size: int) -> bytes:
+        block = self._opened.read(min(size, self._left))
+        self._left -= len(block)
+        return block
+
+
+class OtherHost:
+    """A host on which root can log in by ssh. Servers that read its files end with the stack."""
+
+    def __init__(self, host: Host, name: str, port: str, stack: contextlib.ExitStack) -> None:
+        self.host, self.name, self._port, self._stack = host, name, port, stack
+        self._address = ssh.format_address(name, port)
+        self._access = NodeAccess(host, here="localhost")
+
+    def run(self, *words: str) -> str:
+        """Return what a command prints there. Raises SourceError."""
+        try:
+            done = self._access.run(self._address, *words, timeout=LOGIN_TIMEOUT_S, ok=None)
+        except CommandError as error:
+            raise SourceError(f"{self.name}: {error}") from None
+        if done.rc:
+            remedy = f" (expected that root logs in with a key: ssh-copy-id {self.name})" * (done.rc == ssh.UNREACHED)
+            reason = (done.err.strip() or f"{words[0]} exited with {done.rc}").splitlines()[-1]
+            raise SourceError(f"{self.name}: {reason}{remedy}")
+        return done.out
+
+    def read_head(self, path: str, size: int) -> bytes:
+        """Return the first bytes of a file or device there. Raises SourceError."""
+        argv = self._access.argv(self._address, "dd", f"if={path}", "bs=65536", f"count={-(-size // 65536)}")
+        with tempfile.NamedTemporaryFile() as log:
+            pid, fd = self.host.start_streaming(*argv, log=log.name)
+            with open(fd, "rb") as output:
+                try:
+                    head = self.host.call_with_timeout(output.read, what="ssh", timeout=LOGIN_TIMEOUT_S)
+                except BaseException:
+                    self.host.end(pid)
+                    raise
+            if self.host.wait(pid, timeout=LOGIN_TIMEOUT_S) != 0:
+                raise SourceError(f"{self.name}: {self.host.read(log.name).strip() or f'cannot read {path}'}")
+        return head[:size]
+
+    def serve_by_qemu(self, path: str) -> dict[str, Any]:
+        """Return the options by which QEMU reads a volume through qemu-nbd there, which knows its holes."""
+        there = f"/run/kvmha-import-{os.urandom(6).hex()}"
+        command = self._access.argv(self._address, *qemu_nbd.serve_bytes_argv(path, there))
+        return self._serve(lambda socket: ssh.with_socket(command, socket, there))
+
+    def serve_by_sftp(self, path: str) -> dict[str, Any]:
+        """Return the same for a file of a host that has nothing of QEMU."""
+        if self.host.which(nbdkit.PROGRAM) is None:
+            raise SourceError(f"not installed: {nbdkit.PROGRAM} (apt install nbdkit)")
+        return self._serve(lambda socket: nbdkit.serve_sftp_argv(self.name, self._port, path, socket))
+
+    def _serve(self, make_argv: Callable[[str], Sequence[str]]) -> dict[str, Any]:
+        host, folder = self.host, self._stack.enter_context(tempfile.TemporaryDirectory(prefix="kvmha-", dir="/run"))
+        options = {"driver": "nbd", "server": {"type": "unix", "path": f"{folder}/socket"}}
+        pid, fd = host.start_streaming(*ending_with_us(), *make_argv(f"{folder}/socket"))
+        self._stack.callback(os.close, fd)
+        self._stack.callback(self._end, pid)
+        os.set_blocking(fd, False)
+        output = b""
+        for _ in host.poll(LOGIN_TIMEOUT_S, 0.2):
+            argv = qemu_img.info_argv(qemu_block.format_name(options), "nbd")
+            if host.run(*argv, timeout=LOGIN_TIMEOUT_S, ok=None).rc == 0:
+                return options
+            has_ended = not host.cmdline(pid)
+            with contextlib.suppress(BlockingIOError):
+                output += os.read(fd, BLOCK)
+            if has_ended or b": error: " in output:
+                break
+        lines = [line for line in output.decode("utf-8", "replace").splitlines() if re.search("nbdkit|qemu-nbd", line)]
+        raise SourceError(
+            f"{self.name}: {lines[0] if lines else 'serves no disk (expected that sshd forwards sockets)'}"
+        )
+
+    def _end(self, pid: int) -> None:
+        with contextlib.suppress(ChildProcessError):
+            self.host.end(pid)
+
+
+class RemoteFolder(Folder):
+    """A folder of another host, without those in it."""
+
+    is_local = False
+
+    def __init__(self, other: OtherHost, path: str) -> None:
+        self._other, self._path = other, path
+
+    def _list(self) -> Iterator[tuple[SourceFile, str]]:
+        for line in self._other.run("sh", "-c", LIST_FOLDER, self._path).split("\n"):
+            if match := re.fullmatch(r"(([0-9]+) [0-9]+) ([\w ]+)/\./(.+)", line):
+                path = f"{self._path}/{match[4]}"
+                yield SourceFile(name=match[4], path=path, size=int(match[2]), stamp=match[1]), match[3]
+
+    def list_names(self) -> list[str]:
+        """Return the names that it has now."""
+        return [file.name for file, _kind in self._list()]
+
+    def _find(self, name: str) -> SourceFile | None:
+        file, kind = next((each for each in self._list() if each[0].name == name), (None, "regular"))
+        if not kind.startswith("regular"):
+            raise SourceError(f"{name}: is a {kind}, and may point outside of the guest's folder (expected a file)")
+        return file
+
+    def read_head(self, file: SourceFile, size: int) -> bytes:
+        """Return the first bytes of a file."""
+        return self._other.read_head(file.path, size)
+
+    def reach(self, file: SourceFile) -> dict[str, Any]:
+        """Return the options by which QEMU reads the bytes of a file."""
+        return self._other.serve_by_sftp(file.path)

@@ -1,0 +1,1 @@
+"""Proxmox VE: the configuration of a guest, and the commands of its host."""

@@ -1,0 +1,1 @@
+"""The files of a guest of VMware: VMX, OVF and VMDK."""

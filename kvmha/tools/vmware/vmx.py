@@ -1,0 +1,208 @@
+"""Read the VMX file of a guest of ESXi, Workstation or Fusion."""
+
+from __future__ import annotations
+
+import re
+import uuid
+
+from kvmha.policy.foreign_machine import (
+    MOST_MEMORY_MIB,
+    MOST_VCPUS,
+    Card,
+    Controller,
+    Drive,
+    Machine,
+    SourceError,
+    decode_text,
+    not_valid,
+    parse_boolean,
+    parse_mac,
+    parse_number,
+)
+
+ENCODING = r'^\s*\.?encoding\s*=\s*"?([\w-]+)'
+
+NO_VTPM = "VMware does not give its state away (switch off BitLocker and the like, and remove the vTPM)"
+
+BUSES = ("scsi", "nvme", "sata", "ide")
+
+EMPTY_DRIVES = ("", "emptybackingstring", "auto detect")
+
+OF_THE_FORMAT = (".encoding", "config.version", "virtualhw.productcompatibility")
+
+SWAPS_UUID = 13
+"""From this version of the hardware on, a guest reads the first three parts of its UUID with their low bytes first."""
+
+
+class _Keys:
+    """The settings of a file by their keys in small letters; those that are not taken are left out."""
+
+    def __init__(self, content: bytes) -> None:
+        self.values: dict[str, str] = {}
+        self._spelled: dict[str, str] = {}
+        for number, line in enumerate(map(str.strip, decode_text(content, ENCODING).split("\n")), 1):
+            if not line or line.startswith("#"):
+                continue
+            pair = re.fullmatch(r'([^\s="]+)\s*=\s*(?:"([^"]*)"|([^\s"#]*))\s*(#.*)?', line)
+            if pair is None:
+                raise SourceError(f'line {number}: not a setting of VMware (expected key = "value")')
+            key, value = pair[1].lower(), pair[2] or pair[3] or ""
+            value = re.sub(r"\|([0-7][0-9A-Fa-f])", lambda escape: chr(int(escape[1], 16)), value)
+            if self.values.setdefault(key, value) != value:
+                raise SourceError(f"line {number}: {pair[1]}: given twice, with two values (expected once)")
+            self._spelled[key] = pair[1]
+
+    def take(self, key: str, default: str = "") -> str:
+        return self.values.pop(key.lower(), "") or default
+
+    def take_switch(self, key: str, *, default: bool = False) -> bool:
+        return parse_boolean(key, self.take(key, str(default)))
+
+    def take_device(self, device: str) -> None:
+        for key in [key for key in self.values if key.startswith(f"{device}.")]:
+            del self.values[key]
+
+    def take_present(self, pattern: str) -> list[str]:
+        """Return the devices of such names that are there, by their numbers; all keys of the others are taken."""
+        devices = [key[: -len(".present")] for key in self.values if re.fullmatch(rf"({pattern})\.present", key)]
+        present = [device for device in devices if self.take_switch(f"{device}.present")]
+        for device in set(devices) - set(present):
+            self.take_device(device)
+        return sorted(present, key=lambda device: [int(number[:9]) for number in re.findall("[0-9]+", device)])
+
+    def list_rest(self) -> list[str]:
+        """Return the keys that are left; more than two of VMware's own with one beginning are named by that."""
+        groups: dict[str, list[str]] = {}
+        for key in self.values:
+            is_of_device = re.match(rf"({'|'.join(BUSES)}|ethernet)[0-9]", key)
+            groups.setdefault(key if is_of_device else key.partition(".")[0], []).append(self._spelled[key])
+        return [f"{keys[0].partition('.')[0]}.*" if len(keys) > 2 else ", ".join(keys) for keys in groups.values()]
+
+
+def parse(content: bytes, default_name: str) -> Machine:
+    """Return the machine of a VMX file, with VMware's devices. Raises SourceError."""
+    keys = _Keys(content)
+    if keys.take_present("vtpm") or any(key.startswith("vtpm.") for key in keys.values):
+        raise SourceError(f"vtpm: {NO_VTPM}")
+    if keys.take("encryption.keySafe") or keys.take("encryption.data"):
+        raise SourceError("encryption.keySafe: VMware has encrypted it, as it does for a vTPM (decrypt it there)")
+    if keys.take("checkpoint.vmState"):
+        raise SourceError("checkpoint.vmState: it is suspended (resume it, and shut it down)")
+    if "virtualhw.version" not in keys.values:
+        raise SourceError("virtualHW.version: missing (expected the VMX file of a guest)")
+    version = parse_number("virtualHW.version", keys.take("virtualHW.version"), 1, 999)
+    system, firmware = keys.take("guestOS").lower(), keys.take("firmware", "bios").lower()
+    if system.startswith("arm"):
+        raise not_valid("guestOS", system, "a system for x86")
+    if firmware not in ("bios", "efi"):
+        raise not_valid("firmware", firmware, "bios or efi")
+    vcpus = parse_number("numvcpus", keys.take("numvcpus", "1"), 1, MOST_VCPUS)
+    machine = Machine(
+        name=keys.take("displayName", default_name), is_windows=system.startswith(("win", "longhorn")),
+        memory_mib=parse_number("memSize", keys.take("memSize", "32"), 4, MOST_MEMORY_MIB),
+    )  # fmt: skip
+    machine = with_processors(machine, vcpus, "cpuid.coresPerSocket", keys.take("cpuid.coresPerSocket", "1"))
+    if firmware == "efi":
+        machine = with_uefi(machine, is_secure=keys.take_switch("uefi.secureBoot.enabled"))
+    machine = _read_drives(keys, _read_uuid(keys, machine, version)).replace(cards=_read_cards(keys))
+    return _read_other_devices(keys, machine)
+
+
+def with_processors(machine: Machine, vcpus: int, key: str, cores_per_socket: str) -> Machine:
+    """Return a machine with these processors; with 0 VMware chooses the cores of a socket. Raises SourceError."""
+    cores = parse_number(key, cores_per_socket, 0, vcpus) or vcpus
+    if vcpus % cores:
+        raise not_valid(key, cores_per_socket, f"a divisor of {vcpus}")
+    return machine.replace(sockets=vcpus // cores, cores=cores)
+
+
+def with_uefi(machine: Machine, *, is_secure: bool) -> Machine:
+    """Return a machine with UEFI."""
+    machine = machine.replace(is_uefi=True, has_secure_boot=is_secure, has_enrolled_keys=is_secure)
+    return machine.with_notes(left_out=[r"its UEFI variables (the firmware boots \EFI\BOOT\BOOTX64.EFI, or Windows)"])
+
+
+def with_boot_order(drives: list[Drive], first: list[str]) -> tuple[Drive, ...]:
+    """Return the drives, of which the hard disks are booted from in their order, after those with these keys."""
+    disks = [drive.key for drive in drives if not drive.is_cdrom]
+    order = list(dict.fromkeys(key for key in (*first, *disks) if key in disks))
+    return tuple(drive.replace(boot=order.index(drive.key) + 1 if drive.key in order else 0) for drive in drives)
+
+
+def _read_uuid(keys: _Keys, machine: Machine, version: int) -> Machine:
+    text = keys.take("uuid.bios")
+    if not text:
+        return machine
+    digits = re.sub("[ -]", "", text)
+    if not re.fullmatch("[0-9a-fA-F]{32}", digits):
+        raise not_valid("uuid.bios", text, "16 bytes")
+    raw = bytes.fromhex(digits)
+    seen = uuid.UUID(bytes_le=raw) if version >= SWAPS_UUID else uuid.UUID(bytes=raw)
+    return machine.replace(uuid=str(seen), smbios={"serial": f"VMware-{raw[:8].hex(' ')}-{raw[8:].hex(' ')}"})
+
+
+def _read_drives(keys: _Keys, machine: Machine) -> Machine:
+    drives, controllers, left_out = [], [], []
+    for bus in BUSES:
+        present = keys.take_present(f"{bus}[0-9]")
+        for device in present:
+            keys.take(f"{device}.pciSlotNumber")
+            if keys.take(f"{device}.sharedBus", "none").lower() != "none":
+                raise SourceError(f"{device}.sharedBus: its disks are shared with other guests (detach them)")
+            if bus == "scsi":
+                model = keys.take(f"{device}.virtualDev", "buslogic").lower()
+                controllers.append(Controller(kind=bus, index=int(device[-1]), model=model))
+        for key in keys.take_present(f"{bus}[0-9]:[0-9]{{1,3}}"):
+            kind, name = keys.take(f"{key}.deviceType", "disk").lower(), keys.take(f"{key}.fileName")
+            index, unit = map(int, key.removeprefix(bus).split(":"))
+            drive = Drive(key=key, bus=bus, place=(index, 0, 0, unit))
+            if "cdrom" in kind:
+                drives.append(drive.replace(is_cdrom=True))
+                left_out += [f"{name} in {key} (the drive is empty)"] * (name.lower() not in EMPTY_DRIVES)
+                keys.take_device(key)
+            elif kind == "scsi-passthru":
+                left_out.append(f"{key} (a device of that host)")
+                keys.take_device(key)
+            elif not name.lower().endswith(".vmdk"):
+                raise not_valid(f"{key}.fileName", name, "a VMDK file")
+            elif keys.take(f"{key}.sharing", "none").lower() != "none":
+                raise SourceError(f"{key}.sharing: it is shared with other guests (detach it)")
+            else:
+                drives.append(drive.replace(volume=name, image_format="vmdk"))
+                if not keys.values.get(f"{key}.redo"):
+                    keys.take(f"{key}.redo")
+    ordered = with_boot_order(drives, keys.take("bios.hddOrder").lower().replace(" ", "").split(","))
+    return machine.replace(drives=ordered, controllers=tuple(controllers)).with_notes(left_out=left_out)
+
+
+def _read_cards(keys: _Keys) -> tuple[Card, ...]:
+    cards = []
+    for key in keys.take_present("ethernet[0-9]{1,2}"):
+        fixed, generated = keys.take(f"{key}.address"), keys.take(f"{key}.generatedAddress")
+        is_static = keys.take(f"{key}.addressType").lower() == "static"
+        keys.take(f"{key}.generatedAddressOffset")
+        names = (keys.take(f"{key}.{name}") for name in ("networkName", "dvs.portgroupId", "vnet", "connectionType"))
+        slot = parse_number(f"{key}.pciSlotNumber", keys.take(f"{key}.pciSlotNumber", "0"), -1, 8191)
+        cards.append(Card(
+            key=key, model=keys.take(f"{key}.virtualDev", "vlance").lower(),
+            mac=parse_mac(key, (fixed if is_static else generated) or fixed or generated),
+            network=next(filter(None, list(names)), "bridged"), slot_number=max(slot, 0),
+            is_down=not keys.take_switch(f"{key}.startConnected", default=True),
+        ))  # fmt: skip
+    return tuple(cards)
+
+
+def _read_other_devices(keys: _Keys, machine: Machine) -> Machine:
+    ports, replaced = keys.take_present("serial[0-3]"), keys.take_present("pcibridge[0-9:]+|svga|hpet0")
+    others = keys.take_present(r"[\w:]+")
+    for device in (*ports, *replaced, *others):
+        keys.take_device(device)
+    for key in OF_THE_FORMAT:
+        keys.take(key)
+    left_out = [f"the host's end of {port}" for port in ports]
+    left_out += [f"{name} (a device{' of that host' * name.startswith('pcipassthru')})" for name in others]
+    rest = keys.list_rest()
+    left_out += [f"settings: {', '.join(rest)}"] if rest else []
+    return machine.replace(serial_ports=tuple(int(port[-1]) for port in ports)).with_notes(
+        left_out=left_out, changed=["chipset, processor model and screen: those of QEMU"]
+    )
