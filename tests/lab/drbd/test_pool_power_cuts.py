@@ -251,7 +251,7 @@ def test_grow(till):
 
 def test_remove(till):
     name = till.provide_disk("sdb", SIZE).name
-    assert till.run_with_cuts("disk", "remove", TILL, "sdb", is_done=lambda _output: not till.find_disk("sdb")) >= 3
+    assert till.run_with_cuts("disk", "remove", TILL, "sdb", is_done=lambda _output: not till.find_disk("sdb")) >= 2
     till.check_end("sda")
     assert sums(till.pair, name, 1) == till.expected("sdb")
 

@@ -42,7 +42,8 @@ def pooled(uml_lab):
 
 def qemu_of(pair, guest):
     """Return the node on which a guest runs, and its QEMU's process there."""
-    (node,) = pair.places(guest)
+    # It has no place for the moment in which its first monitor is pending.
+    (node,) = pair.wait(f"{guest} runs", lambda: pair.places(guest))
     (pid,) = pair.run(node, "pgrep", "--full", f"[-]name guest={guest},").out.split()
     return node, pid
 
