@@ -43,7 +43,7 @@ def _render_block(block: str) -> Iterator[str]:
 
 
 def _wrap(text: str, first: str, following: str) -> str:
-    text = re.sub(r"\[([^\[\]]+)\]\(([^)#]*)[^)]*\)", _render_link, " ".join(text.split())).replace("\\|", "|")
+    text = re.sub(r"!?\[([^\[\]]+)\]\(([^)#]*)[^)]*\)", _render_link, " ".join(text.split())).replace("\\|", "|")
     return textwrap.fill(text, WIDTH, initial_indent=first, subsequent_indent=following, break_on_hyphens=False)
 
 

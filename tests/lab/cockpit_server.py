@@ -43,6 +43,7 @@ REMOVE = f"""\
 systemctl stop cockpit.socket cockpit.service 'kvmha-page-*'
 for user in {" ".join(GROUPS)}; do loginctl terminate-user $user; userdel --force --remove $user; done
 SUDO_FORCE_REMOVE=yes dpkg --purge $(dpkg-query --show --showformat='${{Package}}\\n' | grep -vxFf {FOLDER}/before)
+dpkg-statoverride --list '*cockpit*' | while read -r _ _ _ path; do dpkg-statoverride --remove "$path"; done
 for user in cockpit-ws cockpit-wsinstance; do userdel $user; groupdel $user; done
 rm -rf {FOLDER} /usr/share/novnc
 """

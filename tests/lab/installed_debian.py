@@ -63,7 +63,8 @@ echo MODULES=list > /etc/initramfs-tools/conf.d/modules
 printf '%s\\n' virtio_pci virtio_scsi virtio_blk vmw_pvscsi ahci sd_mod ext4 >> /etc/initramfs-tools/modules
 update-initramfs -u
 mkdir -p /boot/grub
-{QUICK_BOOT}grub-mkimage -O i386-pc -o /boot/grub/core.img -p '(hd0,msdos1)/boot/grub' biosdisk part_msdos ext2 normal linux boot
+{QUICK_BOOT}
+grub-mkimage -O i386-pc -o /boot/grub/core.img -p '(hd0,msdos1)/boot/grub' biosdisk part_msdos ext2 normal linux boot
 cp /usr/lib/grub/i386-pc/boot.img /boot/grub/
 END
 """

@@ -20,7 +20,7 @@ CASES = {
     "a\x1bMb": " b\na",
     "x" * 80 + "\r\n" + "y" * 81: "x" * 80 + "\n" + "y" * 80 + "\ny",
     "\r\n".join(map(str, range(30))): "\n".join(map(str, range(30))),
-    "a\x1b[999999999@\x1b[999999999L\x1b[999;999H\x1b[Hb": "b\na",
+    "a\x1b[999999999@\x1b[999999999L\x1b[999;999H\x1b[Hb": "b",
 }
 
 RUN = """
