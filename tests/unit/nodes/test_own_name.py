@@ -37,6 +37,7 @@ MAY_USE_HOST_NAME = {
     "guests/create.py",
     "guests/first_boot.py",
     "guests/pool_guest.py",
+    "imports/node_fit.py",
     "metrics/server.py",
     "nodes/__init__.py",
     "replication/storage_report.py",
