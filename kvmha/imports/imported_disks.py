@@ -175,7 +175,8 @@ def run_virt_v2v(
         file.write(virt_v2v.format_input(disks))
         file.flush()
         argv = virt_v2v.convert_argv(virt_v2v.find_program(host), file.name)
-        pid, fd = host.start_streaming(*launcher, *ending_with_us(), *argv, env=virt_v2v.ENV)
+        env = virt_v2v.make_environment(os.environ)
+        pid, fd = host.start_streaming(*launcher, *ending_with_us(), *argv, env=env)
         code = None
         try:
             with open(fd, encoding="utf-8", errors="replace") as output:

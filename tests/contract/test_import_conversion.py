@@ -21,8 +21,10 @@ NETWORK = "ip link set lo up; ip link add br0 up type bridge; ip address add 10.
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(7200)
-def test_debian_is_converted_and_keeps_its_address(tmp_path):
+@pytest.mark.timeout(3600)
+def test_debian_is_converted_and_keeps_its_address(tmp_path, monkeypatch):
+    # /dev/kvm may be there, and not run a kernel.
+    monkeypatch.setenv("LIBGUESTFS_BACKEND_SETTINGS", "force_tcg")
     host, disk = Host(), str(tmp_path / "disk.qcow2")
     qemu_img("convert", "-f", "raw", "-O", "qcow2", installed_debian.ensure_debian(host), disk)
     devices = imported_disks.run_virt_v2v(host, [(disk, "qcow2")], (), print)

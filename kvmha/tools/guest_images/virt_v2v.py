@@ -6,7 +6,7 @@ from xml.etree import ElementTree
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Mapping, Sequence
 
     from kvmha.host import Host
 
@@ -14,7 +14,11 @@ PROGRAM = "virt-v2v-in-place"
 
 WINDOWS_DRIVERS = "/usr/share/virtio-win"
 
-ENV = {"LIBGUESTFS_BACKEND": "direct", "HOME": "/root"}
+
+def make_environment(ours: Mapping[str, str]) -> dict[str, str]:
+    """Return its environment, with the settings of libguestfs that the user has in ``ours``."""
+    settings = {name: value for name, value in ours.items() if name.startswith("LIBGUESTFS_")}
+    return {"LIBGUESTFS_BACKEND": "direct", "HOME": "/root", **settings}
 
 
 def find_program(host: Host) -> str:
