@@ -22,8 +22,8 @@ cat > quick << 'QUICK'
 #!/bin/sh
 mkdir -p /dev /root
 mount -t devtmpfs dev /dev
-modprobe -a virtio_pci virtio_scsi vmw_pvscsi sd_mod crc32c_generic ext4
-until mount -t ext4 /dev/sda1 /root; do sleep 1; done
+modprobe -a virtio_pci virtio_scsi virtio_blk vmw_pvscsi sd_mod crc32c_generic ext4
+until mount -t ext4 /dev/[sv]da1 /root; do sleep 1; done
 mount -o move /dev /root/dev
 exec chroot /root /bin/sh /etc/quick
 QUICK
@@ -47,7 +47,7 @@ QUICK
 """
 """Debian's kernel, udev and ifupdown without systemd, whose boot takes an emulated processor minutes on a busy machine.
 
-virt-v2v writes grub.cfg again, and the guest then boots as usual.
+virt-v2v leaves this grub.cfg as it is, and after it the disk is vda.
 """
 
 CUSTOMIZE = f"""\
