@@ -44,6 +44,10 @@ def card(title):
     return f"section[aria-label='{title}']"
 
 
+LOGGED_BY_NOVNC = ("Failed when connecting: Connection closed", "A VideoFrame was garbage collected")
+"""Each try to reach a guest that has just ended or moved, and the frame with which 1.6 tests for H.264."""
+
+
 class Page:
     """Every step waits for what it needs; while a dialog is open, only that is looked at."""
 
@@ -136,8 +140,7 @@ class Page:
         """Return what the page's own scripts have thrown, or were refused, since the last call."""
         lines = (entry["message"] for entry in self.driver.get_log("browser") if entry["level"] == "SEVERE")
         own = (line for line in lines if "/kvmha/" in line.partition(" ")[0])
-        # noVNC logs each try to reach a guest that has just ended or moved.
-        return [line for line in own if "Failed when connecting: Connection closed" not in line]
+        return [line for line in own if not any(words in line for words in LOGGED_BY_NOVNC)]
 
     def resize(self, width, height):
         metrics = {"width": width, "height": int(height), "deviceScaleFactor": 1, "mobile": False}

@@ -134,8 +134,9 @@ def test_1_text_is_typed_on_a_screen_the_guest_migrates_and_the_screen_is_back(c
     cluster.wait("the guest has booted", lambda: "Booting from Hard Disk" in read_screen(cluster, "n2"))
     page.click("Keyboard")
     # The keyboard's queue holds five keys, however long the guest waits for a processor.
-    ActionChains(page.driver).send_keys("Hi").perform()
-    cluster.wait("the guest has the text", lambda: "Hi" in read_screen(cluster, "n2"))
+    # No capitals: the driver sends them without Shift, which QEMU makes up for only with an older noVNC.
+    ActionChains(page.driver).send_keys("qz").perform()
+    cluster.wait("the guest has the text", lambda: "qz" in read_screen(cluster, "n2"))
 
     choose(page, TYPIST, "Migrate")
     assert "from n2 to n3" in page.start(f"kvmha migrate {TYPIST} n3", node="n3")
@@ -145,7 +146,7 @@ def test_1_text_is_typed_on_a_screen_the_guest_migrates_and_the_screen_is_back(c
     page.find(".connection", "Connected")
     lit = page.wait("the screen is drawn", lambda: page.script(LIT_PIXELS))
     page.find(f"{card('Console')} input").send_keys("#2\n")
-    cluster.wait("the guest has both", lambda: "Hi#2" in read_screen(cluster, "n3"))
+    cluster.wait("the guest has both", lambda: "qz#2" in read_screen(cluster, "n3"))
     page.wait("the page shows the new text", lambda: page.script(LIT_PIXELS) > lit + 25)
 
     page.click("Cluster", "nav")
