@@ -273,7 +273,7 @@ class _Watch:
         self, host: Host, uri: str, guest: GuestIdentity, folder: str, disks: tuple[RunningDisk, ...], reserve: int
     ) -> None:
         self._host, self._guest, self._folder, self._reserve = host, guest, folder, reserve
-        self._libvirt = GuestBackup(host, uri, lambda: LONGEST)
+        self._libvirt, self._disks = GuestBackup(host, uri, lambda: LONGEST), disks
         self._paths = [scratch_path(folder, disk.target) for disk in disks]
         # With the tables of a qcow2 file.
         self._most = sum(disk.size + disk.size // 1000 + MIB for disk in disks)
@@ -295,7 +295,7 @@ class _Watch:
         """Raise the reason if the job is over. QEMU's server outlasts it by a moment, and gives newer data then."""
         if self.reason is not None:
             raise self.reason
-        if is_last and self._libvirt.backup_socket(self._guest) != socket_path(self._folder):
+        if is_last and not self._libvirt.has_lasted(self._guest, socket_path(self._folder), self._disks):
             raise ViewInterruptedError(self._guest.name, "backup interrupted at its end (it can be made again)")
 
     @contextlib.contextmanager

@@ -124,8 +124,7 @@ class _BackupJob:
                     functools.partial(new_disk.copy_to_new, self._host, uri, "raw", image), self._check_room,
                     interval=WATCH_INTERVAL_S, what="qemu-img", timeout=new_disk.COPY_TIMEOUT_S,
                 )  # fmt: skip
-            # QEMU's server outlasts the job by a moment, and gives newer data then.
-            if not self._is_running():
+            if not self._libvirt.has_lasted(self._guest, self._socket, self._disks):
                 raise self._origin.error("has moved or stopped while its disks were copied")
         finally:
             with Undisturbed():

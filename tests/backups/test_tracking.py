@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import json
+from xml.etree import ElementTree
 
 import pytest
 
 from kvmha.backup import change_tracking
+from kvmha.tools.libvirt.backup import GuestBackup
 from kvmha.tools.restic import Restic
 from tests.backups.guest import DAY
 from tests.zoo.animals import FOLDER
@@ -125,12 +127,17 @@ def test_a_write_that_the_tracking_misses_is_found_within_a_month(guest, monkeyp
     assert "vda had changed unnoticed" in guest.kvmha("status")
 
 
-def test_a_backup_whose_job_has_ended_does_not_count(guest, monkeypatch):
+@pytest.mark.parametrize("libvirt", ["knows", "lags"])
+def test_a_backup_whose_job_has_ended_does_not_count(guest, monkeypatch, libvirt):
     guest.start(vda=guest.image("a.qcow2"))
     back_up = Restic.back_up
 
     def end_job_afterwards(*words, **how):
         result = back_up(*words, **how)
+        if libvirt == "lags":
+            # On a busy host libvirt names the job for a while after QEMU has ended it.
+            socket = ElementTree.fromstring(guest.sh("virsh backup-dumpxml web1")).find("server").get("socket")
+            monkeypatch.setattr(GuestBackup, "backup_socket", lambda *_: socket)
         guest.sh("virsh -q domjobabort web1")
         return result
 

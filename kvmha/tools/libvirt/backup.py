@@ -17,6 +17,7 @@ from kvmha.tools.libvirt import Libvirt, LibvirtError
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from collections.abc import Iterable
     from typing import Any
 
     from kvmha.policy.guest import GuestIdentity
@@ -106,6 +107,23 @@ class GuestBackup(Libvirt):
             return server.get("socket", "") if server is not None else ""
 
         return self._on_domain(guest, query)
+
+    def has_lasted(self, guest: GuestIdentity, socket: str, disks: Iterable[RunningDisk]) -> bool:
+        """Tell whether the job with this socket still keeps what the guest overwrites, on each disk.
+
+        libvirt names a job that was aborted until it has handled QEMU's event, and the server gives newer data
+        meanwhile. So QEMU is asked: it takes a speed only for a job that runs, and 0 is the speed that it has.
+        """
+
+        def query(libvirt: Any, domain: Any) -> bool:
+            try:
+                for disk in disks:
+                    domain.blockJobSetSpeed(disk.target, 0, 0)
+            except libvirt.libvirtError:
+                return False
+            return True
+
+        return bool(self._on_domain(guest, query, limit=BEGIN_LIMIT)) and self.backup_socket(guest) == socket
 
     def checkpoints(self, guest: GuestIdentity) -> tuple[str, ...]:
         """Return the names of the checkpoints that libvirt knows of a running guest."""
