@@ -16,6 +16,11 @@ CONSOLES = (
     "<serial type='pty'/><graphics type='vnc'><listen type='none'/></graphics><video><model type='none'/></video>"
 )
 
+VISIT = (
+    r"while printf '\035'; do sleep 1; done | script --quiet --return --command 'kvmha guest console day1' /dev/null"
+)
+"""Types the key that leaves the console again and again: virsh drops what was typed before it has the terminal."""
+
 VIEWER = """\
 import socket, sys
 viewer = socket.socket(socket.AF_UNIX)
@@ -70,10 +75,7 @@ def test_a_guest_is_added_stopped_started_watched_restarted_stopped_and_renamed(
     assert result(cluster, "n3", "start", NAME)["node"] == "n2"
 
     assert kvmha(cluster, "n1", "console", NAME, "--stdio").out.startswith("RFB 003.008")
-    typed = (
-        "(sleep 4; printf '\\035'; sleep 1) | script --quiet --return --command 'kvmha guest console day1' /dev/null"
-    )
-    assert "Connected to domain 'day1'" in cluster.run("n1", "sh", "-c", typed).out
+    assert "Connected to domain 'day1'" in cluster.run("n1", "sh", "-c", VISIT).out
 
     before = pids(cluster, NAME)
     kvmha(cluster, "n1", "set", NAME, "memory=48", "prefers=n3")
