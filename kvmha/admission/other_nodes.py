@@ -12,11 +12,10 @@ from kvmha.host import CommandError
 from kvmha.policy.guest import GuestIdentity
 from kvmha.record import Record
 from kvmha.storage.disks import read_chain
-from kvmha.tools import libvirt
+from kvmha.tools import guest_definitions, libvirt
 from kvmha.tools.domain.disks import parse_disks
 from kvmha.tools.domain.start_needs import parse_start_needs
 from kvmha.tools.libvirt.start_objects import Verdict
-from kvmha.tools.pacemaker import guest_definitions
 from kvmha.tools.pacemaker.cib import is_true
 
 TYPE_CHECKING = False
@@ -31,7 +30,7 @@ NOT_LISTED = ("/dev/", "/sys/", "/run/", "/var/run/", "/usr/bin/", "/usr/libexec
 """libvirt lists no devices and no sockets, and looks for its emulator itself. Each node's own report has these."""
 
 DEFINITIONS_MODULE = os.path.split(guest_definitions.__file__)
-"""Folder and name of the module with which agents read the cluster's definitions; older versions do not have it."""
+"""Folder and name of the file that marks a kvmha whose agents read the cluster's definitions."""
 
 
 class OtherNode(Record):
@@ -75,20 +74,28 @@ def _query_node(host: Host, node: str, params: Mapping[str, str], xml: str) -> O
     try:
         libvirt.import_binding()
         there = libvirt_access.connect(host, uri, timeout=TIMEOUT_S)
-        folder, module = DEFINITIONS_MODULE
-        installed = there.read_folder(folder)
+        is_outdated = _is_outdated(there)
         domain = there.domain(GuestIdentity(name=params["domain"]))
         kept = there.persistent_domain(domain.identity) if domain is not None else None
         missing = tuple(_find_missing(host, there, params, xml))
         verdict = there.judge_definition(xml)
     except CommandError as error:
         return OtherNode(node=node, silence=str(error))
-    # Without that folder kvmha is installed elsewhere there, and its version is not known.
-    is_outdated = installed is not None and module not in installed.names
     return OtherNode(
         node=node, is_outdated=is_outdated, missing=missing, verdict=verdict, domain=domain,
         starts_with_host=kept is not None and kept.starts_with_host,
     )  # fmt: skip
+
+
+def _is_outdated(there: libvirt.Libvirt) -> bool:
+    folder, module = DEFINITIONS_MODULE
+    installed = there.read_folder(folder)
+    # Without that folder kvmha is installed elsewhere there, and its version is not known.
+    if installed is None or module in installed.names:
+        return False
+    # Some versions have the file only there.
+    below = there.read_folder(f"{folder}/pacemaker")
+    return below is None or module not in below.names
 
 
 def _find_missing(host: Host, there: libvirt.Libvirt, params: Mapping[str, str], xml: str) -> Iterator[str]:

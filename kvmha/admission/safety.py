@@ -43,7 +43,7 @@ def refuse_without_majority(host: Host, status: ClusterStatus) -> None:
     """Raise UserError if the change might be lost: Pacemaker keeps the configuration of one part after a split."""
     unseen = [node.name for node in status.nodes if node.kind in ("", "member") and not node.is_online]
     if not status.is_quorate:
-        missing = f": {host.name()} does not see {', '.join(unseen)}" if unseen else ""
+        missing = f": {own_node(host, status)} does not see {', '.join(unseen)}" if unseen else ""
         raise UserError(f"no quorum{missing} (nothing was changed)")
     unclean = [node.name for node in status.nodes if node.is_unclean]
     if unclean:

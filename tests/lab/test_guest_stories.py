@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 from concurrent.futures import ThreadPoolExecutor
 
@@ -19,8 +20,9 @@ FILE = f"/root/{NEW}.xml"
 AGENT = "/usr/lib/ocf/resource.d/kvmha/VirtualDomain"
 NEWER_AGENT = "/usr/lib/ocf/resource.d/kvmha/.VirtualDomain"
 
-MODULE = "/usr/lib/python3/dist-packages/kvmha/tools/pacemaker/guest_definitions.py"
-"""By its absence an older kvmha is recognized."""
+TOOLS = "/usr/lib/python3/dist-packages/kvmha/tools"
+MODULES = (f"{TOOLS}/guest_definitions.py", f"{TOOLS}/pacemaker/guest_definitions.py")
+"""By their absence an older kvmha is recognized."""
 
 # What an agent does that has never heard of definition=cluster.
 OLDER_AGENT = f"""\
@@ -125,13 +127,24 @@ def test_no_part_of_a_split_accepts_a_change(shop):
     assert show(shop)["revision"] == before
 
 
+@contextlib.contextmanager
+def without_modules(shop, node):
+    for module in MODULES:
+        shop.run(node, "mv", module, f"{module}.away")
+    try:
+        yield
+    finally:
+        for module in MODULES:
+            shop.run(node, "mv", f"{module}.away", module)
+
+
 def test_an_older_agent_keeps_a_guest_that_was_moved_to_it_and_starts_none(shop):
     home, old, _other = find_home(shop)
     shop.run(old, "mv", AGENT, NEWER_AGENT)
     shop.lab.write_file(old, AGENT, OLDER_AGENT, mode=0o755)
-    shop.run(old, "mv", MODULE, f"{MODULE}.away")
     try:
-        refused = kvmha(shop, home, "set", NEW, "vcpu=2", ok=(2,))
+        with without_modules(shop, old):
+            refused = kvmha(shop, home, "set", NEW, "vcpu=2", ok=(2,))
         assert f"{old}: its kvmha does not know definitions that the cluster keeps" in refused.err
         # Only a live move can bring it there.
         shop.move(NEW, old)
@@ -140,7 +153,6 @@ def test_an_older_agent_keeps_a_guest_that_was_moved_to_it_and_starts_none(shop)
         failures = shop.run(home, "crm_mon", "--one-shot").out.splitlines()
         assert [line for line in failures if f"{NEW} start on {old}" in line and "not installed" in line.lower()]
     finally:
-        shop.run(old, "mv", f"{MODULE}.away", MODULE)
         shop.run(old, "mv", NEWER_AGENT, AGENT)
         shop.restore()
 

@@ -84,6 +84,17 @@ def test_an_older_kvmha_is_known_by_its_modules(query):
     assert not query(there).is_outdated
 
 
+@pytest.mark.parametrize("folder", ["tools", "tools/pacemaker"])
+def test_each_version_that_reads_definitions_is_known(query, checkout, folder):
+    there = OtherLibvirt(modules=("cib.py",))
+    there.folders[f"{checkout}/kvmha/{folder}"] = ("guest_definitions.py",)
+    assert not query(there).is_outdated
+
+
+def test_the_file_stays_where_nodes_of_064374f5_search_for_it(checkout):
+    assert (checkout / "kvmha/tools/guest_definitions.py").is_file()
+
+
 def test_a_domain_that_starts_with_its_host_is_known(query):
     there = OtherLibvirt()
     assert not query(there).starts_with_host

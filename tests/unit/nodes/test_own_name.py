@@ -23,7 +23,6 @@ HOSTNAME = "/proc/sys/kernel/hostname"
 
 # They name the machine to a person, or are about the machine's name itself: DRBD goes by uname -n.
 MAY_USE_HOST_NAME = {
-    "admission/safety.py",
     "apply/described.py",
     "apply/new_cluster.py",
     "apply/root_shell.py",
