@@ -255,7 +255,7 @@ def test_a_change_that_pushes_a_recovery_beyond_its_limit_is_told(drill):
         run(RUNNER, "pcs", "stonith", "update", f"fence-{TARGET}", "pcmk_delay_base=120s", timeout=120)
         (said,) = cluster.wait("people are told", alerts, limit=120)
         assert said.startswith(f"{drill.guest}: recovery would take longer than its limit of 100 s")
-        assert "it was " in said
+        assert "the prediction was " in said
         assert "last changed by " in said
     finally:
         run(RUNNER, "systemctl", "stop", "kvmha-rto.path", ok=None)
@@ -276,6 +276,9 @@ def test_a_real_failure_is_measured_by_the_node_that_took_over(drill):
     """A node loses its power outside of any drill; nobody but the journals of the others tells of it."""
     cluster, guest = drill.cluster, drill.guest
     before, _ = ledger(cluster, guest)
+    # What happens in the minute after a drill is taken for a part of it.
+    drills = json.loads(cluster.run(RUNNER, "kvmha", "rto", "--measured").out)["drills"]
+    cluster.wait("the last drill is over", lambda: all(end < cluster.host.wall_clock() for _start, end in drills))
     cut = cluster.host.now()
     cluster.lab.power(TARGET, "off")
     others = {RUNNER, "n3"}

@@ -26,6 +26,7 @@ from tests.lab.monitoring import (
 
 pytestmark = [
     pytest.mark.slow,
+    pytest.mark.timeout(2000),
     pytest.mark.skipif(bool(missing_programs()), reason=f"not installed: {', '.join(missing_programs())}"),
 ]
 
@@ -59,6 +60,9 @@ def monitoring(lab, build):
 @pytest.fixture(scope="module")
 def power_cut(monitoring):
     cluster, host = monitoring.cluster, monitoring.host
+    # After the fencing of an earlier test its alert fires for a quarter of an hour, and is not sent a second time.
+    firing = f'kvmha_power_cycle_age_seconds{{node="{LOST}"}} < 900 or ALERTS{{node="{LOST}"}}'
+    cluster.wait("no alert about the node fires", lambda: not monitoring.query(firing), limit=1000)
     # It is fenced, which gives it power again, but nobody starts the cluster there.
     cluster.run(LOST, "systemctl", "--quiet", "disable", "corosync", "pacemaker")
     begun = host.wall_clock()
