@@ -1,13 +1,19 @@
-"""A new package is installed while the guests run, and no monitor notices."""
+"""A new package is installed while the guests run, no monitor notices, and nodes of two versions work together."""
 
 from __future__ import annotations
 
 import shutil
 
+import pytest
+
+from kvmha.host import Host
 from kvmha.lab import kvmha_package
+from tests.lab.test_guest_commands import NEW, new_definition, pids
 
 AGENTS = "/usr/lib/ocf/resource.d/kvmha"
 LIBRARY = "/usr/lib/python3/dist-packages/kvmha"
+
+EARLIER, EARLIER_NODE = "064374f5", "n2"
 
 
 def test_agents_run_from_the_old_version_until_the_new_one_is_whole(cluster, checkout):
@@ -29,3 +35,59 @@ def test_agents_run_from_the_old_version_until_the_new_one_is_whole(cluster, che
         assert cluster.run(node, "cat", f"{AGENTS}/{agent.name}").out == agent.read_text()
     assert "kvmha" not in cluster.run(node, "dpkg-divert", "--list").out
     assert cluster.is_well(), "a monitor that failed would be seen here"
+
+
+def install(cluster, node, package):
+    shutil.copy(package, f"/proc/{cluster.lab.leader(node)}/root/tmp/kvmha.deb")
+    cluster.run(node, "dpkg", "--install", "/tmp/kvmha.deb", timeout=700)
+
+
+@pytest.fixture(scope="module")
+def earlier_package(checkout, tmp_path_factory):
+    folder = tmp_path_factory.mktemp("earlier")
+    script = 'git -C "$1" archive --output="$3/all.tar" "$2" && cd "$3" && tar -xf all.tar && ./dev deb'
+    Host().run("sh", "-c", script, "sh", str(checkout), EARLIER, str(folder), timeout=600)
+    return next(folder.glob("dist/kvmha_*.deb"))
+
+
+@pytest.fixture
+def two_versions(cluster, earlier_package):
+    """The cluster in the middle of an upgrade: one node still has the earlier release."""
+    install(cluster, EARLIER_NODE, earlier_package)
+    yield cluster
+    install(cluster, EARLIER_NODE, kvmha_package.find_package(None))
+    if NEW in cluster.guest_nodes():
+        cluster.run("n1", "kvmha", "guest", "remove", NEW, timeout=300)
+
+
+QUESTIONS = (
+    "status", "cluster check", "host check", "rto", "log --since 5m", "incidents", "fence prove --count 1",
+    "double-run --seconds 5", "whatif", "update plan",
+)  # fmt: skip
+SILENCE = ("Traceback", "defect in kvmha", "unreachable", "cannot read", "does not answer", "usage:", "unrecognized")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("node", "other"), [("n1", EARLIER_NODE), (EARLIER_NODE, "n1")])
+def test_a_node_works_with_one_of_another_version(two_versions, node, other):
+    cluster = two_versions
+
+    def kvmha(line, ok=(0,)):
+        done = cluster.run(node, "kvmha", *line.split(), timeout=300, ok=ok)
+        print(f"$ kvmha {line}\n{done.out}{done.err}")
+        return done.out + done.err
+
+    texts = {line: kvmha(line, ok=(0, 1)) for line in QUESTIONS}
+    assert [(line, word) for line, text in texts.items() for word in SILENCE if word in text] == []
+
+    cluster.run(node, "sh", "-c", f"cat > /root/{NEW}.xml", given=new_definition(cluster))
+    kvmha(f"guest add /root/{NEW}.xml prefers={other}")
+    assert list(pids(cluster, NEW)) == [other]
+    kvmha(f"guest set {NEW} vcpu=2")
+    for target in (node, other):
+        kvmha(f"migrate {NEW} {target}")
+        assert list(pids(cluster, NEW)) == [target]
+    kvmha(f"drain {other}")
+    kvmha(f"undrain {other}")
+    kvmha(f"guest remove {NEW}")
+    assert cluster.is_well()
