@@ -74,7 +74,6 @@ class DrillRunner:
             context.offsets = dict(streams.offsets)
             context.log_event("begins")
             result, message = self._inject_and_recover()
-            context.log_event(f"has ended: {result}")
             written = writers.stop_and_verify()
             breaches = evaluation.find_lost_records(written, self.host.wall_clock())
             if result in (PASSED, LATE):
@@ -84,6 +83,7 @@ class DrillRunner:
                 )
             context.breaches += breaches
             result, message = (BROKEN, breaches[0].message) if breaches and result == PASSED else (result, message)
+            context.log_event(f"has ended: {result}")
             end = self.host.wall_clock()
             journals = evaluation.gather_journals(self.access, names, streams.offsets, begun_at, self.inputs.uuids)
             self.journals = journals.format_text(context.struck_at or begun_at)
