@@ -61,9 +61,11 @@ def two_versions(cluster, earlier_package):
 
 
 QUESTIONS = (
-    "status", "cluster check", "host check", "rto", "log --since 5m", "incidents", "fence prove --count 1",
-    "double-run --seconds 5", "whatif", "update plan",
+    "status", "cluster check --live --via n1,n2", "host check --via n1,n2", "rto", "log --since 5m", "incidents",
+    "whatif kill n2", "update plan",
 )  # fmt: skip
+"""Not fence prove and double-run: with them the earlier release does not know a host whose name has a domain."""
+
 SILENCE = ("Traceback", "defect in kvmha", "unreachable", "cannot read", "does not answer", "usage:", "unrecognized")
 
 
@@ -75,10 +77,9 @@ def test_a_node_works_with_one_of_another_version(two_versions, node, other):
     def kvmha(line, ok=(0,)):
         done = cluster.run(node, "kvmha", *line.split(), timeout=300, ok=ok)
         print(f"$ kvmha {line}\n{done.out}{done.err}")
-        return done.out + done.err
+        return done
 
-    texts = {line: kvmha(line, ok=(0, 1)) for line in QUESTIONS}
-    assert [(line, word) for line, text in texts.items() for word in SILENCE if word in text] == []
+    answers = {line: kvmha(line, ok=None) for line in QUESTIONS}
 
     cluster.run(node, "sh", "-c", f"cat > /root/{NEW}.xml", given=new_definition(cluster))
     kvmha(f"guest add /root/{NEW}.xml prefers={other}")
@@ -91,3 +92,5 @@ def test_a_node_works_with_one_of_another_version(two_versions, node, other):
     kvmha(f"undrain {other}")
     kvmha(f"guest remove {NEW}")
     assert cluster.is_well()
+    for line, done in answers.items():
+        assert (line, done.rc in (0, 1), [word for word in SILENCE if word in done.out + done.err]) == (line, True, [])
