@@ -151,7 +151,8 @@ class DrillRunner:
             result, message = ABORTED, INTERRUPTED
         if trouble:
             result, message = (ERROR if result == PASSED else result), "; ".join(filter(None, (message, trouble)))
-        self.context.report(f"ended: {result} {message}".rstrip())
+        # Whether it has passed is known only after the recovery.
+        self.context.report("waiting for the recovery" if result == PASSED else f"ended: {result} {message}".rstrip())
         try:
             self._interruption.allow()
             self._wait_recovered()

@@ -240,7 +240,7 @@ def test_what_failed_meanwhile_is_told():
     outcome = made(host).run()
     assert outcome.result == BROKEN
     assert outcome.message == "monitor of web2 failed on n2"
-    assert outcome.log[-1].endswith("ended: broken")
+    assert [line for line in outcome.log if PASSED in line] == []
 
 
 def test_what_its_own_fault_made_fail_is_cleaned_up_also_where_it_fails_afterwards(monkeypatch):
