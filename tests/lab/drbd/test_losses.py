@@ -6,6 +6,7 @@ import json
 
 import pytest
 
+from tests.lab.drbd.conftest import MODULES
 from tests.lab.drbd.pair import PRIMARY, RESOURCE, without_fencing
 from tests.lab.drbd.test_commands import told
 from tests.lab.drbd.writer import Writer, checksum
@@ -48,9 +49,11 @@ def test_a_loss_that_is_accepted_goes_on_with_the_old_data_and_the_lost_side_is_
     pair.lab.power(here, "off")
     writer.read(1.0)
     pair.wait(f"{here} is fenced", lambda: is_off(pair, there, here))
-    # What comes up alone is Consistent to DRBD with its own fencing, which the configuration has: it may be old.
+    # What comes up alone is Consistent to DRBD 8.4 with its own fencing, which the configuration has: it may be old.
+    # DRBD 9 calls it UpToDate, and only the agent knows better.
+    alone = "UpToDate" if MODULES else "Consistent"
     pair.run(there, "drbdsetup", "down", RESOURCE)
-    pair.wait("the older side has been brought up again", lambda: pair.replica(there).disk == "Consistent")
+    pair.wait("the older side has been brought up again", lambda: pair.replica(there).disk == alone)
     pair.wait("and is known to the cluster", pair.is_quiet)
     done = pair.run(there, "kvmha", "drbd", "promote", RESOURCE, "--json", ok=(1,))
     (loss,) = json.loads(done.out)["may_be_lost"]
