@@ -19,6 +19,7 @@ from kvmha.policy.peer_data import is_same_node
 from kvmha.tools import drbd
 from kvmha.tools.block import dmsetup
 from kvmha.tools.drbd import drbd_conf
+from kvmha.tools.drbd.commands import is_version_9
 from kvmha.tools.linux import mountinfo
 
 TYPE_CHECKING = False
@@ -101,7 +102,11 @@ def _split_brain(host: Host, fault: Fault) -> FaultPlan:
             undo=tuple(("drbdadm", "adjust", name) for name in names),
             message=f"it keeps its replicas of {', '.join(names)}" if names else "it has none of these resources",
         )
-    promoted = [replica.resource for replica in drbd.replicas(host, timeout=COMMAND_TIMEOUT_S) if replica.is_promoted]
+    replicas = drbd.replicas(host, timeout=COMMAND_TIMEOUT_S)
+    if any(map(is_version_9, replicas)):
+        # Its primary begins a generation only with a write. Without one the marked copy would count as the newer.
+        raise UserError(f"{fault.target}: has DRBD 9, and this drill needs 8.4 (drbd-cut works with both)")
+    promoted = [replica.resource for replica in replicas if replica.is_promoted]
     names = [name for name in names if name not in promoted]
     if not names:
         raise UserError(f"{fault.target}: no DRBD resource is promoted on another node (choose the other node)")

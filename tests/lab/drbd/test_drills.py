@@ -7,11 +7,14 @@ import pytest
 from kvmha.drill import faults
 from kvmha.lab.plan import VAGRANT
 from kvmha.outages.drill_store import UNFINISHED_MARKER
+from tests.lab.drbd.conftest import MODULES
 from tests.lab.drbd.drills import DATA, check_whole, drill, logged_in
 from tests.lab.drbd.pair import GUEST
 from tests.lab.drbd.writer import Writer, checksum
 
 __all__ = ["drill", "logged_in"]
+
+ONLY_8_4 = pytest.mark.skipif(bool(MODULES), reason="the drill split-brain refuses DRBD 9")
 
 
 @pytest.mark.slow
@@ -21,7 +24,7 @@ __all__ = ["drill", "logged_in"]
         pytest.param("drbd-cut", (), id="drbd-cut"),
         pytest.param("disk-error", ("--path", DATA), id="disk-error"),
         pytest.param("link-delay", (), id="link-delay"),
-        pytest.param("split-brain", (), id="split-brain", marks=pytest.mark.machine),
+        pytest.param("split-brain", (), id="split-brain", marks=[pytest.mark.machine, ONLY_8_4]),
     ],
 )
 def test_what_only_the_other_side_should_notice_disturbs_no_writer(pair, drill, name, more):
@@ -40,6 +43,7 @@ def test_what_only_the_other_side_should_notice_disturbs_no_writer(pair, drill, 
 
 
 @pytest.mark.slow
+@ONLY_8_4
 def test_a_copy_whose_node_boots_before_it_gives_way_does_so_when_it_is_back(pair, logged_in):
     here, there = pair.sides()
     words = ("split-brain", "--node", there, "--destructive", "--confirm", there, "--despite", "room")

@@ -168,6 +168,14 @@ def test_a_split_brain_is_made_of_copies_that_nobody_writes_and_its_node_gives_w
     assert ("sh", "-c", storage.GIVE_WAY, "give-way", "r0") in node.ran
 
 
+def test_no_split_brain_is_made_with_drbd_9(node, checkout):
+    recorded = checkout / "tests/contract/recorded/drbd/9.2.16-utils-9.33.0/synctarget.txt"
+    node.commands[drbd.events_argv()] = recorded.read_text()
+    with pytest.raises(UserError, match="n2: has DRBD 9"):
+        faults.inject_fault(node, "n2", fault("split-brain", target="n2"))
+    assert not any(storage.SPLIT in argv for argv in node.ran)
+
+
 @pytest.mark.parametrize(
     ("change", "message", "undone"),
     [
