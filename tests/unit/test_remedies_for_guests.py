@@ -15,8 +15,6 @@ ALLOWED = {
     "kvmha/check/properties.py": 1,
     "kvmha/policy/protection.py": 2,
     "docs/troubleshooting.md": 1,
-    # And this has one node forget a migration, for which kvmha has no verb.
-    "docs/drills.md": 1,
 }
 
 
