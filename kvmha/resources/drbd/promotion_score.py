@@ -6,6 +6,7 @@ import posix
 
 from kvmha import PROMOTION_SCORE_PREFIX
 from kvmha.host import CommandError
+from kvmha.ocf import state_file
 from kvmha.policy import promotion
 from kvmha.policy.promotion import PromotionScore, PromotionScores
 from kvmha.resources.drbd import replica_state
@@ -22,6 +23,9 @@ LIMIT = 5.0
 REVIEW_INTERVAL = 600.0
 """Seconds after which an unchanged score is compared with the cluster's: its attribute daemon may have been restarted
 alone, and lost it."""
+
+FALL_DELAY = 1.5
+"""Monitor intervals that pass before the score of a promoted replica falls because its disk has failed."""
 
 NONE = "-"
 
@@ -69,9 +73,10 @@ def update_score(agent: Agent, resource: str, state: ReplicaState, *, is_forced:
     value = NONE if score.value is None else str(score.value)
     now = agent.host.now()
     # Attributes are lost when Pacemaker stops, and so is the executor that starts the agent.
-    is_known = (
-        not is_forced and stored_values.get("score") == value and stored_values.get("scored_by") == str(posix.getppid())
-    )
+    is_in_cluster = not is_forced and stored_values.get("scored_by") == str(posix.getppid())
+    if _delays_fall(agent, resource, state, score) and is_in_cluster:
+        return score
+    is_known = is_in_cluster and stored_values.get("score") == value
     if is_known and 0 <= now - float(stored_values.get("scored_at") or 0) < REVIEW_INTERVAL:
         return score
     # The state file has to name the score that was written last: monitors compare with it, and not with the cluster.
@@ -83,6 +88,25 @@ def update_score(agent: Agent, resource: str, state: ReplicaState, *, is_forced:
     finally:
         agent.host.unlock(lock)
     return score
+
+
+def _delays_fall(agent: Agent, resource: str, state: ReplicaState, score: PromotionScore) -> bool:
+    """Tell whether a score that would migrate the guest away from its failed disk has to wait; record since when.
+
+    The peers' monitors report that disk too, within one interval. Such a report makes Pacemaker plan again, and between
+    the migration of the Primary role and that of the guest it then restarts the guest.
+    """
+    replica, written, stored_since = state.replica, state.words.get("score", ""), state.words.get("falling", "")
+    has_lost_disk = replica.is_promoted and not replica.is_up_to_date and not replica.is_client
+    is_lower = score.value is not None and written.isdigit() and score.value < int(written)
+    now = agent.host.now()
+    since = (stored_since or str(int(now))) if agent.env.is_plain_clone and has_lost_disk and is_lower else ""
+    if since != stored_since:
+        replica_state.update_words(agent, resource, {"falling": since})
+    # A time that could not be recorded would start again with each monitor, and the score would never fall.
+    if not since or state_file.read(agent.host, replica_state.STATE_FILE, resource).get("falling") != since:
+        return False
+    return now - float(since) < FALL_DELAY * agent.env.interval
 
 
 def _write_score(agent: Agent, resource: str, score: PromotionScore, *, compares: bool) -> bool:

@@ -69,9 +69,10 @@ def test_a_stale_side_is_not_promoted_even_without_fencing_of_drbd(written):
 def test_the_disk_below_the_primary_fails(written):
     pair, here, there, writer = written
     pair.run(here, "sh", "-c", BROKEN_DISK)
-    # DRBD detaches the disk, and goes on with that of the peer; the cluster may also move the primary side there.
+    # DRBD detaches the disk, and goes on with that of the peer; the cluster then moves the primary side there.
     pair.wait("the disk is detached", lambda: pair.replica(here).disk in ("Diskless", "Failed", ""))
-    writer.read(20.0)
+    writer.write_at_least(20)
+    pair.wait(f"{there} is primary", lambda: there in pair.primaries())
     writer.stop()
     # While the right to write moves both are, and the one that it leaves is demoted as soon as nobody writes any more.
     pair.wait("one side is primary", lambda: len(pair.primaries()) == 1)

@@ -88,3 +88,52 @@ def test_a_write_that_timed_out_may_have_changed_the_score(act, drbd, monkeypatc
     drbd.find_peer()
     act("monitor", meta=PLAIN_CLONE)
     assert drbd.attributes == {SCORE: "10000"}
+
+
+def scores_of_monitors(act, drbd, host, count, meta=PLAIN_CLONE):
+    """Return the cluster's score after each of so many monitors, ten seconds apart."""
+    scores = []
+    for _ in range(count):
+        act("monitor", meta=meta)
+        scores.append(drbd.attributes.get(SCORE if meta else "drbd-r0"))
+        host.sleep(10)
+    return scores
+
+
+@pytest.fixture
+def failed_disk(act, drbd):
+    """A promoted replica whose disk fails after its best score was written."""
+    drbd.role = "Primary"
+    act("monitor", meta=PLAIN_CLONE)
+    drbd.disk = "Diskless"
+
+
+def test_the_guest_leaves_a_failed_disk_only_when_the_peer_has_reported_it_too(failed_disk, act, drbd, host):
+    assert scores_of_monitors(act, drbd, host, 4) == ["10000", "10000", "10", "10"]
+
+
+def test_a_disk_that_fails_again_has_its_own_time(failed_disk, act, drbd, host):
+    scores_of_monitors(act, drbd, host, 1)
+    drbd.disk = "UpToDate"
+    scores_of_monitors(act, drbd, host, 3)
+    drbd.disk = "Diskless"
+    assert scores_of_monitors(act, drbd, host, 3) == ["10000", "10000", "10"]
+
+
+def test_a_replica_that_loses_the_last_data_in_that_time_loses_its_score_at_once(failed_disk, act, drbd, host):
+    scores_of_monitors(act, drbd, host, 1)
+    drbd.peer_disk = "Inconsistent"
+    assert scores_of_monitors(act, drbd, host, 1) == [None]
+
+
+def test_the_score_falls_at_once_if_that_time_cannot_be_recorded(failed_disk, act, drbd, host, mocker):
+    mocker.patch("kvmha.ocf.state_file.write", side_effect=OSError("No space left on device"))
+    assert scores_of_monitors(act, drbd, host, 1) == ["10"]
+
+
+@pytest.mark.parametrize(("role", "meta"), [("Secondary", PLAIN_CLONE), ("Primary", {})])
+def test_the_score_falls_at_once_where_no_guest_migrates(act, drbd, host, role, meta):
+    drbd.role = role
+    assert scores_of_monitors(act, drbd, host, 1, meta) == ["10000"]
+    drbd.disk = "Diskless"
+    assert scores_of_monitors(act, drbd, host, 1, meta) == ["10"]
