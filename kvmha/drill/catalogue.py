@@ -22,6 +22,7 @@ from kvmha.outages.drill_records import (
     PARTED,
     POWER,
     RESTARTED,
+    SURVIVED,
     TARGET,
     UNDISTURBED,
     Drill,
@@ -261,7 +262,7 @@ FAMILIES: dict[str, tuple[Drill, ...]] = {
             name="disk-error",
             message="a device-mapper device (--path) that DRBD or a guest uses returns an error for every request",
             undone=f"its table is restored, and DRBD attaches the disk again; {TIMER}",
-            aim=NODE, leads_to=UNDISTURBED, is_destructive=True, hold_s=20.0, options=("path",),
+            aim=NODE, leads_to=SURVIVED, is_destructive=True, hold_s=60.0, options=("path",),
         ),
         Drill(
             name="device-full",

@@ -231,6 +231,13 @@ def gather_failures(host: Host) -> set[tuple[str, str, str, int]]:
     }
 
 
+def gather_migrated(host: Host) -> frozenset[tuple[str, str]]:
+    """Return resource and node wherever the last arrival was a migration, and no start. Raises CommandError."""
+    results = node_status.operation_results(cib.parse_tree(cib.query(host), "live"))
+    arrivals = {(each.resource, each.node): each for each in results if each.operation in ("start", "migrate_from")}
+    return frozenset(place for place, last in arrivals.items() if last.operation == "migrate_from" and last.rc == 0)
+
+
 def find_final_breaches(
     before: ClusterStatus, now: ClusterStatus | None, failures: set[tuple[str, str, str, int]], *, at: float
 ) -> tuple[Breach, ...]:

@@ -22,6 +22,7 @@ from kvmha.outages.drill_records import (
     OTHERS,
     PARTED,
     RESTARTED,
+    SURVIVED,
     UNDISTURBED,
     Drill,
     DrillOrder,
@@ -52,6 +53,7 @@ MAX_HOLD_S = 600.0
 OUTCOME_TEXTS = {
     FENCED: "the node is fenced, and its guests run elsewhere",
     UNDISTURBED: "no guest moves or restarts, and no node is fenced",
+    SURVIVED: "guests may migrate, none restarts, and no node is fenced",
     RESTARTED: "the guest restarts",
     MOVED: "guests migrate, and keep running",
     LEFT: "guests migrate before the node shuts down, the node returns, and no node is fenced",

@@ -6,7 +6,7 @@ from kvmha.drill import cluster_watch, evaluation, inject
 from kvmha.drill.catalogue import DRAIN, MIGRATE, MIGRATE_ALL, SHUTDOWN
 from kvmha.gather import fence_trials
 from kvmha.host import CommandError
-from kvmha.outages.drill_records import COMMANDS, ENDURED, FENCED, KEPT, LEFT, PARTED, RESTARTED, UNDISTURBED
+from kvmha.outages.drill_records import COMMANDS, ENDURED, FENCED, KEPT, LEFT, PARTED, RESTARTED, SURVIVED, UNDISTURBED
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -25,7 +25,7 @@ def wait_for_effect(context: DrillContext) -> None:
         return
     if context.drill.hunts:
         _wait_agent_killed(context)
-    if leads_to == UNDISTURBED:
+    if leads_to in (UNDISTURBED, SURVIVED):
         context.observe_for(_remaining_hold(context))
     elif leads_to == RESTARTED:
         context.wait_until("the guest did not restart", lambda: _is_guest_restarted(context))

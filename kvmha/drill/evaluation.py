@@ -5,7 +5,18 @@ from __future__ import annotations
 from kvmha.drill import cluster_watch
 from kvmha.host import CommandError
 from kvmha.nodes import journals
-from kvmha.outages.drill_records import ENDURED, LATE, LEFT, MOVED, PARTED, PASSED, UNDISTURBED, Breach, Recovery
+from kvmha.outages.drill_records import (
+    ENDURED,
+    LATE,
+    LEFT,
+    MOVED,
+    PARTED,
+    PASSED,
+    SURVIVED,
+    UNDISTURBED,
+    Breach,
+    Recovery,
+)
 from kvmha.policy import failover_timeline as timeline
 from kvmha.record import Record
 from kvmha.tools.pacemaker import crm_mon
@@ -68,25 +79,31 @@ def find_breaches(
     try:
         now = crm_mon.query(host, timeout=TIMEOUT_S)
         new = cluster_watch.gather_failures(host) - baseline.failed
+        migrated = cluster_watch.gather_migrated(host) if leads_to == SURVIVED else frozenset()
     except CommandError as error:
         return (Breach(rule=cluster_watch.LEFT_FAILED, subject="cluster", message=str(error), at=at),)
     breaches = cluster_watch.find_final_breaches(baseline.status, now, new, at=at)
-    return (*breaches, *(_find_disturbances(leads_to, baseline, now, watcher, at) if now is not None else ()))
+    if now is None:
+        return breaches
+    return (*breaches, *_find_disturbances(leads_to, baseline, now, watcher, migrated, at))
 
 
 def _find_disturbances(
-    leads_to: str, baseline: Baseline, now: ClusterStatus, watcher: cluster_watch.ClusterWatch, at: float
-) -> list[Breach]:
-    """Return what has moved or restarted although the drill should have had no effect."""
+    leads_to: str, baseline: Baseline, now: ClusterStatus, watcher: cluster_watch.ClusterWatch,
+    migrated: frozenset[tuple[str, str]], at: float,
+) -> list[Breach]:  # fmt: skip
+    """Return what has moved or restarted although it should not have; ``migrated`` are the moves that are allowed."""
     problems: list[tuple[str, str]] = []
     fenced = sorted(successful_fencings(now) - baseline.fencings)
-    if leads_to in (UNDISTURBED, MOVED, LEFT, PARTED):
+    if leads_to in (UNDISTURBED, SURVIVED, MOVED, LEFT, PARTED):
         problems += [(name, f"{name} was fenced at {when}") for name, when in fenced]
-    if leads_to == UNDISTURBED or (leads_to == ENDURED and not fenced):
+    if leads_to in (UNDISTURBED, SURVIVED) or (leads_to == ENDURED and not fenced):
         for name, pid in baseline.pids.items():
             before, is_now = baseline.status.resource(name), now.resource(name)
             if before is not None and is_now is not None and before.nodes != is_now.nodes:
-                problems.append((name, f"{name} has left {' '.join(before.nodes)}"))
+                if (name, " ".join(is_now.nodes)) not in migrated:
+                    how = " without a live migration" if leads_to == SURVIVED else ""
+                    problems.append((name, f"{name} has left {' '.join(before.nodes)}{how}"))
             elif pid is not None and _guest_pid(watcher, now, name) != pid:
                 problems.append((name, f"{name} was restarted: it has a new process"))
     return [Breach(rule=cluster_watch.DISTURBED, subject=name, message=message, at=at) for name, message in problems]

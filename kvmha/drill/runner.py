@@ -16,7 +16,7 @@ from kvmha.interruption import InterruptHandler
 from kvmha.nodes.access import NodeAccess
 from kvmha.nodes.observer_streams import ObserverStreams
 from kvmha.outages import drill_store
-from kvmha.outages.drill_records import ABORTED, BROKEN, ERROR, LATE, PASSED, UNDISTURBED, DrillOrder, Outcome
+from kvmha.outages.drill_records import ABORTED, BROKEN, ERROR, LATE, PASSED, SURVIVED, UNDISTURBED, DrillOrder, Outcome
 from kvmha.tools.network.service_clients import Clients
 
 TYPE_CHECKING = False
@@ -206,7 +206,7 @@ class DrillRunner:
     def _wait_recovered(self) -> None:
         """Wait until the cluster is as well as before, or the time is over."""
         context, watcher = self.context, self.context.watcher
-        context.observe_for(SETTLE_S if context.drill.leads_to == UNDISTURBED else 2.0)
+        context.observe_for(SETTLE_S if context.drill.leads_to in (UNDISTURBED, SURVIVED) else 2.0)
         if context.drill.fails:
             self._clean_up_failures()
         problem = [""]

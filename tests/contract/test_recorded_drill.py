@@ -9,6 +9,7 @@ import time
 import pytest
 
 from kvmha.cli.main import main
+from kvmha.drill import catalogue, evaluation
 from kvmha.gather import preconditions
 from kvmha.nodes import lock
 from kvmha.outages import drill_store
@@ -16,6 +17,7 @@ from kvmha.outages.drill_records import DrillOrder
 from kvmha.tools import ssh
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.pacemaker import cib, crm_mon, crm_simulate
+from tests.contract.test_recorded_incident import crm_mon_xml
 from tests.contract.test_recorded_status import RECORDED
 from tests.fakes import FakeHost
 
@@ -267,3 +269,22 @@ def test_a_dry_run_is_refused_while_the_lock_is_held(capsys):
     host.lock = lambda path, timeout: None
     assert main(["drill", "run", "libvirt-killed", "--node", "n2", "--dry-run"], host) == 2
     assert "another drill or an update is running here" in capsys.readouterr().err
+
+
+def disturbances(drill, before, after, mocker):
+    """Return what a drill says of web1, if the cluster went from one recorded state to another."""
+    host = Node(after)
+    host.commands[crm_mon.ARGV] = crm_mon_xml(host.state)
+    status = crm_mon.parse(crm_mon_xml(Node(before).state))
+    baseline = evaluation.Baseline(status=status, failed=frozenset(), fencings=frozenset(), pids={"web1": 1})
+    breaches = evaluation.find_breaches(host, catalogue.find_drill(drill).leads_to, baseline, mocker.Mock())
+    return [breach.message for breach in breaches if breach.subject == "web1"]
+
+
+@pytest.mark.parametrize(("drill", "expected"), [("disk-error", []), ("link-delay", ["web1 has left n1"])])
+def test_only_a_failed_disk_is_a_reason_to_migrate(drill, expected, mocker):
+    assert disturbances(drill, "well", "node-lost", mocker) == expected
+
+
+def test_a_guest_that_was_started_elsewhere_has_not_survived_a_failed_disk(mocker):
+    assert disturbances("disk-error", "node-lost", "well", mocker) == ["web1 has left n2 without a live migration"]

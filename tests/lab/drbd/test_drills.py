@@ -10,7 +10,8 @@ from kvmha.outages.drill_store import UNFINISHED_MARKER
 from tests.lab.drbd.conftest import MODULES
 from tests.lab.drbd.drills import DATA, check_whole, drill, logged_in
 from tests.lab.drbd.pair import GUEST
-from tests.lab.drbd.writer import Writer, checksum
+from tests.lab.drbd.test_story import boot_of
+from tests.lab.drbd.writer import Customer, Writer, checksum
 
 __all__ = ["drill", "logged_in"]
 
@@ -40,6 +41,22 @@ def test_what_only_the_other_side_should_notice_disturbs_no_writer(pair, drill, 
         assert name != "split-brain" or "Split-Brain detected" in told
     finally:
         writer.close()
+
+
+@pytest.mark.slow
+def test_a_guest_that_migrates_away_from_a_failed_disk_breaks_no_invariant(guests_pair, drill):
+    pair = guests_pair
+    (home,) = pair.places(GUEST)
+    runner = next(node for node in pair.nodes if node != home)
+    boot = pair.wait("the guest answers", lambda: boot_of(pair))
+    customer = Customer(pair, f"drill{pair.host.now():.0f}")
+    try:
+        customer.write_at_least(20)
+        check_whole(pair, drill(pair, runner, home, "disk-error", "--path", DATA))
+        assert pair.places(GUEST) == (runner,)
+        assert boot_of(pair) == boot, "the guest was restarted, not moved"
+    finally:
+        customer.stop()
 
 
 @pytest.mark.slow
