@@ -8,7 +8,7 @@ can simply be repeated.
 
 from __future__ import annotations
 
-from kvmha.apply import apply_plan, fence_trial, new_cluster
+from kvmha.apply import apply_plan, corosync_items, fence_trial, new_cluster
 from kvmha.description import cluster_yaml, stored_description
 from kvmha.description.configuration.fence_devices import SBD_DEVICE
 from kvmha.host import CommandError
@@ -147,11 +147,7 @@ class ApplyRun:
         manual_steps = []
         for difference in _of_kind(self._compare(), kinds.COROSYNC):
             values = {change.field: change.wanted for change in difference.fields}
-            changeable = {
-                name: value
-                for name, value in values.items()
-                if not offline and new_cluster.can_change_while_running(name)
-            }
+            changeable = {} if offline else corosync_items.find_reloaded(values)
             if changeable:
                 self._report_progress(f"corosync.conf: {', '.join(sorted(changeable))}")
                 new_cluster.change_corosync(self._host, names, changeable)

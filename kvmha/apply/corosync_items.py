@@ -29,6 +29,11 @@ RELOADED_KEYS = (
 )  # fmt: skip
 """Keys of totem that corosync reloads while it runs (corosync.conf(5)), by pcs cluster config update."""
 
+RELOADED_LINK_KEYS = ("knet_ping_interval", "knet_ping_timeout", "knet_pong_count")
+"""Keys of a link that it reloads too (exec/totemknet.c). They go with the token: a link must fail before that does."""
+
+MAX_LINKS = 8
+
 
 def items(text: str | None) -> dict[str, Item]:
     """Return the item of a corosync.conf; nothing where there is none. Raises CorosyncConfError."""
@@ -58,6 +63,24 @@ def fields(root: Section) -> dict[str, str]:
     return values
 
 
-def can_change_while_running(values: Mapping[str, str | None]) -> bool:
-    """Tell whether all of these fields can be changed while the cluster runs."""
-    return all(name.startswith("totem.") and name.partition(".")[2] in RELOADED_KEYS for name in values)
+def find_reloaded(changes: Mapping[str, str | None]) -> dict[str, str | None]:
+    """Return those of the changed fields that corosync reloads while it runs."""
+    keys: dict[str, tuple[str, ...]] = {"totem": RELOADED_KEYS}
+    for number in map(str, range(MAX_LINKS)):
+        # A link whose addresses are still to be changed may not exist.
+        if not any(name.endswith(f".ring{number}_addr") for name in changes):
+            keys[f"link {number}"] = RELOADED_LINK_KEYS
+    return {
+        name: value for name, value in changes.items() if name.partition(".")[2] in keys.get(name.partition(".")[0], ())
+    }
+
+
+def replace_fields(text: str, changes: Mapping[str, str | None]) -> str:
+    """Return a corosync.conf with these fields of totem and of its links. Raises CorosyncConfError."""
+    for name, value in changes.items():
+        section, _, key = name.partition(".")
+        if section == "totem":
+            text = corosync_conf.replace_totem(text, {key: value})
+        else:
+            text = corosync_conf.replace_link(text, section.removeprefix("link "), {key: value})
+    return text

@@ -178,22 +178,31 @@ def quorum_device_argv(wanted: WantedCluster) -> tuple[str, ...]:
     return (pcs.PROGRAM, "quorum", "device", "add", *own, "model", "net", *net)
 
 
-def can_change_while_running(field: str) -> bool:
-    """Tell whether corosync reloads a field of its configuration while it runs."""
-    return corosync_items.can_change_while_running({field: ""})
-
-
 def change_corosync(host: Host, names: tuple[str, ...], fields: dict[str, str | None]) -> None:
     """Change what corosync reloads while it runs; ``names`` are all nodes. Raises UserError."""
-    values = {name.partition(".")[2]: value for name, value in fields.items()}
     if not pcs.is_installed(host):
-        new_cluster_by_ssh.change_totem(host, names, values)
+        new_cluster_by_ssh.change_fields(host, names, fields)
         return
     try:
-        _run_pcs(host, pcs.totem_argv(values))
+        _change_by_pcs(host, fields)
     except UserError as by_pcs:
         # The nodes of a cluster that was set up by ssh may have no pcsd.
         try:
-            new_cluster_by_ssh.change_totem(host, names, values)
+            new_cluster_by_ssh.change_fields(host, names, fields)
         except UserError as by_ssh:
             raise UserError(f"{by_pcs}; {by_ssh}") from None
+
+
+def _change_by_pcs(host: Host, fields: dict[str, str | None]) -> None:
+    """pcs changes no link of a running cluster. But with a change of totem it sends all of this node's file."""
+    totem = {name.removeprefix("totem."): value for name, value in fields.items() if name.startswith("totem.")}
+    links = {name: value for name, value in fields.items() if not name.startswith("totem.")}
+    before = host.read(corosync_conf.PATH)
+    if links:
+        host.write(corosync_conf.PATH, corosync_items.replace_fields(before, links))
+    try:
+        _run_pcs(host, pcs.totem_argv(totem or {"token": corosync_conf.parse(before).section("totem").value("token")}))
+    except BaseException:
+        # The next run finds what is left to do in this file.
+        host.write(corosync_conf.PATH, before)
+        raise

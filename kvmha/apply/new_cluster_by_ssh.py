@@ -10,6 +10,7 @@ import base64
 import functools
 import os
 
+from kvmha.apply import corosync_items
 from kvmha.description.configuration.settings import sbd_delay_start_s
 from kvmha.errors import UserError
 from kvmha.host import CommandError, CommandFailed
@@ -124,11 +125,11 @@ def start_nodes(host: Host, wanted: WantedCluster, names: tuple[str, ...], progr
             raise result
 
 
-def change_totem(host: Host, names: tuple[str, ...], values: Mapping[str, str | None]) -> None:
-    """Change totem in the file of every node, and have corosync reload it. Raises UserError."""
+def change_fields(host: Host, names: tuple[str, ...], fields: Mapping[str, str | None]) -> None:
+    """Change totem and its links in the file of every node, and have corosync reload it. Raises UserError."""
     texts = {name: _read_files(host, name).conf.decode(errors="replace") for name in names}
     for name, text in texts.items():
-        _run_on_node(host, name, WRITE_CONF, given=corosync_conf.replace_totem(text, values))
+        _run_on_node(host, name, WRITE_CONF, given=corosync_items.replace_fields(text, fields))
     reload_corosync(host)
 
 

@@ -207,6 +207,9 @@ def test_corosync_takes_over_new_times_while_it_runs(cluster):
     cluster.kvmha("apply")
     for node in cluster.nodes:
         assert "= 2500" in cluster.run(node, "corosync-cmapctl", "-g", "runtime.config.totem.token").out
+        assert (
+            "= 1000" in cluster.run(node, "corosync-cmapctl", "runtime.config.totem.interface.1.knet_ping_timeout").out
+        )
     assert (cluster.pids(), cluster.to_do()) == (pids, [])
 
 

@@ -86,6 +86,9 @@ def test_corosync_takes_over_new_times_while_it_runs(applied):
     applied.kvmha("apply")
     for node in applied.nodes:
         assert "= 2500" in applied.run(node, "corosync-cmapctl", "-g", "runtime.config.totem.token").out
+        assert (
+            "= 1000" in applied.run(node, "corosync-cmapctl", "runtime.config.totem.interface.1.knet_ping_timeout").out
+        )
     assert (applied.pids(), applied.to_do()) == (pids, [])
 
 

@@ -156,15 +156,42 @@ def replace_totem(text: str, values: Mapping[str, str | None]) -> str:
     lines = text.splitlines()
     if not start:
         lines, start = [*lines, "totem {", "}"], len(lines) + 1
-    kept: list[str] = []
-    depth, totem = 0, True
-    for line in lines[start:]:
-        depth += ("{" in line) - (line.strip() == "}")
-        totem = totem and depth >= 0
-        if not (totem and not depth and line.partition(":")[0].strip() in values):
+    return _replace_keys(lines, start, values, "    ")
+
+
+def replace_link(text: str, number: str, values: Mapping[str, str | None]) -> str:
+    """Return the text with these keys of a link's section set, as ``replace_totem`` does. Raises CorosyncConfError."""
+    totem, lines = parse(text).section("totem"), text.splitlines()
+    for place, link in enumerate(totem.all("interface")):
+        if link.value("linknumber", str(place)) == number:
+            return _replace_keys(lines, link.line, values, "        ")
+    end = _find_end(lines, totem.line)
+    lines[end:end] = ("    interface {", f"        linknumber: {number}", "    }")
+    return _replace_keys(lines, end + 1, values, "        ")
+
+
+def _find_end(lines: list[str], start: int) -> int:
+    """Return the index of the line that closes the section whose content begins at this index."""
+    depth = 0
+    for index in range(start, len(lines)):
+        depth += _change_of_depth(lines[index])
+        if depth < 0:
+            return index
+    raise CorosyncConfError("no section totem")
+
+
+def _change_of_depth(line: str) -> int:
+    return 0 if line.lstrip().startswith("#") else ("{" in line) - (line.strip() == "}")
+
+
+def _replace_keys(lines: list[str], start: int, values: Mapping[str, str | None], indent: str) -> str:
+    end, depth, kept = _find_end(lines, start), 0, []
+    for line in lines[start:end]:
+        depth += _change_of_depth(line)
+        if depth or line.partition(":")[0].strip() not in values:
             kept.append(line)
-    new = [f"    {key}: {value}" for key, value in values.items() if value is not None]
-    return "\n".join([*lines[:start], *new, *kept]) + "\n"
+    new = [f"{indent}{key}: {value}" for key, value in values.items() if value is not None]
+    return "\n".join([*lines[:start], *new, *kept, *lines[end:]]) + "\n"
 
 
 def foreign_cluster_remedy(text: str, name: str) -> str:

@@ -15,6 +15,7 @@ from kvmha import system_log
 from kvmha.apply import apply_plan, apply_steps, corosync_items, new_cluster, new_cluster_by_ssh
 from kvmha.cli.main import main
 from kvmha.description import cluster_yaml, render
+from kvmha.errors import UserError
 from kvmha.host import HOSTNAME, CommandFailed, Completed
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.linux import meminfo
@@ -636,7 +637,28 @@ def test_without_pcs_corosync_takes_over_new_times_on_all_nodes(without_pcs, cap
     for each in without_pcs.by_name.values():
         totem = corosync_conf.parse(each["conf"].decode()).section("totem")
         assert (totem.value("token"), totem.value("consensus")) == ("4000", "4900")
-    assert "token" not in " ".join(each["id"] for each in diff(without_pcs, capsys)["to_do"])
+        assert {link.value("knet_ping_timeout") for link in totem.all("interface")} == {"1600"}
+    assert diff(without_pcs, capsys)["to_do"] == []
+
+
+def test_the_times_of_a_link_alone_go_to_all_nodes_by_pcs(made, capsys):
+    made.describe("cluster: demo\n", "cluster: demo\ntiming: {knet_ping_timeout: 700}\n")
+    assert made.kvmha("apply") == 0
+    assert ("pcs", "cluster", "config", "update", "totem", "token=2000") in made.ran
+    assert diff(made, capsys)["to_do"] == []
+
+
+def test_times_that_reached_no_other_node_are_still_to_do(made, capsys, mocker):
+    made.describe("cluster: demo\n", "cluster: demo\ntiming: {knet_ping_timeout: 700}\n")
+    mocker.patch("kvmha.apply.new_cluster._run_pcs", side_effect=UserError("no pcsd"))
+    mocker.patch.object(new_cluster_by_ssh, "change_fields", side_effect=UserError("no login"))
+    assert made.kvmha("apply") != 0
+    assert [each["id"] for each in diff(made, capsys)["to_do"]] == ["corosync.conf"]
+
+
+def test_the_times_of_a_link_that_is_not_there_yet_wait_for_it():
+    changes = {"link 0.knet_pong_count": "2", "link 1.knet_pong_count": "2", "node n1.ring1_addr": "10.0.1.1"}
+    assert corosync_items.find_reloaded(changes) == {"link 0.knet_pong_count": "2"}
 
 
 def diff(host, capsys):

@@ -119,6 +119,18 @@ def test_keys_of_totem_are_set_and_all_else_stays(values, want):
     assert made.startswith("# kept\n")
 
 
+@pytest.mark.parametrize(
+    ("number", "timeouts"),
+    [("0", {"0": "700", "2": "900"}), ("2", {"0": "", "2": "700"}), ("1", {"0": "", "2": "900", "1": "700"})],
+)
+def test_a_key_of_a_link_is_set_and_its_section_made_if_need_be(number, timeouts):
+    text = "totem {\n# old {\ninterface {\n}\ninterface {\nlinknumber: 2\nknet_ping_timeout: 900\n}\n}\nquorum {\n}\n"
+    made = corosync_conf.parse(corosync_conf.replace_link(text, number, {"knet_ping_timeout": "700"}))
+    links = made.section("totem").all("interface")
+    assert {link.value("linknumber", "0"): link.value("knet_ping_timeout") for link in links} == timeouts
+    assert [section.name for section in made.sections] == ["totem", "quorum"]
+
+
 def test_totem_is_made_where_there_is_none():
     root = corosync_conf.parse(corosync_conf.replace_totem("quorum {\n}\n", {"token": "2000"}))
     assert (root.section("totem").value("token"), len(root.sections)) == ("2000", 2)
