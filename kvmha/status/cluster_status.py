@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import functools
 import math
 import tempfile
+import threading
 
 from kvmha.errors import UserError
 from kvmha.gather import cluster_source
@@ -124,11 +124,17 @@ class _Scheduler:
 
     def __init__(self, host: Host, source: Source, folder: str) -> None:
         self._host, self._source, self._folder = host, source, folder
+        self._now: crm_simulate.Transition | None = None
+        # Several threads ask at once, and would share the files. cached_property has no lock since Python 3.12.
+        self._lock = threading.Lock()
 
-    @functools.cached_property
+    @property
     def now(self) -> crm_simulate.Transition:
         """What it would do now. Raises CommandError."""
-        return crm_simulate.transition(self._host, self._source.text, folder=self._folder)
+        with self._lock:
+            if self._now is None:
+                self._now = crm_simulate.transition(self._host, self._source.text, folder=self._folder)
+            return self._now
 
     def simulate_loss(self, node: str) -> Simulation:
         """Return a simulation for the loss of a node, with a folder of its own."""

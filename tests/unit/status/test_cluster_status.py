@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import time
+
 import pytest
 
 from kvmha.gather.cluster_source import Source
-from kvmha.status.cluster_status import SchedulerAnswers, find_own_definitions
+from kvmha.nodes.parallel import run_parallel
+from kvmha.status.cluster_status import SchedulerAnswers, _Scheduler, find_own_definitions
 from kvmha.tools.pacemaker import cib, crm_simulate
 from kvmha.tools.pacemaker.crm_mon import ClusterStatus, ResourceStatus
 from tests.fakes import FakeHost
@@ -52,3 +55,13 @@ def test_the_scheduler_is_asked_again_after_a_change_of_the_cib_or_the_status(te
     host.commands[crm_simulate.STATE_ARGV] = "new"
     answers.update(host, source.replace(document=cib.load(text), status=status.replace(is_quorate=is_quorate)), "")
     assert (answers.state, answers.left_down) == expected
+
+
+def test_the_simulations_of_all_nodes_share_one_plan_of_the_cluster_as_it_is(mocker):
+    """Two schedulers in one folder overwrite each other's files."""
+    transition = mocker.patch.object(
+        crm_simulate, "transition", side_effect=lambda *_, **__: time.sleep(0.05) or "plan"
+    )
+    scheduler = _Scheduler(FakeHost(), Source(document=cib.load(EMPTY_CIB), read=None, bandwidth=None), "")
+    assert run_parallel(*[lambda: scheduler.now] * 3) == ["plan"] * 3
+    assert transition.call_count == 1
