@@ -66,6 +66,9 @@ class NodeWatch:
         """When libvirt first said of that process that the guest runs."""
         self.agents: dict[tuple[str, str], float] = {}
         """When the guest agent in that process was first there."""
+        self.migrated: set[tuple[str, str]] = set()
+        """Where that process got its memory by a migration. Pacemaker's history has a stop and a start instead, if the
+        cluster has changed meanwhile."""
         self.promoted: dict[tuple[str, str], float] = {}
         """When a replicated disk was first seen to be writable on a node, by DRBD's name of it and node."""
         self.observations = 0
@@ -159,6 +162,9 @@ class NodeWatch:
             self.processes[place] = at
             self.running.pop(place, None)
             self.agents.pop(place, None)
+            self.migrated.discard(place)
+        if guest.get("migrated"):
+            self.migrated.add(place)
         for key, first_times in (("runs", self.running), ("agent", self.agents)):
             if guest.get(key):
                 first_times.setdefault(place, at)
@@ -229,13 +235,6 @@ def gather_failures(host: Host) -> set[tuple[str, str, str, int]]:
         for operation in operations
         if operation.rc not in REDUCED
     }
-
-
-def gather_migrated(host: Host) -> frozenset[tuple[str, str]]:
-    """Return resource and node wherever the last arrival was a migration, and no start. Raises CommandError."""
-    results = node_status.operation_results(cib.parse_tree(cib.query(host), "live"))
-    arrivals = {(each.resource, each.node): each for each in results if each.operation in ("start", "migrate_from")}
-    return frozenset(place for place, last in arrivals.items() if last.operation == "migrate_from" and last.rc == 0)
 
 
 def find_final_breaches(

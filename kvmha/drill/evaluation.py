@@ -79,20 +79,16 @@ def find_breaches(
     try:
         now = crm_mon.query(host, timeout=TIMEOUT_S)
         new = cluster_watch.gather_failures(host) - baseline.failed
-        migrated = cluster_watch.gather_migrated(host) if leads_to == SURVIVED else frozenset()
     except CommandError as error:
         return (Breach(rule=cluster_watch.LEFT_FAILED, subject="cluster", message=str(error), at=at),)
     breaches = cluster_watch.find_final_breaches(baseline.status, now, new, at=at)
-    if now is None:
-        return breaches
-    return (*breaches, *_find_disturbances(leads_to, baseline, now, watcher, migrated, at))
+    return (*breaches, *(_find_disturbances(leads_to, baseline, now, watcher, at) if now is not None else ()))
 
 
 def _find_disturbances(
-    leads_to: str, baseline: Baseline, now: ClusterStatus, watcher: cluster_watch.ClusterWatch,
-    migrated: frozenset[tuple[str, str]], at: float,
-) -> list[Breach]:  # fmt: skip
-    """Return what has moved or restarted although it should not have; ``migrated`` are the moves that are allowed."""
+    leads_to: str, baseline: Baseline, now: ClusterStatus, watcher: cluster_watch.ClusterWatch, at: float
+) -> list[Breach]:
+    """Return what has moved or restarted although it should not have."""
     problems: list[tuple[str, str]] = []
     fenced = sorted(successful_fencings(now) - baseline.fencings)
     if leads_to in (UNDISTURBED, SURVIVED, MOVED, LEFT, PARTED):
@@ -101,7 +97,7 @@ def _find_disturbances(
         for name, pid in baseline.pids.items():
             before, is_now = baseline.status.resource(name), now.resource(name)
             if before is not None and is_now is not None and before.nodes != is_now.nodes:
-                if (name, " ".join(is_now.nodes)) not in migrated:
+                if leads_to != SURVIVED or (name, " ".join(is_now.nodes)) not in watcher.migrated:
                     how = " without a live migration" if leads_to == SURVIVED else ""
                     problems.append((name, f"{name} has left {' '.join(before.nodes)}{how}"))
             elif pid is not None and _guest_pid(watcher, now, name) != pid:

@@ -56,9 +56,10 @@ class NodeObserver:
             executes = pid in self._cpu_times_ns and used[pid] - self._cpu_times_ns[pid] >= MIN_CPU_TIME_NS
             shown = guests.setdefault(guest.uuid, {"name": guest.name, "pid": pid, "executes": False})
             if executes or pid == shown["pid"]:
-                macs = qemu_process.mac_addresses(self._host.cmdline(pid))
+                cmdline = self._host.cmdline(pid)
+                macs = qemu_process.mac_addresses(cmdline)
                 shown.update({"pid": pid, "executes": bool(shown["executes"]) or executes, "macs": macs})
-                shown.update(self._read_libvirt_status(guest, pid))
+                shown.update(self._read_libvirt_status(guest, pid), migrated="-incoming" in cmdline)
         self._cpu_times_ns = used
         observation = {"at": round(self._host.wall_clock(), 3), "since": round(since, 3), "guests": guests}
         if self._observations % KERNEL_QUERY_EVERY == 0:

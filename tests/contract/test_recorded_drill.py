@@ -271,20 +271,21 @@ def test_a_dry_run_is_refused_while_the_lock_is_held(capsys):
     assert "another drill or an update is running here" in capsys.readouterr().err
 
 
-def disturbances(drill, before, after, mocker):
+def disturbances(drill, before, after, watcher):
     """Return what a drill says of web1, if the cluster went from one recorded state to another."""
     host = Node(after)
     host.commands[crm_mon.ARGV] = crm_mon_xml(host.state)
     status = crm_mon.parse(crm_mon_xml(Node(before).state))
     baseline = evaluation.Baseline(status=status, failed=frozenset(), fencings=frozenset(), pids={"web1": 1})
-    breaches = evaluation.find_breaches(host, catalogue.find_drill(drill).leads_to, baseline, mocker.Mock())
+    breaches = evaluation.find_breaches(host, catalogue.find_drill(drill).leads_to, baseline, watcher)
     return [breach.message for breach in breaches if breach.subject == "web1"]
 
 
 @pytest.mark.parametrize(("drill", "expected"), [("disk-error", []), ("link-delay", ["web1 has left n1"])])
 def test_only_a_failed_disk_is_a_reason_to_migrate(drill, expected, mocker):
-    assert disturbances(drill, "well", "node-lost", mocker) == expected
+    assert disturbances(drill, "well", "node-lost", mocker.Mock(migrated={("web1", "n2")})) == expected
 
 
 def test_a_guest_that_was_started_elsewhere_has_not_survived_a_failed_disk(mocker):
-    assert disturbances("disk-error", "node-lost", "well", mocker) == ["web1 has left n2 without a live migration"]
+    watcher = mocker.Mock(migrated=set())
+    assert disturbances("disk-error", "well", "node-lost", watcher) == ["web1 has left n1 without a live migration"]

@@ -90,6 +90,9 @@ done
 exit ${code-0}
 """
 
+ADJUST = "[ ! -e /proc/drbd ] || drbdadm adjust all"
+"""DRBD gives up the connection after a split brain, and connects again when it is told to."""
+
 
 def _split_brain(host: Host, fault: Fault) -> FaultPlan:
     is_target = own_name(host) == fault.target
@@ -183,16 +186,33 @@ def _disk_error(host: Host, fault: Fault) -> FaultPlan:
     name, number = fields[0], f"{fields[1]}:{fields[2]}"
     _require_unmounted(host, fault.path, number)
     table = host.run(*dmsetup.table_argv(name), timeout=COMMAND_TIMEOUT_S).out
+    attach = ("sh", "-c", ATTACH, "attach", *_attached_volumes(host))
     return FaultPlan(
         act=dmsetup.fail_requests_argv(name), keep=(SAVED_TABLE, table),
-        undo=(*dmsetup.restore_table_argvs(name, SAVED_TABLE), ("sh", "-c", ADJUST)),
+        undo=(*dmsetup.restore_table_argvs(name, SAVED_TABLE), attach),
         message=f"{fault.path} returns an error for every request",
     )  # fmt: skip
 
 
-ADJUST = "[ ! -e /proc/drbd ] || drbdadm adjust all"
-"""DRBD gives up a disk with errors (on-io-error detach), and the connection after a split brain, and takes them again
-when it is told to."""
+ATTACH = """\
+for volume; do
+    case $(drbdadm dstate "$volume") in Diskless*) drbdadm attach "$volume" || code=$? ;; esac
+done
+exit ${code-0}
+"""
+"""DRBD gives up a disk with errors (on-io-error detach). drbdadm adjust would also take back the permission for two
+primaries, which the guest needs while it migrates away from that disk."""
+
+
+def _attached_volumes(host: Host) -> list[str]:
+    """Return the DRBD volumes that have their disk on this node, as drbdadm names them."""
+    replicas = drbd.replicas(host, timeout=COMMAND_TIMEOUT_S) if host.exists(drbd.LOADED) else ()
+    return [
+        f"{replica.resource}/{volume.number}"
+        for replica in replicas
+        for volume in replica.volumes
+        if volume.disk != "Diskless"
+    ]
 
 
 def _require_unmounted(host: Host, path: str, number: str) -> None:

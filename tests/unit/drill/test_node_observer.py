@@ -130,6 +130,20 @@ def test_a_guest_on_two_nodes_is_told_once_by_the_name_of_the_cluster():
     assert "n1 and n2" in broken[0].message
 
 
+@pytest.mark.parametrize(("words", "expected"), [((), False), (("-incoming", "defer"), True)])
+def test_a_process_shows_that_its_guest_came_by_a_migration(words, expected):
+    host = Node()
+    host.commands[ip_address.ARGV] = ADDRESSES
+    host.processes[700] = (*qemu_cmdline("web1", UUID), *words)
+    assert node_observer.NodeObserver(host).observe()["guests"][UUID]["migrated"] is expected
+
+
+def test_a_guest_that_restarts_after_its_migration_does_not_count_as_migrated():
+    arrival = ("n1", look(1.0, migrated=True))
+    assert watched(arrival)[0].migrated == {("vm-web1", "n1")}
+    assert watched(arrival, ("n1", look(2.0, pid=701, migrated=False)))[0].migrated == set()
+
+
 def test_a_guest_that_moves_is_on_one_node_at_a_time():
     moved = [
         ("n1", look(1.0)),

@@ -13,6 +13,7 @@ from kvmha.errors import UserError
 from kvmha.tools import drbd
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.pacemaker import cib
+from tests import drbd_recordings
 from tests.unit.drill.faults.test_node_fault import CONF, DRBD_EVENTS, FENCE_CIB, UUID, Node, fault, furnish
 
 
@@ -333,3 +334,12 @@ def test_what_an_earlier_drill_has_met_does_not_count(node):
     assert [pid for pid, _ in node.killed] == [700], "the guest fails, so that it is stopped"
     hunter = next(argv for argv in node.ran if "hunt" in argv)
     assert hunter[-5:] == ("hunt", "--guest", "web1", "--action", "stop")
+
+
+@pytest.mark.parametrize(("case", "volumes"), [("connected-primary", ("r0/0",)), ("disk-error-detach-primary", ())])
+def test_only_what_the_drill_has_detached_is_attached_and_no_connection_is_changed(node, case, volumes):
+    node.commands[drbd.events_argv()] = drbd_recordings.recorded("8.4.11", case)
+    faults.inject_fault(node, "n2", fault("disk-error", path="/dev/vg/r0"))
+    faults.revert_fault(node)
+    assert ("sh", "-c", storage.ATTACH, "attach", *volumes) in node.ran
+    assert ("sh", "-c", storage.ADJUST) not in node.ran
