@@ -153,9 +153,10 @@ class Monitoring:
 
     def count_answers(self, instance, seconds):
         """Return how often a target was asked within the last seconds, and how often it answered."""
-        chosen = f'up{{instance="{instance}"}}[{seconds:.0f}s]'
-        asked, answered = (self.query(f"{function}({chosen})") for function in ("count_over_time", "sum_over_time"))
-        return sum(asked.values()), sum(answered.values())
+        # One query: between two, a scrape may enter the time, or leave it.
+        (results,) = self.query_all([f'up{{instance="{instance}"}}[{seconds:.0f}s]'])
+        answers = [float(value) for result in results for _, value in result["values"]]
+        return len(answers), sum(answers)
 
     def alerts(self):
         """Return what reached the webhook: the time, the alert's name, its labels and its summary."""

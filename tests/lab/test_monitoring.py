@@ -140,6 +140,7 @@ NO_DATA = {
     "ha_cluster_pacemaker_node_attributes": "the nodes have no attributes but kvmha's own, which are left out",
     "ha_cluster_sbd_": SBD,
     "kvmha_guest_recovery_limit_seconds": "the guests have no promised recovery time",
+    "kvmha_pool_": "the cluster has no pool",
     "libvirt_domain_block_stats_": "the guests have no disks",
 }
 """Why an expression with such a metric returns nothing here."""

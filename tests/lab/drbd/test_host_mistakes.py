@@ -69,7 +69,8 @@ dd if=/dev/zero of=/run/swap bs=1M count=128
 device=$(losetup --find --show /run/swap)
 mkswap $device
 swapon $device
-echo 200M > /sys/fs/cgroup$(cut -d: -f3 /proc/$(pgrep -o qemu-system)/cgroup)/memory.reclaim || true
+# The write fails when there is less to reclaim.
+echo 1G > /sys/fs/cgroup/machine.slice/memory.reclaim || test -e /sys/fs/cgroup/machine.slice/memory.reclaim
 """
 
 CUT = """\
