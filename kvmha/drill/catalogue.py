@@ -60,19 +60,24 @@ PACEMAKER_DAEMONS = {
 }
 """Every daemon of Pacemaker, and what it is (Pacemaker Administration)."""
 
+DEVICES_CLEANED = "failed monitors of fence devices there are cleaned up"
+
 
 def _daemon_killed(name: str, description: str) -> Drill:
+    # With the fencer, the executor fails the monitors of the fence devices that run on its node.
+    is_fencer = name == "pacemaker-fenced"
     return Drill(
         name=f"{name}-killed", message=f"{name}, {description}, is killed on the node (SIGKILL)",
-        undone=f"Pacemaker restarts it, or {FENCING_REVERTS}",
+        undone=f"Pacemaker restarts it, or {FENCING_REVERTS}" + (f"; {DEVICES_CLEANED}" if is_fencer else ""),
         aim=NODE, leads_to=ENDURED, is_destructive=True, event=("kill", "{node}"), hold_s=20.0,
+        fails=FAILS_FENCING_THERE if is_fencer else "",
     )  # fmt: skip
 
 
 def _daemon_stopped(name: str, description: str) -> Drill:
     return Drill(
         name=f"{name}-stopped", message=f"{name}, {description}, is suspended on the node (SIGSTOP)",
-        undone=f"it is resumed, or {FENCING_REVERTS}; {TIMER}; failed monitors of fence devices there are cleaned up",
+        undone=f"it is resumed, or {FENCING_REVERTS}; {TIMER}; {DEVICES_CLEANED}",
         aim=NODE, leads_to=ENDURED, is_destructive=True, event=("kill", "{node}"), hold_s=60.0,
         fails=FAILS_FENCING_THERE,
     )  # fmt: skip

@@ -243,12 +243,13 @@ def test_what_failed_meanwhile_is_told():
     assert [line for line in outcome.log if PASSED in line] == []
 
 
-def test_what_its_own_fault_made_fail_is_cleaned_up_also_where_it_fails_afterwards(monkeypatch):
+@pytest.mark.parametrize("drill", ["pacemaker-based-stopped", "pacemaker-fenced-killed"])
+def test_what_its_own_fault_made_fail_is_cleaned_up_also_where_it_fails_afterwards(monkeypatch, drill):
     devices = {"n1": [[Namespace(id="fence-n1")]], "n2": []}
     facts = Namespace(member_names=tuple(devices), fencing_of=devices.get)
     monkeypatch.setattr(revert.fence_trials, "gather_facts", lambda _host: facts)
     host = Machine(World())
-    outcome = made(host, "pacemaker-based-stopped").run()
+    outcome = made(host, drill).run()
     assert outcome.result == PASSED
     cleanup = ("crm_resource", "--cleanup", "--resource", "fence-n1", "--node", "n2")
     undone = host.ran.index(UNDO)
