@@ -9,6 +9,7 @@ from kvmha.facts.fence_times import fence_timeout
 from kvmha.facts.from_files import sbd_facts
 from kvmha.policy import timing
 from kvmha.policy.formats import format_exact_seconds
+from kvmha.tools.fencing.sbd import node_name
 from kvmha.tools.pacemaker.cib.properties import version_of
 
 TYPE_CHECKING = False
@@ -306,6 +307,30 @@ def _check_sbd_differs(facts: Facts) -> Iterator[RuleResult]:
         )
 
 
+def _check_sbd_node_name(facts: Facts) -> Iterator[RuleResult]:
+    if not facts.uses_sbd:
+        return
+    for node, unknown in nodes_with(facts, "sbd"):
+        if unknown:
+            yield unknown
+        if node is None or node.sbd is None or node.uname is None:
+            continue
+        name = node_name(node.sbd, node.uname)
+        if name.lower() != node.node.lower():
+            result = (
+                "the node cannot be fenced by the disk"
+                if node.sbd.get("SBD_DEVICE")
+                else "without quorum it is not reset, yet counts as fenced, and its guests run twice"
+            )
+            yield Problem(
+                subject=node.node,
+                message=f"sbd has another name for this node than the cluster: {result}",
+                chain=f"sbd: {name}; the cluster: {node.node}",
+                yaml="kvmha cluster apply writes the name; then drain and reboot one node after the other",
+                by_hand=(f'SBD_OPTS="-n {node.node}"   # in {SETTINGS_FILES}; then drain and reboot {node.node}',),
+            )
+
+
 def _check_sbd_two_disks(facts: Facts) -> Iterator[RuleResult]:
     for sbd, unknown in _used_sbd(facts):
         if unknown:
@@ -368,6 +393,9 @@ RULES = (
     Rule(id="sbd-differs", severity=ERROR, area=AREA, needs=(NODES,), find=_check_sbd_differs,
          looks_at="sbd's disks and times on all nodes.",
          why="The nodes must agree on when a node is dead."),
+    Rule(id="sbd-node-name", severity=ERROR, area=AREA, needs=(NODES,), find=_check_sbd_node_name,
+         looks_at="The host's name, or -n in SBD_OPTS, against the node's name in the cluster.",
+         why="sbd finds its slot and Pacemaker's state of its node by that name; a domain makes it another one."),
     Rule(id="sbd-two-disks", severity=NOTE, area=AREA, find=_check_sbd_two_disks,
          looks_at="The number of sbd's disks.",
          why="sbd needs the majority of its disks."),

@@ -111,6 +111,7 @@ def _sbd_files(description: ClusterDescription) -> Iterator[NodeFile]:
     variables = {"delay_start": wait if sbd.delay_start else "no"}
     for folder in ("/etc/default", "/etc/sysconfig"):
         yield _same_named_file("sbd/sbd", f"{folder}/sbd", words=variables, condition=f"[ -d {folder} ]",
+                    after=(("report_running_sbd",),),
                     why="Debian and its kin have the settings of services there, others elsewhere.")  # fmt: skip
     yield _same_named_file("sbd/system.conf", f"{SYSTEMD}/system.conf.d/kvmha-watchdog.conf")
     if sbd.delay_start:

@@ -14,6 +14,7 @@ import pytest
 
 from kvmha.description import cluster_yaml, node_files, output_folder, render
 from kvmha.host import Completed, Host
+from kvmha.tools.fencing import sbd
 
 HOST = Host()
 
@@ -419,7 +420,7 @@ def test_a_fresh_host_gets_the_listener_of_its_own_libvirt_or_the_script_fails(h
         assert {"systemctl start virtqemud.socket", "systemctl enable --now virtproxyd-tcp.socket"} <= {*calls}
 
 
-def run_node_sh(tmp_path, more, files, programs):
+def run_node_sh(tmp_path, more, files, programs, host_name="n1"):
     """Run the node.sh of a description with more lines on a host with these files below /etc and these programs."""
     need("unshare", "mount", "hostname")
     need_root()
@@ -433,10 +434,10 @@ def run_node_sh(tmp_path, more, files, programs):
             (tmp_path / folder / name).write_text(content)
             (tmp_path / folder / name).chmod(0o755)
     script = (
-        'hostname n1 && mount --bind "$1/etc" /etc && mount --bind "$1/log" /var/log && mount -t tmpfs x /sys'
+        'hostname "$2" && mount --bind "$1/etc" /etc && mount --bind "$1/log" /var/log && mount -t tmpfs x /sys'
         ' && PATH="$1/bin:$PATH" exec sh "$1/out/node.sh"'
     )
-    argv = ("unshare", "--mount", "--uts", "sh", "-c", script, "sh", str(tmp_path))
+    argv = ("unshare", "--mount", "--uts", "sh", "-c", script, "sh", str(tmp_path), host_name)
     return HOST.run(*argv, timeout=60, ok=None, env={"CALLS": f"{tmp_path}/calls"})
 
 
@@ -449,6 +450,15 @@ def test_node_sh_makes_the_chrony_of_rhel_read_its_file_and_corosync_find_its_lo
     assert (tmp_path / "etc/chrony.conf").read_text() == "rtcsync\ninclude /etc/chrony/conf.d/kvmha.conf\n"
     assert (tmp_path / "calls").read_text().count("systemctl try-restart chronyd") == 1
     assert (tmp_path / "log/corosync").is_dir()
+
+
+@pytest.mark.parametrize(("host_name", "options"), [("n1", ""), ("n1.example.org", "-n n1")])
+def test_node_sh_tells_sbd_the_name_of_the_node_if_the_host_has_another(tmp_path, host_name, options):
+    (tmp_path / "etc/default").mkdir(parents=True)
+    runs = [run_node_sh(tmp_path, "sbd: {devices: [/dev/vdc]}\n", {}, {}, host_name) for _ in range(2)]
+    settings = sbd.parse_settings((tmp_path / "etc/default/sbd").read_text())
+    assert (settings["SBD_OPTS"], sbd.node_name(settings, host_name)) == (options, "n1")
+    assert [(done.rc, "sbd still has its old settings" in done.err) for done in runs] == [(0, True), (0, False)]
 
 
 def test_node_sh_does_the_rest_after_a_command_that_failed_and_ends_with_1(tmp_path):

@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+import re
+
 from kvmha.policy.node_facts import Watchdog
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
     from kvmha.host import Host
 
 SETTINGS = ("/etc/default/sbd", "/etc/sysconfig/sbd")
@@ -30,6 +34,12 @@ def read_settings(host: Host) -> dict[str, str]:
         if host.exists(path):
             return parse_settings(host.read(path))
     return {}
+
+
+def node_name(settings: Mapping[str, str], host_name: str) -> str:
+    """Return the name by which sbd looks for its slot, and for its node in Pacemaker: the last -n, or the host's."""
+    names = re.findall(r"""(?:^|\s)-[czDPRTWZv]*n\s*["']?([^\s"']+)""", settings.get("SBD_OPTS", ""))
+    return names[-1] if names else host_name
 
 
 def dump_argv(device: str) -> tuple[str, ...]:

@@ -7,6 +7,7 @@ from tests.unit.check.breaks_ring import cib, conf, fields
 from tests.unit.check.examples import UNITS, Change
 
 SBD_FIELDS = {"SBD_WATCHDOG_DEV": "/dev/watchdog", "SBD_WATCHDOG_TIMEOUT": "5", "SBD_DELAY_START": "no"}
+SBD_NAMED = {"SBD_DEVICE": "/dev/disk/by-id/one", "SBD_WATCHDOG_TIMEOUT": "10", "SBD_OPTS": "-n n2"}
 N3_DEVICES = (
     ('value="n3"', 'value="n2"'),
     ('value="n3:3"', 'value="n2:2"'),
@@ -245,6 +246,7 @@ BREAKS = {
     "sbd-softdog": ("disk", watchdog("Software Watchdog"), watchdog("iTCO_wdt"), ()),
     "sbd-no-watchdog": ("disk", fields(has_watchdog=False, watchdog=None), fields(has_watchdog=True), ()),
     "sbd-differs": ("watchdog", fields(sbd=SBD_FIELDS), fields(sbd={**SBD_FIELDS, "SBD_WATCHDOG_TIMEOUT": "10"}), ()),
+    "sbd-node-name": ("disk", fields(uname="n2.example.org"), fields(uname="n2.example.org", sbd=SBD_NAMED), ()),
     "sbd-two-disks": ("disk", sbd('by-id/one"', 'by-id/one;/dev/two"'), sbd('by-id/one"', 'by-id/one;/b;/c"'), ()),
 }
 

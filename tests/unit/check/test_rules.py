@@ -11,6 +11,7 @@ from kvmha.check import properties
 from kvmha.check.rule import NODES, RING, Problem, Rule
 from kvmha.facts import DESCRIPTION
 from kvmha.facts.from_files import sbd_facts
+from kvmha.tools.fencing.sbd import node_name
 from tests.unit.check import breaks_fencing, breaks_ring, breaks_rooms, breaks_workload, examples
 
 BREAKS = {**breaks_ring.BREAKS, **breaks_rooms.BREAKS, **breaks_fencing.BREAKS, **breaks_workload.BREAKS}
@@ -279,3 +280,11 @@ def test_a_monitor_that_had_a_remark_is_cleaned_up_before_maintenance_ends():
 @pytest.mark.parametrize(("name", "value"), [("stonith_enabled", "true"), ("stonith-action", "OFF")])
 def test_a_property_that_pacemaker_refuses_is_an_error(name, value):
     assert "property-invalid" in found(examples.facts("three", breaks_fencing.prop(name, value)))
+
+
+@pytest.mark.parametrize(
+    ("options", "name"),
+    [("", "n1.example.org"), ("-W", "n1.example.org"), ("-n n1", "n1"), ("-v -nn1 -W", "n1"), ("-n x -Wn 'n1", "n1")],
+)
+def test_sbd_takes_the_name_of_its_node_from_its_options_or_from_the_host(options, name):
+    assert node_name({"SBD_OPTS": options}, "n1.example.org") == name
