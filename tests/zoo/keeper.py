@@ -344,7 +344,10 @@ class Keeper(Copies, Restores):
         return ElementTree.fromstring(self.sh(f"virsh dumpxml --security-info {self.domain}"))
 
     def read(self, arguments):
-        self.sh(f"qemu-img convert -U -O raw {arguments} seen.raw")
+        """Return what a disk holds. QEMU stands still: qemu-img takes what a file gains meanwhile for zeros."""
+        pid = f"$(cat /run/libvirt/qemu/{self.domain}.pid)"
+        hold = f"pid={pid}; trap 'kill -CONT $pid' EXIT; kill -STOP $pid" if self.place.where(self.name) else ""
+        self.sh(f"{hold}\nqemu-img convert -U -O raw {arguments} seen.raw")
         return (self.place.folder / "seen.raw").read_bytes()
 
     def write(self):
