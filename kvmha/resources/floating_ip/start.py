@@ -8,7 +8,7 @@ from kvmha.ocf.agent import OcfError
 from kvmha.policy import network_links
 from kvmha.policy.address_ranges import is_in_network
 from kvmha.policy.network_links import Address, Link
-from kvmha.resources.floating_ip import announce, monitor
+from kvmha.resources.floating_ip import announce, monitor, stop
 from kvmha.tools.network import ip, rtnetlink
 
 TYPE_CHECKING = False
@@ -36,8 +36,6 @@ def start_address(agent: FloatingIP) -> int:
     """Configure the address and return the exit code. Raises OcfError, and then leaves no address behind."""
     address, earlier = agent.ip, agent.earlier_ip()
     if earlier:
-        from kvmha.resources.floating_ip import stop
-
         stop.remove_addresses(agent, [earlier])
     places = agent.places(address)
     if places:
@@ -74,7 +72,7 @@ def _add_address(
     address = wanted.address
     # Written first: if the start is interrupted after this, even a stop without parameters finds the address.
     _record_start(agent, link)
-    agent.host.run(*ip.add_argv(wanted), timeout=_command_timeout(agent))
+    agent.host.run(*ip.add_argv(wanted), timeout=stop.change_timeout(agent))
     try:
         _wait_until_usable(agent, link, address)
     except OcfError:
@@ -205,7 +203,7 @@ def _bring_link_up(agent: FloatingIP, link: Link) -> Link:
     grace = float(agent.param("link_grace"))
     if not link.is_up:
         try:
-            agent.host.run(*ip.link_up_argv(link.name), timeout=_command_timeout(agent))
+            agent.host.run(*ip.link_up_argv(link.name), timeout=stop.change_timeout(agent))
         except CommandFailed as error:
             raise OcfError(codes.ERR_GENERIC, f"{link.name}: cannot set the link up: {error}") from None
         grace = max(grace, NEGOTIATION)
@@ -288,13 +286,9 @@ def _finish_start(agent: FloatingIP, address: str) -> None:
         argv = ip.label_argv("add", address, agent.param("lvs_ipv6_addrlabel_value"))
         try:
             # 2 is what ip(8) exits with where the kernel refuses, as for a label that is there already.
-            agent.host.run(*argv, timeout=_command_timeout(agent), ok=(0, 2))
+            agent.host.run(*argv, timeout=stop.clean_up_timeout(agent), ok=(0, 2))
         except CommandError as error:
             agent.report.log(f"{address}: cannot set its address label: {error}", warning=True)
     for place in rtnetlink.places(address) if agent.param("lvs_support") else ():
         if agent.is_parked(place):
-            agent.host.run(*ip.delete_argv(place, "lo"), timeout=_command_timeout(agent), ok=None)
-
-
-def _command_timeout(agent: FloatingIP) -> float:
-    return max(min(ip.TIMEOUT, agent.time_left()), 0.1)
+            agent.host.run(*ip.delete_argv(place, "lo"), timeout=stop.change_timeout(agent), ok=None)

@@ -36,7 +36,7 @@ def remove_address(agent: FloatingIP, place: Address) -> None:
     if others:
         _keep_secondaries(agent, place, link)
     # It may be gone already, with its link or by somebody else; the check afterwards counts.
-    agent.host.run(*ip.delete_argv(place, link), timeout=_command_timeout(agent), ok=None)
+    agent.host.run(*ip.delete_argv(place, link), timeout=change_timeout(agent), ok=None)
     agent.report.log(f"removed {place.address}/{place.prefix} from {link}")
     _restore_addresses(agent, link, others)
 
@@ -80,7 +80,7 @@ def _restore_addresses(agent: FloatingIP, link: str, others: list[Address]) -> N
         if (other.index, other.address, other.prefix) not in present:
             label = other.label if ":" in other.label else ""
             wanted = ip.AddressSettings(link=link, address=other.address, prefix=other.prefix, label=label)
-            agent.host.run(*ip.add_argv(wanted), timeout=_command_timeout(agent), ok=None)
+            agent.host.run(*ip.add_argv(wanted), timeout=change_timeout(agent), ok=None)
             agent.report.log(
                 f"added {other.address}/{other.prefix} to {link} again, which the kernel had removed with it",
                 warning=True,
@@ -92,7 +92,7 @@ def _park_on_loopback(agent: FloatingIP, address: str) -> None:
     if not any(agent.is_parked(place) for place in rtnetlink.places(address)):
         agent.host.run(
             *ip.add_argv(ip.AddressSettings(link="lo", address=address, prefix=32, broadcast="-")),
-            timeout=_command_timeout(agent),
+            timeout=change_timeout(agent),
         )
 
 
@@ -108,7 +108,7 @@ def _clean_up(agent: FloatingIP, address: str) -> None:
     if agent.param("drop_connections"):
         try:
             done = agent.host.run(
-                *conntrack.delete_argv(address), timeout=_command_timeout(agent), ok=conntrack.OK_CODES
+                *conntrack.delete_argv(address), timeout=clean_up_timeout(agent), ok=conntrack.OK_CODES
             )
             reason = conntrack.deletion_error(done.rc, done.err)
         except CommandError as error:
@@ -119,10 +119,16 @@ def _clean_up(agent: FloatingIP, address: str) -> None:
 
 def _run_clean_up(agent: FloatingIP, subject: str, argv: tuple[str, ...]) -> None:
     try:
-        agent.host.run(*argv, timeout=_command_timeout(agent))
+        agent.host.run(*argv, timeout=clean_up_timeout(agent))
     except CommandError as error:
         agent.report.log(f"cannot clean up the {subject}: {error}", warning=True)
 
 
-def _command_timeout(agent: FloatingIP) -> float:
-    return max(min(ip.TIMEOUT, agent.time_left()), 0.1)
+def change_timeout(agent: FloatingIP) -> float:
+    """Return the seconds for a command that the action needs: all that are left, as a failed stop fences the node."""
+    return max(agent.time_left(), 0.1)
+
+
+def clean_up_timeout(agent: FloatingIP) -> float:
+    """Return the seconds for a command without which the action succeeds too."""
+    return min(ip.TIMEOUT, change_timeout(agent))

@@ -298,6 +298,20 @@ def test_a_removal_that_hangs_is_a_failed_stop(host, network, call, monkeypatch)
     assert call("stop") == codes.ERR_GENERIC
 
 
+@pytest.mark.parametrize("params", [{}, {"lvs_support": "true"}])
+def test_a_busy_node_has_the_whole_timeout_for_start_and_stop(host, network, call, monkeypatch, params):
+    run = host.run
+
+    def slowly(*argv, timeout, **rest):
+        host.sleep(min(timeout, 12))
+        if timeout < 12:
+            raise CommandTimeout(argv, f"did not end within {timeout:g} s")
+        return run(*argv, timeout=timeout, **rest)
+
+    monkeypatch.setattr(host, "run", slowly)
+    assert [call(action, timeout=60.0, **params) for action in ("start", "stop", "start")] == [codes.SUCCESS] * 3
+
+
 def test_the_first_address_of_a_network_takes_no_other_with_it(network, call):
     network.here = []
     network.put(VIP)
