@@ -1,9 +1,12 @@
 """What a start adds to a guest's definition, for this run only: the images below an overlay, and lasting owners.
 
 AppArmor's helper may read images only in some folders or with some endings, and allows QEMU no more than it has found;
-so the chain is written out. And libvirt gives a disk back to root when a guest has ended, as if no other node could run
-it by then: after a stop without libvirt, or a start that a lock has refused. A file server then refuses the guest's
-writes. So files of a server are given to QEMU's user here, and libvirt leaves their owners alone.
+so the chain is written out. So is its end where a server refuses an image to root: the helper would try as another
+user, which AppArmor denies.
+
+And libvirt gives a disk back to root when a guest has ended, as if no other node could run it by then: after a stop
+without libvirt, or a start that a lock has refused. A file server then refuses the guest's writes. So files of a server
+are given to QEMU's user here, and libvirt leaves their owners alone.
 """
 
 from __future__ import annotations
@@ -20,6 +23,8 @@ if TYPE_CHECKING:
     from kvmha.resources.virtual_domain import VirtualDomain
     from kvmha.storage.disks import WrittenDisk
     from kvmha.tools.domain.disks import Disk
+
+    Chain = tuple[tuple[str, str], ...]
 
 LIMIT = 20.0
 """Seconds for the headers of one disk's images."""
@@ -43,12 +48,13 @@ def complete(agent: VirtualDomain, xml: str) -> str:
         if isinstance(answer, BaseException):
             agent.report.log(f"{disk.target}: its images are left to libvirt: {answer}", warning=True)
             continue
-        chains[disk.target] = () if disk.chain or disk.is_chain_whole else answer[0]
+        if answer[0] is not None and not (disk.chain or disk.is_chain_whole):
+            chains[disk.target] = answer[0]
         owned += [disk.target] if answer[1] else []
     return disk_sources.complete_disks(xml, chains, owned)
 
 
-def _prepare(agent: VirtualDomain, written: WrittenDisk) -> tuple[tuple[tuple[str, str], ...], bool]:
+def _prepare(agent: VirtualDomain, written: WrittenDisk) -> tuple[Chain | None, bool]:
     """Return the images below a disk, and whether it was given to QEMU's user with all of them."""
     host, disk, chain = agent.host, written.disk, _read_chain(agent, written.disk)
     if not written.is_on_server or disk.names_owner or agent.param("hypervisor") != "qemu:///system":
@@ -57,7 +63,7 @@ def _prepare(agent: VirtualDomain, written: WrittenDisk) -> tuple[tuple[tuple[st
     if not user.uid or qemu_conf.read(host).get("dynamic_ownership") == "0":
         return chain, False
     try:
-        for path in (disk.path, *(path for path, _format in chain)):
+        for path in (disk.path, *(path for path, _format in chain or ())):
             if host.mode_and_owner(path)[1] != user.uid:
                 host.set_owner(path, user.uid, user.gid)
     except PermissionError:
@@ -66,10 +72,14 @@ def _prepare(agent: VirtualDomain, written: WrittenDisk) -> tuple[tuple[tuple[st
     return chain, True
 
 
-def _read_chain(agent: VirtualDomain, disk: Disk) -> tuple[tuple[str, str], ...]:
-    if disk.image.image_format != "qcow2" or disk.image.slice:
-        return ()
+def _read_chain(agent: VirtualDomain, disk: Disk) -> Chain | None:
+    """Return path and format of the images below a disk; None where that is left to libvirt."""
+    image_format = disk.image.image_format or "raw"
+    if image_format not in ("qcow2", "raw") or disk.image.slice:
+        return None
     launcher = guest_user.launcher_for(agent.host, disk.path, write=False)
+    if image_format == "raw":
+        return () if launcher else None
     if not launcher and not qemu_img.parse_header(agent.host.read_bytes(disk.path, limit=qemu_img.HEADER)):
-        return ()
+        return None
     return qemu_img.parse_chain(agent.host.run(*launcher, *qemu_img.chain_argv(disk.path), timeout=LIMIT).out)

@@ -32,7 +32,7 @@ def move_disks(xml: str, running: str, targets: Collection[str]) -> str:
 def complete_disks(xml: str, chains: Mapping[str, Sequence[tuple[str, str]]], owned: Collection[str]) -> str:
     """Return a definition that names path and format of the images below disks, by their targets.
 
-    libvirt changes no owner of the disks in ``owned``.
+    An empty chain says that there are none. libvirt changes no owner of the disks in ``owned``.
     """
     text = DomainText(xml)
     for disk in text.find("devices/disk"):
@@ -40,7 +40,7 @@ def complete_disks(xml: str, chains: Mapping[str, Sequence[tuple[str, str]]], ow
         target = children["target"].attributes.get("dev", "") if "target" in children else ""
         if target in owned:
             text.insert_into(children["source"], "<seclabel model='dac' relabel='no'/>")
-        if chains.get(target):
+        if target in chains:
             text.insert_after(children["source"], _format_chain(chains[target]))
     return text.text
 

@@ -10,6 +10,7 @@ from kvmha.host import CommandTimeout
 from kvmha.ocf import codes
 from kvmha.ocf.report import KEPT_LENGTH
 from kvmha.resources.virtual_domain import start_locks
+from kvmha.storage import guest_user
 from kvmha.tools.libvirt import LibvirtError, qemu_conf
 from kvmha.tools.libvirt.connection import parse_qemu_cause
 from kvmha.tools.linux import security_modules
@@ -124,7 +125,16 @@ def test_the_images_below_an_overlay_are_named_if_their_formats_are_stated(host,
     host.commands[qemu_img.chain_argv("/data/b.snap2")] = json.dumps([top, {}])
     assert call(host, "start") == codes.SUCCESS
     below = "<backingStore type='file'><format type='raw'/><source file='/data/b.img'/><backingStore/></backingStore>"
-    assert (below in libvirt.guests[0].xml) is is_named
+    assert (below in libvirt.guests[0].xml) if is_named else ("backingStore" not in libvirt.guests[0].xml)
+
+
+@pytest.mark.parametrize(("image_format", "is_ended"), [("raw", True), ("qcow2", True), ("vmdk", False)])
+def test_apparmors_helper_need_not_read_an_image_that_is_refused_to_root(host, libvirt, mocker, image_format, is_ended):
+    define(host, image_format=image_format)
+    mocker.patch.object(guest_user, "is_refused_to_root", return_value=True)
+    host.commands[(*guest_user.find_guest_user(host).server_launcher, *qemu_img.chain_argv(IMAGE))] = "[{}]"
+    assert call(host, "start") == codes.SUCCESS
+    assert ("</source><backingStore/>" in libvirt.guests[0].xml) is is_ended
 
 
 def test_apparmor_allows_no_overlay_below_etc(host, libvirt, capfd):
