@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from kvmha.errors import UserError
 from kvmha.facts import facts_from_files
+from kvmha.facts.fence_times import fence_timeout
 from kvmha.host import CommandError, CommandTimeout
 from kvmha.policy import fencing_proof
 from kvmha.policy.fencing_proof import ANSWERS, FAILED, OFF, ON, FencePath, FenceTrial
@@ -31,7 +32,7 @@ INTERNAL_AGENTS = ("fence_watchdog",)
 """Agents that only the fencer itself can carry out: there is nobody to ask."""
 
 SWITCH_LIMIT = 60.0
-"""Seconds to switch one device."""
+"""Seconds to switch one device, unless the cluster allows it more."""
 
 CLUSTER_LIMIT = 20.0
 """Seconds for the cluster to take over an attribute."""
@@ -158,20 +159,21 @@ def switch_power(host: Host, facts: Facts, target: str, node: str, action: str) 
 
     Returns ``on``, ``off``, or ``mixed`` for several devices that differ. Raises UserError, CommandError, OSError.
     """
-    return switch_devices(host, select_devices(facts, target, node), target, action)
+    return switch_devices(host, facts, select_devices(facts, target, node), target, action)
 
 
-def switch_devices(host: Host, devices: Iterable[FenceDevice], target: str, action: str) -> str:
+def switch_devices(host: Host, facts: Facts, devices: Iterable[FenceDevice], target: str, action: str) -> str:
     """Do the same by the devices of one level. Raises CommandError, OSError, ValueError."""
     states = set()
     for device in devices:
-        metadata = fence_agent.metadata(host, device.agent)
+        limit_s = _switch_limit(facts, device, action)
+        metadata = fence_agent.metadata(host, device.agent, timeout=limit_s)
         params = fence_agent.resolve_secrets(host, device.id, device.params)
         values = fence_agent.build_options(params, metadata, action=action, target=target)
         program = fence_agent.program_path(device.agent)
         try:
             done = host.run(
-                program, given=fence_agent.format_stdin(values), timeout=SWITCH_LIMIT,
+                program, given=fence_agent.format_stdin(values), timeout=limit_s,
                 ok=_ok_codes(fence_agent.STATUS) if action == fence_agent.STATUS else (0,),
             )  # fmt: skip
         except CommandError as error:
@@ -200,6 +202,11 @@ def query_limit(device: FenceDevice) -> float:
         if read:
             return read / 1000.0
     return device.monitor_s or fence_agent.QUERY_LIMIT
+
+
+def _switch_limit(facts: Facts, device: FenceDevice, action: str) -> float:
+    """Return the seconds that a device may take for an action: no fewer than the cluster gives it, also to fence."""
+    return max(SWITCH_LIMIT, facts.fence_limit_s(device, action) or 0.0, fence_timeout(facts, device)[0])
 
 
 def _agent_of(facts: Facts, name: str) -> str:

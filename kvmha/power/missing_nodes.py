@@ -74,7 +74,7 @@ class ClusterNodes:
         for level in self.facts.fencing_of(node):
             if all(device.agent in POWER_AGENTS and self.here not in device.banned for device in level):
                 try:
-                    return fence_trials.switch_devices(self._host, level, node, STATUS), level
+                    return fence_trials.switch_devices(self._host, self.facts, level, node, STATUS), level
                 except DEVICE_ERRORS as error:
                     errors.append(f"{level[0].id}: {error}")
         raise NoDeviceAnswers(f"{node}: no fence device tells its power ({'; '.join(errors) or 'none switches it'})")
@@ -86,8 +86,8 @@ class ClusterNodes:
         if power == wanted or is_dry_run:
             return power != wanted
         try:
-            fence_trials.switch_devices(self._host, devices, node, wanted)
-            power = fence_trials.switch_devices(self._host, devices, node, STATUS)
+            fence_trials.switch_devices(self._host, self.facts, devices, node, wanted)
+            power = fence_trials.switch_devices(self._host, self.facts, devices, node, STATUS)
         except DEVICE_ERRORS as error:
             raise UserError(f"{node}: {devices[0].id} cannot switch it {wanted}: {error}") from None
         if power != wanted:

@@ -65,9 +65,9 @@ def parse_metadata(text: str) -> Metadata:
     )
 
 
-def metadata(host: Host, agent: str) -> Metadata:
+def metadata(host: Host, agent: str, *, timeout: float = METADATA_LIMIT) -> Metadata:
     """Ask an agent for its metadata. Raises CommandError, ValueError."""
-    return parse_metadata(host.run(*metadata_argv(agent), timeout=METADATA_LIMIT).out)
+    return parse_metadata(host.run(*metadata_argv(agent), timeout=timeout).out)
 
 
 def probe_action(metadata: Metadata) -> str:

@@ -233,3 +233,31 @@ def test_only_what_a_device_is_reached_by_makes_it_another_one():
 
     assert word() == word(pcmk_delay_base="5s") == word(password="another"), "a secret could be tried by it"
     assert len({word(), word(ip="192.0.2.9"), word(pcmk_host_map="n1:7"), word(lanplus="1")}) == 4
+
+
+@pytest.mark.parametrize(
+    ("action", "options", "stonith_timeout", "want"),
+    [
+        ("off", {}, "60s", 60),
+        ("off", {"pcmk_off_timeout": "10", "pcmk_reboot_timeout": "10"}, "20s", 60),
+        ("off", {"pcmk_off_timeout": "180"}, "60s", 180),
+        ("status", {"pcmk_status_timeout": "90"}, "60s", 90),
+        ("on", {"pcmk_reboot_timeout": "240"}, "60s", 240),
+        ("on", {}, "2min", 120),
+    ],
+)
+def test_a_slow_device_has_as_long_to_switch_as_the_cluster_gives_it(action, options, stonith_timeout, want):
+    class Timed(FakeHost):
+        def run(self, *argv, timeout, **more):
+            limits.append(timeout)
+            return super().run(*argv, timeout=timeout, **more)
+
+    host, limits = Timed(), []
+    agent(host, (0, "", ""))
+    properties = (
+        f'<cluster_property_set id="p">{pairs("p", {"stonith-timeout": stonith_timeout})}</cluster_property_set>'
+    )
+    text = cib(device("f1", pcmk_host_list="n1", **options))
+    cluster = facts(text.replace("<crm_config/>", f"<crm_config>{properties}</crm_config>"))
+    assert fence_trials.switch_power(host, cluster, "n1", "n2", action) == ("off" if action == "off" else "on")
+    assert limits == [want, want], "for the agent's metadata, and for the action"
