@@ -11,7 +11,7 @@ from tests.lab.drbd.conftest import MODULES
 from tests.lab.drbd.drills import DATA, check_whole, drill, logged_in
 from tests.lab.drbd.pair import GUEST
 from tests.lab.drbd.test_story import boot_of
-from tests.lab.drbd.writer import Customer, Writer, checksum
+from tests.lab.drbd.writer import Customer, Writer, checksum, say
 
 __all__ = ["drill", "logged_in"]
 
@@ -147,7 +147,8 @@ def test_a_host_that_is_gone_is_fenced_and_nothing_that_was_acknowledged_is_lost
     (home,) = pair.places(GUEST)
     runner = next(node for node in pair.nodes if node != home)
     address = pair.plan.guest(GUEST).address
-    pair.wait("the guest answers", lambda: "boot=" in pair.ask(runner, "python3", "-IS", "-c", HEAR, address))
+    # An emulated guest on an emulated host greets before it writes in the time that the drill allows.
+    pair.wait("the guest writes", lambda: say(pair, "write", "0", "first") == "wrote 0")
     # Where the host's processor is emulated already, its guest has no more than a few answers a second.
     every = "2" if pair.plan.kernel == VAGRANT else "0.1"
     outcome = drill(pair, runner, home, name, f"--writes={GUEST}=tcp://{address}:7000",
@@ -158,11 +159,3 @@ def test_a_host_that_is_gone_is_fenced_and_nothing_that_was_acknowledged_is_lost
     assert written["acknowledged"] > 10
     phases = [each["phase"] for each in outcome["moments"] if each["subject"] == GUEST]
     assert phases.index("storage ready") < phases.index("process up") < phases.index("answers")
-
-
-HEAR = """\
-import socket, sys
-client = socket.create_connection((sys.argv[1], 7000), 5)
-client.settimeout(5)
-print(client.recv(200).decode())
-"""
