@@ -43,6 +43,17 @@ def units(checkout: Path, kind: str) -> dict[str, str]:
     return {path.stem: path.read_text() for path in (checkout / "packaging/systemd").glob(f"*.{kind}")}
 
 
+def cpu_weight(text):
+    """100 is systemd's default."""
+    return int(next((line.partition("=")[2] for line in text.splitlines() if line.startswith("CPUWeight=")), 100))
+
+
+def test_on_a_busy_node_the_cluster_manager_gets_the_processors_of_ten_jobs(checkout):
+    drop_in = (checkout / "cluster-templates/shared/systemd/pacemaker.conf").read_text(encoding="utf-8")
+    jobs = max(cpu_weight(text) for text in units(checkout, "service").values())
+    assert cpu_weight(drop_in.partition("\n[Service]\n")[2]) >= 10 * jobs
+
+
 def test_every_unit_calls_a_verb_with_options_that_it_has(checkout):
     for text in units(checkout, "service").values():
         (line,) = (line for line in text.splitlines() if line.startswith("ExecStart="))
