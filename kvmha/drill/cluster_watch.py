@@ -150,8 +150,10 @@ class NodeWatch:
         held = {
             f"address {address}" for address in kernel_state.get("addresses", ()) if address in self._names.addresses
         }
-        self._outdated_disks[node] = frozenset(kernel_state.get("behind", ()))
-        held |= self._writable_disks(node, kernel_state.get("primaries", {}), at)
+        # Missing if drbdsetup did not answer in time: that is neither a demotion nor the end of a resync.
+        if "primaries" in kernel_state:
+            self._outdated_disks[node] = frozenset(kernel_state.get("behind", ()))
+            held |= self._writable_disks(node, kernel_state["primaries"], at)
         return self._kernel_overlaps.take(node, frozenset(held), at, since)
 
     def _track_guest(self, name: str, node: str, guest: Mapping[str, Any], at: float) -> None:

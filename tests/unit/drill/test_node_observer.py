@@ -10,7 +10,7 @@ import pytest
 
 from kvmha.drill import cluster_watch, node_observer
 from kvmha.drill.cluster_watch import ClusterNames, ClusterWatch
-from kvmha.host import Host
+from kvmha.host import CommandTimeout, Host
 from kvmha.nodes.access import NodeAccess
 from kvmha.nodes.observer_streams import ObserverStreams
 from kvmha.policy.guest import PROOF_UUID
@@ -264,6 +264,20 @@ def test_a_disk_of_which_not_all_copies_are_current_keeps_a_drill_from_its_end(c
     assert seen.outdated_disks() == frozenset(behind)
     seen.forget_node("n1")
     assert seen.outdated_disks() == frozenset()
+
+
+def test_a_drbdsetup_that_does_not_answer_changes_nothing_that_is_known():
+    host = Node()
+    host.commands[ip_address.ARGV] = ADDRESSES
+    host.files["/proc/drbd"] = b"version: 9.2.2\n"
+    syncing = EVENTS.format(**{**WHOLE, "peer_disk": "Inconsistent", "replication": "SyncSource"})
+    lines = []
+    for at, answer in ((1.0, syncing), (7.0, CommandTimeout), (8.0, syncing)):
+        host.commands[drbd.events_argv()] = answer
+        observation = node_observer.NodeObserver(host).observe()
+        lines.append(("n1", {**observation, "asked": {**observation["asked"], "since": at, "at": at}}))
+    assert watched(*lines[:2])[0].outdated_disks() == {"web1"}, "the drill would end during the resync"
+    assert watched(*lines)[0].promoted == {("web1", "n1"): 1.0}
 
 
 def test_libvirt_and_the_guest_agent_tell_how_far_a_guest_has_come():
