@@ -18,15 +18,25 @@ from tests.zoo.one_node import ADDRESS, loop_device
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(7200)]
 
+PULL_TIMER = "kvmha-site-pull.timer"
+
 
 class InLab:
     """The place of a keeper. Guests start on the first node, and migrate to the one that loses its power."""
 
     program = "kvmha"
 
-    def __init__(self, cluster, folder):
+    def __init__(self, cluster, folder, ceph):
         self.cluster, self.folder, self.nodes, self.doomed = cluster, folder, cluster.nodes, cluster.nodes[1]
-        self.is_cut = False
+        self.ceph, self.is_cut = ceph, False
+
+    def connect_storage(self, node):
+        """Give a node the folder, Ceph's files and the block device, until it loses its power."""
+        device = os.readlink(self.folder / "lun")
+        number = os.stat(device).st_rdev
+        share(self.folder, self.cluster.lab.leader(node), FOLDER)
+        share(self.ceph, self.cluster.lab.leader(node), f"{FOLDER}/ceph")
+        self.sh(f"[ -e {device} ] || mknod {device} b {os.major(number)} {os.minor(number)}", node)
 
     def fields(self, animal):
         home = self.doomed if "migrate" in animal.refused else self.nodes[0]
@@ -62,8 +72,12 @@ class InLab:
         if not self.is_cut:
             self.is_cut = True
             self.cluster.lab.power(self.doomed, "off")
-            # Its fencing would switch it on again, without the shared folder.
+            # Its fencing switches it on again, without the shared folder, in which kvmha looks for new disks there too.
             self.sh(f"crm_attribute --node {self.doomed} --name standby --update on")
+            self.cluster.wait(f"{self.doomed} is on", lambda: self.cluster.lab.leader(self.doomed), limit=600)
+            self.cluster.wait(f"{self.doomed} is back", lambda: self.cluster.status(self.doomed), limit=600)
+            self.connect_storage(self.doomed)
+        self.sh(next(animal.on_nodes for animal in ANIMALS if animal.name == guest), self.doomed)
         self.cluster.wait(f"{guest} runs elsewhere", lambda: self.where(guest) not in ("", self.doomed), limit=600)
         self.sh("crm_resource --wait --timeout 280s")
 
@@ -82,21 +96,20 @@ def place(cluster, folder, tmp_path):
     unpack_packages(cluster.lab, cluster.nodes, "openvswitch-switch", "qemu-block-extra")
     furnish(folder)
     Workplace(folder)
-    lab, first = InLab(cluster, folder), cluster.nodes[0]
+    lab, first = InLab(cluster, folder, tmp_path / "ceph"), cluster.nodes[0]
     settings = {"repository": f"{FOLDER}/repository", "password_file": f"{FOLDER}/password"}
     with (
         loop_device(tmp_path) as device,
-        running_ceph(tmp_path / "ceph", ADDRESS, "nsenter", f"--net=/run/netns/{cluster.plan.netns}"),
+        running_ceph(lab.ceph, ADDRESS, "nsenter", f"--net=/run/netns/{cluster.plan.netns}"),
         backups_of(cluster, "", first, more=POOLS, **settings),
     ):
-        number = os.stat(device).st_rdev
         (folder / "lun").symlink_to(device)
         (folder / "lun.img").symlink_to(tmp_path / "lun.img")
         (folder / "ceph").mkdir()
         for node in cluster.nodes:
-            share(folder, cluster.lab.leader(node), FOLDER)
-            share(tmp_path / "ceph", cluster.lab.leader(node), f"{FOLDER}/ceph")
-            lab.sh(f"[ -e {device} ] || mknod {device} b {os.major(number)} {os.minor(number)}", node)
+            lab.connect_storage(node)
+            # It would hold a replica that the keeper wants to pull.
+            lab.sh(f"systemctl --quiet mask --now {PULL_TIMER}", node)
         try:
             for guest in cluster.guests:
                 lab.stop(guest)
@@ -108,6 +121,8 @@ def place(cluster, folder, tmp_path):
             for guest in cluster.guests:
                 lab.start(guest)
             cluster.restore()
+            for node in cluster.nodes:
+                cluster.run(node, "sh", "-ec", f"systemctl --quiet unmask {PULL_TIMER}; systemctl start {PULL_TIMER}")
 
 
 def test_every_guest_goes_through_every_operation(place):

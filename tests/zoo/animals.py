@@ -131,7 +131,8 @@ ANIMALS = (
     Animal(
         name="volume", title="volumes of a pool, as Cockpit names them", disks={"vda": "-f qcow2 pool/volume.qcow2"},
         make="qemu-img convert -O qcow2 boot.raw pool/volume.qcow2; truncate -s 400K pool/seed.iso",
-        on_nodes=f"mkdir -p pool; virsh -q pool-define-as zoo dir --target {FOLDER}/pool; virsh -q pool-start zoo",
+        on_nodes=f"mkdir -p pool; virsh -q pool-uuid zoo || virsh -q pool-define-as zoo dir --target {FOLDER}/pool;"
+        " virsh -q pool-start zoo",
         marks=("devices/disk[@device='cdrom']/source[@volume='seed.iso']",),
         disk_marks=("devices/disk/source[@volume='volume.qcow2']",),
     ),
