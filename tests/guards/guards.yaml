@@ -1,0 +1,784 @@
+# The safety guards of kvmha, and the quick tests that notice when one is removed (python -m tests.guards).
+#
+# harm     what happens without the guard
+# file     below kvmha/
+# text     is in that file exactly once
+# instead  takes its place; without it the text is removed
+# tests    below tests/: files, or single tests; one of them has to fail
+
+# ------------------------------------------------------------------------------------------- the agent of guests
+
+start-runs-elsewhere:
+  harm: a guest starts although another node's libvirt has it running
+  file: policy/start_checks.py
+  text: 'if peer.answer == ACTIVE:'
+  instead: 'if False:'
+  tests:
+    - unit/policy/test_start_checks.py
+
+start-peer-not-fenced:
+  harm: a guest starts while a lost node that may run it is not fenced
+  file: policy/start_checks.py
+  text: 'if peer.is_unclean:'
+  instead: 'if False:'
+  tests:
+    - unit/policy/test_start_checks.py
+
+start-disk-not-promoted:
+  harm: a guest starts on a DRBD device that is not promoted here
+  file: policy/start_checks.py
+  text: 'if disk.resource:'
+  instead: 'if False:'
+  tests:
+    - unit/policy/test_start_checks.py
+
+start-newer-overlay:
+  harm: a guest starts from an old image, and spoils the newer one above it
+  file: policy/start_checks.py
+  text: 'if disk.overlay:'
+  instead: 'if False:'
+  tests:
+    - unit/policy/test_start_checks.py
+
+start-is-checked:
+  harm: the agent starts a guest without any of the checks
+  file: resources/virtual_domain/start.py
+  text: 'start_checks.check_start(agent, definition, cluster_answer)'
+  instead: 'pass'
+  tests:
+    - unit/resources/virtual_domain/test_start_checks.py
+
+start-taken-by-standby:
+  harm: a guest starts at home while the standby site runs it
+  file: resources/virtual_domain/start.py
+  text: 'site_guard.refuse_taken(agent, guest)'
+  instead: 'pass'
+  tests:
+    - unit/resources/virtual_domain/test_site_guard.py
+
+stop-needs-proof:
+  harm: stop reports success while the guest's process is still there
+  file: resources/virtual_domain/stop.py
+  text: 'if reason:'
+  instead: 'if False:'
+  tests:
+    - unit/resources/virtual_domain/test_stop.py
+
+stop-process-still-ending:
+  harm: stop reports success while a dying QEMU may still write to its disks
+  file: resources/virtual_domain/stop.py
+  text: 'if not self.host.is_over(handle):'
+  instead: 'if False:'
+  tests:
+    - unit/resources/virtual_domain/test_stop.py
+
+stop-start-pending:
+  harm: stop reports success, and libvirt then starts the guest
+  file: resources/virtual_domain/stop.py
+  text: 'if self.agent.is_start_pending() and self.host.now() < self._settled_at:'
+  instead: 'if False:'
+  tests:
+    - unit/resources/virtual_domain
+
+stop-kills-own-process:
+  harm: stop kills another process that has got the number of the guest's
+  file: resources/virtual_domain/stop.py
+  text: 'still=is_same_guest'
+  instead: 'still=lambda: True'
+  tests:
+    - unit/resources/virtual_domain/test_stop.py
+
+stop-after-hand-over:
+  harm: stop resumes a guest whose migrated copy runs already
+  file: resources/virtual_domain/stop.py
+  text: 'if job == "migration out" and self._latest_state(state).state not in CAN_SHUT_DOWN:'
+  instead: 'if False:'
+  tests:
+    - unit/resources/virtual_domain/test_stop.py
+
+# ----------------------------------------------------------------------------------------------------- migration
+
+migrate-target-has-copy:
+  harm: a guest migrates to a node that has a running copy of it
+  file: resources/virtual_domain/migrate_to.py
+  text: 'if copy is not None and copy.is_active:'
+  instead: 'if False:'
+  tests:
+    - unit/resources/virtual_domain/test_migrate_to.py
+
+migrate-target-definition:
+  harm: a guest migrates to a node that could not start it again
+  file: resources/virtual_domain/target_definition.py
+  text: 'if xml is None:'
+  instead: 'if False:'
+  tests:
+    - unit/resources/virtual_domain/test_target_definition.py
+
+migrate-did-not-arrive:
+  harm: the cluster takes a guest for arrived that is not on the target
+  file: resources/virtual_domain/migrate_from.py
+  text: 'raise OcfError(codes.ERR_GENERIC, f"{guest.label} did not arrive from {source}")'
+  instead: 'return'
+  tests:
+    - unit/resources/virtual_domain
+
+migrate-cold-needs-leave:
+  harm: a guest is shut down for a move that was ordered as live
+  file: migration/migrate.py
+  text: 'if preflight.verdict == migration_devices.COLD and not may_be_cold:'
+  instead: 'if False:'
+  tests:
+    - unit/cli/test_migrate.py
+
+copy-disks-guest-started:
+  harm: a guest moves with disks that it has written since they were copied
+  file: migration/disk_copy.py
+  text: 'if not self._is_guest_stopped():'
+  instead: 'if False:'
+  tests:
+    - unit/migration/test_disk_copy.py
+
+copy-disks-checksum:
+  harm: a guest moves to a damaged copy of its disk
+  file: migration/disk_copy.py
+  text: 'if (sent.size, sent.digest) != (file.size, digest):'
+  instead: 'if False:'
+  tests:
+    - unit/migration/test_disk_copy.py
+
+# ---------------------------------------------------------------------------------------------------------- DRBD
+
+promote-peer-may-be-newer:
+  harm: a replica that came up alone is promoted, and its peer's newer data are lost
+  file: policy/promotion.py
+  text: 'return f"{peer.name} may hold newer data: it has not been connected since this node came up"'
+  instead: 'return None'
+  tests:
+    - unit/policy/test_promotion.py
+
+promote-peer-not-fenced:
+  harm: a replica is promoted while its lost peer may still write
+  file: policy/promotion.py
+  text: 'if node.is_unclean:'
+  instead: 'if False:'
+  tests:
+    - unit/policy/test_promotion.py
+
+promote-peer-promoted:
+  harm: a replica is promoted beside a promoted peer that it cannot reach
+  file: policy/promotion.py
+  text: 'if node.is_promoted:'
+  instead: 'if False:'
+  tests:
+    - unit/policy/test_promotion.py
+
+promote-is-checked:
+  harm: the agent promotes a replica without asking whether it may be stale
+  file: resources/drbd/promote.py
+  text: 'return promotion.why_not_promote('
+  instead: 'return None and promotion.why_not_promote('
+  tests:
+    - unit/resources/drbd
+
+promote-one-primary:
+  harm: a permission for two primaries outlasts the migration that gave it
+  file: resources/drbd/promote.py
+  text: 'if drbd.parse_option(shown, "allow-two-primaries") == "yes":'
+  instead: 'if False:'
+  tests:
+    - unit/resources/drbd
+
+demote-needs-proof:
+  harm: demote reports success while the replica is still promoted
+  file: resources/drbd/demote.py
+  text: '_force_secondary(agent, replica, opened_by or trouble)'
+  instead: 'pass'
+  tests:
+    - unit/resources/drbd
+
+two-primaries-in-sync:
+  harm: a guest migrates to a replica that still lacks data
+  file: policy/dual_primary_rules.py
+  text: 'if volume.replication not in IN_STEP:'
+  instead: 'if False:'
+  tests:
+    - unit/policy/test_dual_primary_rules.py
+
+fence-peer-needs-quorum:
+  harm: both halves of a split cluster go on writing
+  file: policy/peer_fencing.py
+  text: 'if not is_quorate:'
+  instead: 'if False:'
+  tests:
+    - unit/policy/test_peer_fencing.py
+
+fence-peer-waits-for-fencing:
+  harm: DRBD goes on writing before its lost peer is fenced
+  file: policy/peer_fencing.py
+  text: 'if node.is_unclean:'
+  instead: 'if False:'
+  tests:
+    - unit/policy/test_peer_fencing.py
+
+resync-keeps-own-writes:
+  harm: DRBD overwrites a replica that was written alone
+  file: resources/drbd/before_resync.py
+  text: 'if not reason or peer in split_brain_mark.split_peers_of_drbd(host, resource):'
+  instead: 'if True:'
+  tests:
+    - unit/resources/drbd/test_before_resync.py
+
+heal-keeps-one-side:
+  harm: drbd heal discards the only side that has whole data
+  file: policy/split_brain.py
+  text: 'if survivors and not any(_has_data_to_keep(side) for side in survivors):'
+  instead: 'if False:'
+  tests:
+    - unit/policy/test_split_brain.py
+
+heal-not-promoted:
+  harm: drbd heal discards the data under a running guest
+  file: replication/heal.py
+  text: 'if local.replica.is_promoted:'
+  instead: 'if False:'
+  tests:
+    - unit/replication/test_heal.py
+
+# ---------------------------------------------------------------------------------------- changes of the cluster
+
+apply-restart-needs-leave:
+  harm: cluster apply restarts or stops a healthy guest unasked
+  file: apply/apply_steps.py
+  text: 'if plan.disturbed and not allows_restart:'
+  instead: 'if False:'
+  tests:
+    - unit/apply/test_apply_steps.py
+
+apply-fence-device-tried:
+  harm: cluster apply relies on a fence device that does not work
+  file: apply/apply_steps.py
+  text: 'raise ApplyError(f"fencing does not work ({reasons}); {consequence}")'
+  instead: 'pass'
+  tests:
+    - unit/apply/test_apply_steps.py
+
+apply-foreign-cluster:
+  harm: cluster apply overwrites the configuration of another cluster
+  file: apply/apply_plan.py
+  text: 'if name and name != wanted.description.cluster:'
+  instead: 'if False:'
+  tests:
+    - unit/apply
+
+apply-check-errors:
+  harm: cluster apply stores a configuration that the checks call unsafe
+  file: apply/apply_description.py
+  text: 'if errors and not options.overrides_check:'
+  instead: 'if False:'
+  tests:
+    - unit/apply
+
+apply-keeps-by-hand:
+  harm: cluster apply undoes what an administrator has changed by hand
+  file: tools/pacemaker/cib/difference.py
+  text: 'return not self.by_hand and ('
+  instead: 'return ('
+  tests:
+    - unit/tools/pacemaker/cib/test_difference.py
+
+setup-refuses-hosts:
+  harm: cluster setup changes hosts on which the cluster cannot work
+  file: apply/host_preparation.py
+  text: 'if lines:'
+  instead: 'if False:'
+  tests:
+    - unit/apply
+
+change-needs-quorum:
+  harm: a change is made in the part of a split cluster that loses it again
+  file: admission/safety.py
+  text: 'if not status.is_quorate:'
+  instead: 'if False:'
+  tests:
+    - unit/cli/test_guest.py
+
+change-waits-for-fencing:
+  harm: a change is made while a lost node may make another
+  file: admission/safety.py
+  text: 'if unclean:'
+  instead: 'if False:'
+  tests:
+    - unit/cli/test_guest.py
+
+change-disturbs-others:
+  harm: the change of one guest restarts or stops another
+  file: guests/guest_store.py
+  text: 'yield from safety.find_disturbed(self.host, name, before.text, after.text)'
+  instead: 'pass'
+  tests:
+    - unit/guests
+
+# ---------------------------------------------------------------------------------------------- what status says
+
+status-fencing-off:
+  harm: status calls a cluster protected that cannot fence
+  file: policy/protection.py
+  text: 'if not snapshot.is_fencing_on:'
+  instead: 'if False:'
+  tests:
+    - unit/policy/test_protection.py
+
+status-one-replica:
+  harm: status calls a disk protected that is up to date on one node
+  file: policy/protection.py
+  text: 'if len(well) < 2:'
+  instead: 'if False:'
+  tests:
+    - unit/policy/test_protection.py
+
+status-unmanaged:
+  harm: status calls a guest protected that the cluster would not recover
+  file: policy/protection.py
+  text: '*_management_point(snapshot),'
+  tests:
+    - unit/policy/test_protection.py
+
+status-old-fence-trial:
+  harm: a fence device counts as proven by a trial with other options
+  file: policy/fencing_proof.py
+  text: 'tried is not None and not is_changed and'
+  instead: 'tried is not None and'
+  tests:
+    - unit/policy/test_fencing_proof.py
+
+# -------------------------------------------------------------------------------------------------------- guests
+
+guest-shares-disk:
+  harm: two guests write to one disk
+  file: admission/conflicts.py
+  text: 'if errors:'
+  instead: 'if False:'
+  tests:
+    - unit/admission/test_conflicts.py
+
+create-disk-not-empty:
+  harm: guest create overwrites a disk that has data
+  file: guests/new_disk.py
+  text: 'if not is_overwritten and (is_file or host.read_bytes(path, HEAD_BYTES).strip(b"\0")):'
+  instead: 'if False:'
+  tests:
+    - unit/guests
+
+create-disk-of-another:
+  harm: guest create overwrites another guest's DRBD resource
+  file: guests/new_disk.py
+  text: 'if owners:'
+  instead: 'if False:'
+  tests:
+    - unit/guests
+
+remove-still-running:
+  harm: the cluster forgets a guest that still runs
+  file: guests/remove.py
+  text: 'if status is not None and status.nodes:'
+  instead: 'if False:'
+  tests:
+    - unit/guests
+    - unit/cli/test_guest.py
+
+rename-running:
+  harm: a running guest gets a new name, and the cluster starts it a second time
+  file: guests/rename.py
+  text: 'if seen is not None and (seen.nodes or seen.pending):'
+  instead: 'if False:'
+  tests:
+    - unit/guests/test_rename.py
+
+start-half-restored:
+  harm: guest start boots from disks that a restore has half written
+  file: guests/power.py
+  text: 'if note not in ("", kept_stopped.REMOVAL):'
+  instead: 'if False:'
+  tests:
+    - unit/guests/test_power.py
+
+# --------------------------------------------------------------------------------------------------------- disks
+
+move-pauses-for-switch:
+  harm: writes between the new definition and the pivot are lost in a failover
+  file: guests/disks/mirror.py
+  text: 'libvirt.pause_for_switch(identity)'
+  instead: 'pass'
+  tests:
+    - unit/guests
+
+move-guest-ran:
+  harm: a guest is switched to a copy although it has run elsewhere meanwhile
+  file: guests/disks/mirror.py
+  text: 'not actions <= known or '
+  tests:
+    - unit/guests
+
+move-copy-complete:
+  harm: a guest is switched to a copy that has failed or fallen behind
+  file: guests/disks/mirror.py
+  text: 'if mirror is None or mirror.source != disk.source or not mirror.is_ready or done != total:'
+  instead: 'if False:'
+  tests:
+    - unit/guests
+
+move-switch-too-late:
+  harm: a guest that its agent has resumed on the old disk is switched to the copy
+  file: guests/disks/mirror.py
+  text: 'if not pool_disks.read(cib.read_records(root)).get(disk.name, disk.replace(work_size=0)).work_size:'
+  instead: 'if False:'
+  tests:
+    - unit/guests
+
+move-definition-changed:
+  harm: a disk that was replaced during a move is replaced by the copy of the old one
+  file: guests/disks/move.py
+  text: 'if name_source(guest.find_disk(new.target)) != new.origin:'
+  instead: 'if False:'
+  tests:
+    - unit/guests
+
+grow-never-shrinks:
+  harm: disk grow cuts off the end of a disk
+  file: guests/disks/grow.py
+  text: 'if size < now:'
+  instead: 'if False:'
+  tests:
+    - unit/guests
+
+remove-disk-still-open:
+  harm: a disk that the guest still writes is given up, and later deleted
+  file: guests/disks/remove.py
+  text: "if target in guest.running:\n        remedy"
+  instead: "if False:\n        remedy"
+  tests:
+    - unit/guests
+
+# --------------------------------------------------------------------------------------------------------- pools
+
+prune-unknown-users:
+  harm: pool prune deletes a disk although a node that may use it cannot be asked
+  file: policy/pool_users.py
+  text: 'found.unknown or '
+  tests:
+    - unit/pools
+    - unit/policy/test_pool_state.py
+
+prune-configuration-changed:
+  harm: pool prune deletes a disk that a definition has named since it looked
+  file: pools/prune.py
+  text: ' or _read_namers(live) != _read_namers(seen)'
+  tests:
+    - unit/pools
+
+prune-seven-days:
+  harm: pool prune deletes a disk that was given up a moment ago
+  file: policy/pool_users.py
+  text: 'DELETE if is_expired(disk, found.earliest) else KEPT'
+  instead: 'DELETE'
+  tests:
+    - unit/pools
+    - unit/policy/test_pool_state.py
+
+pool-delete-open-device:
+  harm: a DRBD disk is deleted while it is open, and its node is fenced
+  file: pools/drbd_storage.py
+  text: 'if users:'
+  instead: 'if False:'
+  tests:
+    - unit/pools
+
+pool-foreign-volume:
+  harm: a pool overwrites or deletes a logical volume that it has not made
+  file: pools/drbd_node.py
+  text: 'if volume is not None and owner_tag(disk) not in volume.tags:'
+  instead: 'if False:'
+  tests:
+    - unit/pools
+
+pool-full:
+  harm: a new disk fills a pool, and all of its guests stop
+  file: pools/cluster_pools.py
+  text: 'if after > pools.FULL_PERCENT:'
+  instead: 'if False:'
+  tests:
+    - unit/pools
+
+pool-folder-not-shared:
+  harm: a disk is made in a folder that the other nodes do not see
+  file: pools/folder_storage.py
+  text: 'if blind:'
+  instead: 'if False:'
+  tests:
+    - unit/pools
+
+# ------------------------------------------------------------------------------------------ backups and restores
+
+backup-guest-started:
+  harm: a backup of a stopped guest that has started meanwhile counts as whole
+  file: backup/stopped_disks.py
+  text: 'if not self._starts() <= self._before:'
+  instead: 'if False:'
+  tests:
+    - unit/backup
+
+backup-half-restored:
+  harm: half restored disks become the newest backup
+  file: backup/stopped_disks.py
+  text: 'if is_kept and not self._is_restore and not kept_stopped.is_at_other_site(root, self._guest):'
+  instead: 'if False:'
+  tests:
+    - unit/backup
+
+backup-job-lasted:
+  harm: a backup counts as whole although libvirt's job ended before it
+  file: backup/backup_job.py
+  text: 'if is_last and not self._libvirt.has_lasted(self._guest, socket_path(self._folder), self._disks):'
+  instead: 'if False:'
+  tests:
+    - unit/backup
+
+backup-keeps-protected:
+  harm: the removal of old backups takes the newest ones, and those that are protected
+  file: policy/stored_backups.py
+  text: 'backup.is_protected or backup.at >= since or backup in by_hand'
+  instead: 'backup in by_hand'
+  tests:
+    - unit/policy/test_stored_backups.py
+
+backup-remove-last:
+  harm: backup remove takes a guest's last good backup
+  file: backup/manual_removal.py
+  text: 'if ids and catalog.newest(guest) in self.chosen and all(catalog.objection(backup) for backup in left):'
+  instead: 'if False:'
+  tests:
+    - unit/backup
+    - unit/cli/test_backup.py
+
+restore-guest-stopped:
+  harm: a restore overwrites the disks of a guest that the cluster runs
+  file: backup/guest_disks.py
+  text: 'reason = stop_error(snapshot, guest)'
+  instead: 'reason = ""'
+  tests:
+    - unit/backup
+
+restore-runs-by-hand:
+  harm: a restore overwrites the disks of a guest that was started by hand on another node
+  file: backup/guest_disks.py
+  text: 'if answer:'
+  instead: 'if False:'
+  tests:
+    - unit/backup
+
+restore-peer-unknown:
+  harm: a restore overwrites disks although a node cannot say whether it runs the guest
+  file: backup/guest_disks.py
+  text: 'raise UserError(f"{guest}: cannot tell whether it runs on {node}: {answer}; nothing was changed")'
+  instead: 'continue'
+  tests:
+    - unit/backup
+
+restore-disk-in-use:
+  harm: a restore overwrites a disk that another process writes
+  file: backup/guest_disks.py
+  text: 'if writer:'
+  instead: 'if False:'
+  tests:
+    - unit/backup
+
+restore-saved-memory:
+  harm: a guest resumes its old memory on restored disks
+  file: backup/guest_disks.py
+  text: 'if host.exists(path):'
+  instead: 'if False:'
+  tests:
+    - unit/backup
+
+restore-runs-at-home:
+  harm: a restore adds a guest at the standby while it runs at its home
+  file: recovery/guest_restore.py
+  text: 'self._refuse_replica()'
+  instead: 'pass'
+  tests:
+    - unit/recovery
+
+snapshot-disks-changed:
+  harm: snapshot restore overwrites a disk that is not the snapshot's
+  file: backup/snapshot_restore.py
+  text: 'if GuestImages(host, cib.query_document(host), guest, as_defined=True).disks != self._images.disks:'
+  instead: 'if False:'
+  tests:
+    - unit/backup
+
+# --------------------------------------------------------------------------------------------------------- sites
+
+site-lost-refuses-ssh:
+  harm: a site whose host refuses the login counts as lost, and its guests run twice
+  file: site/link.py
+  text: '(ANSWERS, ssh.REFUSES)'
+  instead: '(ANSWERS,)'
+  tests:
+    - unit/site
+
+switch-last-backup:
+  harm: a switch starts a guest from an older backup than its last
+  file: site/switch.py
+  text: ' or not is_same_time(pulled.at, at)'
+  tests:
+    - unit/site
+
+switch-other-guest:
+  harm: a switch stops another guest of the same name at home
+  file: site/switch.py
+  text: 'if not site_switch.is_meant(name_taken(replica), guest.guest, guest.uuid):'
+  instead: 'if False:'
+  tests:
+    - unit/site
+
+way-back-last-backup:
+  harm: a guest starts at home on disks that lack what it wrote at the standby
+  file: policy/site_switch.py
+  text: 'if at and not (is_held and turn == absence.turn and is_same_time(absence.at, at)):'
+  instead: 'if False:'
+  tests:
+    - unit/site
+
+start-left-for-standby:
+  harm: guest start runs a guest at home that has left for the standby
+  file: guests/power.py
+  text: 'self._refuse_other_site()'
+  instead: 'pass'
+  tests:
+    - unit/guests/test_power.py
+
+pull-over-guest:
+  harm: a pull overwrites the disks of a guest that the standby has taken
+  file: site/pull.py
+  text: 'if replica.state not in (REPLICA, TAKING):'
+  instead: 'if False:'
+  tests:
+    - unit/site
+
+pull-goes-backward:
+  harm: a pull replaces a replica by an older backup
+  file: site/pull.py
+  text: 'if site_pull.is_backward(replica, backups, backup):'
+  instead: 'if False:'
+  tests:
+    - unit/site
+
+replica-disk-of-guest:
+  harm: a pull writes to a disk that a guest of the standby has
+  file: site/cluster_standby.py
+  text: 'if is_named(disk, stored.xml):'
+  instead: 'if False:'
+  tests:
+    - unit/site
+
+# --------------------------------------------------------------------------------------------------------- power
+
+shutdown-hold-needs-quorum:
+  harm: a node without quorum writes its hold, and undoes the changes of the others
+  file: power/node_shutdown.py
+  text: 'if self._is_quorate:'
+  instead: 'if True:'
+  tests:
+    - unit/power
+
+cold-start-accepts-loss:
+  harm: cluster start --without promotes a stale replica without --accept-loss
+  file: power/lone_replicas.py
+  text: 'elif not is_equal and not accepts_loss:'
+  instead: 'elif False:'
+  tests:
+    - unit/power
+
+cold-start-node-answers:
+  harm: cluster start --without declares a node dead that may run guests
+  file: power/cold_start.py
+  text: "if self._is_answering(node):\n            raise"
+  instead: "if False:\n            raise"
+  tests:
+    - unit/power
+
+cold-start-power-is-off:
+  harm: a node counts as dead that its fence device has not switched off
+  file: power/missing_nodes.py
+  text: 'if power != wanted:'
+  instead: 'if False:'
+  tests:
+    - unit/power
+
+# -------------------------------------------------------------------------------------------- updates and drills
+
+update-gates:
+  harm: an update takes a node from a cluster that cannot spare it
+  file: update/runner.py
+  text: 'if closed:'
+  instead: 'if False:'
+  tests:
+    - unit/update
+
+update-node-empty:
+  harm: an update reboots a node on which a guest still runs
+  file: update/guest_moves.py
+  text: 'if remaining:'
+  instead: 'if False:'
+  tests:
+    - unit/update
+
+update-keeps-quorum:
+  harm: an update stops a node without which the others have no quorum
+  file: update/runner.py
+  text: 'problem = update_plan.find_quorum_problem(self.host, name)'
+  instead: 'problem = ""'
+  tests:
+    - unit/update
+
+gate-two-replicas:
+  harm: a drill or an update takes away the only current replica
+  file: policy/drill_gates.py
+  text: 'if short:'
+  instead: 'if False:'
+  tests:
+    - unit/policy/test_drill_gates.py
+
+# ------------------------------------------------------------------------------------------------------- imports
+
+import-source-runs:
+  harm: a guest that runs on Proxmox is imported, and then runs twice
+  file: imports/sources.py
+  text: 'if status != "stopped":'
+  instead: 'if False:'
+  tests:
+    - unit/imports
+
+import-vmware-runs:
+  harm: a guest that runs on VMware is imported, and then runs twice
+  file: imports/sources.py
+  text: 'if name.lower().endswith((".lck", ".vswp")):'
+  instead: 'if False:'
+  tests:
+    - unit/imports
+
+import-source-changed:
+  harm: an import keeps a copy of a source that was written meanwhile
+  file: imports/guest_import.py
+  text: 'if self._source.query_stamp() != self._stamp:'
+  instead: 'if False:'
+  tests:
+    - unit/imports
+
+import-backing-file:
+  harm: an imported image reads a file of this host as its backing file
+  file: imports/source_disks.py
+  text: 'if any(head[8:16]):'
+  instead: 'if False:'
+  tests:
+    - unit/imports
