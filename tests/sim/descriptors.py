@@ -1,0 +1,200 @@
+"""What a descriptor of a simulated process leads to: a file that is open, or an end of a pipe."""
+
+from __future__ import annotations
+
+import errno
+import io
+import os
+
+from tests.sim.files import Device, File, Folder, error, is_scratch
+
+
+class OpenFile:
+    """An open file with its position; it may be open in several processes."""
+
+    def __init__(self, node, path, flags, mode=0o644):
+        self.node, self.path, self.flags, self.position, self.holders = node, path, flags, 0, 0
+        files, writes = node.files, flags & os.O_ACCMODE != os.O_RDONLY
+        entry = files.find(path)
+        if entry is not None and flags & os.O_CREAT and flags & os.O_EXCL:
+            raise error(errno.EEXIST, path)
+        if entry is None and flags & os.O_CREAT:
+            entry = files.add(path, File())
+            entry.mode = mode & 0o755
+        self.entry = entry or files.get(path)
+        if isinstance(self.entry, Device):
+            self.entry.check_open(path, write=writes)
+        elif isinstance(self.entry, Folder) and writes:
+            raise error(errno.EISDIR, path)
+        elif flags & os.O_TRUNC:
+            self.entry.content = b""
+
+    def is_readable(self):
+        return True
+
+    def read(self, count):
+        if isinstance(self.entry, Folder):
+            raise error(errno.EISDIR, self.path)
+        data = self.entry.read(self.position, count)
+        self.position += len(data)
+        return data
+
+    def write(self, data):
+        if self.flags & os.O_APPEND:
+            self.position = self.entry.size
+        self.entry.write(self.position, data)
+        self.entry.changed_at = self.node.world.wall_clock()
+        self.node.files.note_change(self.path)
+        self.position += len(data)
+
+    def seek(self, offset, whence):
+        size = self.entry.size
+        if whence in (os.SEEK_DATA, os.SEEK_HOLE):
+            self.position = self._find_data_or_hole(offset, whence)
+        else:
+            self.position = offset + {os.SEEK_SET: 0, os.SEEK_CUR: self.position, os.SEEK_END: size}[whence]
+        return self.position
+
+    def _find_data_or_hole(self, offset, whence, block=4096):
+        size, content = self.entry.size, self.entry.content
+        starts = range(0, size, block) if isinstance(content, bytes) else content.records
+        filled = {start // block for start in starts}
+        later = [number for number in filled if number >= offset // block]
+        if offset >= size or (whence == os.SEEK_DATA and not later):
+            raise error(errno.ENXIO, self.path)
+        number = min(later) if whence == os.SEEK_DATA else offset // block
+        while whence == os.SEEK_HOLE and number in filled:
+            number += 1
+        return min(max(number * block, offset), size)
+
+    def try_lock(self):
+        """Take the file's flock, and tell whether it was free."""
+        holder = self.entry.lock
+        if holder is None or not holder.holders:
+            self.entry.lock = self
+            self.node.world.changed()
+        return self.entry.lock is self
+
+    def closed(self):
+        if self.entry.lock is self:
+            self.entry.lock = None
+            self.node.world.changed()
+
+
+class PipeEnd:
+    """The end of a pipe that is written; ``PipeReader`` is the other. A pipe is never full."""
+
+    def __init__(self, world):
+        self.world, self.data, self.holders = world, bytearray(), 0
+
+    def write(self, data):
+        self.data += data
+
+    def text(self):
+        return self.data.decode("utf-8", "replace")
+
+    def closed(self):
+        pass
+
+
+class PipeReader:
+    def __init__(self, end):
+        self.end, self.holders = end, 0
+
+    def is_readable(self):
+        return bool(self.end.data) or not self.end.holders
+
+    def read(self, count):
+        self.end.world.wait_until(self.is_readable)
+        data = bytes(self.end.data[:count])
+        del self.end.data[:count]
+        return data
+
+    def closed(self):
+        pass
+
+
+def input_of(world, text):
+    """Return a standard input that has this text, and then ends."""
+    end = PipeEnd(world)
+    end.write(text.encode() if isinstance(text, str) else text)
+    return PipeReader(end)
+
+
+def write_as_step(world, opened, data):
+    """Write as the product does: to a file that others look at, that is a step."""
+    if isinstance(opened, OpenFile) and not is_scratch(opened.path) and world.step(f"write {opened.path}"):
+        raise error(errno.ENOSPC, opened.path)
+    opened.write(bytes(data))
+    return len(data)
+
+
+class RawStream(io.RawIOBase):
+    """A descriptor as ``open`` wants it."""
+
+    def __init__(self, process, fd, name, closes=True):
+        self._process, self._fd, self._opened, self.name, self._closes = process, fd, process.fds[fd], name, closes
+
+    def readable(self):
+        return True
+
+    def writable(self):
+        return True
+
+    def seekable(self):
+        return isinstance(self._opened, OpenFile)
+
+    def fileno(self):
+        return self._fd
+
+    def seek(self, offset, whence=os.SEEK_SET):
+        return self._opened.seek(offset, whence)
+
+    def truncate(self, size=None):
+        entry = self._opened.entry
+        if isinstance(entry.content, bytes):
+            entry.content = entry.content[:size].ljust(size, b"\0")
+        else:
+            entry.content.resize(size)
+        return size
+
+    def readinto(self, buffer):
+        data = self._opened.read(len(buffer))
+        buffer[: len(data)] = data
+        return len(data)
+
+    def write(self, data):
+        # What a dead process had buffered is lost.
+        return write_as_step(self._process.world, self._opened, data) if self._process.is_alive else len(data)
+
+    def close(self):
+        if not self.closed and self._closes and self._process.fds.get(self._fd) is self._opened:
+            self._process.close(self._fd)
+        super().close()
+
+
+class TextOutput(io.TextIOBase):
+    """sys.stdout or sys.stderr of a process, without a buffer."""
+
+    encoding = "utf-8"
+
+    def __init__(self, process, fd):
+        self._process, self._fd = process, fd
+
+    def write(self, text):
+        if self._fd in self._process.fds:
+            self._process.fds[self._fd].write(text.encode("utf-8", "replace"))
+        return len(text)
+
+    def fileno(self):
+        return self._fd
+
+    def isatty(self):
+        return False
+
+    def reconfigure(self, **_settings):
+        pass
+
+    @property
+    def buffer(self):
+        return RawStream(self._process, self._fd, self._fd, closes=False)

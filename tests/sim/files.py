@@ -1,0 +1,217 @@
+"""The files of a node, in memory. A folder that stands in the trees of several nodes is a shared file system."""
+
+from __future__ import annotations
+
+import errno
+import os
+import stat
+
+GIB = 1 << 30
+
+
+def error(number, path):
+    return OSError(number, os.strerror(number), path)
+
+
+class Volume:
+    """A file system: what its files have in common."""
+
+    def __init__(self, number, size=500 * GIB):
+        self.number, self.size, self.free, self._inodes = number, size, size, 0
+
+    def next_inode(self):
+        self._inodes += 1
+        return self._inodes
+
+
+class Entry:
+    """What a name leads to."""
+
+    kind, mode, uid, gid = 0, 0o644, 0, 0
+    volume, inode, changed_at = None, 0, 0.0
+    lock = None
+    """The open file that holds its flock."""
+    size = 0
+
+
+class Folder(Entry):
+    kind, mode = stat.S_IFDIR, 0o755
+
+    def __init__(self, volume=None):
+        self.entries = {}
+        if volume:
+            self.volume, self.inode = volume, volume.next_inode()
+
+    def get(self, name):
+        return self.entries.get(name)
+
+    def names(self):
+        return sorted(self.entries)
+
+
+class Link(Entry):
+    kind, mode = stat.S_IFLNK, 0o777
+
+    def __init__(self, target):
+        self.target = target
+
+
+class File(Entry):
+    """Its content is bytes, or a Disk."""
+
+    kind = stat.S_IFREG
+
+    def __init__(self, content=b""):
+        self.content = content.encode() if isinstance(content, str) else content
+
+    @property
+    def size(self):
+        return len(self.content) if isinstance(self.content, bytes) else self.content.size
+
+    def read(self, offset, count):
+        content = self.content
+        return content[offset : offset + count] if isinstance(content, bytes) else content.read(offset, count)
+
+    def write(self, offset, data):
+        if isinstance(self.content, bytes):
+            self.content = self.content[:offset].ljust(offset, b"\0") + data + self.content[offset + len(data) :]
+        else:
+            self.content.write(offset, data)
+
+
+class Device(File):
+    """A block device; its content is a Disk, or behaves like one."""
+
+    kind, mode = stat.S_IFBLK, 0o660
+
+    def __init__(self, major, minor, content):
+        super().__init__(content)
+        self.major, self.minor = major, minor
+
+    def check_open(self, path, *, write):
+        """Raise OSError if the device refuses to be opened."""
+
+
+class Null(File):
+    kind = stat.S_IFCHR
+
+    def write(self, offset, data):
+        pass
+
+
+class Files:
+    """A tree of files. Nothing in here is a step: played tools use it directly."""
+
+    def __init__(self, world, volume):
+        self.world, self.root = world, Folder(volume)
+
+    def _walk(self, path, follow=True):
+        """Return the folder of a path, its last name, its entry or None, and its real path. Raises OSError."""
+        pending, folders, names, links = path.split("/")[::-1], [self.root], [], 0
+        while pending:
+            name = pending.pop()
+            if name in ("", "."):
+                continue
+            if name == "..":
+                if names:
+                    del folders[-1], names[-1]
+                continue
+            folder = folders[-1]
+            if not isinstance(folder, Folder):
+                raise error(errno.ENOENT if folder is None else errno.ENOTDIR, path)
+            entry = folder.get(name)
+            if isinstance(entry, Link) and (follow or pending):
+                links += 1
+                if links > 40:
+                    raise error(errno.ELOOP, path)
+                if entry.target.startswith("/"):
+                    folders, names = [self.root], []
+                pending += entry.target.split("/")[::-1]
+                continue
+            folders.append(entry)
+            names.append(name)
+        return folders[-2] if names else None, names[-1] if names else "", folders[-1], "/" + "/".join(names)
+
+    def get(self, path, follow=True):
+        """Return what a path leads to. Raises OSError."""
+        entry = self._walk(path, follow)[2] if path else None
+        if entry is None:
+            raise error(errno.ENOENT, path)
+        return entry
+
+    def find(self, path, follow=True):
+        """Return what a path leads to, or None."""
+        try:
+            return self.get(path, follow)
+        except OSError:
+            return None
+
+    def real_path(self, path):
+        return self._walk(path)[3]
+
+    def read(self, path):
+        """Return the bytes of a file. Raises OSError."""
+        entry = self.get(path)
+        if isinstance(entry, Folder):
+            raise error(errno.EISDIR, path)
+        return entry.read(0, entry.size)
+
+    def names(self, path):
+        """Return the names in a folder. Raises OSError."""
+        entry = self.get(path)
+        if not isinstance(entry, Folder):
+            raise error(errno.ENOTDIR, path)
+        return entry.names()
+
+    def add(self, path, entry):
+        """Give an entry a name in a folder that exists, in the place of whatever has that name. Raises OSError."""
+        folder, name, _old, _real = self._walk(path, follow=False)
+        if entry.volume is None:
+            entry.volume, entry.inode = folder.volume, folder.volume.next_inode()
+            entry.changed_at = self.world.wall_clock()
+        folder.entries[name] = entry
+        self.note_change(path)
+        return entry
+
+    def put(self, path, content, mode=None):
+        """Make a file of text, bytes or a Disk, or add an entry, with the folders above it; return the entry."""
+        entry = content if isinstance(content, Entry) else File(content)
+        if mode is not None:
+            entry.mode = mode
+        self.make_folders(os.path.dirname(path))
+        return self.add(path, entry)
+
+    def make_folders(self, path):
+        return self.find(path or "/") or self.put(path.rstrip("/"), Folder())
+
+    def remove(self, path):
+        """Remove a name with all that is below it; one that is not there is fine."""
+        if self.find(path, follow=False):
+            folder, name, _entry, _real = self._walk(path, follow=False)
+            del folder.entries[name]
+            self.note_change(path)
+
+    def rename(self, path, new):
+        entry = self.get(path, follow=False)
+        if entry.volume is not self.get(os.path.dirname(new) or "/").volume:
+            raise error(errno.EXDEV, path)
+        self.remove(path)
+        self.add(new, entry)
+
+    def note_change(self, path):
+        if not is_scratch(path):
+            self.world.changed()
+
+    def walk(self, path="/"):
+        """Yield path and entry of all that is below a folder."""
+        folder = self.find(path, follow=False)
+        for name, entry in sorted(folder.entries.items()) if isinstance(folder, Folder) else ():
+            below = f"{path.rstrip('/')}/{name}"
+            yield below, entry
+            if isinstance(entry, Folder):
+                yield from self.walk(below)
+
+
+def is_scratch(path):
+    """Tell whether a path is one that no other command looks at, so that writing it is no step."""
+    return path.startswith(("/tmp/", "/dev/null", "/run/kvmha/cib-"))

@@ -1,0 +1,277 @@
+"""A simulated world: nodes, one clock, and the turn of their processes. The same calls give the same story."""
+
+from __future__ import annotations
+
+import contextlib
+import hashlib
+import heapq
+import math
+import os
+import pickle
+import shlex
+import sys
+
+import greenlet
+
+from kvmha.host import Completed
+from tests.sim import programs, system_calls
+from tests.sim.files import Volume
+from tests.sim.guests import Guests
+from tests.sim.node import Node, Parts
+from tests.sim.processes import Killed
+from tests.sim.system_calls import current
+
+EPOCH = 4_000_000_020
+"""The wall clock at the beginning. It is in the future, so that Pacemaker's tools take no rule for expired."""
+
+MAX_TURNS = 200_000
+"""Turns of threads at one moment, after which they are taken to spin."""
+
+
+class Violation(AssertionError):
+    """An invariant does not hold."""
+
+    def __init__(self, invariant, message):
+        super().__init__(f"{invariant}: {message}")
+        self.invariant = invariant
+
+
+class World(Parts):
+    """All that is simulated. Its parts may have ``network_changed``, and ``is_busy``, for which ``settle`` waits."""
+
+    def __init__(self):
+        programs.load()
+        self.clock, self.nodes, self.parts, self.guests = 0.0, {}, {}, Guests(self)
+        self.changes = 0
+        """Counts the changes of all state but the guests' own writes."""
+        self.events = []
+        """The time and the words of all that is worth telling."""
+        self.on_step = None
+        """Called with the process and the name of each step before it is made; if it returns True, the step fails."""
+        self.watchers = []
+        """Each is called with the world between two steps, if something has changed."""
+        self._timers, self._counter, self._volumes, self._commands, self._watched = [], 0, 0, 0, -1
+        self.threads, self.scheduler, self.thread, self._failure = [], None, None, None
+
+    def add_node(self, name, addresses=()):
+        """Return a new node, which is off."""
+        self.nodes[name] = Node(self, name, addresses)
+        return self.nodes[name]
+
+    def new_volume(self):
+        self._volumes += 1
+        return Volume(self._volumes)
+
+    def store(self):
+        """Return this world, which is at rest, as bytes for ``World.load``."""
+        assert not self.threads, f"still running: {[thread.process for thread in self.threads]}"
+        return pickle.dumps(self)
+
+    @staticmethod
+    def load(stored):
+        programs.load()
+        return pickle.loads(stored)
+
+    # -------------------------------------------------------------------- time
+
+    def wall_clock(self):
+        return EPOCH + self.clock
+
+    def after(self, seconds, function, *arguments):
+        """Call a function later, outside of any process; it must not wait."""
+        self._counter += 1
+        heapq.heappush(self._timers, (round(self.clock + seconds, 6), self._counter, function, arguments))
+
+    def sleep(self, seconds):
+        self.wait_until(None, max(seconds, 1e-6))
+
+    def wait_until(self, predicate, timeout=None):
+        """Let the world go on until something is true, and tell whether it is; also from a test."""
+        until = math.inf if timeout is None else round(self.clock + timeout, 6)
+        thread = self.thread
+        if thread is None:
+            return self._run(predicate or (lambda: False), until)
+        while True:
+            self._handle_signals()
+            if predicate is not None and predicate():
+                return True
+            if self.clock >= until:
+                return False
+            thread.is_ready, thread.until = predicate, until
+            self.scheduler.switch()
+
+    def _run(self, predicate, until):
+        assert self.scheduler is None, "a timer or a watcher waits"
+        self.scheduler = greenlet.getcurrent()
+        own = (sys.stdin, sys.stdout, sys.stderr, sys.argv, os.environ)
+        try:
+            with system_calls.installed():
+                while True:
+                    self._give_turns(own)
+                    if predicate():
+                        return True
+                    due = [thread.until for thread in self.threads] + [timer[0] for timer in self._timers[:1]]
+                    next_time = min(due, default=math.inf)
+                    if next_time > until or next_time == math.inf:
+                        assert until < math.inf, "nothing will ever happen"
+                        self.clock = until
+                        return False
+                    self.clock = max(self.clock, next_time)
+                    if self._timers and self._timers[0][0] <= self.clock:
+                        _time, _count, function, arguments = heapq.heappop(self._timers)
+                        function(*arguments)
+        finally:
+            self.scheduler = None
+
+    def _give_turns(self, own):
+        """Run threads until all of them wait."""
+        for _ in range(MAX_TURNS):
+            thread = next((thread for thread in self.threads if thread.can_run(self.clock)), None)
+            if thread is None:
+                self._watch()
+                return
+            process = current.process = thread.process
+            self.thread, thread.greenlet.parent = thread, self.scheduler
+            sys.stdin, sys.stdout, sys.stderr = process.streams or own[:3]
+            sys.argv, os.environ = list(process.argv), process.env
+            try:
+                thread.greenlet.switch()
+            finally:
+                sys.stdin, sys.stdout, sys.stderr, sys.argv, os.environ = own
+                current.process = self.thread = None
+            self.threads.remove(thread)
+            if not thread.is_done:
+                self.threads.append(thread)
+            if self._failure:
+                failure, self._failure = self._failure, None
+                raise failure
+        raise Violation("no command spins", f"time stands still in {[thread.process for thread in self.threads]}")
+
+    def settle(self, timeout=3600.0):
+        """Let the world go on until no process runs and no part has anything left to do."""
+
+        def find_busy():
+            parts = [part for owner in (self, *self.nodes.values()) for part in owner.parts.values()]
+            booting = [node for node in self.nodes.values() if node.has_power and not node.is_up]
+            busy = [part for part in parts if hasattr(part, "is_busy") and part.is_busy()]
+            return [thread.process for thread in self.threads] + booting + busy
+
+        if not self.wait_until(lambda: not self.threads and not find_busy(), timeout):
+            raise Violation("the cluster comes to rest", f"after {timeout:.0f} s still busy: {find_busy()}")
+
+    def close(self):
+        """End all processes, so that their greenlets are freed."""
+        self.watchers, self.on_step, self._timers = [], None, []
+        for thread in self.threads:
+            thread.process.on_end = []
+            thread.process.end()
+        with contextlib.suppress(AssertionError, programs.NotPlayed):
+            self._run(lambda: True, self.clock)
+
+    # ------------------------------------------------------------------- steps
+
+    @property
+    def process(self):
+        """The process that runs just now; None in a timer or a test."""
+        return self.thread and self.thread.process
+
+    def check_alive(self):
+        if self.thread and not self.thread.process.is_alive:
+            raise Killed
+
+    def _handle_signals(self):
+        self.check_alive()
+        while self.thread.pending:
+            self.thread.pending.pop(0)()
+
+    def step(self, name):
+        """Begin a step of the process that runs; return True if the step is to fail without an effect."""
+        if self.thread is None:
+            return False
+        self.check_alive()
+        with system_calls.outside():
+            self._watch()
+        fails = bool(self.on_step and self.on_step(self.process, name))
+        self._handle_signals()
+        return fails
+
+    def changed(self):
+        self.changes += 1
+
+    def _watch(self):
+        if self._watched != self.changes:
+            for watcher in self.watchers:
+                watcher(self)
+            self._watched = self.changes
+
+    def fail(self, failure):
+        """End the run with an error, as soon as the thread that runs gives up its turn."""
+        self._failure = self._failure or failure
+
+    def note_traceback(self, process, text):
+        self.fail(Violation("no traceback", f"{process}\n{text}"))
+
+    def draw(self, process, count):
+        """Return bytes that look random, and are the same whenever the same command draws them."""
+        origin = process.origin
+        origin.draws += 1
+        name = getattr(origin, "number", None) or (origin.node.name, origin.node.boots, origin.pid)
+        return hashlib.shake_128(f"{name} {origin.draws}".encode()).digest(count)
+
+    # ----------------------------------------------------------------- network
+
+    def find_node(self, name):
+        """Return the node with this name or address, or None."""
+        by_address = (node for node in self.nodes.values() if name in node.addresses)
+        return self.nodes.get(name) or next(by_address, None) or self.nodes.get(name.partition(".")[0])
+
+    def can_reach(self, one, other):
+        """Tell whether two nodes are up, and have a link."""
+        return one.is_up and other.is_up and (one is other or not (one.is_cut_off or other.is_cut_off))
+
+    def cut_off(self, node, is_cut_off=True):
+        """Cut all links of a node to the others, or mend them. Storage and management controllers stay."""
+        node.is_cut_off = is_cut_off
+        self.note(f"{node.name}: links {'cut' if is_cut_off else 'mended'}")
+        self.network_changed()
+
+    def network_changed(self):
+        self.changed()
+        for owner in (self, *self.nodes.values()):
+            owner.tell_parts("network_changed")
+
+    # ---------------------------------------------------------------- commands
+
+    def start(self, node, *argv, given="", env=None):
+        """Start a program as an administrator does, and return its process."""
+        process = self.nodes[node].spawn(argv, given=given, env=env)
+        self._commands = process.number = self._commands + 1
+        return process
+
+    def finish(self, process, timeout=6 * 3600.0):
+        """Wait for the end of a process, and return what it did."""
+        if not self.wait_until(lambda: not process.is_alive, timeout):
+            raise Violation("every command ends", f"{process} still runs after {timeout:.0f} s")
+        return Completed(argv=process.argv, rc=process.rc, out=process.out.text(), err=process.err.text())
+
+    def run(self, node, *argv, given="", env=None):
+        return self.finish(self.start(node, *argv, given=given, env=env))
+
+    def kvmha(self, node, line, *, rc=None, given=""):
+        """Run kvmha to its end; with ``rc`` that must be its exit code."""
+        self.note(f"{node}# kvmha {line}")
+        done = self.run(node, "kvmha", *shlex.split(line), given=given)
+        self.note_end(done)
+        assert rc in (None, done.rc), f"kvmha {line} exited with {done.rc}:\n{done.out}{done.err}\n{self.story()}"
+        return done
+
+    def note_end(self, done):
+        last = (done.err.strip() or done.out.strip()).rpartition("\n")[2]
+        self.note(f"exit {done.rc}: {last[:200]}")
+
+    def note(self, text):
+        self.events.append((self.clock, text))
+
+    def story(self, last=40):
+        """Return the last events, a line each."""
+        return "\n".join(f"{time:9.1f} s  {text}" for time, text in self.events[-last:])
