@@ -1,0 +1,172 @@
+"""NBD: a server's socket, qemu-nbd, and libnbd's binding, through which the product reads and writes disks."""
+
+from __future__ import annotations
+
+import signal
+import stat
+from types import SimpleNamespace
+from urllib.parse import parse_qs, unquote, urlsplit
+
+from tests.sim import programs
+from tests.sim.files import Entry
+from tests.sim.programs import Exit, NotPlayed, program
+from tests.sim.system_calls import current
+from tests.sim.tools.image_arguments import open_named, parse_options
+from tests.sim.tools.images import CLUSTER, RESIZE, ImageError, list_clusters
+
+ALLOCATION, BITMAP = "base:allocation", "qemu:dirty-bitmap:"
+
+
+class Socket(Entry):
+    """Where a server listens."""
+
+    kind = stat.S_IFSOCK
+
+    def __init__(self, server):
+        self.server, self.clients = server, []
+        self.exports = {}
+        """By name, an image or what behaves like one, and the bitmaps that it offers by their names."""
+        self.has_lost_client = False
+
+
+class Connection:
+    """A client of one export. Its methods raise ImageError with libnbd's words."""
+
+    def __init__(self, process, uri):
+        address = urlsplit(uri)
+        if address.scheme != "nbd+unix":
+            raise NotPlayed(f"NBD at {uri}")
+        self._name, self._process = unquote(address.path[1:]), process
+        self._socket = process.node.files.find(parse_qs(address.query)["socket"][0])
+        if self._socket is None:
+            raise ImageError("connect: No such file or directory")
+        if not self._socket.server.is_alive:
+            raise ImageError("connect: Connection refused")
+        if self._name not in self._socket.exports:
+            raise ImageError(f"handshake: server has no export named '{self._name}': No such file or directory")
+        self._export = self._socket.exports[self._name]
+        self.bitmaps = self._export[1]
+        self._socket.clients.append(self)
+        process.on_end.append(self.close)
+
+    @property
+    def image(self):
+        if not self._socket.server.is_alive or self._socket.exports.get(self._name) is not self._export:
+            raise ImageError("command failed: Transport endpoint is not connected")
+        return self._export[0]
+
+    def close(self, _process=None):
+        if self in self._socket.clients:
+            self._socket.clients.remove(self)
+            self._socket.has_lost_client = True
+
+
+@program("qemu-nbd")
+def qemu_nbd(process):
+    flags, valued = ("--read-only", "--persistent"), ("--object", "--socket", "--cache", "--discard", "--shared")
+    options, (name,) = parse_options(process.argv[1:], flags, valued)
+    world, files, socket = process.world, process.node.files, Socket(process)
+    try:
+        image = open_named(process, name, "", write="--read-only" not in options, excludes=(RESIZE,))
+    except ImageError as error:
+        raise Exit(1, f"qemu-nbd: Failed to blk_new_open '{name}': {error}") from None
+    socket.exports[""] = (image, {})
+    files.add(options["--socket"], socket)
+    signals = []
+    process.handlers[signal.SIGTERM] = lambda number, _frame: signals.append(number)
+    is_persistent = "--persistent" in options
+    world.wait_until(lambda: signals or (not is_persistent and socket.has_lost_client and not socket.clients))
+    image.close()
+    files.remove(options["--socket"])
+
+
+class Error(Exception):
+    def __init__(self, string):
+        super().__init__(string)
+        self.string = string
+
+
+def _call(method):
+    def call(self, *arguments):
+        self._process.world.check_alive()
+        try:
+            return method(self, *arguments)
+        except ImageError as error:
+            raise Error(f"nbd_{method.__name__}: {error}") from None
+
+    return call
+
+
+class Handle:
+    """libnbd's class NBD. Each write is a step, and takes a moment."""
+
+    WRITE_S = 0.05
+
+    def __init__(self):
+        self._process, self._contexts, self._connection = current.process, [], None
+
+    def add_meta_context(self, name):
+        self._contexts.append(name)
+
+    @_call
+    def connect_uri(self, uri):
+        self._connection = Connection(self._process, uri)
+        self._size = self._connection.image.size
+
+    def get_size(self):
+        return self._size
+
+    def can_meta_context(self, name):
+        offered = (ALLOCATION, *(BITMAP + bitmap for bitmap in self._connection.bitmaps))
+        return name in self._contexts and name in offered
+
+    @_call
+    def block_status(self, count, offset, add):
+        image, end = self._connection.image, offset + count
+        for name in filter(self.can_meta_context, self._contexts):
+            if name == ALLOCATION:
+                marked, flags = image.data_clusters, (3, 0)
+            else:
+                marked, flags = self._connection.bitmaps[name.removeprefix(BITMAP)].clusters, (0, 1)
+            entries, position, asked = [], offset, list_clusters(offset, end)
+            for cluster in sorted(cluster for cluster in marked if cluster in asked):
+                start, stop = max(cluster * CLUSTER, offset), min((cluster + 1) * CLUSTER, end)
+                entries += [start - position, flags[0]] * (start > position) + [stop - start, flags[1]]
+                position = stop
+            add(name, offset, entries + [end - position, flags[0]] * (end > position), None)
+
+    @_call
+    def pread(self, count, offset):
+        if offset + count > self._size:
+            raise ImageError("request out of bounds: Invalid argument")
+        return self._connection.image.read(offset, count)
+
+    def _begin_write(self, offset):
+        image, world = self._connection.image, self._process.world
+        if not image.can_write:
+            raise ImageError("server does not support write operations: Operation not permitted")
+        if world.step(f"NBD: write {image.path} at {offset}"):
+            raise ImageError("write: command failed: Input/output error")
+        world.sleep(self.WRITE_S)
+        world.changed()
+        return self._connection.image
+
+    @_call
+    def pwrite(self, data, offset):
+        self._begin_write(offset).write(offset, data)
+
+    @_call
+    def zero(self, count, offset):
+        self._begin_write(offset).copy_from({}, offset, offset + count)
+
+    @_call
+    def flush(self):
+        if self._process.world.step(f"NBD: flush {self._connection.image.path}"):
+            raise ImageError("flush: command failed: Input/output error")
+
+    @_call
+    def shutdown(self):
+        self._connection.close()
+
+
+programs.library("nbd", SimpleNamespace(NBD=Handle, Error=Error, __file__="/usr/lib/nbd.py", __spec__=None))
