@@ -91,7 +91,13 @@ def parse_options(process, known):
 def make_call(process):
     given = decode(b"".join(iter(lambda: process.fds[0].read(1 << 30), b"")))
     outputs = (Output(process.fds[1]), Output(process.fds[2]))
-    return Call(list(process.argv), io.StringIO(given, newline=""), *outputs, env=process.env)
+    return Call(
+        list(process.argv),
+        io.StringIO(given, newline=""),
+        *outputs,
+        env=process.env,
+        folder=getattr(process, "cwd", "/"),
+    )
 
 
 @program("sh")
@@ -120,6 +126,8 @@ for name in utilities.UTILITIES:
 @program("env")
 def env(process):
     words = list(process.argv[1:])
+    if words[0].startswith("--chdir="):
+        process.cwd = words.pop(0).partition("=")[2]
     while "=" in words[0]:
         process.env.update([words.pop(0).split("=", 1)])
     return become(process, words)
