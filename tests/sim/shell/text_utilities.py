@@ -52,10 +52,6 @@ def run_seq(call):
     return "".join(f"{number + 1}\n" for number in range(int(last)))
 
 
-def run_sleep(call):
-    time.sleep(float(call.argv[1]))
-
-
 def run_id(call):
     if call.argv[1:] != ["-u"]:
         raise NotPlayed(" ".join(call.argv))

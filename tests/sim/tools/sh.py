@@ -133,6 +133,11 @@ def env(process):
     return become(process, words)
 
 
+@program("sleep")
+def sleep(process):
+    process.world.sleep(float(process.argv[1]))
+
+
 @program("timeout")
 def timeout(process):
     _, seconds, *argv = process.argv
