@@ -181,7 +181,8 @@ class Image:
         """The numbers of the clusters that are not known to be zeros."""
         if self.is_device:
             return set(list_clusters(0, self.size))
-        own = self.qcow2.clusters if self.qcow2 else {at // CLUSTER for at in self.records}
+        # qemu-img allocates the first block of a raw file.
+        own = self.qcow2.clusters if self.qcow2 else {0, *(at // CLUSTER for at in self.records)}
         return own | (self.backing.data_clusters if self.backing else set())
 
     @property

@@ -139,7 +139,7 @@ class Handle:
     def pread(self, count, offset):
         if offset + count > self._size:
             raise ImageError("request out of bounds: Invalid argument")
-        return self._connection.image.read(offset, count)
+        return bytearray(self._connection.image.read(offset, count))
 
     def _begin_write(self, offset):
         image, world = self._connection.image, self._process.world

@@ -135,7 +135,7 @@ def convert(process, words):
         size = source().size
         if "-n" not in options:
             make_file(process, path, options["-O"], size)
-        with opened(process, path, {"-f": options["-O"]}, write=True) as target:
+        with opened(process, path, {"-f": options["-O"]}, write=True, needs=(RESIZE,)) as target:
             if target.size < size:
                 raise fail("output file is smaller than input file")
             part_s = max(PART_S, size / parse_size(options["-r"]) / COPY_PARTS) if "-r" in options else PART_S
