@@ -1,0 +1,26 @@
+"""What LVM and DRBD both need of block devices."""
+
+from __future__ import annotations
+
+from tests.sim.files import File
+
+
+class LiveFile(File):
+    """A file of /proc or /sys, whose text a function makes when it is read."""
+
+    def __init__(self, describe):
+        self._describe = describe
+
+    @property
+    def content(self):
+        return self._describe().encode()
+
+
+def is_open(node, device):
+    """Tell whether a process of a node has a device open."""
+    for process in node.processes.values():
+        if any(getattr(opened, "entry", None) is device for opened in process.fds.values()):
+            return True
+        if any(node.files.find(path) is device for path, _flags in process.open_files):
+            return True
+    return False

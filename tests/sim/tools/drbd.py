@@ -1,0 +1,368 @@
+"""DRBD 8.4.11 of a node: its module, /proc/drbd, the devices, and drbdsetup and drbdadm of drbd-utils 9.22."""
+
+from __future__ import annotations
+
+from tests.sim.files import Device
+from tests.sim.programs import Exit, NotPlayed, installed, program
+from tests.sim.tools import drbd_configuration, drbd_connection
+from tests.sim.tools.block_devices import LiveFile
+from tests.sim.tools.drbd_metadata import Metadata
+from tests.sim.tools.drbd_replica import (
+    CONSISTENT,
+    DISK_STATES,
+    DISKLESS,
+    INCONSISTENT,
+    MAJOR,
+    OUTDATED,
+    PRIMARY,
+    UP_TO_DATE,
+    DrbdDevice,
+    Replica,
+)
+
+VERSION = "8.4.11"
+
+MODULE_FILES = ("/proc/drbd", "/sys/module/drbd")
+
+
+@installed
+class Drbd:
+    """The module of a node's kernel, with its resources by name."""
+
+    def __init__(self, node):
+        self.node, self.replicas = node, {}
+        node.files.put(drbd_configuration.PATH, 'include "drbd.d/global_common.conf";\ninclude "drbd.d/*.res";\n')
+        node.files.put("/etc/drbd.d/global_common.conf", "global { usage-count no; }\ncommon { }\n")
+
+    def load(self):
+        if self.node.files.find("/proc/drbd") is None:
+            self.node.files.put("/proc/drbd", LiveFile(self.format_proc))
+            self.node.files.put("/sys/module/drbd/version", f"{VERSION}\n")
+
+    def power_off(self):
+        for replica in list(self.replicas.values()):
+            self.remove(replica)
+        for path in MODULE_FILES:
+            self.node.files.remove(path)
+
+    def network_changed(self):
+        for replica in self.replicas.values():
+            if replica.reaches_peer:
+                replica.tell_peer()
+            elif replica.net:
+                replica.start_thread(drbd_connection.watch if replica.peer else drbd_connection.seek, replica)
+
+    def add(self, name):
+        self.replicas[name] = Replica(self, name)
+        self.node.world.changed()
+
+    def add_device(self, replica, minor):
+        replica.minor = minor
+        replica.device = self.node.files.put(f"/dev/drbd{minor}", DrbdDevice(MAJOR, minor, replica))
+        self.node.files.put(f"/sys/block/drbd{minor}/stat", LiveFile(replica.format_statistics))
+
+    def remove(self, replica):
+        """Forget a resource; its metadata stay as they are."""
+        _close_disks(replica)
+        replica.peer = replica.net = None
+        for path in (f"/dev/drbd{replica.minor}", f"/sys/block/drbd{replica.minor}"):
+            self.node.files.remove(path)
+        del self.replicas[replica.name]
+        self.node.world.changed()
+
+    def find_minor(self, minor):
+        for replica in self.replicas.values():
+            if str(replica.minor) == str(minor):
+                return replica
+        raise Exit(10, f"{minor}: Failure: (127) Device minor not allocated")
+
+    def format_proc(self):
+        lines = [f"version: {VERSION} (api:1/proto:86-101)"]
+        for replica in (each for each in self.replicas.values() if each.device):
+            state = replica.connection if replica.replication in ("Off", "Established") else replica.replication
+            disks = f"{DISK_STATES[replica.disk]}/{DISK_STATES[replica.peer_disk]}"
+            state = state.replace("Connecting", "WFConnection")
+            lines.append(f"{replica.minor:2}: cs:{state} ro:{replica.role}/{replica.peer_role} ds:{disks}")
+            if replica.progress:
+                (left, total), verb = replica.progress, "verified" if "Verify" in state else "sync'ed"
+                lines.append(f"\t[>...] {verb}: {100 - 100 * left / total:.1f}% ({left >> 10}/{total >> 10})K")
+        return "\n".join(lines) + "\n"
+
+
+def request(replica, change, *arguments, **options):
+    """Have the kernel make one change after the other; it goes on if the command is killed. Raises Exit."""
+
+    def work():
+        replica.world.wait_until(lambda: not replica.is_changing)
+        if replica.module.replicas.get(replica.name) is not replica:
+            raise Exit(10, f"{replica.name}: Failure: (158) Unknown resource")
+        replica.is_changing = True
+        try:
+            change(replica, *arguments, **options)
+        finally:
+            replica.is_changing = False
+
+    thread = replica.start_thread(work)
+    replica.world.wait_until(lambda: not thread.is_alive)
+    if thread.rc:
+        raise Exit(thread.rc, thread.err.text().rstrip())
+
+
+# ------------------------------------------------------------ changes of state
+
+
+def _promote(replica, *, force):
+    drbd_connection.ping(replica)
+    replica.promote(force=force)
+
+
+def _take_down(replica):
+    replica.demote(replica.name)
+    drbd_connection.disconnect(replica)
+    replica.module.remove(replica)
+
+
+def _find_disks(node, host):
+    """Return the disk below a replica, and the one with its metadata."""
+    disks = []
+    for path in (host.disk, host.disk if host.metadata == "internal" else host.metadata):
+        device = node.files.find(path)
+        if not isinstance(device, Device):
+            raise Exit(20, f"open({path}) failed: No such file or directory")
+        disks.append(device.content)
+    return disks
+
+
+def _measure(replica):
+    """Return the bytes that the disk below has for data."""
+    size = replica.lower.size
+    return size - (36 << 10) - -(-size // (128 << 20)) * 4096 if replica.lower is replica.metadata_disk else size
+
+
+def _attach(replica, resource):
+    if replica.lower:
+        raise Exit(10, f"{replica.minor}: Failure: (124) Device is attached to a disk (use detach first)")
+    lower, metadata_disk = _find_disks(replica.node, resource.sides(replica.node)[0])
+    metadata = getattr(metadata_disk, "drbd_metadata", None)
+    if metadata is None:
+        raise Exit(1, "No valid meta data found")
+    drbd_connection.ping(replica)
+    lower.is_attached = metadata_disk.is_attached = True
+    replica.lower, replica.metadata_disk, replica.disk_options = lower, metadata_disk, resource.options("disk")
+    metadata.apply_activity_log()
+    # A disk that has grown meanwhile is used when the peer is known to have grown too.
+    size = metadata.size or _measure(replica)
+    if not metadata.size:
+        metadata.bitmap.add(0, size)
+    disk = INCONSISTENT if not metadata.is_consistent else CONSISTENT if metadata.was_up_to_date else OUTDATED
+    if disk == CONSISTENT and (metadata.is_peer_outdated or replica.fencing == "dont-care"):
+        disk = UP_TO_DATE
+    replica.metadata, replica.size, replica.disk, metadata.size = metadata, size, disk, size
+    if replica.peer:
+        drbd_connection.negotiate(replica)
+    else:
+        replica.change(**({"peer_disk": OUTDATED} if metadata.is_peer_outdated else {}))
+
+
+def _close_disks(replica):
+    for disk in filter(None, (replica.lower, replica.metadata_disk)):
+        disk.is_attached = False
+    replica.metadata = replica.metadata_disk = None
+
+
+def _detach(replica):
+    drbd_connection.ping(replica)
+    if replica.role == PRIMARY and replica.peer_disk != UP_TO_DATE:
+        raise NotPlayed("a primary detaches the last disk with data")
+    _close_disks(replica)
+    state = {"replication": "Established", "progress": None} if replica.peer else {}
+    replica.change(lower=None, disk=DISKLESS, disk_options={}, **state)
+    if replica.peer:
+        replica.peer.change(peer_disk=DISKLESS, **state)
+
+
+def _connect(replica, resource, *, discards_data=False):
+    if replica.net:
+        raise Exit(10, f"{replica.name}: Failure: (102) Local address(port) already in use.")
+    if discards_data and replica.role == PRIMARY:
+        raise Exit(10, f"{replica.name}: Failure: (123) --discard-my-data not allowed when primary.")
+    addresses = tuple((host.address, host.port) for host in resource.sides(replica.node))
+    replica.change(net={**resource.options("net"), "addresses": addresses}, discards_data=discards_data)
+    replica.start_thread(drbd_connection.seek, replica)
+
+
+def _allow_two_primaries(replica, value):
+    """Set the option; a peer that is connected follows."""
+    if replica.net is None:
+        raise Exit(10, f"{replica.name}: Failure: (162) Invalid configuration request")
+    if value == "no" and replica.role == replica.peer_role == PRIMARY:
+        raise Exit(10, f"{replica.name}: Failure: (164) Can not disable two-primaries with two primaries")
+    for side in (replica, replica.peer) if replica.reaches_peer else (replica,):
+        side.change(net={**side.net, "allow-two-primaries": value})
+
+
+def _resize(replica):
+    drbd_connection.ping(replica)
+    if replica.replication not in ("Off", "Established"):
+        raise Exit(10, f"{replica.minor}: Failure: (130) Resize not allowed during resync.")
+    if replica.peer and PRIMARY not in (replica.role, replica.peer_role):
+        raise Exit(10, f"{replica.minor}: Failure: (131) Need one Primary node to resize.")
+    if replica.peer is None:
+        return
+    sides = [side for side in (replica, replica.peer) if side.lower]
+    if len(sides) < 2:
+        raise NotPlayed("a resize without both disks")
+    size = min(map(_measure, sides))
+    for side in sides:
+        side.metadata.size = size
+        side.change(size=size)
+
+
+def _invalidate(replica):
+    if replica.net or replica.role == PRIMARY or not replica.lower:
+        raise NotPlayed("invalidate of a replica that is not a StandAlone secondary with a disk")
+    replica.metadata.bitmap.add(0, replica.size)
+    replica.change(disk=INCONSISTENT)
+
+
+# ------------------------------------------------------------------- drbdsetup
+
+
+def _format_events(replica, *, statistics):
+    name, peer = f"name:{replica.name}", "peer-node-id:0 conn-name:peer" if replica.net else "peer-node-id:0"
+    yield f"resource {name} role:{replica.role} suspended:{'fencing' if replica.is_suspended else 'no'}"
+    yield f"connection {name} {peer} connection:{replica.connection} role:{replica.peer_role}"
+    if replica.device:
+        own = f" size:{replica.size >> 10} read:0 written:{4 * replica.writes}" * statistics
+        yield f"device {name} volume:0 minor:{replica.minor} disk:{DISK_STATES[replica.disk]}{own}"
+        state = f"replication:{replica.replication} peer-disk:{DISK_STATES[replica.peer_disk]} resync-suspended:no"
+        differing = replica.metadata.bitmap.size >> 10 if replica.metadata else 0
+        yield f"peer-device {name} {peer} volume:0 {state}" + f" received:0 sent:0 out-of-sync:{differing}" * statistics
+
+
+def _format_options(replica):
+    net = {name: value for name, value in (replica.net or {}).items() if name != "addresses"}
+    sections = (
+        f"    {section} {{\n{''.join(f'        {name} {value};{chr(10)}' for name, value in options.items())}    }}\n"
+        for section, options in (("net", net), ("disk", replica.disk_options))
+        if options
+    )
+    return f"resource {replica.name} {{\n{''.join(sections)}}}\n"
+
+
+@program("drbdsetup")
+def drbdsetup(process):
+    module = process.node.part(Drbd)
+    module.load()
+    verb, *names = (word for word in process.argv[1:] if not word.startswith("-"))
+    call = (verb, *(word for word in process.argv[1:] if word.startswith("-")))
+    replicas = [replica for name, replica in module.replicas.items() if names in ([], [name])]
+    if call in (("events2", "--now"), ("events2", "--now", "--statistics")):
+        lines = (line for each in replicas for line in _format_events(each, statistics=len(call) == 3))
+        return "".join(f"exists {line}\n" for line in (*lines, "-"))
+    if call == ("show", "--show-defaults"):
+        return "".join(map(_format_options, replicas))
+    if call == ("down",):
+        for replica in replicas:
+            request(replica, _take_down)
+    elif call in (("primary",), ("primary", "--force")):
+        request(module.find_minor(*names), _promote, force=len(call) == 2)
+    elif call == ("secondary",):
+        request(module.find_minor(*names), Replica.demote)
+    elif call == ("resume-io",):
+        request(module.find_minor(*names), Replica.change, is_suspended=False)
+    else:
+        raise NotPlayed(process.argv)
+    return None
+
+
+# --------------------------------------------------------------------- drbdadm
+
+CHANGES = {
+    ("detach",): _detach,
+    ("disconnect",): drbd_connection.disconnect,
+    ("invalidate",): _invalidate,
+    ("new-current-uuid", "--clear-bitmap"): drbd_connection.declare_equal,
+    ("resize", "--assume-clean"): _resize,
+    ("verify",): drbd_connection.start_verify,
+}
+
+
+@program("drbdadm")
+def drbdadm(process):
+    node, words = process.node, [word for word in process.argv[1:] if word != "--"]
+    if words[-1] == "sh-nop":
+        options = dict(zip(words[:-1:2], words[1::2]))
+        drbd_configuration.read(node, added=options["--config-to-test"], excluded=options.get("--config-to-exclude"))
+        return None
+    verb, name = (word.removesuffix("/0") for word in words if not word.startswith("-"))
+    call = (verb, *(word for word in words if word.startswith("-")))
+    resources = [each for each in drbd_configuration.read(node).values() if name in ("all", each.name)]
+    if not resources:
+        raise Exit(
+            1, "no resources defined!" if name == "all" else f"'{name}' not defined in your config (for this host)."
+        )
+    return "".join(_ask(node, call, resource) or "" for resource in resources)
+
+
+def _ask(node, call, resource):
+    """Do what drbdadm does for one resource, and return what it prints."""
+    own = resource.sides(node)[0]
+    if call == ("dump",):
+        return drbd_configuration.format_text(resource)
+    if call == ("dump-xml",):
+        return drbd_configuration.format_xml(resource)
+    if call == ("sh-ll-dev",):
+        return f"{own.disk}\n"
+    if call == ("dump-md", "--dry-run"):
+        return f"drbdmeta {own.minor} v08 {own.metadata} flex-external dump-md\n"
+    if call == ("get-gi",):
+        metadata = getattr(_find_disks(node, own)[1], "drbd_metadata", None)
+        if metadata is None:
+            raise Exit(1)
+        return metadata.format()
+    if call == ("create-md", "--force"):
+        disk = _find_disks(node, own)[1]
+        if getattr(disk, "is_attached", False):
+            raise Exit(20, f"Device '{own.minor}' is configured!")
+        disk.drbd_metadata = Metadata()
+        return node.world.changed()
+    return _change(node.part(Drbd), call, resource, own.minor)
+
+
+def _change(module, call, resource, minor):
+    module.load()
+    is_adjusted = call == ("adjust",)
+    if (is_adjusted or call == ("new-resource",)) and resource.name not in module.replicas:
+        module.add(resource.name)
+    if (is_adjusted or call == ("new-minor",)) and module.replicas[resource.name].device is None:
+        module.add_device(module.replicas[resource.name], minor)
+    if call in (("new-resource",), ("new-minor",)):
+        return
+    replica = module.find_minor(minor)
+    if is_adjusted:
+        if not replica.lower:
+            request(replica, _attach, resource)
+        if not replica.net:
+            request(replica, _connect, resource)
+        elif replica.net["allow-two-primaries"] != (configured := resource.options("net")["allow-two-primaries"]):
+            request(replica, _allow_two_primaries, configured)
+    elif call == ("attach",):
+        request(replica, _attach, resource)
+    elif call in (("connect",), ("connect", "--discard-my-data")):
+        request(replica, _connect, resource, discards_data=len(call) == 2)
+    elif call[0] == "net-options" and len(call) == 2 and call[1].startswith("--allow-two-primaries="):
+        request(replica, _allow_two_primaries, call[1].partition("=")[2])
+    elif call in CHANGES:
+        request(replica, CHANGES[call])
+    else:
+        raise NotPlayed(("drbdadm", *call, resource.name))
+
+
+@program("modprobe", "modinfo")
+def module_tools(process):
+    if process.argv == ("modprobe", "drbd"):
+        return process.node.part(Drbd).load()
+    if process.argv == ("modinfo", "--field", "version", "drbd"):
+        return f"{VERSION}\n"
+    raise NotPlayed(process.argv)

@@ -1,0 +1,101 @@
+"""What DRBD 8.4 keeps on a disk, and how two replicas find out from it whose data are newer."""
+
+from __future__ import annotations
+
+NEW = 4
+"""The generation of metadata that were just created."""
+
+RESYNC_STEP = 1 << 48
+"""What each resynchronisation adds to the generation from which the bitmap counts."""
+
+BIT, EXTENT = 4096, 4 << 20
+"""Bytes for a bit of the bitmap, and for an entry of the activity log."""
+
+SPLIT_BRAIN, OLD_SPLIT_BRAIN, UNRELATED = "split brain", "split brain of unknown extent", "unrelated data"
+
+
+class Bitmap:
+    """The parts of a disk that the peer may have otherwise."""
+
+    def __init__(self):
+        self.ranges = []
+
+    @property
+    def size(self):
+        return sum(end - start for start, end in self.ranges)
+
+    def add(self, start, end):
+        start, end = start - start % BIT, end + -end % BIT
+        touched = [each for each in self.ranges if each[0] <= end and start <= each[1]]
+        merged = min([start, *(each[0] for each in touched)]), max([end, *(each[1] for each in touched)])
+        self.ranges = sorted([merged, *(each for each in self.ranges if each not in touched)])
+
+    def take(self, size):
+        """Clear about so many bytes at the beginning, and return their ranges."""
+        taken, size = [], size + -size % BIT
+        while self.ranges and size > 0:
+            start, end = self.ranges.pop(0)
+            if end - start > size:
+                self.ranges.insert(0, (start + size, end))
+            taken.append((start, min(end, start + size)))
+            size -= end - start
+        return taken
+
+
+class Metadata:
+    """The generations, flags, bitmap and activity log of a replica."""
+
+    def __init__(self):
+        self.current, self.base, self.history = NEW, 0, (0, 0)
+        self.is_consistent = self.was_up_to_date = self.was_primary = self.was_connected = False
+        self.is_peer_outdated = self.has_crashed = False
+        self.size, self.bitmap, self.active_extents = 0, Bitmap(), set()
+
+    def begin_generation(self, number):
+        self.current, self.base = number, self.current
+
+    def replace_base(self, number):
+        """Let the bitmap count from another generation, or from none; the one so far goes into the history."""
+        if self.base:
+            self.history = (self.base, self.history[0])
+        self.base = number
+
+    def apply_activity_log(self):
+        """Take all that a primary may have been writing when it crashed for changed."""
+        if self.was_primary:
+            self.has_crashed = True
+            for extent in sorted(self.active_extents):
+                self.bitmap.add(extent * EXTENT, min((extent + 1) * EXTENT, self.size))
+
+    def format(self):
+        """Return the line of drbdadm get-gi."""
+        numbers = (self.current | self.was_primary, self.base, *self.history)
+        flags = (self.is_consistent, self.was_up_to_date, self.was_primary, self.was_connected, False,
+                 self.is_peer_outdated, self.has_crashed)  # fmt: skip
+        return ":".join([*(f"{number:016X}" for number in numbers), *(str(int(flag)) for flag in flags)]) + "\n"
+
+
+def compare(own, other, *, primaries):
+    """Return 1 if ``own`` has newer data and the bitmaps tell which, 2 if they do not; -1 and -2 for ``other``.
+
+    0 is for equal data. Else it is one of the words above. ``primaries`` tells which of the two are promoted.
+    """
+    if NEW in (own.current, other.current):
+        return 2 * ((other.current == NEW) - (own.current == NEW))
+    if own.current == other.current:
+        if bool(own.base) != bool(other.base):
+            return 1 if own.base else -1
+        if not (own.has_crashed or other.has_crashed):
+            return 0
+        if all(primaries):
+            return OLD_SPLIT_BRAIN
+        return 1 if (primaries[0] if any(primaries) else own.has_crashed) else -1
+    for sign, older, newer in ((-1, own, other), (1, other, own)):
+        has_missed_resync = older.current == newer.history[0] == newer.base - RESYNC_STEP
+        if older.current == newer.base or has_missed_resync:
+            return sign
+        if older.current in newer.history:
+            return 2 * sign
+    if own.base and own.base == other.base:
+        return SPLIT_BRAIN
+    return OLD_SPLIT_BRAIN if set(own.history) & set(other.history) else UNRELATED
