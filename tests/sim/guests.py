@@ -1,14 +1,94 @@
-"""The systems inside of the guests."""
+"""The systems inside of the guests: they write numbered records, remember them, and look for them when they boot."""
 
 from __future__ import annotations
+
+from tests.sim.violation import Violation
+
+MIB, SLOTS, MARK = 1 << 20, 8, b"record "
+
+END, STOP, REWIND, DROP = "end", "stop", "rewind", "drop"
+"""What an order allows for a guest: that its QEMU ends; that it then stays off; that its disks get an earlier state;
+that it loses a disk."""
+
+
+def own_records(records):
+    return frozenset(item for item in records.items() if item[1].startswith(MARK))
+
+
+class Guest:
+    def __init__(self):
+        self.names, self.count = set(), 0
+        self.disks = {}
+        """The records that were flushed, by target."""
 
 
 class Guests:
     def __init__(self, world):
-        self.world = world
+        self.world, self.by_uuid = world, {}
+        self.states = {frozenset()}
+        """Each state that a disk has had. A copy that is none of them is torn."""
+        self.orders = set()
+        """The names of guests, each with something that is allowed."""
+        self.failed_nodes = set()
+        """The nodes that a fault has hit; their guests may end."""
+        self.is_watched = False
+
+    def allow(self, name, *orders):
+        self.orders |= {(name, order) for order in orders}
+
+    def is_allowed(self, uuid, order):
+        return any((name, order) in self.orders for name in self.by_uuid[uuid].names)
+
+    def find(self, uuid, name):
+        guest = self.by_uuid.setdefault(uuid, Guest())
+        guest.names.add(name)
+        return guest
+
+    def write(self, qemu):
+        """Have a guest write its next record to each disk. The records lie a MiB apart, and overwrite older ones."""
+        guest, changes = self.find(qemu.uuid, qemu.name), self.world.changes
+        guest.count += 1
+        offset = (guest.count * 3 % SLOTS) * MIB + (1 << 16)
+        for target, records in qemu.read_disks().items():
+            record = MARK + f"{guest.count} of {qemu.uuid[:8]} {target}".encode()
+            if qemu.write(target, offset, record.ljust(512, b"\0")):
+                before = guest.disks.get(target, own_records(records))
+                guest.disks[target] = frozenset(item for item in before if item[0] != offset) | {(offset, record)}
+                self.states.add(guest.disks[target])
+        self.world.changes = changes
+
+    def find_loss(self, uuid, disks):
+        """Return how these disks differ from what a guest has flushed, or nothing. None for a disk is not judged."""
+        guest = self.by_uuid[uuid]
+        for target in sorted(guest.disks.keys() - disks.keys()):
+            if not self.is_allowed(uuid, DROP):
+                return f"its disk {target} is missing"
+        for target, records in disks.items():
+            if records is None:
+                continue
+            found, flushed = own_records(records), guest.disks.get(target)
+            if found not in self.states:
+                return f"{target} is a mixture of states: {_format(found)}"
+            if flushed not in (None, found) and not (self.is_allowed(uuid, REWIND) and found):
+                return f"{target} lacks flushed records: {_format(flushed - found)}"
+        return ""
 
     def booted(self, qemu):
         self.world.note(f"{qemu.name}: boots on {qemu.node.name}")
+        guest, disks = self.find(qemu.uuid, qemu.name), qemu.read_disks()
+        loss = self.find_loss(qemu.uuid, disks)
+        if loss and self.is_watched:
+            self.world.fail(Violation("no record is lost", f"{qemu.name} boots on {qemu.node.name}, and {loss}"))
+        guest.disks = {target: own_records(records) for target, records in disks.items()}
 
     def ended(self, qemu, reason):
         self.world.note(f"{qemu.name}: ends on {qemu.node.name} ({reason})")
+        self.find(qemu.uuid, qemu.name)
+        is_excused = qemu.node.name in self.failed_nodes or any(self.is_allowed(qemu.uuid, way) for way in (END, STOP))
+        if self.is_watched and not is_excused:
+            message = f"{qemu.name} ends on {qemu.node.name} ({reason})"
+            self.world.fail(Violation("no restart without an order", message))
+
+
+def _format(records):
+    return ", ".join(sorted(record.split()[1].decode() for _offset, record in records))

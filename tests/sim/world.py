@@ -20,20 +20,13 @@ from tests.sim.guests import Guests
 from tests.sim.node import Node, Parts
 from tests.sim.processes import Killed
 from tests.sim.system_calls import current
+from tests.sim.violation import Violation
 
 EPOCH = 4_000_000_020
 """The wall clock at the beginning. It is in the future, so that Pacemaker's tools take no rule for expired."""
 
 MAX_TURNS = 200_000
 """Turns of threads at one moment, after which they are taken to spin."""
-
-
-class Violation(AssertionError):
-    """An invariant does not hold."""
-
-    def __init__(self, invariant, message):
-        super().__init__(f"{invariant}: {message}")
-        self.invariant = invariant
 
 
 class World(Parts):
@@ -108,6 +101,7 @@ class World(Parts):
             with system_calls.installed():
                 while True:
                     self._give_turns(own)
+                    self._raise_failure()
                     if predicate():
                         return True
                     due = [thread.until for thread in self.threads] + [timer[0] for timer in self._timers[:1]]
@@ -142,10 +136,13 @@ class World(Parts):
             self.threads.remove(thread)
             if not thread.is_done:
                 self.threads.append(thread)
-            if self._failure:
-                failure, self._failure = self._failure, None
-                raise failure
+            self._raise_failure()
         raise Violation("no command spins", f"time stands still in {[thread.process for thread in self.threads]}")
+
+    def _raise_failure(self):
+        failure, self._failure = self._failure, None
+        if failure:
+            raise failure
 
     def settle(self, timeout=3600.0):
         """Let the world go on until no process runs and no part has anything left to do."""

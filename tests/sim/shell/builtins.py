@@ -42,7 +42,7 @@ def replace(shell, call):
 
 @builtin("set")
 def set_options(shell, call):
-    options, arguments = call.parse_options("e u")
+    options, arguments = call.parse_options("e f u")
     shell.options.update(options)
     if arguments or "--" in call.argv:
         shell.arguments = arguments

@@ -33,7 +33,7 @@ def expand_fields(shell, words):
             pieces.append(piece)
         elif pieces:
             is_pattern = any(re.search(r"[*?]|\[.+\]", text) for text, is_quoted in pieces if not is_quoted)
-            names = _find_files(shell.folder, _join_pattern(pieces)) if is_pattern else []
+            names = _find_files(shell.folder, _join_pattern(pieces)) if is_pattern and "f" not in shell.options else []
             fields += names or ["".join(text for text, _ in pieces)]
             pieces = []
     return fields

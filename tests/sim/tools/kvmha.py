@@ -10,7 +10,7 @@ from pathlib import Path
 
 from kvmha.cli import main
 from kvmha.ocf import agent
-from tests.sim.programs import PROGRAMS, program, replace
+from tests.sim.programs import PROGRAMS, NotPlayed, installed, program, replace
 from tests.sim.system_calls import CHECKOUT, current, outside
 
 MAKE_A_HOST = (
@@ -30,6 +30,19 @@ def kvmha(process):
     return main.main(list(process.argv[1:]), process.node.host)
 
 
+@program("python3")
+def python(process):
+    """Run the code of ``python3 -I -c``, as a handler that is a shell script does."""
+    if process.argv[1:3] != ("-I", "-c"):
+        raise NotPlayed(process.argv)
+    exec(_from_first_import(process.argv[3]), {"__name__": "__main__"})
+
+
+def _from_first_import(text):
+    """Return a program without its changes of the path: kvmha is on that already."""
+    return "import os, sys\n" + text[re.search(r"^from kvmha\.", text, re.MULTILINE).start() :]
+
+
 def own_program(process):
     """Run an agent or a handler."""
     exec(_compile(os.path.basename(process.argv[0])), {"__name__": "__main__"})
@@ -37,12 +50,19 @@ def own_program(process):
 
 @functools.cache
 def _compile(name):
-    """Return the code of an agent or a handler, from its first import of what it runs: kvmha is on the path already."""
     with outside():
         path = next(path for path in _FILES if path.name == name)
-        text = path.read_text()
-    start = re.search(r"^from kvmha\.", text, re.MULTILINE).start()
-    return compile("import os, sys\n" + text[start:], str(path), "exec")
+        return compile(_from_first_import(path.read_text()), str(path), "exec")
+
+
+@installed
+class Handlers:
+    """Puts the handlers that are shell scripts on a node."""
+
+    def __init__(self, node):
+        for path in _FILES:
+            if path.name not in PROGRAMS:
+                node.files.put(f"/usr/lib/kvmha/{path.name}", path.read_bytes(), 0o755)
 
 
 _FILES = [path for folder in ("agents", "handlers") for path in sorted(Path(CHECKOUT, folder).iterdir())]

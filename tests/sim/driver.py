@@ -1,0 +1,262 @@
+"""One driver for all verbs that change something: a fault at a step, then the same command again."""
+
+from __future__ import annotations
+
+import functools
+import math
+import random
+import re
+import shlex
+from collections import Counter
+from collections.abc import Callable
+from dataclasses import dataclass, field
+
+from tests.sim import clusters, faults, invariants
+from tests.sim.faults import CUT, ERROR, KILL, POWER, QUORUM
+from tests.sim.tools.corosync import Corosync
+from tests.sim.violation import Violation
+
+COMMAND = "command"
+"""The fault that a colleague types another command."""
+
+REPEATS = 2
+"""How many equal steps in a row count, as in a loop that waits."""
+
+PATIENCE_S = 900.0
+"""Seconds in which what is left may still end by itself."""
+
+tried = Counter()
+"""The crash points that this process has tried, by fault."""
+
+
+@dataclass(frozen=True)
+class Known:
+    """A fault of the product that an open issue has. ``pattern`` is sought in "POINT => VIOLATION"."""
+
+    issue: int
+    what: str
+    pattern: str
+
+
+@dataclass(frozen=True, eq=False)
+class Case:
+    """A command, with the world in which it is typed and what it must achieve."""
+
+    line: str
+    is_done: Callable
+    """Tells of a world whether the command has achieved its purpose. It is False before the command."""
+    world: Callable = clusters.three_nodes
+    """Returns a new world at rest, from a function with ``clusters.stored``."""
+    node: str = "n1"
+    name: str = ""
+    """What tells the case from others with the same line."""
+    orders: dict = field(default_factory=dict)
+    """What the command may do to guests, by name: END, STOP, REWIND, DROP of ``guests``."""
+    leaves: tuple = ()
+    """The beginnings of what ``invariants.find_leftovers`` may find afterwards."""
+    again: Callable | None = None
+    """Called with the world and the first result in place of the same command, where the manual has another way."""
+    points: int = 60
+    """How many crash points the default run tries; --all tries all."""
+    known: tuple = ()
+
+    def __str__(self):
+        return f"{self.line} ({self.name})" if self.name else self.line
+
+
+@dataclass(frozen=True)
+class Step:
+    name: str
+    node: str
+    is_own: bool
+    """Whether the command makes it, or a process that comes from it; else an agent or a service does."""
+    is_new: bool
+    """Whether anything has changed since the step before."""
+
+
+@dataclass(frozen=True)
+class Point:
+    """A fault before the step with this number."""
+
+    number: int
+    step: Step
+    kind: str
+    node: str
+    other: Case | None = None
+
+    def __str__(self):
+        fault = {KILL: KILL, ERROR: ERROR, COMMAND: f"kvmha {self.other} on {self.node}"}.get(self.kind)
+        return f"{fault or f'{self.kind} of {self.node}'} at step {self.number} ({self.step.node}: {self.step.name})"
+
+
+def start(world, case, node=None):
+    """Type the command of a case, and return its process."""
+    for name, orders in case.orders.items():
+        world.guests.allow(name, *orders)
+    world.note(f"{node or case.node}# kvmha {case.line}")
+    return world.start(node or case.node, "kvmha", *shlex.split(case.line))
+
+
+def finish(world, command):
+    done = world.finish(command)
+    world.note_end(done)
+    return done
+
+
+def _wait_for_round_time(world):
+    """Let time pass until a full minute: runs that differ only in their times then ask Pacemaker the same."""
+    world.sleep(math.ceil((world.clock + 1) / 60) * 60 - world.clock)
+
+
+def check_end(world, leaves=()):
+    """Check what must hold when all faults have ended."""
+    try:
+        invariants.check_guests_run(world)
+        invariants.check_nothing_left(world, leaves)
+    except Violation:
+        world.sleep(PATIENCE_S)
+        world.settle()
+        invariants.check_guests_run(world)
+        invariants.check_nothing_left(world, leaves)
+    invariants.check_status(world)
+
+
+class Run:
+    """One run of a case, with a fault at one point or without any."""
+
+    def __init__(self, case, point=None):
+        self.case, self.point, self.steps, self.second = case, point, [], None
+        self.world = case.world()
+        self.world.events.clear()
+        self._changes = None
+
+    def _on_step(self, process, name):
+        world, point = self.world, self.point
+        self.steps.append(Step(name, process.node.name, process.origin is self.command, world.changes != self._changes))
+        self._changes = world.changes
+        if point is None or len(self.steps) != point.number:
+            return False
+        assert name == point.step.name, f"the simulation is not deterministic: {name} in place of {point}"
+        world.note(f"FAULT: {point}")
+        world.on_step = None
+        if point.kind != COMMAND:
+            return faults.inject(world, point.kind, world.nodes[point.node], self.command)
+        self.second = start(world, point.other, point.node)
+        # One that waits for the first command gets its turn afterwards.
+        world.wait_until(lambda: not self.second.is_alive, 60.0)
+        return False
+
+    def run(self):
+        """Raise Violation, with the story of the run, if an invariant does not hold."""
+        try:
+            self._run()
+        except Violation as violation:
+            violation.story = self.world.story()
+            raise
+        finally:
+            self.world.close()
+        return self
+
+    def _run(self):
+        world, case, point = self.world, self.case, self.point
+        assert point or not case.is_done(world), f"{case}: is done before it is typed"
+        before = invariants.describe_state(world)
+        world.on_step, self.command = self._on_step, start(world, case)
+        done = finish(world, self.command)
+        if done.rc == 2 and not self.second:
+            has_lost_node = bool(world.guests.failed_nodes)
+            invariants.check_unchanged(before, invariants.describe_state(world), has_lost_node=has_lost_node)
+        if self.second:
+            finish(world, self.second)
+        world.settle()
+        world.on_step = None
+        if point is None and done.rc:
+            raise Violation("the command works", f"exit {done.rc}: {done.out}{done.err}")
+        if self.second:
+            check_end(world, case.leaves + point.other.leaves)
+            return
+        if world.guests.failed_nodes:
+            self._check_failover(done)
+            _wait_for_round_time(world)
+            faults.end_all(world)
+        if done.rc or (point and not case.is_done(world) and world.guests.failed_nodes):
+            _wait_for_round_time(world)
+            done = case.again(world, done) if case.again else finish(world, start(world, case))
+            world.settle()
+        if not case.is_done(world) or done.rc not in (0, 2):
+            raise Violation("the same command again ends it", f"exit {done.rc}: {done.err.strip() or done.out[-300:]}")
+        check_end(world, case.leaves)
+
+    def _check_failover(self, done):
+        """Check that the guests do not wait for the lost node. A command may hold those that it is ordered to end."""
+        invariants.check_guests_run(self.world)
+        invariants.check_status(self.world)
+
+
+@functools.cache
+def find_steps(case):
+    """Return the steps of a run without faults, by number; of a loop that waits only the first rounds."""
+    steps, seen = {}, Counter()
+    for number, step in enumerate(Run(case).run().steps, 1):
+        if step.is_new:
+            seen.clear()
+        seen[step.name, step.node] += 1
+        if seen[step.name, step.node] <= REPEATS:
+            steps[number] = step
+    return steps
+
+
+def find_points(case):
+    """Return each fault at each step, but none that is bound to end as the one before it."""
+    world, steps = case.world(), find_steps(case)
+    own, busy = world.nodes[case.node], {step.node for step in steps.values()}
+    others = [name for name in world.nodes if name != case.node]
+    others = [name for name in others if name in busy] or others[:1]
+    has_majority = len(faults.find_cluster(own)) > 2 and own.part(Corosync).is_running
+    points, is_new = [], False
+    for number, step in steps.items():
+        is_new |= step.is_new
+        chosen = [(POWER, case.node)] if step.is_new else []
+        if step.is_own:
+            chosen += [(ERROR, step.node), *[(KILL, case.node)] * is_new]
+            is_new = False
+        # The command goes on after these, so that it matters what it has already seen.
+        chosen += [(POWER, name) for name in others] + [(CUT, case.node)] + [(QUORUM, case.node)] * has_majority
+        points += [Point(number, step, kind, node) for kind, node in chosen]
+    return points
+
+
+def choose_points(case):
+    """Return the points of the default run, always the same: as many of each fault, most of them after a change."""
+    points, chance, rank = find_points(case), random.Random(str(case)), {}
+    for kind in dict.fromkeys(point.kind for point in points):
+        same = [point for point in points if point.kind == kind]
+        same.sort(key=lambda point: chance.random() * (1 if point.step.is_new else 3))
+        rank |= {point: index for index, point in enumerate(same)}
+    return sorted(sorted(points, key=rank.get)[: case.points], key=lambda point: point.number)
+
+
+def find_meetings(case, other):
+    """Return the points at which a second command meets a new state of the first."""
+    steps = ((number, step) for number, step in find_steps(case).items() if step.is_new and step.is_own)
+    return [Point(number, step, COMMAND, other.node, other) for number, step in steps]
+
+
+def try_points(case, points, known=()):
+    """Try points; return the known faults that were met, and the stories of all other violations."""
+    met, stories = {}, {}
+    for point in points:
+        tried[point.kind] += 1
+        try:
+            Run(case, point).run()
+        except Violation as violation:
+            text = f"{point} => {violation}"
+            match = next((each for each in (*case.known, *known) if re.search(each.pattern, text, re.DOTALL)), None)
+            if match:
+                met.setdefault(match, text)
+            else:
+                stories.setdefault(violation.invariant, []).append((text, violation.story))
+    return met, [
+        "\n".join([text[:400] for text, _story in same] + ["The story of the first:", same[0][0], same[0][1]])
+        for same in stories.values()
+    ]

@@ -1,0 +1,42 @@
+"""What can go wrong at a step."""
+
+from __future__ import annotations
+
+from tests.sim import invariants
+from tests.sim.tools.corosync import Corosync
+
+KILL, ERROR, POWER, CUT, QUORUM = "kill", "error", "power cut", "links cut", "quorum lost"
+
+
+def inject(world, kind, node, command):
+    """Let a fault happen to a node or a command; return True if the step that is about to be made is to fail."""
+    if kind == KILL:
+        command.end()
+    elif kind == POWER:
+        invariants.cut_power(world, node)
+    elif kind == CUT:
+        # Either side of a pair may win.
+        for hit in find_cluster(node) if node.part(Corosync).is_pair else [node]:
+            invariants.excuse(world, hit)
+        world.cut_off(node)
+    elif kind == QUORUM:
+        for other in find_cluster(node):
+            if other is not node:
+                invariants.cut_power(world, other)
+    return kind == ERROR
+
+
+def find_cluster(node):
+    """Return the nodes that a node's corosync.conf names, or the node alone."""
+    return [node.world.nodes[name] for name in getattr(node.part(Corosync), "ids", [node.name])]
+
+
+def end_all(world):
+    """Give the nodes that a fault has hit their links and their power back, and wait until the cluster is at rest."""
+    for name in sorted(world.guests.failed_nodes):
+        node = world.nodes[name]
+        if node.is_cut_off:
+            world.cut_off(node, False)
+        node.is_broken = False
+        node.power_on()
+    world.settle()

@@ -1,0 +1,212 @@
+"""What must hold in a simulated cluster: after every step, at rest, and when all faults have ended."""
+
+from __future__ import annotations
+
+import functools
+import hashlib
+import json
+
+from kvmha.tools.domain import parse_identity
+from kvmha.tools.domain.disks import parse_lasting_disks
+from kvmha.tools.pacemaker import cib
+from kvmha.tools.pacemaker.cib import guest_definitions, kept_stopped
+from tests.sim.files import Folder
+from tests.sim.guests import END, STOP
+from tests.sim.tools import qemu
+from tests.sim.tools.corosync import Corosync
+from tests.sim.tools.pacemaker import Pacemaker
+from tests.sim.violation import Violation
+from tests.sim.world import World
+
+
+class Defined:
+    """A guest as the configuration has it."""
+
+    def __init__(self, root, primitive, xml):
+        self.name, self.xml, self.uuid = primitive.get("id"), xml, parse_identity(xml.encode()).uuid
+        self.should_run = primitive.find("meta_attributes/nvpair[@name='target-role'][@value='Stopped']") is None
+        self.is_kept_stopped = kept_stopped.is_kept_stopped(root, self.name)
+        self.is_at_other_site = kept_stopped.is_at_other_site(root, self.name)
+        self.paths = [disk.image.path for disk in parse_lasting_disks(xml).values() if disk.image.path]
+
+
+@functools.lru_cache(maxsize=200)
+def _read_guests(configuration):
+    root = cib.parse_tree(configuration)
+    definitions = guest_definitions.read(root)
+    primitives = root.iterfind("configuration/resources//primitive[@type='VirtualDomain']")
+    return tuple(
+        Defined(root, each, definitions[each.get("id")].xml) for each in primitives if each.get("id") in definitions
+    )
+
+
+def find_partitions(world):
+    """Return the partitions that have quorum: one for each cluster, or two while a pair is split."""
+    daemons = [node.part(Pacemaker) for node in world.nodes.values() if node.part(Corosync).is_quorate]
+    return list(dict.fromkeys(daemon.partition for daemon in daemons if daemon.is_running and daemon.has_joined))
+
+
+def defined_guests(partition):
+    return _read_guests(partition.cib.text_on_disk)
+
+
+def find_qemus(world):
+    return [each for node in world.nodes.values() if node.is_up for each in qemu.running(node)]
+
+
+def find_places(world):
+    """Return where the guests run whose processors work, by name."""
+    return {each.name: each.node.name for each in find_qemus(world) if each.is_executing}
+
+
+def write_records(world, count=1):
+    for _ in range(count):
+        for each in find_qemus(world):
+            if each.is_executing:
+                world.guests.write(each)
+
+
+# ------------------------------------------------------------ after every step
+
+
+def watch(world):
+    """Have the guests write, and the invariants checked, after each step that changes anything."""
+    world.watchers, world.guests.is_watched = [check_single_copies, write_records, check_disks], True
+
+
+def check_single_copies(world):
+    places = {}
+    for each in find_qemus(world):
+        if each.is_executing and places.setdefault(each.uuid, each) is not each:
+            raise Violation(
+                "no guest runs twice", f"{each.name} runs on {places[each.uuid].node.name} and {each.node.name}"
+            )
+
+
+def check_disks(world):
+    for partition in find_partitions(world):
+        nodes, owners = [member.node for member in partition.members if member.is_running], {}
+        for guest in defined_guests(partition):
+            for path in guest.paths:
+                if owners.setdefault(path, guest.name) != guest.name:
+                    raise Violation("no disk of another guest", f"{guest.name} and {owners[path]} name {path}")
+                if path.startswith("/srv/") and not any(node.files.find(path) for node in nodes):
+                    raise Violation("no deleted disk", f"{guest.name} names {path}")
+            world.guests.find(guest.uuid, guest.name)
+            # All nodes see the same in a shared folder.
+            judged = nodes if any(path.startswith("/dev/") for path in guest.paths) else nodes[:1]
+            for node in () if guest.is_kept_stopped else judged:
+                loss = world.guests.find_loss(guest.uuid, qemu.read_disks(node, guest.xml))
+                if loss:
+                    raise Violation("a failover finds all records", f"if {guest.name} starts on {node.name}, {loss}")
+
+
+# --------------------------------------------------------------------- at rest
+
+
+def describe_state(world):
+    """Return what a refused command must leave as it is: configurations, files that last, devices, and the disks that
+    guests have open."""
+    state = {f"the configuration of {each.cib.find_property('cluster-name')}": each.cib.text_on_disk.partition("\n")[2]
+             for each in find_partitions(world)}  # fmt: skip
+    for node in world.nodes.values():
+        for top in ("/etc", "/srv", "/dev"):
+            for path, entry in node.files.walk(top) if node.is_up else ():
+                if not isinstance(entry, Folder) and "/locks/" not in path and "/." not in path:
+                    state[path if top == "/srv" else f"{node.name}:{path}"] = entry.inode
+    return state | {f"the disks of {each.name}": sorted(each.read_disks()) for each in find_qemus(world)}
+
+
+def check_unchanged(before, after, *, has_lost_node):
+    """Check a command that has ended with 2; what was on a lost node is not compared."""
+    names = before.keys() | after.keys()
+    if has_lost_node:
+        names = {name for name in names if name.startswith("/") or (name in before and name in after)}
+    changed = sorted(name for name in names if before.get(name) != after.get(name))
+    if changed:
+        raise Violation("exit code 2 has changed nothing", f"changed: {', '.join(changed[:4])}")
+
+
+def check_guests_run(world):
+    """Check that each guest that should run does, wherever there is quorum."""
+    running = {each.uuid for each in find_qemus(world) if each.is_executing}
+    for partition in find_partitions(world):
+        for guest in defined_guests(partition):
+            if guest.should_run and guest.uuid not in running and not world.guests.is_allowed(guest.uuid, STOP):
+                raise Violation("guests that should run do", f"{guest.name} does not run")
+
+
+def find_leftovers(world):
+    """Return the holds, constraints and marks that commands have set for the time of their work."""
+    leftovers = []
+    for partition in find_partitions(world):
+        root = partition.cib.root
+        constraints = (each.get("id") for each in root.iterfind("configuration/constraints/rsc_location"))
+        leftovers += [name for name in constraints if name.startswith(("cli-", "kvmha-", "drbd-fence-by-"))]
+        leftovers += [
+            f"standby of {name}" for name in root.xpath("//nodes/node[.//nvpair[@name='standby'][@value='on']]/@uname")
+        ]
+        kept = (guest for guest in defined_guests(partition) if guest.is_kept_stopped and not guest.is_at_other_site)
+        leftovers += [f"{guest.name} is kept stopped" for guest in kept]
+    return leftovers + [f"{each.name} is paused" for each in find_qemus(world) if not each.is_executing]
+
+
+def check_nothing_left(world, expected=()):
+    """Check that nothing is left but what begins with one of the expected words."""
+    leftovers = [name for name in find_leftovers(world) if not name.startswith(tuple(expected))]
+    if leftovers:
+        raise Violation("no hold is left", ", ".join(leftovers))
+
+
+_proven = set()
+
+
+def check_status(world):
+    """Check that status says well only if the guests come back after the loss of any node; that is tried on copies.
+
+    A configuration with its places, failures and files is tried once.
+    """
+    partitions = find_partitions(world)
+    for partition in partitions:
+        node, places = partition.members[0].node.name, find_places(world)
+        attributes = [sorted(partition.cib.attributes(member.node.name)) for member in partition.members]
+        key = hashlib.sha256(repr((sorted(describe_state(world)), partition.cib.text_on_disk.partition("\n")[2],
+                                   places, attributes, find_leftovers(world))).encode()).digest()  # fmt: skip
+        if key in _proven:
+            continue
+        stored = world.store()
+        copy = World.load(stored)
+        is_well = json.loads(copy.run(node, "kvmha", "status", "--json").out)["level"] == "well"
+        copy.close()
+        own = {member.node.name for member in partition.members}
+        for lost in sorted(own & set(places.values())) if is_well else ():
+            _check_recovery(World.load(stored), lost, places)
+        _proven.add(key)
+
+
+def _check_recovery(world, lost, places):
+    try:
+        cut_power(world, world.nodes[lost])
+        world.nodes[lost].is_broken = True
+        world.settle()
+        missing = sorted(places.keys() - find_places(world).keys())
+        if missing:
+            raise Violation("well means well", f"status says well, and without {lost} {missing[0]} does not run again")
+    finally:
+        world.close()
+
+
+def excuse(world, node):
+    """Allow what a fault of a node may cost: its guests, and those that migrate to it."""
+    world.guests.failed_nodes.add(node.name)
+    for each in qemu.running(node) if node.is_up else ():
+        world.guests.allow(each.name, END)
+    for partition in find_partitions(world):
+        for synapse in (*partition.controller.running.values(), *partition.controller.waiting):
+            if synapse.task == "migrate_from" and node.name in (synapse.node, synapse.action.meta["migrate_source"]):
+                world.guests.allow(synapse.action.resource, END)
+
+
+def cut_power(world, node):
+    excuse(world, node)
+    node.power_off()

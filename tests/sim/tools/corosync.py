@@ -1,0 +1,169 @@
+"""corosync: who is a member with whom, and which members have quorum."""
+
+from __future__ import annotations
+
+from kvmha.tools.corosync import corosync_conf
+from tests.sim.programs import Exit, NotPlayed, installed, program
+
+JOIN_S = 0.5
+
+
+@installed
+class Corosync:
+    """The daemon of one node. Other parts of the node hear of ``membership_changed``."""
+
+    def __init__(self, node):
+        self.node, self.is_running, self.members, self.is_quorate = node, False, (), False
+        self._due = None
+
+    def start(self):
+        if self.is_running:
+            return
+        self.reload()
+        self.is_running, self.members, self.is_quorate = True, (), False
+        self.waits_for_all = self.has_wait_for_all
+        self.process = self.node.add_process(("/usr/sbin/corosync", "-f"))
+        self._adopt()
+        self.node.world.network_changed()
+
+    def reload(self):
+        conf = corosync_conf.parse(self.node.files.read(corosync_conf.PATH).decode())
+        totem, quorum = conf.section("totem"), conf.section("quorum")
+        self.cluster = totem.value("cluster_name")
+        self.ids = {node.value("name"): node.value("nodeid") for node in conf.section("nodelist").all("node")}
+        self.expected = len(self.ids)
+        self.is_pair = quorum.value("two_node") == "1" and self.expected == 2
+        self.has_wait_for_all = (quorum.value("wait_for_all") or str(int(self.is_pair))) == "1"
+        self.token = int(totem.value("token") or 3000) + max(self.expected - 2, 0) * int(
+            totem.value("token_coefficient") or 650
+        )
+        self.consensus = int(totem.value("consensus") or self.token * 1.2)
+
+    def stop(self):
+        if self.is_running:
+            self.power_off()
+            self.process.end(0)
+            self.node.tell_parts("membership_changed")
+            self.node.world.network_changed()
+
+    def power_off(self):
+        self.is_running, self.members, self.is_quorate, self._due = False, (), False, None
+
+    def _find_reached(self):
+        """Return the daemons that this one reaches, each with the process by which a restart shows."""
+        world = self.node.world
+        others = (node.part(Corosync) for node in world.nodes.values() if world.can_reach(self.node, node))
+        return tuple(
+            (other.node.name, other.node.boots, other.process.pid)
+            for other in others
+            if other.is_running and other.cluster == self.cluster and other.node.name in self.ids
+        )
+
+    def is_busy(self):
+        """Tell whether a new membership is forming; no message is delivered meanwhile."""
+        return self._due is not None
+
+    def network_changed(self):
+        if not self.is_running or self._find_reached() == self._seen:
+            self._due = None
+            return
+        world = self.node.world
+        is_lost = any(not world.can_reach(self.node, world.nodes[name]) for name in self.members)
+        delay = (self.token + self.consensus) / 1000 if is_lost else JOIN_S
+        if self._due is None:
+            self._due = round(world.clock + delay, 6)
+            world.after(delay, self._form, self._due)
+
+    def _form(self, due):
+        if self._due == due:
+            daemons = [self.node.world.nodes[name].part(Corosync) for name, _boot, _pid in self._find_reached()]
+            for daemon in daemons:
+                daemon._adopt(daemon._find_reached())
+            self.count_votes()
+
+    def _adopt(self, seen=None):
+        self._seen = seen or ((self.node.name, self.node.boots, self.process.pid),)
+        self._due, before = None, self.members
+        self.members = tuple(name for name, _boot, _pid in self._seen)
+        if set(self.members) - set(before):
+            self.expected = max(self.expected, len(self.members))
+
+    def peers(self):
+        daemons = (self.node.world.nodes[name].part(Corosync) for name in self.members)
+        return [daemon for daemon in daemons if daemon.is_running and daemon.members == self.members]
+
+    @property
+    def quorum(self):
+        return 1 if self.is_pair else self.expected // 2 + 1
+
+    def count_votes(self):
+        daemons = self.peers()
+        expected, waits = max(each.expected for each in daemons), all(each.waits_for_all for each in daemons)
+        for daemon in daemons:
+            daemon.expected = expected
+            daemon.waits_for_all = waits and len(self.members) < expected
+            daemon.is_quorate = len(self.members) >= daemon.quorum and not daemon.waits_for_all
+        for daemon in daemons:
+            daemon.node.tell_parts("membership_changed")
+        self.node.world.changed()
+
+
+def _connect(process, message):
+    daemon = process.node.part(Corosync)
+    if not daemon.is_running:
+        raise Exit(1, message)
+    return daemon
+
+
+@program("corosync-quorumtool")
+def quorumtool(process):
+    daemon = _connect(process, "Cannot initialize CMAP service")
+    if process.argv[1] == "-e":
+        if int(process.argv[2]) < len(daemon.members):
+            raise Exit(1, "Unable to set expected votes: CS_ERR_INVALID_PARAM")
+        for peer in daemon.peers():
+            peer.expected = int(process.argv[2])
+        return daemon.count_votes()
+    if process.argv[1:] != ("-s",):
+        raise NotPlayed(process.argv)
+    flags = {"2Node": daemon.is_pair, "Quorate": daemon.is_quorate, "WaitForAll": daemon.has_wait_for_all}
+    own, count = daemon.node.name, len(daemon.members)
+    print(
+        f"Quorum information\n------------------\nNodes:            {count}\nNode ID:          {daemon.ids[own]}\n"
+        f"Ring ID:          1.d\nQuorate:          {'Yes' if daemon.is_quorate else 'No'}\n\n"
+        f"Expected votes:   {daemon.expected}\nHighest expected: {daemon.expected}\nTotal votes:      {count}\n"
+        f"Quorum:           {daemon.quorum} {'' if daemon.is_quorate else 'Activity blocked'}\n"
+        f"Flags:            {' '.join(flag for flag, is_set in flags.items() if is_set)}\n\n    Nodeid      Votes Name"
+    )
+    for name in daemon.members:
+        print(f"{daemon.ids[name]:>10}          1 {name}{' (local)' if name == own else ''}")
+    return 0 if daemon.is_quorate else 2
+
+
+@program("corosync-cmapctl")
+def cmapctl(process):
+    daemon = _connect(process, "Failed to initialize the cmap API. Error CS_ERR_LIBRARY")
+    if process.argv[1:] == ("runtime.config.totem.",):
+        return "".join(f"runtime.config.totem.{key} (u32) = {getattr(daemon, key)}\n" for key in ("consensus", "token"))
+    if process.argv[1:] == ("-m", "stats"):
+        return ""
+    if process.argv[1:] != ("-s", "quorum.cancel_wait_for_all", "u8", "1"):
+        raise NotPlayed(process.argv)
+    daemon.waits_for_all = False
+    return daemon.count_votes()
+
+
+@program("corosync-cfgtool")
+def cfgtool(process):
+    daemon = _connect(process, "Could not initialize corosync configuration API error 2")
+    if process.argv[1:] == ("-R",):
+        for peer in daemon.peers():
+            peer.reload()
+        daemon.count_votes()
+        return process.world.network_changed()
+    if process.argv[1:] != ("-s",):
+        raise NotPlayed(process.argv)
+    states = {name: "connected" if name in daemon.members else "disconnected" for name in daemon.ids}
+    states[daemon.node.name] = "localhost"
+    rows = "".join(f"\t\tnodeid: {daemon.ids[name]:>10}:\t{state}\n" for name, state in states.items())
+    return f"LINK ID 0 udp\n\taddr\t= {daemon.node.addresses[0]}\n\tstatus:\n{rows}"
