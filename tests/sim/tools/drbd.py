@@ -89,6 +89,19 @@ class Drbd:
         return "\n".join(lines) + "\n"
 
 
+def can_be_promoted(node, path, cib):
+    """Tell whether DRBD and the constraints of its handler would let a node write a device; True for other paths."""
+    device = node.files.find(path)
+    if not isinstance(device, DrbdDevice):
+        return True
+    replica = device.content
+    exclusion = f"rsc_location[starts-with(@id, 'drbd-fence-{replica.name}-')]//expression[@value='{node.name}']"
+    is_current = replica.disk == replica.peer_disk == UP_TO_DATE
+    return is_current or (
+        UP_TO_DATE in (replica.disk, replica.peer_disk) and not cib.xpath(f"configuration/constraints/{exclusion}")
+    )
+
+
 def request(replica, change, *arguments, **options):
     """Have the kernel make one change after the other; it goes on if the command is killed. Raises Exit."""
 
