@@ -1,0 +1,238 @@
+"""The binding's calls on a domain that is there: its state, metadata, pause and end, and libvirt_qemu."""
+
+from __future__ import annotations
+
+import json
+from types import SimpleNamespace
+
+from kvmha.tools.libvirt.states import JOBS, REASONS, STATES
+from tests.sim import programs
+from tests.sim.system_calls import current
+from tests.sim.tools import libvirt_xml
+from tests.sim.tools.libvirt import VIR, answer, call, virConnect, virDomain
+from tests.sim.tools.libvirt_constants import libvirtError
+from tests.sim.tools.libvirtd import not_running
+
+AGENT_SHUTDOWN_S = 60.0
+
+# ------------------------------------------------------- questions on a domain
+
+
+@call(virDomain)
+def state(domain):
+    return [STATES.index(domain.state), REASONS[domain.state].index(domain.reason)]
+
+
+@call(virDomain)
+def info(domain):
+    definition, cpus = domain.definition, domain.definition.find("vcpu")
+    memory = [int(definition.findtext(tag)) for tag in ("memory", "currentMemory")]
+    busy_ns = int((domain.world.clock - domain.qemu.process.started_at) * 1e7) if domain.qemu else 0
+    return [state(domain)[0], *memory, int(cpus.get("current", cpus.text)), busy_ns]
+
+
+answer(
+    virDomain,
+    isActive=lambda domain: int(domain.qemu is not None),
+    isPersistent=lambda domain: int(domain.config is not None),
+    autostart=lambda domain: int(domain.node.files.find(domain.autostart_path) is not None),
+    hasManagedSaveImage=lambda _domain, _flags: 0,
+    snapshotNum=lambda _domain, _flags: 0,
+    snapshotListNames=lambda _domain, _flags: [],
+    controlInfo=lambda domain: domain.running() and [0, 0, 0],
+    diskErrors=lambda domain: dict.fromkeys(domain.running().failed_disks, 1),
+)
+
+
+@call(virDomain)
+def XMLDesc(domain, flags=0):
+    is_inactive = bool(flags & VIR.DOMAIN_XML_INACTIVE)
+    return libvirt_xml.format_domain(
+        domain.config if is_inactive and domain.config is not None else domain.definition,
+        is_secure=flags & VIR.DOMAIN_XML_SECURE,
+        is_inactive=is_inactive,
+        is_migratable=flags & VIR.DOMAIN_XML_MIGRATABLE,
+    )
+
+
+@call(virDomain)
+def jobStats(domain, flags=0):
+    job = domain.running().job
+    if flags & VIR.DOMAIN_JOB_STATS_COMPLETED:
+        return domain.completed_job or {"type": 0}
+    if job is None:
+        return {"type": 0}
+    return {"type": 2, "operation": JOBS.index(job.operation), **getattr(job, "count", dict)()}
+
+
+@call(virConnect)
+def domainListGetStats(connection, handles, _kinds, _flags):
+    domains = [(handle, connection.daemon.domains.get(handle.UUIDString())) for handle in handles]
+    return [(handle, _count(domain)) for handle, domain in domains if domain]
+
+
+def _count(domain):
+    _state, most_kib, now_kib, cpus, busy_ns = info(domain)
+    stats = dict(zip(("state.state", "state.reason"), state(domain)))
+    stats |= {"balloon.current": now_kib, "balloon.maximum": most_kib, "vcpu.current": cpus, "vcpu.maximum": cpus}
+    if domain.qemu:
+        stats |= {"cpu.time": busy_ns, "balloon.rss": now_kib, "block.count": len(domain.qemu.disks), "net.count": 0}
+        stats |= {f"vcpu.{number}.state": 1 for number in range(cpus)}
+        for number, (target, disk) in enumerate(domain.qemu.disks.items()):
+            stats |= {f"block.{number}.name": target, f"block.{number}.capacity": disk.image.size}
+    if domain.qemu and domain.dirty_rate_at is not None:
+        stats |= {"dirtyrate.calc_status": 2, "dirtyrate.calc_start_time": domain.dirty_rate_at}
+        stats["dirtyrate.megabytes_per_second"] = 0
+    return stats
+
+
+@call(virDomain)
+def startDirtyRateCalc(domain, _seconds, _flags):
+    domain.dirty_rate_at = domain.running() and int(domain.node.host.now())
+    return 0
+
+
+def _find_metadata(definition, uri):
+    return next((each for each in definition.findall("metadata/*") if uri in each.attrib.values()), None)
+
+
+@call(virDomain)
+def metadata(domain, _kind, uri, _flags):
+    element = _find_metadata(domain.running().definition, uri)
+    if element is None:
+        raise libvirtError("NO_DOMAIN_METADATA", "Requested metadata element is not present", "DOMAIN")
+    bare = libvirt_xml.parse(libvirt_xml.write(element))
+    bare.tag, bare.attrib = bare.tag.partition(":")[2], {name: value for name, value in bare.items() if value != uri}
+    return libvirt_xml.write(bare).strip()
+
+
+# ---------------------------------------------------- changes of a running one
+
+
+@call(virDomain, step=True)
+def setMetadata(domain, _kind, xml, key, uri, _flags):
+    definition = domain.wait_for_job().definition
+    holder, old = libvirt_xml.ensure(definition, "metadata"), _find_metadata(definition, uri)
+    if old is not None:
+        holder.remove(old)
+    if xml:
+        element = libvirt_xml.parse(xml)
+        element.tag, element.attrib = f"{key}:{element.tag}", {f"xmlns:{key}": uri, **element.attrib}
+        holder.append(element)
+    definition.remove(holder)
+    if len(holder):
+        definition.insert(2, holder)
+    domain.write_status()
+    return 0
+
+
+@call(virDomain, step=True)
+def setLifecycleAction(domain, event, action, _flags):
+    domain.wait_for_job().definition.find(list(libvirt_xml.EVENTS)[event]).text = ("destroy", "restart")[action]
+    domain.write_status()
+    return 0
+
+
+@call(virDomain, step=True)
+def suspend(domain):
+    qemu = domain.wait_for_job(("backup", "migration out"))
+    if domain.state != "paused":
+        qemu.pause()
+        domain.set_state("paused", "migration" if qemu.job and qemu.job.operation == "migration out" else "user")
+    return 0
+
+
+@call(virDomain, step=True)
+def resume(domain):
+    domain.wait_for_job()
+    if domain.state == "running":
+        raise libvirtError("OPERATION_INVALID", "domain is already running")
+    domain.resume()
+    return 0
+
+
+def _reach_agent(qemu):
+    if not qemu.has_agent:
+        raise libvirtError("AGENT_UNRESPONSIVE", "QEMU guest agent is not connected")
+    return qemu
+
+
+def _request_shutdown(domain, flags, *, reboots):
+    if flags > VIR.DOMAIN_SHUTDOWN_GUEST_AGENT:
+        raise libvirtError("INVALID_ARG", f"unsupported flags ({flags:#x}) in function qemuDomainShutdownFlags")
+    qemu = domain.qemu and domain.wait_for_job()
+    if domain.state != "running":
+        raise not_running("QEMU")
+    domain.reboots = reboots
+    if flags == VIR.DOMAIN_SHUTDOWN_GUEST_AGENT:
+        _reach_agent(qemu).shut_down()
+        domain.world.wait_until(lambda: not qemu.is_live, AGENT_SHUTDOWN_S)
+    else:
+        qemu.press_power_button()
+    return 0
+
+
+@call(virDomain, step=True)
+def shutdownFlags(domain, flags):
+    return _request_shutdown(domain, flags, reboots=False)
+
+
+@call(virDomain, step=True)
+def reboot(domain, flags):
+    return _request_shutdown(domain, flags, reboots=True)
+
+
+@call(virDomain, step=True)
+def destroy(domain):
+    domain.running().quit("destroyed")
+    return 0
+
+
+@call(virDomain, step=True)
+def abortJob(domain):
+    job = domain.running().job
+    if job is None:
+        raise libvirtError("OPERATION_INVALID", "no job is active on the domain")
+    job.abort()
+    return 0
+
+
+# --------------------------------------------------------------- libvirt_qemu
+
+
+@call(virDomain)
+def ask_monitor(domain, request):
+    return domain.running().ask_monitor(request)
+
+
+@call(virDomain)
+def ask_agent(domain, request, timeout):
+    if domain.state != "running":
+        raise not_running("QEMU")
+    reply = _reach_agent(domain.qemu).ask_agent(request)
+    if reply is None:
+        domain.world.sleep(timeout)
+        raise libvirtError("AGENT_UNRESPONSIVE", "Guest agent not available for now")
+    return reply
+
+
+def _pass_on(handle, request, ask, *arguments):
+    name = json.loads(request)["execute"]
+    if not name.startswith(("query-", "guest-ping", "guest-get-")):
+        handle.connection.step(f"{name} {handle.label}")
+    return ask(request, *arguments)
+
+
+def _register_listener(_connection, handle, _event, callback, _opaque, _flags):
+    qemu = handle.resolve().running()
+    current.process.listener = SimpleNamespace(handle=handle, qemu=qemu, callback=callback, heard=len(qemu.events))
+
+
+programs.library(
+    "libvirt_qemu",
+    SimpleNamespace(
+        qemuMonitorCommand=lambda handle, request, _flags: _pass_on(handle, request, handle.ask_monitor),
+        qemuAgentCommand=lambda handle, request, timeout, _flags: _pass_on(handle, request, handle.ask_agent, timeout),
+        qemuMonitorEventRegister=_register_listener,
+    ),
+)
