@@ -44,7 +44,7 @@ def remove(elements):
 def digest(parameters):
     """Return the digest by which the scheduler sees a changed definition (calculate_operation_digest)."""
     text = etree.tostring(etree.Element("parameters", dict(sorted(parameters.items()))), encoding="unicode")
-    return hashlib.md5(text.encode()).hexdigest()
+    return hashlib.md5(f" {text}\n".encode()).hexdigest()
 
 
 class Cib:
