@@ -56,6 +56,10 @@ class Case:
     """The beginnings of what ``invariants.find_leftovers`` may find afterwards."""
     again: Callable | None = None
     """Called with the world and the first result in place of the same command, where the manual has another way."""
+    is_detached: bool = False
+    """Whether a service does the work after the command has ended with 0, so that a fault may leave it undone."""
+    then: Callable | None = None
+    """Called with the world when the case is done, and before the last checks: to switch its nodes on, for example."""
     points: int = 60
     """How many crash points the default run tries; --all tries all."""
     known: tuple = ()
@@ -179,12 +183,14 @@ class Run:
             self._check_failover(done)
             _wait_for_round_time(world)
             faults.end_all(world)
-        if done.rc or (point and not case.is_done(world) and world.guests.failed_nodes):
+        if done.rc or (point and not case.is_done(world) and (world.guests.failed_nodes or case.is_detached)):
             _wait_for_round_time(world)
             done = case.again(world, done) if case.again else finish(world, start(world, case))
             world.settle()
         if not case.is_done(world) or done.rc not in (0, 2):
             raise Violation("the same command again ends it", f"exit {done.rc}: {done.err.strip() or done.out[-300:]}")
+        if case.then:
+            case.then(world)
         check_end(world, case.leaves)
 
     def _check_failover(self, done):

@@ -11,7 +11,7 @@ KILL, ERROR, POWER, CUT, QUORUM = "kill", "error", "power cut", "links cut", "qu
 def inject(world, kind, node, command):
     """Let a fault happen to a node or a command; return True if the step that is about to be made is to fail."""
     if kind == KILL:
-        command.end()
+        (command if command.is_alive else _find_service(world.process)).end()
     elif kind == POWER:
         invariants.cut_power(world, node)
     elif kind == CUT:
@@ -24,6 +24,13 @@ def inject(world, kind, node, command):
             if other is not node:
                 invariants.cut_power(world, other)
     return kind == ERROR
+
+
+def _find_service(process):
+    """Return the main process of the service that makes a step for a command that has ended."""
+    while process.parent and not hasattr(process, "unit"):
+        process = process.parent
+    return process
 
 
 def find_cluster(node):

@@ -254,7 +254,11 @@ class NodeHost(Host):
         return iter(list(self.node.processes))
 
     def cmdline(self, pid):
-        return self.node.processes[pid].argv if pid in self.node.processes else ()
+        argv = self.node.processes[pid].argv if pid in self.node.processes else ()
+        # The kernel puts a script's interpreter first.
+        return (
+            ("/usr/bin/python3", "/usr/bin/kvmha", *argv[1:]) if argv and os.path.basename(argv[0]) == "kvmha" else argv
+        )
 
     def exe(self, pid):
         return self.node.processes[pid].exe if pid in self.node.processes else ""

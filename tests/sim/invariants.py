@@ -166,8 +166,8 @@ def check_status(world):
 
     A configuration with its places, failures and files is tried once.
     """
-    partitions = find_partitions(world)
-    for partition in partitions:
+    # A world in which a service waits for quorum cannot be copied.
+    for partition in () if world.threads else find_partitions(world):
         node, places = partition.members[0].node.name, find_places(world)
         attributes = [sorted(partition.cib.attributes(member.node.name)) for member in partition.members]
         key = hashlib.sha256(repr((sorted(describe_state(world)), partition.cib.text_on_disk.partition("\n")[2],

@@ -58,6 +58,10 @@ class Process:
     def is_alive(self):
         return self.rc is None
 
+    def is_patient(self):
+        """Tell whether the process waits without an end, as it should: the world may then be at rest."""
+        return False
+
     def keep(self, opened, fd=None):
         """Return a new descriptor for something that is open."""
         if fd is None:

@@ -75,6 +75,11 @@ class World(Parts):
         self._counter += 1
         heapq.heappush(self._timers, (round(self.clock + seconds, 6), self._counter, function, arguments))
 
+    def skip_time(self, seconds):
+        """Let days pass at once in a world at rest; what is due meanwhile happens afterwards."""
+        self.clock += seconds
+        self.settle()
+
     def sleep(self, seconds):
         self.wait_until(None, max(seconds, 1e-6))
 
@@ -147,13 +152,16 @@ class World(Parts):
     def settle(self, timeout=3600.0):
         """Let the world go on until no process runs and no part has anything left to do."""
 
+        def find_working():
+            return (thread.process for thread in self.threads if not thread.process.is_patient())
+
         def find_busy():
             parts = [part for owner in (self, *self.nodes.values()) for part in owner.parts.values()]
             booting = [node for node in self.nodes.values() if node.has_power and not node.is_up]
             busy = [part for part in parts if hasattr(part, "is_busy") and part.is_busy()]
-            return [thread.process for thread in self.threads] + booting + busy
+            return [*find_working(), *booting, *busy]
 
-        if not self.wait_until(lambda: not self.threads and not find_busy(), timeout):
+        if not self.wait_until(lambda: not any(find_working()) and not find_busy(), timeout):
             raise Violation("the cluster comes to rest", f"after {timeout:.0f} s still busy: {find_busy()}")
 
     def close(self):

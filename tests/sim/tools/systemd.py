@@ -29,6 +29,10 @@ DEFAULT_TIMEOUT = "90"
 
 FAILED = "Job for {} failed because the control process exited with error code."
 
+WAIT_FOR_QUORUM = {"kvmha-cold-start.service", "kvmha-shutdown-boot.service"}
+
+SWITCH_ON_S = 30.0
+
 HALT_S = 2.0
 """Seconds from the end of the last unit until the power goes."""
 
@@ -138,7 +142,19 @@ class Systemd:
                 unit.job, job.error = None, error or ""
                 self.set_state(unit, unit.state)
 
-        self.node.spawn(("systemd", job.kind, unit.name), play=run)
+        self._spawn(("systemd", job.kind, unit.name), play=run)
+
+    def _spawn(self, argv, **how):
+        process = self.node.spawn(argv, **how)
+        process.is_patient = self._is_waiting_for_quorum
+        return process
+
+    def _is_waiting_for_quorum(self):
+        """Tell whether all that runs here waits for other nodes, and has had the time to switch them on."""
+        if self.node.part(Corosync).is_quorate or self.ending or self.world.clock < self.node.booted_at + SWITCH_ON_S:
+            return False
+        running = {unit.name for unit in self.units.values() if unit.main}
+        return bool(running) and running <= WAIT_FOR_QUORUM
 
     def _has_turn(self, unit):
         """Tell whether no job has to come first: starts go in order, stops the other way round, and before starts."""
@@ -220,7 +236,7 @@ class Systemd:
     def _start_service(self, unit, job):
         self.set_state(unit, "activating")
         if unit.main is None:
-            unit.main = self.node.spawn(("systemd", "watch", unit.name), play=lambda _process: self._supervise(unit))
+            unit.main = self._spawn(("systemd", "watch", unit.name), play=lambda _process: self._supervise(unit))
         self.world.wait_until(lambda: unit.state != "activating" or job.error)
         return FAILED.format(unit.name) if unit.state == "failed" else ""
 
@@ -272,7 +288,7 @@ class Systemd:
         """Run a command of a service, and return its exit code."""
         argv = shlex.split(line.removeprefix("-"))
         output = JournalStream(self.node, unit.name, argv[0].rpartition("/")[2])
-        process = self.node.spawn(argv, streams=(input_of(self.world, ""), output, output))
+        process = self._spawn(argv, streams=(input_of(self.world, ""), output, output))
         process.unit, process.origin = unit, unit.origin or process
         if not self.world.wait_until(lambda: not process.is_alive, limit):
             self._end_processes(unit)

@@ -1,0 +1,40 @@
+"""What the set-up of a host asks of it and sets: its addresses, the kernel's settings, and corosync's own check."""
+
+from __future__ import annotations
+
+import json
+
+from kvmha.tools.corosync import corosync_conf
+from kvmha.tools.network import ip_address
+from tests.sim.programs import Exit, NotPlayed, program
+from tests.sim.tools.sh import parse_options
+
+
+@program("ip")
+def ip(process):
+    """Print the one card of a node, which has the first of its addresses; the other is its management controller's."""
+    address = process.node.addresses[0]
+    if process.argv[1:] == ("-oneline", "address"):
+        return f"2: eth0    inet {address}/24 scope global eth0\n"
+    if process.argv != ip_address.ARGV:
+        raise NotPlayed(" ".join(process.argv))
+    card = {"ifname": "eth0", "flags": ["BROADCAST", "MULTICAST", "UP", "LOWER_UP"], "mtu": 1500}
+    return json.dumps([{**card, "addr_info": [{"family": "inet", "local": address, "prefixlen": 24}]}])
+
+
+@program("sysctl")
+def sysctl(process):
+    """Read a file of settings; none of them changes a simulated node."""
+    path = parse_options(process, "quiet load= pattern=")[0]["load"]
+    if not process.node.files.find(path):
+        raise Exit(255, f'sysctl: cannot open "{path}": No such file or directory')
+
+
+@program("corosync")
+def corosync(process):
+    if process.argv[1:] != ("-t",):
+        raise NotPlayed(" ".join(process.argv))
+    try:
+        corosync_conf.read(process.node.host)
+    except (OSError, corosync_conf.CorosyncConfError) as error:
+        raise Exit(8, f"parse error in config: {error}") from None
