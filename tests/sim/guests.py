@@ -36,6 +36,14 @@ class Guests:
     def allow(self, name, *orders):
         self.orders |= {(name, order) for order in orders}
 
+    def end_orders(self, qemus):
+        """Allow nothing more to the guests that run, and to the nodes."""
+        self.failed_nodes = set()
+        for qemu in qemus:
+            guest = self.find(qemu.uuid, qemu.name)
+            guest.disks = {target: guest.disks[target] for target in qemu.read_disks() if target in guest.disks}
+            self.orders = {order for order in self.orders if order[0] not in guest.names}
+
     def is_allowed(self, uuid, order):
         return any((name, order) in self.orders for name in self.by_uuid[uuid].names)
 

@@ -176,7 +176,9 @@ def check_status(world):
             continue
         stored = world.store()
         copy = World.load(stored)
-        is_well = json.loads(copy.run(node, "kvmha", "status", "--json").out)["level"] == "well"
+        points = json.loads(copy.run(node, "kvmha", "status", "--json").out)["points"]
+        # The age of backups says nothing of a failover.
+        is_well = all(point["level"] == "well" for point in points if point["name"] != "backup")
         copy.close()
         own = {member.node.name for member in partition.members}
         for lost in sorted(own & set(places.values())) if is_well else ():

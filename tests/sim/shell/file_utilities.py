@@ -51,7 +51,7 @@ def _is_true(call, words):
 
 
 def run_ls(call):
-    options, names = call.parse_options("d")
+    options, names = call.parse_options("d 1")
     status = 0
     for name in sorted(names):
         if not os.path.lexists(call.path(name)):
