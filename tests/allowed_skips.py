@@ -6,30 +6,6 @@ import re
 
 import pytest
 
-IN_A_NODE = (
-    "tests/contract/test_aborted_migrations.py",
-    "tests/contract/test_adopt_drbd.py",
-    "tests/contract/test_check_remedies.py",
-    "tests/contract/test_cib_values.py",
-    "tests/contract/test_drbd_constraints.py",
-    "tests/contract/test_fence_topology_of_a_pair.py",
-    "tests/contract/test_guest_order.py",
-    "tests/contract/test_held_guests.py",
-    "tests/contract/test_metadata.py",
-    "tests/contract/test_node_files.py",
-    "tests/contract/test_pcs_commands.py",
-    "tests/contract/test_placement_check.py",
-    "tests/contract/test_shell_migration_uri.py",
-    "tests/contract/test_shutdown_hold.py",
-    "tests/contract/test_status_stopped.py",
-    "tests/contract/test_templates.py",
-    "tests/contract/test_text_in_cib.py",
-    "tests/contract/test_whatif.py",
-    "tests/contract/test_written_cib.py",
-)
-"""They need Pacemaker and pcs: tests/lab/test_contract_in_node.py runs them in a node, and fails if they skip there.
-It runs test_check_remedies.py, which takes minutes, only with --all."""
-
 # The files, the words of the skip, and why it is no gap.
 ALLOWED = (
     ("tests/backups/test_files.py", "python3-guestfs is not installed", "brings a kernel; --all installs it"),
@@ -39,6 +15,8 @@ ALLOWED = (
     ("tests/contract/test_earlier_releases.py", "has no history", "a shallow clone, or an archive"),
     ("tests/contract/test_packages.py", "not a Git repository", "an archive"),
     ("tests/contract/test_drill_rules.py", "(gawk|busybox) is not installed", "Debian's own awk, mawk, has run"),
+    ("tests/contract/test_metadata.py", "ocf-ra-1.1.rng", "only Debian 13 has it: tests/lab/test_debian_13.py"),
+    ("tests/contract/test_templates.py", "this example", "the other examples have it"),
     ("tests/contract/test_xstate.py", "processor has no", "it is about processors with AMX"),
     ("tests/contract/test_floating_ip_drills.py", "needs a kernel", "tests/lab/test_floating_ip_links.py has its own"),
     ("tests/lab/", "gets no packages of", "packages for a node come from this machine's own Debian release"),
@@ -50,8 +28,7 @@ ALLOWED = (
 
 def is_allowed(test: str, reason: str) -> bool:
     """Tell whether a test, or a file of tests, may skip for this reason."""
-    listed = any(test.startswith(files) and re.search(words, reason) for files, words, _why in ALLOWED)
-    return listed or test.startswith(IN_A_NODE)
+    return any(test.startswith(files) and re.search(words, reason) for files, words, _why in ALLOWED)
 
 
 def pytest_addoption(parser):
@@ -67,8 +44,10 @@ class StrictSkips:
     """Turns the report of a skip that is not allowed into a failure."""
 
     @pytest.hookimpl(wrapper=True)
-    def pytest_runtest_makereport(self):
-        return self._judge((yield))
+    def pytest_runtest_makereport(self, item):
+        report = yield
+        # tests/lab/test_contract_in_node.py fails if such a test skips there too.
+        return report if item.get_closest_marker("in_node") else self._judge(report)
 
     @pytest.hookimpl(wrapper=True)
     def pytest_make_collect_report(self):

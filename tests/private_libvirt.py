@@ -9,6 +9,7 @@ import signal
 import subprocess
 import time
 import uuid as uuids
+from pathlib import Path
 
 from kvmha.host import Host
 from kvmha.lab.lab_libvirt import FILES
@@ -46,6 +47,9 @@ DISK = """
     <disk type='file' device='disk'><driver name='qemu' type='{format}'/><source file='{path}'/>
       <target dev='{target}' bus='virtio'/></disk>"""
 
+PROBED = {}
+"""What an earlier daemon of this process found out about QEMU, by file: to probe it again takes seconds."""
+
 
 def missing():
     """Return why there can be none, or nothing."""
@@ -60,7 +64,7 @@ class PrivateLibvirt:
     def __init__(self, folder, prepare=""):
         """``prepare`` is a script that runs first, in its name spaces and its folder."""
         self.folder = str(folder)
-        for path, text in FILES.items():
+        for path, text in {**FILES, **PROBED}.items():
             Host().write(f"{folder}/{path}", text)
         argv = ["unshare", "--net", "--mount", "--propagation", "private", "sh", "-c", START, "sh", self.folder]
         argv.append(prepare)
@@ -101,6 +105,8 @@ class PrivateLibvirt:
         self.daemon.terminate()
         self.daemon.wait(30)
         os.close(self._outside)
+        for path in Path(self.folder).glob("cache/qemu/capabilities/*.xml"):
+            PROBED[str(path.relative_to(self.folder))] = path.read_text()
 
     def virsh(self, *words, ok=True):
         """Run virsh(1); return what it printed."""

@@ -25,7 +25,7 @@ def cluster(tmp_path_factory):
     """A pair, its guest on n1."""
     missing = [name for name in ("crm_simulate", "crm_verify", "crm_resource") if HOST.which(name) is None]
     if missing:
-        pytest.skip(f"not installed: {', '.join(missing)}; they are in a lab node (tests/lab/test_contract_in_node.py)")
+        pytest.skip(f"not installed: {', '.join(missing)} (apt install pacemaker-cli-utils)")
     return ours(tmp_path_factory.mktemp("cib"), nodes=2, replicas=2)
 
 

@@ -61,7 +61,7 @@ PROMOTED, RUNNING, STOPPED = 8, 0, 7
 def running(tmp_path_factory) -> str:
     """Return the CIB of the cluster, promoted on n1 and the guest with it."""
     if HOST.which("crm_simulate") is None:
-        pytest.skip("not installed: crm_simulate; it is in a lab node (tests/lab/test_contract_in_node.py)")
+        pytest.skip("not installed: crm_simulate (apt install pacemaker-cli-utils)")
     folder = tmp_path_factory.mktemp("adopt")
     text = CIB.format(states="".join(STATE.format(number=number, score=10001 - number) for number in (1, 2)))
     for _ in range(4):

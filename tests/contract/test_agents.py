@@ -184,6 +184,7 @@ def net():
     namespace.close()
 
 
+@pytest.mark.system
 @needs_root
 @pytest.mark.parametrize(
     ("ip", "base"), [("10.77.0.100", "10.77.0.11/24"), ("2001:db8::100", "2001:db8::11/64")], ids=["v4", "v6"]
@@ -195,6 +196,7 @@ def test_an_address_comes_and_goes(net, ip, base):
     assert base in net.ip("-o", "addr", "show", "dev", "vip0")
 
 
+@pytest.mark.system
 @needs_root
 @pytest.mark.parametrize("ip", ["10.77.0.100", "2001:db8::100"], ids=["v4", "v6"])
 def test_a_link_that_is_deleted_takes_its_address_with_it(net, ip):
@@ -206,6 +208,7 @@ def test_a_link_that_is_deleted_takes_its_address_with_it(net, ip):
     assert reason(done) == "no such link: nic=vip0"
 
 
+@pytest.mark.system
 @needs_root
 def test_an_address_without_its_route_is_stopped_all_the_same(net):
     assert net.codes("start", ip="10.77.0.100") == [0]
@@ -213,6 +216,7 @@ def test_an_address_without_its_route_is_stopped_all_the_same(net):
     assert net.codes("monitor stop monitor", ip="10.77.0.100") == [0, 0, 7]
 
 
+@pytest.mark.system
 @needs_root
 def test_an_address_is_removed_from_every_link_and_from_a_point_to_point_link(net):
     for place in ("vip0", "far0"):
@@ -222,6 +226,7 @@ def test_an_address_is_removed_from_every_link_and_from_a_point_to_point_link(ne
     assert net.codes("monitor stop monitor", ip="10.77.0.101") == [0, 0, 7]
 
 
+@pytest.mark.system
 @needs_root
 @pytest.mark.parametrize("text", ["any", "10.77.0.100/24", "10.77.0.0/16", "10.77.0.300"])
 def test_a_text_that_is_no_address_removes_nothing(net, text):
@@ -238,6 +243,7 @@ def places(net):
     return [line.split()[1:4] for line in net.ip("-o", "addr", "show").splitlines()]
 
 
+@pytest.mark.system
 @needs_root
 def test_an_ipv6_address_that_a_neighbour_has_is_refused(net):
     neighbour = Namespace("ip link set lo up")
@@ -252,6 +258,7 @@ def test_an_ipv6_address_that_a_neighbour_has_is_refused(net):
     assert "in use by another machine" in reason(done)
 
 
+@pytest.mark.system
 @needs_root
 def test_an_announcement_reaches_the_neighbour(net):
     listener = subprocess.Popen(

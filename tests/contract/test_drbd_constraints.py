@@ -222,7 +222,7 @@ def verified(path: Path) -> str:
 def _tools() -> None:
     missing = [name for name in ("crm_simulate", "crm_verify", "crm_attribute", "cibadmin") if HOST.which(name) is None]
     if missing:
-        pytest.skip(f"not installed: {', '.join(missing)}; they are in a lab node (tests/lab/test_contract_in_node.py)")
+        pytest.skip(f"not installed: {', '.join(missing)} (apt install pacemaker-cli-utils)")
 
 
 def ours(folder: Path, *, nodes: int, replicas: int, more: str = "", scores: dict[str, int] | None = None) -> Cluster:

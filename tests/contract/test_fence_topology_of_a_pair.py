@@ -25,7 +25,7 @@ STATE = """\
 def running(tmp_path_factory, checkout):
     """Return the CIB of the example of two nodes, all of it running, and its corosync.conf as a file."""
     if HOST.which("crm_simulate") is None:
-        pytest.skip("not installed: crm_simulate; it is in a lab node (tests/lab/test_contract_in_node.py)")
+        pytest.skip("not installed: crm_simulate (apt install pacemaker-cli-utils)")
     folder = tmp_path_factory.mktemp("survivor")
     made = render.render(cluster_yaml.read(HOST, str(checkout / "cluster-templates/two-node/cluster.yaml")))
     states = "".join(STATE.format(number=number) for number in (1, 2))
@@ -52,6 +52,7 @@ def test_it_restarts_the_fence_device_and_touches_nothing_else(running):
     assert ({step.resource for step in after.steps}, after.fenced) == ({"fence-n2"}, ())
 
 
+@pytest.mark.in_node
 def test_pacemaker_and_pcs_take_it(running, tmp_path):
     text = steered(running[0], {"fence-n2": "n1:0s;n2:9s"})
     assert crm_verify.find_errors(HOST, text, timeout=60) == crm_verify.find_errors(HOST, running[0], timeout=60)

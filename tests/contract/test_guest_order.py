@@ -29,7 +29,7 @@ UP = ("--node-up", "n1", "--node-up", "n2", "--quorum", "true")
 @pytest.fixture
 def simulate(tmp_path):
     if HOST.which("crm_simulate") is None:
-        pytest.skip("not installed: crm_simulate; they are in a lab node (tests/lab/test_contract_in_node.py)")
+        pytest.skip("not installed: crm_simulate (apt install pacemaker-cli-utils)")
 
     def run(text, *words):
         """Return the guests' actions in their order, the CIB afterwards, and the transition's graph."""

@@ -72,7 +72,7 @@ def cluster(*, is_given_up=True, on_fail="", is_standby=True, state=MEMBER, shut
 def steps(tmp_path):
     """Return what would be done in a cluster: to the guest, in this order, and all of it."""
     if HOST.which("crm_simulate") is None:
-        pytest.skip("not installed: crm_simulate; it is in a lab node (tests/lab/test_contract_in_node.py)")
+        pytest.skip("not installed: crm_simulate (apt install pacemaker-cli-utils)")
 
     def found(text):
         made = crm_simulate.transition(HOST, text, folder=str(tmp_path))

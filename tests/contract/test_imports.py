@@ -126,6 +126,7 @@ def test_the_monitor_of_a_guest_loads_nothing_heavy(checkout, tmp_path, guest, s
     assert "os" not in modules
 
 
+@pytest.mark.system
 @pytest.mark.skipif(os.geteuid() != 0, reason="needs root for a network namespace of its own")
 def test_the_monitor_of_an_address_loads_nothing_heavy(checkout):
     # The loopback address is in every namespace; FloatingIP refuses to start it, and sees it like any other.

@@ -94,7 +94,7 @@ def test_it_is_ascii_and_well_formed(agent, document):
 @pytest.mark.parametrize(
     "paths",
     [
-        pytest.param(("usr/share/pcs/data/ocf-1.1.rng",), id="pcs"),
+        pytest.param(("usr/share/pcs/data/ocf-1.1.rng",), id="pcs", marks=pytest.mark.in_node),
         pytest.param(("usr/share/pacemaker/api/ocf-ra-1.1.rng", "usr/share/pacemaker/ocf-ra-1.1.rng"), id="pacemaker"),
     ],
 )

@@ -18,6 +18,8 @@ from kvmha.tools.fencing import sbd
 
 HOST = Host()
 
+pytestmark = pytest.mark.in_node
+
 
 def need(*programs: str) -> None:
     missing = [program for program in programs if HOST.which(program) is None]

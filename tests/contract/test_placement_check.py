@@ -43,7 +43,7 @@ def foretold(*, constraints="", meta="", others="", at="n2"):
         .replace('<meta_attributes id="m">', f'<meta_attributes id="m">{meta}')
     )
     if host.which("crm_simulate") is None:
-        pytest.skip("not installed: crm_simulate; it is in a lab node (tests/lab/test_contract_in_node.py)")
+        pytest.skip("not installed: crm_simulate (apt install pacemaker-cli-utils)")
     sight = MigrationContext(host)
     return placement_check.predict_placement(sight, sight.guest("web1"), "n2")
 

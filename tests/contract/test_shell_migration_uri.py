@@ -48,7 +48,7 @@ def functions():
     try:
         text = Host().read(AGENT)
     except OSError:
-        pytest.skip(f"not installed: {SHELL}; it is in a lab node (tests/lab/test_contract_in_node.py)")
+        pytest.skip(f"not installed: {SHELL} (apt install pacemaker-cli-utils)")
     found = [
         re.search(rf"^{name}\(\) *{{.*?^}}", text, re.M | re.S)
         for name in ("mk_migrateuri", "VirtualDomain_migrate_to")

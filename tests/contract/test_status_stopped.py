@@ -27,7 +27,7 @@ DUMMY = '<primitive id="{0}" class="ocf" provider="pacemaker" type="Dummy"/>'
 def ask(tmp_path, capsys):
     """Return a function that changes the recorded cluster, lets the scheduler bring it to rest, and asks the status."""
     if HOST.which("crm_simulate") is None:
-        pytest.skip("not installed: crm_simulate; it is in a lab node (tests/lab/test_contract_in_node.py)")
+        pytest.skip("not installed: crm_simulate (apt install pacemaker-cli-utils)")
 
     def asked(resources="", constraints="", properties=None, **blocks):
         root = cib.parse_tree((RECORDED / "well.cib.xml").read_text())
@@ -70,7 +70,7 @@ def test_a_guest_that_takes_what_no_node_offers(ask, name):
 
 def test_what_an_application_would_leave_down_is_foretold_with_the_reason():
     if HOST.which("crm_simulate") is None:
-        pytest.skip("not installed: crm_simulate; it is in a lab node (tests/lab/test_contract_in_node.py)")
+        pytest.skip("not installed: crm_simulate (apt install pacemaker-cli-utils)")
     root = cib.parse_tree((RECORDED / "well.cib.xml").read_text())
     assert stopped_resources.predict_stopped(HOST, cib.format_tree(root)) == {}
     for key, value in COUNTS.items():
@@ -88,7 +88,7 @@ def test_what_an_application_would_leave_down_is_foretold_with_the_reason():
 @pytest.mark.parametrize("sizes", ["memory: 2048", "vcpu: 4", "memory: 2048, vcpu: 4"])
 def test_no_step_of_an_application_disturbs_guests_with_the_shell_agents_utilization(sizes):
     if HOST.which("crm_simulate") is None:
-        pytest.skip("not installed: crm_simulate; it is in a lab node (tests/lab/test_contract_in_node.py)")
+        pytest.skip("not installed: crm_simulate (apt install pacemaker-cli-utils)")
     live = cib.parse_tree((RECORDED / "well.cib.xml").read_text())
     for guest in ("web1", "web2", "web3"):
         for name, value in (("cpu", "1"), ("hv_memory", "256"), ("host_memory", "256")):

@@ -6,6 +6,7 @@ not installed, pcs is called with --force and so takes them unseen; their parame
 
 from __future__ import annotations
 
+import os
 import re
 from pathlib import Path
 
@@ -29,7 +30,10 @@ COMPLETE = "three-node"
 
 set_up_by_tools = pytest.mark.parametrize(
     "wanted",
-    [pytest.param(name, marks=[] if name == COMPLETE else pytest.mark.slow) for name in cluster_yaml.TEMPLATES],
+    [
+        pytest.param(name, marks=[pytest.mark.in_node] + [pytest.mark.slow] * (name != COMPLETE))
+        for name in cluster_yaml.TEMPLATES
+    ],
     indirect=True,
     scope="module",
 )
@@ -368,7 +372,8 @@ def test_corosync_takes_the_configuration(wanted, tmp_path):
     conf = conf.replace("totem {", f"totem {{\n    keyfile: {tmp_path}/authkey", 1)
     (tmp_path / "corosync.conf").write_text(conf)
     script = 'hostname "$1" && exec corosync -t -c "$2"'
-    told("unshare", "--uts", "sh", "-c", script, "sh", wanted.nodes[0].name, f"{tmp_path}/corosync.conf")
+    unshare = ("unshare", "--uts", "--map-root-user") if os.geteuid() else ("unshare", "--uts")
+    told(*unshare, "sh", "-c", script, "sh", wanted.nodes[0].name, f"{tmp_path}/corosync.conf")
 
 
 def test_pcs_writes_the_same_corosync_conf(wanted, warm_pcs, tmp_path):

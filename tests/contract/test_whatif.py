@@ -31,7 +31,7 @@ STATE = """\
 def files(tmp_path_factory, checkout):
     """Return the CIB of a running cluster, and its corosync.conf."""
     if HOST.which("crm_simulate") is None:
-        pytest.skip("not installed: crm_simulate; it is in a lab node (tests/lab/test_contract_in_node.py)")
+        pytest.skip("not installed: crm_simulate (apt install pacemaker-cli-utils)")
     folder = tmp_path_factory.mktemp("whatif")
     made = render.render(cluster_yaml.read(HOST, str(checkout / "cluster-templates/three-node/cluster.yaml")))
     states = "".join(STATE.format(number=number, score=10001 - number) for number in (1, 2, 3))

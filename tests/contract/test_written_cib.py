@@ -59,7 +59,7 @@ def cluster(tmp_path, monkeypatch):
     """Return a cluster as the installed Pacemaker begins it, without anything in it."""
     missing = [name for name in ("cibadmin", "crm_diff", "crm_verify") if Host().which(name) is None]
     if missing:
-        pytest.skip(f"not installed: {', '.join(missing)}; it is in a lab node (tests/lab/test_contract_in_node.py)")
+        pytest.skip(f"not installed: {', '.join(missing)} (apt install pacemaker-cli-utils)")
     monkeypatch.setattr(cib, "DRAFT_FOLDER", str(tmp_path))
     path = tmp_path / "cib.xml"
     path.write_text(Host().run("cibadmin", "--empty", timeout=30).out)

@@ -1,4 +1,4 @@
-"""The contract tests once more where the real tools are: in a node, with its pcs, Pacemaker, corosync and schemas."""
+"""The contract tests whose tools only a node has: pcs, crmsh, and the daemons whose files kvmha writes."""
 
 from __future__ import annotations
 
@@ -8,14 +8,14 @@ import shutil
 
 import pytest
 
-from tests.allowed_skips import IN_A_NODE
+from tests.runner.plans import IN_A_NODE
 
 PYTEST = ("pytest", "_pytest", "py", "pluggy", "iniconfig", "packaging", "pygments", "pytest_timeout")
 """What pytest consists of; all of it is Python alone, and so runs with the node's interpreter."""
 
 PYTEST_ARGV = (
     "env", "--chdir=/root/checkout", "PYTHONPATH=libraries", "python3", "-m", "pytest",
-    "-p", "no:cacheprovider", "-p", "pytest_timeout", "-rs", "-q", "-m",
+    "-p", "no:cacheprovider", "-p", "no:tests.sim.plugin", "-p", "pytest_timeout", "-rs", "-q", "-m",
 )  # fmt: skip
 """To be followed by the marks and files of what is to run, in a node that copy_into has prepared."""
 
@@ -45,11 +45,10 @@ def copy_into(root: str, checkout: str) -> None:
 @pytest.mark.timeout(TIMEOUT_S + 900)
 def test_the_contract_tests_pass_with_the_tools_of_a_node(cluster, checkout):
     copy_into(f"/proc/{cluster.lab.leader('n1')}/root", str(checkout))
-    done = cluster.run("n1", *PYTEST_ARGV, "not slow", *NEEDED, timeout=TIMEOUT_S, ok=None)
+    done = cluster.run("n1", *PYTEST_ARGV, "in_node and not slow", *NEEDED, timeout=TIMEOUT_S, ok=None)
     assert done.rc == 0, done.out[-6000:] + done.err
     assert " passed" in done.out
-    # Of all the schemas this is the one that no package of Debian 12 brings; Debian 13 has it.
-    assert skipped(done.out, "ocf-ra-1.1.rng") == []
+    assert skipped(done.out) == []
 
 
 def skipped(output, *known):
@@ -67,8 +66,8 @@ def skipped(output, *known):
 @pytest.mark.parametrize(
     ("marks", "files"),
     [
-        pytest.param("slow", NEEDED, id="examples"),
-        pytest.param("slow or not slow", (REMEDIES,), id="remedies"),
+        pytest.param("in_node and slow", NEEDED, id="examples"),
+        pytest.param("in_node", (REMEDIES,), id="remedies"),
     ],
 )
 def test_the_long_ones_pass_as_well(cluster, checkout, marks, files):

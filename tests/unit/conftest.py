@@ -6,15 +6,10 @@ import importlib.machinery
 import importlib.util
 
 import pytest
-from hypothesis import settings
 
 from kvmha import decision_journal
 from tests.fake_psutil import use_fake_psutil
 from tests.fakes import FakeHost
-
-# How long an example takes says more about the machine than about the code.
-settings.register_profile("kvmha", deadline=None)
-settings.load_profile("kvmha")
 
 
 @pytest.fixture(scope="session")

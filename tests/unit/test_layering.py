@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+import functools
 import graphlib
 from pathlib import Path
 
@@ -102,6 +103,7 @@ class Import:
         return f"{self.module}:{self.line}: {self.target}: {why}"
 
 
+@functools.cache
 def modules(root: Path) -> dict[str, ast.Module]:
     """Return the syntax tree of each module below a folder, by its dotted name."""
     found = {}
@@ -110,6 +112,12 @@ def modules(root: Path) -> dict[str, ast.Module]:
         name = ".".join(parts[:-1] if parts[-1] == "__init__" else parts)
         found[name] = ast.parse(path.read_text(encoding="utf-8"), filename=str(path))
     return found
+
+
+@pytest.fixture(scope="module", autouse=True)
+def forget_trees():
+    yield
+    modules.cache_clear()
 
 
 def imports(module: str, node: ast.AST, known: set[str], *, early: bool = True) -> Iterator[Import]:

@@ -59,7 +59,8 @@ def test_only_a_fencing_that_took_the_power_proves_anything_and_the_latest_count
 
 @pytest.mark.parametrize("verb", [["status"], ["whatif", "kill", "n1"]])
 @pytest.mark.parametrize("answer", [CommandMissing, (102, "", "Could not connect")])
-def test_without_a_cluster_one_sentence_says_what_to_do(capsys, verb, answer):
+def test_without_a_cluster_one_sentence_says_what_to_do(capsys, monkeypatch, verb, answer):
+    monkeypatch.setattr("os.geteuid", lambda: 0)
     host = FakeHost()
     host.commands[QUERY] = answer
     assert main(verb, host) == 2

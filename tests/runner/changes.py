@@ -1,0 +1,93 @@
+"""The real tests that a change touches, for ./dev test --changed."""
+
+from __future__ import annotations
+
+import subprocess
+from fnmatch import fnmatch
+
+# What is changed, and its tests: patterns below tests/, without "test_" and ".py". A folder without its own line has
+# that of the folder above. What all features use, such as cli, policy and tools, has a sample: only --all has the rest.
+TESTS = {
+    "kvmha/": "lab/acceptance lab/upgrade",
+    "kvmha/admission/": "lab/guest_commands lab/balance",
+    "kvmha/adopt/": "lab/adopt",
+    "kvmha/alert/": "lab/pacemaker_alerts",
+    "kvmha/apply/": "lab/apply* lab/getting_started* lab/drbd/getting_started* lab/drbd/nodes",
+    "kvmha/backup/": "backups/* zoo/* contract/backup_* unit/backup/store lab/*backup* lab/image_snapshots "
+    "lab/drbd/snapshot*",
+    "kvmha/check/": "lab/cluster_check lab/host_check lab/contract_in_node lab/drbd/host_mistakes",
+    "kvmha/cli/": "lab/*stories lab/remedies lab/guest_daily",
+    "kvmha/description/": "contract/templates lab/contract_in_node lab/booth lab/ipsec lab/containers lab/soak",
+    "kvmha/drill/": "unit/drill/*browser lab/drill* lab/drbd/*drills",
+    "kvmha/facts/": "lab/cluster_check",
+    "kvmha/firmware/": "lab/firmware zoo/*",
+    "kvmha/gather/": "contract/status_generated lab/host_check lab/remedies",
+    "kvmha/guests/": "disks/* zoo/* backups/clone backups/renamed_guest lab/guest_* lab/disks lab/cluster_definitions",
+    "kvmha/imports/": "contract/import_* lab/guest_import",
+    "kvmha/incidents/": "lab/incidents",
+    "kvmha/lab/": "lab/lab lab/debian_13 lab/failover",
+    "kvmha/metrics/": "lab/metrics lab/monitoring",
+    "kvmha/migration/": "lab/*migrat* lab/balance",
+    "kvmha/nodes/": "lab/apply_by_ssh lab/log_and_page",
+    "kvmha/ocf/": "lab/acceptance",
+    "kvmha/outages/": "lab/incidents lab/drill",
+    "kvmha/pages/": "unit/*browser unit/update/report_page lab/log_and_page",
+    "kvmha/partitions/": "contract/quorum lab/survivor",
+    "kvmha/policy/": "contract/quorum contract/status_generated lab/scheduler/* sim/*",
+    "kvmha/pools/": "disks/* backups/ceph_pool lab/pool_upkeep lab/drbd/pool*",
+    "kvmha/power/": "lab/*shutdown lab/cold_start lab/drbd/blackout",
+    "kvmha/recovery/": "backups/recovery backups/try backups/clone lab/disaster",
+    "kvmha/replication/": "lab/drbd/commands lab/drbd/losses lab/drbd/written_apart",
+    "kvmha/resources/": "lab/acceptance lab/failover",
+    "kvmha/resources/drbd/": "lab/drbd/agent lab/drbd/faults lab/drbd/power_cuts lab/drbd/story lab/drbd/tie_breaker",
+    "kvmha/resources/floating_ip/": "contract/floating_ip_drills lab/floating_ip*",
+    "kvmha/resources/virtual_domain/": "zoo/* contract/stalled_ceph lab/virtual_domain lab/stop lab/start_checks "
+    "lab/identity lab/health lab/migration* lab/modular_libvirt lab/zoo lab/drbd/stock_*",
+    "kvmha/site/": "site/* contract/nsupdate_hook backups/last_backup lab/*site* lab/drbd/second_site",
+    "kvmha/status/": "contract/status_generated unit/status/*browser lab/remedies lab/log_and_page",
+    "kvmha/storage/": "contract/stalled_ceph lab/health lab/start_checks",
+    "kvmha/tools/": "zoo/* lab/contract_in_node lab/debian_13",
+    "kvmha/tools/drbd/": "lab/drbd/agent lab/drbd/commands",
+    "kvmha/tools/restic/": "backups/* unit/backup/store",
+    "kvmha/update/": "unit/update/report_page lab/update",
+    "kvmha/whatif/": "lab/whatif lab/scheduler/*",
+    "agents/": "lab/acceptance",
+    "cluster-templates/": "contract/templates lab/contract_in_node lab/failover",
+    "cockpit/": "lab/cockpit*",
+    "handlers/": "lab/drbd/faults",
+    "packaging/": "contract/packages lab/upgrade",
+    "packaging/ansible/": "lab/ansible",
+    "packaging/prometheus/": "lab/monitoring",
+    "tests/sim/tools/": "sim/* lab/*played_*",
+}
+
+
+def list_changes(checkout, revision):
+    """Return the files that differ from where HEAD and the revision have parted, committed or not."""
+    paths = []
+    for words in (
+        ("diff", "--name-only", "--no-renames", "--merge-base", revision, "--"),
+        ("ls-files", "--others", "--exclude-standard"),
+    ):
+        paths += run_git(checkout, *words).splitlines()
+    return paths
+
+
+def run_git(checkout, *words):
+    """Return what git prints. Raises ValueError with git's words if it fails."""
+    argv = ("git", "-c", f"safe.directory={checkout}", *words)
+    done = subprocess.run(argv, cwd=checkout, capture_output=True, text=True, check=False)
+    if done.returncode:
+        raise ValueError(done.stderr.strip())
+    return done.stdout.strip()
+
+
+def select_files(changes, files):
+    """Return those files of tests that are changed, or that the table has for a changed file."""
+    folders = {max(filter(path.startswith, TESTS), key=len, default="") for path in changes} - {""}
+    patterns = [pattern for folder in folders for pattern in TESTS[folder].split()]
+    return [file for file in files if file in changes or any(is_match(file, pattern) for pattern in patterns)]
+
+
+def is_match(file, pattern):
+    return fnmatch(file.removeprefix("tests/").replace("/test_", "/").removesuffix(".py"), pattern)

@@ -1,0 +1,112 @@
+"""What a run consists of. A plan is a list of steps, one after the other; a step has queues that run side by side."""
+
+from __future__ import annotations
+
+import sys
+
+from tests.runner.stages import Stage
+
+ALL = "not soak and not vagrant"
+DEFAULT = f"not slow and {ALL}"
+SLOW = f"slow and {ALL}"
+
+GUARDS = "tests/guards"
+"""Stands for ./dev guards among the files of --all."""
+
+QUICK, SYSTEM, CONTAINERS, DRBD = KINDS = ("quick", "system", "containers", "drbd")
+SYSTEM_FOLDERS = ("tests/backups/", "tests/disks/", "tests/site/", "tests/zoo/", "tests/lab/scheduler/")
+
+IN_A_NODE = (
+    "tests/contract/test_aborted_migrations.py",
+    "tests/contract/test_adopt_drbd.py",
+    "tests/contract/test_check_remedies.py",
+    "tests/contract/test_cib_values.py",
+    "tests/contract/test_drbd_constraints.py",
+    "tests/contract/test_fence_topology_of_a_pair.py",
+    "tests/contract/test_guest_order.py",
+    "tests/contract/test_held_guests.py",
+    "tests/contract/test_metadata.py",
+    "tests/contract/test_node_files.py",
+    "tests/contract/test_pcs_commands.py",
+    "tests/contract/test_placement_check.py",
+    "tests/contract/test_shell_migration_uri.py",
+    "tests/contract/test_shutdown_hold.py",
+    "tests/contract/test_status_stopped.py",
+    "tests/contract/test_templates.py",
+    "tests/contract/test_text_in_cib.py",
+    "tests/contract/test_whatif.py",
+    "tests/contract/test_written_cib.py",
+)
+"""The tests of Pacemaker's tools and pcs. A node of the lab runs those with the mark ``in_node``, and this machine the
+others. A node of Debian 13 runs all of them."""
+
+OWN_PROCESSES = ("unshare", "--pid", "--fork", "--mount-proc", "sh", "-c", 'trap : INT; "$@"; exit', "sh")
+"""A PID namespace, with sh as its init. kvmha looks for guests among all processes, and a lab has a web1 too.
+
+It is pytest's and not only libvirtd's, because the commands that are tested run in pytest's process. Whatever a test
+leaves running ends with it.
+"""
+
+LOWER_PRIORITY = ("nice", "-n", "5")
+"""For what computes beside a lab, whose nodes must answer each other in time."""
+
+LINT = Stage("lint", (*LOWER_PRIORITY, "./dev", "lint"))
+PACKAGE = Stage("package", ("./dev", "deb"))
+# Whichever test needs it first waits for it. The few slow tests that need Debian 13's build that one.
+IMAGE = Stage("image", (sys.executable, "-m", "kvmha", "lab", "image", "--suite", "bookworm"))
+
+
+def kind_of(file):
+    """Return the stage of a file. A quick file may also have tests with the mark ``system``."""
+    if file.startswith(SYSTEM_FOLDERS):
+        return SYSTEM
+    if file.startswith("tests/lab/"):
+        return DRBD if file.startswith("tests/lab/drbd/") else CONTAINERS
+    return QUICK
+
+
+def list_test_files(checkout):
+    """Return all files of tests; those that share a lab follow each other."""
+    files = (str(path.relative_to(checkout)) for path in checkout.glob("tests/**/test_*.py"))
+    return sorted(files, key=lambda file: (KINDS.index(kind_of(file)), file))
+
+
+def make_stages(files, marks, *, prefix="", may_be_empty=True):
+    """Return, by kind, the stages that run each test of these files with these marks once."""
+    by_kind = {kind: [file for file in files if kind_of(file) == kind] for kind in KINDS}
+    by_kind[SYSTEM] += by_kind[QUICK]
+    pytest = (sys.executable, "-m", "pytest")
+    commands = {
+        QUICK: (*LOWER_PRIORITY, "./dev", "test", "--quick", "-m", f"{marks} and not in_node and not system"),
+        SYSTEM: (*LOWER_PRIORITY, *OWN_PROCESSES, *pytest, "-m", f"{marks} and not in_node and system"),
+        CONTAINERS: (*pytest, "-m", marks),
+        DRBD: (*pytest, "-m", marks),
+    }
+    return {
+        kind: Stage(prefix + kind, (*argv, "--strict-skips", *by_kind[kind]), kind == QUICK, may_be_empty)
+        for kind, argv in commands.items()
+        if by_kind[kind]
+    }
+
+
+def plan_default(files):
+    """Return the default run.
+
+    Tests on containers wait most of the time, and others compute. Nodes with kernels of their own come afterwards:
+    beside the rest they get so little of two processors that they may fence each other.
+    """
+    stages = make_stages(files, DEFAULT, may_be_empty=False)
+    return [[[IMAGE], [PACKAGE, stages[CONTAINERS]], [LINT, stages[SYSTEM]], [stages[QUICK]]], [[stages[DRBD]]]]
+
+
+def plan_changed(files, touched):
+    """Return the default run, and then the slow tests of the touched files."""
+    return [*plan_default(files), [list(make_stages(touched, SLOW, prefix="slow-").values())]]
+
+
+def plan_all(files):
+    """Return the run of all tests of these files, one stage at a time: many slow ones are about a failover's times."""
+    stages = list(make_stages([file for file in files if file != GUARDS], ALL).values())
+    if GUARDS in files:
+        stages = [LINT, Stage("guards", ("./dev", "guards")), *stages]
+    return [[[IMAGE], [PACKAGE]], [stages]]

@@ -1,0 +1,106 @@
+"""Which tests a run of ./dev test has: the default one, the parts of --all, and --changed."""
+
+from __future__ import annotations
+
+import ast
+import subprocess
+from collections import Counter
+
+import pytest
+
+from tests.runner import changes, parts, plans
+
+
+@pytest.fixture(scope="module")
+def files(checkout):
+    return plans.list_test_files(checkout)
+
+
+def list_work(plan):
+    """Count what a plan runs: each file with its marks, and each other command."""
+    work = Counter()
+    for stage in (stage for step in plan for queue in step for stage in queue):
+        if "--strict-skips" in stage.argv:
+            at = stage.argv.index("--strict-skips")
+            work.update((file, stage.argv[at - 1]) for file in stage.argv[at + 1 :])
+        elif stage not in (plans.IMAGE, plans.PACKAGE):
+            work[stage.name, ""] += 1
+    return work
+
+
+def has_slow_tests(path):
+    text = path.read_text()
+    return "mark.slow" in text and any(getattr(node, "attr", "") == "slow" for node in ast.walk(ast.parse(text)))
+
+
+def test_pytest_would_find_no_other_file(checkout):
+    assert list(checkout.glob("tests/**/*_test.py")) == []
+
+
+@pytest.mark.parametrize("count", [1, 2, 7, 8, 40])
+def test_the_parts_together_are_exactly_all(checkout, files, count):
+    chosen = parts.split(parts.weigh_all(checkout), count)
+    together = sum((list_work(plans.plan_all(part)) for part in chosen), Counter())
+    assert (len(chosen), all(chosen)) == (count, True)
+    assert together == list_work(plans.plan_all([plans.GUARDS, *files]))
+    assert set(together.values()) == {1}
+    assert {file for file, _marks in together} == {*files, "guards", "lint"}
+
+
+def test_the_default_run_has_each_file(files):
+    assert {file for file, _marks in list_work(plans.plan_default(files))} == {*files, "lint"}
+
+
+def test_a_quick_file_runs_without_root_but_for_its_system_tests():
+    stages = plans.make_stages(["tests/unit/test_a.py", "tests/zoo/test_b.py"], "M")
+    assert {kind: stage.is_unprivileged for kind, stage in stages.items()} == {"quick": True, "system": False}
+    assert set(list_work([[stages.values()]])) == {
+        ("tests/unit/test_a.py", "M and not in_node and not system"),
+        ("tests/unit/test_a.py", "M and not in_node and system"),
+        ("tests/zoo/test_b.py", "M and not in_node and system"),
+    }
+
+
+def test_the_longest_part_is_as_short_as_the_order_allows():
+    assert parts.split({"a": 1, "b": 1, "c": 5, "d": 3, "e": 3}, 2) == [["a", "b", "c"], ["d", "e"]]
+    assert parts.split({"a": 9, "b": 1, "c": 1}, 3) == [["a"], ["b"], ["c"]]
+    with pytest.raises(ValueError, match="cannot make 2 parts"):
+        parts.split({"a": 1}, 2)
+
+
+def test_the_table_of_seconds_names_only_what_is_there(checkout):
+    assert [path for path in parts.read_seconds() if not (checkout / path).exists()] == []
+
+
+def test_every_package_is_in_the_table_of_changes(checkout):
+    packages = {f"kvmha/{path.parent.name}/" for path in checkout.glob("kvmha/*/__init__.py")}
+    assert packages - changes.TESTS.keys() == set()
+    assert [folder for folder in changes.TESTS if not (checkout / folder).is_dir()] == []
+
+
+def test_every_file_of_real_or_slow_tests_is_in_the_table_of_changes(checkout, files):
+    unlisted = set(files) - set(changes.select_files(list(changes.TESTS), files))
+    real = [file for file in unlisted if plans.kind_of(file) != plans.QUICK or has_slow_tests(checkout / file)]
+    assert real == [], "add them to tests/runner/changes.py"
+
+
+def test_every_pattern_of_the_table_of_changes_has_a_file(files):
+    patterns = {pattern for line in changes.TESTS.values() for pattern in line.split()}
+    assert [pattern for pattern in patterns if not any(changes.is_match(file, pattern) for file in files)] == []
+
+
+def test_a_change_brings_the_tests_of_its_innermost_folder_and_itself(files):
+    changed = ["kvmha/adopt/new.py", "tests/site/test_pull.py", "README.md"]
+    assert changes.select_files(changed, files) == ["tests/site/test_pull.py", "tests/lab/test_adopt.py"]
+    assert plans.plan_changed(files, [])[-1] == [[]]
+
+
+def test_changes_are_those_committed_since_the_revision_and_those_not_committed(tmp_path):
+    script = """git init -q; git config user.name a; git config user.email a@example.org; git config commit.gpgsign no
+    touch same edited; echo text > old; git add .; git commit -qm first; git tag first
+    git mv old renamed; git commit -qm second; echo more > edited; touch new"""
+    subprocess.run(["sh", "-ec", script], cwd=tmp_path, check=True)
+    assert sorted(changes.list_changes(tmp_path, "HEAD")) == ["edited", "new"]
+    assert sorted(changes.list_changes(tmp_path, "first")) == ["edited", "new", "old", "renamed"]
+    with pytest.raises(ValueError, match="nowhere"):
+        changes.list_changes(tmp_path, "nowhere")
