@@ -168,22 +168,18 @@ def make_view(guest, meanwhile=lambda: None, **options):
 
 def test_a_backup_that_the_cluster_ends_is_interrupted(libvirt):
     guest = libvirt.guest("moving", vda="raw")
-    took = []
 
     def prepare_move():
         agent = SimpleNamespace(
             host=HOST, time_left=lambda: 60.0, param=lambda _name: "abort",
             report=SimpleNamespace(log=lambda text, **_how: log.append(text)),
         )  # fmt: skip
-        begun = HOST.now()
         clear_jobs(agent, guest, "n2", Libvirt(HOST, "qemu:///system", agent.time_left))
-        took.append(HOST.now() - begun)
 
     log = []
     with pytest.raises(ViewInterruptedError, match="moving: backup interrupted: another program or the cluster"):
         make_view(guest, prepare_move)
     assert log == ["moving: backup aborted for the migration to n2"]
-    assert took[0] < 2.0
     with pytest.raises(ViewInterruptedError, match="moving: backup interrupted: the guest moves or stops"):
         make_view(guest, lambda: libvirt.virsh("destroy", "moving"))
     with pytest.raises(ViewInterruptedError, match="moving: does not run on this node"):

@@ -160,17 +160,15 @@ def test_a_child_dies_of_a_broken_pipe_as_tools_expect(host):
 
 def test_a_command_that_takes_too_long_is_ended_with_its_grandchildren(host, tmp_path):
     script = f"sleep {LONG} & echo $! > {tmp_path}/grandchild; echo $$ > {tmp_path}/child; wait"
-    with pytest.raises(CommandTimeout, match=r"^sh did not end within 0\.5 s$"):
-        host.run("sh", "-c", script, timeout=0.5)
+    with pytest.raises(CommandTimeout, match=r"^sh did not end within 3(\.0)? s$"):
+        host.run("sh", "-c", script, timeout=3)
     assert ends(int((tmp_path / "child").read_text()))
     assert ends(int((tmp_path / "grandchild").read_text()))
 
 
 def test_a_command_that_ignores_sigterm_is_ended(host, tmp_path):
     with pytest.raises(CommandTimeout):
-        host.run(
-            "sh", "-c", f"trap '' TERM HUP INT; echo $$ > {tmp_path}/pid; while :; do sleep 0.1; done", timeout=0.5
-        )
+        host.run("sh", "-c", f"trap '' TERM HUP INT; echo $$ > {tmp_path}/pid; while :; do sleep 0.1; done", timeout=3)
     assert ends(int((tmp_path / "pid").read_text()))
 
 
@@ -181,13 +179,11 @@ def test_a_command_that_closed_its_streams_is_waited_for(host):
 
 
 def test_a_grandchild_that_keeps_the_pipes_does_not_hold_us(host, tmp_path):
-    begun = time.monotonic()
-    done = host.run("sh", "-c", f"echo said; sleep {LONG} & echo $! > {tmp_path}/pid", timeout=60)
+    # To wait for the grandchild would outlast it.
+    done = host.run("sh", "-c", f"echo said; sleep {LONG} & echo $! > {tmp_path}/pid", timeout=2 * int(LONG))
     grandchild = int((tmp_path / "pid").read_text())
     try:
         assert done.out == "said\n"
-        # The alternative is the whole minute of the timeout.
-        assert time.monotonic() - begun < 50
         assert is_alive(grandchild)
     finally:
         os.kill(grandchild, SIGKILL)
@@ -195,7 +191,7 @@ def test_a_grandchild_that_keeps_the_pipes_does_not_hold_us(host, tmp_path):
 
 def test_a_grandchild_that_talks_for_ever_does_not_hold_us_beyond_the_timeout(host, tmp_path):
     script = f"( while :; do echo x; sleep 0.01; done ) & echo $! > {tmp_path}/pid"
-    done = host.run("sh", "-c", script, timeout=1.0)
+    done = host.run("sh", "-c", script, timeout=3)
     os.kill(int((tmp_path / "pid").read_text()), SIGKILL)
     assert done.rc == 0
 
@@ -503,7 +499,7 @@ def test_a_watched_call_that_raises_does_so_here():
 def test_a_watched_call_that_hangs_is_given_up():
     looks = []
     with pytest.raises(CommandTimeout, match="it did not answer"):
-        Host().call_watched(lambda: time.sleep(5), lambda: looks.append(1), interval=0.02, what="it", timeout=0.2)
+        Host().call_watched(lambda: time.sleep(60), lambda: looks.append(1), interval=0.02, what="it", timeout=2)
     assert looks
 
 

@@ -3,25 +3,26 @@
 from __future__ import annotations
 
 import os
-import time
+import threading
 
 import pytest
 
 from kvmha.host import CommandTimeout, Host
 
 
-def test_calls_at_one_time_take_no_longer_than_the_longest():
-    begun = time.monotonic()
-    found = Host().call_in_parallel([lambda: time.sleep(0.3) or 1, lambda: time.sleep(0.3) or 2], what="it", timeout=5)
-    assert found == [1, 2]
-    assert time.monotonic() - begun < 0.55
+def test_calls_run_at_one_time():
+    both = threading.Barrier(2, timeout=60)
+    calls = [lambda: (both.wait(), 1)[1], lambda: (both.wait(), 2)[1]]
+    assert Host().call_in_parallel(calls, what="it", timeout=120) == [1, 2]
 
 
 def test_a_call_that_hangs_or_fails_costs_the_others_nothing():
     def fails():
         raise OSError(5, "Input/output error")
 
-    hung, failed, done = Host().call_in_parallel([lambda: time.sleep(3), fails, lambda: 3], what="it", timeout=0.2)
+    over = threading.Event()
+    hung, failed, done = Host().call_in_parallel([over.wait, fails, lambda: 3], what="it", timeout=3)
+    over.set()
     assert (type(hung), type(failed), done) == (CommandTimeout, OSError, 3)
 
 

@@ -132,16 +132,14 @@ def test_a_file_system_that_dies_leaves_no_backup(workplace):
 
 def test_whoever_watches_can_end_a_backup_at_once(workplace):
     workplace.write(0, os.urandom(workplace.size))
-    raised = []
 
     def watch():
         if children("restic"):
-            raised.append(time.monotonic())
             raise KeyboardInterrupt
 
     with pytest.raises(KeyboardInterrupt):
         workplace.back_up(watch=watch)
-    assert time.monotonic() - raised[0] < 2
+    assert children("restic") == []
     assert workplace.backups() == []
 
 

@@ -10,6 +10,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.bench.meter import LINGER
+
 METER = Path(__file__).resolve().parents[2] / "bench" / "meter.py"
 ENV = {"PATH": "/usr/bin:/bin"}
 BURN = "import time\nwhile time.process_time() < 0.2: pass"
@@ -33,15 +35,16 @@ def test_exit_code_and_output_are_those_of_the_command(how):
 
 @pytest.mark.parametrize("how", ["timed", "counted"])
 def test_an_overdue_command_is_killed_with_its_whole_process_group(how):
-    before = time.monotonic()
-    found = measure("/bin/sh", "-c", "sleep 77 & sleep 78", how=how, timeout=0.5)
-    assert (found["rc"], found["is_killed"]) == (-9, True)
-    assert time.monotonic() - before < 20
+    script = "(while kill -0 $$; do sleep 0.05; done; echo survived) & sleep 78"
+    found = measure("/bin/sh", "-c", script, how=how, timeout=0.5)
+    assert (found["rc"], found["is_killed"], found["out"]) == (-9, True, "")
 
 
 def test_the_time_is_that_of_the_command_alone():
-    found = measure("/bin/sh", "-c", "sleep 1 & sleep 0.3", how="timed")
-    assert 0.3 <= found["wall"] < 0.9
+    begun = time.monotonic()
+    found = measure("/bin/sh", "-c", "sleep 77 & sleep 0.3", how="timed")
+    # The wait for what it has left behind comes after the command's time, however long either takes.
+    assert 0.3 <= found["wall"] <= time.monotonic() - begun - LINGER
 
 
 @pytest.mark.parametrize(
@@ -49,7 +52,7 @@ def test_the_time_is_that_of_the_command_alone():
     [
         pytest.param('python3 -c "$1"', id="itself"),
         pytest.param('python3 -c "$1"; true', id="a child"),
-        pytest.param('(python3 -c "$1" &) ; true', id="a grandchild that is left behind"),
+        pytest.param('(python3 -c "$1" &) | cat', id="a grandchild that is left behind"),
     ],
 )
 def test_processor_time_is_that_of_all_its_processes(script):

@@ -11,6 +11,7 @@ import time
 
 import pytest
 
+from kvmha.host import Host
 from kvmha.lab import shell_client, shell_service
 
 # It listens on one network interface; every machine has this one.
@@ -74,9 +75,9 @@ def test_a_command_that_is_not_there_is_named(port):
 
 
 def test_what_a_command_leaves_behind_is_not_waited_for(port):
-    begun = time.monotonic()
-    assert run(port, "sh", "-c", "sleep 20 & echo $!", stdin=subprocess.DEVNULL).stdout.strip().isdigit()
-    assert time.monotonic() - begun < 15
+    pid = int(run(port, "sh", "-c", "sleep 300 & echo $!", stdin=subprocess.DEVNULL).stdout)
+    assert Host().cmdline(pid), "it has ended"
+    os.kill(pid, signal.SIGKILL)
 
 
 def test_a_reader_that_has_enough_ends_it_without_a_word(port):

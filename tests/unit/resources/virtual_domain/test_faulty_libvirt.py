@@ -652,7 +652,7 @@ def test_a_wrong_tuning_parameter_does_not_keep_stop_from_stopping(host, libvirt
 TROUBLES = st.sampled_from([None, HANGS, REFUSES, UNREACHABLE])
 
 
-@settings(max_examples=300, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
+@settings(max_examples=300, suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow])
 @given(
     trouble=st.dictionaries(
         st.sampled_from(["", "domain", "shutdown", "destroy", "abort_job", "migrating_out"]), TROUBLES
