@@ -302,8 +302,7 @@ class Image:
             raise ImageError("The new size must be a multiple of 512")
         for name, bitmap in self.bitmaps.items():
             if bitmap.is_broken:
-                remedy = "Try block-dirty-bitmap-remove to delete this bitmap from disk"
-                raise ImageError(f"Bitmap '{name}' is inconsistent and cannot be used\n{remedy}")
+                raise ImageError(f"Bitmap '{name}' is inconsistent and cannot be used")
         self._begin_change()
         self._disk.resize(size)
 
@@ -376,6 +375,11 @@ def read_records(node, path, image_format):
         return dict(Image(node, path, image_format).records)
     except (ImageError, OSError):
         return None
+
+
+def read_size(node, path, image_format):
+    """Return the bytes that a guest would see in an image."""
+    return Image(node, path, image_format).size
 
 
 def create(node, path, image_format, size, backing=""):
