@@ -59,7 +59,9 @@ class Systemd:
         self.start("multi-user.target")
 
     def is_busy(self):
-        return any(unit.state == "active" and unit.get("OnActiveSec") for unit in self.units.values())
+        return self.ending or any(
+            unit.transient and unit.is_on and unit.get("OnActiveSec") for unit in self.units.values()
+        )
 
     def __repr__(self):
         return f"<systemd of {self.node.name}: {[unit for unit in self.units.values() if unit.transient]}>"
