@@ -152,7 +152,8 @@ def timeout(process):
 
 WRAPPERS = {
     "nice": {"-n": 1}, "ionice": {"--class": 1}, "setsid": {"--wait": 0},
-    "setpriv": {"--pdeathsig": 1, "--reuid": 0, "--regid": 0, "--init-groups": 0},
+    "setpriv": {"--pdeathsig": 1, "--reuid": 0, "--regid": 0,
+                "--init-groups": 0, "--inh-caps": 0, "--ambient-caps": 0},
 }  # fmt: skip
 """The programs that go on as another one, with their options and how many words follow each."""
 
