@@ -83,9 +83,9 @@ def start_cluster(world, text):
     world.kvmha(nodes[0].name, "fence prove", rc=0)
 
 
-def add_guest(world, node, name, *formats, fields=""):
-    """Add a guest with a disk of 16 MiB on the shared storage for each format."""
-    host, disks = world.nodes[node], ""
+def add_guest(world, node, name, *formats, fields="", devices=""):
+    """Add a guest with a disk of 16 MiB on the shared storage for each format; ``devices`` are more, as XML."""
+    host, disks = world.nodes[node], devices
     for letter, image_format in zip("abc", formats):
         path = f"{SHARED}/{name}-vd{letter}.{image_format}"
         images.create(host, path, image_format, 16 << 20)
