@@ -9,6 +9,7 @@ import re
 from pathlib import Path
 
 from kvmha.cli import main
+from kvmha.nodes.access import RemoteHost
 from kvmha.ocf import agent
 from tests.sim.programs import PROGRAMS, NotPlayed, installed, program, replace
 from tests.sim.system_calls import CHECKOUT, current, outside
@@ -23,6 +24,8 @@ MAKE_A_HOST = (
 for name in MAKE_A_HOST:
     replace(importlib.import_module(f"kvmha.{name}"), "Host", lambda: current.process.node.host)
 replace(agent, "_read_environment", lambda: dict(current.process.env))
+# The files of a RemoteHost are those of the node that asks.
+replace(RemoteHost, "exists", lambda _remote, path: current.process.node.host.exists(path))
 
 
 @program("kvmha")
