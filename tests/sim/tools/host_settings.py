@@ -16,6 +16,8 @@ def ip(process):
     address = process.node.addresses[0]
     if process.argv[1:] == ("-oneline", "address"):
         return f"2: eth0    inet {address}/24 scope global eth0\n"
+    if process.argv[1:4] == ("-o", "route", "get"):
+        return f"{process.argv[4]} dev eth0 src {address} uid 0\n"
     if process.argv != ip_address.ARGV:
         raise NotPlayed(" ".join(process.argv))
     card = {"ifname": "eth0", "flags": ["BROADCAST", "MULTICAST", "UP", "LOWER_UP"], "mtu": 1500}

@@ -207,6 +207,7 @@ class Libvirtd:
         for folder in (DEFINITIONS_FOLDER, LOG_FOLDER, "/var/lib/libvirt/images", "/var/lib/libvirt/qemu"):
             node.files.make_folders(folder)
         node.files.put("/etc/libvirt/qemu.conf", "", 0o600)
+        node.files.put(libvirt_xml.EMULATOR, "", 0o755)
 
     def boot(self):
         self.last_number, self.is_stuck = 0, False

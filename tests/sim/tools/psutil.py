@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from types import SimpleNamespace
+
 from tests.fake_psutil import FakePsutil
 from tests.sim.programs import library
 from tests.sim.system_calls import current
@@ -14,6 +16,9 @@ class NodePsutil(FakePsutil):
     @property
     def _host(self):
         return current.process.node.host
+
+    def net_if_stats(self):
+        return {"eth0": SimpleNamespace(mtu=1500)}
 
 
 library("psutil", NodePsutil())

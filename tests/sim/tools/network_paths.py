@@ -1,0 +1,32 @@
+"""What a migration asks about the path to another node: its address, whether it answers, and what is left on it."""
+
+from __future__ import annotations
+
+from tests.sim.programs import Exit, NotPlayed, program
+
+
+@program("getent")
+def getent(process):
+    if process.argv[1] != "ahosts":
+        raise NotPlayed(" ".join(process.argv))
+    node = process.world.find_node(process.argv[2])
+    if node is None or not node.addresses:
+        raise Exit(2)
+    return f"{node.addresses[0]:15} STREAM {process.argv[2]}\n"
+
+
+@program("ping")
+def ping(process):
+    """Packets of any size come through."""
+    world, node = process.world, process.world.find_node(process.argv[-1])
+    if node is None or not world.can_reach(process.node, node):
+        world.sleep(1.3)
+        raise Exit(1)
+    return "rtt min/avg/max/mdev = 0.200/0.200/0.200/0.000 ms\n"
+
+
+@program("ss")
+def ss(process):
+    """List no connection: what a dead process has sent over a cut link is lost here, and does not arrive late."""
+    if "fin-wait-1" not in process.argv:
+        raise NotPlayed(" ".join(process.argv))
