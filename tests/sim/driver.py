@@ -50,6 +50,8 @@ class Case:
     node: str = "n1"
     name: str = ""
     """What tells the case from others with the same line."""
+    find_id: Callable | None = None
+    """Returns what stands for the word ID in the line."""
     orders: dict = field(default_factory=dict)
     """What the command may do to guests, by name: END, STOP, REWIND, DROP of ``guests``."""
     leaves: tuple = ()
@@ -97,8 +99,9 @@ def start(world, case, node=None):
     """Type the command of a case, and return its process."""
     for name, orders in case.orders.items():
         world.guests.allow(name, *orders)
-    world.note(f"{node or case.node}# kvmha {case.line}")
-    return world.start(node or case.node, "kvmha", *shlex.split(case.line))
+    words = [case.find_id() if word == "ID" and case.find_id else word for word in shlex.split(case.line)]
+    world.note(f"{node or case.node}# kvmha {shlex.join(words)}")
+    return world.start(node or case.node, "kvmha", *words)
 
 
 def finish(world, command):
