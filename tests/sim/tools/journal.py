@@ -46,6 +46,15 @@ def systemd_cat(process):
     return become(process, argv)
 
 
+@program("logger")
+def logger(process):
+    if process.argv[1:] != ("--journald",):
+        raise NotPlayed(" ".join(process.argv))
+    pairs = (line.split("=", 1) for line in process.read_input().splitlines())
+    fields = {name.removeprefix(system_log.PREFIX): value for name, value in pairs}
+    write_entry(process.node, fields.pop("SYSLOG_IDENTIFIER"), fields.pop("MESSAGE"), **fields)
+
+
 def _describe(entry):
     at, identifier, text, fields = entry
     named = {name if name in OWN_FIELDS else system_log.PREFIX + name: value for name, value in fields.items() if value}

@@ -12,8 +12,9 @@ from tests.sim.programs import NotPlayed
 from tests.sim.tools import images, libvirt_xml
 from tests.sim.tools.libvirt import VIR, call, virDomain
 from tests.sim.tools.libvirt_constants import libvirtError
+from tests.sim.tools.qemu import Habits
 
-PARTS, PART_S = 2, 0.7
+PARTS, PART_S, SLOW_PART_S = 2, 0.7, 30.0
 """The memory goes in so many parts, each of which takes that long."""
 
 DOWNTIME_MS = 20
@@ -77,7 +78,8 @@ class Outgoing:
         self.domain.log("initiating migration")
         for self.parts in range(PARTS):
             source.step(f"migrate {self.domain.name}: memory {self.parts + 1} of {PARTS}")
-            self.world.wait_until(lambda: self.is_aborted, PART_S)
+            is_slow = self.domain.name in self.world.part(Habits).migrate_slowly
+            self.world.wait_until(lambda: self.is_aborted, SLOW_PART_S if is_slow else PART_S)
             self.world.wait_until(lambda: self.is_aborted or self._can_send())
             self._check_progress()
         self.parts, self.was_running = PARTS, self.domain.state == "running"

@@ -27,6 +27,7 @@ class Ups:
 
     def _run_empty(self, empty_at):
         for node in self.nodes if empty_at == self.empty_at else ():
+            self.world.guests.failed_nodes.update([node.name] * node.has_power)
             node.power_off()
             node.is_broken = True
 

@@ -33,6 +33,7 @@ class Habits:
 
     def __init__(self, _world):
         self.ignore_power_button, self.lack_agent, self.keep_disks = set(), set(), set()
+        self.migrate_slowly = set()
 
 
 class QemuDisk:
