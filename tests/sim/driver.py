@@ -62,6 +62,8 @@ class Case:
     """Whether a service does the work after the command has ended with 0, so that a fault may leave it undone."""
     then: Callable | None = None
     """Called with the world when the case is done, and before the last checks: to switch its nodes on, for example."""
+    spared: str = ""
+    """A pattern of the points that are not tried, as the manual promises another outcome for them."""
     points: int = 60
     """How many crash points the default run tries; --all tries all."""
     known: tuple = ()
@@ -232,7 +234,7 @@ def find_points(case):
         # The command goes on after these, so that it matters what it has already seen.
         chosen += [(POWER, name) for name in others] + [(CUT, case.node)] + [(QUORUM, case.node)] * has_majority
         points += [Point(number, step, kind, node) for kind, node in chosen]
-    return points
+    return [point for point in points if not (case.spared and re.search(case.spared, str(point)))]
 
 
 def choose_points(case):

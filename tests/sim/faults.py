@@ -13,7 +13,9 @@ def inject(world, kind, node, command):
     if kind == KILL:
         (command if command.is_alive else _find_service(world.process)).end()
     elif kind == POWER:
+        # It stays off until the faults end; a node whose links are cut is the one that is fenced and comes back.
         invariants.cut_power(world, node)
+        node.is_broken = True
     elif kind == CUT:
         # Either side of a pair may win.
         for hit in find_cluster(node) if node.part(Corosync).is_pair else [node]:

@@ -9,27 +9,10 @@ FLAG = "/run/nut/killpower"
 
 
 class Ups:
-    """One UPS. When its battery is empty, the nodes that it feeds lose their power."""
+    """What one UPS says. The end of its battery is a power cut, which a test makes."""
 
-    def __init__(self, world, nodes):
-        self.world, self.nodes = world, nodes
+    def __init__(self):
         self.flags, self.empty_at, self.is_answering = "OL", None, True
-
-    def lose_mains(self, runtime_s, *, lasts_s=None):
-        """Go on a low battery that claims to last ``runtime_s``, and does last ``lasts_s``."""
-        self.flags, self.empty_at = "OB LB", self.world.clock + runtime_s
-        self.world.after(runtime_s if lasts_s is None else lasts_s, self._run_empty, self.empty_at)
-
-    def restore_mains(self):
-        self.flags, self.empty_at = "OL", None
-        for node in self.nodes:
-            node.is_broken = False
-
-    def _run_empty(self, empty_at):
-        for node in self.nodes if empty_at == self.empty_at else ():
-            self.world.guests.failed_nodes.update([node.name] * node.has_power)
-            node.power_off()
-            node.is_broken = True
 
 
 class UpsServers(dict):
@@ -38,9 +21,11 @@ class UpsServers(dict):
     def __init__(self, world):
         self.world = world
 
-    def add(self, name, nodes):
-        self[name] = Ups(self.world, [self.world.nodes[node] for node in nodes])
-        return self[name]
+    def lose_mains(self, name, runtime_s):
+        self[name].flags, self[name].empty_at = "OB LB", self.world.clock + runtime_s
+
+    def restore_mains(self):
+        self.update({name: Ups() for name in self})
 
 
 @program("upsc")
