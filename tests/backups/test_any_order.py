@@ -128,8 +128,9 @@ class Life:
 STEPS = [name for name in vars(Life) if not name.startswith("_")]
 
 
+@pytest.mark.slow(rare="crashes and changes to disks by other tools, in a random order")
 @pytest.mark.parametrize(
-    ("seed", "rounds"), [(1, 20), *(pytest.param(seed, 40, marks=pytest.mark.slow) for seed in range(2, 10))]
+    ("seed", "rounds"), [(1, 20), (2, 40), *(pytest.param(seed, 40, marks=pytest.mark.soak) for seed in range(3, 10))]
 )
 def test_each_backup_has_what_the_disks_had(guest, seed, rounds):
     life, had, steps, reads = Life(guest, seed), {}, [], []

@@ -125,6 +125,7 @@ def test_a_restore_onto_other_disks_is_refused_by_name(guest, snapshot, disks, m
     assert snapshot.ids() == []
 
 
+@pytest.mark.slow(rare="a restore that is killed before each change of an image")
 def test_a_killed_restore_continues_and_a_grown_disk_keeps_its_size(guest, snapshot, monkeypatch):
     snapshot.create()
     guest.virsh("blockresize web1 vda 12M")
@@ -144,6 +145,7 @@ def test_a_killed_restore_continues_and_a_grown_disk_keeps_its_size(guest, snaps
     assert (step > 2, guest.digests(), snapshot.is_kept_stopped) == (True, then, False)
 
 
+@pytest.mark.slow(rare="a snapshot that is killed between two disks")
 def test_what_a_killed_command_has_left_is_not_restored_and_goes_with_the_next(guest, snapshot, monkeypatch):
     guest.stop()
     assert run_killed(guest, monkeypatch, 1, snapshot.create)

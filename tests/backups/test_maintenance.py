@@ -34,7 +34,7 @@ def damage(pack):
         file.write(b"xx")
 
 
-@pytest.mark.parametrize("harm", [damage, os.remove])
+@pytest.mark.parametrize("harm", [damage, pytest.param(os.remove, marks=pytest.mark.slow(rare="a pack is gone"))])
 def test_damage_is_found_and_repaired_as_the_manual_says(guest, harm):
     guest.start(vda=guest.image("a.qcow2", 1, 16, 12))
     fill(guest, 1, 6)
@@ -67,6 +67,7 @@ def test_damage_is_found_and_repaired_as_the_manual_says(guest, harm):
     guest.kvmha("status")
 
 
+@pytest.mark.slow(rare="a repository that has lost data")
 def test_a_backup_reads_all_if_the_repository_has_lost_data_of_the_one_before(guest):
     guest.start(vda=guest.image("a.qcow2", 1, 16, 12))
     fill(guest, 1, 12)
@@ -104,6 +105,7 @@ def test_the_second_repository_gets_copies_beside_backups_and_is_verified(guest,
     assert f"{FOLDER}/offsite: damaged: " in guest.kvmha("verify", code=1)
 
 
+@pytest.mark.slow(rare="a new cluster meets the backups of a lost one, with a guest of the same name")
 @pytest.mark.parametrize("survivor", ["repository", "offsite"])
 def test_a_new_cluster_leaves_the_backups_of_the_old_one_alone_until_it_has_restored(guest, survivor):
     guest.start(vda=guest.image("a.qcow2", 1, 16, 12))
@@ -130,6 +132,7 @@ def test_a_new_cluster_leaves_the_backups_of_the_old_one_alone_until_it_has_rest
     guest.check("--due")
 
 
+@pytest.mark.slow(rare="a new cluster overrides the backups of a lost one")
 def test_a_cluster_that_is_told_to_go_on_keeps_the_last_backup_of_the_old_one(guest):
     guest.start(vda=guest.image("a.qcow2", 1, 16, 12))
     guest.back_up("--due")
@@ -146,6 +149,7 @@ def test_a_cluster_that_is_told_to_go_on_keeps_the_last_backup_of_the_old_one(gu
     assert guest.restored(f"--id {old['id']}") == good
 
 
+@pytest.mark.slow(rare="ransomware in a guest")
 def test_a_guest_that_is_being_encrypted_raises_an_alert_and_keeps_the_backup_before(guest):
     guest.new_cluster("keep: {within: 0m, by_hand: 0}")
     guest.start(vda=guest.image("a.qcow2", 1, 16, 12))

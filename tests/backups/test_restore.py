@@ -36,6 +36,7 @@ def test_another_disk_or_guest_is_overwritten_only_when_told(guest):
     assert guest.digests() == backed_up
 
 
+@pytest.mark.slow(rare="an external snapshot by virsh between a backup and its restore")
 def test_a_disk_is_the_same_after_a_snapshot_and_is_tracked_after_its_restore(guest):
     guest.start(vda=guest.image("a.qcow2"))
     guest.back_up()
@@ -81,6 +82,7 @@ def test_a_disk_comes_back_in_batches(guest, monkeypatch):
     assert (guest.folder / "restored/domain.xml").exists()
 
 
+@pytest.mark.slow(rare="a clock that was a year ahead")
 def test_a_backup_from_the_future_is_named_and_is_never_the_newest(guest):
     guest.start(vda=guest.image("a.qcow2"))
     guest.ahead_s += 365 * DAY
@@ -99,6 +101,7 @@ def test_a_backup_from_the_future_is_named_and_is_never_the_newest(guest):
     assert guest.restored() == guest.digests(), "also once its date has come"
 
 
+@pytest.mark.slow(rare="the hour that a year has twice")
 def test_a_time_in_the_night_of_the_clock_change(guest, monkeypatch):
     monkeypatch.setenv("TZ", "CET-1CEST,M3.5.0,M10.5.0/3")
     time.tzset()

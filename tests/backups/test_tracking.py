@@ -83,6 +83,7 @@ CHANGES = {
 }  # fmt: skip
 
 
+@pytest.mark.slow(rare="images are swapped, overwritten or flattened by hand between two backups")
 @pytest.mark.parametrize("change", CHANGES)
 def test_changes_count_only_for_the_very_same_disk(guest, change):
     script, disks = CHANGES[change]
@@ -97,6 +98,7 @@ def test_changes_count_only_for_the_very_same_disk(guest, change):
     assert guest.alerts == [], "it was not left to the check"
 
 
+@pytest.mark.slow(rare="an image is shrunk and grown again by hand")
 def test_an_image_that_was_cut_and_grown_again_is_read(guest):
     guest.start(vda=guest.image("a.qcow2"))
     guest.back_up()
@@ -106,6 +108,7 @@ def test_an_image_that_was_cut_and_grown_again_is_read(guest):
     guest.check()
 
 
+@pytest.mark.slow(rare="QEMU's bitmap misses a write")
 @pytest.mark.parametrize(("name", "mib"), [("a.qcow2", 21), ("a.raw", 58)], ids=["in-data", "in-zeros"])
 def test_a_write_that_the_tracking_misses_is_found_within_a_month(guest, monkeypatch, name, mib):
     guest.image(name)
@@ -127,6 +130,7 @@ def test_a_write_that_the_tracking_misses_is_found_within_a_month(guest, monkeyp
     assert "vda had changed unnoticed" in guest.kvmha("status")
 
 
+@pytest.mark.slow(guards=("backup-job-lasted",))
 @pytest.mark.parametrize("libvirt", ["knows", "lags"])
 def test_a_backup_whose_job_has_ended_does_not_count(guest, monkeypatch, libvirt):
     guest.start(vda=guest.image("a.qcow2"))

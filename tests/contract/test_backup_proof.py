@@ -161,6 +161,7 @@ def test_a_disk_without_a_boot_sector_fails(libvirt, place):
     assert libvirt.virsh("list", "--all", "--name") == ""
 
 
+@pytest.mark.slow(rare="a backup of a guest in a boot loop")
 def test_a_guest_that_restarts_again_and_again_fails(libvirt, place, monkeypatch):
     monkeypatch.setattr(proof_boot, "STEADY_S", 5.0)
     back_up(place, RESTARTER)
@@ -170,6 +171,7 @@ def test_a_guest_that_restarts_again_and_again_fails(libvirt, place, monkeypatch
     assert libvirt.virsh("list", "--all", "--name") == ""
 
 
+@pytest.mark.slow(rare="a proof that is killed")
 def test_nothing_is_left_of_a_proof_whose_process_was_killed(libvirt, place):
     back_up(place, b"")
     pid = os.fork()
@@ -203,6 +205,7 @@ def test_a_guest_ends_when_another_one_starts_on_its_node(libvirt, place, monkey
     assert libvirt.virsh("list", "--all", "--name") == ""
 
 
+@pytest.mark.slow(rare="a guest that no agent has announced arrives during a proof")
 def test_a_guest_ends_when_another_one_arrives_without_a_claim(libvirt, place, monkeypatch):
     back_up(place, b"")
     create = Libvirt.create
@@ -246,14 +249,19 @@ def test_a_linux_whose_agent_answers_has_started(libvirt, place):
     assert (record.state, record.said, record.service) == (ANSWERS, "", "")
 
 
+RARE_NETWORK = pytest.mark.slow(rare="a service that is probed on a second card, or by IPv6")
+
+
 @pytest.mark.parametrize(
     ("network", "probe"),
     [
         pytest.param("", "tcp://192.0.2.1:7000", id="static"),
-        pytest.param("ip address add 192.0.2.254/29 dev eth1", "http://192.0.2.254/", id="second card"),
+        pytest.param(
+            "ip address add 192.0.2.254/29 dev eth1", "http://192.0.2.254/", id="second card", marks=RARE_NETWORK
+        ),
         pytest.param("udhcpc -i eth0 -s /lease", "http://192.0.2.9/", id="DHCP"),
-        pytest.param("ip address add 2001:db8::7/64 dev eth0", "http://[2001:db8::7]/", id="IPv6"),
-        pytest.param("true", "http://[2001:db8::5054:ff:fe00:1]/", id="SLAAC"),
+        pytest.param("ip address add 2001:db8::7/64 dev eth0", "http://[2001:db8::7]/", id="IPv6", marks=RARE_NETWORK),
+        pytest.param("true", "http://[2001:db8::5054:ff:fe00:1]/", id="SLAAC", marks=RARE_NETWORK),
     ],
 )
 def test_a_linux_whose_service_answers_has_started(libvirt, place, network, probe):
@@ -263,6 +271,7 @@ def test_a_linux_whose_service_answers_has_started(libvirt, place, network, prob
     assert (list_links(), find_dhcp_servers(os.getpid())) == ([], [])
 
 
+@pytest.mark.slow(rare="a guest that boots, and whose service never answers")
 def test_a_service_is_waited_for_although_the_agent_answers(libvirt, place):
     back_up_linux(place, has_agent=True)
     record = prove(place, "tcp://192.0.2.1:81", limit_s=45)
@@ -270,6 +279,7 @@ def test_a_service_is_waited_for_although_the_agent_answers(libvirt, place):
     assert (record.state, record.said, record.service) == (ANSWERS, message, "")
 
 
+@pytest.mark.slow(rare="a node without dnsmasq")
 def test_a_static_address_needs_no_dnsmasq(libvirt, place, monkeypatch):
     monkeypatch.setattr(dnsmasq, "PROGRAM", "no-dnsmasq")
     back_up_linux(place)
@@ -277,6 +287,7 @@ def test_a_static_address_needs_no_dnsmasq(libvirt, place, monkeypatch):
     assert "no DHCP: no-dnsmasq is not installed" in prove(place, "tcp://192.0.2.9:7000", limit_s=3).said
 
 
+@pytest.mark.slow(rare="the node itself answers at the guest's address")
 def test_the_guest_itself_does_not_answer_for_its_backup(libvirt, place):
     back_up(place, b"")
     for words in ("link set lo up", "address add 192.0.2.1/24 dev lo"):

@@ -98,7 +98,8 @@ def kill_in_switch(vm7, *, is_stored):
     assert vm7.is_paused
 
 
-@pytest.mark.parametrize("is_stored", [True, pytest.param(False, marks=pytest.mark.slow)])
+@pytest.mark.slow(rare="a move that is killed in the moment of its switch")
+@pytest.mark.parametrize("is_stored", [True, False])
 def test_the_agent_resumes_a_guest_that_a_killed_move_has_left_paused(vm7, writing_agent, is_stored):
     vm7.add().write()
     kill_in_switch(vm7, is_stored=is_stored)
@@ -126,7 +127,8 @@ def test_a_slow_command_does_not_switch_once_the_agent_has_resumed_the_guest(vm7
     assert vm7.defined["vda"].path.endswith("own.qcow2")
 
 
-@pytest.mark.parametrize("when", [pytest.param("set_copy_speed", marks=pytest.mark.slow), "--patch"])
+@pytest.mark.slow(rare="somebody aborts the block job of a move with virsh")
+@pytest.mark.parametrize("when", ["set_copy_speed", "--patch"])
 def test_a_copy_that_is_cancelled_leaves_the_guest_on_its_disk(vm7, when):
     def cancel(step):
         if step == when and "<mirror" in vm7.state()[2] and (when != "--patch" or vm7.is_paused):

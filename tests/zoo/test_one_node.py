@@ -14,8 +14,8 @@ from tests.zoo.one_node import ADDRESS, loop_device
 NEED_A_CLUSTER = ("migrate", "failover")
 """tests/lab/test_zoo.py has these too."""
 
-QUICK = ("plain", "uefi", "luks-qcow2", "three-disks")
-"""Those that differ most; the others are slow."""
+COMMON = ("plain", "uefi")
+RARE = pytest.mark.slow(rare="a guest with other disks or devices than the two common ones")
 
 ONLY_WITH_UEFI = ("guest try", "rehearse", "restore new", "wait", "restore all")
 """A run without the slow tests takes one guest through these."""
@@ -23,7 +23,7 @@ ONLY_WITH_UEFI = ("guest try", "rehearse", "restore new", "wait", "restore all")
 
 @pytest.mark.parametrize(
     "animal",
-    [pytest.param(each, id=each.name, marks=() if each.name in QUICK else pytest.mark.slow) for each in ANIMALS],
+    [pytest.param(each, id=each.name, marks=() if each.name in COMMON else RARE) for each in ANIMALS],
 )
 def test_a_guest_goes_through_every_operation(node, animal, request):
     is_short = "not slow" in request.config.option.markexpr and animal.name != "uefi"

@@ -137,7 +137,10 @@ def fits(state: State) -> bool:
     return any(max(used(state.sizes, where).values()) <= ROOM for where in itertools.product(*choices))
 
 
-@pytest.fixture(scope="module", params=["bookworm", "trixie"])
+ON_TRIXIE = pytest.param("trixie", marks=pytest.mark.slow(rare="the same states for Pacemaker 3, from a second image"))
+
+
+@pytest.fixture(scope="module", params=["bookworm", ON_TRIXIE])
 def scheduler(request, tmp_path_factory) -> pacemaker.Scheduler:
     return pacemaker.scheduler(request.param, tmp_path_factory.mktemp("drafts"))
 
