@@ -30,7 +30,7 @@ class Pacemaker:
         if self.is_running:
             return
         stored = self.node.files.find(f"{FOLDER}/cib.xml")
-        self.is_running, self.has_joined, self.wants_stop = True, False, False
+        self.is_running, self.has_joined, self.wants_stop, self.last_cib = True, False, False, None
         self.executor, self.orders, self.private_attributes = Executor(self.node), {}, {}
         self.process = self.node.add_process(("/usr/sbin/pacemakerd",))
         Partition(self.world, Cib(stored.content if stored else EMPTY), [self])
@@ -168,7 +168,7 @@ class Partition:
         }
         partition, configuration = self, newest.cib.root
         if members[0] is not self.members[0] or members[0].partition is not self:
-            partition = Partition(self.world, Cib(self.cib.text), list(self.members))
+            partition = Partition(self.world, Cib(members[0].last_cib or self.cib.text), list(self.members))
             partition.fencings = list(self.fencings)
             for member in self.members:
                 member.partition = member.partition if member in members else self
@@ -180,11 +180,14 @@ class Partition:
             remove(root.iterfind(f"status/node_state[@uname='{name}']"))
             root.find("status").extend([] if state is None else [copy.deepcopy(state)])
         for lost in partition.members:
+            if lost not in members and lost.is_running and lost.partition is partition:
+                # It goes on with the CIB as it is now, and not with what the others write of its loss.
+                lost.last_cib = partition.cib.text
             if lost not in members or lost.node.name in states:
                 partition.controller.fail_actions_of(lost.node.name)
         partition.members, partition._membership = members, None
         for member in members:
-            member.partition = partition
+            member.partition, member.last_cib = partition, None
         return partition
 
     def write_membership(self, corosync):
