@@ -168,7 +168,6 @@ class Run:
 
     def _run(self):
         world, case, point = self.world, self.case, self.point
-        assert point or not case.is_done(world), f"{case}: is done before it is typed"
         before = invariants.describe_state(world)
         world.on_step, self.command = self._on_step, start(world, case)
         done = finish(world, self.command)
@@ -207,6 +206,7 @@ class Run:
 @functools.cache
 def find_steps(case):
     """Return the steps of a run without faults, by number; of a loop that waits only the first rounds."""
+    assert not case.is_done(case.world()), f"{case}: is done before it is typed"
     steps, seen = {}, Counter()
     for number, step in enumerate(Run(case).run().steps, 1):
         if step.is_new:

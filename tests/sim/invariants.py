@@ -5,6 +5,7 @@ from __future__ import annotations
 import functools
 import hashlib
 import json
+import re
 
 from kvmha.tools.domain import parse_identity
 from kvmha.tools.domain.disks import parse_lasting_disks
@@ -12,7 +13,7 @@ from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import guest_definitions, kept_stopped
 from tests.sim.files import Folder
 from tests.sim.guests import END, STOP
-from tests.sim.tools import qemu
+from tests.sim.tools import drbd, qemu
 from tests.sim.tools.corosync import Corosync
 from tests.sim.tools.pacemaker import Pacemaker
 from tests.sim.violation import Violation
@@ -95,6 +96,8 @@ def check_disks(world):
             world.guests.find(guest.uuid, guest.name)
             # All nodes see the same in a shared folder.
             judged = nodes if any(path.startswith("/dev/") for path in guest.paths) else nodes[:1]
+            root = partition.cib.root
+            judged = [node for node in judged if all(drbd.can_be_promoted(node, path, root) for path in guest.paths)]
             for node in () if guest.is_kept_stopped else judged:
                 loss = world.guests.find_loss(guest.uuid, qemu.read_disks(node, guest.xml))
                 if loss:
@@ -104,10 +107,15 @@ def check_disks(world):
 # --------------------------------------------------------------------- at rest
 
 
+def _without_exclusions(text):
+    """Return a configuration without its version, and without the constraints that DRBD's handler writes by itself."""
+    return re.sub(r'(?s)\s*<rsc_location id="drbd-fence-.*?</rsc_location>', "", text.partition("\n")[2])
+
+
 def describe_state(world):
     """Return what a refused command must leave as it is: configurations, files that last, devices, and the disks that
     guests have open."""
-    state = {f"the configuration of {each.cib.find_property('cluster-name')}": each.cib.text_on_disk.partition("\n")[2]
+    state = {f"the configuration of {each.cib.find_property('cluster-name')}": _without_exclusions(each.cib.text_on_disk)
              for each in find_partitions(world)}  # fmt: skip
     for node in world.nodes.values():
         for top in ("/etc", "/srv", "/dev"):
@@ -142,7 +150,8 @@ def find_leftovers(world):
     for partition in find_partitions(world):
         root = partition.cib.root
         constraints = (each.get("id") for each in root.iterfind("configuration/constraints/rsc_location"))
-        leftovers += [name for name in constraints if name.startswith(("cli-", "kvmha-", "drbd-fence-by-"))]
+        leftovers += [name for name in constraints if name.startswith(("cli-", "kvmha-", "drbd-fence-"))]
+        leftovers += root.xpath("configuration/constraints/*[contains(@id, '-being-made')]/@id")
         leftovers += [
             f"standby of {name}" for name in root.xpath("//nodes/node[.//nvpair[@name='standby'][@value='on']]/@uname")
         ]

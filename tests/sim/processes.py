@@ -120,7 +120,7 @@ class Process:
         del self.node.processes[self.pid]
         for fd in list(self.fds):
             self.close(fd)
-        callbacks, self.on_end, self.streams = self.on_end, [], ()
+        callbacks, self.on_end = self.on_end, []
         for callback in callbacks:
             callback(self)
 

@@ -131,7 +131,7 @@ class World(Parts):
                 return
             process = current.process = thread.process
             self.thread, thread.greenlet.parent = thread, self.scheduler
-            sys.stdin, sys.stdout, sys.stderr = process.streams or own[:3]
+            sys.stdin, sys.stdout, sys.stderr = process.streams
             sys.argv, os.environ = list(process.argv), process.env
             try:
                 thread.greenlet.switch()
@@ -194,8 +194,13 @@ class World(Parts):
         if self.thread is None:
             return False
         self.check_alive()
-        with system_calls.outside():
-            self._watch()
+        try:
+            with system_calls.outside():
+                self._watch()
+        except Exception as failure:
+            # Not through the product, whose handlers would take it for an error of their own.
+            self.fail(failure)
+            self.scheduler.switch()
         fails = bool(self.on_step and self.on_step(self.process, name))
         self._handle_signals()
         return fails
