@@ -14,7 +14,7 @@ start-runs-elsewhere:
   text: 'if peer.answer == ACTIVE:'
   instead: 'if False:'
   tests:
-    - unit/policy/test_start_checks.py
+    - unit/resources/virtual_domain/test_start_checks.py::test_a_guest_that_is_paused_on_a_peer_runs_there
 
 start-peer-not-fenced:
   harm: a guest starts while a lost node that may run it is not fenced
@@ -22,7 +22,7 @@ start-peer-not-fenced:
   text: 'if peer.is_unclean:'
   instead: 'if False:'
   tests:
-    - unit/policy/test_start_checks.py
+    - unit/policy/test_start_checks.py::test_a_peer
 
 start-disk-not-promoted:
   harm: a guest starts on a DRBD device that is not promoted here
@@ -30,7 +30,7 @@ start-disk-not-promoted:
   text: 'if disk.resource:'
   instead: 'if False:'
   tests:
-    - unit/policy/test_start_checks.py
+    - unit/resources/virtual_domain/test_start_checks.py::test_a_device_that_is_not_promoted_is_refused_and_never_opened
 
 start-newer-overlay:
   harm: a guest starts from an old image, and spoils the newer one above it
@@ -38,7 +38,7 @@ start-newer-overlay:
   text: 'if disk.overlay:'
   instead: 'if False:'
   tests:
-    - unit/policy/test_start_checks.py
+    - unit/resources/virtual_domain/test_running_disks.py::test_a_start_from_below_a_newer_image_is_refused_unless_it_is_meant
 
 start-is-checked:
   harm: the agent starts a guest without any of the checks
@@ -46,7 +46,7 @@ start-is-checked:
   text: 'start_checks.check_start(agent, definition, cluster_answer)'
   instead: 'pass'
   tests:
-    - unit/resources/virtual_domain/test_start_checks.py
+    - unit/resources/virtual_domain/test_start.py::test_what_speaks_against_a_start_is_asked_before_anything_is_done
 
 start-taken-by-standby:
   harm: a guest starts at home while the standby site runs it
@@ -54,7 +54,7 @@ start-taken-by-standby:
   text: 'site_guard.refuse_taken(agent, guest)'
   instead: 'pass'
   tests:
-    - unit/resources/virtual_domain/test_site_guard.py
+    - unit/resources/virtual_domain/test_site_guard.py::test_it_does_not_boot_and_the_stop_after_that_succeeds
 
 stop-needs-proof:
   harm: stop reports success while the guest's process is still there
@@ -62,7 +62,7 @@ stop-needs-proof:
   text: 'if reason:'
   instead: 'if False:'
   tests:
-    - unit/resources/virtual_domain/test_stop.py
+    - unit/resources/virtual_domain/test_faulty_libvirt.py::test_a_process_that_survives_everything_is_a_failed_stop
 
 stop-process-still-ending:
   harm: stop reports success while a dying QEMU may still write to its disks
@@ -70,7 +70,7 @@ stop-process-still-ending:
   text: 'if not self.host.is_over(handle):'
   instead: 'if False:'
   tests:
-    - unit/resources/virtual_domain/test_stop.py
+    - unit/resources/virtual_domain/test_stop.py::test_a_process_that_lost_its_arguments_in_this_stop_is_waited_for
 
 stop-start-pending:
   harm: stop reports success, and libvirt then starts the guest
@@ -78,7 +78,7 @@ stop-start-pending:
   text: 'if self.agent.is_start_pending() and self.host.now() < self._settled_at:'
   instead: 'if False:'
   tests:
-    - unit/resources/virtual_domain
+    - unit/resources/virtual_domain/test_killed_agent.py::test_a_stop_on_both_nodes_after_that_is_the_end_of_it
 
 stop-kills-own-process:
   harm: stop kills another process that has got the number of the guest's
@@ -86,7 +86,7 @@ stop-kills-own-process:
   text: 'still=is_same_guest'
   instead: 'still=lambda: True'
   tests:
-    - unit/resources/virtual_domain/test_stop.py
+    - unit/resources/virtual_domain/test_stop.py::test_a_process_that_is_ending_and_has_lost_its_arguments_is_not_absent
 
 stop-after-hand-over:
   harm: stop resumes a guest whose migrated copy runs already
@@ -94,7 +94,7 @@ stop-after-hand-over:
   text: 'if job == "migration out" and self._latest_state(state).state not in CAN_SHUT_DOWN:'
   instead: 'if False:'
   tests:
-    - unit/resources/virtual_domain/test_stop.py
+    - unit/resources/virtual_domain/test_stop.py::test_a_guest_that_stands_still_to_be_handed_over_is_ended_and_never_told_to_go_on
 
 # ----------------------------------------------------------------------------------------------------- migration
 
@@ -104,7 +104,7 @@ migrate-target-has-copy:
   text: 'if copy is not None and copy.is_active:'
   instead: 'if False:'
   tests:
-    - unit/resources/virtual_domain/test_migrate_to.py
+    - unit/resources/virtual_domain/test_migrate_to.py::test_a_target_that_has_the_guest_already_is_not_moved_to
 
 migrate-target-definition:
   harm: a guest migrates to a node that could not start it again
@@ -112,7 +112,7 @@ migrate-target-definition:
   text: 'if xml is None:'
   instead: 'if False:'
   tests:
-    - unit/resources/virtual_domain/test_target_definition.py
+    - unit/resources/virtual_domain/test_target_definition.py::test_a_guest_does_not_move_to_a_node_that_could_not_start_it_again
 
 migrate-did-not-arrive:
   harm: the cluster takes a guest for arrived that is not on the target
@@ -120,7 +120,7 @@ migrate-did-not-arrive:
   text: 'raise OcfError(codes.ERR_GENERIC, f"{guest.label} did not arrive from {source}")'
   instead: 'return'
   tests:
-    - unit/resources/virtual_domain
+    - unit/resources/virtual_domain/test_migrate_to.py::test_migrate_from_without_the_guest_fails_at_once
 
 migrate-cold-needs-leave:
   harm: a guest is shut down for a move that was ordered as live
@@ -128,7 +128,7 @@ migrate-cold-needs-leave:
   text: 'if preflight.verdict == migration_devices.COLD and not may_be_cold:'
   instead: 'if False:'
   tests:
-    - unit/cli/test_migrate.py
+    - sim/test_guards_of_guests.py::test_a_guest_that_cannot_migrate_live_is_not_shut_down_unasked
 
 copy-disks-guest-started:
   harm: a guest moves with disks that it has written since they were copied
@@ -136,7 +136,7 @@ copy-disks-guest-started:
   text: 'if not self._is_guest_stopped():'
   instead: 'if False:'
   tests:
-    - unit/migration/test_disk_copy.py
+    - unit/migration/test_disk_copy.py::test_a_guest_that_was_started_meanwhile_is_not_moved
 
 copy-disks-checksum:
   harm: a guest moves to a damaged copy of its disk
@@ -144,7 +144,7 @@ copy-disks-checksum:
   text: 'if (sent.size, sent.digest) != (file.size, digest):'
   instead: 'if False:'
   tests:
-    - unit/migration/test_disk_copy.py
+    - unit/migration/test_disk_copy.py::test_a_copy_that_is_another_is_no_copy
 
 # ---------------------------------------------------------------------------------------------------------- DRBD
 
@@ -154,7 +154,7 @@ promote-peer-may-be-newer:
   text: 'return f"{peer.name} may hold newer data: it has not been connected since this node came up"'
   instead: 'return None'
   tests:
-    - unit/policy/test_promotion.py
+    - unit/policy/test_peer_data.py::test_after_a_power_cut_of_both_neither_alone_is_promoted
 
 promote-peer-not-fenced:
   harm: a replica is promoted while its lost peer may still write
@@ -162,7 +162,7 @@ promote-peer-not-fenced:
   text: 'if node.is_unclean:'
   instead: 'if False:'
   tests:
-    - unit/policy/test_promotion.py
+    - unit/policy/test_peer_data.py::test_it_is_not_before_the_other_has_been_fenced
 
 promote-peer-promoted:
   harm: a replica is promoted beside a promoted peer that it cannot reach
@@ -170,7 +170,7 @@ promote-peer-promoted:
   text: 'if node.is_promoted:'
   instead: 'if False:'
   tests:
-    - unit/policy/test_promotion.py
+    - unit/policy/test_promotion.py::test_what_speaks_against_a_promotion_while_a_peer_is_away
 
 promote-is-checked:
   harm: the agent promotes a replica without asking whether it may be stale
@@ -178,7 +178,7 @@ promote-is-checked:
   text: 'return promotion.why_not_promote('
   instead: 'return None and promotion.why_not_promote('
   tests:
-    - unit/resources/drbd
+    - unit/resources/drbd/test_roles.py::TestPromote::test_after_a_crash_of_both_it_is_refused_and_the_score_is_away
 
 promote-one-primary:
   harm: a permission for two primaries outlasts the migration that gave it
@@ -186,7 +186,7 @@ promote-one-primary:
   text: 'if drbd.parse_option(shown, "allow-two-primaries") == "yes":'
   instead: 'if False:'
   tests:
-    - unit/resources/drbd
+    - unit/resources/drbd/test_roles.py::TestPromote::test_a_permission_for_two_that_a_move_has_left_is_taken_back_first
 
 demote-needs-proof:
   harm: demote reports success while the replica is still promoted
@@ -194,7 +194,7 @@ demote-needs-proof:
   text: '_force_secondary(agent, replica, opened_by or trouble)'
   instead: 'pass'
   tests:
-    - unit/resources/drbd
+    - unit/resources/drbd/test_roles.py::TestDemote::test_a_holder_that_does_not_is_named_before_the_time_is_up
 
 two-primaries-in-sync:
   harm: a guest migrates to a replica that still lacks data
@@ -202,7 +202,7 @@ two-primaries-in-sync:
   text: 'if volume.replication not in IN_STEP:'
   instead: 'if False:'
   tests:
-    - unit/policy/test_dual_primary_rules.py
+    - unit/policy/test_dual_primary_rules.py::test_what_stands_against_it_is_named
 
 fence-peer-needs-quorum:
   harm: both halves of a split cluster go on writing
@@ -210,7 +210,7 @@ fence-peer-needs-quorum:
   text: 'if not is_quorate:'
   instead: 'if False:'
   tests:
-    - unit/policy/test_peer_fencing.py
+    - unit/resources/drbd/test_fence_peer.py::test_who_is_not_out_of_the_way_stays_in_it
 
 fence-peer-waits-for-fencing:
   harm: DRBD goes on writing before its lost peer is fenced
@@ -218,7 +218,7 @@ fence-peer-waits-for-fencing:
   text: 'if node.is_unclean:'
   instead: 'if False:'
   tests:
-    - unit/policy/test_peer_fencing.py
+    - unit/resources/drbd/test_fence_peer.py::test_a_peer_that_the_cluster_is_about_to_lose_as_well_is_not_out_of_the_way
 
 resync-keeps-own-writes:
   harm: DRBD overwrites a replica that was written alone
@@ -226,7 +226,7 @@ resync-keeps-own-writes:
   text: 'if not reason or peer in split_brain_mark.split_peers_of_drbd(host, resource):'
   instead: 'if True:'
   tests:
-    - unit/resources/drbd/test_before_resync.py
+    - unit/resources/drbd/test_before_resync.py::TestAgent::test_start_brings_it_up_alone_and_people_are_told
 
 heal-keeps-one-side:
   harm: drbd heal discards the only side that has whole data
@@ -234,7 +234,7 @@ heal-keeps-one-side:
   text: 'if survivors and not any(_has_data_to_keep(side) for side in survivors):'
   instead: 'if False:'
   tests:
-    - unit/policy/test_split_brain.py
+    - unit/policy/test_split_brain.py::test_what_may_not_be_given_up
 
 heal-not-promoted:
   harm: drbd heal discards the data under a running guest
@@ -242,7 +242,7 @@ heal-not-promoted:
   text: 'if local.replica.is_promoted:'
   instead: 'if False:'
   tests:
-    - unit/replication/test_heal.py
+    - unit/replication/test_heal.py::test_a_side_that_is_promoted_after_the_check_keeps_its_data
 
 # ---------------------------------------------------------------------------------------- changes of the cluster
 
@@ -252,7 +252,7 @@ apply-restart-needs-leave:
   text: 'if plan.disturbed and not allows_restart:'
   instead: 'if False:'
   tests:
-    - unit/apply/test_apply_steps.py
+    - unit/apply/test_apply_steps.py::test_a_restart_is_refused_unless_it_is_allowed
 
 apply-fence-device-tried:
   harm: cluster apply relies on a fence device that does not work
@@ -260,7 +260,7 @@ apply-fence-device-tried:
   text: 'raise ApplyError(f"fencing does not work ({reasons}); {consequence}")'
   instead: 'pass'
   tests:
-    - unit/apply/test_apply_steps.py
+    - unit/apply/test_apply_steps.py::test_a_fence_device_that_does_not_start_keeps_guests_away
 
 apply-foreign-cluster:
   harm: cluster apply overwrites the configuration of another cluster
@@ -268,7 +268,7 @@ apply-foreign-cluster:
   text: 'if name and name != wanted.description.cluster:'
   instead: 'if False:'
   tests:
-    - unit/apply
+    - unit/apply/test_apply_steps.py::test_a_node_of_another_cluster_is_left_alone
 
 apply-check-errors:
   harm: cluster apply stores a configuration that the checks call unsafe
@@ -276,7 +276,7 @@ apply-check-errors:
   text: 'if errors and not options.overrides_check:'
   instead: 'if False:'
   tests:
-    - unit/apply
+    - unit/apply/test_apply_steps.py::test_errors_of_the_check_and_lack_of_room_each_need_their_own_option
 
 apply-keeps-by-hand:
   harm: cluster apply undoes what an administrator has changed by hand
@@ -284,7 +284,7 @@ apply-keeps-by-hand:
   text: 'return not self.by_hand and ('
   instead: 'return ('
   tests:
-    - unit/tools/pacemaker/cib/test_difference.py
+    - unit/apply/test_what_apply_shows.py::test_a_guest_of_guest_add_takes_one_line
 
 setup-refuses-hosts:
   harm: cluster setup changes hosts on which the cluster cannot work
@@ -292,7 +292,7 @@ setup-refuses-hosts:
   text: 'if lines:'
   instead: 'if False:'
   tests:
-    - unit/apply
+    - unit/apply/test_node_join.py::test_a_member_is_never_written_over
 
 change-needs-quorum:
   harm: a change is made in the part of a split cluster that loses it again
@@ -300,7 +300,7 @@ change-needs-quorum:
   text: 'if not status.is_quorate:'
   instead: 'if False:'
   tests:
-    - unit/cli/test_guest.py
+    - unit/cli/test_guest.py::test_nothing_is_changed_without_quorum_or_before_a_fencing
 
 change-waits-for-fencing:
   harm: a change is made while a lost node may make another
@@ -308,7 +308,7 @@ change-waits-for-fencing:
   text: 'if unclean:'
   instead: 'if False:'
   tests:
-    - unit/cli/test_guest.py
+    - unit/cli/test_guest.py::test_nothing_is_changed_without_quorum_or_before_a_fencing
 
 change-disturbs-others:
   harm: the change of one guest restarts or stops another
@@ -316,7 +316,7 @@ change-disturbs-others:
   text: 'yield from safety.find_disturbed(self.host, name, before.text, after.text)'
   instead: 'pass'
   tests:
-    - unit/guests
+    - unit/cli/test_guest_change.py::test_a_size_that_would_interrupt_the_running_guest_needs_override
 
 # ---------------------------------------------------------------------------------------------- what status says
 
@@ -326,7 +326,7 @@ status-fencing-off:
   text: 'if not snapshot.is_fencing_on:'
   instead: 'if False:'
   tests:
-    - unit/policy/test_protection.py
+    - unit/policy/test_protection.py::test_what_is_amiss_is_said_where_it_belongs
 
 status-one-replica:
   harm: status calls a disk protected that is up to date on one node
@@ -334,14 +334,15 @@ status-one-replica:
   text: 'if len(well) < 2:'
   instead: 'if False:'
   tests:
-    - unit/policy/test_protection.py
+    - unit/policy/test_protection.py::test_a_disk_needs_two_sides_that_are_up_to_date
 
 status-unmanaged:
   harm: status calls a guest protected that the cluster would not recover
   file: policy/protection.py
   text: '*_management_point(snapshot),'
   tests:
-    - unit/policy/test_protection.py
+    - unit/policy/test_protection.py::test_what_is_amiss_is_said_where_it_belongs
+    - unit/policy/test_stopped_resources.py
 
 status-old-fence-trial:
   harm: a fence device counts as proven by a trial with other options
@@ -349,7 +350,7 @@ status-old-fence-trial:
   text: 'tried is not None and not is_changed and'
   instead: 'tried is not None and'
   tests:
-    - unit/policy/test_fencing_proof.py
+    - unit/cli/test_fence.py::test_a_device_that_was_changed_is_to_be_tried_again
 
 # -------------------------------------------------------------------------------------------------------- guests
 
@@ -359,7 +360,7 @@ guest-shares-disk:
   text: 'if errors:'
   instead: 'if False:'
   tests:
-    - unit/admission/test_conflicts.py
+    - unit/admission/test_conflicts.py::test_nothing_lets_two_write_to_one_disk
 
 create-disk-not-empty:
   harm: guest create overwrites a disk that has data
@@ -367,7 +368,7 @@ create-disk-not-empty:
   text: 'if not is_overwritten and (is_file or host.read_bytes(path, HEAD_BYTES).strip(b"\0")):'
   instead: 'if False:'
   tests:
-    - unit/guests
+    - unit/guests/test_new_disk.py::test_a_device_with_data_is_refused_and_overwritten_only_if_told
 
 create-disk-of-another:
   harm: guest create overwrites another guest's DRBD resource
@@ -375,7 +376,7 @@ create-disk-of-another:
   text: 'if owners:'
   instead: 'if False:'
   tests:
-    - unit/guests
+    - unit/guests/test_new_disk.py::test_a_disk_of_another_guest_is_never_overwritten
 
 remove-still-running:
   harm: the cluster forgets a guest that still runs
@@ -383,8 +384,7 @@ remove-still-running:
   text: 'if status is not None and status.nodes:'
   instead: 'if False:'
   tests:
-    - unit/guests
-    - unit/cli/test_guest.py
+    - sim/test_guards_of_guests.py::test_a_guest_that_the_cluster_does_not_stop_is_not_removed
 
 rename-running:
   harm: a running guest gets a new name, and the cluster starts it a second time
@@ -392,7 +392,7 @@ rename-running:
   text: 'if seen is not None and (seen.nodes or seen.pending):'
   instead: 'if False:'
   tests:
-    - unit/guests/test_rename.py
+    - unit/guests/test_rename.py::test_what_is_refused_changes_nothing
 
 start-half-restored:
   harm: guest start boots from disks that a restore has half written
@@ -400,7 +400,7 @@ start-half-restored:
   text: 'if note not in ("", kept_stopped.REMOVAL):'
   instead: 'if False:'
   tests:
-    - unit/guests/test_power.py
+    - unit/guests/test_power.py::test_a_half_restored_guest_is_not_started
 
 # --------------------------------------------------------------------------------------------------------- disks
 
@@ -410,14 +410,14 @@ move-pauses-for-switch:
   text: 'libvirt.pause_for_switch(identity)'
   instead: 'pass'
   tests:
-    - unit/guests
+    - sim/test_guards_of_disks.py::test_a_failover_between_the_new_definition_and_the_pivot_finds_all_writes
 
 move-guest-ran:
   harm: a guest is switched to a copy although it has run elsewhere meanwhile
   file: guests/disks/mirror.py
   text: 'not actions <= known or '
   tests:
-    - unit/guests
+    - sim/test_guards_of_disks.py::test_a_guest_that_has_run_since_its_copy_stays_on_its_disk
 
 move-copy-complete:
   harm: a guest is switched to a copy that has failed or fallen behind
@@ -425,7 +425,7 @@ move-copy-complete:
   text: 'if mirror is None or mirror.source != disk.source or not mirror.is_ready or done != total:'
   instead: 'if False:'
   tests:
-    - unit/guests
+    - sim/test_guards_of_disks.py::test_a_guest_whose_copy_fails_just_before_the_switch_stays_on_its_disk
 
 move-switch-too-late:
   harm: a guest that its agent has resumed on the old disk is switched to the copy
@@ -433,7 +433,7 @@ move-switch-too-late:
   text: 'if not pool_disks.read(cib.read_records(root)).get(disk.name, disk.replace(work_size=0)).work_size:'
   instead: 'if False:'
   tests:
-    - unit/guests
+    - sim/test_guards_of_disks.py::test_a_guest_that_its_agent_has_resumed_stays_on_its_disk
 
 move-definition-changed:
   harm: a disk that was replaced during a move is replaced by the copy of the old one
@@ -441,7 +441,7 @@ move-definition-changed:
   text: 'if name_source(guest.find_disk(new.target)) != new.origin:'
   instead: 'if False:'
   tests:
-    - unit/guests
+    - sim/test_guards_of_disks.py::test_a_disk_that_has_taken_the_place_of_the_copied_one_stays
 
 grow-never-shrinks:
   harm: disk grow cuts off the end of a disk
@@ -449,7 +449,7 @@ grow-never-shrinks:
   text: 'if size < now:'
   instead: 'if False:'
   tests:
-    - unit/guests
+    - sim/test_guards_of_disks.py::test_a_disk_never_shrinks
 
 remove-disk-still-open:
   harm: a disk that the guest still writes is given up, and later deleted
@@ -457,7 +457,7 @@ remove-disk-still-open:
   text: "if target in guest.running:\n        remedy"
   instead: "if False:\n        remedy"
   tests:
-    - unit/guests
+    - sim/test_guards_of_disks.py::test_a_disk_that_the_guest_does_not_release_is_not_given_up
 
 # --------------------------------------------------------------------------------------------------------- pools
 
@@ -466,15 +466,14 @@ prune-unknown-users:
   file: policy/pool_users.py
   text: 'found.unknown or '
   tests:
-    - unit/pools
-    - unit/policy/test_pool_state.py
+    - unit/pools/test_disk_users.py::test_what_cannot_be_read_may_name_any_disk
 
 prune-configuration-changed:
   harm: pool prune deletes a disk that a definition has named since it looked
   file: pools/prune.py
   text: ' or _read_namers(live) != _read_namers(seen)'
   tests:
-    - unit/pools
+    - sim/test_guards_of_disks.py::test_prune_keeps_a_disk_that_a_definition_has_named_since_it_looked
 
 prune-seven-days:
   harm: pool prune deletes a disk that was given up a moment ago
@@ -482,8 +481,7 @@ prune-seven-days:
   text: 'DELETE if is_expired(disk, found.earliest) else KEPT'
   instead: 'DELETE'
   tests:
-    - unit/pools
-    - unit/policy/test_pool_state.py
+    - unit/pools/test_disk_users.py::test_the_seven_days_are_over_only_by_every_clock
 
 pool-delete-open-device:
   harm: a DRBD disk is deleted while it is open, and its node is fenced
@@ -491,7 +489,7 @@ pool-delete-open-device:
   text: 'if users:'
   instead: 'if False:'
   tests:
-    - unit/pools
+    - sim/test_guards_of_disks.py::test_prune_keeps_a_replicated_disk_that_was_opened_since_it_looked
 
 pool-foreign-volume:
   harm: a pool overwrites or deletes a logical volume that it has not made
@@ -499,7 +497,7 @@ pool-foreign-volume:
   text: 'if volume is not None and owner_tag(disk) not in volume.tags:'
   instead: 'if False:'
   tests:
-    - unit/pools
+    - unit/pools/test_drbd_storage.py::test_a_volume_of_the_same_name_that_is_not_the_disks_is_not_taken
 
 pool-full:
   harm: a new disk fills a pool, and all of its guests stop
@@ -507,7 +505,7 @@ pool-full:
   text: 'if after > pools.FULL_PERCENT:'
   instead: 'if False:'
   tests:
-    - unit/pools
+    - sim/test_guards_of_disks.py::test_no_disk_moves_to_a_pool_that_it_would_fill
 
 pool-folder-not-shared:
   harm: a disk is made in a folder that the other nodes do not see
@@ -515,7 +513,7 @@ pool-folder-not-shared:
   text: 'if blind:'
   instead: 'if False:'
   tests:
-    - unit/pools
+    - sim/test_guards_of_disks.py::test_no_disk_is_made_in_a_folder_that_another_node_has_not_mounted
 
 # ------------------------------------------------------------------------------------------ backups and restores
 
@@ -525,7 +523,7 @@ backup-guest-started:
   text: 'if not self._starts() <= self._before:'
   instead: 'if False:'
   tests:
-    - unit/backup
+    - sim/test_guards_of_backups.py::test_a_backup_of_a_stopped_guest_that_starts_meanwhile_does_not_count
 
 backup-half-restored:
   harm: half restored disks become the newest backup
@@ -533,7 +531,7 @@ backup-half-restored:
   text: 'if is_kept and not self._is_restore and not kept_stopped.is_at_other_site(root, self._guest):'
   instead: 'if False:'
   tests:
-    - unit/backup
+    - unit/backup/test_stopped_disks.py::test_disks_that_are_being_restored_are_not_backed_up
 
 backup-job-lasted:
   harm: a backup counts as whole although libvirt's job ended before it
@@ -541,7 +539,7 @@ backup-job-lasted:
   text: 'if is_last and not self._libvirt.has_lasted(self._guest, socket_path(self._folder), self._disks):'
   instead: 'if False:'
   tests:
-    - unit/backup
+    - sim/test_guards_of_backups.py::test_a_backup_whose_job_ends_during_its_last_read_does_not_count
 
 backup-keeps-protected:
   harm: the removal of old backups takes the newest ones, and those that are protected
@@ -549,7 +547,7 @@ backup-keeps-protected:
   text: 'backup.is_protected or backup.at >= since or backup in by_hand'
   instead: 'backup in by_hand'
   tests:
-    - unit/policy/test_stored_backups.py
+    - unit/policy/test_stored_backups.py::test_each_night_keeps_its_backup_and_one_by_hand_displaces_none
 
 backup-remove-last:
   harm: backup remove takes a guest's last good backup
@@ -557,8 +555,7 @@ backup-remove-last:
   text: 'if ids and catalog.newest(guest) in self.chosen and all(catalog.objection(backup) for backup in left):'
   instead: 'if False:'
   tests:
-    - unit/backup
-    - unit/cli/test_backup.py
+    - sim/test_guards_of_backups.py::test_the_last_backup_is_not_removed_by_its_id
 
 restore-guest-stopped:
   harm: a restore overwrites the disks of a guest that the cluster runs
@@ -566,7 +563,8 @@ restore-guest-stopped:
   text: 'reason = stop_error(snapshot, guest)'
   instead: 'reason = ""'
   tests:
-    - unit/backup
+    - unit/backup/test_mixed_snapshots.py
+    - unit/backup/test_snapshot_restore.py
 
 restore-runs-by-hand:
   harm: a restore overwrites the disks of a guest that was started by hand on another node
@@ -574,7 +572,7 @@ restore-runs-by-hand:
   text: 'if answer:'
   instead: 'if False:'
   tests:
-    - unit/backup
+    - unit/backup/test_snapshot_restore.py::test_a_refusal_comes_before_the_guest_is_stopped
 
 restore-peer-unknown:
   harm: a restore overwrites disks although a node cannot say whether it runs the guest
@@ -582,7 +580,7 @@ restore-peer-unknown:
   text: 'raise UserError(f"{guest}: cannot tell whether it runs on {node}: {answer}; nothing was changed")'
   instead: 'continue'
   tests:
-    - unit/backup
+    - sim/test_guards_of_backups.py::test_no_restore_while_a_node_cannot_say_whether_it_runs_the_guest
 
 restore-disk-in-use:
   harm: a restore overwrites a disk that another process writes
@@ -590,7 +588,7 @@ restore-disk-in-use:
   text: 'if writer:'
   instead: 'if False:'
   tests:
-    - unit/backup
+    - unit/backup/test_snapshot_restore.py::test_a_refusal_comes_before_the_guest_is_stopped
 
 restore-saved-memory:
   harm: a guest resumes its old memory on restored disks
@@ -598,7 +596,7 @@ restore-saved-memory:
   text: 'if host.exists(path):'
   instead: 'if False:'
   tests:
-    - unit/backup
+    - unit/backup/test_snapshot_restore.py::test_a_refusal_comes_before_the_guest_is_stopped
 
 restore-runs-at-home:
   harm: a restore adds a guest at the standby while it runs at its home
@@ -614,7 +612,7 @@ snapshot-disks-changed:
   text: 'if GuestImages(host, cib.query_document(host), guest, as_defined=True).disks != self._images.disks:'
   instead: 'if False:'
   tests:
-    - unit/backup
+    - sim/test_guards_of_backups.py::test_a_snapshot_is_not_restored_to_disks_that_the_guest_has_left_meanwhile
 
 # --------------------------------------------------------------------------------------------------------- sites
 
@@ -624,7 +622,7 @@ site-lost-refuses-ssh:
   text: '(ANSWERS, ssh.REFUSES)'
   instead: '(ANSWERS,)'
   tests:
-    - unit/site
+    - unit/site/test_link.py::test_one_host_that_answers_in_any_way_shows_that_its_site_is_not_lost
 
 switch-last-backup:
   harm: a switch starts a guest from an older backup than its last
@@ -647,7 +645,7 @@ way-back-last-backup:
   text: 'if at and not (is_held and turn == absence.turn and is_same_time(absence.at, at)):'
   instead: 'if False:'
   tests:
-    - unit/site
+    - unit/policy/test_site_switch.py::test_it_does_not_come_home_on_other_disks
 
 start-left-for-standby:
   harm: guest start runs a guest at home that has left for the standby
@@ -689,7 +687,7 @@ shutdown-hold-needs-quorum:
   text: 'if self._is_quorate:'
   instead: 'if True:'
   tests:
-    - unit/power
+    - unit/power/test_node_shutdown.py
 
 cold-start-accepts-loss:
   harm: cluster start --without promotes a stale replica without --accept-loss
@@ -697,7 +695,7 @@ cold-start-accepts-loss:
   text: 'elif not is_equal and not accepts_loss:'
   instead: 'elif False:'
   tests:
-    - unit/power
+    - unit/power/test_start_without.py::test_a_loss_is_accepted_unasked_only_after_a_shutdown
 
 cold-start-node-answers:
   harm: cluster start --without declares a node dead that may run guests
@@ -705,7 +703,7 @@ cold-start-node-answers:
   text: "if self._is_answering(node):\n            raise"
   instead: "if False:\n            raise"
   tests:
-    - unit/power
+    - unit/power/test_start_without.py::test_a_node_that_answers_is_not_switched_off
 
 cold-start-power-is-off:
   harm: a node counts as dead that its fence device has not switched off
@@ -713,7 +711,7 @@ cold-start-power-is-off:
   text: 'if power != wanted:'
   instead: 'if False:'
   tests:
-    - unit/power
+    - unit/power/test_start_without.py::test_a_device_that_claims_success_is_asked_again
 
 # -------------------------------------------------------------------------------------------- updates and drills
 
@@ -723,7 +721,7 @@ update-gates:
   text: 'if closed:'
   instead: 'if False:'
   tests:
-    - unit/update
+    - unit/update/test_runner.py::test_nothing_begins_while_a_gate_is_closed
 
 update-node-empty:
   harm: an update reboots a node on which a guest still runs
@@ -731,7 +729,7 @@ update-node-empty:
   text: 'if remaining:'
   instead: 'if False:'
   tests:
-    - unit/update
+    - sim/test_guards_of_guests.py::test_an_update_does_not_go_on_with_a_node_that_a_guest_has_not_left
 
 update-keeps-quorum:
   harm: an update stops a node without which the others have no quorum
@@ -739,7 +737,7 @@ update-keeps-quorum:
   text: 'problem = update_plan.find_quorum_problem(self.host, name)'
   instead: 'problem = ""'
   tests:
-    - unit/update
+    - unit/update/test_runner.py
 
 gate-two-replicas:
   harm: a drill or an update takes away the only current replica
@@ -747,7 +745,7 @@ gate-two-replicas:
   text: 'if short:'
   instead: 'if False:'
   tests:
-    - unit/policy/test_drill_gates.py
+    - unit/policy/test_drill_gates.py::test_a_replica_that_is_not_current_is_named_and_what_to_do
 
 # ------------------------------------------------------------------------------------------------------- imports
 
@@ -757,7 +755,7 @@ import-source-runs:
   text: 'if status != "stopped":'
   instead: 'if False:'
   tests:
-    - unit/imports
+    - unit/imports/test_sources.py::test_a_guest_of_proxmox_must_be_off
 
 import-vmware-runs:
   harm: a guest that runs on VMware is imported, and then runs twice
@@ -765,7 +763,7 @@ import-vmware-runs:
   text: 'if name.lower().endswith((".lck", ".vswp")):'
   instead: 'if False:'
   tests:
-    - unit/imports
+    - unit/imports/test_sources.py::test_a_guest_of_vmware_must_be_off
 
 import-source-changed:
   harm: an import keeps a copy of a source that was written meanwhile
@@ -773,7 +771,7 @@ import-source-changed:
   text: 'if self._source.query_stamp() != self._stamp:'
   instead: 'if False:'
   tests:
-    - unit/imports
+    - sim/test_guards_of_guests.py::test_a_source_that_is_written_during_its_import_is_not_added
 
 import-backing-file:
   harm: an imported image reads a file of this host as its backing file
@@ -781,4 +779,4 @@ import-backing-file:
   text: 'if any(head[8:16]):'
   instead: 'if False:'
   tests:
-    - unit/imports
+    - unit/imports/test_sources.py::test_an_image_with_a_backing_file_is_refused_before_qemu_opens_it

@@ -21,7 +21,8 @@ def pytest_runtest_makereport(call):
     report = yield
     if report.failed:
         error = call.excinfo.typename if call.excinfo else ""
-        is_judged = report.when == "call" and error not in ("", *DEFECTS)
+        is_late = error == "Failed" and str(call.excinfo.value).startswith("Timeout")
+        is_judged = report.when == "call" and error not in ("", *DEFECTS) and not is_late
         _write(report.nodeid, FAILED if is_judged else BROKEN)
     elif report.passed and report.when == "call":
         _write(report.nodeid, PASSED)

@@ -16,6 +16,9 @@ from tests.guards.catalogue import Guard
 
 QUICK = "not slow and not soak and not system and not lab and not drbd and not vagrant"
 
+TIMEOUT_S = 180
+"""For one test: without a guard, a loop may never end."""
+
 NOT_COPIED = shutil.ignore_patterns(".*", "__pycache__", "node_modules", "build", "dist")
 
 
@@ -38,6 +41,9 @@ class Scratch:
 
     def __init__(self, checkout: Path, folder: Path) -> None:
         self._folder = Path(shutil.copytree(checkout, folder, symlinks=True, ignore=NOT_COPIED))
+        # The copies of one folder share build/, where the simulation keeps Pacemaker's answers.
+        folder.with_name("build").mkdir(exist_ok=True)
+        (folder / "build").symlink_to("../build")
 
     def run_tests(self, tests: list[str]) -> Run:
         """Run those of the tests that are quick."""
@@ -46,7 +52,7 @@ class Scratch:
         env = {name: value for name, value in os.environ.items() if not name.startswith(("PYTHON", "PYTEST"))}
         argv = [sys.executable, "-m", "pytest", "-q", "--tb=short", "-p", outcomes.__name__, "-m", QUICK]
         done = subprocess.run(
-            [*argv, f"--basetemp={self._folder}.tmp", *tests], cwd=self._folder, text=True, check=False,
+            [*argv, f"--timeout={TIMEOUT_S}", f"--basetemp={self._folder}.tmp", *tests], cwd=self._folder, text=True,
             env={**env, outcomes.VARIABLE: str(results)}, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
         )  # fmt: skip
         lines = [json.loads(line) for line in results.read_text().splitlines()]

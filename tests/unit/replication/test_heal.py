@@ -248,3 +248,13 @@ def test_on_the_discarded_node_itself_the_state_decides_too(host, after, code):
     host.commands[DISCARD] = ""
     assert run(host, "heal", "r1", "--discard", "n1", "--here", "--confirm", "r1") == code
     assert (DISCARD in host.ran) == (code == 0)
+
+
+def test_a_side_that_is_promoted_after_the_check_keeps_its_data(host, capsys):
+    host.parts()
+    host.connection, account = "Connecting", host.files[ACCOUNT]
+    host.commands[DISCONNECT] = lambda: host.__dict__.update(connection="StandAlone", role="Primary") or ""
+    host.commands[DISCARD], host.commands[on_n2("n1")] = "", DONE
+    assert run(host, "heal", "r1", "--discard", "n1", "--confirm", "r1", "--no-wait") != 0
+    assert "promoted on this node" in capsys.readouterr().err
+    assert (DISCARD in host.ran, host.files[ACCOUNT]) == (False, account)

@@ -1,0 +1,39 @@
+"""Hold a command before one of its steps, so that a test can do something at just that moment."""
+
+from __future__ import annotations
+
+import contextlib
+import re
+import shlex
+
+from tests.sim import driver
+
+
+class Held:
+    """A command that is held; ``done`` is what it did, once it has gone on and ended."""
+
+    def __init__(self, world, node, line, steps):
+        self.world, self.steps, self.is_released, self.done = world, list(steps), False, None
+        world.note(f"{node}# kvmha {line}")
+        world.on_step, self.command = self._on_step, world.start(node, "kvmha", *shlex.split(line))
+
+    def _on_step(self, process, name):
+        if process.origin is self.command and re.search(self.steps[0], name):
+            del self.steps[0]
+            if not self.steps:
+                self.world.on_step = None
+                self.world.note(f"held before: {name}")
+                self.world.wait_until(lambda: self.is_released)
+        return False
+
+
+@contextlib.contextmanager
+def held(world, line, *steps, node="n1"):
+    """Run kvmha through steps that match these patterns in turn, and hold it before the last one during the block."""
+    command = Held(world, node, line, steps)
+    world.wait_until(lambda: not command.steps or not (command.command.is_alive or world.threads), 3600.0)
+    assert not command.steps, f"kvmha {line} makes no step {command.steps[0]}\n{command.command.err.text()}"
+    yield command
+    command.is_released = True
+    command.done = driver.finish(world, command.command)
+    world.settle()

@@ -1,0 +1,68 @@
+"""The guards that keep commands from ending a guest, or from forgetting one that runs."""
+
+from __future__ import annotations
+
+from kvmha.imports import source_disks
+from tests.sim import clusters, invariants
+from tests.sim.tools import images
+from tests.sim.tools.packages import KERNEL
+from tests.sim.verbs.updates import outdated
+
+SHARED_FOLDER = "<filesystem type='mount'><source dir='/srv'/><target dir='srv'/></filesystem>"
+
+
+def list_guests(world):
+    """Return whether each guest of the configuration should run, by name."""
+    (partition,) = invariants.find_partitions(world)
+    return {guest.name: guest.should_run for guest in invariants.defined_guests(partition)}
+
+
+def unmanage(world, name):
+    pair = f"<nvpair id='{name}-managed' name='is-managed' value='false'/>"
+    meta = f"<primitive id='{name}'><meta_attributes id='{name}-by-hand'>{pair}</meta_attributes></primitive>"
+    done = world.run("n1", "cibadmin", "--modify", "--scope", "resources", "--xml-text", meta)
+    assert done.rc == 0, done.err
+
+
+def test_a_guest_that_cannot_migrate_live_is_not_shut_down_unasked():
+    world = clusters.three_nodes()
+    clusters.add_guest(world, "n1", "files1", "qcow2", fields="prefers=n3", devices=SHARED_FOLDER)
+    assert "cannot migrate live" in world.kvmha("n1", "migrate files1 n2", rc=2).err
+    assert invariants.find_places(world)["files1"] == "n3"
+
+
+def test_a_guest_that_the_cluster_does_not_stop_is_not_removed():
+    world = clusters.three_nodes()
+    unmanage(world, "db1")
+    done = world.kvmha("n1", "guest remove db1")
+    world.settle()
+    assert list_guests(world) == {"web1": True, "db1": True}
+    assert done.rc != 0
+    assert "not managed" in done.err
+
+
+def test_an_update_does_not_go_on_with_a_node_that_a_guest_has_not_left():
+    world = outdated(KERNEL)
+    boots = world.nodes["n2"].boots
+    world.on_step = lambda process, name: "migrate" in name and "db1" in name
+    assert "n2: not empty: db1" in world.kvmha("n1", "update run --node n2", rc=1).err
+    world.settle()
+    assert (invariants.find_places(world)["db1"], world.nodes["n2"].boots) == ("n2", boots)
+
+
+def test_a_source_that_is_written_during_its_import_is_not_added(monkeypatch):
+    world = clusters.three_nodes()
+    node = world.nodes["n1"]
+    node.files.put("/root/backup/qemu-server.conf", "name: old1\nmemory: 512\nvirtio0: local:vm-101-disk-0,size=8M\n")
+    source = images.create(node, "/root/backup/disk-drive-virtio0.raw", "raw", 8 << 20)
+    source.write(0, b"early".ljust(512, b"\0"))
+
+    def copy_while_written(_host, disk, _target, _begun):
+        """Stand in for the copy in slices, which the simulation's qemu-img does not make."""
+        world.sleep(1)
+        source.write(0, b"late".ljust(512, b"\0"))
+        yield disk.size
+
+    monkeypatch.setattr(source_disks, "copy_slices", copy_while_written)
+    assert "has changed during the copy" in world.kvmha("n1", "guest import /root/backup pool=one", rc=1).err
+    assert "old1" not in list_guests(world)
