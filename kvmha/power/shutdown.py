@@ -78,7 +78,9 @@ class ShutdownPlan(Record):
 def plan_shutdown(host: Host, request: ShutdownRequest | None = None) -> ShutdownPlan:
     """Return the plan, and change nothing. Raises UserError, unless upsmon asks, if a node would be left running."""
     request, access = request or ShutdownRequest(), NodeAccess(host)
-    status, live = query_status(host), query_configuration(host)
+    # Asked twice: without an answer, a node that could be drained would stop the guests of all nodes.
+    status = query_status(host) or query_status(host)
+    live = None if status is None else query_configuration(host) or query_configuration(host)
     if live is None or status is None:
         return _plan_without_cluster(access, request)
     online = [node.name for node in status.nodes if node.is_online and node.kind == "member"]
