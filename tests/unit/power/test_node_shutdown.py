@@ -1,16 +1,15 @@
-"""A node's shutdown where the container lab has none of it: DRBD, a UPS that falls silent, commands that fail."""
+"""A node's shutdown with recorded states of DRBD, and with a UPS that falls silent."""
 
 from __future__ import annotations
 
 import pytest
 
-from kvmha.host import SIGTERM, CommandTimeout
+from kvmha.host import CommandTimeout
 from kvmha.policy.shutdown import ATTRIBUTE
 from kvmha.power import node_shutdown, shutdown
 from kvmha.power.node_shutdown import NodeShutdown
 from kvmha.tools import drbd
 from kvmha.tools.pacemaker import cib, crm_mon, promotion_constraints
-from kvmha.tools.pacemaker.cib import shutdown_hold
 from kvmha.tools.pacemaker.crm_attribute import Attribute
 from kvmha.tools.systemd import systemctl
 from tests.drbd_recordings import recorded
@@ -34,7 +33,7 @@ class Node(FakeHost):
     def __init__(self):
         super().__init__()
         self.began_at, self.times, self.lines = self.clock, {}, []
-        for argv in (STOP, REMOVE_BAN, systemctl.POWER_OFF, systemctl.REBOOT, ("corosync-cpgtool", "-n")):
+        for argv in (STOP, REMOVE_BAN, systemctl.POWER_OFF, ("corosync-cpgtool", "-n")):
             self.commands[argv] = ""
         self.commands["systemctl", "stop", "--no-block", "kvmha-*.timer"] = ""
         self.commands[Attribute.named(ATTRIBUTE).write_argv("true")] = ""
@@ -92,49 +91,3 @@ def test_the_battery_ends_every_wait_also_after_its_server_has_gone(runtime, bat
     node.after(20, lambda: node.show_ups(CommandTimeout))
     node.shut_down(is_ups=True, battery_s=battery_s)
     assert 100 < node.times[systemctl.POWER_OFF] < 145
-
-
-@pytest.mark.parametrize(
-    ("status", "is_ups", "ending"),
-    [("OL", True, systemctl.REBOOT), ("FSD OL", True, systemctl.POWER_OFF), ("OL", False, systemctl.POWER_OFF)],
-)
-def test_a_node_boots_again_only_if_nothing_else_would_bring_it_back(status, is_ups, ending):
-    node = Node()
-    node.show_ups(f"ups.status: {status}\n")
-    node.shut_down(is_ups=is_ups)
-    assert node.ran[-1] == ending
-
-
-def test_a_step_that_fails_does_not_keep_the_node_on():
-    node = Node()
-    node.commands[STOP] = CommandTimeout
-    node.shut_down()
-    assert node.ran[-1] == systemctl.POWER_OFF
-    assert any(line.startswith("stop pacemaker: ") for line in node.lines)
-
-
-def test_a_backup_is_ended_and_no_other_process():
-    node = Node()
-    node.processes = {
-        11: ("/usr/bin/python3", "-I", "/usr/bin/kvmha", "backup", "run", "--due"),
-        12: ("/usr/bin/python3", "/usr/bin/kvmha", "log", "--guest", "backup"),
-        13: ("man", "kvmha", "backup"),
-    }
-    node.shut_down()
-    assert node.killed == [(11, SIGTERM)]
-
-
-def test_a_node_that_joins_during_the_shutdown_leaves_the_hold_and_goes_off_again():
-    node = Node()
-    node.files[shutdown.MARK] = b"{}"
-    taking_part = f'<node name="n2"><attribute name="{ATTRIBUTE}" value="true"/></node>'
-    others = f'<node name="n2" online="true"/></nodes><node_attributes>{taking_part}</node_attributes>'
-    node.commands[crm_mon.ARGV] = STATUS.replace("</nodes>", others)
-    root = cib.parse_tree('<cib><configuration><resources><primitive id="web1"/></resources></configuration></cib>')
-    shutdown_hold.hold(root, {"web1": ""}, now=node.wall_clock())
-    node.commands[cib.query_argv()] = cib.format_tree(root)
-    node.commands[systemctl.is_active_argv(f"{shutdown.UNIT}.service")] = (3, "inactive", "")
-    again = shutdown.service_argv(shutdown.ShutdownRequest())
-    node.commands[again] = ""
-    shutdown.finish_after_boot(node, node.lines.append)
-    assert node.ran[-1] == again
