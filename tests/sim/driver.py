@@ -43,8 +43,8 @@ class Case:
     """A command, with the world in which it is typed and what it must achieve."""
 
     line: str
-    is_done: Callable
-    """Tells of a world whether the command has achieved its purpose. It is False before the command."""
+    is_done: Callable | None
+    """Tells of a world whether the command has achieved its purpose; False before it. None where two commands meet."""
     world: Callable = clusters.three_nodes
     """Returns a new world at rest, from a function with ``clusters.stored``."""
     node: str = "n1"
@@ -180,11 +180,11 @@ class Run:
         world.on_step = None
         if point is None and done.rc:
             raise Violation("the command works", f"exit {done.rc}: {done.out}{done.err}")
-        if self.second:
-            check_end(world, case.leaves + point.other.leaves)
+        if self.second or not case.is_done:
+            check_end(world, case.leaves)
             return
         if world.guests.failed_nodes:
-            self._check_failover(done)
+            self._check_failover()
             _wait_for_round_time(world)
             faults.end_all(world)
         if done.rc or (point and not case.is_done(world) and (world.guests.failed_nodes or case.is_detached)):
@@ -197,8 +197,8 @@ class Run:
             case.then(world)
         check_end(world, case.leaves)
 
-    def _check_failover(self, done):
-        """Check that the guests do not wait for the lost node. A command may hold those that it is ordered to end."""
+    def _check_failover(self):
+        """Check that the guests do not wait for the lost node."""
         invariants.check_guests_run(self.world)
         invariants.check_status(self.world)
 
@@ -206,7 +206,7 @@ class Run:
 @functools.cache
 def find_steps(case):
     """Return the steps of a run without faults, by number; of a loop that waits only the first rounds."""
-    assert not case.is_done(case.world()), f"{case}: is done before it is typed"
+    assert not (case.is_done and case.is_done(case.world())), f"{case}: is done before it is typed"
     steps, seen = {}, Counter()
     for number, step in enumerate(Run(case).run().steps, 1):
         if step.is_new:
