@@ -67,13 +67,15 @@ class Run:
             list(threads.map(self._run_queue, queues))
 
     def interrupt(self, *_signal):
-        """Start no more stages. By one SIGINT pytest ends a test and removes its lab; two would cut that short."""
+        """Start no more stages, and send SIGINT to those that run: pytest then ends a test and removes its lab.
+
+        A command of kvmha that runs in pytest's process takes the signal for itself, so another one may be needed.
+        """
         with self._lock:
-            if not self.is_interrupted:
-                self.is_interrupted = True
-                for process in self._running:
-                    with contextlib.suppress(ProcessLookupError):
-                        os.killpg(process.pid, signal.SIGINT)
+            self.is_interrupted = True
+            for process in self._running:
+                with contextlib.suppress(ProcessLookupError):
+                    os.killpg(process.pid, signal.SIGINT)
 
     def _run_queue(self, stages):
         for stage in stages:

@@ -153,6 +153,7 @@ def test_a_disk_that_was_attached_is_reported_and_taken_without_dropping_what_wa
     assert f"disk vdc: added ({FOLDER}/hot.img)\nrevision" in kvmha(node, "guest", "log", "shop7")
 
 
+@pytest.mark.slow(rare="an external snapshot by virsh of an encrypted disk")
 def test_an_encrypted_guest_starts_again_after_an_external_snapshot(node):
     keeper = Keeper(node, BY_NAME["luks"])
     try:
@@ -171,6 +172,7 @@ def test_an_encrypted_guest_starts_again_after_an_external_snapshot(node):
         node.sh("rm -f top.qcow2")
 
 
+@pytest.mark.slow(rare="a backup of an encrypted disk as an older kvmha made it")
 def test_encrypted_bytes_of_an_older_backup_are_not_written_through_the_key(node, monkeypatch):
     keeper = Keeper(node, BY_NAME["luks"])
     try:
