@@ -263,6 +263,7 @@ def _verify(one, other):
     if goes_on():
         for side in (one, other):
             side.change(replication="Established", progress=None)
+        one.world.note(f"{one.name}: verified")
 
 
 def declare_equal(replica):

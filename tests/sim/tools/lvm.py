@@ -166,7 +166,7 @@ def _describe(lvm, name):
     volume = lvm.volumes[name]
     device = volume.device
     return row | {
-        "segtype": "thin", "lv_size": volume.size, "metadata_percent": "", "zero": -1,
+        "segtype": "thin", "lv_size": volume.size, "metadata_percent": "", "zero": int(volume.pool.zeroes_blocks),
         "data_percent": _format_percent(CHUNK * len(volume.blocks), volume.size) if device else "",
         "pool_lv": volume.pool.name.partition("/")[2], "origin": volume.origin.partition("/")[2],
         "thin_id": volume.thin_id, "lv_tags": ",".join(sorted(volume.tags)),
