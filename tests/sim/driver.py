@@ -12,7 +12,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from tests.sim import clusters, faults, invariants
-from tests.sim.faults import CUT, ERROR, KILL, POWER, QUORUM
+from tests.sim.faults import CUT, ERROR, KILL, LINE, POWER, QUORUM
 from tests.sim.tools.corosync import Corosync
 from tests.sim.violation import Violation
 
@@ -93,7 +93,7 @@ class Point:
     other: Case | None = None
 
     def __str__(self):
-        fault = {KILL: KILL, ERROR: ERROR, COMMAND: f"kvmha {self.other} on {self.node}"}.get(self.kind)
+        fault = {KILL: KILL, ERROR: ERROR, LINE: LINE, COMMAND: f"kvmha {self.other} on {self.node}"}.get(self.kind)
         return f"{fault or f'{self.kind} of {self.node}'} at step {self.number} ({self.step.node}: {self.step.name})"
 
 
@@ -183,7 +183,7 @@ class Run:
         if self.second or not case.is_done:
             check_end(world, case.leaves)
             return
-        if world.guests.failed_nodes:
+        if world.guests.failed_nodes or (point and point.kind == LINE):
             self._check_failover()
             _wait_for_round_time(world)
             faults.end_all(world)
@@ -224,6 +224,7 @@ def find_points(case):
     others = [name for name in world.nodes if name != case.node]
     others = [name for name in others if name in busy] or others[:1]
     has_majority = len(faults.find_cluster(own)) > 2 and own.part(Corosync).is_running
+    has_line = not world.is_line_cut and any(node.is_up and node.site != own.site for node in world.nodes.values())
     points, is_new = [], False
     for number, step in steps.items():
         is_new |= step.is_new
@@ -233,6 +234,7 @@ def find_points(case):
             is_new = False
         # The command goes on after these, so that it matters what it has already seen.
         chosen += [(POWER, name) for name in others] + [(CUT, case.node)] + [(QUORUM, case.node)] * has_majority
+        chosen += [(LINE, case.node)] * has_line
         points += [Point(number, step, kind, node) for kind, node in chosen]
     return [point for point in points if not (case.spared and re.search(case.spared, str(point)))]
 

@@ -7,6 +7,9 @@ from tests.sim.tools.corosync import Corosync
 
 KILL, ERROR, POWER, CUT, QUORUM = "kill", "error", "power cut", "links cut", "quorum lost"
 
+LINE = "line cut"
+"""No node of one site reaches the other site. That excuses nothing."""
+
 
 def inject(world, kind, node, command):
     """Let a fault happen to a node or a command; return True if the step that is about to be made is to fail."""
@@ -25,6 +28,8 @@ def inject(world, kind, node, command):
         for other in find_cluster(node):
             if other is not node:
                 invariants.cut_power(world, other)
+    elif kind == LINE:
+        world.cut_line()
     return kind == ERROR
 
 
@@ -42,6 +47,8 @@ def find_cluster(node):
 
 def end_all(world):
     """Give the nodes that a fault has hit their links and their power back, and wait until the cluster is at rest."""
+    if world.is_line_cut:
+        world.cut_line(False)
     for name in sorted(world.guests.failed_nodes):
         node = world.nodes[name]
         if node.is_cut_off:

@@ -35,6 +35,8 @@ class Node(Parts):
         self.has_power, self.is_up, self.is_cut_off, self.boots, self.booted_at = False, False, False, 0, 0.0
         self.is_broken = False
         """Whether its management controller cannot switch it on."""
+        self.site = ""
+        """Where it stands, in a world with two sites."""
         self.processes, self._last_pid, self.parts = {}, 100, {}
         self.log = []
         """Time, identifier, text and fields of what was written to the system log."""

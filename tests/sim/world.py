@@ -43,6 +43,8 @@ class World(Parts):
         """Called with the process and the name of each step before it is made; if it returns True, the step fails."""
         self.watchers = []
         """Each is called with the world between two steps, if something has changed."""
+        self.is_line_cut = False
+        """Whether the nodes of one site have no link to those of the other."""
         self._timers, self._counter, self._volumes, self._commands, self._watched = [], 0, 0, 0, -1
         self.threads, self.scheduler, self.thread, self._failure = [], None, None, None
 
@@ -237,12 +239,20 @@ class World(Parts):
 
     def can_reach(self, one, other):
         """Tell whether two nodes are up, and have a link."""
+        if self.is_line_cut and one.site != other.site:
+            return False
         return one.is_up and other.is_up and (one is other or not (one.is_cut_off or other.is_cut_off))
 
     def cut_off(self, node, is_cut_off=True):
         """Cut all links of a node to the others, or mend them. Storage and management controllers stay."""
         node.is_cut_off = is_cut_off
         self.note(f"{node.name}: links {'cut' if is_cut_off else 'mended'}")
+        self.network_changed()
+
+    def cut_line(self, is_cut=True):
+        """Cut the line between the sites, or mend it."""
+        self.is_line_cut = is_cut
+        self.note(f"the line between the sites is {'cut' if is_cut else 'mended'}")
         self.network_changed()
 
     def network_changed(self):
