@@ -1,0 +1,41 @@
+"""Walk with new seeds for some minutes: python -m tests.sim.soak MINUTES [FIRST_SEED]. Exit code 1 if one fails."""
+
+from __future__ import annotations
+
+import argparse
+import random
+import sys
+import time
+import traceback
+from collections import Counter
+
+from tests.sim.programs import NotPlayed
+from tests.sim.walk import Walk
+
+
+def soak(minutes, seed):
+    until, ends = time.monotonic() + 60 * minutes, Counter()
+    while not ends or time.monotonic() < until:
+        walk = Walk(seed)
+        try:
+            violation = walk.run()
+        except (NotPlayed, Exception):
+            violation = f"the simulation has failed: {traceback.format_exc(limit=-3)}"
+        known = violation and walk.find_known(violation)
+        if violation and not known:
+            print(walk.story(violation), end="\n\n", flush=True)
+        ends[
+            f"met a known fault (issue {known.issue}: {known.what})" if known else "failed" if violation else "passed"
+        ] += 1
+        seed += 1
+    for end, count in ends.most_common():
+        print(f"{count} walks {end}")
+    return 1 if ends["failed"] else 0
+
+
+if __name__ == "__main__":
+    parser = argparse.ArgumentParser(prog="./dev soak")
+    parser.add_argument("minutes", type=float)
+    parser.add_argument("first_seed", type=int, nargs="?", default=random.randrange(10**9))
+    arguments = parser.parse_args()
+    sys.exit(soak(arguments.minutes, arguments.first_seed))

@@ -1,0 +1,61 @@
+"""A verb that changes something has a case in the driver, or a reason here."""
+
+from __future__ import annotations
+
+import argparse
+
+from kvmha.cli import main
+from tests.sim.verbs import find_cases
+
+CHANGE_NO_CLUSTER = {
+    "backup status", "backup list", "backup describe", "backup files", "cluster render", "cluster show",
+    "cluster describe", "cluster check", "cluster diff", "decisions", "disk list", "double-run", "drbd status",
+    "drbd sync", "drill list", "drill plan", "drill report", "drill history", "export", "guest list", "guest show",
+    "guest console", "guest load", "guest log", "host check", "incidents", "install-agents", "lab", "log", "metrics",
+    "pool list", "preflight", "quorum", "replay", "rto", "site status", "status", "update plan", "update status",
+    "whatif",
+}  # fmt: skip
+"""They read, or write files for people on one machine."""
+
+STEPS_OF_OTHERS = {"pool at-node", "site answer", "fence power-on"}
+"""Other verbs and services call them, and they run in the cases of those."""
+
+NOT_SIMULATED = {
+    "adopt": "the shell agents are not played",
+    "alerts": "mail and webhooks are not played",
+    "backup prove": "nbdkit and the network of a throw-away guest are not played",
+    "guest try": "as backup prove",
+    "site rehearse": "as backup prove",
+    "drill run": "its faults are real ones of a kernel",
+    "drill abort": "as drill run",
+    "drill at-node": "as drill run",
+    "guest import": "the hosts of Proxmox and VMware are not played",
+}
+"""Their interruptions are tested on doubles or real daemons only."""
+
+
+def list_verbs(parser, words=()):
+    below = [action.choices for action in parser._actions if isinstance(action, argparse._SubParsersAction)]
+    if not below:
+        yield " ".join(words)
+    for name, child in below[0].items() if below else ():
+        yield from list_verbs(child, (*words, name))
+
+
+def begins(line, words):
+    return f"{line} ".startswith(f"{words} ")
+
+
+def test_each_verb_is_in_the_driver_or_has_a_reason():
+    parser = main.Parser()
+    main.add_verbs(parser.add_subparsers(), main.VERBS)
+    verbs, listed = set(list_verbs(parser)), CHANGE_NO_CLUSTER | STEPS_OF_OTHERS | NOT_SIMULATED.keys()
+    driven = {verb for verb in verbs for case in find_cases() if begins(case.line, verb)}
+    excused = {verb for verb in verbs for words in listed if begins(verb, words)}
+    assert not verbs - driven - excused, "add a Case to tests/sim/verbs"
+    assert not driven & excused, "it has a case now, so remove it from the lists here"
+    assert all(any(begins(verb, words) for verb in verbs) for words in listed)
+
+
+def test_the_default_run_has_two_thousand_crash_points():
+    assert sum(case.points for case in find_cases()) >= 2000
