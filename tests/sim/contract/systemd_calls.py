@@ -36,7 +36,7 @@ CALLS = {
         systemctl stop --no-block 'playe*.service'; until_gone played; systemctl stop played 2>/dev/null
         systemctl show --property=LoadState --value played""",
         """active
-        Failed to start transient service unit: Unit played.service already exists.
+        Failed to start transient service unit: Unit played.service was already loaded or has a fragment file.
         1
         active
         not-found""",

@@ -14,7 +14,7 @@ class Corosync:
 
     def __init__(self, node):
         self.node, self.is_running, self.members, self.is_quorate = node, False, (), False
-        self._due = None
+        self._due, self.is_pair = None, False
 
     def start(self):
         if self.is_running:

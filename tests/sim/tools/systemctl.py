@@ -227,7 +227,7 @@ def systemd_run(process):
     )
     failure = f"Failed to start transient {'timer' if delay else 'service'} unit"
     if taken := [unit.name for unit in reversed(made) if manager.find(unit.name)]:
-        raise Exit(1, f"{failure}: Unit {taken[0]} already exists.")
+        raise Exit(1, f"{failure}: Unit {taken[0]} was already loaded or has a fragment file.")
     if manager.ending:
         raise Exit(1, f"{failure}: Transaction for {made[-1].name}/start is destructive.")
     # What the service does counts as done by the command that has asked for it.
