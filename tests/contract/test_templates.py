@@ -370,6 +370,8 @@ def test_corosync_takes_the_configuration(wanted, tmp_path):
     (tmp_path / "authkey").write_bytes(bytes(256))
     conf = render.render_corosync_conf(wanted)
     conf = conf.replace("totem {", f"totem {{\n    keyfile: {tmp_path}/authkey", 1)
+    # It opens its log, too.
+    conf = conf.replace("/var/log/corosync/", f"{tmp_path}/")
     (tmp_path / "corosync.conf").write_text(conf)
     script = 'hostname "$1" && exec corosync -t -c "$2"'
     unshare = ("unshare", "--uts", "--map-root-user") if os.geteuid() else ("unshare", "--uts")
