@@ -13,7 +13,7 @@ from tests.sim.programs import NotPlayed
 from tests.sim.system_calls import current
 from tests.sim.tools import libvirt_xml
 from tests.sim.tools.libvirt_constants import CONSTANTS, libvirtError
-from tests.sim.tools.libvirtd import SOCKET, Libvirtd
+from tests.sim.tools.libvirtd import SOCKET, Libvirtd, StartRequest
 from tests.sim.tools.qemu import format_argv
 
 globals().update(CONSTANTS)
@@ -227,10 +227,7 @@ answer(
 )
 
 
-def _start(domain, definition, flags):
-    domain.start(definition, is_paused=bool(flags & VIR.DOMAIN_START_PAUSED))
-    if flags & VIR.DOMAIN_START_AUTODESTROY:
-        domain.bind_to_client(domain.world.process, ends_with_client=True)
+def _wait_for_start(domain):
     domain.world.wait_until(lambda: not domain.is_starting or not domain.daemon.is_running)
     if domain.qemu is None:
         raise libvirtError("INTERNAL_ERROR", "qemu unexpectedly closed the monitor")
@@ -239,10 +236,14 @@ def _start(domain, definition, flags):
 
 @call(virConnect, step=True)
 def createXML(connection, xml, flags=0):
-    definition = connection.daemon.read_definition(xml)
-    domain = connection.daemon.add_domain(definition, must_be_inactive=True)
-    _start(domain, definition, flags)
-    return virDomain(connection, domain)
+    daemon, client = connection.daemon, connection.process if flags & VIR.DOMAIN_START_AUTODESTROY else None
+    request = StartRequest(daemon, xml, client, is_paused=bool(flags & VIR.DOMAIN_START_PAUSED))
+    connection.world.wait_until(lambda: request not in daemon.requests)
+    connection.reach()
+    if request.error:
+        raise request.error
+    _wait_for_start(request.domain)
+    return virDomain(connection, request.domain)
 
 
 @call(virConnect, step=True)
@@ -257,7 +258,8 @@ def defineXML(connection, xml):
 def createWithFlags(domain, flags=0):
     if domain.qemu:
         raise libvirtError("OPERATION_INVALID", "domain is already running")
-    return _start(domain, domain.config, flags)
+    domain.start(domain.config, is_paused=bool(flags & VIR.DOMAIN_START_PAUSED))
+    return _wait_for_start(domain)
 
 
 virDomain.create = virDomain.createWithFlags

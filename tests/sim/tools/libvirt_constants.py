@@ -77,3 +77,8 @@ class libvirtError(Exception):
 
     def get_error_domain(self):
         return GROUPS["FROM"][self.origin]
+
+
+def refused_by_qemu(command, error):
+    """Return the error for a command of the monitor, whose answer lacks QEMU's hint."""
+    return libvirtError("INTERNAL_ERROR", f"unable to execute QEMU command '{command}': {str(error).splitlines()[0]}")

@@ -7,7 +7,7 @@ from xml.etree.ElementTree import Element, SubElement
 from tests.sim.programs import NotPlayed
 from tests.sim.tools import images, libvirt_xml
 from tests.sim.tools.libvirt import VIR, call, virDomain
-from tests.sim.tools.libvirt_constants import libvirtError
+from tests.sim.tools.libvirt_constants import libvirtError, refused_by_qemu
 from tests.sim.tools.libvirt_xml import find_path, find_target
 from tests.sim.tools.qemu import Habits
 
@@ -93,10 +93,6 @@ class Mirror:
             self._end(old)
 
 
-def refused_by_qemu(command, error):
-    return libvirtError("INTERNAL_ERROR", f"unable to execute QEMU command '{command}': {error}")
-
-
 def _find_disk(qemu, target):
     if target not in qemu.disks:
         raise libvirtError("INVALID_ARG", f"disk '{target}' not found in domain")
@@ -157,8 +153,8 @@ def blockCopy(domain, target, xml, parameters, flags):
     except images.ImageError as error:
         raise refused_by_qemu("blockdev-add", error) from None
     if mirror.image.size != disk.image.size:
+        # QEMU begins the job, which fails at once.
         mirror.cancel()
-        raise refused_by_qemu("blockdev-mirror", "Source and target image have different sizes")
     return 0
 
 

@@ -7,6 +7,7 @@ from types import SimpleNamespace
 
 from kvmha.tools.libvirt.states import JOBS, REASONS, STATES
 from tests.sim import programs
+from tests.sim.programs import NotPlayed
 from tests.sim.system_calls import current
 from tests.sim.tools import libvirt_xml
 from tests.sim.tools.libvirt import VIR, answer, call, virConnect, virDomain
@@ -103,7 +104,7 @@ def metadata(domain, _kind, uri, _flags):
         raise libvirtError("NO_DOMAIN_METADATA", "Requested metadata element is not present", "DOMAIN")
     bare = libvirt_xml.parse(libvirt_xml.write(element))
     bare.tag, bare.attrib = bare.tag.partition(":")[2], {name: value for name, value in bare.items() if value != uri}
-    return libvirt_xml.write(bare).strip()
+    return libvirt_xml.write(bare, quote='"').strip()
 
 
 # ---------------------------------------------------- changes of a running one
@@ -159,7 +160,7 @@ def _reach_agent(qemu):
 
 def _request_shutdown(domain, flags, *, reboots):
     if flags > VIR.DOMAIN_SHUTDOWN_GUEST_AGENT:
-        raise libvirtError("INVALID_ARG", f"unsupported flags ({flags:#x}) in function qemuDomainShutdownFlags")
+        raise NotPlayed(f"a shutdown with the flags {flags:#x}")
     qemu = domain.qemu and domain.wait_for_job()
     if domain.state != "running":
         raise not_running("QEMU")

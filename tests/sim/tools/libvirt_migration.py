@@ -95,11 +95,11 @@ class Outgoing:
         if not self.qemu.process.is_alive:
             raise libvirtError("OPERATION_FAILED", "domain is not running")
         if self.is_aborted:
-            raise libvirtError("OPERATION_ABORTED", "migration out job: canceled by client")
+            raise libvirtError("OPERATION_ABORTED", "job 'migration out' canceled by client")
         if not self.copy.process.is_alive:
-            raise libvirtError("OPERATION_FAILED", "migration out job: Unable to write to socket: Broken pipe")
+            raise libvirtError("OPERATION_FAILED", "job 'migration out' failed: Broken pipe")
         if self.flags & VIR.MIGRATE_ABORT_ON_ERROR and self.domain.reason == "ioerror":
-            raise libvirtError("OPERATION_FAILED", "migration out job: failed due to I/O error")
+            raise libvirtError("OPERATION_FAILED", "job 'migration out' failed due to I/O error")
 
     def finish(self, target):
         """Have the target run the guest; if that fails, its copy goes."""

@@ -6,7 +6,6 @@ import os
 
 from tests.sim.disk import Disk
 from tests.sim.files import File, Folder
-from tests.sim.programs import NotPlayed
 from tests.sim.tools import libvirt_xml
 from tests.sim.tools.libvirt import VIR, Handle, answer, call, virConnect
 from tests.sim.tools.libvirt_constants import libvirtError
@@ -119,17 +118,15 @@ def delete(volume, _flags):
     return 0
 
 
-def _connect(volume, stream, offset, flags):
-    if flags:
-        raise NotPlayed("a sparse stream, which carries and hashes all bytes of a disk")
+def _connect(volume, stream, offset):
     stream.file, stream.at, stream.label = volume.file, offset, volume.label
     return 0
 
 
 answer(
     virStorageVol,
-    upload=lambda volume, stream, offset, _length, flags: _connect(volume, stream, offset, flags),
-    download=lambda volume, stream, offset, _length, flags: _connect(volume, stream, offset, flags),
+    upload=lambda volume, stream, offset, _length, _flags: _connect(volume, stream, offset),
+    download=lambda volume, stream, offset, _length, _flags: _connect(volume, stream, offset),
 )
 
 
@@ -147,3 +144,22 @@ def sendAll(stream, read, opaque):
 def recvAll(stream, take, opaque):
     for offset in range(stream.at, stream.file.size, CHUNK):
         take(stream, stream.file.read(offset, CHUNK), opaque)
+
+
+@call(virStream, step=True)
+def sparseSendAll(stream, read, find_section, skip, opaque):
+    while (section := find_section(stream, opaque))[1]:
+        is_data, length = section
+        if is_data:
+            data = read(stream, min(length, CHUNK), opaque)
+            stream.file.write(stream.at, data)
+        else:
+            skip(stream, length, opaque)
+        stream.at += len(data) if is_data else length
+    stream.connection.world.changed()
+
+
+@call(virStream)
+def sparseRecvAll(stream, take, _skip, opaque):
+    """Give holes as data, as a file system does that has none."""
+    recvAll(stream, take, opaque)

@@ -37,9 +37,9 @@ def parse(xml):
     return builder.close()
 
 
-def write(element, indent=""):
+def write(element, indent="", quote="'"):
     """Return the lines of an element, with libvirt's quotes: double ones within the metadata."""
-    return "".join(_lines(element, indent, "'"))
+    return "".join(_lines(element, indent, quote))
 
 
 def _lines(element, indent, quote):

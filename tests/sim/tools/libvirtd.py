@@ -8,7 +8,7 @@ import time
 from tests.sim import programs
 from tests.sim.files import Link
 from tests.sim.tools import images, libvirt_xml
-from tests.sim.tools.libvirt_constants import libvirtError
+from tests.sim.tools.libvirt_constants import libvirtError, refused_by_qemu
 from tests.sim.tools.qemu import AGENT_CHANNEL, MonitorSocket, Qemu
 
 STATUS_FOLDER, DEFINITIONS_FOLDER, LOG_FOLDER = "/run/libvirt/qemu", "/etc/libvirt/qemu", "/var/log/libvirt/qemu"
@@ -157,7 +157,7 @@ class Domain:
         try:
             self.qemu.resume()
         except images.ImageError as error:
-            raise libvirtError("INTERNAL_ERROR", f"unable to execute QEMU command 'cont': {error}") from None
+            raise refused_by_qemu("cont", error) from None
         self.set_state("running", reason)
 
     def bind_to_client(self, process, *, ends_with_client):
@@ -197,6 +197,32 @@ class Domain:
         self.forget_if_unused()
 
 
+class StartRequest:
+    """A start that the daemon has accepted. The guest is listed only once its definition is read, whoever waits."""
+
+    def __init__(self, daemon, xml, client, *, is_paused):
+        """The guest ends with the process ``client``, if there is one."""
+        self.daemon, self.xml, self.client, self.is_paused = daemon, xml, client, is_paused
+        self.domain = self.error = None
+        daemon.requests.append(self)
+        daemon.world.after(daemon.read_s, self._begin)
+
+    def _begin(self):
+        daemon = self.daemon
+        if self not in daemon.requests:
+            return
+        daemon.requests.remove(self)
+        try:
+            definition = daemon.read_definition(self.xml)
+            self.domain = daemon.add_domain(definition, must_be_inactive=True)
+            self.domain.start(definition, is_paused=self.is_paused)
+        except libvirtError as error:
+            self.error = error
+        if self.client and not self.error:
+            self.domain.bind_to_client(self.client, ends_with_client=True)
+            daemon.notice_lost_clients()
+
+
 @programs.installed
 class Libvirtd:
     """The daemon. Guests outlive its ``stop``; ``is_stuck`` makes it take calls, and answer none."""
@@ -204,6 +230,7 @@ class Libvirtd:
     def __init__(self, node):
         self.node, self.world, self.domains, self.pools = node, node.world, {}, {}
         self.is_running, self.is_stuck, self.starts, self.last_number = False, False, 0, 0
+        self.requests, self.read_s = [], 0.05
         for folder in (DEFINITIONS_FOLDER, LOG_FOLDER, "/var/lib/libvirt/images", "/var/lib/libvirt/qemu"):
             node.files.make_folders(folder)
         node.files.put("/etc/libvirt/qemu.conf", "", 0o600)
@@ -238,12 +265,13 @@ class Libvirtd:
                 domain.qemu_powered_off(domain.qemu)
 
     def stop(self):
-        self.is_running, self.pools = False, {}
+        self.is_running, self.pools, self.requests = False, {}, []
         self.node.files.remove(SOCKET)
 
     def is_busy(self):
         guests = [domain for domain in self.domains.values() if domain.qemu]
-        return any((domain.is_starting and self.is_running) or domain.qemu.is_busy for domain in guests)
+        is_starting = self.is_running and (self.requests or any(domain.is_starting for domain in guests))
+        return bool(is_starting) or any(domain.qemu.is_busy for domain in guests)
 
     def notice_lost_clients(self, _process=None):
         """Do what is due at the end of a connection. Over a dead link no end is seen: the client has no keepalive."""
