@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from kvmha.tools.pacemaker import cib
+from kvmha.tools.pacemaker.cib import guest_definitions
 from tests.sim import clusters, invariants
 from tests.sim.driver import Case
 from tests.sim.guests import END, STOP
@@ -13,7 +15,14 @@ IMAGE, SYSTEM = "/root/debian.qcow2", b"a system"
 
 NEW = "memory=1G vcpu=1 network=none"
 
+CONFIG = "/etc/kvmha/db1.xml"
+
 UUID = "00000000-0000-4000-8000-0000000000aa"
+
+
+def find_root(world):
+    (partition,) = invariants.find_partitions(world)
+    return partition.cib.root
 
 
 def find_defined(world, name):
@@ -151,12 +160,47 @@ def edited_by_virsh():
     return world
 
 
+@clusters.stored
+def from_files():
+    """Return the three nodes, where db1 starts from a file."""
+    world = clusters.three_nodes()
+    world.kvmha("n1", f"guest add db1 --config {CONFIG}", rc=0)
+    world.settle()
+    return world
+
+
+def starts_from(**wanted):
+    """Tell that db1 has these parameters, no mark of a change, and its definition where they say and nowhere else."""
+
+    def is_done(world):
+        resource = cib.read_records(find_root(world)).resource("db1")
+        source = {name: value for name, value in resource.params.items() if name in ("config", "domain", "definition")}
+        is_stored = "db1" in guest_definitions.read(find_root(world))
+        has_files = all(node.files.find(CONFIG) for node in world.nodes.values())
+        is_there = has_files and not is_stored if "config" in wanted else is_stored
+        is_marked = resource.meta != cib.read_records(find_root(clusters.three_nodes())).resource("db1").meta
+        return source == wanted and is_there and not is_marked and bool(find_qemu(world, "db1"))
+
+    return is_done
+
+
+def clone_where_it_runs(world, _done):
+    """Do as the command says where its origin has moved."""
+    return world.kvmha(find_qemu(world, "web1").node.name, "guest clone web1 new1 pool=one")
+
+
+ONLY_WARNS = "^error .*libvirt on n1"
+"""A definition that libvirt does not give up is a warning with its remedy, and no reason to fail."""
+
 CASES = [
+    Case("guest add db1", starts_from(domain="db1", definition="cluster"), from_files, name="from its file", points=30),
+    Case(f"guest add db1 --config {CONFIG}", starts_from(config=CONFIG), points=30),
     Case("guest add /root/new1.xml", runs("new1"), with_files, points=30),
-    Case("guest add old1", is_taken_over, libvirts_guest, name="runs already", points=40),
+    Case("guest add old1", is_taken_over, libvirts_guest, name="runs already", points=40, spared=ONLY_WARNS),
     Case(f"guest create new1 {NEW} disk=16M pool=one image={IMAGE} user-data=/root/user-data", has_system("new1"),
          with_files, orders={"new1": [END]}),
-    Case("guest clone web1 new1 pool=one", is_clone("new1", "web1"), with_files, name="running"),
+    Case("guest clone web1 new1 pool=one", is_clone("new1", "web1"), with_files, name="running",
+         again=clone_where_it_runs),
     Case("guest clone db1 new1 pool=two", is_clone("new1", "db1"), stopped_db1, name="stopped", points=30),
     Case("guest rename db1 db2", lambda world: bool(find_defined(world, "db2")) and not find_defined(world, "db1"),
          stopped_db1, points=30),

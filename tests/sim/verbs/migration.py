@@ -5,6 +5,9 @@ from __future__ import annotations
 from tests.sim import clusters, invariants
 from tests.sim.driver import Case
 from tests.sim.guests import END
+from tests.sim.tools import images
+
+LOCAL_DISK = "/var/lib/libvirt/images/old1.raw"
 
 
 def runs_on(name, node):
@@ -32,7 +35,27 @@ def _after(line):
     return build
 
 
+@clusters.stored
+def local_disk():
+    """Return the three nodes, where old1 runs on n1 with a disk of that node alone."""
+    world = clusters.three_nodes()
+    images.create(world.nodes["n1"], LOCAL_DISK, "raw", 8 << 20)
+    disk = clusters.DISK.format(image_format="raw", path=LOCAL_DISK, target="vda")
+    xml = clusters.DOMAIN.format(name="old1", uuid="00000000-0000-4000-8000-0000000000bb", disks=disk)
+    world.nodes["n1"].files.put("/root/old1.xml", xml)
+    world.kvmha("n1", "guest add /root/old1.xml prefers=n1 --override", rc=0)
+    invariants.write_records(world, 8)
+    world.settle()
+    return world
+
+
+def has_moved_with_disk(world):
+    places = [name for name, node in world.nodes.items() if node.files.find(LOCAL_DISK)]
+    return runs_on("old1", "n3")(world) and places == ["n3"]
+
+
 CASES = [
+    Case("migrate old1 n3 --copy-disks", has_moved_with_disk, local_disk, orders={"old1": [END]}, points=30),
     Case("migrate web1 n3", runs_on("web1", "n3"), name="from its node", points=80),
     Case("migrate db1 n3", runs_on("db1", "n3"), name="from a third node"),
     Case("migrate db1 n3 --cold", runs_on("db1", "n3"), orders={"db1": [END]}, points=30),

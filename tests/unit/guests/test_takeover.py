@@ -82,21 +82,6 @@ def test_a_file_of_another_node_that_is_not_utf_8_is_refused(cluster, capsys, li
     assert "/etc/db1.xml on n2:7: not UTF-8" in capsys.readouterr().err
 
 
-class Killed(BaseException):
-    """An unlucky SIGKILL."""
-
-
-def kill_after(cluster, changes):
-    left = [changes]
-
-    def count():
-        left[0] -= 1
-        if not left[0]:
-            raise Killed
-
-    cluster.on_patch = count
-
-
 @pytest.fixture
 def files_sent(cluster, monkeypatch, libvirts):
     """What the other node is told to do with files."""
@@ -120,22 +105,6 @@ def test_the_definition_goes_back_to_files(cluster, capsys, files_sent):
     assert (capsys.readouterr().out, cluster.configuration) == ("db1: unchanged\n", before)
     assert run(cluster, "add", "db1", "--config", "/etc/other.xml") == 2
     assert "--config: the cluster does not keep the definition of db1" in capsys.readouterr().err
-
-
-@pytest.mark.parametrize("changes", [1, 2, 3, 4])
-def test_a_run_that_was_killed_goes_on_when_run_again(cluster, files_sent, changes):
-    for words, params in (
-        ((), {"domain": "db1", "definition": "cluster", "migration_transport": "tcp"}),
-        (("--config", "/etc/kvmha/db1.xml"), {"config": "/etc/kvmha/db1.xml", "migration_transport": "tcp"}),
-    ):
-        kill_after(cluster, changes)
-        with pytest.raises(Killed):
-            run(cluster, "add", "db1", *words)
-        cluster.on_patch = lambda: None
-        assert run(cluster, "add", "db1", *words) == 0
-        resource = cluster.configuration.resource("db1")
-        assert (resource.params, resource.meta) == (params, {})
-        assert list(stored(cluster)) == ([] if words else ["db1"])
 
 
 def test_a_node_that_does_not_get_the_file_needs_override(cluster, capsys, files_sent):
