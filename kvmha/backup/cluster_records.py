@@ -179,8 +179,9 @@ def running_backup(host: Host, guest: str, *, wait_s: float = 0.0) -> Iterator[N
         try:
             yield
         finally:
-            # Where that fails, the next backup on this node removes it.
+            # Only a mark has the timer look for a job that libvirt did not end. It removes one that stays, too.
             with contextlib.suppress(CommandError):
+                backup_job.end_dead_jobs(host)
                 mark.write(host, "", timeout=CLUSTER_TIMEOUT_S)
 
 

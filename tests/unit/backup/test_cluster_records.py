@@ -181,6 +181,20 @@ def test_the_backup_of_a_process_that_died_is_ended_also_if_nothing_is_due(monke
     assert (host.marks, ended) == ({}, [MARK])
 
 
+@pytest.mark.parametrize("does_libvirt_answer", [True, False])
+def test_the_mark_of_a_backup_stays_until_its_job_has_ended(monkeypatch, does_libvirt_answer):
+    host, jobs = Cluster(), ["db1"]
+
+    def end(_host):
+        if not does_libvirt_answer:
+            raise LibvirtUnreachable("is not reachable")
+        jobs.clear()
+
+    monkeypatch.setattr(backup_job, "end_dead_jobs", end)
+    assert schedule.make_backup(host, "db1", lambda *_: DONE).record == DONE
+    assert (jobs, list(host.marks)) == (([], []) if does_libvirt_answer else (["db1"], [MARK]))
+
+
 @pytest.fixture
 def tasks(monkeypatch):
     """The tasks of the maintenance that were done; those in ``failing`` fail."""
