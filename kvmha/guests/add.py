@@ -189,21 +189,29 @@ def return_definition(host: Host, live: Document, name: str, path: str, options:
 
 
 def _write_files(store: GuestStore, resource: Resource, path: str) -> None:
-    """Write a guest's definition to a file on every node. Raises UserError if a node does not get it."""
+    """Write a guest's definition to a file on every node.
+
+    Raises UserError if a node cannot be reached, and GuestError if one does not get it after all.
+    """
     host, options = store.host, store.options
     here = safety.own_node(host, store.status)
     others = [node for node in store.status.nodes if node.name != here]
     online = tuple(node.name for node in others if node.is_online)
+    offline = tuple(f"{node.name}: offline" for node in others if not node.is_online)
+
+    def require_all(failures: tuple[str, ...], kind: type[Exception]) -> list[str]:
+        errors = [f"{path}: not written on {failure}" for failure in (*failures, *offline)]
+        if errors and not options.is_overridden:
+            # The guest would start there from whatever that file says.
+            raise kind("\n".join((*errors, "the cluster keeps the definition (--override continues)")))
+        return errors
+
+    errors = require_all(takeover.find_silent_nodes(host, resource, online), UserError)
     if options.is_dry_run:
-        failures = takeover.find_silent_nodes(host, resource, online)
         options.report(f"{path}: would be written on {', '.join((here, *online))}")
     else:
-        failures = takeover.write_files(host, cib.query_document(host).root, resource, path, online)
-    failures += tuple(f"{node.name}: offline" for node in others if not node.is_online)
-    errors = [f"{path}: not written on {failure}" for failure in failures]
-    if errors and not options.is_overridden:
-        # The guest would start there from whatever that file says.
-        raise UserError("\n".join((*errors, "the cluster keeps the definition (--override continues)")))
+        root = cib.query_document(host).root
+        errors = require_all(takeover.write_files(host, root, resource, path, online), GuestError)
     for error in errors:
         options.warn(f"{error} (copy it there)")
 
