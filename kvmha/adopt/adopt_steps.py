@@ -253,13 +253,29 @@ class Adoption:
             self._probe_again(
                 {swap.resource: swap.new_agent if swap.is_done else swap.old_agent for swap in self._plan.swaps}
             )
+            lost = self._accept_lost_nodes()
             self._require_no_change()
         except (AdoptError, CommandError) as second:
             state = f"{', '.join(self._names)} stay in maintenance and go on running"
             todo = "remove the cause, then run the same command again"
             raise AdoptError(f"{error}; the old agents could not be restored: {second}; {state} ({todo})") from None
         self._end_maintenance()
-        raise AdoptError(f"{error}; everything has its old agent again, and goes on running") from None
+        outcome = f"the cluster recovers what ran on {', '.join(lost)}" if lost else "goes on running"
+        raise AdoptError(f"{error}; everything has its old agent again, and {outcome}") from None
+
+    def _accept_lost_nodes(self) -> list[str]:
+        """Return the nodes that were lost and fenced under a resource, and record what is left of those resources.
+
+        Maintenance would keep them down.
+        """
+        status = guest_processes.query_status(self._host)
+        off = {node.name for node in status.nodes if not node.is_online and not node.is_unclean}
+        lost = {name: off & {node for node, _role in state.nodes} for name, state in self._states.items()}
+        hit = [name for name, nodes in lost.items() if nodes]
+        if hit:
+            self._states.update(guest_processes.resource_states(status, hit))
+            self._runs = {key: run for key, run in self._runs.items() if run.guest not in hit}
+        return sorted(set().union(*lost.values()))
 
     # ------------------------------------------------------------------- proof
 
