@@ -66,7 +66,7 @@ def try_guard(copy: Scratch, guard: Guard, unchanged: Run) -> tuple[bool, str]:
     except ValueError as error:
         return False, str(error)
     if failed := [test for test in run.failed if test in unchanged.passed]:
-        return True, failed[0]
+        return True, failed[0].partition("[")[0]
     if run.code != 0:
         return False, f"its tests break before they judge it: {run.output.strip().splitlines()[-1]}"
     return False, f"no test fails, although {guard.harm}"

@@ -1,6 +1,6 @@
 # The safety guards of kvmha, and the quick tests that notice when one is removed (python -m tests.guards).
 #
-# harm     what happens without the guard
+# harm     what the guard is there to prevent; a second one may stand behind it
 # file     below kvmha/
 # text     is in that file exactly once
 # instead  takes its place; without it the text is removed
@@ -341,8 +341,7 @@ status-unmanaged:
   file: policy/protection.py
   text: '*_management_point(snapshot),'
   tests:
-    - unit/policy/test_protection.py::test_what_is_amiss_is_said_where_it_belongs
-    - unit/policy/test_stopped_resources.py
+    - unit/policy/test_protection.py::test_a_guest_that_pacemaker_would_not_recover_has_no_time
 
 status-old-fence-trial:
   harm: a fence device counts as proven by a trial with other options
@@ -469,11 +468,11 @@ prune-unknown-users:
     - unit/pools/test_disk_users.py::test_what_cannot_be_read_may_name_any_disk
 
 prune-configuration-changed:
-  harm: pool prune deletes a disk that a definition has named since it looked
+  harm: pool prune deletes a disk that a resource has named since it looked
   file: pools/prune.py
   text: ' or _read_namers(live) != _read_namers(seen)'
   tests:
-    - sim/test_guards_of_disks.py::test_prune_keeps_a_disk_that_a_definition_has_named_since_it_looked
+    - sim/test_guards_of_disks.py::test_prune_keeps_a_disk_that_a_resource_has_named_since_it_looked
 
 prune-seven-days:
   harm: pool prune deletes a disk that was given up a moment ago
@@ -563,8 +562,7 @@ restore-guest-stopped:
   text: 'reason = stop_error(snapshot, guest)'
   instead: 'reason = ""'
   tests:
-    - unit/backup/test_mixed_snapshots.py
-    - unit/backup/test_snapshot_restore.py
+    - unit/backup/test_snapshot_restore.py::test_a_refusal_comes_before_the_guest_is_stopped
 
 restore-runs-by-hand:
   harm: a restore overwrites the disks of a guest that was started by hand on another node
@@ -604,7 +602,7 @@ restore-runs-at-home:
   text: 'self._refuse_replica()'
   instead: 'pass'
   tests:
-    - unit/recovery
+    - sim/test_guards_of_sites.py::test_a_restore_at_the_standby_does_not_add_a_guest_that_runs_at_home
 
 snapshot-disks-changed:
   harm: snapshot restore overwrites a disk that is not the snapshot's
@@ -629,7 +627,7 @@ switch-last-backup:
   file: site/switch.py
   text: ' or not is_same_time(pulled.at, at)'
   tests:
-    - unit/site
+    - sim/test_guards_of_sites.py::test_a_switch_does_not_start_a_guest_whose_pull_has_brought_an_older_backup
 
 switch-other-guest:
   harm: a switch stops another guest of the same name at home
@@ -637,7 +635,7 @@ switch-other-guest:
   text: 'if not site_switch.is_meant(name_taken(replica), guest.guest, guest.uuid):'
   instead: 'if False:'
   tests:
-    - unit/site
+    - sim/test_guards_of_sites.py::test_a_switch_does_not_stop_another_guest_that_has_the_name_of_the_replica
 
 way-back-last-backup:
   harm: a guest starts at home on disks that lack what it wrote at the standby
@@ -653,7 +651,7 @@ start-left-for-standby:
   text: 'self._refuse_other_site()'
   instead: 'pass'
   tests:
-    - unit/guests/test_power.py
+    - sim/test_guards_of_sites.py::test_a_guest_that_has_left_for_the_standby_is_not_started_at_home
 
 pull-over-guest:
   harm: a pull overwrites the disks of a guest that the standby has taken
@@ -661,7 +659,7 @@ pull-over-guest:
   text: 'if replica.state not in (REPLICA, TAKING):'
   instead: 'if False:'
   tests:
-    - unit/site
+    - sim/test_guards_of_sites.py::test_a_guest_that_the_standby_has_taken_is_not_pulled
 
 pull-goes-backward:
   harm: a pull replaces a replica by an older backup
@@ -669,7 +667,7 @@ pull-goes-backward:
   text: 'if site_pull.is_backward(replica, backups, backup):'
   instead: 'if False:'
   tests:
-    - unit/site
+    - sim/test_guards_of_sites.py::test_a_replica_stays_if_the_home_has_lost_its_newest_backup
 
 replica-disk-of-guest:
   harm: a pull writes to a disk that a guest of the standby has
@@ -677,7 +675,7 @@ replica-disk-of-guest:
   text: 'if is_named(disk, stored.xml):'
   instead: 'if False:'
   tests:
-    - unit/site
+    - sim/test_guards_of_sites.py::test_a_pull_does_not_write_to_a_disk_of_a_replica_that_a_guest_was_given
 
 # --------------------------------------------------------------------------------------------------------- power
 
@@ -687,7 +685,7 @@ shutdown-hold-needs-quorum:
   text: 'if self._is_quorate:'
   instead: 'if True:'
   tests:
-    - unit/power/test_node_shutdown.py
+    - sim/test_shutdown.py::test_a_node_without_quorum_stops_its_guest_and_writes_no_hold
 
 cold-start-accepts-loss:
   harm: cluster start --without promotes a stale replica without --accept-loss

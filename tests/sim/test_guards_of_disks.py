@@ -4,11 +4,9 @@ from __future__ import annotations
 
 import os
 
-from kvmha.tools.pacemaker import cib
-from kvmha.tools.pacemaker.cib import guest_definitions
 from tests.sim import clusters, invariants
 from tests.sim.files import Folder
-from tests.sim.guests import DROP
+from tests.sim.guests import DROP, STOP
 from tests.sim.moments import held
 from tests.sim.tools.lvm import Lvm
 from tests.sim.tools.qemu import Habits
@@ -104,20 +102,16 @@ def test_a_disk_that_the_guest_does_not_release_is_not_given_up():
     assert [disk.unused_since for disk in pair.read_disks(world).values()] == [0]
 
 
-def test_prune_keeps_a_disk_that_a_definition_has_named_since_it_looked():
+def test_prune_keeps_a_disk_that_a_resource_has_named_since_it_looked():
     world = unused_disk()
+    world.guests.allow("web1", STOP)
+    world.kvmha("n1", "guest stop web1", rc=0)
     (name,) = list_pool(world, "one")
-    drive = f"""<disk type='file' device='cdrom'><driver name='qemu' type='qcow2'/>\
-<source file='{clusters.SHARED}/one/{name}'/><target dev='sda' bus='sata'/><readonly/></disk></devices>"""
-
-    def edit(root):
-        """Name the disk, and leave its record alone, as cibadmin or a kvmha without pools does."""
-        definitions = guest_definitions.read(root)
-        changed = definitions["web1"].replace(xml=definitions["web1"].xml.replace("</devices>", drive))
-        guest_definitions.write(root, {**definitions, "web1": changed})
-
+    # A definition would end the disk's seven days by itself; a parameter that is set by hand does not.
+    value = f"<nvpair id='by-hand-probe' name='monitor_scripts' value='/root/check {clusters.SHARED}/one/{name}'/>"
+    change = f"<primitive id='web1'><instance_attributes id='by-hand'>{value}</instance_attributes></primitive>"
     with held(world, "pool prune", "kvmha-probe", "cibadmin --query") as prune:
-        world.finish(world.nodes["n2"].spawn(["edit"], play=lambda own: cib.apply_edit(own.node.host, edit) and 0))
+        assert world.run("n2", "cibadmin", "--modify", "--scope", "resources", "--xml-text", change).rc == 0
     assert list_pool(world, "one") == [name]
     assert "the configuration was changed in the meantime" in prune.done.err
 
