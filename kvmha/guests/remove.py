@@ -11,6 +11,7 @@ from kvmha.errors import UserError
 from kvmha.guests import FOLDER, first_boot, live_description, overview, resource_change
 from kvmha.guests.change import find_guest, read_definitions
 from kvmha.guests.guest_store import read_description
+from kvmha.host import CommandError
 from kvmha.interruption import Interruptible
 from kvmha.policy import firmware_copies
 from kvmha.policy.pool_users import is_named
@@ -138,12 +139,19 @@ def _still_running_error(name: str, nodes: tuple[str, ...], state: str) -> UserE
 
 
 def _stop_guest(host: Host, name: str) -> None:
-    """Stop a guest. Raises UserError if it runs on; after that and any interruption the cluster runs it again."""
+    """Stop a guest. Raises UserError if it runs on; after that and any interruption the cluster runs it again.
+
+    Raises CommandError if quorum is lost: the other nodes may go on with the stop.
+    """
     cib.apply_edit(host, lambda root: kept_stopped.stop_resources(root, [name]))
     try:
         crm_resource.wait_idle(host, timeout=IDLE_TIMEOUT_S)
-        status = safety.query_status(host).resource(name)
+        cluster = safety.query_status(host)
+        status = cluster.resource(name)
         if status is not None and status.nodes:
+            if not cluster.is_quorate:
+                remedy = f"with quorum, run the command again, or kvmha guest start {name}"
+                raise CommandError((f"{name}:",), f"not removed, and may be stopped: quorum is lost ({remedy})")
             state = "not managed" if not status.is_managed else "still running after its stop"
             raise _still_running_error(name, status.nodes, state)
     except BaseException:

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from tests.sim import clusters, invariants
+from tests.sim import clusters, faults, invariants
+from tests.sim.guests import STOP
 from tests.sim.tools.libvirtd import Libvirtd
 from tests.sim.verbs.guests import CONFIG, from_files
 
@@ -48,3 +49,12 @@ def test_a_file_that_only_some_nodes_get_is_a_failure_and_no_refusal():
     errors = world.kvmha("n1", f"guest add db1 --config {CONFIG}", rc=1).err
     assert f"{CONFIG}: not written on n3" in errors
     assert "the cluster keeps the definition" in errors
+
+
+def test_a_removal_that_loses_quorum_during_the_stop_is_a_failure_and_no_refusal():
+    world = clusters.three_nodes()
+    world.guests.allow("db1", STOP)
+    at_step(world, "shutdownFlags db1", lambda: faults.inject(world, faults.CUT, world.nodes["n1"], None))
+    errors = world.kvmha("n1", "guest remove db1", rc=1).err
+    assert "db1" not in invariants.find_places(world)
+    assert "db1: not removed, and may be stopped" in errors
