@@ -55,11 +55,11 @@ def has_moved_with_disk(world):
 
 
 CASES = [
+    Case("migrate web1 n3", runs_on("web1", "n3"), name="from its node"),
+    Case("migrate db1 n3", runs_on("db1", "n3"), name="from a third node", points=45),
+    Case("migrate db1 n3 --cold", runs_on("db1", "n3"), orders={"db1": [END]}, points=20),
     Case("migrate old1 n3 --copy-disks", has_moved_with_disk, local_disk, orders={"old1": [END]}, points=30),
-    Case("migrate web1 n3", runs_on("web1", "n3"), name="from its node", points=80),
-    Case("migrate db1 n3", runs_on("db1", "n3"), name="from a third node"),
-    Case("migrate db1 n3 --cold", runs_on("db1", "n3"), orders={"db1": [END]}, points=30),
-    Case("drain n2", is_drained, leaves=("standby of n2",)),
-    Case("undrain n2", lambda world: not is_in_standby(world, "n2"), _after("drain n2"), points=15),
-    Case("balance", runs_on("db1", "n2"), _after("migrate db1 n3"), points=30),
+    Case("drain n2", is_drained, leaves=("standby of n2",), points=40),
+    Case("undrain n2", lambda world: not is_in_standby(world, "n2"), _after("drain n2"), points=10),
+    Case("balance", runs_on("db1", "n2"), _after("migrate db1 n3"), points=15),
 ]
