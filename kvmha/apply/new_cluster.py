@@ -128,7 +128,8 @@ def wait_for_nodes(host: Host, names: tuple[str, ...], *, patience: int = 1) -> 
         except CommandError:
             status = None
         if status is not None and status.is_quorate:
-            online = {node.name for node in status.nodes if node.is_online}
+            # A node whose Pacemaker has yet to join counts as online, and nothing starts before it is probed.
+            online = {node.name for node in status.nodes if node.is_online and not node.is_pending}
             missing = ", ".join(name for name in names if name not in online)
             if not missing:
                 return
