@@ -93,7 +93,8 @@ def _wait_for_start(access: NodeAccess, node: str) -> None:
     """Wait until another node has gone on with the update. Raises UserError if it does not, CommandError."""
     for _ in access.host.poll(START_LIMIT_S, 1.0):
         state = access.run(node, *systemctl.is_active_argv(f"{UNIT}.service"), timeout=TIMEOUT_S, ok=None).out.strip()
-        run = cluster_record.read(access.host)
+        # Read there: that node may have stopped the cluster here already.
+        run = cluster_record.read(access.host_of(node))
         if run is not None and run.runner == node:
             return
         if state not in ("active", "activating"):
