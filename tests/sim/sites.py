@@ -1,0 +1,205 @@
+"""Two sites in one world: the cluster demo of n1 and n2, and its standby lyon of b1 and b2, each with a file server."""
+
+from __future__ import annotations
+
+import functools
+import json
+from collections import UserDict
+
+from kvmha.backup import catalog
+from kvmha.policy.disk_pieces import piece_index, piece_size
+from kvmha.policy.site import REPLICA
+from kvmha.policy.site_messages import LEAVE, RESUME, WRITE
+from kvmha.site import pull
+from kvmha.site.home_cluster import open_home
+from kvmha.site.link import COMMAND, Link
+from kvmha.site.watch import follow_answer
+from kvmha.tools import restic
+from kvmha.tools.pacemaker import cib
+from kvmha.tools.pacemaker.cib import pool_disks, site_records
+from tests.sim import clusters, invariants
+from tests.sim.guests import own_records
+from tests.sim.programs import replace
+from tests.sim.system_calls import current
+from tests.sim.tools import images
+from tests.sim.violation import Violation
+from tests.sim.world import World
+
+HOME, STANDBY = "demo", "lyon"
+
+NODES = {HOME: ["n1", "n2"], STANDBY: ["b1", "b2"]}
+SERVERS = {HOME: "nas-a", STANDBY: "nas-b"}
+FOLDERS = {HOME: clusters.SHARED, STANDBY: "/srv/standby"}
+
+SETTINGS = """\
+pools: [{{name: one, folder: {0}/one}}]
+backup: {{repository: {0}/repository, password_file: /etc/kvmha/backup.key}}
+"""
+
+SECTIONS = {
+    HOME: f"site: {{standby: lyon, hosts: [b1, b2], repository: 'sftp:reader@nas-b:{FOLDERS[STANDBY]}/repository'}}\n",
+    STANDBY: f"site: {{of: demo, hosts: [n1, n2], repository: 'sftp:reader@nas-a:{FOLDERS[HOME]}/repository'}}\n",
+}
+
+
+class LastPulled(UserDict):
+    """What a pull keeps in a variable of its module: each simulated process has its own."""
+
+    def __init__(self):
+        pass
+
+    @property
+    def data(self):
+        return vars(current.process).setdefault("last_pulled", {})
+
+
+replace(pull, "_last_pulled", LastPulled())
+
+
+@clusters.stored
+def empty_sites():
+    """Return both clusters without a guest. All invariants are watched."""
+    world = World()
+    for network, (site, names) in enumerate(NODES.items()):
+        nodes = clusters.add_hosts(world, names, network)
+        world.add_node(SERVERS[site]).power_on()
+        clusters.share_folder(world, [*names, SERVERS[site]], FOLDERS[site])
+        for name in (*names, SERVERS[site]):
+            world.nodes[name].site = site
+        clusters.start_cluster(world, f"cluster: {site}\n{nodes}{SETTINGS.format(FOLDERS[site])}{SECTIONS[site]}")
+    world.settle()
+    invariants.watch(world)
+    world.watchers.append(check_replicas)
+    return world
+
+
+# ------------------------------------------------------------ what the sites have
+
+
+@functools.lru_cache(maxsize=200)
+def _read_records(configuration):
+    live = cib.parse(configuration)
+    return site_records.read(live).replicas, pool_disks.read(live)
+
+
+def read_replicas(world):
+    """Return the records of the standby, by guest."""
+    (partition,) = (each for each in invariants.find_partitions(world) if each.members[0].node.site == STANDBY)
+    return _read_records(partition.cib.text_on_disk)[0]
+
+
+def read_backups(world, site):
+    """Return each backup of a site that is finished, with the guest's own records by target; the newest is last."""
+    repository = world.nodes[SERVERS[site]].files.find(f"{FOLDERS[site]}/repository/config")
+    listed = json.dumps([snapshot.describe() for snapshot in repository.snapshots.values()] if repository else [])
+    backups = []
+    for backup in filter(catalog.is_finished, catalog.parse_backups(restic.parse_snapshots(listed))):
+        disks = {target: {} for target in backup.disks}
+        for name, file in repository.find(backup.id).files.items():
+            if (target := name.split("/")[1]) in disks:
+                start = piece_index(name) * piece_size(backup.disks[target])
+                disks[target] |= {start + offset: record for offset, record in file.content.records}
+        backups.append((backup, {target: own_records(records) for target, records in disks.items()}))
+    return backups
+
+
+def check_replicas(world):
+    """Check that a replica has the backup that its record names: the next pull writes only differences."""
+    server = world.nodes[SERVERS[STANDBY]]
+    partitions = [each for each in invariants.find_partitions(world) if each.members[0].node.site == STANDBY]
+    # The halves of a pair start nothing until one has fenced the other; then the winner is judged.
+    for partition in partitions if len(partitions) == 1 else ():
+        replicas, disks = _read_records(partition.cib.text_on_disk)
+        for replica in replicas.values():
+            if replica.state == REPLICA and replica.backup and not replica.next_backup:
+                named = [records for backup, records in read_backups(world, STANDBY) if backup.id == replica.backup]
+                found = {
+                    target: own_records(images.read_records(server, disks[disk.name].source, "qcow2") or {})
+                    for target, disk in replica.disks.items()
+                }
+                if [found] != named:
+                    raise Violation("a replica has its backup", f"{replica.guest} differs from {replica.backup}")
+
+
+def find_sites(world, guest):
+    """Return the sites at which a guest has a QEMU."""
+    return [each.node.site for each in invariants.find_qemus(world) if each.name == guest]
+
+
+# ------------------------------------------------------------- what happens to them
+
+
+class Messages:
+    """What the sites have said, or have tried to say; a part of the world. Any of it may arrive again."""
+
+    def __init__(self, _world):
+        self.requests, self.answers = {}, {}
+
+
+def _note_request(link, question, fields, format_request=Link._format):
+    text = format_request(link, question, fields)
+    if question in (LEAVE, WRITE, RESUME) and current.process.node.site == STANDBY:
+        current.process.world.part(Messages).requests[text] = None
+    return text
+
+
+def _note_answer(link, reply, accept=Link._accept):
+    if reply.taken:
+        current.process.world.part(Messages).answers[reply.taken] = None
+    return accept(link, reply)
+
+
+replace(Link, "_format", _note_request)
+replace(Link, "_accept", _note_answer)
+
+
+def list_messages(world):
+    """Return all that the standby has ever asked its home to change, and all that it has said it has taken."""
+    return [*world.part(Messages).requests, *world.part(Messages).answers]
+
+
+def deliver(world, message):
+    """Let a request arrive at the home, or an answer reach its watch, however old it is."""
+
+    def follow(process):
+        follow_answer(open_home(process.node.host, print), message)
+
+    world.note(f"arrives late: {message}")
+    if isinstance(message, str):
+        world.run("n1", *COMMAND, message)
+    else:
+        world.finish(world.nodes["n1"].spawn(("kvmha", "site", "watch"), play=follow))
+    world.settle()
+
+
+def watch(world):
+    """Do what the timers of the home do every minute."""
+    for name in NODES[HOME]:
+        expect(world, name, "site watch")
+
+
+def expect(world, node, line):
+    """Run a command that has to work."""
+    done = world.kvmha(node, line)
+    world.settle()
+    if done.rc:
+        raise Violation("the command works", f"{line}: exit {done.rc}: {done.err.strip() or done.out[-300:]}")
+    return done
+
+
+def lose(world, site):
+    """Cut the power of a site, with its file server. It stays off."""
+    for node in world.nodes.values():
+        if node.site == site:
+            node.is_broken = True
+            invariants.cut_power(world, node)
+    world.settle()
+    world.guests.failed_nodes.clear()
+
+
+def give_power(world, site):
+    for node in world.nodes.values():
+        if node.site == site:
+            node.is_broken = False
+            node.power_on()
+    world.settle()
