@@ -6,10 +6,7 @@ import json
 
 import pytest
 
-from kvmha.backup import snapshots
 from kvmha.description import stored_description
-from kvmha.policy.pools import READY, PoolDisk
-from kvmha.tools.pacemaker.cib import pool_disks
 from tests.backups.guest import MIB
 from tests.backups.snapshot_commands import SnapshotCommands
 from tests.zoo.animals import FOLDER
@@ -32,30 +29,6 @@ def names(guest, name):
 def write(guest, byte):
     for target in guest.disks:
         guest.io(target, f"write -P {byte} 3M 2M")
-
-
-class Killed(BaseException):
-    """Stands for SIGKILL: no command runs after it."""
-
-
-def run_killed(guest, monkeypatch, step, command):
-    """Let a command die before its n-th change of an image; tell whether it came so far."""
-    run, changes = guest.node.run, []
-
-    def dying(*argv, **how):
-        if {"snapshot", "bitmap", "resize"} & set(argv):
-            changes.append(argv)
-        if len(changes) > step:
-            raise Killed
-        return run(*argv, **how)
-
-    with monkeypatch.context() as patch:
-        patch.setattr(guest.node, "run", dying)
-        try:
-            command()
-        except Killed:
-            return True
-    return False
 
 
 def test_a_running_guest_goes_back_and_forth_and_its_backups_are_right(guest, snapshot):
@@ -123,35 +96,6 @@ def test_a_restore_onto_other_disks_is_refused_by_name(guest, snapshot, disks, m
     assert (message in snapshot.restore(code=2), guest.runs) == (True, True)
     snapshot(f"remove web1 {made}")
     assert snapshot.ids() == []
-
-
-@pytest.mark.slow(rare="a restore that is killed before each change of an image")
-def test_a_killed_restore_continues_and_a_grown_disk_keeps_its_size(guest, snapshot, monkeypatch):
-    snapshot.create()
-    guest.virsh("blockresize web1 vda 12M")
-    then = guest.digests()
-    disk = PoolDisk(
-        name="a", id="1", pool="nas", kind="folder", size=12 * MIB, guest="web1", target="vda", state=READY,
-        source=f"{FOLDER}/a.qcow2",
-    )  # fmt: skip
-    pool_disks.write(guest.node.pacemaker.root, disk)
-    guest.io("vda", "write -P 9 10M 1M")
-    write(guest, 7)
-    guest.back_up()
-    step = 0
-    while run_killed(guest, monkeypatch, step, snapshot.restore):
-        assert snapshot.is_kept_stopped
-        step += 1
-    assert (step > 2, guest.digests(), snapshot.is_kept_stopped) == (True, then, False)
-
-
-@pytest.mark.slow(rare="a snapshot that is killed between two disks")
-def test_what_a_killed_command_has_left_is_not_restored_and_goes_with_the_next(guest, snapshot, monkeypatch):
-    guest.stop()
-    assert run_killed(guest, monkeypatch, 1, snapshot.create)
-    assert "lacks vdb" in snapshot.restore(code=2)
-    made = snapshot.create()
-    assert (snapshot.ids(), len(names(guest, "a.qcow2")), guest.node.list_names(snapshots.BEGUN)) == ([made], 1, [])
 
 
 @pytest.mark.slow

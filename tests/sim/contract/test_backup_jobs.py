@@ -12,6 +12,7 @@ from kvmha.host import Host
 from kvmha.policy.guest import GuestIdentity
 from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.libvirt.backup import BackupOrder, GuestBackup, RunningDisk, scratch_path, socket_path
+from kvmha.tools.libvirt.disk_changes import DiskChanges
 from kvmha.tools.libvirt.running_snapshots import RunningSnapshots
 from kvmha.tools.nbd import nbd_export
 from kvmha.tools.qemu import qemu_img, qemu_nbd, qemu_process
@@ -27,13 +28,16 @@ WEB1 = GuestIdentity(name="web1", uuid="6a1f5c1e-0000-4000-8000-000000000001")
 
 DISKS = {"vda": "a.qcow2", "vdb": "b.raw"}
 
+LIMIT_S = 120.0
+"""For a start, at the first of which libvirt probes QEMU, and for a stop."""
+
 
 class Guest:
     """A guest without a system; ``write(target, byte, mib)`` writes as that would."""
 
     def __init__(self, host, folder, write):
         self.host, self.images, self.write = host, Images(host, folder), write
-        self.libvirt, self.monitor = (kind(host, URI, lambda: 60.0) for kind in (GuestBackup, RunningSnapshots))
+        self.libvirt, self.monitor = (kind(host, URI, lambda: LIMIT_S) for kind in (GuestBackup, RunningSnapshots))
         elements = ""
         for target, name in DISKS.items():
             self.images.create(name, 4)
@@ -43,11 +47,11 @@ class Guest:
         self.start()
 
     def start(self):
-        self.libvirt._call(lambda _libvirt, connection: bool(connection.createXML(self._xml, 0)))
+        self.libvirt._call(lambda _libvirt, connection: bool(connection.createXML(self._xml, 0)), limit=LIMIT_S)
         self.folder = os.path.dirname(qemu_process.monitor_path(self.host, WEB1))
 
     def stop(self):
-        self.libvirt._on_domain(WEB1, lambda _libvirt, domain: domain.destroy())
+        self.libvirt._on_domain(WEB1, lambda _libvirt, domain: domain.destroy(), limit=LIMIT_S)
 
     def kill(self):
         self.host.kill(qemu_process.read_status(self.host, WEB1).pid, signal.SIGKILL, still=lambda: True, wait=30)
@@ -63,6 +67,9 @@ class Guest:
     def abort(self):
         self.libvirt.abort_job(WEB1)
         assert any(not self.libvirt.job(WEB1) for _ in self.host.poll(60, 0.05))
+
+    def grow(self):
+        return attempt(DiskChanges(self.host, URI, lambda: LIMIT_S).resize, WEB1, "vda", 8 * MIB)
 
     def describe_job(self):
         socket, disks = socket_path(self.folder), self.libvirt.running_disks(WEB1)
@@ -112,8 +119,16 @@ def keep_checkpoints(guest):
     guest.kill()
     guest.start()
     yield "crashed", guest.describe_bitmaps(), libvirt.restore_checkpoint(WEB1, "a", ("vda",))
-    yield "grow", attempt(libvirt._on_domain, WEB1, lambda _libvirt, domain: domain.blockResize("vda", 8 * MIB, 1))
     yield "remove", libvirt.remove_checkpoint(WEB1, "a", ("vda",)), guest.describe_bitmaps()
+
+
+def grow_after_a_crash(guest):
+    guest.libvirt.add_checkpoint(WEB1, "a", "vda")
+    for call in (guest.stop, guest.start, guest.kill, guest.start):
+        call()
+    yield "refused", guest.grow()
+    yield "remove", guest.monitor.remove_bitmap(WEB1, guest.find_node("vda"), "a"), guest.describe_bitmaps()
+    yield "grown", guest.grow(), guest.libvirt.running_disks(WEB1)
 
 
 def track_changes(guest):
@@ -158,7 +173,7 @@ def daemon(tmp_path_factory):
     daemon.end()
 
 
-@pytest.mark.parametrize("scenario", [run_a_job, keep_checkpoints, track_changes, make_snapshots])
+@pytest.mark.parametrize("scenario", [run_a_job, keep_checkpoints, grow_after_a_crash, track_changes, make_snapshots])
 def test_the_played_guest_answers_as_the_real_one(scenario, daemon, tmp_path):
     def play(host, folder):
         def write(target, byte, mib):
