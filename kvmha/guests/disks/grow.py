@@ -5,10 +5,12 @@ from __future__ import annotations
 from kvmha.errors import UserError
 from kvmha.guests.disks.guest_disks import ADD, GROW, LARGEST, MOVE, DiskOutcome, format_size, hold_guest
 from kvmha.guests.disks.images import INFO_TIMEOUT_S, GuestImage
+from kvmha.host import CommandError, CommandFailed
 from kvmha.policy.formats import format_bytes
 from kvmha.policy.units import parse_size
 from kvmha.storage import layers
 from kvmha.tools.domain.disk_elements import name_source
+from kvmha.tools.qemu.qemu_block_commands import parse_broken_bitmap
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -51,7 +53,7 @@ def grow_disk(host: Host, name: str, word: str, size_text: str, options: ChangeO
             guest.pools.storage(made.pool).refuse_out_of_step(made)
         if is_grown and not options.is_dry_run:
             with guest.changing():
-                _grow(guest, disk, made, size)
+                _grow_without_broken_bitmaps(guest, disk, made, size)
         grown = f"{'would be ' if options.is_dry_run else ''}grown to" if is_grown else "unchanged, it has"
         options.report(f"{name}: {target} {grown} {format_bytes(size)}")
         if is_grown and not options.is_dry_run:
@@ -84,6 +86,18 @@ def _refuse_foreign_storage(guest: GuestDisks, disk: Disk, image: GuestImage, si
         problem = f"is the device {path} of {format_size(int(device))}, which kvmha has not made"
         remedy = "grow the device on all nodes, and give its size" if disk.image.is_plain else "move it into a pool"
         raise guest.refusal(disk.target, problem, remedy)
+
+
+def _grow_without_broken_bitmaps(guest: GuestDisks, disk: Disk, made: PoolDisk | None, size: int) -> None:
+    """Grow a disk, and remove each bitmap for which QEMU refuses that: a failover leaves that of a backup broken."""
+    while True:
+        try:
+            return _grow(guest, disk, made, size)
+        except CommandError as error:
+            bitmap = parse_broken_bitmap(error.done.err if isinstance(error, CommandFailed) else str(error))
+            if not bitmap:
+                raise
+            GuestImage(guest, disk).remove_bitmap(bitmap)
 
 
 def _grow(guest: GuestDisks, disk: Disk, made: PoolDisk | None, size: int) -> None:

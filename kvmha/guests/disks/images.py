@@ -53,6 +53,15 @@ class GuestImage:
         """Grow a disk that no QEMU has open."""
         self._run(lambda access: qemu_block_commands.resize_argv(access, size), WORK_TIMEOUT_S, write=True)
 
+    def remove_bitmap(self, name: str) -> None:
+        """Remove a bitmap of the image, by the guest's QEMU if that has it open."""
+        guest, running = self._guest, self._guest.running.get(self._disk.target)
+        if running is None:
+            self._run(lambda access: qemu_block_commands.remove_bitmap_argv(access, name), WORK_TIMEOUT_S, write=True)
+        else:
+            node, _names = guest.libvirt.find_node(guest.identity, running.image.index)
+            guest.libvirt.remove_bitmap(guest.identity, node, name)
+
     def copy_to(self, image: DiskImage, bandwidth_mib_s: int) -> None:
         """Copy the data of a disk that nobody writes to into an empty one."""
         guard = ending_with_us() if self.node == self._guest.pools.access.here else ()

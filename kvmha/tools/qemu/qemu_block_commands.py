@@ -19,6 +19,16 @@ def resize_argv(disk: BlockAccess, size: int) -> tuple[str, ...]:
     return (PROGRAM, "resize", "-q", *disk.arguments(), str(size))
 
 
+def parse_broken_bitmap(errors: str) -> str:
+    """Return the bitmap for which QEMU refuses a change, as it was in use when another QEMU died; empty for none."""
+    return errors.rpartition("' is inconsistent and cannot be used")[0].rpartition("Bitmap '")[2]
+
+
+def remove_bitmap_argv(disk: BlockAccess, name: str) -> tuple[str, ...]:
+    """Return the command that removes a bitmap; it fails if a guest has the disk open."""
+    return (PROGRAM, "bitmap", "--remove", *disk.arguments(), "--", name)
+
+
 def copy_argv(disk: BlockAccess, path: str, image_format: str, bandwidth_mib_s: int) -> tuple[str, ...]:
     """Return the command that copies a disk, but for its zeros, into an empty image; a guest can start meanwhile."""
     # What another node has written may not be in this one's cache.
