@@ -166,6 +166,8 @@ class Partition:
             for member in members
             if member.partition is not self
         }
+        history = {fencing: None for member in members for fencing in member.partition.fencings}
+        self.fencings = sorted(history, key=lambda fencing: fencing[3])
         partition, configuration = self, newest.cib.root
         if members[0] is not self.members[0] or members[0].partition is not self:
             partition = Partition(self.world, Cib(members[0].last_cib or self.cib.text), list(self.members))
