@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from kvmha.description import cluster_yaml, render
 from kvmha.policy.units import GIB, MIB
+from kvmha.tools.pacemaker import cib
 from tests.sim import clusters, invariants
 from tests.sim.tools import images
 from tests.sim.tools.drbd import Drbd
-from tests.sim.tools.lvm import Lvm
+from tests.sim.tools.lvm import CHUNK, Lvm, ThinVolume
 from tests.sim.world import World
 
 NODES = ("n1", "n2")
@@ -35,6 +36,48 @@ def replica(world, node, name):
     return world.nodes[node].part(Drbd).replicas.get(name)
 
 
+def snapshots(world, node, group=""):
+    """Return a node's volumes that are snapshots of kvmha."""
+    volumes = world.nodes[node].part(Lvm).volumes
+    return [volume for name, volume in volumes.items() if name.startswith(group) and "-kvmha-" in name]
+
+
+def retag(world, snapshot_id, **values):
+    """Change what the tags of a snapshot say, on both nodes; of all snapshots without an id."""
+    for volume in (volume for node in NODES for volume in snapshots(world, node)):
+        if not snapshot_id or f"id={snapshot_id}" in volume.tags:
+            kept = {tag for tag in volume.tags if tag.partition("=")[0] not in values}
+            volume.tags = kept | {f"{name}={value}" for name, value in values.items()}
+
+
+def fill_pool(world, node, percent):
+    """Make a node's pool vg0/pool small, and so full."""
+    lvm = world.nodes[node].part(Lvm)
+    pool = lvm.pools["vg0/pool"]
+    other = lvm.volumes["vg0/other"] = ThinVolume("vg0/other", pool, 1000 * CHUNK, ())
+    other.blocks = {chunk: -chunk for chunk in range(1000)}
+    pool.size = round(pool.used * 100 / percent)
+
+
+def describe_state(world):
+    """Return what ``invariants.describe_state`` does, and the volumes with their tags."""
+    volumes = ((name, *item) for name, node in world.nodes.items() for item in node.part(Lvm).volumes.items())
+    return invariants.describe_state(world) | {(node, name): sorted(volume.tags) for node, name, volume in volumes}
+
+
+def apply(world, more):
+    """Add lines to the end of cluster.yaml, where the pools are, and apply it."""
+    files = world.nodes["n1"].files
+    files.put("/root/cluster.yaml", files.read("/root/cluster.yaml") + more.encode())
+    world.kvmha("n1", "cluster apply /root/cluster.yaml", rc=0)
+
+
+def edit_cib(world, edit):
+    """Change the configuration by hand, and wait until the cluster is at rest."""
+    world.finish(world.nodes["n1"].spawn(["pcs"], play=lambda process: cib.apply_edit(process.node.host, edit) and 0))
+    world.settle()
+
+
 @clusters.stored
 def empty_pair():
     """Return n1 and n2 with the pools fast and slow, and no guest."""
@@ -46,6 +89,9 @@ def empty_pair():
         node.files.put("/etc/drbd.d/global_common.conf", common)
         images.create(node, IMAGE, "raw", MIB).entry.write(0, BOOT_SECTOR)
     clusters.start_cluster(world, text)
+    # Status does not say well of a pool that was never measured.
+    for name in NODES:
+        world.kvmha(name, "pool list", rc=0)
     world.settle()
     return world
 
