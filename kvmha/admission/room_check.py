@@ -14,6 +14,8 @@ from kvmha.tools.pacemaker import crm_simulate
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
     from kvmha.host import Host
     from kvmha.policy.cluster_snapshot import ClusterSnapshot
     from kvmha.policy.placement import PlacementCluster
@@ -29,6 +31,8 @@ class ConfigurationChange(Record):
     """The command and what it is about, for the journal: ``guest add web1``."""
     is_overridden: bool = False
     is_dry_run: bool = False
+    future_files: tuple[str, ...] = ()
+    """What the command is still to make, and so no node lacks."""
 
 
 def find_objections(host: Host, change: ConfigurationChange) -> tuple[str, ...]:
@@ -50,7 +54,10 @@ def find_objections(host: Host, change: ConfigurationChange) -> tuple[str, ...]:
     placed_before = placement.cluster_from_snapshot(before)
     # What the nodes have reported under the name of a new guest is about an earlier one.
     known = {guest.name for guest in placed_before.guests}
-    guests = tuple(guest if guest.name in known else guest.replace(missing={}) for guest in placed_after.guests)
+    guests = tuple(
+        guest.replace(missing=_without_files(guest.missing, change.future_files) if guest.name in known else {})
+        for guest in placed_after.guests
+    )
     placed_after = placed_after.replace(guests=guests)
     answer = admission.judge_admission(placed_before, placed_after)
     without_place = _guests_without_place(placed_before, placed_after)
@@ -68,6 +75,10 @@ def find_objections(host: Host, change: ConfigurationChange) -> tuple[str, ...]:
         overridden=bool(objections) and change.is_overridden,
     )
     return objections
+
+
+def _without_files(missing: Mapping[str, tuple[str, ...]], files: tuple[str, ...]) -> dict[str, tuple[str, ...]]:
+    return {node: tuple(need for need in needs if need not in files) for node, needs in missing.items()}
 
 
 def with_new_guests_placed(host: Host, cib: str, after: ClusterSnapshot) -> PlacementCluster:

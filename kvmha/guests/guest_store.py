@@ -169,14 +169,15 @@ class GuestStore:
             is_changed=planned.stored != planned.previous or before.records.resource(name) is None,
         )  # fmt: skip
         if planned.resource.differences:
-            yield from self.find_lacks_of_room(planned, after)
+            yield from self.find_lacks_of_room(planned, after, future_files)
         yield from safety.find_disturbed(self.host, name, before.text, after.text)
 
-    def find_lacks_of_room(self, planned: GuestChange, after: Document) -> Iterable[str]:
+    def find_lacks_of_room(self, planned: GuestChange, after: Document, future_files: Collection[str]) -> Iterable[str]:
         """Return where a change would leave a guest without a node, now or after the loss of one."""
         change = room_check.ConfigurationChange(
             before=self.live.text, after=after.text, subject=f"{self.options.command} {planned.name}",
             is_overridden=self.options.is_overridden, is_dry_run=self.options.is_dry_run,
+            future_files=tuple(future_files),
         )  # fmt: skip
         return room_check.find_objections(self.host, change)
 

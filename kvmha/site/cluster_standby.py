@@ -30,7 +30,7 @@ from kvmha.tools.pacemaker.cib import pool_disks, site_records
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+    from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
     from xml.etree import ElementTree
 
     from kvmha.guests.change import GuestChange
@@ -280,8 +280,8 @@ class _Trial(GuestStore):
 
     lacks_of_room: tuple[str, ...] = ()
 
-    def find_lacks_of_room(self, planned: GuestChange, after: Document) -> Iterable[str]:
-        self.lacks_of_room = tuple(super().find_lacks_of_room(planned, after))
+    def find_lacks_of_room(self, planned: GuestChange, after: Document, future_files: Collection[str]) -> Iterable[str]:
+        self.lacks_of_room = tuple(super().find_lacks_of_room(planned, after, future_files))
         return ()
 
     def refuse(self, objections: Sequence[str]) -> None:
