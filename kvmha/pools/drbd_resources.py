@@ -85,7 +85,10 @@ def _wait_for_primary(host: Host, described: ClusterDescription, node: str) -> N
         primary = status.resource(drbd_primary_id(name))
         is_primary = primary is not None and primary.nodes == (node,) and not (primary.pending or primary.is_failed)
         peers = (each for each in status.nodes if each.name in replicas and each.is_online and not each.is_standby)
-        if is_primary and all(each.attributes.get(f"{PROMOTION_SCORE_PREFIX}{name}") for each in peers):
+        # After a cleanup the device counts as stopped until it is probed, and a guest that is tied to it would restart.
+        devices = (each for each in status.resources if each.name.partition(":")[0] == drbd_device_id(name))
+        is_probed = any(node in each.nodes and not each.pending for each in devices)
+        if is_primary and is_probed and all(each.attributes.get(f"{PROMOTION_SCORE_PREFIX}{name}") for each in peers):
             break
         calm_since = None if any(each.pending for each in status.resources) else calm_since or host.now()
         if calm_since and host.now() - calm_since > CALM_S * described.timing.patience:

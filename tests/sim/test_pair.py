@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from tests.sim import clusters, invariants
+from tests.sim import clusters, faults, invariants
 from tests.sim.pair import NODES, apply, pair
+from tests.sim.verbs.pair import has_disks
 
 
 def test_a_guest_on_drbd_gets_its_first_disk_on_nfs():
@@ -13,3 +14,19 @@ def test_a_guest_on_drbd_gets_its_first_disk_on_nfs():
     apply(world, f"  - {{name: one, folder: {clusters.SHARED}/one}}\n")
     world.kvmha("n1", "disk add web1 8M pool=one", rc=0)
     assert [sorted(qemu.disks) for qemu in invariants.find_qemus(world)] == [["vda", "vdb", "vdc"]]
+
+
+def test_a_disk_is_added_whose_peer_was_lost_while_it_was_made():
+    """The second command clears the failures of the replica, which counts as stopped until it is probed."""
+    world = pair()
+
+    def cut_power_at_start(process, name):
+        if name == "drbdadm adjust web1-vdc" and process.node.name == "n2":
+            invariants.cut_power(world, process.node)
+
+    world.on_step = cut_power_at_start
+    world.kvmha("n1", "disk add web1 12M", rc=1)
+    world.on_step = None
+    faults.end_all(world)
+    world.kvmha("n1", "disk add web1 12M", rc=0)
+    assert has_disks(world, "web1", vda=16, vdb=8, vdc=12)
