@@ -562,7 +562,7 @@ restore-guest-stopped:
   text: 'reason = stop_error(snapshot, guest)'
   instead: 'reason = ""'
   tests:
-    - unit/backup/test_snapshot_restore.py::test_a_refusal_comes_before_the_guest_is_stopped
+    - sim/test_snapshot_restore_on_drbd.py::test_a_refusal_comes_before_the_guest_is_stopped
 
 restore-runs-by-hand:
   harm: a restore overwrites the disks of a guest that was started by hand on another node
@@ -570,7 +570,7 @@ restore-runs-by-hand:
   text: 'if answer:'
   instead: 'if False:'
   tests:
-    - unit/backup/test_snapshot_restore.py::test_a_refusal_comes_before_the_guest_is_stopped
+    - sim/test_snapshot_restore_on_drbd.py::test_a_refusal_comes_before_the_guest_is_stopped
 
 restore-peer-unknown:
   harm: a restore overwrites disks although a node cannot say whether it runs the guest
@@ -586,7 +586,7 @@ restore-disk-in-use:
   text: 'if writer:'
   instead: 'if False:'
   tests:
-    - unit/backup/test_snapshot_restore.py::test_a_refusal_comes_before_the_guest_is_stopped
+    - sim/test_snapshot_restore_on_drbd.py::test_a_refusal_comes_before_the_guest_is_stopped
 
 restore-saved-memory:
   harm: a guest resumes its old memory on restored disks
@@ -594,7 +594,7 @@ restore-saved-memory:
   text: 'if host.exists(path):'
   instead: 'if False:'
   tests:
-    - unit/backup/test_snapshot_restore.py::test_a_refusal_comes_before_the_guest_is_stopped
+    - sim/test_snapshot_restore_on_drbd.py::test_a_refusal_comes_before_the_guest_is_stopped
 
 restore-runs-at-home:
   harm: a restore adds a guest at the standby while it runs at its home
