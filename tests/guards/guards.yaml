@@ -719,7 +719,7 @@ update-gates:
   text: 'if closed:'
   instead: 'if False:'
   tests:
-    - unit/update/test_runner.py::test_nothing_begins_while_a_gate_is_closed
+    - sim/test_update.py::test_nothing_begins_while_a_gate_is_closed
 
 update-node-empty:
   harm: an update reboots a node on which a guest still runs
@@ -735,7 +735,7 @@ update-keeps-quorum:
   text: 'problem = update_plan.find_quorum_problem(self.host, name)'
   instead: 'problem = ""'
   tests:
-    - unit/update/test_runner.py
+    - sim/test_update.py::test_a_node_is_not_taken_out_while_the_others_need_its_vote
 
 gate-two-replicas:
   harm: a drill or an update takes away the only current replica

@@ -5,8 +5,10 @@ from __future__ import annotations
 import pytest
 
 from kvmha.tools.pacemaker.cib import shutdown_hold
-from tests.sim import clusters, invariants
+from tests.sim import clusters, driver, invariants
+from tests.sim.faults import POWER
 from tests.sim.guests import STOP
+from tests.sim.plugin import judge
 from tests.sim.tools.nut import UpsServers
 from tests.sim.tools.pacemaker import Pacemaker
 from tests.sim.tools.qemu import Habits
@@ -27,6 +29,14 @@ def fail_once(world, words):
         return words in name
 
     world.on_step = on_step
+
+
+def test_a_battery_that_ends_at_any_step_of_a_drain():
+    case = power.NO_TIME_TO_MIGRATE
+    points = [point for point in driver.find_points(case) if (point.kind, point.node) == (POWER, case.node)]
+    met, stories = driver.try_points(case, points)
+    assert power.HOLD_OF_DEAD_NODE in met, "it is mended, so remove it from the case"
+    judge(met, stories)
 
 
 def test_a_node_without_quorum_stops_its_guest_and_writes_no_hold():

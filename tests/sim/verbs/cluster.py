@@ -4,11 +4,17 @@ from __future__ import annotations
 
 from kvmha.apply.host_survey import JOIN_MARK
 from tests.sim import clusters, invariants
-from tests.sim.driver import Case
+from tests.sim.driver import Case, Known
 from tests.sim.guests import STOP
+from tests.sim.violation import Violation
 from tests.sim.world import World
 
 DESCRIPTION = "/root/cluster.yaml"
+
+APPLY = f"cluster apply {DESCRIPTION} --allow-restart"
+
+LAST_MEMBER = "^power cut of n1"
+"""The only member of a pair has no quorum after its boot, and needs the steps of docs/troubleshooting.md first."""
 
 
 def edit_description(world, old, new):
@@ -19,8 +25,12 @@ def edit_description(world, old, new):
     return world
 
 
-def read_configuration(world):
-    return invariants.find_partitions(world)[0].cib.root.find("configuration")
+def check_fencing_and_guests(world):
+    """Check that every node has its fence device, and that no guest runs which the cluster does not know."""
+    for partition in invariants.find_partitions(world):
+        names = set(partition.cib.root.xpath("configuration/resources/primitive/@id"))
+        if missing := {*(f"fence-{name}" for name in world.nodes), *invariants.find_places(world)} - names:
+            raise Violation("what is in use stays configured", f"{min(missing)} is missing")
 
 
 def matches_description(world):
@@ -30,16 +40,23 @@ def matches_description(world):
 
 
 def is_set_up(world):
-    return matches_description(world) and not any(node.files.find(JOIN_MARK) for node in world.nodes.values())
+    files = [node.files for node in world.nodes.values()]
+    if not matches_description(world) or any(each.find(JOIN_MARK) for each in files):
+        return False
+    return all(len({each.read(f"/etc/{name}/authkey") for each in files}) == 1 for name in ("corosync", "pacemaker"))
 
 
 @clusters.stored
 def changed_description():
-    """Return the three nodes, with a description that changes a fence device and a guest, and lacks db1."""
-    world = edit_description(clusters.three_nodes(), "  - {name: db1, prefers: n2}\n", "")
-    text = world.nodes["n1"].files.read(DESCRIPTION).decode()
-    text = text.replace("lanplus: 1", "lanplus: 1, cipher: 3", 1).replace("prefers: n1", "prefers: n1, priority: 5")
-    world.nodes["n1"].files.put(DESCRIPTION, text)
+    """Return the three nodes, with a description that changes a fence device, and no longer has db1."""
+    world = edit_description(clusters.three_nodes(), "", "")
+    # Only what was applied is removed again.
+    world.kvmha("n1", f"cluster apply {DESCRIPTION}", rc=0)
+    world.settle()
+    edit_description(world, "  - {name: db1, prefers: n2}\n", "")
+    files = world.nodes["n1"].files
+    files.put(DESCRIPTION, files.read(DESCRIPTION).replace(b"lanplus: 1", b"lanplus: 1, cipher: 3", 1))
+    world.watchers.append(check_fencing_and_guests)
     return world
 
 
@@ -55,7 +72,7 @@ def add_bare_hosts(world, names):
 
 @clusters.stored
 def bare_hosts():
-    """Return three hosts without a cluster, and a description of the first two."""
+    """Return two hosts without a cluster, and their description."""
     world = World()
     nodes = add_bare_hosts(world, ("n1", "n2"))
     world.nodes["n1"].files.put(
@@ -86,6 +103,32 @@ def third_host():
 
 
 @clusters.stored
+def new_host():
+    """Return that pair, where n2 has died and was fenced, and a bare host has its name and addresses."""
+    world = edit_description(pair(), "", "")
+    node = world.nodes["n2"]
+    node.power_off()
+    node.is_broken = True
+    world.settle()
+    for path in ("/etc/corosync", "/var/lib/pacemaker", "/var/lib/kvmha"):
+        node.files.remove(path)
+    node.is_broken = False
+    node.power_on()
+    world.settle()
+    return world
+
+
+@clusters.stored
+def wrong_survivor():
+    """Return that pair, with the more important guest on n2, and no delay of fencing for it."""
+    world = pair()
+    clusters.add_guest(world, "n1", "db1", "raw", fields="prefers=n2 priority=10")
+    assert world.run("n1", "crm_attribute", "--name", "priority-fencing-delay", "--update", "0").rc == 0
+    world.settle()
+    return world
+
+
+@clusters.stored
 def old_proofs():
     world = clusters.three_nodes()
     world.skip_time(3 * 86_400)
@@ -96,9 +139,27 @@ def exits_with_0(line):
     return lambda world: world.run("n1", "kvmha", *line.split()).rc == 0
 
 
+def has_published(world):
+    return "kvmha-start-files" in invariants.find_partitions(world)[0].cib.attributes("n1")
+
+
+REFUSAL_AFTER_CHANGES = Known(
+    66, "a failed step ends the command with 2, whatever it has changed by then", "exit code 2 has changed nothing"
+)
+
 CASES = [
-    Case(f"cluster apply {DESCRIPTION}", matches_description, changed_description, orders={"db1": [STOP]}, points=20),
-    Case(f"cluster setup {DESCRIPTION}", is_set_up, bare_hosts, points=20),
-    Case(f"node add n3 {DESCRIPTION}", is_set_up, third_host, points=20),
-    Case("fence prove", exits_with_0("fence prove --show"), old_proofs, points=10),
+    Case(APPLY, matches_description, changed_description, orders={"db1": [STOP]}, points=16),
+    Case(f"cluster setup {DESCRIPTION}", is_set_up, bare_hosts, points=20, known=(REFUSAL_AFTER_CHANGES,)),
+    Case(f"node add n3 {DESCRIPTION}", is_set_up, third_host, points=15, known=(REFUSAL_AFTER_CHANGES,)),
+    Case(
+        f"node replace n2 {DESCRIPTION}",
+        is_set_up,
+        new_host,
+        spared=LAST_MEMBER,
+        points=8,
+        known=(REFUSAL_AFTER_CHANGES,),
+    ),
+    Case("survivor --apply", exits_with_0("survivor"), wrong_survivor, points=8),
+    Case("fence prove", exits_with_0("fence prove --show"), old_proofs, points=5),
+    Case("cluster facts --publish", has_published, points=5),
 ]

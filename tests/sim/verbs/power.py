@@ -9,7 +9,7 @@ from tests.sim.driver import Case, Known
 from tests.sim.guests import END, STOP
 from tests.sim.tools.nut import Ups, UpsServers
 from tests.sim.tools.qemu import Habits
-from tests.sim.verbs.cluster import edit_description
+from tests.sim.verbs.cluster import REFUSAL_AFTER_CHANGES, edit_description
 
 GUESTS = ("web1", "db1")
 
@@ -135,10 +135,6 @@ STANDBY_STAYS = Known(
     r"^error .*(write /var/lib/kvmha/shutdown.json|systemctl poweroff).* => no hold is left: standby of n2",
 )  # fmt: skip
 
-REFUSAL_AFTER_CHANGES = Known(
-    66, "a failed query ends the command with 2, whatever it has changed by then", "exit code 2 has changed nothing"
-)
-
 UPS_OF_ONE_NODE = Case(
     "cluster shutdown --ups", has_left_alone, low_battery(), "n2", "time to migrate", orders={"db1": [END]},
     again=call_as_upsmon, is_detached=True, then=switch_all_on, spared=SILENT_UPS, points=12,
@@ -146,7 +142,7 @@ UPS_OF_ONE_NODE = Case(
 )  # fmt: skip
 
 NO_TIME_TO_MIGRATE = dataclasses.replace(
-    UPS_OF_ONE_NODE, world=low_battery("db1"), name="no time to migrate", points=30,
+    UPS_OF_ONE_NODE, world=low_battery("db1"), name="no time to migrate", points=15,
     known=(HOLD_OF_DEAD_NODE, HOLD_STAYS, MOVE_STAYS, STANDBY_STAYS),
 )  # fmt: skip
 

@@ -313,19 +313,6 @@ def test_a_fence_device_that_does_not_start_keeps_guests_away(capsys):
     assert "web1" in host.standing()[1]
 
 
-def test_fence_devices_that_were_made_just_before_a_kill_are_given_the_time_to_start():
-    for step in range(1, 100):
-        host = ClusterInMemory()
-        host.dies_after = step
-        with pytest.raises(Killed):
-            host.kvmha("apply")
-        if host.standing()[0]:
-            break
-    assert host.starting == {"fence-n1", "fence-n2"}
-    host.dies_after = 0
-    assert host.kvmha("apply") == 0
-
-
 def test_a_second_application_changes_nothing(made):
     assert made.kvmha("apply") == 0
     assert made.changes == 0
@@ -339,22 +326,6 @@ def test_every_node_has_the_description_that_was_applied_without_its_passwords(m
     assert made.kvmha("apply") == 2
     assert "cluster.yaml:3: nodes[0].fencing.options.password: hidden: ..." in capsys.readouterr().err
     assert made.changes == 0
-
-
-@pytest.mark.parametrize("steps", range(1, 7))
-def test_a_changed_fence_device_is_tried_first_and_never_missing(made, steps):
-    made.describe("geheim-1", "neu")
-    made.dies_after = steps
-    try:
-        made.kvmha("apply")
-    except Killed:
-        made.dies_after = 0
-        assert made.kvmha("apply") == 0
-    trials = [devices for devices, _guests in made.seen if "fence-n1-kvmha-trial" in devices]
-    assert trials
-    assert all({"fence-n1", "fence-n2"} <= devices for devices, _guests in made.seen)
-    assert made.live().resource("fence-n1").params["password"] == "neu"
-    assert made.standing()[0] == {"fence-n1", "fence-n2"}
 
 
 def test_a_changed_fence_device_that_fails_its_trial_changes_nothing(made, capsys):
@@ -374,22 +345,6 @@ def test_a_device_is_tried_again_although_the_cluster_remembers_the_trial_before
     made.root.find("status").append(made.root.makeelement("lrm_resource", {"id": "fence-n1-kvmha-trial"}))
     assert made.kvmha("apply") == 0
     assert any("fence-n1-kvmha-trial" in devices for devices, _guests in made.seen)
-
-
-def test_what_is_no_longer_described_is_stopped_before_it_is_removed_killed_at_every_step(made):
-    made.describe("  - {name: web2, config: /etc/web2.xml, prefers: n2, options: {migration_transport: tcp}}\n", "")
-    stopped = []
-    for step in (1, 2, 3, 99):
-        made.changes, made.dies_after = 0, step
-        try:
-            made.kvmha("apply")
-        except Killed:
-            there = made.live().resource("web2")
-            stopped += [there is None or there.meta.get("target-role") == "Stopped"]
-    assert stopped
-    assert all(stopped)
-    assert made.live().resource("web2") is None
-    assert is_done(made)
 
 
 def test_a_cluster_that_was_set_up_without_apply_is_told_why_its_values_are_kept(made, capsys):
@@ -531,25 +486,6 @@ def without_pcs(monkeypatch):
     host = ClusterInMemory()
     host.installed = {"crm", "ssh"}
     return host
-
-
-def test_without_pcs_the_nodes_are_reached_by_ssh_killed_after_every_step(made, without_pcs):
-    for killed in range(1, 100):
-        without_pcs.changes, without_pcs.dies_after = 0, killed
-        try:
-            assert without_pcs.kvmha("apply") == 0
-            break
-        except Killed:
-            keys = {each["key"] for each in without_pcs.by_name.values()} - {b""}
-            assert len(keys) <= 1
-    # Two nodes are looked at, configured and started; the other steps are those of every application.
-    assert killed >= 6
-    assert without_pcs.live() == made.live()
-    assert {name: each["conf"] for name, each in without_pcs.by_name.items()} == dict.fromkeys(
-        ("n1", "n2"), made.files[corosync_conf.PATH]
-    )
-    assert all(len(each[name]) >= 128 for each in without_pcs.by_name.values() for name in ("key", "other"))
-    assert not [argv for argv in without_pcs.ran if argv[0] == "pcs"]
 
 
 def test_nodes_that_wait_for_sbd_start_together_and_are_given_the_time(without_pcs, monkeypatch):

@@ -1,0 +1,164 @@
+"""What kvmha update run promises beside the invariants."""
+
+from __future__ import annotations
+
+import re
+
+from kvmha.policy.update_run import STOPPED
+from kvmha.update import plan as update_plan
+from kvmha.update import runner
+from tests.sim import invariants
+from tests.sim.moments import held
+from tests.sim.tools.pacemaker import Pacemaker
+from tests.sim.tools.packages import KERNEL, Archive, Packages
+from tests.sim.verbs.updates import is_updated, outdated, read_run
+
+HOMES = {"web1": "n1", "db1": "n2"}
+
+N2 = "update run --node n2"
+
+CONTINUE = "update run --continue"
+
+
+def assert_only_n2_was_begun(world):
+    assert world.nodes["n3"].part(Packages).versions != world.part(Archive).versions
+    assert [node.node for node in read_run(world).nodes if node.began_at] == ["n2"]
+
+
+def test_one_node_after_the_other_is_emptied_updated_and_used_again():
+    world = outdated("pacemaker", KERNEL)
+    world.events.clear()
+    world.kvmha("n1", "update run", rc=0)
+    world.settle()
+    assert re.findall(r"(\w+: (?:has migrated to n\d|reboot))$", world.story(1000), re.MULTILINE) == [
+        "db1: has migrated to n3", "n2: reboot", "db1: has migrated to n2",
+        "db1: has migrated to n1", "db1: has migrated to n2",
+        "n3: reboot",
+        "web1: has migrated to n3", "n1: reboot", "web1: has migrated to n1",
+    ]  # fmt: skip
+    assert is_updated(world, "n1", "n2", "n3")
+    assert (read_run(world).differences, invariants.find_leftovers(world)) == ((), [])
+
+
+def test_a_package_that_fails_leaves_its_node_in_standby_and_its_repair_is_installed_by_continue():
+    world = outdated("tzdata")
+    archive = world.part(Archive)
+    archive.broken.append(("tzdata", "1-1"))
+    assert "n2: tzdata could not be installed" in world.kvmha("n1", "update run", rc=1).err
+    assert invariants.find_leftovers(world) == ["standby of n2"]
+    assert world.nodes["n2"].part(Pacemaker).has_joined
+    assert read_run(world).state == STOPPED
+    assert_only_n2_was_begun(world)
+    archive.versions["tzdata"] = "2"
+    world.kvmha("n1", f"{CONTINUE} --pause", rc=0)
+    assert [(each.installed, each.version) for each in read_run(world).nodes[0].updates] == [("1", "2")]
+    assert invariants.find_places(world) == HOMES
+
+
+def test_nothing_begins_while_a_gate_is_closed():
+    world = outdated("tzdata")
+    world.skip_time(3 * 86_400)
+    assert "update stopped: fencing: " in world.kvmha("n1", N2, rc=2).err
+    assert (invariants.find_places(world), invariants.find_leftovers(world)) == (HOMES, [])
+
+
+def test_a_node_is_not_taken_out_while_the_others_need_its_vote():
+    world = outdated("tzdata")
+    with held(world, N2, "is-active kvmha-update-install") as update:
+        invariants.cut_power(world, world.nodes["n3"])
+        world.nodes["n3"].is_broken = True
+        world.sleep(60)
+    assert "quorum" in update.done.err
+    assert world.nodes["n2"].part(Pacemaker).is_running
+    assert world.nodes["n2"].part(Packages).versions["tzdata"] == "1"
+
+
+def test_a_node_that_has_booted_and_joined_by_itself_is_not_rebooted_again():
+    world = outdated(KERNEL)
+    boots = world.nodes["n2"].boots
+    with held(world, N2, "systemctl reboot", "UserspaceTimestamp") as update:
+        update.command.end()
+    world.kvmha("n3", CONTINUE, rc=0)
+    assert is_updated(world, "n2")
+    assert world.nodes["n2"].boots == boots + 1
+
+
+def test_a_node_that_is_left_outside_returns_and_is_drained_again_if_it_was_taken_into_use():
+    world = outdated("tzdata")
+    with held(world, N2, "reset-failed") as update:
+        assert not world.nodes["n2"].part(Pacemaker).is_running
+        update.command.end()
+    for line in ("undrain n2", "migrate db1 n2", CONTINUE):
+        world.kvmha("n1", line, rc=0)
+    assert is_updated(world, "n2")
+    assert read_run(world).differences == ("tzdata is 1 on n1, 1-1 on n2, 1 on n3",)
+
+
+def test_a_node_that_is_empty_already_hands_its_update_over_without_an_error():
+    """Its successor stops the cluster there at once, so that this node cannot read the record any more."""
+    world = outdated("tzdata")
+    line = "update run --node n1"
+    with held(world, line, "is-active kvmha-update-install"):
+        world.run("n2", "systemctl", "kill", "--signal=KILL", "kvmha-update")
+    assert "updated from n2" in world.kvmha("n1", CONTINUE, rc=0).out
+    world.settle()
+    assert is_updated(world, "n1")
+
+
+def test_before_the_second_node_it_is_known_whether_guests_can_return():
+    world = outdated("tzdata")
+    world.on_step = lambda _process, name: "migrate db1: prepare" in name and "on n2" not in name and is_back(world)
+
+    def is_back(world):
+        return world.nodes["n2"].part(Packages).versions["tzdata"] != "1"
+
+    assert "no way back from here: db1: cannot migrate from n2 to n1" in world.kvmha("n1", "update run", rc=1).err
+    assert_only_n2_was_begun(world)
+    assert invariants.find_places(world) == HOMES
+
+
+def test_before_the_second_node_it_is_said_that_an_old_one_cannot_join_again():
+    world = outdated("pacemaker")
+    world.part(Archive).versions["pacemaker"] = "2.1.7"
+    error = world.kvmha("n1", "update run", rc=1).err
+    assert re.search(r"no way back from here: .* 3\.19\.0 on n2, and 3\.16\.2 on n1, n3: .* join", error)
+    assert_only_n2_was_begun(world)
+    assert "paused" in world.kvmha("n1", f"{CONTINUE} --one-way --pause", rc=0).out
+
+
+def test_guests_do_not_return_while_drbd_is_behind_nor_after_a_failure(monkeypatch):
+    world, failures = outdated("tzdata"), iter(("", "", "r0 failed on n2"))
+    monkeypatch.setattr(update_plan, "find_disk_problem", lambda _host: "r0: not up to date on two nodes")
+    monkeypatch.setattr(update_plan, "find_failure", lambda _host: next(failures))
+    done = world.kvmha("n1", "update run", rc=1)
+    assert "n2: waiting for DRBD: r0: not up to date" in done.out
+    assert "n2: r0 failed on n2" in done.err
+    assert invariants.find_places(world)["db1"] != "n2"
+    assert_only_n2_was_begun(world)
+
+
+def test_the_longest_pause_of_each_service_is_kept(monkeypatch):
+    world = outdated("tzdata")
+
+    class Clients:
+        stalls = ()
+
+        def __init__(self, _services):
+            pass
+
+        def __enter__(self):
+            return self
+
+        def __exit__(self, *_error):
+            self.answers = {"db1": [world.wall_clock() - seconds for seconds in (0.7, 0.6, 0.1)], "web9": []}
+
+    monkeypatch.setattr(runner, "Clients", Clients)
+    world.kvmha("n1", N2, rc=0)
+    assert read_run(world).nodes[0].pauses == {"db1": 0.5}
+
+
+def test_a_cluster_that_keeps_no_record_stops_the_update():
+    world = outdated("tzdata")
+    world.on_step = lambda _process, name: name.startswith("cibadmin --patch")
+    assert "the cluster does not keep the state of the update" in world.kvmha("n1", N2, rc=2).err
+    assert (invariants.find_places(world), invariants.find_leftovers(world)) == (HOMES, [])
