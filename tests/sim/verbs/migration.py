@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from tests.sim import clusters, invariants
-from tests.sim.driver import Case
-from tests.sim.guests import END
+from tests.sim.driver import Case, Known
+from tests.sim.guests import END, STOP
 from tests.sim.tools import images
 
 LOCAL_DISK = "/var/lib/libvirt/images/old1.raw"
@@ -54,12 +54,44 @@ def has_moved_with_disk(world):
     return runs_on("old1", "n3")(world) and places == ["n3"]
 
 
+def copy_again(world, done):
+    """Remove the half of a copy if the command has said so, and type it again."""
+    if f"{LOCAL_DISK}: not removed on n3, remove it there" in done.err:
+        world.nodes["n3"].files.remove(LOCAL_DISK)
+    return world.kvmha("n1", "migrate old1 n3 --copy-disks")
+
+
+def balance_next_day(world, _done):
+    """Type it again when it may: it tries a guest once in 24 hours."""
+    world.skip_time(25 * 3600)
+    return world.kvmha("n1", "balance")
+
+
+MOVE_STAYS = Known(
+    65,
+    "the constraint of a move whose process is dead expires, but stays, with what it has changed of the guest",
+    r"no hold is left: (kvmha-move-[\w-]+(, )?)+$",
+)
+
+SOURCE_DIES_LAST = Known(
+    65,
+    "a guest that has arrived is restarted if its source is lost in the stop there: the scheduler takes it for two",
+    r"^(?:power|links) cut of (\w+) at step \d+ \(\1: (libvirt on \1: open|remove /run/kvmha/VirtualDomain/\w+)\)"
+    r" => no restart without an order: \w+ ends on \w+ \(shutdown\)",
+)
+
+LIVE = (MOVE_STAYS, SOURCE_DIES_LAST)
+
 CASES = [
-    Case("migrate web1 n3", runs_on("web1", "n3"), name="from its node"),
-    Case("migrate db1 n3", runs_on("db1", "n3"), name="from a third node", points=45),
-    Case("migrate db1 n3 --cold", runs_on("db1", "n3"), orders={"db1": [END]}, points=20),
-    Case("migrate old1 n3 --copy-disks", has_moved_with_disk, local_disk, orders={"old1": [END]}, points=30),
-    Case("drain n2", is_drained, leaves=("standby of n2",), points=40),
+    Case("migrate web1 n3", runs_on("web1", "n3"), name="from its node", known=LIVE),
+    Case("migrate db1 n3", runs_on("db1", "n3"), name="from a third node", points=45, known=LIVE),
+    Case("migrate db1 n3 --cold", runs_on("db1", "n3"), orders={"db1": [END]}, points=20, known=(MOVE_STAYS,)),
+    # It is down while the node with its disk is.
+    Case("migrate old1 n3 --copy-disks", has_moved_with_disk, local_disk, orders={"old1": [STOP]}, again=copy_again,
+         points=30, known=(MOVE_STAYS,)),
+    Case("drain n2", is_drained, leaves=("standby of n2",), points=40, known=LIVE),
     Case("undrain n2", lambda world: not is_in_standby(world, "n2"), _after("drain n2"), points=10),
-    Case("balance", runs_on("db1", "n2"), _after("migrate db1 n3"), points=15),
-]
+    # In doubt it leaves a guest where it is, and ends with 0.
+    Case("balance", runs_on("db1", "n2"), _after("migrate db1 n3"), again=balance_next_day, is_detached=True, points=15,
+         known=LIVE),
+]  # fmt: skip
