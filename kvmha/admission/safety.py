@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from kvmha.description.resource_ids import drbd_primary_id
 from kvmha.errors import UserError
+from kvmha.host import CommandError
 from kvmha.nodes import own_name
 from kvmha.policy.program_version import parse_version
 from kvmha.tools.pacemaker import cib, crm_mon, crm_resource, crm_simulate, pacemaker_ipc
@@ -51,6 +52,17 @@ def refuse_without_majority(host: Host, status: ClusterStatus) -> None:
             f"{', '.join(unclean)}: waiting to be fenced, and a change made now might be lost (nothing was changed; "
             "see kvmha status)"
         )
+
+
+def confirm_majority(host: Host) -> None:
+    """Raise CommandError if the change that was just made might be lost, so that nothing is built on it.
+
+    A split shows only some seconds after the links have failed. A change waits for that, and is then made in one part.
+    """
+    status = query_status(host)
+    if not status.is_quorate or any(node.is_unclean for node in status.nodes):
+        problem = "has lost sight of a node, so its last change may not last (see kvmha status; repeat the command)"
+        raise CommandError((f"{own_node(host, status)}:",), problem)
 
 
 def refuse_too_large(host: Host, live: Cib, after: str) -> None:

@@ -73,6 +73,7 @@ class ClusterStandby(Standby):
                     pool_disks.write(root, disk.replace(work="", unused_since=round(self.host.wall_clock())))
 
         cib.apply_edit(self.host, edit)
+        safety.confirm_majority(self.host)
 
     @contextlib.contextmanager
     def hold(self, guest: str) -> Iterator[None]:

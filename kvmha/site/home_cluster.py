@@ -158,6 +158,8 @@ class HomeCluster:
         if not (stops and status.is_quorate):
             safety.refuse_without_majority(self.host, status)
         cib.apply_edit(self.host, edit)
+        if not stops:
+            safety.confirm_majority(self.host)
 
     def _alert_stop(self, stopped: str, taken: Taken) -> None:
         if stopped:

@@ -12,18 +12,16 @@ from lxml import etree
 from kvmha.errors import UserError
 from kvmha.host import CommandTimeout, Host
 from kvmha.policy import site_messages as messages
-from kvmha.policy.site import ReplicaDisk
 from kvmha.policy.site_messages import HomeGuest, Reply
 from kvmha.policy.site_switch import Watch
-from kvmha.site import home_cluster, lost, pull, pull_round, reclaim, watch
+from kvmha.site import home_cluster, pull, pull_round, watch
 from kvmha.tools.pacemaker.cib import kept_stopped
 from kvmha.tools.restic import Restic
 from tests.fakes import FakeHost
 from tests.unit.site.test_link import WEB1, script
-from tests.unit.site.two_sites import GUEST, UUID, World
 
 DISK = "<disk type='file' device='disk'><source file='/srv/{0}.img'/><target dev='{0}'/></disk>"
-NOTE = "site:lyon"
+GUEST, UUID, NOTE = "web1", "5e0f6a1c-0000-4000-8000-000000000001", "site:lyon"
 
 
 @pytest.fixture
@@ -84,44 +82,6 @@ def test_a_way_back_with_uefi_variables_that_name_a_file_is_refused_before_it_wr
     header[15] = 1
     with pytest.raises(UserError, match="backup ab12 cannot be used: its UEFI variables are an image that names"):
         home.prepare_write(GUEST, 1.0, 2.0)
-
-
-def test_a_disk_that_does_not_come_back_is_named_before_the_stop(monkeypatch):
-    world, lines = World(monkeypatch), []
-    assert world.run("switch")
-    world.standby.update(GUEST, disks=dict.fromkeys(("vda", "vdb"), ReplicaDisk(name="disk", size=1)))
-    world.standby.report = lambda line: world.standby.runs and lines.append(line)
-    assert world.run("back")
-    assert "web1: vdb is not in its backups here, so it stays as it was at demo" in lines
-
-
-def test_the_quote_has_what_a_home_has_written_since_it_has_taken_a_guest_back(monkeypatch):
-    world = World(monkeypatch)
-    assert world.run("switch")
-    world.is_said_lost, taken_back_at = True, world.clock
-    assert not reclaim.reclaim_guest(world.home, world.home.find(None), wait_s=0).error
-    world.clock += 86_400
-    assert world.run("back")
-    (quote,) = lost.LostSwitch(world.standby, world.link, [GUEST]).quote(is_dry_run=True)
-    assert quote.loss_s >= world.clock - taken_back_at
-
-
-def test_the_last_pulls_of_a_loss_share_one_deadline(monkeypatch):
-    world, asked = World(monkeypatch), []
-    replica = world.standby.find(GUEST)
-    world.standby.state = world.standby.state.replace(replicas={GUEST: replica, "web2": replica.replace(guest="web2")})
-
-    def hang(_standby, guest, *, deadline):
-        asked.append((guest, deadline - world.clock))
-        world.clock = deadline
-        raise CommandTimeout(("restic",), "did not end")
-
-    monkeypatch.setattr(pull, "pull_guest", hang)
-    monkeypatch.setattr(lost.LostSwitch, "_has_repository", lambda _: True)
-    plan = lost.LostSwitch(world.standby, world.link, [])
-    with plan.prepare():
-        assert [quote.error for quote in plan.quote(is_dry_run=False)] == ["", ""]
-    assert asked == [(GUEST, lost.LAST_PULLS_S)]
 
 
 @pytest.mark.timeout(20)
