@@ -78,7 +78,7 @@ stop-start-pending:
   text: 'if self.agent.is_start_pending() and self.host.now() < self._settled_at:'
   instead: 'if False:'
   tests:
-    - unit/resources/virtual_domain/test_killed_agent.py::test_a_stop_on_both_nodes_after_that_is_the_end_of_it
+    - sim/test_killed_agent.py::test_a_stop_on_both_nodes_after_that_is_the_end_of_it
 
 stop-kills-own-process:
   harm: stop kills another process that has got the number of the guest's
@@ -293,6 +293,14 @@ setup-refuses-hosts:
   instead: 'if False:'
   tests:
     - unit/apply/test_node_join.py::test_a_member_is_never_written_over
+
+adopt-lost-node:
+  harm: a guest whose node is lost during its adoption stays down in maintenance
+  file: adopt/adopt_steps.py
+  text: 'lost = self._accept_lost_nodes()'
+  instead: 'lost = []'
+  tests:
+    - sim/test_guest_faults.py::test_a_guest_whose_node_is_lost_meanwhile_is_recovered
 
 change-needs-quorum:
   harm: a change is made in the part of a split cluster that loses it again
