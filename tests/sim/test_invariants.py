@@ -85,7 +85,8 @@ def test_a_refusal_that_has_changed_something(world):
 
 
 def ban(world, name):
-    rule = f"<rule id='{name}-rule' score='-INFINITY'><expression id='{name}-not' attribute='#uname' operation='ne' value='n1'/></rule>"  # fmt: skip
+    elsewhere = f"<expression id='{name}-not' attribute='#uname' operation='ne' value='n1'/>"
+    rule = f"<rule id='{name}-rule' score='-INFINITY'>{elsewhere}</rule>"
     xml = f"<rsc_location id='{name}' rsc='web1'>{rule}</rsc_location>"
     assert world.run("n1", "cibadmin", "--create", "--scope", "constraints", "--xml-text", xml).rc == 0
     world.settle()

@@ -12,19 +12,11 @@ from tests.sim.faults import CUT, ERROR, KILL, POWER, QUORUM
 from tests.sim.guests import DROP, END, REWIND, STOP
 from tests.sim.violation import Violation
 
-COMMANDS = (
-    ("guest stop {guest}", STOP),
-    ("guest start {guest}",),
-    ("guest start {guest}",),
-    ("guest restart {guest}", END),
+FOR_ANY = (
     ("guest set {guest} priority={number}",),
+    ("guest undo {guest}", DROP),
     ("guest clone {guest} {new}",),
-    ("guest rename {guest} {new}",),
-    ("guest remove {guest} --confirm {guest}", STOP),
-    ("migrate {guest} {node}",),
-    ("migrate {guest} {node}",),
     ("drain {node}",),
-    ("undrain {node}",),
     ("balance",),
     ("disk add {guest} 16M pool={pool}",),
     ("disk grow {guest} {target} +16M",),
@@ -33,20 +25,44 @@ COMMANDS = (
     ("disk remove {guest} {target}", DROP),
     ("pool prune",),
     ("backup run {guest}",),
-    ("backup restore {guest} --confirm {guest}", REWIND),
     ("snapshot create {guest}",),
 )
-"""Each with what it may do to its guest."""
+"""Commands, each with what it may do to its guest."""
+
+FOR_RUNNING = (
+    *FOR_ANY,
+    ("guest restart {guest}", END),
+    *[("guest stop {guest}", STOP), ("migrate {guest} {node}",)] * 3,
+)
+
+FOR_STOPPED = (
+    *FOR_ANY,
+    ("guest rename {guest} {new}",),
+    ("guest remove {guest}", STOP),
+    ("snapshot restore {guest} --confirm {guest}", REWIND),
+    *[("backup restore {guest} --confirm {guest}", REWIND)] * 2,
+    *[("guest start {guest}",)] * 5,
+)
 
 FAULTS = (None, None, None, KILL, KILL, ERROR, ERROR, POWER, POWER, CUT, QUORUM, driver.COMMAND)
 
 KNOWN = ()
 
 
+@clusters.stored
+def backed_up_guests():
+    world = clusters.three_nodes()
+    world.kvmha("n1", "backup run web1", rc=0)
+    world.kvmha("n2", "backup run db1", rc=0)
+    world.settle()
+    return world
+
+
 class Walk:
-    def __init__(self, seed, length=12):
+    def __init__(self, seed, length=15):
         self.seed, self.length, self.chance = seed, length, random.Random(seed)
-        self.world, self.unfinished, self.lines, self._names = clusters.three_nodes(), [], [], 0
+        self.world, self.unfinished, self.lines, self._number = backed_up_guests(), [], [], 0
+        self._guest = None
         self.world.events.clear()
 
     def run(self):
@@ -76,23 +92,24 @@ class Walk:
         return self.chance.choice([node for node in self.world.nodes.values() if node.is_up and not node.is_cut_off])
 
     def _choose_command(self, guest=None):
-        """Return a command line and its guest, and allow what the command orders."""
+        """Return a command line that fits the state of its guest as a rule, and allow what it orders."""
         partitions, choose = invariants.find_partitions(self.world), self.chance.choice
         guests = invariants.defined_guests(partitions[0]) if partitions else ()
-        line, *orders = choose(
-            COMMANDS if len(guests) > 1 else [each for each in COMMANDS if "remove {guest} -" not in each[0]]
-        )
-        guest = guest or (choose(guests) if guests else None)
-        self._names += 1
-        name, targets = (guest.name, sorted(parse_lasting_disks(guest.xml))) if guest else ("web1", ["vda"])
-        self.world.guests.allow(name, *orders)
+        guest = self._guest = guest or (choose(guests) if guests else self._guest)
+        is_for_running = (guest.name in invariants.find_places(self.world)) == (self.chance.random() < 0.9)
+        line, *orders = choose(FOR_RUNNING if is_for_running else FOR_STOPPED)
+        self.world.guests.allow(guest.name, *orders)
+        self._number += 1
+        targets = sorted(parse_lasting_disks(guest.xml))
         return line.format(
-            guest=name, target=choose(targets), new=f"vm{self._names}", node=choose(sorted(self.world.nodes)),
-            pool=choose(("one", "two")), number=self._names,
-        ), guest  # fmt: skip
+            guest=guest.name, target=choose([*targets, targets[-1]]), new=f"vm{self._number}", number=self._number,
+            node=choose(sorted(self.world.nodes)), pool=choose(("one", "two")),
+        )  # fmt: skip
 
     def _type(self, line, indent=""):
-        node = self._choose_node().name
+        node, place = self._choose_node().name, invariants.find_places(self.world).get(self._guest.name)
+        # Some commands work only on the node of their guest.
+        node = place if place and self.chance.random() < 0.6 else node
         self.lines.append(f"{indent}{node}# kvmha {line}")
         self.world.note(self.lines[-1])
         process = self.world.start(node, "kvmha", *shlex.split(line))
@@ -107,41 +124,41 @@ class Walk:
         return done
 
     def _make_move(self):
+        """Type a command, with a fault or a second command at one of its first hundred steps, or with neither."""
         world = self.world
         if not any(node.is_up and not node.is_cut_off for node in world.nodes.values()):
             self._end_faults()
-        (line, guest), kind = self._choose_command(), self.chance.choice(FAULTS)
-        countdown, commands = [int(2 ** self.chance.uniform(1, 6.5))], []
-
-        def on_step(process, name):
-            countdown[0] -= 1
-            if countdown[0] > 0 or (kind in (KILL, ERROR, driver.COMMAND) and process.origin is not commands[0]):
-                return False
-            world.on_step = None
-            node = self._choose_node() if kind == POWER else commands[0].node
-            self.lines.append(
-                f"    at {process.node.name}: {name[:70]}: {kind}{'' if kind in (KILL, ERROR, driver.COMMAND) else f' of {node.name}'}"
-            )
-            driver.tried[kind] += 1
-            if kind != driver.COMMAND:
-                world.note(f"FAULT: {self.lines[-1].strip()}")
-                return faults.inject(world, kind, node, commands[0])
-            commands.append(self._type(self._choose_command(guest)[0], "    "))
-            world.wait_until(lambda: not commands[1].is_alive, self.chance.choice((0.5, 60.0)))
-            return False
-
+        line, self._fault = self._choose_command(), self.chance.choice(FAULTS)
+        self._countdown, self._has_struck = int(2 ** self.chance.uniform(1, 6.5)), False
         before, was_whole = invariants.describe_state(world), not world.guests.failed_nodes
-        world.on_step = on_step if kind else None
-        commands.append(self._type(line))
-        done = self._finish(commands[0])
-        if done.rc == 2 and len(commands) == 1 and was_whole and world.on_step is (on_step if kind else None):
-            invariants.check_unchanged(before, invariants.describe_state(world), has_lost_node=False)
-        elif done.rc == 2:
-            self.unfinished.append(line)
-        for second in commands[1:]:
+        world.on_step, self._commands = self._on_step if self._fault else None, [self._type(line)]
+        if self._finish(self._commands[0]).rc == 2:
+            if was_whole and not self._has_struck:
+                invariants.check_unchanged(before, invariants.describe_state(world), has_lost_node=False)
+            else:
+                self.unfinished.append(line)
+        for second in self._commands[1:]:
             self._finish(second)
         world.settle()
         world.on_step = None
+
+    def _on_step(self, process, name):
+        world, kind, command = self.world, self._fault, self._commands[0]
+        hits_node = kind in (POWER, CUT, QUORUM)
+        self._countdown -= 1
+        if self._countdown > 0 or not (hits_node or process.origin is command):
+            return False
+        world.on_step, self._has_struck = None, True
+        node = self._choose_node() if kind == POWER else command.node
+        self.lines.append(f"    at {process.node.name}: {name[:70]}: {kind}{f' of {node.name}' * hits_node}")
+        world.note(f"FAULT {self.lines[-1].strip()}")
+        driver.tried[kind] += 1
+        if kind != driver.COMMAND:
+            return faults.inject(world, kind, node, command)
+        second = self._type(self._choose_command(self._guest), "    ")
+        self._commands.append(second)
+        world.wait_until(lambda: not second.is_alive, self.chance.choice((0.5, 60.0)))
+        return False
 
     def _end_faults(self):
         """Bring the nodes back, type the interrupted commands again, and check what must hold then."""
@@ -151,9 +168,13 @@ class Walk:
         faults.end_all(world)
         lines, self.unfinished = self.unfinished, []
         drained = [name.rpartition(" ")[2] for name in invariants.find_leftovers(world) if name.startswith("standby")]
-        for line in (*lines, *(f"undrain {name}" for name in drained or ())):
+        for line in (*lines, *(f"undrain {name}" for name in drained)):
             self._finish(self._type(line, "again: " if line in lines else ""))
             world.settle()
         self.unfinished = []
         driver.check_end(world, leaves=("standby",))
-        world.guests.end_orders(invariants.find_qemus(world))
+        # A disk that has left the definition may stay in the guest until its next start.
+        guests = invariants.defined_guests(invariants.find_partitions(world)[0])
+        targets = {guest.uuid: parse_lasting_disks(guest.xml).keys() for guest in guests}
+        running = invariants.find_qemus(world)
+        world.guests.end_orders([each for each in running if each.read_disks().keys() == targets.get(each.uuid)])

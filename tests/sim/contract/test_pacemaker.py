@@ -95,7 +95,8 @@ def test_crm_attribute_sets_reads_and_deletes():
     for argv in (read, attribute.write_argv("7"), read, attribute.write_argv(""), read):
         code, out, real = ask_real(world, *argv)
         played = world.run("n1", *argv)
-        assert (played.rc, played.out, cib_of(world).attributes("n2")) == (code, out if "--query" in argv else "", real.attributes("n2"))  # fmt: skip
+        assert (played.rc, played.out) == (code, out if "--query" in argv else "")
+        assert cib_of(world).attributes("n2") == real.attributes("n2")
 
 
 @pytest.mark.parametrize("kind", ["good", "for an older version", "against the schema"])
