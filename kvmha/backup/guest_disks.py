@@ -240,6 +240,8 @@ def write_disks(
         watch = stopped_disks.StartWatch(host, guest, is_restore=True)
         note = kept_stopped.read_stop_note(cib.query_document(host).root, guest)
         keep_stopped(host, guest, ",".join(disk.target for disk in disks))
+        if any(disk.target not in note.split(",") for disk in disks):
+            _confirm_note(host, guest, note)
     except CommandError as error:
         # The change may have been made although its command failed: the next restore lifts that stop.
         raise UserError(
@@ -255,6 +257,20 @@ def write_disks(
             raise
     watch.check(is_last=True)
     keep_stopped(host, guest, "")
+
+
+def _confirm_note(host: Host, guest: str, before: str) -> None:
+    """Put the earlier note back and raise UserError, unless the new one has reached each node that may start the guest.
+
+    A split shows only some seconds after the links have failed. A change waits for that, and is then made in one part.
+    """
+    try:
+        reason = stopped_disks.obstacle(stopped_disks.gather_snapshot(host, guest), guest)
+    except (CommandError, UserError) as error:
+        reason = str(error)
+    if reason:
+        keep_stopped(host, guest, before)
+        raise UserError(f"{guest}: {reason}; nothing was written")
 
 
 def keep_stopped(host: Host, guest: str, note: str) -> None:

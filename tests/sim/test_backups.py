@@ -7,8 +7,9 @@ import json
 import pytest
 
 from kvmha.backup.snapshots import BEGUN
-from tests.sim import clusters, invariants
+from tests.sim import clusters, faults, invariants
 from tests.sim.guests import END, MIB, REWIND, STOP
+from tests.sim.moments import held
 from tests.sim.tools import images
 from tests.sim.verbs import backups
 from tests.sim.verbs.backups import EARLY, LATE, run
@@ -58,6 +59,20 @@ def test_a_disk_grows_although_a_failover_has_broken_the_bitmap_of_its_backup(ta
     world = run(after_failover(), *before, f"disk grow db1 {target} 32M")
     assert open_disks(world, "db1")[target].size == 32 * MIB
     assert backups.is_backed_up("db1")(run(world, "backup run db1"))
+
+
+def test_a_restore_writes_nothing_if_only_its_own_node_may_have_the_note_that_keeps_the_guest_stopped():
+    world, steps = backups.stopped_with_backup(), []
+    with held(world, backups.RESTORE.line, "cibadmin --patch") as restore:
+        faults.inject(world, faults.CUT, world.nodes["n1"], restore.command)
+        world.on_step = lambda _process, name: steps.append(name)
+    assert restore.done.rc != 0
+    assert not [name for name in steps if name.startswith("NBD: write")]
+
+
+def test_each_disk_keeps_one_bitmap():
+    (web1,) = (each for each in invariants.find_qemus(backups.with_three_backups()) if each.name == "web1")
+    assert [len(disk.image.bitmaps) for disk in web1.disks.values()] == [1, 1]
 
 
 def test_a_killed_snapshot_restore_continues_and_a_grown_disk_keeps_its_size():

@@ -60,20 +60,12 @@ def has_mark(disks, mark):
 
 
 def check_guests_are_free(world):
-    """Check that nothing stays frozen, that the timer ends a job that is left, and the next backup a bitmap."""
+    """Check that nothing stays frozen, and that the timer ends a job that is left."""
     for each in invariants.find_qemus(world):
         if each.job:
             world.kvmha(each.node.name, "backup run --due")
         if each.job or each.is_frozen:
             raise Violation("no hold is left", f"{each.name} has a job, or is frozen")
-        if count_bitmaps(each) > 1:
-            run(world, f"backup run {each.name}", node=each.node.name)
-        if count_bitmaps(each) > 1:
-            raise Violation("no hold is left", f"{each.name} has the bitmaps of earlier backups")
-
-
-def count_bitmaps(running):
-    return max(len(disk.image.bitmaps) for disk in running.disks.values())
 
 
 def is_backed_up(*guests, mark=LATE, paths=(REPOSITORY,)):
