@@ -144,7 +144,8 @@ def test_the_cluster_from_which_all_begin_is_well(cluster):
 
 
 def seeds(quick, more):
-    return [*range(quick), *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(quick, more))]
+    slow = pytest.mark.slow(rare="more drawn clusters, for combinations that the first ones lack")
+    return [*range(quick), *(pytest.param(seed, marks=slow) for seed in range(quick, more))]
 
 
 def draw_cluster(cluster, seed):
@@ -157,7 +158,7 @@ def draw_cluster(cluster, seed):
     return draw
 
 
-@pytest.mark.parametrize("seed", seeds(30, 400))
+@pytest.mark.parametrize("seed", seeds(10, 400))
 def test_a_guest_has_a_time_and_the_cluster_is_well_only_if_the_scheduler_would_start_it(cluster, seed, capsys):
     draw_cluster(cluster, seed)
     snapshot, status = cluster.status()
@@ -193,7 +194,7 @@ def test_whatif_does_not_leave_unmanaged_guests_on_a_dead_node(cluster, capsys):
     assert "web1: it does not come back: the cluster does not manage it" in " ".join(capsys.readouterr().out.split())
 
 
-@pytest.mark.parametrize("seed", seeds(12, 200))
+@pytest.mark.parametrize("seed", seeds(4, 200))
 def test_a_plan_that_kvmha_plays_ends_as_one_that_crm_simulate_plays(cluster, seed, monkeypatch):
     draw = draw_cluster(cluster, seed)
     events = draw.choice(("kill n1", "cut n2 then kill n3", "add-guest 1G then kill n2", "migrate web1 n2 then cut n2"))
