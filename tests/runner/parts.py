@@ -30,7 +30,7 @@ def split(seconds, count):
     """
     if not 1 <= count <= len(seconds):
         raise ValueError(f"cannot make {count} parts (1 to {len(seconds)})")
-    low, high = max(seconds.values()), sum(seconds.values())
+    low, high = 0, sum(seconds.values())
     while low < high:
         limit = (low + high) // 2
         low, high = (low, limit) if len(_fill(seconds, limit)) <= count else (limit + 1, high)
@@ -45,7 +45,8 @@ def split(seconds, count):
 def _fill(seconds, limit):
     parts, used = [[]], 0
     for file, needed in seconds.items():
-        if used + needed > limit:
+        # A file that is longer than the limit is a part by itself.
+        if parts[-1] and used + needed > limit:
             parts.append([])
             used = 0
         parts[-1].append(file)

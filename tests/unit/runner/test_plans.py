@@ -64,6 +64,7 @@ def test_a_quick_file_runs_without_root_but_for_its_system_tests():
 def test_the_longest_part_is_as_short_as_the_order_allows():
     assert parts.split({"a": 1, "b": 1, "c": 5, "d": 3, "e": 3}, 2) == [["a", "b", "c"], ["d", "e"]]
     assert parts.split({"a": 9, "b": 1, "c": 1}, 3) == [["a"], ["b"], ["c"]]
+    assert parts.split({"a": 9, "b": 1, "c": 1, "d": 1, "e": 3}, 3) == [["a"], ["b", "c", "d"], ["e"]]
     with pytest.raises(ValueError, match="cannot make 2 parts"):
         parts.split({"a": 1}, 2)
 
