@@ -67,7 +67,7 @@ class ApplyRun:
         self._run_step("remove what is no longer described", _removals)
         if fence_trial.remove_trials(self._host):
             self._report_progress("remove the trials of fence devices")
-        cib.apply_edit(self._host, self._remember)
+        self._write(self._remember)
         return manual_steps
 
     def prepare_node(self, node: str) -> None:
@@ -222,8 +222,15 @@ class ApplyRun:
         if not chosen:
             return
         self._report_progress(f"{title}: {', '.join(difference.item.title for difference in chosen)}")
-        cib.apply_edit(self._host, edit or self._editor(choose))
+        self._write(edit or self._editor(choose))
         self._wait_until_idle()
+
+    def _write(self, edit: Callable[[cib.Element], None]) -> None:
+        """Change the configuration. Without quorum it would later replace that of the other nodes."""
+        status = crm_mon.query(self._host, timeout=self._wanted.query_timeout_s)
+        if status is not None and not status.is_quorate:
+            raise ApplyError("quorum was lost, so the remaining steps are not taken (run this again when it is back)")
+        cib.apply_edit(self._host, edit)
 
     def _wait_until_idle(self) -> None:
         try:

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from tests.sim import invariants
+from tests.sim import faults, invariants
 from tests.sim.guests import STOP
 from tests.sim.moments import held
+from tests.sim.tools.corosync import Corosync
 from tests.sim.verbs import cluster
 from tests.sim.verbs.cluster import DESCRIPTION
 
@@ -35,3 +36,15 @@ def test_node_add_waits_until_the_pacemaker_of_the_new_node_has_joined():
     world = cluster.third_host()
     world.kvmha("n1", f"node add n3 {DESCRIPTION}", rc=0)
     assert cluster.is_set_up(world)
+
+
+def test_a_node_that_loses_its_quorum_takes_no_further_step():
+    """Its configuration would be the newest when it returns, and replace that of the others."""
+    world = cluster.changed_description()
+    with held(world, cluster.APPLY, "cibadmin --patch", "crm_resource --wait") as apply:
+        faults.inject(world, faults.CUT, world.nodes["n1"], apply.command)
+        world.wait_until(lambda: not world.nodes["n1"].part(Corosync).is_quorate, 60)
+    assert apply.done.rc == 1
+    assert "quorum was lost" in apply.done.err
+    faults.end_all(world)
+    assert invariants.find_places(world)["db1"] == "n2"
