@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from kvmha.guests.power import BAN_S
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import guest_definitions
 from tests.sim import clusters, invariants
 from tests.sim.driver import Case
 from tests.sim.guests import END, STOP
 from tests.sim.tools import images, libvirt_xml
+from tests.sim.violation import Violation
 
 MIB = 1 << 20
 
@@ -189,6 +191,15 @@ def clone_where_it_runs(world, _done):
     return world.kvmha(find_qemu(world, "web1").node.name, "guest clone web1 new1 pool=one")
 
 
+def restart_after_ban(world, _done):
+    """Type it again once the guest is back: a restart that has died keeps it down for BAN_S at most."""
+    world.sleep(BAN_S + 5)
+    world.settle()
+    if not find_qemu(world, "db1"):
+        raise Violation("guests that should run do", "db1 does not run after the ban of its restart")
+    return world.kvmha("n1", "guest restart db1")
+
+
 ONLY_WARNS = "^error .*libvirt on n1"
 """A definition that libvirt does not give up is a warning with its remedy, and no reason to fail."""
 
@@ -211,5 +222,5 @@ CASES = [
     Case("guest undo db1 --revision 1", is_defined_with("db1", 1024), smaller_db1, points=10),
     Case("guest start db1", runs("db1"), to_start, points=15),
     Case("guest stop db1", is_stopped("db1"), orders={"db1": [STOP]}, points=15),
-    Case("guest restart db1", has_restarted("db1"), orders={"db1": [END]}, points=25),
+    Case("guest restart db1", has_restarted("db1"), orders={"db1": [STOP]}, again=restart_after_ban, points=25),
 ]  # fmt: skip
