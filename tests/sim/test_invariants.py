@@ -6,7 +6,6 @@ import re
 
 import pytest
 
-from kvmha.policy import protection
 from tests.sim import clusters, driver, invariants
 from tests.sim.guests import DROP, END
 from tests.sim.tools import images, qemu
@@ -111,10 +110,17 @@ def test_a_status_that_says_well_wrongly(world, monkeypatch):
     ban(world, "by-hand")
     invariants.check_status(world)
     monkeypatch.setattr(invariants, "_proven", set())
-    monkeypatch.setattr(protection, "BAD", protection.WELL)
-    monkeypatch.setattr(protection, "REDUCED", protection.WELL)
+    monkeypatch.setattr("kvmha.cli.status.format_status", lambda *_: {"points": [{"name": "room", "level": "well"}]})
     with violates("well means well"):
         invariants.check_status(world)
+
+
+def test_the_clusters_of_the_tests_are_well(world, monkeypatch):
+    tried = []
+    monkeypatch.setattr(invariants, "_proven", set())
+    monkeypatch.setattr(invariants, "_check_recovery", lambda _world, lost, _places: tried.append(lost))
+    invariants.check_status(world)
+    assert tried == ["n1", "n2"]
 
 
 def test_a_seed_gives_the_same_walk_again():
