@@ -10,6 +10,7 @@ from tests.sim.guests import END, STOP
 from tests.sim.tools.nut import Ups, UpsServers
 from tests.sim.tools.qemu import Habits
 from tests.sim.verbs.cluster import REFUSAL_AFTER_CHANGES, edit_description
+from tests.sim.verbs.migration import MOVE_STAYS
 
 GUESTS = ("web1", "db1")
 
@@ -127,8 +128,6 @@ HOLD_STAYS = Known(
     65, "the hold of a drain stays if its service is killed, fails to remove it, or has no quorum then",
     r"^(kill|error|quorum lost) .* => the same command again ends it: exit 0: n2: only its UPS fails",
 )  # fmt: skip
-
-MOVE_STAYS = Known(65, "nobody removes the constraint of a move whose process is dead", "no hold is left: kvmha-move-")
 
 STANDBY_STAYS = Known(
     65, "the standby of a drain stays if its mark is not written, or is written over",

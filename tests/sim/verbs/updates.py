@@ -12,6 +12,7 @@ from tests.sim.tools import qemu
 from tests.sim.tools.pacemaker import Pacemaker
 from tests.sim.tools.packages import KERNEL, Archive, Packages
 from tests.sim.tools.systemd import Systemd
+from tests.sim.verbs.migration import SOURCE_DIES_LAST
 from tests.sim.violation import Violation
 
 
@@ -55,7 +56,14 @@ def update_of(node, package, **more):
         member = min(each.node.name for each in invariants.find_partitions(world)[0].members)
         return world.kvmha(member, "update run --continue" if read_run(world) else line)
 
-    return Case(line, lambda world: is_updated(world, node), lambda: outdated(package), again=go_on, **more)
+    return Case(
+        line,
+        lambda world: is_updated(world, node),
+        lambda: outdated(package),
+        again=go_on,
+        known=(SOURCE_DIES_LAST,),
+        **more,
+    )
 
 
 CASES = [
