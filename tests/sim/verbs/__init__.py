@@ -5,7 +5,10 @@ from __future__ import annotations
 import importlib
 import pkgutil
 
+STORAGE = ("backups", "disks", "pair")
+"""The modules with about half of all crash points."""
 
-def find_cases():
-    modules = (importlib.import_module(f"{__name__}.{module.name}") for module in pkgutil.iter_modules(__path__))
-    return [case for module in modules for case in getattr(module, "CASES", ())]
+
+def find_cases(is_wanted=lambda _module: True):
+    names = (module.name for module in pkgutil.iter_modules(__path__) if is_wanted(module.name))
+    return [case for name in names for case in importlib.import_module(f"{__name__}.{name}").CASES]
