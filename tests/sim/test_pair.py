@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.sim import clusters, faults, invariants
 from tests.sim.pair import NODES, apply, pair
 from tests.sim.verbs.pair import has_disks
+from tests.sim.violation import Violation
 
 
 def test_a_guest_on_drbd_gets_its_first_disk_on_nfs():
@@ -30,3 +33,12 @@ def test_a_disk_is_added_whose_peer_was_lost_while_it_was_made():
     faults.end_all(world)
     world.kvmha("n1", "disk add web1 12M", rc=0)
     assert has_disks(world, "web1", vda=16, vdb=8, vdc=12)
+
+
+@pytest.mark.xfail(raises=Violation, strict=True, reason="issue 67: a migration that fails restarts the guest")
+def test_a_guest_runs_on_after_a_migration_that_fails():
+    world = pair()
+    world.on_step = lambda _process, name: "migrate web1: memory" in name
+    world.kvmha("n1", "migrate web1 n2", rc=1)
+    world.settle()
+    assert invariants.find_places(world) == {"web1": "n1"}

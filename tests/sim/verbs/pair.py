@@ -15,6 +15,7 @@ from tests.sim.guests import DROP, END, REWIND
 from tests.sim.pair import IMAGE, NODES, add_pools, edit_cib, pair, replica, snapshots
 from tests.sim.tools.drbd_replica import PRIMARY, UP_TO_DATE
 from tests.sim.tools.lvm import Lvm
+from tests.sim.verbs.migration import MOVE_STAYS, SOURCE_DIES_LAST
 
 VDA, VDB = "web1-vda", "web1-vdb"
 
@@ -185,13 +186,6 @@ REFUSAL_AFTER_CHANGES = Known(
     r"^error .*flock.* => exit code 2 has changed nothing",
 )  # fmt: skip
 
-MOVE_STAYS = Known(65, "nobody removes the constraint of a move whose process is dead", "no hold is left: kvmha-move-")
-
-RESTART_IN_MIGRATION = Known(
-    67, "a migration that fails, or during which the cluster changes, restarts the guest",
-    "no restart without an order: web1 ends on n1",
-)  # fmt: skip
-
 
 def _case(line, is_done, world=pair, **more):
     return Case(line, is_done, world, name="DRBD", **{"points": 25, **more})
@@ -210,7 +204,7 @@ CASES = [
     _case("disk add web1 12M", lambda world: has_disks(world, "web1", vda=16, vdb=8, vdc=12)),
     _case("disk grow web1 vda 24M", lambda world: has_disks(world, "web1", vda=24, vdb=8)),
     _case("disk remove web1 vdb", lambda world: has_disks(world, "web1", vda=16), orders={"web1": [DROP]}),
-    _case("migrate web1 n2", has_moved, points=50, known=(MOVE_STAYS, RESTART_IN_MIGRATION)),
+    _case("migrate web1 n2", has_moved, points=50, known=(MOVE_STAYS, SOURCE_DIES_LAST)),
     _case("pool prune", is_pruned, with_old_disk),
     # Until the copy has ended, the data are on n1 only.
     _case(
