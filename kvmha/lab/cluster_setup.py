@@ -80,6 +80,8 @@ def describe_cluster(plan: LabPlan, *, has_bmc: bool = True, is_emulated: bool =
         if plan.has_kernels
         else ["migration: {transport: tcp, given_up: restart}"]
     )
+    if plan.token_ms and not plan.has_kernels:
+        out.append(f"timing: {{token: {plan.token_ms}}}")
     out.append("guests:")
     for guest in plan.guests:
         out += [

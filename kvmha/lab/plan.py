@@ -105,6 +105,8 @@ class LabPlan(Record):
     """Machines outside of the cluster, without a BMC: the NFS server."""
     drbd_modules: str = ""
     """A folder with the modules of DRBD 9 for the nodes' kernel; empty for the kernel's own 8.4."""
+    token_ms: int = 0
+    """Corosync's token among containers; 0 for that of the templates."""
 
     @property
     def machines(self) -> tuple[NodePlan, ...]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 
-KEY, TIMER = "/etc/kvmha/backup.key", "kvmha-backup.timer"
+KEY = "/etc/kvmha/backup.key"
 
 DESCRIPTION = """\
 cluster: {{cluster}}
@@ -53,7 +53,6 @@ def backups_of(cluster, guest, node, *, snapshots="", probe="", more="", **setti
     fields = ", ".join(f"{name}: {value}" for name, value in settings.items())
     for name in cluster.nodes:
         cluster.run(name, "install", "-m", "600", "/dev/stdin", KEY, given="password\n")
-        cluster.run(name, "systemctl", "--quiet", "mask", "--now", TIMER)
     text = DESCRIPTION.format(nodes="\n".join(nodes), guests="\n".join(guests) or "  []", settings=fields)
     text += f"snapshots: {{{{{snapshots}}}}}\n" if snapshots else ""
     text += more.replace("{", "{{").replace("}", "}}")
@@ -64,8 +63,6 @@ def backups_of(cluster, guest, node, *, snapshots="", probe="", more="", **setti
         cluster.run(node, "/usr/bin/python3", "-c", STORE)
         for name in cluster.nodes:
             cluster.run(name, "rm", "-f", KEY)
-            cluster.run(name, "systemctl", "--quiet", "unmask", TIMER)
-            cluster.run(name, "systemctl", "start", TIMER)
 
 
 def restart_guest(cluster, guest, node):

@@ -12,12 +12,12 @@ from concurrent.futures import ThreadPoolExecutor
 
 from kvmha.host import Host
 from kvmha.lab import cluster_setup, root_ssh
-from kvmha.lab.lab import Lab
 from kvmha.lab.plan import make_plan
 from tests.lab import small_guests
 from tests.lab.cluster_backups import KEY
 from tests.lab.conftest import Cluster
 from tests.lab.machine_site import RECORDER, SECTOR, parse_records
+from tests.lab.quiet_lab import SITE_WATCH, QuietLab
 from tests.lab.shared_folder import share
 from tests.lab.site_line import site_line
 
@@ -33,7 +33,7 @@ SECTIONS = {
 COMMON = f"backup: {{repository: {REPOSITORY}}}\npools: [{{name: nas, folder: {SHARED}}}]\n"
 
 # The tests say when backups are made and pulled. The home's watch runs as it does everywhere.
-PREPARE = f"install -D -m 600 /dev/stdin {KEY} && systemctl --quiet mask --now kvmha-backup.timer kvmha-site-pull.timer"
+PREPARE = f"install -D -m 600 /dev/stdin {KEY}"
 
 
 class ClusterSites:
@@ -150,7 +150,10 @@ class ClusterSites:
 @contextlib.contextmanager
 def two_clusters(folder, package, *, suite="bookworm"):
     """Bring both up, with logins that are restricted as the manual says, and remove them."""
-    labs = [Lab(Host(), make_plan(f"{name}-{os.getpid()}", nodes=2, suite=suite)) for name in NAMES.values()]
+    labs = [
+        QuietLab(Host(), make_plan(f"{name}-{os.getpid()}", nodes=2, suite=suite), keeps=SITE_WATCH)
+        for name in NAMES.values()
+    ]
     with contextlib.ExitStack() as stack:
         for lab in labs:
             stack.callback(lab.down)

@@ -1,7 +1,7 @@
 """One real cluster for all lab tests: three nodes, fencing, three guests and a floating IP.
 
-It is made once per session, put back into its first state between tests, and removed at the end. A test that fails
-leaves the logs of all nodes under build/lab/.
+It is made once per session, and removed at the end. After each test it is compared with its first state and put back
+into it. A test that fails leaves the logs of all nodes under build/lab/.
 """
 
 from __future__ import annotations
@@ -12,11 +12,12 @@ import re
 import pytest
 
 from kvmha.host import Host
-from kvmha.lab.lab import Lab, find_lab
+from kvmha.lab.lab import Lab
 from kvmha.lab.plan import make_plan
 from kvmha.tools.pacemaker import crm_mon
-from tests.lab.background_lab import BackgroundLab
-from tests.lab.guest_migration import NEXT, census, unmanaged
+from tests.lab import lab_state, stories
+from tests.lab.guest_migration import census, unmanaged
+from tests.lab.quiet_lab import LONG_TOKEN_MS, PATIENCE, QuietLab, query_at_rest
 
 __all__ = ["census", "unmanaged"]
 
@@ -24,21 +25,24 @@ BACK_LIMIT = 240.0
 """Seconds until a cluster that was hurt has all its nodes and resources back; far above what it takes."""
 
 
-def pytest_collection_modifyitems(items):
+def pytest_collection_modifyitems(config, items):
     """Mark everything in this folder, and let it run last: what is quick to fail should fail first.
 
-    What needs the session's lab comes at the very end, so that the lab comes up beside what does not.
+    What needs the session's lab comes at the very end, so that it does not run beside other labs.
     """
     here = os.path.dirname(__file__)
     for item in items:
         if str(item.path).startswith(here):
             item.add_marker(pytest.mark.lab)
+            own = item.get_closest_marker("timeout")
+            limit = float(own.args[0] if own else config.getini("timeout"))
+            item.add_marker(pytest.mark.timeout(limit * PATIENCE), append=False)
     items.sort(key=lambda item: (item.get_closest_marker("lab") is not None, "lab" in item.fixturenames))
 
 
 @pytest.hookimpl(hookwrapper=True)
 def pytest_runtest_makereport(item):
-    """Keep each phase's result where fixtures can see it, and collect the nodes' logs at once after a failure."""
+    """Collect the nodes' logs at once after a failure."""
     result = yield
     report = result.get_result()
     lab = item.session.stash.get(LAB, None)
@@ -48,11 +52,17 @@ def pytest_runtest_makereport(item):
         report.sections.append(("logs of all nodes", folder))
 
 
-LAB, AHEAD, BEFORE = pytest.StashKey(), pytest.StashKey(), pytest.StashKey()
-"""The lab of this session, the process that makes it while other tests run, and the first of these."""
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_call(item):
+    """Fail a test that has not typed the verbs whose story it is said to be."""
+    result = yield
+    if untyped := stories.find_untyped(item.nodeid, QuietLab.commands):
+        pytest.fail(f"not typed: {', '.join(untyped)} (tests/lab/stories.py says so)", pytrace=False)
+    return result
 
-FEW = 16
-"""Tests of the lab itself, which take about as long as the session's lab: with so many left before it, it is begun."""
+
+LAB, FIRST_STATE, IS_SLOW = pytest.StashKey(), pytest.StashKey(), pytest.StashKey()
+"""The lab whose logs a failure leaves, the state of the session's lab before any test, and the mark of this test."""
 
 ASK = """\
 import socket, sys
@@ -82,12 +92,19 @@ class Cluster:
         return crm_mon.parse(self.run(node, *crm_mon.ARGV, ok=None).out)
 
     def guest_nodes(self, node=None):
-        """Return the nodes of every resource, by name, as one node sees them."""
+        """Return the nodes of every resource, by name, as one node sees them now: to wait for, not to assert."""
         status = self.status(node)
         return {resource.name: resource.nodes for resource in status.resources} if status else {}
 
+    def settled(self, node=None):
+        """Wait until the cluster has nothing left to do, and return the nodes of every resource, by name."""
+        node = node or next(name for name in self.nodes if self.lab.leader(name))
+        status = self.wait("the cluster settles", lambda: query_at_rest(self.lab, node))
+        return {resource.name: resource.nodes for resource in status.resources}
+
     def wait(self, what, condition, limit=BACK_LIMIT):
         """Wait until a condition holds and return what it returned; fail with ``what`` when it never does."""
+        limit *= PATIENCE
         until = self.host.now() + limit
         while True:
             found = condition()
@@ -130,16 +147,13 @@ class Cluster:
     def resume_management(self, resource, node):
         """Let the cluster have a resource back; what it knows of it is asked anew before it acts again."""
         self.run(node, "crm_resource", "--cleanup", "--resource", resource)
-        self._settle(node)
+        self.settled(node)
         self._maintenance(resource, node, "--delete-parameter", "maintenance")
         self.wait("the cluster is well", self.is_well)
 
     def _maintenance(self, resource, node, *change):
         self.run(node, "crm_resource", "--resource", resource, "--meta", *change)
-        self._settle(node)
-
-    def _settle(self, node):
-        self.run(node, "crm_resource", "--wait", "--timeout", "60s", timeout=90)
+        self.settled(node)
 
     def is_at_home(self):
         """Tell whether the cluster is well, and every guest runs on the node that it prefers."""
@@ -161,21 +175,39 @@ class Cluster:
             and all(len(r.nodes) == 1 and not r.is_failed and not r.pending for r in status.resources)
         )
 
-    def restore(self):
-        """Give back power and cables, clear failures and constraints of tests, and bring every guest home."""
+    def bring_home(self):
+        """Restore the cluster unless it is well, remembers no failure, and has every guest at home."""
+        history = ("cibadmin", "--query", "--scope", "status")
+        if not self.is_at_home() or 'name="fail-count-' in self.run(self.nodes[0], *history).out:
+            self.restore()
+
+    def bring_nodes_back(self):
+        """Give back power and cables, and wait until all nodes are online."""
         for node in self.nodes:
             self.lab.heal(node)
             self.lab.power(node, "on")
         self.wait("a node answers", lambda: self.status() is not None)
-        node = self.nodes[0]
         self.wait("all nodes are online", self._all_online)
+        for node in self.nodes:
+            self.lab.wait_booted(node)
+
+    def clear_moves(self):
+        """Remove the constraints that crm_resource --move and --ban have made."""
+        constraints = self.run(self.nodes[0], "cibadmin", "--query", "--scope", "constraints").out
         for resource in (*self.guests, "vip"):
-            self.run(node, "crm_resource", "--clear", "--resource", resource, ok=None)
+            if re.search(rf'id="cli-\w+-{resource}\b', constraints):
+                self.run(self.nodes[0], "crm_resource", "--clear", "--resource", resource, ok=None)
+
+    def restore(self):
+        """Give back power and cables, clear failures and constraints of tests, and bring every guest home."""
+        node = self.nodes[0]
+        self.bring_nodes_back()
+        self.clear_moves()
         # While a node that has just joined is probed, crm_resource 2.1.5 may wait for a reply that never comes.
         cleanup = ("timeout", "20", "crm_resource", "--cleanup")
         self.wait("the cleanup ends", lambda: self.run(node, *cleanup, ok=None).rc != 124)
         self.wait("the cluster is well", self.is_well)
-        places = self.guest_nodes()
+        places = self.settled()
         for guest in self.plan.guests:
             if places.get(guest.name) != (guest.prefers,):
                 self.move(guest.name, guest.prefers)
@@ -194,64 +226,72 @@ class Cluster:
         return status is not None and {n.name for n in status.nodes if n.is_online} == set(self.nodes)
 
 
-def pytest_collection_finish(session):
-    """Find the test beside which the lab is begun."""
-    first = next((number for number, item in enumerate(session.items) if "lab" in item.fixturenames), 0)
-    if first > 0 and os.geteuid() == 0 and "KVMHA_TEST_LAB" not in os.environ:
-        session.stash[BEFORE] = session.items[max(first - FEW, 0)]
+def compare_and_put_back(request, lab, first):
+    """Bring the lab into an earlier state, and fail if that took more than power, cables, failures and places.
+
+    A slow test fails only for what cannot be put back; the rest is in its output.
+    """
+    cluster = Cluster(lab, Host())
+    if not all(map(lab.leader, cluster.nodes)) or not cluster.is_well():
+        cluster.bring_nodes_back()
+    cluster.clear_moves()
+    state = lab_state.read_state(lab)
+    left = lab_state.find_differences(first, state)
+    if not left:
+        return
+    print("left in the lab, and put back:", *left, sep="\n  ")
+    lab_state.put_back(lab, first, state)
+    cluster.settled()
+    cluster.restore()
+    if request.session.stash[IS_SLOW]:
+        left = lab_state.find_differences(first, lab_state.read_state(lab))
+    if left:
+        pytest.fail("\n  ".join(("left in the lab:", *left)), pytrace=False)
 
 
 def pytest_runtest_setup(item):
-    """Begin to make the lab beside tests that can do without it."""
-    if item.session.stash.get(BEFORE, None) is item:
-        host = Host()
-        item.session.stash[AHEAD] = BackgroundLab(host, new_lab(host))
-
-
-@pytest.hookimpl(tryfirst=True)
-def pytest_runtest_teardown(item, nextitem):
-    """Tell fixtures what comes next: to let the cluster have a guest back for a moment costs some seconds."""
-    item.session.stash[NEXT] = nextitem
-
-
-def pytest_sessionfinish(session):
-    """Remove what was begun and never needed, as after ^C."""
-    if AHEAD in session.stash:
-        session.stash[AHEAD].give_up()
-
-
-def new_lab(host):
-    """Return the lab of this session, which is still to be made."""
-    return Lab(host, make_plan(f"test-{os.getpid()}", suite=os.environ.get("KVMHA_TEST_SUITE", "bookworm")))
+    """Tell the fixtures of a module, which do not know their test, whether it is slow."""
+    QuietLab.commands.clear()
+    item.session.stash[IS_SLOW] = item.get_closest_marker("slow") is not None
 
 
 @pytest.fixture(scope="session")
-def lab(request):
+def session_lab(request):
     """The lab of this session. KVMHA_TEST_LAB names one that is up already, and stays so."""
     if os.geteuid() != 0:
         pytest.skip("a lab needs root")
-    host = Host()
-    if name := os.environ.get("KVMHA_TEST_LAB"):
-        request.session.stash[LAB] = find_lab(host, name)
-        yield request.session.stash[LAB]
-        return
-    if AHEAD in request.session.stash:
-        request.session.stash[AHEAD].finish()
-        del request.session.stash[AHEAD]
-    lab = new_lab(host)
+    host, name = Host(), os.environ.get("KVMHA_TEST_LAB")
+    plan = make_plan(f"test-{os.getpid()}", suite=os.environ.get("KVMHA_TEST_SUITE", "bookworm"))
+    lab = QuietLab.find(host, name) if name else QuietLab(host, plan.replace(token_ms=LONG_TOKEN_MS))
     request.session.stash[LAB] = lab
     try:
-        lab.up(lambda _phase, _text: None)
+        if not name:
+            lab.up(lambda _phase, _text: None)
+        request.session.stash[FIRST_STATE] = lab_state.read_state(lab)
         yield lab
     finally:
-        lab.down()
+        if not name:
+            lab.down()
         del request.session.stash[LAB]
 
 
+@pytest.fixture(scope="module")
+def lab(request, session_lab):
+    """The session's lab, with every guest at home; it is compared when all fixtures of a file have ended."""
+    Cluster(session_lab, Host()).bring_home()
+    yield session_lab
+    compare_and_put_back(request, session_lab, request.session.stash[FIRST_STATE])
+
+
 @pytest.fixture
-def cluster(lab):
-    """The lab's cluster, well and with every guest at home, before each test and after it."""
+def cluster(request, lab):
+    """The lab's cluster, well and with every guest at home; it is compared after the test.
+
+    Where a fixture of the file has changed the lab, its tests build on that together, and ``lab`` compares.
+    """
     cluster = Cluster(lab, Host())
-    if not cluster.is_at_home():
-        cluster.restore()
-    return cluster
+    cluster.bring_home()
+    before = lab_state.read_state(lab)
+    yield cluster
+    if not lab_state.find_differences(request.session.stash[FIRST_STATE], before):
+        compare_and_put_back(request, lab, before)

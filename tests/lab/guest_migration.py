@@ -11,12 +11,9 @@ GUEST, NODE, TARGET = "web3", "n3", "n2"
 CONFIG = f"/etc/kvmha/guests/{GUEST}.xml"
 MOVE = (("migrate_source", NODE), ("migrate_target", TARGET))
 
-NEXT = pytest.StashKey()
-"""The test that follows."""
-
 
 @pytest.fixture
-def unmanaged(request, cluster):
+def unmanaged(cluster):
     """The guest's own agent calls, with the cluster looking away; a stopped daemon goes on afterwards."""
     cluster.pause_management(GUEST, NODE)
     yield cluster
@@ -26,9 +23,7 @@ def unmanaged(request, cluster):
     if not status(cluster, NODE).startswith("running"):
         call(cluster, "stop", force_stop="true")
     call(cluster, "start")
-    following = request.session.stash[NEXT]
-    if following is None or following.path != request.path or "unmanaged" not in following.fixturenames:
-        cluster.resume_management(GUEST, NODE)
+    cluster.resume_management(GUEST, NODE)
 
 
 @pytest.fixture

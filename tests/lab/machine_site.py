@@ -8,13 +8,13 @@ import json
 import os
 import subprocess
 
-from kvmha.lab.lab import Lab
 from kvmha.lab.plan import make_plan
 from kvmha.policy.site_switch import WATCH
 from kvmha.tools.pacemaker import absences
 from tests.lab import small_guests
 from tests.lab.cluster_backups import KEY, STORE
 from tests.lab.fresh_cluster import newest
+from tests.lab.quiet_lab import QuietLab
 from tests.lab.shared_folder import share
 from tests.lab.site_line import site_line
 
@@ -27,8 +27,6 @@ RECORDER = bytes.fromhex(
 )
 """A boot sector that finds the first empty sector, and from there on writes five a second: each with its number, and
 the processor's cycle counter, so that no two runs write the same. It polls ACPI's power button, and switches off."""
-
-TIMERS = ("kvmha-backup.timer", "kvmha-site-watch.timer", "kvmha-site-pull.timer")
 
 HOME_YAML = f"""\
 backup: {{repository: {SHARED}/guests}}
@@ -44,13 +42,10 @@ set -e
 install -D -m 600 /dev/stdin {KEY}
 printf '#!/bin/sh\\necho $KVMHA_GUEST $KVMHA_REASON $KVMHA_FROM $KVMHA_SITE >>{HOOK_LOG}\\n' >{HOOK}
 chmod +x {HOOK}
-systemctl --quiet mask --now "$@" 2>/dev/null || true
 """
 CLEAN = f"""\
 rm -rf {KEY} {HOOK} {HOOK_LOG} {COPY} {REPLICAS} /etc/kvmha/site.yaml {os.path.dirname(WATCH)}
 umount --lazy {SHARED} && rmdir {SHARED}
-systemctl --quiet unmask "$@"
-for timer; do systemctl start "$timer"; done
 """
 
 
@@ -58,7 +53,7 @@ for timer; do systemctl start "$timer"; done
 def line_to_machine(lab, checkout):
     """Bring up a node that has kvmha and no cluster; give the line to it, on which all logins are restricted."""
     plan = make_plan(f"site-{os.getpid()}", nodes=2, suite=lab.plan.suite)
-    other = Lab(lab.host, plan.replace(nodes=plan.nodes[:1]))
+    other = QuietLab(lab.host, plan.replace(nodes=plan.nodes[:1]))
     with contextlib.ExitStack() as stack:
         stack.callback(other.down)
         other.up(lambda _phase, _text: None, package=newest(checkout), bare=True)
@@ -134,8 +129,8 @@ def two_sites(cluster, line, folder):
     runs = [*(lambda *argv, node=node, **how: cluster.run(node, *argv, **how) for node in cluster.nodes)]
     with contextlib.ExitStack() as stack:
         for run in (*runs, sites.run_at_standby):
-            stack.callback(run, "sh", "-c", CLEAN, "sh", *TIMERS, ok=None)
-            run("sh", "-c", PREPARE, "sh", *TIMERS, given="password\n")
+            stack.callback(run, "sh", "-c", CLEAN, ok=None)
+            run("sh", "-c", PREPARE, given="password\n")
         stack.callback(sites.run_at_standby, "sh", "-c", f"virsh destroy {GUEST}; virsh undefine {GUEST}", ok=None)
         for node in cluster.nodes:
             share(folder, cluster.lab.leader(node), SHARED)

@@ -27,6 +27,7 @@ def call(cluster, action, *, timeout=30, meta=(), env=(), **params):
     )  # fmt: skip
 
 
+@pytest.mark.slow(rare="a definition that is rewritten while its guest runs")
 def test_a_definition_that_was_written_anew_in_one_line_hides_no_running_guest(unmanaged):
     text = unmanaged.run(NODE, "cat", CONFIG).out
     unmanaged.lab.write_file(NODE, CONFIG, "".join(line.strip() for line in text.splitlines()))
@@ -40,6 +41,7 @@ def test_a_definition_that_was_written_anew_in_one_line_hides_no_running_guest(u
         unmanaged.lab.write_file(NODE, CONFIG, text)
 
 
+@pytest.mark.slow(rare="a libvirt that hangs")
 def test_start_and_migrate_to_end_in_their_time_with_a_reason_while_libvirt_is_stuck(unmanaged):
     before = unmanaged.qemu_pids(NODE, GUEST)
     daemon = unmanaged.run(NODE, "pidof", "libvirtd").out.strip()
@@ -59,6 +61,7 @@ def test_start_and_migrate_to_end_in_their_time_with_a_reason_while_libvirt_is_s
     assert len(unmanaged.qemu_pids(NODE, GUEST)) == 1
 
 
+@pytest.mark.slow(rare="libvirt's debugging on stderr")
 def test_what_libvirt_writes_to_stderr_changes_no_answer(unmanaged):
     talk = (("LIBVIRT_DEBUG", "1"), ("LIBVIRT_LOG_OUTPUTS", "1:stderr"))
     assert call(unmanaged, "monitor", env=talk).rc == 0

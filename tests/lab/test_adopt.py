@@ -15,6 +15,7 @@ from kvmha.tools.network.service_clients import TIMEOUT_S
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import editor
 from tests.lab.conftest import Cluster
+from tests.lab.quiet_lab import note_time
 
 SHELL = {"VirtualDomain": ("heartbeat", "VirtualDomain"), "FloatingIP": ("heartbeat", "IPaddr2")}
 OURS = {"VirtualDomain": "VirtualDomain", "IPaddr2": "FloatingIP"}
@@ -114,11 +115,12 @@ def load(cluster, text):
     """Make a text's resources those of the cluster."""
     cluster.run("n1", "cibadmin", "--replace", "--scope", "resources", "--xml-pipe",
                 given=cib.format_tree(cib.parse_tree(text).find("configuration/resources")))  # fmt: skip
-    cluster.run("n1", "crm_resource", "--wait", "--timeout=120s", timeout=150)
+    cluster.settled("n1")
 
 
+@pytest.mark.slow(rare="all guests and an address at once, with clients that measure each gap")
 def test_guests_and_their_clients_notice_nothing_forth_and_back(shell):
-    processes, places = shell.processes(), shell.guest_nodes()
+    processes, places = shell.processes(), shell.settled()
     assert {agent.split(":")[1] for agent in shell.agents().values()} == {"heartbeat"}
     boots = {guest: shell.wait(f"{guest} answers", lambda g=guest: shell.boot_id(g)) for guest in shell.guests}
     with FailoverObserver(shell.host, shell.lab) as seen:
@@ -132,7 +134,7 @@ def test_guests_and_their_clients_notice_nothing_forth_and_back(shell):
         answers = seen.answers
     assert {agent.split(":")[1] for agent in ours.values()} == {"kvmha"}
     assert {agent.split(":")[1] for agent in shell.agents().values()} == {"heartbeat"}
-    assert (shell.processes(), shell.guest_nodes()) == (processes, places)
+    assert (shell.processes(), shell.settled()) == (processes, places)
     assert {each["resource"]: (each["is_same"], each["is_proven"]) for each in done["resources"]} == {
         name: (True, True) for name in (*shell.guests, "vip")
     }
@@ -141,10 +143,10 @@ def test_guests_and_their_clients_notice_nothing_forth_and_back(shell):
         assert name not in boots or shell.boot_id(name) == boots[name], f"{name} booted meanwhile"
         assert heard[0] < first < last < heard[-1]
         # A connection is given up after TIMEOUT_S; nowhere would three in a row have been in vain.
-        gap = longest_gap(heard, first, last)
-        assert gap < 3 * TIMEOUT_S, f"{name} was away for {gap:.2f} s"
+        note_time(f"the longest wait for {name}", longest_gap(heard, first, last), 3 * TIMEOUT_S)
 
 
+@pytest.mark.slow(rare="the first description of a cluster that was just adopted")
 def test_the_description_of_an_adopted_cluster_restarts_nothing(shell):
     path = "/root/described.yaml"
     assert "kvmha cluster describe cluster.yaml" in shell.adopt("n1", "--all").out
@@ -164,6 +166,7 @@ def test_the_description_of_an_adopted_cluster_restarts_nothing(shell):
     assert [each["id"] for each in plan["to_do"] if each["act"] != "change"] == []
 
 
+@pytest.mark.slow(rare="a QEMU that dies just after its adoption")
 def test_our_agents_are_in_charge_afterwards(shell):
     shell.adopt("n1", "web3", "vip")
     home = shell.guest_nodes()["web3"][0]
@@ -177,8 +180,9 @@ def test_our_agents_are_in_charge_afterwards(shell):
     assert shell.agents()["web3"] == "ocf:heartbeat:VirtualDomain"
 
 
-@pytest.mark.parametrize("changes", [2, *(pytest.param(each, marks=pytest.mark.slow) for each in (1, 3, 4))])
-@pytest.mark.parametrize("way", ["on", pytest.param("back", marks=pytest.mark.slow)])
+@pytest.mark.slow(rare="an adoption that is killed")
+@pytest.mark.parametrize("changes", [1, 2, 3, 4])
+@pytest.mark.parametrize("way", ["on", "back"])
 def test_a_run_that_was_killed_is_finished_by_another_node_in_either_direction(shell, changes, way):
     processes = shell.processes()
     killed = shell.adopt("n1", "web2", after=changes, ok=(137,))
@@ -192,6 +196,7 @@ def test_a_run_that_was_killed_is_finished_by_another_node_in_either_direction(s
     assert (shell.held(), shell.processes()) == ([], processes)
 
 
+@pytest.mark.slow(rare="a node without the agent")
 def test_an_agent_that_does_not_find_its_guest_gives_it_back(shell):
     processes = shell.processes()
     home = shell.guest_nodes()["web2"][0]
@@ -208,6 +213,7 @@ def test_an_agent_that_does_not_find_its_guest_gives_it_back(shell):
     assert (shell.held(), shell.processes()) == ([], processes)
 
 
+@pytest.mark.slow(rare="two writers of the configuration at one moment")
 def test_what_somebody_else_writes_at_the_same_time_is_kept(shell):
     before = shell.run("n1", "cibadmin", "--query").out
     try:

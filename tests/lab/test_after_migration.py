@@ -7,6 +7,7 @@ import json
 import pytest
 
 from tests.lab.guest_migration import GUEST, NODE, TARGET
+from tests.lab.quiet_lab import note_time
 
 pytestmark = pytest.mark.slow
 
@@ -38,11 +39,11 @@ def asked(cluster):
         cluster.run(node, "sh", "-c", script, "sh", PROBE, given=text)
     change = ("crm_resource", "--resource", GUEST)
     cluster.run(NODE, *change, "--set-parameter", "monitor_scripts", "--parameter-value", PROBE)
-    cluster.run(NODE, "crm_resource", "--wait", "--timeout", "60s", timeout=90)
+    cluster.settled(NODE)
     cluster.wait("the guest answers", lambda: cluster.boot_id(GUEST))
     yield cluster
     cluster.run(NODE, *change, "--delete-parameter", "monitor_scripts")
-    cluster.run(NODE, "crm_resource", "--wait", "--timeout", "60s", timeout=90)
+    cluster.settled(NODE)
 
 
 def lines(cluster, event, since):
@@ -92,17 +93,16 @@ def test_a_switch_that_drops_the_frames_of_the_moved_guest_is_told_with_the_way_
     finally:
         asked.host.run(*in_switch, "delete", "table", "bridge", "drops", timeout=10)
     told = int(alert["__REALTIME_TIMESTAMP"]) / 1e6
-    print(f"told {told - left:.1f} s after the guest had left: {alert['MESSAGE']}")
-    assert told - left < TOLD_WITHIN_S
+    note_time("from the move to the alert", told - left, TOLD_WITHIN_S)
     assert (alert["KVMHA_ALERT_KIND"], alert["KVMHA_ALERT_SUBJECT"]) == ("guest-unreachable", GUEST)
     assert alert["KVMHA_ALERT_COMMAND"] == f"kvmha migrate {GUEST} {NODE}"
     assert f"no answer for {asked.plan.guest(GUEST).address}" in alert["MESSAGE"]
     assert f"no frame from {mac} reaches {NODE}" in alert["MESSAGE"]
     assert counts(asked) == {**before, "unreachable": before["unreachable"] + 1}
-    assert asked.guest_nodes()[GUEST] == (TARGET,), "it is never taken back by itself"
+    assert asked.settled()[GUEST] == (TARGET,), "it is never taken back by itself"
     asked.run(NODE, "crm_resource", "--clear", "--resource", GUEST)
     asked.run(NODE, *alert["KVMHA_ALERT_COMMAND"].split(), timeout=240)
-    assert asked.guest_nodes()[GUEST] == (NODE,)
+    assert asked.settled()[GUEST] == (NODE,)
 
 
 DEVICES = """

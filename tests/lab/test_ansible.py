@@ -11,11 +11,11 @@ import pytest
 
 from kvmha.host import Host
 from kvmha.lab import cluster_setup, root_ssh
-from kvmha.lab.lab import Lab
 from kvmha.lab.plan import HACLUSTER_PASSWORD, make_plan
 from tests.lab import package_archive, typed_page
 from tests.lab.conftest import LAB, Cluster
 from tests.lab.fresh_cluster import newest
+from tests.lab.quiet_lab import QuietLab
 
 pytestmark = [
     pytest.mark.slow,
@@ -54,7 +54,7 @@ def controller(request, tmp_path_factory):
     if os.geteuid() != 0:
         pytest.skip("a lab needs root")
     host, folder = Host(), tmp_path_factory.mktemp("ansible")
-    lab = Lab(host, make_plan(f"ansible-{os.getpid()}", nodes=2))
+    lab = QuietLab(host, make_plan(f"ansible-{os.getpid()}", nodes=2))
     before = request.session.stash.get(LAB, None)
     request.session.stash[LAB] = lab
     try:

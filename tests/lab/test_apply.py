@@ -12,6 +12,7 @@ from kvmha.description import cluster_yaml
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import difference
 from tests.lab.fresh_cluster import HELD, YAML, assert_never_unfenced, bare_nodes
+from tests.lab.quiet_lab import LONG_TOKEN_MS
 
 TRIAL = "-kvmha-trial"
 
@@ -50,24 +51,17 @@ def cluster(applied):
     applied.wait("the cluster is well", applied.is_well)
 
 
+@pytest.mark.slow(rare="a first set-up that is killed after each step")
 def test_it_was_killed_after_every_step_and_is_what_the_description_says(cluster):
     assert (cluster.to_do(), cluster.by_hand()) == ([], [])
-    assert set(cluster.guest_nodes()) == {"fence-n1", "fence-n2", *cluster.guests, "vip"}
+    assert set(cluster.settled()) == {"fence-n1", "fence-n2", *cluster.guests, "vip"}
     pids = cluster.pids()
     before = cluster.configuration().attributes["epoch"]
     assert "the cluster matches its description" in cluster.kvmha("apply").out
     assert (cluster.configuration().attributes["epoch"], cluster.pids()) == (before, pids)
 
 
-def test_a_change_that_can_be_reloaded_restarts_nothing(cluster):
-    pids = cluster.pids()
-    cluster.describe("{migration_transport: tcp}", "{migration_transport: tcp, migration_speed: 77}")
-    assert cluster.to_do() == ["web1"]
-    cluster.kvmha("apply")
-    assert cluster.configuration().resource("web1").params["migration_speed"] == "77"
-    assert (cluster.pids(), cluster.to_do()) == (pids, [])
-
-
+@pytest.mark.slow(rare="a guest whose files are removed from all nodes when cluster.yaml gets its definition")
 def test_a_definition_beside_the_description_and_its_limits_are_known_on_every_node(cluster):
     path = "/etc/kvmha/guests/web2.xml"
     xml = cluster.run("n1", "cat", path).out
@@ -78,7 +72,7 @@ def test_a_definition_beside_the_description_and_its_limits_are_known_on_every_n
             cluster.run(node, "rm", path)
         cluster.kvmha("apply", "--allow-restart")
         cluster.wait("the cluster is well", cluster.is_well)
-        (before,) = cluster.guest_nodes()["web2"]
+        (before,) = cluster.settled()["web2"]
         other = next(node for node in cluster.nodes if node != before)
         cluster.run(other, "test", "!", "-e", "/etc/kvmha/cluster.yaml")
         measured = json.loads(cluster.run(other, "kvmha", "rto", "--json", "--here", ok=(0, 1)).out)
@@ -87,7 +81,7 @@ def test_a_definition_beside_the_description_and_its_limits_are_known_on_every_n
         cluster.run("n1", "pcs", "resource", "disable", "web2", "--wait=60")
         cluster.run("n1", "pcs", "resource", "ban", "web2", before)
         cluster.run("n1", "pcs", "resource", "enable", "web2", "--wait=60")
-        assert cluster.guest_nodes()["web2"] == (other,)
+        assert cluster.settled()["web2"] == (other,)
         assert cluster.to_do() == []
     finally:
         cluster.run("n1", "pcs", "resource", "clear", "web2", ok=None)
@@ -95,6 +89,7 @@ def test_a_definition_beside_the_description_and_its_limits_are_known_on_every_n
             cluster.lab.write_file(node, path, xml)
 
 
+@pytest.mark.slow(guards=("apply-restart-needs-leave",))
 def test_what_would_restart_is_said_before_and_needs_leave(cluster):
     cluster.run("n1", "cp", "/etc/kvmha/guests/web2.xml", "/etc/kvmha/guests/web2-new.xml")
     cluster.run("n2", "cp", "/etc/kvmha/guests/web2.xml", "/etc/kvmha/guests/web2-new.xml")
@@ -108,6 +103,7 @@ def test_what_would_restart_is_said_before_and_needs_leave(cluster):
     assert changed == {"web2"}
 
 
+@pytest.mark.slow(guards=("apply-keeps-by-hand",))
 def test_changes_by_hand_are_shown_and_kept_until_they_are_asked_for(cluster):
     cluster.run("n1", "crm_resource", "--resource", "web1", "--set-parameter", "migration_speed",
                 "--parameter-value", "11")  # fmt: skip
@@ -122,6 +118,7 @@ def test_changes_by_hand_are_shown_and_kept_until_they_are_asked_for(cluster):
     assert "not changed by hand: " in done.err
 
 
+@pytest.mark.slow(guards=("apply-fence-device-tried",))
 def test_a_fence_device_that_would_not_work_never_takes_the_place_of_one_that_does(cluster):
     cluster.describe("password: kvmha", "password: wrong")
     done = cluster.kvmha("apply", ok=(1,))
@@ -133,6 +130,7 @@ def test_a_fence_device_that_would_not_work_never_takes_the_place_of_one_that_do
     assert cluster.is_well()
 
 
+@pytest.mark.slow(rare="a change of a fence device that is killed")
 def test_a_fence_device_is_tried_before_it_takes_over_and_a_kill_in_between_does_no_harm(cluster):
     cluster.describe("power_wait: 0", "power_wait: 1")
     tried = []
@@ -141,7 +139,7 @@ def test_a_fence_device_is_tried_before_it_takes_over_and_a_kill_in_between_does
         seen = cluster.configuration()
         tried += [each.id for each in seen.primitives() if each.id.endswith(TRIAL)]
         assert all(seen.resource(f"fence-{node}") is not None for node in cluster.nodes)
-        assert all(cluster.guest_nodes()[f"fence-{node}"] for node in cluster.nodes)
+        assert all(cluster.settled()[f"fence-{node}"] for node in cluster.nodes)
         if done.rc == 0:
             break
     assert tried
@@ -149,11 +147,12 @@ def test_a_fence_device_is_tried_before_it_takes_over_and_a_kill_in_between_does
     assert cluster.to_do() == []
 
 
+@pytest.mark.slow(guards=("apply-restart-needs-leave",))
 def test_what_is_no_longer_described_is_stopped_and_removed(cluster):
     cluster.describe(cluster.text[cluster.text.index("floating_ips:") :], "")
     cluster.refuses(said="it would stop vip")
     cluster.kvmha("apply", "--allow-restart")
-    assert "vip" not in cluster.guest_nodes()
+    assert "vip" not in cluster.settled()
     assert cluster.lab.plan.floating_ip not in cluster.run("n1", "ip", "-o", "addr").out
     assert cluster.is_well()
 
@@ -175,6 +174,7 @@ def test_a_node_that_is_down_gets_the_change_when_it_joins(cluster):
     assert seen.resource("web1").params["migration_speed"] == "66"
 
 
+@pytest.mark.slow(rare="a node that dies during a change")
 def test_a_node_that_dies_in_the_middle_is_fenced_and_the_change_is_finished(cluster):
     home = cluster.guest_nodes()["web1"][0]
     other = next(node for node in cluster.nodes if node != home)
@@ -196,14 +196,14 @@ def test_a_node_that_dies_in_the_middle_is_fenced_and_the_change_is_finished(clu
     assert done.rc == 0, done.err
     assert cluster.configuration().resource("web1").params["migration_speed"] == "88"
     cluster.wait("the cluster is well", cluster.is_well)
-    assert cluster.guest_nodes()["web1"] == (home,)
+    assert cluster.settled()["web1"] == (home,)
     assert cluster.to_do() == []
 
 
 @pytest.mark.slow
 def test_corosync_takes_over_new_times_while_it_runs(cluster):
     pids = cluster.pids()
-    cluster.describe("nodes:", "timing: {token: 2500, consensus: 700}\nnodes:")
+    cluster.describe(f"token: {LONG_TOKEN_MS}", "token: 2500, consensus: 700")
     cluster.kvmha("apply")
     for node in cluster.nodes:
         assert "= 2500" in cluster.run(node, "corosync-cmapctl", "-g", "runtime.config.totem.token").out
@@ -213,6 +213,7 @@ def test_corosync_takes_over_new_times_while_it_runs(cluster):
     assert (cluster.pids(), cluster.to_do()) == (pids, [])
 
 
+@pytest.mark.slow(guards=("apply-check-errors",))
 def test_what_the_checks_refuse_needs_force_and_force_is_logged(cluster):
     cluster.describe("guests:", "properties: {stonith-enabled: 'false'}\nguests:")
     cluster.refuses(said="continue with --override-check")
@@ -252,6 +253,7 @@ def test_the_commands_that_are_shown_make_the_same_configuration(cluster):
     assert [(each.act, each.item.id, each.fields, each.kept) for each in left.differences] == []
 
 
+@pytest.mark.slow(guards=("apply-foreign-cluster",))
 def test_a_node_of_another_cluster_is_left_alone(cluster):
     cluster.describe(f"cluster: {cluster.plan.name}", "cluster: other")
     cluster.refuses(said="(described: other)")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.lab.fresh_cluster import assert_never_unfenced, bare_nodes
+from tests.lab.quiet_lab import LONG_TOKEN_MS
 
 pytestmark = pytest.mark.slow
 
@@ -60,7 +61,7 @@ def applied(bare):
 
 def test_the_cluster_is_what_the_description_says(applied):
     assert (applied.to_do(), applied.by_hand()) == ([], [])
-    assert set(applied.guest_nodes()) == {"fence-n1", "fence-n2", *applied.guests, "vip"}
+    assert set(applied.settled()) == {"fence-n1", "fence-n2", *applied.guests, "vip"}
     assert "the cluster matches its description" in applied.kvmha("apply").out
 
 
@@ -82,7 +83,7 @@ def test_it_starts_at_boot_and_a_node_that_was_off_comes_back(applied):
 
 def test_corosync_takes_over_new_times_while_it_runs(applied):
     pids = applied.pids()
-    applied.describe("nodes:", "timing: {token: 2500, consensus: 700}\nnodes:")
+    applied.describe(f"token: {LONG_TOKEN_MS}", "token: 2500, consensus: 700")
     applied.kvmha("apply")
     for node in applied.nodes:
         assert "= 2500" in applied.run(node, "corosync-cmapctl", "-g", "runtime.config.totem.token").out

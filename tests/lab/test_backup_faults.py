@@ -35,7 +35,7 @@ class BackedUpGuest:
 
     @property
     def node(self):
-        (node,) = self.cluster.guest_nodes()[GUEST]
+        (node,) = self.cluster.settled()[GUEST]
         return node
 
     def write(self, chance):

@@ -46,16 +46,24 @@ def refusal(cluster):
     return cluster.run("n1", "kvmha", "balance", timeout=120, ok=(2,)).err
 
 
-def test_nothing_moves_on_an_idle_cluster(cluster):
-    for guest in cluster.guests:
-        cluster.wait(f"{guest} answers", lambda guest=guest: cluster.boot_id(guest))
-    before = configuration(cluster)
+def test_a_guest_goes_home_live_and_the_others_stay(cluster):
+    boot = cluster.wait("web3 answers", lambda: cluster.boot_id("web3"))
+    cluster.move("web3", "n2")
+    assert cluster.qemu_pids("n3", "web3") == []
     report = balance(cluster)
-    assert (report["moves"], report["stays"], sorted(report["wait_percent"])) == ([], [], ["n1", "n2", "n3"])
-    assert configuration(cluster) == before
-    assert cluster.is_at_home()
+    (move,) = report["moves"]
+    assert (ways([move]), report["stays"], sorted(report["wait_percent"])) == (
+        [("web3", "n2", "n3")],
+        [],
+        ["n1", "n2", "n3"],
+    )
+    assert (move["migration"]["result"], move["migration"]["is_cold"]) == ("moved", False)
+    assert cluster.settled()["web3"] == ("n3",)
+    assert cluster.wait("web3 answers", lambda: cluster.boot_id("web3")) == boot
+    assert "kvmha-move" not in configuration(cluster)
 
 
+@pytest.mark.slow(rare="a guest that leaves its home again on the day on which it was brought there")
 def test_guests_go_home_live_and_once_a_day(cluster):
     away = ("web1", "web3")
     boots = [cluster.wait(f"{guest} answers", lambda guest=guest: cluster.boot_id(guest)) for guest in away]

@@ -187,7 +187,7 @@ def test_a_site_without_booth_stops_its_guests_before_the_other_starts_them(site
     finally:
         cluster.run("n1", *role, "--delete-parameter", "target-role")
     sites.wait("a knows of the loss", lambda: f"leader: {address('b', 100)}" in sites.type("a", "booth list || true"))
-    cluster.run("n1", "crm_resource", "--wait", timeout=180)
+    cluster.settled("n1")
     assert (sites.places, sites.leaders()) == ({guest: ["b"] for guest in GUESTS}, leaders)
 
 
@@ -198,5 +198,5 @@ def test_a_site_that_is_cut_off_stops_its_guests_before_the_other_starts_them(si
     sites.line.heal()
     sites.wait("the fenced nodes are back", lambda: all(map(cluster.lab.leader, cluster.nodes)))
     sites.wait("a knows of the loss", lambda: f"leader: {address('b', 100)}" in sites.type("a", "booth list || true"))
-    cluster.run("n1", "crm_resource", "--wait", timeout=180)
+    cluster.settled("n1")
     assert sites.places == {guest: ["b"] for guest in GUESTS}

@@ -8,6 +8,7 @@ import re
 from kvmha import check as lint
 from kvmha.check.rule import NODES
 from kvmha.lab.cluster_setup import NODE_FOLDER
+from tests.lab.quiet_lab import LONG_TOKEN_MS
 
 STOP_TIMEOUT = """
 id=$(cibadmin --query --xpath "//primitive[@id='web1']//op[@name='stop']" | sed -n 's/.* id="\\([^"]*\\)".*/\\1/p')
@@ -21,7 +22,7 @@ AUTOSTART = "/etc/libvirt/qemu/autostart"
 BREAKS = (
     ("n1", "crm_attribute --name stonith-enabled --update false", "crm_attribute --name stonith-enabled --update true",
      {"fencing-off"}),
-    ("n1", f"sed -i.kept -E 's/token: [0-9]+/token: 1400/' {CONF}", f"mv {CONF}.kept {CONF}",
+    ("n1", f"sed -i.kept -E 's/token: [0-9]+/token: {LONG_TOKEN_MS + 100}/' {CONF}", f"mv {CONF}.kept {CONF}",
      {"conf-differs", "runtime-differs"}),
     ("n2", f"mkdir -p {AUTOSTART} && ln -s /etc/kvmha/guests/web1.xml {AUTOSTART}/web1.xml", f"rm {AUTOSTART}/web1.xml",
      {"autostart"}),

@@ -77,6 +77,7 @@ def definition(lab):
     cluster.run(NODE, "rm", "-rf", FOLDER)
 
 
+@pytest.mark.slow(rare="an external snapshot that virsh makes past kvmha, and then a crash")
 def test_after_a_snapshot_a_dead_guest_goes_on_from_its_last_data(definition, cluster):
     spec = f"vda,file={SNAPSHOT}"
     cluster.run(NODE, "virsh", "snapshot-create-as", GUEST, "b1", "--disk-only", "--no-metadata", "--diskspec", spec)
@@ -89,6 +90,7 @@ def test_after_a_snapshot_a_dead_guest_goes_on_from_its_last_data(definition, cl
     assert SNAPSHOT in cluster.run(NODE, "virsh", "domblklist", GUEST).out
 
 
+@pytest.mark.slow(rare="virsh edit on the node of a guest, and then its power cut")
 def test_no_node_needs_a_file_and_none_uses_what_virsh_edit_left(definition, cluster):
     # From its next start on it has no disk, and can run on every node.
     change(cluster, definition)

@@ -127,6 +127,7 @@ def assert_pattern(cluster, disk, pattern):
     cluster.run("n1", "qemu-io", "-r", "-U", "-c", f"read -P {pattern} 4M 1M", disk)
 
 
+@pytest.mark.slow(rare="a screen that stays open in the browser while its guest migrates")
 @pytest.mark.usefixtures("typist")
 def test_1_text_is_typed_on_a_screen_the_guest_migrates_and_the_screen_is_back(cluster, page):
     page.open_guest(TYPIST)
@@ -244,7 +245,7 @@ def test_5_a_guest_is_created_from_an_image_cloned_and_removed(cluster, page):
     page.find(".answer", "Dry run")
     assert not page.find("footer [type=submit]").is_enabled()
     page.act("kvmha guest remove new2", confirm="new2")
-    assert cluster.guest_nodes().keys() & {"new1", "new2"} == {"new1"}
+    assert cluster.settled().keys() & {"new1", "new2"} == {"new1"}
 
 
 @slow

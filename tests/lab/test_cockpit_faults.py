@@ -11,6 +11,7 @@ import pytest
 from tests.lab.cockpit_page import card
 from tests.lab.cockpit_server import PASSWORD, READER, STRANGER
 from tests.lab.new_guests import kvmha
+from tests.lab.quiet_lab import note_time
 from tests.lab.test_cockpit import (  # noqa: F401
     TYPIST,
     address,
@@ -192,8 +193,8 @@ def test_a_node_without_quorum_says_so_and_shows_no_guests(cluster, page):
         said_at = page.wait("it says so", lambda: page.script("return window.saidAt"))
         log = cluster.run("n1", "journalctl", "-t", "corosync", "-g", "non-primary", "-o", "json", "-r", "-n", "1").out
         lost_at = int(json.loads(log)["__REALTIME_TIMESTAMP"]) / 1e6
-        print(f"said {said_at - lost_at:.1f} s after corosync lost quorum, {said_at - cut_at:.1f} s after the cut")
-        assert 0 < said_at - lost_at < PROMISED_S
+        assert said_at > max(cut_at, lost_at)
+        note_time("from the loss of quorum to the page", said_at - lost_at, PROMISED_S)
         page.find(card("Remedies"), "no quorum")
         assert not page.has("table")
         assert not page.has(".well")
@@ -212,8 +213,7 @@ def test_a_lost_node_is_named_and_nothing_of_before_stays(cluster, page):
         cut_at = time.time()
         cluster.lab.cut("n1")
         said_at = page.wait("it says so", lambda: page.script("return window.saidAt"))
-        print(f"said {said_at - cut_at:.1f} s after the cut")
-        assert said_at - cut_at < PROMISED_S
+        note_time("from the cut to the page", said_at - cut_at, PROMISED_S)
         assert not [word for word in ("web", "Protect") if word in page.text("main") + page.text("body > header")]
         assert page.script("return document.querySelector('.dialog-body').checkVisibility()") is False
         page.script("document.querySelector('dialog').close()")

@@ -13,13 +13,15 @@ import pytest
 from kvmha.gather.cluster_source import DESCRIPTION
 from kvmha.host import Host
 from kvmha.lab import guest as lab_guest
+from kvmha.lab.blackout import BlackoutDrill
 from kvmha.lab.cluster_setup import describe_cluster
-from kvmha.lab.lab import Lab
 from kvmha.lab.plan import BMC_PASSWORD, make_plan
 from kvmha.lab.process_watch import ProcessWatch
+from kvmha.policy.blackout import find_problems
 from kvmha.policy.cold_start import WAIT_S
 from kvmha.policy.guest_state import WAIT_META
 from tests.lab.conftest import Cluster
+from tests.lab.quiet_lab import LONG_TOKEN_MS, QuietLab, note_time
 
 RUNS = int(os.environ.get("KVMHA_TEST_BLACKOUTS", "20"))
 
@@ -44,7 +46,7 @@ def run_blackout(cluster, *options):
     print(done.err)
     seen = json.loads(done.out)
     assert (done.rc, seen["problems"]) == (0, [])
-    assert seen["shutdown_s"] <= seen["predicted_shutdown_s"]
+    note_time("the shutdown", seen["shutdown_s"], seen["predicted_shutdown_s"])
     return seen
 
 
@@ -75,7 +77,7 @@ def ordered(cluster):
         cluster.run("n1", "cibadmin", "--delete", "--xml-text", ORDER)
         cluster.run("n1", *replace, operation)
         cluster.run("n1", "crm_resource", "-r", "web1", "--delete-parameter", "monitor_scripts")
-        cluster.run("n1", "crm_resource", "--wait", timeout=240)
+        cluster.settled("n1")
         on_all(cluster, f"rm {PROBE}")
 
 
@@ -161,17 +163,21 @@ def watched(cluster):
 def test_a_blackout(cluster):
     refusal = cluster.run("n1", "kvmha", "drill", "run", "blackout", ok=(2,))
     assert "no node can run it (kvmha lab blackout" in refusal.err
-    with ordered(cluster):
-        seen = run_blackout(cluster)
-    assert seen["guests"]["web2"]["after"] == ["web1"]
+    seen = BlackoutDrill(cluster.host, cluster.lab, apart_s=0, writes=(), report=print).run()
+    assert (find_problems(seen), set(seen.guests)) == ((), set(cluster.guests))
+    assert "hold" not in start(cluster), "the nodes have removed it by themselves"
+    assert all(cluster.settled()[guest] for guest in cluster.guests)
 
 
 @pytest.mark.slow
 @pytest.mark.timeout(600 + 400 * RUNS)
-def test_many_blackouts_while_records_are_written(cluster):
+@pytest.mark.parametrize("runs", [1, pytest.param(RUNS, marks=pytest.mark.soak)], ids=["once", "many"])
+def test_blackouts_while_records_are_written_and_one_guest_starts_after_another(cluster, runs):
     with with_disk(cluster), ordered(cluster):
-        for _ in range(RUNS):
-            assert run_blackout(cluster, "--writes", "web3")["guests"]["web3"]["records"]
+        for _ in range(runs):
+            guests = run_blackout(cluster, "--writes", "web3")["guests"]
+            assert guests["web3"]["records"]
+            assert guests["web2"]["after"] == ["web1"]
 
 
 @pytest.mark.slow
@@ -268,8 +274,15 @@ def test_nodes_are_switched_on_whose_services_are_not_enabled_and_failed_starts_
         cluster.restore()
 
 
+@pytest.fixture
+def alerts_timer(cluster):
+    with cluster.lab.unmasked("kvmha-alerts.timer"):
+        yield
+
+
 @pytest.mark.slow
 @pytest.mark.timeout(900)
+@pytest.mark.usefixtures("alerts_timer")
 def test_the_hold_of_a_shutdown_that_was_ended_is_removed(cluster):
     assert_guests_answer(cluster)
     # A guest that does not shut down keeps all nodes waiting.
@@ -292,7 +305,8 @@ def test_the_hold_of_a_shutdown_that_was_ended_is_removed(cluster):
 def pair_lab():
     if os.geteuid() != 0:
         pytest.skip("a lab needs root")
-    lab = Lab(Host(), make_plan(f"cold-{os.getpid()}", nodes=2, suite=os.environ.get("KVMHA_TEST_SUITE", "bookworm")))
+    plan = make_plan(f"cold-{os.getpid()}", nodes=2, suite=os.environ.get("KVMHA_TEST_SUITE", "bookworm"))
+    lab = QuietLab(Host(), plan.replace(token_ms=LONG_TOKEN_MS))
     try:
         lab.up(lambda _phase, _text: None)
         yield lab

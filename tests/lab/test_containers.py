@@ -50,7 +50,7 @@ def test_a_container_runs_beside_the_guests_and_survives_its_node(cluster, check
     try:
         assert typed_page.type_in(cluster.lab, (checkout / "docs/containers.md").read_text(), log, cluster.nodes) == []
         home = cluster.wait("it answers", lambda: serving_node(cluster))
-        assert cluster.guest_nodes()["site"] == (home,)
+        assert cluster.settled()["site"] == (home,)
         assert "container" in cluster.run("n1", "kvmha", "migrate", "site", "n3", ok=(2,)).err
 
         cluster.run("n1", "kvmha", "drain", home, timeout=300)

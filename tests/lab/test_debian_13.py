@@ -9,9 +9,9 @@ import pytest
 from kvmha.host import Host
 from kvmha.lab.demo import Demo
 from kvmha.lab.guest import CONFIG_FOLDER
-from kvmha.lab.lab import Lab
 from kvmha.lab.plan import make_plan
 from tests.lab.conftest import Cluster
+from tests.lab.quiet_lab import QuietLab
 from tests.lab.test_contract_in_node import NEEDED, PYTEST_ARGV, TIMEOUT_S, copy_into, skipped
 from tests.lab.test_health import assert_remark_reaches_people
 
@@ -21,7 +21,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(TIMEOUT_S + 900)]
 @pytest.fixture(scope="module")
 def trixie():
     """A lab of Debian 13, with short host names; the logs of its nodes are collected under build/lab/ at the end."""
-    lab = Lab(Host(), make_plan(f"trixie-{os.getpid()}", suite="trixie", short_names=True))
+    lab = QuietLab(Host(), make_plan(f"trixie-{os.getpid()}", suite="trixie", short_names=True))
     try:
         lab.up(lambda _phase, _text: None)
         yield lab

@@ -12,10 +12,10 @@ import pytest
 import yaml
 
 from kvmha.host import Host
-from kvmha.lab.lab import Lab
 from kvmha.lab.plan import make_plan
 from tests.lab import new_hosts, small_guests, typed_page
 from tests.lab.fresh_cluster import newest
+from tests.lab.quiet_lab import QuietLab
 from tests.lab.shared_folder import share
 from tests.lab.test_getting_started import read_description, read_section, run
 
@@ -36,7 +36,7 @@ VARIABLE_AT = 0x40100
 @contextlib.contextmanager
 def hosts(request, folder, name, log):
     """Give two new hosts with the package and root's keys, an empty folder for a pool, and the repository's folder."""
-    checkout, lab = request.config.rootpath, Lab(Host(), make_plan(f"{name}-{os.getpid()}", nodes=2))
+    checkout, lab = request.config.rootpath, QuietLab(Host(), make_plan(f"{name}-{os.getpid()}", nodes=2))
     with new_hosts.brought_up(request, lab, newest(checkout)):
         for own, path in ((folder / name, POOL), (folder / "nas", NAS)):
             own.mkdir(exist_ok=True)
@@ -51,7 +51,6 @@ def run_old_cluster(lab, checkout):
     lab.write_file("n1", "/root/cluster.yaml", read_description(checkout) + SECTIONS)
     for node in ("n1", "n2"):
         lab.write_file(node, "/etc/kvmha/backup.key", PASSWORD, mode=0o600)
-        run(lab, node, "systemctl mask --now kvmha-backup.timer")
     run(lab, "n1", "kvmha cluster setup cluster.yaml")
     for name, fields in GUESTS.items():
         path, is_uefi = f"{POOL}/{name}.img", name == "crm1"

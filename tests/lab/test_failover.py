@@ -9,6 +9,7 @@ from kvmha.lab.demo import Demo
 from kvmha.lab.process_watch import ProcessWatch
 
 
+@pytest.mark.slow(rare="the lab's demo, which no cluster in use runs; the drill's story has the same power cut")
 def test_everything_comes_back_after_a_power_cut_and_no_guest_ever_runs_twice(cluster):
     shown = []
     demo = Demo(cluster.host, cluster.lab, lambda _text: None, lambda moment, _cut: shown.append(moment.phase))
@@ -40,6 +41,7 @@ def unmanaged(cluster):
     cluster.resume_management("web3", "n3")
 
 
+@pytest.mark.slow(rare="a guest that runs twice")
 def test_the_census_sees_a_guest_that_runs_twice(unmanaged):
     census = ProcessWatch(unmanaged.host, {node.name: f"/run/netns/{node.netns}" for node in unmanaged.plan.nodes})
     with census:
@@ -48,6 +50,7 @@ def test_the_census_sees_a_guest_that_runs_twice(unmanaged):
     assert sorted((copy.name, copy.node) for copy in census.double_runs[0].copies) == [("web3", "n1"), ("web3", "n3")]
 
 
+@pytest.mark.slow(rare="a power cut outside of a drill, whose story shows the same return")
 def test_the_fenced_node_comes_back_and_joins(cluster):
     cluster.lab.power("n3", "off")
     cluster.wait("n3 is lost", lambda: not node_is_online(cluster, "n3"))
@@ -70,18 +73,20 @@ def test_who_dies_before_it_gives_another_its_power_back_does_so_after_its_boot(
     cluster.wait("the cluster is well", cluster.is_well)
 
 
+@pytest.mark.slow(rare="the loss of one link")
 def test_one_cut_link_moves_nothing(cluster):
-    before = cluster.guest_nodes()
+    before = cluster.settled()
     cluster.lab.cut("n2", 1)
     try:
         cluster.wait("corosync sees the link down", lambda: link_is_down(cluster, "n1", "n2", 1), limit=60)
         cluster.host.sleep(5)
-        assert cluster.guest_nodes() == before
+        assert cluster.settled() == before
         assert cluster.is_well()
     finally:
         cluster.lab.heal("n2")
 
 
+@pytest.mark.slow(rare="the loss of both links of a node that stays up")
 def test_a_node_that_is_cut_off_is_fenced_and_its_guest_runs_elsewhere(cluster):
     leader = cluster.lab.leader("n3")
     cluster.lab.cut("n3")

@@ -46,14 +46,14 @@ def define(cluster, tmp_path):
 def set_role(cluster, role):
     cluster.run("n1", "crm_resource", "--resource", GUEST, "--meta", "--set-parameter", "target-role", "-v", role)
     cluster.wait(f"{GUEST} is {role}", lambda: bool(cluster.guest_nodes()[GUEST]) == (role == "Started"))
-    cluster.run("n1", "crm_resource", "--wait", timeout=180)
+    cluster.settled("n1")
 
 
 def start_on(cluster, node):
     cluster.run(node, "crm_resource", "--move", "--resource", GUEST, "--node", node)
     set_role(cluster, "Started")
     cluster.run(node, "crm_resource", "--clear", "--resource", GUEST)
-    assert cluster.guest_nodes()[GUEST] == (node,)
+    assert cluster.settled()[GUEST] == (node,)
     cluster.wait("the guest answers", lambda: cluster.boot_id(GUEST))
 
 
@@ -61,6 +61,7 @@ def kvmha(cluster, node, *words, ok=(0,)):
     return cluster.run(node, "kvmha", *words, ok=ok, timeout=300)
 
 
+@pytest.mark.slow(rare="a TPM that is restored from a backup, for a guest that has changed its node since")
 def test_the_tpm_follows_through_stop_start_backup_and_restore(cluster, define):
     define()
     backed_up, later = os.urandom(tpm.SIZE), os.urandom(tpm.SIZE)
@@ -101,7 +102,7 @@ def test_the_tpm_follows_a_guest_that_takes_its_disks_along(cluster, define):
     tpm.write_secret(cluster, secret)
     kvmha(cluster, "n1", "migrate", GUEST, "n2", "--copy-disks")
     cluster.wait("the guest answers", lambda: cluster.boot_id(GUEST))
-    assert (cluster.guest_nodes()[GUEST], tpm.read_secret(cluster)) == (("n2",), secret)
+    assert (cluster.settled()[GUEST], tpm.read_secret(cluster)) == (("n2",), secret)
 
 
 @pytest.mark.slow

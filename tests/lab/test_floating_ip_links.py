@@ -8,9 +8,9 @@ import pytest
 
 from kvmha.host import Host
 from kvmha.lab import kvmha_package
-from kvmha.lab.lab import Lab
 from kvmha.lab.plan import make_plan
 from tests.bench import address_cases
+from tests.lab.quiet_lab import QuietLab
 
 # What each agent's calls answer; tests/lab/floating_ip_cases.py says how the cases go.
 WANTED = {
@@ -23,7 +23,7 @@ WANTED = {
 def uml_lab():
     if os.geteuid() != 0:
         pytest.skip("a lab needs root")
-    lab = Lab(Host(), make_plan(f"links-{os.getpid()}", nodes=2, kernel="uml"))
+    lab = QuietLab(Host(), make_plan(f"links-{os.getpid()}", nodes=2, kernel="uml"))
     try:
         lab.up(lambda _phase, _text: None, package=kvmha_package.find_package(None), bare=True)
         yield lab

@@ -13,11 +13,11 @@ import re
 import pytest
 
 from kvmha.host import Host
-from kvmha.lab.lab import Lab
 from kvmha.lab.plan import make_plan
 from tests.lab import new_hosts, package_archive, typed_page
 from tests.lab.fresh_cluster import newest
 from tests.lab.new_hosts import open_log, type_in
+from tests.lab.quiet_lab import QuietLab
 
 DISK = "/dev/san1"
 
@@ -61,7 +61,7 @@ def bare(request, tmp_path_factory):
     """What the page asks for: hosts with a shared disk, the package, and an image."""
     host = Host()
     adds_node = any(item.name == test_a_node_is_added.__name__ for item in request.session.items)
-    lab = Lab(host, make_plan(f"started-{os.getpid()}", nodes=3 if adds_node else 2))
+    lab = QuietLab(host, make_plan(f"started-{os.getpid()}", nodes=3 if adds_node else 2))
     device = ""
     try:
         with new_hosts.brought_up(request, lab):
@@ -145,6 +145,7 @@ def kill_at_each_step(lab, log, *words):
     return run(lab, "n1", "cat steps").splitlines()
 
 
+@pytest.mark.slow(guards=("setup-refuses-hosts",))
 @pytest.mark.usefixtures("installed")
 def test_hosts_without_the_thin_pool_are_refused_and_stay_as_they_are(bare):
     output = run(bare, "n1", "kvmha cluster setup cluster.yaml", ok=(2,))
@@ -153,6 +154,7 @@ def test_hosts_without_the_thin_pool_are_refused_and_stay_as_they_are(bare):
         run(bare, node, f"cmp {CONF} {PLACEHOLDER} && systemctl is-active corosync && test ! -e /etc/pki/libvirt")
 
 
+@pytest.mark.slow(rare="the page's variant with a shared device; the pair with DRBD types its main way")
 def test_getting_started_leads_from_bare_hosts_to_a_fenced_cluster(bare, started):
     assert started == []
     assert list_online(bare) == ["n1", "n2"]
@@ -160,6 +162,7 @@ def test_getting_started_leads_from_bare_hosts_to_a_fenced_cluster(bare, started
     run(bare, "n2", "systemctl is-active kvmha-survivor.timer")
 
 
+@pytest.mark.slow(rare="the page's variant with a shared device; the pair with DRBD types its main way")
 @pytest.mark.usefixtures("started")
 def test_getting_started_leads_to_a_guest_that_survives_a_power_cut(bare, checkout, log):
     for title in ("With a shared device", "6. Cut the power"):

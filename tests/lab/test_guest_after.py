@@ -9,6 +9,7 @@ import pytest
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import node_status
 from tests.lab import small_guests
+from tests.lab.quiet_lab import note_time
 from tests.lab.test_guest_commands import NEW, kvmha, new_definition, pids
 
 DB, APP, RENAMED = "base1", "app1", "base2"
@@ -51,10 +52,6 @@ def watchers(cluster, node):
     return cluster.run(node, "pgrep", "--full", "[/]usr/lib/kvmha/wait-for-guests", ok=(0, 1)).out.split()
 
 
-def settle(cluster):
-    cluster.run("n1", "crm_resource", "--wait", "--timeout", "120s", timeout=150)
-
-
 def answer(cluster, node):
     """Have base1 answer, and return after how many seconds app1 runs."""
     cluster.run(node, "touch", ANSWERS)
@@ -70,12 +67,13 @@ def failures(cluster):
     return [operation for operation in node_status.failed_operations(root) if operation.resource == APP]
 
 
+@pytest.mark.slow(rare="two guests that start together, one of which waits for the service of the other")
 @pytest.mark.usefixtures("pair")
 def test_a_guest_waits_for_an_answer_and_is_never_touched_for_the_other(cluster):
     before = pids(cluster, APP)
     kvmha(cluster, "n1", "set", APP, f"after={DB}")
     assert "a circle: base1 after app1 after base1" in kvmha(cluster, "n1", "set", DB, f"after={APP}", ok=(2,)).err
-    settle(cluster)
+    cluster.settled()
     assert (pids(cluster, APP), state(cluster, APP)) == (before, "running (booted)")
 
     # One constraint stops both, and its removal starts both.
@@ -83,7 +81,7 @@ def test_a_guest_waits_for_an_answer_and_is_never_touched_for_the_other(cluster)
     ban += '<expression id="both-always" attribute="#uname" operation="defined"/></rule></rsc_location>'
     for verb in ("--create", "--delete"):
         cluster.run("n1", "cibadmin", verb, "--scope", "constraints", "--xml-text", ban)
-        settle(cluster)
+        cluster.settled()
     assert (state(cluster, DB), state(cluster, APP)) == ("running (booted)", PAUSED)
     cluster.wait("status shows the wait", lambda: shown_state(cluster, APP).startswith("waits for base1 ("), limit=60)
     assert watchers(cluster, "n2")
@@ -94,7 +92,7 @@ def test_a_guest_waits_for_an_answer_and_is_never_touched_for_the_other(cluster)
     before, other = pids(cluster, APP), pids(cluster, DB)
     cluster.run("n2", "virsh", "destroy", DB)
     cluster.wait("base1 is back", lambda: pids(cluster, DB) not in ({}, other))
-    settle(cluster)
+    cluster.settled()
     assert (pids(cluster, APP), state(cluster, APP)) == (before, RESUMED)
     kvmha(cluster, "n1", "start", DB)  # It clears the failure.
 
@@ -125,7 +123,7 @@ def test_what_happens_to_a_guest_while_it_waits(cluster):
     kvmha(cluster, "n1", "stop", APP)
     kvmha(cluster, "n1", "start", APP)
     assert state(cluster, APP) == PAUSED
-    (node,) = cluster.guest_nodes()[APP]
+    (node,) = cluster.settled()[APP]
     cluster.run(node, "virsh", f"resume {APP}; suspend {APP}")
     cluster.run(node, "touch", ANSWERS)
     cluster.wait("the watcher ends", lambda: not watchers(cluster, node), limit=30)
@@ -159,11 +157,11 @@ def test_a_chain_comes_back_in_its_order_after_the_loss_of_its_node(cluster):
         cluster.lab.power("n2", "off")
         cluster.wait("base1 starts elsewhere", lambda: cluster.guest_nodes("n1").get(DB) not in (None, (), ("n2",)))
         cluster.wait("base1 is resumed", lambda: state(cluster, DB) == RESUMED)
-        (node,) = cluster.guest_nodes("n1")[NEW]
+        (node,) = cluster.settled("n1")[NEW]
         assert "state='connected'" in cluster.run(node, "virsh", "dumpxml", NEW).out
         cluster.wait("app1 waits", lambda: shown_state(cluster, APP).startswith("waits for base1 ("))
         took_s = answer(cluster, cluster.guest_nodes("n1")[APP][0])
-        print(f"resumed {took_s:.1f} s after the answer")
-        assert (took_s < SOON_S, failures(cluster)) == (True, [])
+        note_time("from the answer to the resume", took_s, SOON_S)
+        assert failures(cluster) == []
     finally:
         cluster.restore()

@@ -51,6 +51,7 @@ def added(cluster):
         kvmha(cluster, "n1", "remove", NEW)
 
 
+@pytest.mark.slow(rare="a power cut between a change of a definition and the next start")
 def test_a_guest_survives_the_node_that_it_was_added_on(cluster, added):
     assert (added["result"], added["node"], len(added["completed"])) == ("added", "n2", 3)
     kvmha(cluster, "n3", "set", NEW, "vcpu=2")
@@ -75,6 +76,7 @@ def test_a_domain_of_libvirt_is_taken_over_while_it_runs(cluster):
     assert "<uuid>" in cluster.run("n3", "cat", removed["definition"]).out
 
 
+@pytest.mark.slow(rare="a definition that moves from a file into the cluster and back")
 def test_a_guest_of_before_moves_into_the_cluster_and_back(cluster):
     name = cluster.guests[0]
     before, path = pids(cluster, name), f"/etc/kvmha/guests/{name}.xml"

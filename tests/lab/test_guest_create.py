@@ -53,11 +53,12 @@ def create(cluster, node, *more, ok=(0,)):
     return cluster.run(node, "kvmha", "guest", "create", "new1", *fields, *more, timeout=400, ok=ok)
 
 
+@pytest.mark.slow(rare="a crash after the first boot; the pair of getting started boots with a seed")
 def test_a_seed_is_there_for_the_first_boot_only(cluster, node):
     write_bytes(cluster, node, "/srv/new/image.raw", POWER_OFF_ONCE.ljust(510, b"\0") + b"\x55\xaa")
     cluster.lab.write_file(node, "/srv/new/user.yaml", USER_DATA)
     create(cluster, node, "image=/srv/new/image.raw", "size=10M", "user-data=/srv/new/user.yaml")
-    assert cluster.guest_nodes()["new1"] == (node,)
+    assert cluster.settled()["new1"] == (node,)
     shown = json.loads(cluster.run(node, "kvmha", "guest", "show", "new1", "--json").out)
     assert "cdrom" not in shown["xml"]
     assert "secret7" not in cluster.run(node, "cibadmin", "--query").out
@@ -76,7 +77,7 @@ def test_an_installer_ends_with_its_first_restart(cluster, node):
     )  # fmt: skip
     done = create(cluster, node, "iso=/srv/new/installer.iso", "size=10M")
     assert "new1: first boot; install it now: " in done.out
-    assert cluster.guest_nodes()["new1"] == (node,)
+    assert cluster.settled()["new1"] == (node,)
 
 
 @pytest.mark.slow
@@ -106,7 +107,7 @@ def test_a_first_boot_that_is_cut_off_leaves_no_guest(cluster, node):
     )
     cluster.run(node, "sh", "-c", command, timeout=120)
     cluster.wait("libvirt has no new1", lambda: "new1" not in cluster.run(node, "virsh", "list", "--all").out, limit=30)
-    assert "new1" not in cluster.guest_nodes()
+    assert "new1" not in cluster.settled()
     listed = cluster.run(node, "kvmha", "guest", "list")
     assert "new1: never finished its first boot (kvmha guest create new1 --overwrite memory=64 " in listed.err
 
@@ -134,7 +135,7 @@ def test_cloud_init_ends_the_first_boot_of_a_cloud_image(cluster, node):
         f"nodes={node}", "image=/srv/new/cloud.raw", "user-data=/srv/new/user.yaml",
         "network-config=/srv/new/net.yaml", timeout=3600,
     )  # fmt: skip
-    assert cluster.guest_nodes()["new1"] == (node,)
+    assert cluster.settled()["new1"] == (node,)
     # Its second boot has no seed, and keeps the address of the first.
     cluster.wait("ssh answers", lambda: cluster.run(node, "bash", "-c", ASK_SSH, ok=None).out == "SSH-", limit=900)
 

@@ -117,7 +117,7 @@ def test_start_clears_the_failure_of_a_guest_that_has_migrated_since_and_leaves_
     (home,) = pids(cluster, name)
     cluster.run(home, "virsh", "destroy", name)
     cluster.wait("it runs again", lambda: has_failures(cluster, name) and pids(cluster, name))
-    cluster.run("n1", "crm_resource", "--wait", timeout=120)
+    cluster.settled("n1")
     cluster.run("n1", "kvmha", "migrate", name, "n3", timeout=200)
     try:
         before = pids(cluster, name)

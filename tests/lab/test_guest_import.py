@@ -95,7 +95,7 @@ def test_a_guest_of_proxmox_comes_with_all_that_it_knows(cluster, pool, old_host
     run_killed(cluster, FROM_PROXMOX)
     cluster.wait("its server ends", lambda: cluster.run(OLD, "pgrep", "-f", "kvmha-import-", ok=(0, 1)).rc, limit=60)
     assert "copying sda: continues after 1.0 GiB" in kvmha(cluster, "n2", *FROM_PROXMOX, "prefers=n1").out
-    assert cluster.guest_nodes()["new1"] == ()
+    assert cluster.settled()["new1"] == ()
     assert_copied(cluster, pool, raw)
     assert before == {path: path.stat().st_mtime_ns for path in old_host.iterdir()}
     (name,) = cluster.run("n3", "sh", "-c", f"ls {copies.FOLDER}/{UUID}/*.tar.gz").out.split()
@@ -209,7 +209,7 @@ def test_debian_answers_at_its_old_address_migrates_and_survives_a_power_cut(clu
     print("booted:", boots)
     for name in addresses:
         print(kvmha(cluster, "n1", "migrate", name, "n3").out)
-        assert cluster.guest_nodes()[name] == ("n3",)
+        assert cluster.settled()[name] == ("n3",)
     assert wait_for_boots() == boots
     try:
         cluster.lab.power("n3", "off")

@@ -51,7 +51,7 @@ def shop(guest, cluster):
 
 def find_home(cluster):
     """Return the node of the guest, and the others."""
-    (home,) = cluster.guest_nodes()[NEW]
+    (home,) = cluster.settled()[NEW]
     return home, *(node for node in cluster.nodes if node != home)
 
 

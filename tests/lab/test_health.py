@@ -59,6 +59,7 @@ def in_guest(cluster, *argv):
     cluster.run(NODE, "virsh", "qemu-agent-command", GUEST, json.dumps(order))
 
 
+@pytest.mark.slow(rare="a storage that is full")
 def test_a_full_storage_is_a_failure_and_a_guest_that_may_goes_on_once(guest):
     in_guest(guest, "dd", "if=/dev/zero", "of=/dev/vda", "bs=1M", "count=16")
     become(guest, "paused")
@@ -82,6 +83,7 @@ def test_a_full_storage_is_a_failure_and_a_guest_that_may_goes_on_once(guest):
     assert call(guest, "monitor", on_ioerror="resume").rc == 0
 
 
+@pytest.mark.slow(rare="a guest that sleeps, hangs or panics")
 def test_a_monitor_that_looks_deeper_tells_asleep_stopped_stuck_and_crashed_from_well(guest):
     assert [call(guest, "monitor", depth).rc for depth in (0, 10, 20)] == [0, 0, 0]
 
@@ -113,13 +115,14 @@ def test_a_monitor_that_looks_deeper_tells_asleep_stopped_stuck_and_crashed_from
     assert call(guest, "monitor", on_crashed="degraded").rc == DEGRADED
 
 
+@pytest.mark.slow(rare="a guest that is paused past the cluster")
 def test_a_remark_after_a_good_monitor_reaches_people_until_it_is_over(cluster):
     assert_remark_reaches_people(cluster)
 
 
 def assert_remark_reaches_people(cluster):
     """Pause a guest whose monitor was content, and resume it."""
-    (node,) = cluster.guest_nodes()[GUEST]
+    (node,) = cluster.settled()[GUEST]
     remark = f"{GUEST} is paused by an administrator"
 
     def shows(*words):

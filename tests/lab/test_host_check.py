@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests import silent_file_system
+from tests.lab.quiet_lab import note_time
 
 OF_THE_MACHINE = {"stalls", "steal"}
 """Rules about what all nodes share with the machine that the lab is on; it may well be busy."""
@@ -61,9 +62,10 @@ def lost_disk(cluster):
         cluster.run("n2", "sh", "-c", f"systemctl kill --signal=KILL {UNIT}; umount --lazy {LOST}", ok=None)
 
 
+@pytest.mark.slow(rare="a file server that does not answer")
 def test_storage_whose_server_is_away_does_not_hold_up_the_check(cluster, lost_disk):
     begun = cluster.host.now()
     report = check(cluster, "n2")
-    assert cluster.host.now() - begun < 30
+    note_time("the check", cluster.host.now() - begun, 30)
     said = [each["said"] for each in report["unknown"] if each["subject"] == cluster.guests[0]]
     assert said == ["n2: vdz: nas:/vm (fuse.glusterfs): time-outs not known: fuse.glusterfs"]

@@ -91,6 +91,7 @@ def stuck(bench):
         bench.run("kill", "-CONT", pid)
 
 
+@pytest.mark.slow(rare="guests whose names look alike, and a libvirt that hangs")
 def test_names_that_look_alike_are_told_apart_with_libvirt_and_without(bench, stuck):
     here, absent = ("web.1", "c++vm", "vm 7", "a,b", "ünï"), ("webX1", "cvm", "vm", "a", "uni")
     paths = {name: bench.machine(number, name) for number, name in enumerate((*here, *absent))}
@@ -175,6 +176,7 @@ def test_what_libvirt_would_do_by_itself_is_refused_with_advice(bench):
     assert "<memory unit='KiB'>32768<" in bench.run("virsh", "dumpxml", name).out
 
 
+@pytest.mark.slow(rare="a libvirt that restarts during a start")
 def test_a_start_waits_for_a_libvirt_that_restarts(bench):
     path = bench.machine(15)
     units = ("libvirtd.socket", "libvirtd-ro.socket", "libvirtd-admin.socket", "libvirtd-tcp.socket")
@@ -184,6 +186,7 @@ def test_a_start_waits_for_a_libvirt_that_restarts(bench):
     assert bench.call("monitor", 15, config=path).rc == 0
 
 
+@pytest.mark.slow(rare="an agent that is killed while it saves a guest")
 def test_a_guest_is_saved_at_stop_and_goes_on_even_if_the_agent_was_killed_while_it_saved(bench):
     path = bench.machine(16)
     given = {"config": path, "snapshot": FOLDER, "peer_check": "false"}

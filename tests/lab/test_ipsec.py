@@ -12,10 +12,10 @@ from pathlib import Path
 import pytest
 
 from kvmha.host import Host
-from kvmha.lab.lab import Lab
 from kvmha.lab.plan import UML, make_plan
 from tests.conftest import CHECKOUT
 from tests.lab import package_archive, typed_page
+from tests.lab.quiet_lab import QuietLab
 from tests.lab.site_line import site_line
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]
@@ -45,7 +45,7 @@ LIMIT = 600
 @contextlib.contextmanager
 def bare_lab(name, count):
     plan = make_plan(f"{name}-{os.getpid()}", nodes=2, kernel=UML)
-    lab = Lab(Host(), plan.replace(nodes=plan.nodes[:count]))
+    lab = QuietLab(Host(), plan.replace(nodes=plan.nodes[:count]))
     try:
         lab.up(lambda _phase, _text: None, bare=True)
         yield lab

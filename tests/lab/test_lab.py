@@ -66,6 +66,7 @@ def test_two_labs_run_side_by_side_and_leave_no_trace(names):
     assert traces(names) == set()
 
 
+@pytest.mark.slow(rare="a lab up that is killed")
 @pytest.mark.parametrize(
     ("kernel", "seconds"),
     [("container", 0.5), ("container", 2.0), ("container", 4.0), ("uml", 1.0), ("uml", 5.0), ("uml", 15.0)],
@@ -147,6 +148,7 @@ def test_nothing_of_a_node_can_harm_the_machine_even_if_its_kernel_is_gone(names
     assert checked
 
 
+@pytest.mark.slow(rare="orders to a lab that are given twice")
 def test_power_cut_and_heal_are_idempotent_and_a_node_without_power_says_so(names):
     host = Host()
     lab = Lab(host, make_plan(names[0], nodes=2))
@@ -168,6 +170,7 @@ def test_power_cut_and_heal_are_idempotent_and_a_node_without_power_says_so(name
     assert lab.leader("n1") == before
 
 
+@pytest.mark.slow(rare="an old fault of the lab's own bridges")
 def test_a_nodes_power_does_not_change_the_address_of_the_other_nodes_bmcs(names):
     # Seen: the bridge on which the BMCs answer took its address from a port, and fencing failed for 24 s after a cut.
     host = Host()
@@ -195,19 +198,21 @@ def kvmha(checkout, *words):
 @pytest.mark.parametrize(
     ("words", "said"),
     [
-        pytest.param(("status", "--name", "nobody"), "no such lab: nobody", id="a lab that does not exist"),
+        pytest.param(("status", "--name", "no-such-lab"), "no such lab: no-such-lab", id="a lab that does not exist"),
         pytest.param(("up", "--name", "A b"), "invalid name: 'A b'", id="a name that cannot be one"),
         pytest.param(("up", "--nodes", "4"), "invalid number: 4 (expected 2 or 3)", id="a size that cannot be"),
         pytest.param(("up", "--suite", "buzz"), "unknown release: 'buzz'", id="a suite that is none"),
         pytest.param(("image", "--suite", "buzz"), "unknown release: 'buzz'", id="an image of a suite that is none"),
-        pytest.param(("up", "--name", "nobody", "--package", "/none.deb"), "no such file: /none.deb", id="no package"),
+        pytest.param(
+            ("up", "--name", "no-such-lab", "--package", "/none.deb"), "no such file: /none.deb", id="no package"
+        ),
     ],
 )
 def test_bad_input_is_one_sentence_and_exit_code_2_and_leaves_nothing(checkout, words, said):
     done = kvmha(checkout, "lab", *words)
     assert (done.rc, done.err.count("\n"), done.out) == (2, 1, "")
     assert said in done.err
-    assert traces(["nobody"]) == set()
+    assert traces(["no-such-lab"]) == set()
 
 
 def test_a_lab_whose_files_are_gone_is_ended_before_a_new_one_of_its_name(names, checkout):

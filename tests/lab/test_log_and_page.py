@@ -36,12 +36,16 @@ def test_a_move_is_told_by_both_nodes_in_its_order_and_a_node_that_is_away_is_na
     assert problems.startswith("kvmha: n3: cannot be reached: ssh: connect to host n3 port 22: Connection refused")
 
 
-def test_the_page_says_what_the_status_says_and_that_pacemaker_is_down(cluster):
+def test_the_page_says_what_the_status_says(cluster):
     said = json.loads(cluster.run(RUNNER, "kvmha", "status", "--json", ok=(0, 1)).out)
     cluster.run(RUNNER, "kvmha", "status", "--html", "/root/status.html", ok=(0, 1))
     page = cluster.run(RUNNER, "cat", "/root/status.html").out
     assert f'<span class="badge {"good" if said["level"] == "well" else "fair"}">{said["level"]}</span></h1>' in page
     assert all(f"<td>{guest['name']}</td><td>running</td>" in page for guest in said["guests"])
+
+
+@pytest.mark.slow(rare="a node without Pacemaker")
+def test_the_page_says_that_pacemaker_is_down(cluster):
     cluster.run("n3", "systemctl", "stop", "pacemaker", timeout=120)
     try:
         silent = cluster.run("n3", "kvmha", "status", "--html", "-", ok=(1,)).out

@@ -23,7 +23,7 @@ def slow(cluster):
 
 def change(cluster, *words):
     cluster.run(NODE, "crm_resource", "--resource", GUEST, *words)
-    cluster.run(NODE, "crm_resource", "--wait", "--timeout", "60s", timeout=90)
+    cluster.settled(NODE)
 
 
 def set_timeout(cluster, timeout, on_fail=""):
@@ -49,12 +49,13 @@ def test_a_guest_arrives_with_its_memory_and_nothing_is_left_in_the_configuratio
     assert found["downtime_ms"] is not None
     assert all(each["is_well"] for each in found["check"] if each["code"] != "performance")
     assert "performance" in [each["code"] for each in found["check"]]
-    assert (cluster.boot_id(GUEST), cluster.guest_nodes()[GUEST]) == (before, (TARGET,))
+    assert (cluster.boot_id(GUEST), cluster.settled()[GUEST]) == (before, (TARGET,))
     assert remains(cluster) == []
     past = json.loads(cluster.run(NODE, "cat", f"/var/lib/kvmha/migrations/{GUEST}.json").out)[-1]
     assert (past["result"], past["target"], past["forecast_s"] > 0) == ("moved", TARGET, True)
 
 
+@pytest.mark.slow(rare="a move that runs out of time")
 def test_a_guest_whose_move_is_given_up_keeps_its_process(slow):
     before = slow.qemu_pids(NODE, GUEST)
     done = kvmha(slow, "migrate", GUEST, TARGET, "--json", ok=(1,))
@@ -79,7 +80,7 @@ def test_a_guest_stays_in_standby_too_where_the_configuration_says_so_until_the_
     others = [name for name in slow.nodes if name != NODE]
     for node in (*others, NODE):
         slow.run(NODE, "crm_resource", "--refresh", "--resource", GUEST, "--node", node)
-        slow.run(NODE, "crm_resource", "--wait", "--timeout", "60s", timeout=90)
+        slow.settled(NODE)
     slow.wait("the cluster is well", slow.is_well)
     assert slow.qemu_pids(NODE, GUEST) == before
 
@@ -100,6 +101,7 @@ sys.exit(command.wait())
 """
 
 
+@pytest.mark.slow(rare="a move that is interrupted")
 def test_an_interrupted_command_aborts_the_move(slow):
     before = slow.qemu_pids(NODE, GUEST)
     words = ("kvmha", "migrate", GUEST, TARGET)
@@ -109,10 +111,11 @@ def test_an_interrupted_command_aborts_the_move(slow):
     assert (slow.qemu_pids(NODE, GUEST), remains(slow)) == (before, [])
 
 
+@pytest.mark.slow(rare="a cold move of a guest that could migrate; the story of snapshots moves one cold")
 def test_a_guest_that_is_shut_down_and_started_elsewhere(cluster):
     found = json.loads(kvmha(cluster, "migrate", GUEST, TARGET, "--cold", "--json").out)
     assert (found["result"], found["is_cold"]) == ("moved", True)
-    assert cluster.guest_nodes()[GUEST] == (TARGET,)
+    assert cluster.settled()[GUEST] == (TARGET,)
     assert remains(cluster) == []
 
 
@@ -125,7 +128,7 @@ def test_an_interrupted_command_has_a_guest_that_is_shut_down_started_where_it_w
     cluster.wait("it is over", lambda: cluster.run(NODE, "test", "-e", f"/proc/{pid}", ok=None).rc != 0, limit=180)
     said = cluster.run(NODE, "cat", "/run/cold.log").out
     cluster.wait("the cluster is well", cluster.is_well)
-    (place,) = cluster.guest_nodes()[GUEST]
+    (place,) = cluster.settled()[GUEST]
     assert f"runs on {NODE}: aborted" in said if place == NODE else f"started on {TARGET}" in said, said
     assert remains(cluster) == []
 
@@ -136,7 +139,7 @@ def test_a_node_is_drained_and_used_again(cluster):
     assert [item["guest"] for item in plan["items"]] == [GUEST]
     found = json.loads(kvmha(cluster, "drain", NODE, "--json", node="n1").out)
     assert (found["is_empty"], [move["result"] for move in found["moves"]]) == (True, ["moved"])
-    assert all(NODE not in nodes for nodes in cluster.guest_nodes("n1").values())
+    assert all(NODE not in nodes for nodes in cluster.settled("n1").values())
     assert {name: cluster.boot_id(name) for name in cluster.guests} == boots
     kvmha(cluster, "undrain", NODE, node="n1")
     cluster.wait("the cluster is well", cluster.is_well)
@@ -198,13 +201,14 @@ def ask(cluster, text):
     return cluster.host.run(*argv, cluster.plan.guest(GUEST).address, f"{text}\n", timeout=10, ok=None).out.strip()
 
 
+@pytest.mark.slow(rare="a guest whose disk only its node has")
 def test_a_guest_takes_its_own_disk_along_and_leaves_none_that_could_be_started(local):
     local.wait("the guest has its disk", lambda: ask(local, "write 7 before-the-move") == "wrote 7")
     told, boot = ask(local, "sum 0 100"), local.boot_id(GUEST)
     found = json.loads(kvmha(local, "migrate", GUEST, TARGET, "--copy-disks", "--json").out)
     assert (found["result"], found["is_cold"], [each["path"] for each in found["copied"]]) == ("moved", True, [DISK])
     assert found["copied"][0]["sent"] < found["copied"][0]["size"], "holes are not sent"
-    assert local.guest_nodes()[GUEST] == (TARGET,)
+    assert local.settled()[GUEST] == (TARGET,)
     local.wait("it has the same on its disk", lambda: ask(local, "sum 0 100") == told)
     assert local.boot_id(GUEST) != boot
     assert local.run(NODE, "ls", FOLDER).out.split() == [found["set_aside"][DISK].rpartition("/")[2]]
@@ -249,7 +253,7 @@ def test_a_copy_that_is_interrupted_is_undone_and_the_guest_runs_where_it_was(lo
     said = local.run(NODE, "cat", "/run/copied.log").out
     assert f"{GUEST}: started on {NODE} again" in said
     assert local.run(TARGET, "ls", FOLDER).out == ""
-    assert (local.guest_nodes()[GUEST], remains(local)) == ((NODE,), [])
+    assert (local.settled()[GUEST], remains(local)) == ((NODE,), [])
     local.wait("it has the same on its disk", lambda: ask(local, "sum 0 100") == told)
 
 
@@ -272,12 +276,12 @@ def test_a_copy_that_is_killed_once_the_disks_are_set_aside_is_put_right_by_the_
     done = local.run(NODE, "python3", "-c", KILLED, DISK, *words, timeout=180, ok=None)
     assert done.rc != 0
     assert local.run(NODE, "ls", FOLDER).out.strip().startswith(f"{GUEST}.img.moved-to-{TARGET}-")
-    assert local.guest_nodes()[GUEST] == ()
+    assert local.settled()[GUEST] == ()
     # From elsewhere it says where that can be put right; from there it is, and the guest goes as it was told to.
     assert f"kvmha migrate {GUEST} on {NODE}" in kvmha(local, "migrate", GUEST, TARGET, node="n1", ok=(2,)).err
     done = kvmha(local, "migrate", GUEST, TARGET, "--copy-disks", ok=(0,))
     assert f"{GUEST}: started on {NODE} again" in done.out
-    assert local.guest_nodes()[GUEST] == (TARGET,)
+    assert local.settled()[GUEST] == (TARGET,)
     local.wait("it has the same on its disk", lambda: ask(local, "sum 0 100") == told)
     assert remains(local) == []
 

@@ -19,14 +19,8 @@ from tests.lab.guest_migration import (
 
 GUEST, NODE, TARGET = guest_migration.GUEST, guest_migration.NODE, guest_migration.TARGET
 
-WAIT_IDLE = (
-    "/usr/bin/python3", "-c",
-    "from kvmha.host import Host; from kvmha.tools.pacemaker import crm_resource; "
-    "crm_resource.wait_idle(Host(), timeout=60)",
-)  # fmt: skip
-"""By itself crm_resource 3.0 waits in vain where the first monitor after a reload reports a slip."""
 
-
+@pytest.mark.slow(rare="an agent that is killed during a move")
 @pytest.mark.parametrize(
     ("moment", "leader"),
     [
@@ -50,6 +44,7 @@ def test_after_a_killed_migrate_to_probes_and_stops_leave_no_guest_and_never_two
     assert [call(unmanaged, "monitor", node).rc for node in (TARGET, NODE)] == [7, 7]
 
 
+@pytest.mark.slow(rare="a guest that writes faster than it can move")
 def test_a_guest_that_dirties_memory_faster_than_it_may_move_stays_and_runs(unmanaged, census):
     before = hear(unmanaged, "dirty 20 100\n")
     done = call(unmanaged, "migrate_to", timeout=20, migration_speed="1", migration_downtime="50")
@@ -74,6 +69,7 @@ def definition(unmanaged):
 ANOTHER_UUID = """sed -i 's/<uuid>......../<uuid>00000000/' "$1\""""
 
 
+@pytest.mark.slow(guards=("migrate-target-definition",))
 @pytest.mark.parametrize(
     ("script", "said"),
     [
@@ -90,6 +86,7 @@ def test_a_guest_does_not_move_to_a_node_that_could_not_start_it_again(unmanaged
     assert (unmanaged.qemu_pids(NODE, GUEST), unmanaged.qemu_pids(TARGET, GUEST)) == (before, [])
 
 
+@pytest.mark.slow(rare="a definition that changes during a move")
 def test_a_guest_whose_definition_changed_while_it_moved_runs_on_and_is_known(unmanaged, census, definition):
     before = hear(unmanaged)
     begin_move(unmanaged, migration_speed="20")
@@ -105,6 +102,7 @@ def test_a_guest_whose_definition_changed_while_it_moved_runs_on_and_is_known(un
     assert unmanaged.qemu_pids(TARGET, GUEST) == []
 
 
+@pytest.mark.slow(rare="a target that hangs in the last step")
 def test_a_target_that_hangs_in_the_last_step_and_goes_on_later_makes_no_second_guest(unmanaged, census):
     """Half a minute is what libvirt's own keepalive has patience for; left to itself it would resume the guest here."""
     begin_move(unmanaged, timeout=50, migration_speed="50")
@@ -117,6 +115,7 @@ def test_a_target_that_hangs_in_the_last_step_and_goes_on_later_makes_no_second_
     assert status(unmanaged, NODE) == "paused migration"
 
 
+@pytest.mark.slow(rare="a parameter that is changed past cluster.yaml; the story of apply reloads one")
 @pytest.mark.parametrize(
     ("name", "value"),
     [
@@ -131,14 +130,14 @@ def test_a_changed_tuning_parameter_is_reloaded_without_a_restart(cluster, name,
     resource = ("crm_resource", "--resource", GUEST)
     try:
         cluster.run(NODE, *resource, "--set-parameter", name, "--parameter-value", value)
-        cluster.run(NODE, *WAIT_IDLE, timeout=90)
+        cluster.settled(NODE)
         # The log of what was done may be written a moment after the cluster is at rest.
         cluster.wait("the agent was reloaded", lambda: count_reloads(cluster) > reloads)
         assert count_reloads(cluster) == reloads + 1
-        assert (cluster.guest_nodes()[GUEST], hear(cluster).boot) == ((NODE,), before.boot)
+        assert (cluster.settled()[GUEST], hear(cluster).boot) == ((NODE,), before.boot)
     finally:
         cluster.run(NODE, *resource, "--delete-parameter", name)
-        cluster.run(NODE, *WAIT_IDLE, timeout=90)
+        cluster.settled(NODE)
     assert hear(cluster).boot == before.boot
 
 

@@ -46,6 +46,8 @@ add chain inet cut out {{ type filter hook output priority 0; }}
 add rule inet cut out tcp sport {{ {ports} }} tcp dport 16509 drop
 """
 
+pytestmark = pytest.mark.slow(rare="a target, its libvirt or the path fails during a move, or the move needs post-copy")
+
 
 @pytest.fixture
 def path(unmanaged):
@@ -84,7 +86,7 @@ def test_a_target_whose_libvirt_dies_leaves_the_guest_where_it_was(unmanaged, ce
     unmanaged.wait("the copy has gone", lambda: not unmanaged.qemu_pids(TARGET, "web3"), limit=60)
 
 
-@pytest.mark.parametrize("end", ["shutdown", pytest.param("destroy", marks=pytest.mark.slow)])
+@pytest.mark.parametrize("end", ["shutdown", "destroy"])
 def test_a_guest_that_ran_on_the_target_and_has_ended_never_runs_on_from_its_old_memory(unmanaged, census, path, end):
     """Nobody hears that it arrived, and the target, asked later, has no guest of that name."""
     begin_move(unmanaged, timeout=120, **SLOW)
@@ -103,7 +105,6 @@ def test_a_guest_that_ran_on_the_target_and_has_ended_never_runs_on_from_its_old
     assert status(unmanaged, NODE).startswith("paused")
 
 
-@pytest.mark.slow
 def test_a_copy_that_dies_in_the_last_step_lets_the_guest_run_on_here(unmanaged, census):
     """The target says so itself, and nobody need ask what the guest did there."""
     before = hear(unmanaged)
@@ -129,7 +130,7 @@ LONG = 900
     ("moment", "said"),
     [
         pytest.param(freeze_as_it_begins, "the guest runs on here", id="before-memory-flows"),
-        pytest.param(when_memory_flows, "the guest runs on here", id="while-memory-flows", marks=pytest.mark.slow),
+        pytest.param(when_memory_flows, "the guest runs on here", id="while-memory-flows"),
         # Its disk may have been written to there, which its memory here does not know.
         pytest.param(when_it_is_handed_over, "stays paused here until it is started again", id="in-the-last-step"),
     ],
@@ -150,7 +151,6 @@ def test_a_target_that_loses_its_power_is_not_waited_for(unmanaged, census, mome
     unmanaged.wait("the target is back", lambda: call(unmanaged, "monitor", TARGET).rc == 7)
 
 
-@pytest.mark.slow
 def test_a_target_that_says_nothing_before_memory_flows_is_given_up(unmanaged, census):
     before = hear(unmanaged)
     begin_move(unmanaged, timeout=LONG, migration_schedule="impatient", **SLOW)
@@ -203,7 +203,6 @@ def test_a_path_that_is_cut_ends_the_move_and_not_the_guest(unmanaged, census, p
     unmanaged.wait("the copy has gone", lambda: not unmanaged.qemu_pids(TARGET, "web3"), limit=120)
 
 
-@pytest.mark.slow
 def test_what_a_cut_path_held_back_does_not_end_the_next_move(unmanaged, census, path):
     """The order to drop the first copy is on its way for minutes, and would be taken for one to drop the second."""
     before = hear(unmanaged)
@@ -244,7 +243,6 @@ def post_copy(unmanaged):
     set_qemu_as_root(unmanaged.lab, TARGET, is_root=False)
 
 
-@pytest.mark.slow
 def test_a_path_that_is_cut_in_post_copy_costs_the_guest_and_makes_no_second_one(unmanaged, post_copy, census, path):
     """Its memory is on both sides then: it has to be stopped on both and booted, and the reason says so."""
     go_over_by_post_copy(unmanaged)
@@ -254,7 +252,6 @@ def test_a_path_that_is_cut_in_post_copy_costs_the_guest_and_makes_no_second_one
     stop_on_both(unmanaged)
 
 
-@pytest.mark.slow
 def test_an_agent_that_is_killed_in_post_copy_makes_no_second_guest(unmanaged, post_copy, census):
     """Nobody leads the move any more, and the guest's memory is on both sides."""
     pid = go_over_by_post_copy(unmanaged)

@@ -99,6 +99,7 @@ def put(cluster, node, folder):
     cluster.run(node, "sh", "-c", KEYS_TO_QEMU)
 
 
+@pytest.mark.slow(rare="a cluster that changes from tcp to TLS; the pair of getting started migrates by TLS")
 def test_a_guest_moves_over_tls_alone_with_the_certificates_of_the_templates(certificates, unmanaged, census):
     before = hear(unmanaged)
     refused = call(unmanaged, "migrate_to")
@@ -170,6 +171,7 @@ def installed_by_debian(cluster):
     cluster.run(TARGET, "sh", "-c", "cat /root/hosts > /etc/hosts && rm /root/hosts && systemctl restart libvirtd")
 
 
+@pytest.mark.slow(rare="a target whose own name leads to its loopback")
 def test_memory_goes_to_where_libvirt_was_reached_whatever_the_target_calls_itself(installed_by_debian):
     cluster = installed_by_debian
     assert cluster.run(TARGET, "virsh", "hostname").out.strip() == f"{TARGET}.lab.example"

@@ -33,8 +33,6 @@ pytestmark = [
 LOST, GUEST = "n3", "web3"
 """The node that loses its power, and the guest that it takes along."""
 
-MOVES = 20
-
 
 class PowerCut(Record):
     """What Prometheus and Alertmanager made of a node that lost its power, and stayed away."""
@@ -104,8 +102,9 @@ def test_a_power_cut_reaches_a_webhook_and_the_other_nodes_answer_all_the_while(
         assert asked == answered > 0
 
 
+@pytest.mark.parametrize("moves", [2, pytest.param(20, marks=pytest.mark.soak)])
 def test_every_scrape_is_answered_with_a_stopped_clone_without_pacemaker_and_while_guests_move(
-    monitoring, cluster, capsys
+    monitoring, cluster, capsys, moves
 ):
     begun = cluster.host.now()
     cluster.run("n1", "pcs", "resource", "create", "spare", "ocf:pacemaker:Dummy", "clone", "--disabled")
@@ -121,7 +120,7 @@ def test_every_scrape_is_answered_with_a_stopped_clone_without_pacemaker_and_whi
     finally:
         cluster.run(LOST, "systemctl", "start", "pacemaker")
         cluster.restore()
-    for number in range(MOVES):
+    for number in range(moves):
         cluster.move("web1", "n1" if number % 2 else "n2")
     seconds = cluster.host.now() - begun
     slowest = monitoring.query(f'max(max_over_time(scrape_duration_seconds{{instance=~".*:9664"}}[{seconds:.0f}s]))')

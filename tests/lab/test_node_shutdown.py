@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 GUEST, NODE = "web3", "n3"
 IMMOVABLE = "web2"
 """A guest that may not migrate, and so has to be shut down."""
@@ -15,6 +17,7 @@ After as 2 libvirtd.service virtqemud.service Before as 1 virt-guest-shutdown.ta
 """
 
 
+@pytest.mark.slow(rare="a node that is rebooted without a drain")
 def test_the_guests_of_a_node_that_reboots_leave_before_anything_they_stand_on_goes(cluster):
     check_reboot(cluster, "libvirtd.service")
 
@@ -34,7 +37,7 @@ def check_reboot(cluster, daemon):
         cluster.wait("the node has gone down", lambda: cluster.lab.leader(NODE) != leader)
         node = cluster.status("n1").node(NODE)
         assert (node.is_online, node.is_unclean) == (False, False)
-        assert cluster.guest_nodes("n1")[GUEST] not in ((), (NODE,))
+        assert cluster.settled("n1")[GUEST] not in ((), (NODE,))
         assert cluster.boot_id(GUEST) == before
         cluster.wait(
             "the other guest runs elsewhere", lambda: cluster.guest_nodes("n1")[IMMOVABLE] not in ((), (NODE,))

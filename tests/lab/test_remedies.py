@@ -36,11 +36,11 @@ def type_remedy(cluster, point, answer="y"):
     ("setting", "name", "words"),
     [
         ("pcs property set maintenance-mode=true", "management", "maintenance-mode is set"),
-        ("pcs resource unmanage web2", "management", "web2: not managed"),
-        ("pcs stonith disable fence-n2", "fencing", "nothing can fence n2"),
         *(
-            pytest.param(*row, marks=pytest.mark.slow)
+            pytest.param(*row, marks=pytest.mark.slow(rare="one more setting that was forgotten"))
             for row in (
+                ("pcs resource unmanage web2", "management", "web2: not managed"),
+                ("pcs stonith disable fence-n2", "fencing", "nothing can fence n2"),
                 ("pcs resource meta web2 maintenance=true", "management", "web2: not managed"),
                 ("pcs node maintenance n2", "management", "web2: not managed"),
                 ("pcs property set stonith-enabled=false", "fencing", "off: "),
@@ -53,7 +53,7 @@ def type_remedy(cluster, point, answer="y"):
 def test_what_was_set_and_forgotten_is_named_and_its_remedy_ends_it(cluster, setting, name, words):
     cluster.run("n1", "sh", "-c", setting)
     type_remedy(cluster, wait_for_point(cluster, name, words))
-    cluster.run("n1", "crm_resource", "--wait", timeout=240)
+    cluster.settled("n1")
     assert not [point for point in points(cluster).values() if words in point["said"] or point["level"] == "bad"]
 
 

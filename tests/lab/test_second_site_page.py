@@ -10,10 +10,10 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from kvmha.host import Host
-from kvmha.lab.lab import Lab
 from kvmha.lab.plan import make_plan
 from tests.lab import counting_guest, new_hosts
 from tests.lab.fresh_cluster import newest
+from tests.lab.quiet_lab import SITE_WATCH, QuietLab
 from tests.lab.shared_folder import share
 from tests.lab.site_line import address, site_line
 from tests.lab.test_getting_started import read_description, read_section
@@ -25,10 +25,7 @@ HOSTS, NAS, POOL = ("n1", "n2"), "n3", "/srv/pool"
 """The third node of each lab is its site's file server."""
 
 LET_WRITE = "usermod --shell /bin/sh backup && mkdir ~backup/.ssh && install -d -o backup /srv/guests"
-# The test says when backups are made and pulled.
-PREPARE = """\
-echo example | install -D -m 600 /dev/stdin /etc/kvmha/backup.key
-systemctl --quiet mask --now kvmha-backup.timer kvmha-site-pull.timer"""
+PREPARE = "echo example | install -D -m 600 /dev/stdin /etc/kvmha/backup.key"
 ADD_BRIDGE = """\
 ip link add br20 up type bridge && ip link add up20 up master br20 type veth peer down20 &&
 ip link set down20 up master br0"""
@@ -122,7 +119,10 @@ class Reader:
 @pytest.fixture
 def reader(request, checkout, tmp_path):
     """Give two clusters that know nothing of each other, with web1 and its backup at the first."""
-    labs = {site: Lab(Host(), make_plan(f"{name}-{os.getpid()}", nodes=3)) for site, name in NAMES.items()}
+    labs = {
+        site: QuietLab(Host(), make_plan(f"{name}-{os.getpid()}", nodes=3), keeps=SITE_WATCH)
+        for site, name in NAMES.items()
+    }
     with contextlib.ExitStack() as stack:
         reader = Reader(labs, checkout, stack.enter_context(new_hosts.open_log(request.config, "second-site")))
         for site, lab in labs.items():

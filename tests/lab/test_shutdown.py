@@ -195,7 +195,7 @@ def test_in_maintenance_and_a_drill_killed_and_typed_again(cluster):
         assert [read_ending(cluster, f"web{n}", f"n{n}")[1] for n in (1, 2)] == ["shutdown", "shutdown"]
         cluster.run("n1", "crm_attribute", "--name", "maintenance-mode", "--delete")
         cluster.wait("the guests run", lambda: all(cluster.guest_nodes().get(name) for name in ("web1", "web2", "vip")))
-        assert cluster.guest_nodes()["web3"] == ()
+        assert cluster.settled()["web3"] == ()
         assert "drill-under-way" in has_drill
         assert cluster.run("n3", "test", "-e", "/var/lib/kvmha/drill-under-way", ok=None).rc
     finally:

@@ -21,15 +21,23 @@ def sites(cluster, line, tmp_path):
         yield sites
 
 
-def test_a_switch_and_the_way_back_lose_nothing_and_a_home_that_was_said_to_be_lost_gives_way(sites, cluster):
+@pytest.mark.slow(guards=("switch-last-backup", "way-back-last-backup", "site-lost-refuses-ssh"))
+def test_a_switch_and_the_way_back_lose_nothing(sites, cluster):
     home = cluster.plan.name
+    assert GUEST in sites.run_at_standby("kvmha", "site", "status", ok=(0, 1)).out
     said = sites.at_standby("site", "switch", GUEST, "--lost", "--confirm", home, code=2)
     assert "not lost" in said
     assert f"{GUEST}: runs at {STANDBY}, after an outage of at most" in sites.at_standby("site", "switch", GUEST)
     sites.check_goes_on("b", sites.records("a"))
+    sites.at_home("site", "watch")
     assert f"{GUEST}: runs at {home}, after an outage of at most" in sites.at_standby("site", "back", GUEST)
     sites.check_goes_on("a", sites.records("b"))
+    assert sites.hooks() == [f"{GUEST} switch {home} {STANDBY}", f"{GUEST} back {STANDBY} {home}"]
 
+
+@pytest.mark.slow(rare="a home that is said to be lost while it runs")
+def test_a_home_that_was_said_to_be_lost_gives_way(sites, cluster):
+    home = cluster.plan.name
     sites.line.cut()
     before = sites.records("b")
     said = sites.at_standby("site", "switch", "--all", "--lost", "--confirm", home)
@@ -40,9 +48,7 @@ def test_a_switch_and_the_way_back_lose_nothing_and_a_home_that_was_said_to_be_l
     sites.check_goes_on("b", before)
     sites.at_home("backup", "restore", GUEST, "--id", aside, "--as", f"{SHARED}/aside")
     assert parse_records((sites.folder / "aside/vda.img").read_bytes()) == sites.records("a") != before
-    assert sites.hooks() == [
-        f"{GUEST} switch {home} {STANDBY}", f"{GUEST} lost {home} {STANDBY}", f"{GUEST} back {STANDBY} {home}",
-    ]  # fmt: skip
+    assert sites.hooks() == [f"{GUEST} lost {home} {STANDBY}"]
 
 
 @pytest.mark.slow
@@ -55,7 +61,7 @@ def test_a_guest_that_was_taken_boots_on_no_node_and_comes_back_over_what_its_ho
 
     # As after a boot: one node has asked, and the configuration knows nothing yet.
     sites.at_home("site", "watch", "--boot")
-    (node,) = cluster.guest_nodes()[GUEST]
+    (node,) = cluster.settled()[GUEST]
     cluster.run(node, "virsh", "destroy", GUEST)
     reason = f"{STANDBY} has taken it"
     cluster.wait("all nodes refuse", lambda: cluster.run("n1", "crm_mon", "-1").out.count(reason) == len(cluster.nodes))

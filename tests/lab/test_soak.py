@@ -7,11 +7,14 @@ from collections import Counter
 
 import pytest
 
-from kvmha.lab.lab import Lab
+from kvmha.host import Host
+from kvmha.lab.plan import make_plan
+from tests.lab.conftest import Cluster
+from tests.lab.quiet_lab import QuietLab
 
 MINUTES = float(os.environ.get("KVMHA_SOAK_MINUTES", "30"))
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(MINUTES * 60 + 900)]
+pytestmark = [pytest.mark.slow, pytest.mark.soak, pytest.mark.timeout(MINUTES * 60 + 900)]
 
 # Processors, memory, disk and system calls, each more than a node has; the nodes share the machine's processors, so
 # that every node is stressed by the others as well.
@@ -60,10 +63,24 @@ def lost_tokens(cluster, since, nodes):
     return found
 
 
+@pytest.fixture
+def cluster():
+    """A lab of its own: that of the session has a longer token than the templates."""
+    if os.geteuid() != 0:
+        pytest.skip("a lab needs root")
+    lab = QuietLab(Host(), make_plan(f"soak-{os.getpid()}", suite=os.environ.get("KVMHA_TEST_SUITE", "bookworm")))
+    try:
+        lab.up(lambda _phase, _text: None)
+        yield Cluster(lab, lab.host)
+    finally:
+        lab.collect_logs("build/lab/soak")
+        lab.down()
+
+
 def test_stress_on_all_nodes_fences_nobody_and_loses_no_token(cluster):
     seconds = MINUTES * 60
-    lab: Lab = cluster.lab
-    before = {"fencings": fencings(cluster), "boots": boots(cluster), "places": cluster.guest_nodes()}
+    lab = cluster.lab
+    before = {"fencings": fencings(cluster), "boots": boots(cluster), "places": cluster.settled()}
     since = cluster.host.wall_clock()
     try:
         for node, other in zip(lab.plan.nodes, (*lab.plan.nodes[1:], lab.plan.nodes[0])):
@@ -84,7 +101,7 @@ def test_stress_on_all_nodes_fences_nobody_and_loses_no_token(cluster):
             cluster.run(node, "systemctl", "stop", *UNITS, ok=None)
     assert lost_tokens(cluster, since, cluster.nodes) == {node: [] for node in cluster.nodes}
     cluster.wait("the cluster is well", cluster.is_well)
-    assert cluster.guest_nodes() == before["places"]
+    assert cluster.settled() == before["places"]
     assert boots(cluster) == before["boots"]
 
     # What found nothing in all that time finds a node that is really lost.

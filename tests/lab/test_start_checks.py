@@ -18,6 +18,7 @@ def call(cluster, action, node=HOME, *, instance=GUEST, config=f"/etc/kvmha/gues
     )
 
 
+@pytest.mark.slow(guards=("start-runs-elsewhere",))
 def test_a_guest_that_was_moved_behind_the_clusters_back_is_taken_over_and_never_started_twice(cluster):
     before = cluster.wait("the guest answers", lambda: cluster.boot_id(GUEST))
     with ProcessWatch(cluster.host, {node.name: f"/run/netns/{node.netns}" for node in cluster.plan.nodes}) as census:
@@ -40,6 +41,7 @@ def unmanaged(cluster):
     cluster.resume_management(GUEST, HOME)
 
 
+@pytest.mark.slow(rare="a peer whose libvirt hangs")
 def test_a_peer_whose_libvirt_is_stuck_delays_a_start_and_does_not_prevent_it(unmanaged):
     assert call(unmanaged, "stop").rc == 0
     stuck = unmanaged.run(ELSEWHERE, "pidof", "libvirtd").out.strip()

@@ -8,10 +8,10 @@ import os
 import pytest
 
 from kvmha.host import Host
-from kvmha.lab.lab import Lab
 from kvmha.lab.plan import make_plan
 from kvmha.lab.process_watch import ProcessWatch
 from tests.lab.conftest import LAB, Cluster
+from tests.lab.quiet_lab import QuietLab
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 
@@ -24,7 +24,7 @@ def made(request):
     if os.geteuid() != 0:
         pytest.skip("a lab needs root")
     suite = os.environ.get("KVMHA_TEST_SUITE", "bookworm")
-    lab = Lab(Host(), make_plan(f"pair-{os.getpid()}", nodes=2, suite=suite))
+    lab = QuietLab(Host(), make_plan(f"pair-{os.getpid()}", nodes=2, suite=suite))
     before = request.session.stash.get(LAB, None)
     request.session.stash[LAB] = lab
     try:
@@ -50,7 +50,7 @@ def pair(made):
 def set_priority(pair, guest, value):
     pair.run("n1", "crm_resource", "--resource", guest, "--meta", "--set-parameter", "priority",
              "--parameter-value", value)  # fmt: skip
-    pair.run("n1", "crm_resource", "--wait", "--timeout", "60s", timeout=90)
+    pair.settled("n1")
 
 
 def survivor(pair, *words, ok=(0,)):
@@ -73,7 +73,7 @@ def test_the_node_that_was_computed_is_the_one_that_survives_a_split(pair, guest
     done = survivor(pair, "--apply")
     assert (done["choice"]["node"], done["choice"]["rival"]) == (node, rival), done
     # What it wrote starts a fence device anew, which has to be over before trouble comes.
-    pair.run("n1", "crm_resource", "--wait", "--timeout", "60s", timeout=90)
+    pair.settled("n1")
     seen_to = survivor(pair)
     assert (seen_to["act"], seen_to["choice"]["node"]) == ("keep", node), seen_to
     predicted = whatif(pair, "cut", rival)

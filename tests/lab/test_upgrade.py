@@ -16,6 +16,7 @@ LIBRARY = "/usr/lib/python3/dist-packages/kvmha"
 EARLIER, EARLIER_NODE = "064374f5", "n2"
 
 
+@pytest.mark.slow(rare="an agent that is called in the middle of an upgrade")
 def test_agents_run_from_the_old_version_until_the_new_one_is_whole(cluster, checkout):
     node = cluster.plan.guests[0].prefers
     root = f"/proc/{cluster.lab.leader(node)}/root"

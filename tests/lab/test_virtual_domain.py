@@ -29,6 +29,7 @@ def stop_daemon(cluster):
     return lambda: cluster.run(NODE, "kill", "-CONT", pid)
 
 
+@pytest.mark.slow(rare="a libvirt that is stopped")
 def test_monitor_needs_no_libvirt(unmanaged):
     unmanaged.run(NODE, "systemctl", "stop", "libvirtd.service", "libvirtd.socket", "libvirtd-ro.socket",
                   "libvirtd-admin.socket", "libvirtd-tcp.socket", ok=None)  # fmt: skip
@@ -37,6 +38,7 @@ def test_monitor_needs_no_libvirt(unmanaged):
                   "libvirtd-admin.socket", ok=None)  # fmt: skip
 
 
+@pytest.mark.slow(rare="a libvirt that hangs")
 def test_monitor_and_probe_stay_right_while_libvirt_is_stuck(unmanaged):
     go_on = stop_daemon(unmanaged)
     try:
@@ -46,6 +48,7 @@ def test_monitor_and_probe_stay_right_while_libvirt_is_stuck(unmanaged):
         go_on()
 
 
+@pytest.mark.slow(rare="a definition that is removed while its guest runs")
 def test_stop_stops_a_guest_whose_definition_has_gone(unmanaged):
     path = f"/etc/kvmha/guests/{GUEST}.xml"
     unmanaged.run(NODE, "mv", path, f"{path}.away")
@@ -58,6 +61,7 @@ def test_stop_stops_a_guest_whose_definition_has_gone(unmanaged):
     assert call(unmanaged, "start").rc == 0
 
 
+@pytest.mark.slow(rare="a parameter with a wrong value")
 def test_a_wrong_tuning_parameter_neither_hides_a_guest_nor_keeps_it_from_stopping(unmanaged):
     assert call(unmanaged, "monitor", migration_speed="10M").rc == 0
     refused = call(unmanaged, "validate-all", migration_speed="10M")
@@ -76,6 +80,7 @@ def test_start_and_stop_are_idempotent(unmanaged):
     assert call(unmanaged, "start").rc == 0
 
 
+@pytest.mark.slow(rare="a guest that is paused past the cluster")
 def test_a_guest_that_an_administrator_paused_is_degraded_and_not_dead(unmanaged):
     unmanaged.run(NODE, "virsh", "suspend", GUEST)
     try:
@@ -86,6 +91,7 @@ def test_a_guest_that_an_administrator_paused_is_degraded_and_not_dead(unmanaged
     assert call(unmanaged, "monitor").rc == 0
 
 
+@pytest.mark.slow(rare="a QEMU that dies while the cluster does not manage it")
 def test_a_killed_qemu_is_not_running(unmanaged):
     unmanaged.run(NODE, "kill", "-KILL", *unmanaged.qemu_pids(NODE, GUEST))
     unmanaged.wait("the guest is gone", lambda: call(unmanaged, "monitor").rc == 7, limit=30)
@@ -96,13 +102,7 @@ def test_probes_say_not_running_where_the_guest_is_not(cluster):
     assert [call(cluster, "monitor", node).rc for node in ("n1", "n2")] == [7, 7]
 
 
-def test_the_cluster_moves_a_guest_live_without_a_new_boot(cluster):
-    before = boot_id(cluster, "web1")
-    cluster.move("web1", "n2")
-    assert boot_id(cluster, "web1") == before
-    assert cluster.qemu_pids("n1", "web1") == []
-
-
+@pytest.mark.slow(rare="a target whose name is unknown")
 def test_a_migration_to_a_host_that_does_not_answer_leaves_the_guest_running(unmanaged):
     done = call(
         unmanaged, "migrate_to", meta=(("timeout", 30000), ("migrate_source", NODE), ("migrate_target", "n1.invalid")),
@@ -116,11 +116,11 @@ def test_a_migration_to_a_host_that_does_not_answer_leaves_the_guest_running(unm
 def test_a_dead_qemu_is_started_again_by_the_cluster(cluster):
     before = boot_id(cluster, "web2")
     cluster.run("n2", "kill", "-KILL", *cluster.qemu_pids("n2", "web2"))
-    cluster.wait("web2 is running anew", lambda: boot_id(cluster, "web2") not in ("", before))
+    cluster.wait("web2 is running anew", lambda: cluster.boot_id("web2") not in ("", before))
 
 
 def boot_id(cluster, guest):
-    return cluster.boot_id(guest)
+    return cluster.wait(f"{guest} answers", lambda: cluster.boot_id(guest))
 
 
 @pytest.mark.parametrize("agent", ["VirtualDomain", "FloatingIP"])
@@ -154,20 +154,21 @@ SLIPS = {
 }
 
 
+@pytest.mark.slow(rare="a new resource with wrong parameters, beside a process that looks like a guest")
 def test_a_slip_in_a_new_resource_fences_no_node(cluster, strangers):
     leaders = [cluster.lab.leader(node) for node in cluster.nodes]
-    before = cluster.guest_nodes()
+    before = cluster.settled()
     try:
         for name, options in SLIPS.items():
             cluster.run(NODE, "pcs", "resource", "create", name, "ocf:kvmha:VirtualDomain", *options)
-        cluster.run(NODE, "crm_resource", "--wait", "--timeout", "60s", timeout=90)
-        assert cluster.guest_nodes() == {**before, **dict.fromkeys(SLIPS, ())}
+        cluster.settled(NODE)
+        assert cluster.settled() == {**before, **dict.fromkeys(SLIPS, ())}
     finally:
         for name in SLIPS:
             cluster.run(NODE, "pcs", "resource", "delete", name, "--force", ok=None)
-        cluster.run(NODE, "crm_resource", "--wait", "--timeout", "60s", timeout=90)
+        cluster.settled(NODE)
     assert [cluster.lab.leader(node) for node in cluster.nodes] == leaders
-    assert cluster.guest_nodes() == before
+    assert cluster.settled() == before
 
 
 @pytest.fixture

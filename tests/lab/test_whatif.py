@@ -59,7 +59,7 @@ def both(phase, cut_at, entries, victim, guests):
 def one(cluster, victim):
     """Predict, kill, compare the places, and return both times of each thing."""
     asked = next(name for name in cluster.nodes if name != victim)
-    places = cluster.guest_nodes(asked)
+    places = cluster.settled(asked)
     guests = [name for name in cluster.guests if places[name] == (victim,)]
     assert guests, f"no guest runs on {victim}, and nothing would be seen"
     phase = predict(cluster, victim, asked)
@@ -75,6 +75,7 @@ def one(cluster, victim):
     return both(phase, cut_at, entries, victim, guests)
 
 
+@pytest.mark.slow(rare="a power cut outside of a drill, whose story compares the same places")
 def test_what_was_predicted_for_a_power_cut_is_what_happens(cluster, build):
     found = one(cluster, "n1")
     order = sorted(found, key=lambda name: found[name][1])
@@ -90,13 +91,6 @@ def test_an_answer_that_was_written_down_is_given_again(cluster):
     assert (json.loads(again.out)["is_same"], json.loads(again.out)["differences"]) == (True, [])
 
 
-def test_a_fencing_that_was_seen_counts_as_proven(cluster):
-    one(cluster, "n1")
-    done = cluster.run("n2", "kvmha", "status", "--json", timeout=60, ok=(0, 1))
-    fencing = next(point for point in json.loads(done.out)["points"] if point["name"] == "fencing")
-    assert "n1" not in fencing["said"].partition("never switched off ")[2].partition(" in a test")[0]
-
-
 def start_each_alone(cluster):
     """Have the cluster know what a start takes: the first ones came all at once, while all hosts were booting."""
     for guest in cluster.guests:
@@ -105,6 +99,7 @@ def start_each_alone(cluster):
 
 
 @pytest.mark.slow
+@pytest.mark.soak
 @pytest.mark.timeout(RUNS * 240 + 300)
 def test_the_times_are_within_a_fifth_in_the_median(cluster, build):
     start_each_alone(cluster)

@@ -18,8 +18,6 @@ from tests.zoo.one_node import ADDRESS, loop_device
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(7200)]
 
-PULL_TIMER = "kvmha-site-pull.timer"
-
 
 class InLab:
     """The place of a keeper. Guests start on the first node, and migrate to the one that loses its power."""
@@ -108,8 +106,6 @@ def place(cluster, folder, tmp_path):
         (folder / "ceph").mkdir()
         for node in cluster.nodes:
             lab.connect_storage(node)
-            # It would hold a replica that the keeper wants to pull.
-            lab.sh(f"systemctl --quiet mask --now {PULL_TIMER}", node)
         try:
             for guest in cluster.guests:
                 lab.stop(guest)
@@ -121,8 +117,6 @@ def place(cluster, folder, tmp_path):
             for guest in cluster.guests:
                 lab.start(guest)
             cluster.restore()
-            for node in cluster.nodes:
-                cluster.run(node, "sh", "-ec", f"systemctl --quiet unmask {PULL_TIMER}; systemctl start {PULL_TIMER}")
 
 
 def test_every_guest_goes_through_every_operation(place):

@@ -14,9 +14,9 @@ import pytest
 
 from kvmha.host import Host
 from kvmha.lab import image, uml
-from kvmha.lab.lab import Lab, find_lab
 from kvmha.lab.plan import DISK, DISKLESS, UML, VAGRANT, make_plan
 from tests.lab.drbd.pair import GUEST, NFS_GUEST, Pair
+from tests.lab.quiet_lab import QuietLab
 
 KERNEL = os.environ.get("KVMHA_TEST_KERNEL", "uml")
 SBD = os.environ.get("KVMHA_TEST_SBD", DISK) if KERNEL == VAGRANT else ""
@@ -29,6 +29,8 @@ LAB, MADE = pytest.StashKey(), pytest.StashKey()
 """The lab, and the lab if this session has made it."""
 
 
+FIRST = ("guests_pair", "nfs_pair")
+
 ALARM = re.compile(r"will be fenced|[Pp]rocessor failed|timed out after|Kernel panic|Out of memory|softdog: Init")
 
 
@@ -39,7 +41,7 @@ def new_lab(host):
         name, nodes=NODES, suite=SUITE, kernel=KERNEL, sbd=SBD, quorum_device=has_device,
         nfs=KERNEL == UML and NODES == 2, drbd_modules=MODULES,
     )  # fmt: skip
-    return Lab(host, plan)
+    return QuietLab(host, plan)
 
 
 def pytest_collection_modifyitems(items):
@@ -55,9 +57,10 @@ def pytest_collection_modifyitems(items):
         item.add_marker(pytest.mark.drbd)
         # The processors of virtual machines may be emulated, ten times slower.
         item.add_marker(pytest.mark.timeout(3000 if KERNEL == UML else 7200))
-        if KERNEL == VAGRANT:
+        if KERNEL == VAGRANT and "uml_lab" in item.fixturenames:
             item.add_marker(pytest.mark.vagrant)
-    ours.sort(key=lambda item: ("guests_pair" not in item.fixturenames, "nfs_pair" not in item.fixturenames))
+    # What makes a lab of its own comes before all, so that it has the machine alone.
+    ours.sort(key=lambda item: ("uml_lab" in item.fixturenames, *(name not in item.fixturenames for name in FIRST)))
     for index, item in zip(places, ours):
         items[index] = item
 
@@ -100,7 +103,7 @@ def uml_lab(request):
         pytest.skip("a lab needs root")
     host = Host()
     if name := os.environ.get("KVMHA_TEST_LAB"):
-        request.session.stash[LAB] = find_lab(host, name)
+        request.session.stash[LAB] = QuietLab.find(host, name)
         yield request.session.stash[LAB]
         return
     if KERNEL == UML and (reason := uml.uml_error(host, image.ensure_image(host, SUITE, lambda _phase, _text: None))):
@@ -136,8 +139,7 @@ def guests_pair(uml_lab, request):
     pair.guest("Started")
     # A start that failed on the other node, for want of time, would keep the guest from there for all of the test.
     pair.run(pair.nodes[0], "crm_resource", "--cleanup", "--resource", GUEST)
-    pair.run(pair.nodes[0], "crm_resource", "--wait", timeout=pair.limit)
-    pair.wait("the guest is known on both nodes", lambda: pair.is_quiet() and pair.places(GUEST))
+    pair.wait("the guest is known on both nodes", lambda: pair.settled()[GUEST])
     return pair
 
 

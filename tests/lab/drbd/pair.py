@@ -11,6 +11,7 @@ from kvmha.host import CommandError
 from kvmha.lab.plan import VAGRANT, LabError
 from kvmha.tools import drbd
 from kvmha.tools.pacemaker import crm_mon
+from tests.lab.quiet_lab import PATIENCE, query_at_rest
 
 RESOURCE, PRIMARY, CLONE, GUEST = "web1", "primary-web1", "drbd-web1", "web1"
 NFS_GUEST = "web2"
@@ -60,7 +61,8 @@ class Pair:
     def ask(self, node, *argv):
         """Return what a command says in a node, or nothing where the node has no power or does not answer."""
         try:
-            return self.run(node, *argv, timeout=60, ok=None).out
+            # No answer is an answer here, which is not waited for with more patience.
+            return self.run(node, *argv, timeout=60 / PATIENCE, ok=None).out
         except (LabError, CommandError):
             return ""
 
@@ -104,7 +106,7 @@ class Pair:
 
     def wait(self, what, condition, limit=None):
         """Wait until a condition holds and return what it returned; fail with ``what`` when it never does."""
-        limit = limit or self.limit
+        limit = (limit or self.limit) * PATIENCE
         until = self.host.now() + limit
         while True:
             begun = self.host.now()
@@ -142,10 +144,11 @@ class Pair:
             and not self.constraints()
         )
 
-    def is_quiet(self):
-        """Tell whether the cluster is at work on nothing."""
-        status = self.status()
-        return status is not None and not any(seen.pending for seen in status.resources)
+    def settled(self, node=None):
+        """Wait until the cluster has nothing left to do, and return the nodes of every resource, by name."""
+        node = node or next(name for name in self.nodes if self.lab.leader(name))
+        status = self.wait("the cluster settles", lambda: query_at_rest(self.lab, node))
+        return {resource.name: self.places(resource.name, status) for resource in status.resources}
 
     def back(self, *nodes):
         """Give nodes power, unless their fencing has, and wait until they have booted."""

@@ -22,7 +22,7 @@ pools:
   - {name: other, drbd: pools/other, ports: 7810-7819}
 """
 
-UNIT, TIMERS = "lab-pools.service", "kvmha-snapshot.timer kvmha-backup.timer"
+UNIT = "lab-pools.service"
 
 # The nodes have no disk to spare. The unit brings the file's pools back after a power cut.
 MAKE = f"""\
@@ -38,7 +38,6 @@ ExecStart=sh -c 'losetup --find /var/tmp/pools.img && vgchange --activate y pool
 WantedBy=multi-user.target
 END
 ln -sf ../{UNIT} /etc/systemd/system/multi-user.target.wants/
-systemctl --quiet mask --now {TIMERS}
 modprobe -a loop dm-thin-pool
 echo 'activation {{ monitoring = 0 }}' > /etc/lvm/lvmlocal.conf
 truncate --size 2G /var/tmp/pools.img
@@ -52,7 +51,6 @@ sync
 
 REMOVE = f"""\
 set -e
-systemctl --quiet unmask {TIMERS}
 vgremove --yes --force pools
 losetup --detach "$(losetup --noheadings --output NAME --associated /var/tmp/pools.img)"
 rm -f /var/tmp/pools.img /etc/lvm/lvmlocal.conf /etc/systemd/system/{UNIT} /etc/systemd/system/*.wants/{UNIT}

@@ -1,6 +1,6 @@
 """The pair with DRBD is shut down and starts from cold: with both nodes, and without one.
 
-KVMHA_TEST_BLACKOUTS says how many blackouts are drilled.
+KVMHA_TEST_BLACKOUTS says how many blackouts the soak drills.
 """
 
 from __future__ import annotations
@@ -31,7 +31,9 @@ def drill(pair, apart_s=0):
     pair.wait("the pair is well", pair.is_well)
 
 
-@pytest.mark.parametrize("number", range(1, RUNS + 1))
+@pytest.mark.parametrize(
+    "number", [1, *(pytest.param(number, marks=pytest.mark.soak) for number in range(2, RUNS + 1))]
+)
 def test_a_blackout(guests_pair, number):
     drill(guests_pair)
 

@@ -27,6 +27,8 @@ MONITOR = (
 )  # fmt: skip
 """The monitor as the cluster's executor calls it for the plain clone, which in maintenance nobody hears."""
 
+AS_EXPORTER = ("setpriv", "--reuid=kvmha-exporter", "--regid=haclient", "--clear-groups", "--bounding-set=-all")
+
 ALONE = "drbdadm primary --force {0} && dd if=/dev/urandom of=/dev/drbd0 bs=1M seek=100 count=3 oflag=direct"
 
 
@@ -37,10 +39,10 @@ def told(pair, node, *words, codes=(0, 1)):
     return json.loads(done.out)
 
 
+@pytest.mark.slow(rare="the same with DRBD 9 or on virtual machines; the pair of getting started has it with 8.4")
 def test_the_user_of_the_exporter_reads_the_state_of_drbd(pair):
     (node, _) = pair.nodes
-    rights = ("setpriv", "--reuid=kvmha-exporter", "--regid=haclient", "--clear-groups", "--bounding-set=-all")
-    volumes, peers = statistics.parse(pair.run(node, *rights, *events_argv(statistics=True)).out)
+    volumes, peers = statistics.parse(pair.run(node, *AS_EXPORTER, *events_argv(statistics=True)).out)
     assert [volume.resource for volume in volumes] == [peer.resource for peer in peers] == [RESOURCE]
 
 
@@ -81,7 +83,7 @@ def quiet(pair):
         pair.ask(node, "drbdadm", "adjust", RESOURCE)
     # A monitor that had a remark before would not be taken up again.
     pair.run(pair.nodes[0], "crm_resource", "--cleanup", "--resource", CLONE)
-    pair.wait("the replicas are known again", pair.is_quiet)
+    pair.settled()
     pair.run(pair.nodes[0], "crm_attribute", "--name", "maintenance-mode", "--delete")
     pair.wait("the pair is well again", pair.is_well)
 
@@ -94,6 +96,7 @@ def repair(pair, here, there):
     pair.wait("the two blocks are copied", pair.is_in_step)
 
 
+@pytest.mark.slow(rare="the same with DRBD 9 or on virtual machines; the pair of getting started has it with 8.4")
 def test_status_tells_the_same_on_both_sides(pair):
     here, there = pair.sides()
     for node, role in ((here, "Primary"), (there, "Secondary")):
@@ -132,6 +135,7 @@ def test_the_report_of_a_verification_has_checksum_and_speed_of_both_sides(quiet
     assert (page.count("ms in 99 of 100 cases"), page.count(">passed<")) == (2, 1)
 
 
+@pytest.mark.slow(rare="a split brain")
 def test_a_split_brain_is_told_explained_and_healed_for_the_side_that_is_kept(quiet):
     pair = quiet
     here, there = pair.sides()

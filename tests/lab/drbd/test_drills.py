@@ -53,7 +53,7 @@ def test_a_guest_that_migrates_away_from_a_failed_disk_breaks_no_invariant(guest
     try:
         customer.write_at_least(20)
         check_whole(pair, drill(pair, runner, home, "disk-error", "--path", DATA))
-        assert pair.places(GUEST) == (runner,)
+        assert pair.settled()[GUEST] == (runner,)
         assert boot_of(pair) == boot, "the guest was restarted, not moved"
     finally:
         customer.stop()

@@ -54,7 +54,7 @@ def test_a_loss_that_is_accepted_goes_on_with_the_old_data_and_the_lost_side_is_
     alone = "UpToDate" if MODULES else "Consistent"
     pair.run(there, "drbdsetup", "down", RESOURCE)
     pair.wait("the older side has been brought up again", lambda: pair.replica(there).disk == alone)
-    pair.wait("and is known to the cluster", pair.is_quiet)
+    pair.settled()
     done = pair.run(there, "kvmha", "drbd", "promote", RESOURCE, "--json", ok=(1,))
     (loss,) = json.loads(done.out)["may_be_lost"]
     assert (loss["code"], loss["peer"]) == ("newer-data", here)

@@ -278,7 +278,7 @@ def test_create(till):
     words = create(till.pair, till.node, "new1", "16M")
     till.pair.run(till.node, "sync")
     assert till.run_with_cuts(*words) >= 5
-    assert till.pair.places("new1")
+    assert till.pair.settled()["new1"]
     assert sums(till.pair, "new1-vda", 1) == hashlib.sha256(HALT.ljust(MIB, b"\0")).hexdigest()
     till.kvmha("guest", "remove", "new1")
     prune(till.pair)

@@ -67,6 +67,7 @@ def create(pair, node, name, size):
     return ("guest", "create", name, *fields)
 
 
+@pytest.mark.slow(rare="a replicated disk that goes back to a snapshot of before it grew")
 def test_one_command_makes_a_guest_on_a_replicated_disk_which_grows_and_goes_back_to_a_snapshot(pooled):
     first, second = pooled.nodes
     assert "running on" in kvmha(pooled, second, *create(pooled, second, "new1", "40G")).out

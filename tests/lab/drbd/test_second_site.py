@@ -22,9 +22,8 @@ OTHER = f"hosts: [b1], repository: 'sftp:reader@b1:{COPY}'"
 PREPARE = f"""\
 set -e
 echo password | install -D -m 600 /dev/stdin {KEY}
-systemctl --quiet mask --now kvmha-site-pull.timer kvmha-site-watch.timer
 """
-CLEAN = f"rm -rf {KEY} {REPOSITORY} /var/lib/kvmha/site; systemctl unmask kvmha-site-pull.timer kvmha-site-watch.timer"
+CLEAN = f"rm -rf {KEY} {REPOSITORY} /var/lib/kvmha/site"
 
 
 class PairSites(Sites):

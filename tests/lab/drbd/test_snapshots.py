@@ -38,7 +38,7 @@ def test_a_snapshot_is_restored_on_both_sides_and_the_guest_starts_from_it(thin)
     killed = 'kvmha "$@" > /run/restore.log & until grep -q restoring /run/restore.log; do sleep 0.1; done; kill -9 $!'
     thin.run(home, "sh", "-c", killed, "test", *restore, timeout=600)
     assert "restore them first" in kvmha(thin, home, "snapshot", "create", GUEST, ok=(2,)).err
-    assert thin.places(GUEST) == ()
+    assert thin.settled()[GUEST] == ()
     assert "restoring 1 MiB of vda" in kvmha(thin, home, *restore).out
     assert sha256(thin, home) == sha256(thin, other) == before
     assert thin.is_in_step()
@@ -139,7 +139,8 @@ def test_the_thin_volume_of_a_replaced_host_stays_thin(thin):
     write(thin, "before", 1, 60)
     home, other = thin.sides()
     thin.run(home, "crm_standby", "--node", other, "--update", "on")
-    thin.wait("its replica is down", lambda: thin.replica(other).connection in ("", "Unconfigured") and thin.is_quiet())
+    thin.wait("its replica is down", lambda: thin.replica(other).connection in ("", "Unconfigured"))
+    thin.settled()
     thin.run(other, "sh", "-c", REPLACE, timeout=300)
     thin.run(home, "crm_standby", "--node", other, "--delete")
     thin.wait("the pair is well again", thin.is_well)

@@ -191,7 +191,7 @@ def test_a_guest_on_an_export_with_root_squash_is_made_migrated_backed_up_and_re
         kvmha("migrate", NAME, stock.nodes[1])
         assert writes(stock, stock.nodes[1])
         stock.guest("Stopped", NAME)
-        stock.wait("the stop has ended", stock.is_quiet)
+        stock.settled()
         digest = f"qemu-img convert -O raw /export/squashed/{NAME}.qcow2 /run/disk.raw && sha256sum < /run/disk.raw"
         before = stock.run(NFS_SERVER, "sh", "-c", digest).out
         with backups_of(stock, NAME, node, repository="/data/repository"):

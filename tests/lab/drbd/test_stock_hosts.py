@@ -5,6 +5,8 @@ from __future__ import annotations
 import json
 import os
 
+import pytest
+
 from kvmha.firmware.copies import FOLDER
 from kvmha.firmware.paths import TPM_FOLDER
 from tests.lab.drbd import tpm
@@ -21,6 +23,7 @@ IN_MEMORY = "kvmha.address="
 """A part of the command line of the guests' kernel."""
 
 
+@pytest.mark.slow(rare="a guest on NFS beside one with a TPM on DRBD, and a node that stays off")
 def test_guests_on_nfs_and_with_a_tpm_move_live_and_survive_a_node_that_stays_off(guests_pair, nfs_pair, capsys):
     pair = guests_pair
     pair.guest("Started", NFS_GUEST)

@@ -48,7 +48,7 @@ def test_a_guest_on_drbd_moves_live_and_survives_a_power_cut(guests_pair):
 
         # The cluster makes sure that the host is really dead, promotes the disk at home, and starts the guest there.
         pair.wait("the guest runs at home again", lambda: pair.places(GUEST) == (home,))
-        assert pair.places(PRIMARY) == (home,)
+        assert pair.settled()[PRIMARY] == (home,)
         pair.wait("the guest answers", lambda: boot_of(pair))
         assert boot_of(pair) != boot, "a guest whose host died cannot have gone on"
 

@@ -23,7 +23,6 @@ UNIT = "thin-pool.service"
 # The lab's own disk stays as it is, for the tests that follow. The unit brings the pool back after a power cut.
 MAKE = f"""\
 set -e
-systemctl --quiet mask --now kvmha-snapshot.timer
 cat > /etc/systemd/system/{UNIT} <<END
 [Unit]
 Before=pacemaker.service
@@ -49,7 +48,6 @@ sed -i 's,{VOLUME},{DISK},' /etc/drbd.d/{RESOURCE}.res
 vgremove --yes --force vg
 losetup --detach-all
 systemctl --quiet disable {UNIT}
-systemctl --quiet unmask kvmha-snapshot.timer
 rm -rf /var/tmp/thin.img /etc/lvm/lvmlocal.conf /etc/systemd/system/{UNIT} {REPOSITORY}
 """
 
@@ -87,7 +85,8 @@ def without_drbd(pair):
     role = ("crm_resource", "--resource", f"{CLONE}-clone", "--meta", "--set-parameter", "target-role", "-v")
     pair.guest("Stopped")
     pair.run(pair.nodes[0], *role, "Stopped")
-    pair.wait("DRBD is down", lambda: not pair.places(CLONE) and pair.is_quiet())
+    pair.wait("DRBD is down", lambda: not pair.places(CLONE))
+    pair.settled()
     yield
     pair.run(pair.nodes[0], *role, "Started")
     pair.wait("the pair is well", pair.is_well)
