@@ -73,12 +73,11 @@ def test_a_cut_line_starts_nothing(sites):
 
 
 MOMENTS = [
-    ("pull", 2),
     ("pull", 7),
-    ("pull", 12),
-    ("pull", 16),
     ("switch", 8),
-    *(("stop", s) for s in (0, 4, 9, 15, 22)),
+    ("stop", 4),
+    *(pytest.param("pull", seconds, marks=pytest.mark.soak) for seconds in (2, 12, 16)),
+    *(pytest.param("stop", seconds, marks=pytest.mark.soak) for seconds in (0, 9, 15, 22)),
 ]
 """Seconds after the beginning of a backup with its pull, or of a switch, or after a switch has stopped the guest."""
 

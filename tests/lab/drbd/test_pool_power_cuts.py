@@ -216,7 +216,7 @@ def pooled(uml_lab):
         assert_nothing_is_left(pair)
 
 
-@pytest.fixture(scope="module", params=["home-first", "spare-first"])
+@pytest.fixture(scope="module", params=["home-first", pytest.param("spare-first", marks=pytest.mark.soak)])
 def is_home_first(request):
     return request.param == "home-first"
 
