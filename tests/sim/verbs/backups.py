@@ -269,6 +269,11 @@ def restore_to_new_folder(world, _done):
     return world.kvmha("n1", f"backup restore web1 --as {FOLDER}")
 
 
+def restore_on_primary(world, _done):
+    (node,) = (node for node in pair.NODES if pair.replica(world, node, "web1-vda").role == "Primary")
+    return world.kvmha(node, RESTORE.line)
+
+
 STOPS_AND_REFUSES = Known(
     66, "snapshot restore ends with 2 after it has had the guest stopped", "exit code 2 .* changed: the disks of db1$"
 )
@@ -324,6 +329,6 @@ CASES = [
     FreezingCase("backup run web1", is_backed_up("web1"), pair_with_backup, name="DRBD", points=25),
     Case(
         "backup restore web1 --confirm web1", has_state(EARLY, web1=2), stopped_pair, name="DRBD",
-        orders={"web1": [REWIND]}, points=20,
+        orders={"web1": [REWIND]}, again=restore_on_primary, points=20,
     ),
 ]  # fmt: skip
