@@ -22,6 +22,9 @@ COMMAND = "command"
 REPEATS = 2
 """How many equal steps in a row count, as in a loop that waits."""
 
+MOST_POINTS = 600
+"""Of one case, with --all. An update has over 2,000, and each takes a second."""
+
 PATIENCE_S = 900.0
 """Seconds in which what is left may still end by itself."""
 
@@ -65,7 +68,7 @@ class Case:
     spared: str = ""
     """A pattern of the points that are not tried, as the manual promises another outcome for them."""
     points: int = 60
-    """How many crash points the default run tries; --all tries all."""
+    """How many crash points the default run tries."""
     known: tuple = ()
 
     def __str__(self):
@@ -239,14 +242,14 @@ def find_points(case):
     return [point for point in points if not (case.spared and re.search(case.spared, str(point)))]
 
 
-def choose_points(case):
-    """Return the points of the default run, always the same: as many of each fault, most of them after a change."""
+def choose_points(case, count=None):
+    """Return points, by default those of the default run: as many of each fault, most of them after a change."""
     points, chance, rank = find_points(case), random.Random(str(case)), {}
     for kind in dict.fromkeys(point.kind for point in points):
         same = [point for point in points if point.kind == kind]
         same.sort(key=lambda point: chance.random() * (1 if point.step.is_new else 3))
         rank |= {point: index for index, point in enumerate(same)}
-    return sorted(sorted(points, key=rank.get)[: case.points], key=lambda point: point.number)
+    return sorted(sorted(points, key=rank.get)[: count or case.points], key=lambda point: point.number)
 
 
 def find_meetings(case, other):
@@ -276,7 +279,7 @@ def try_points(case, points, known=()):
 
 
 def try_all_points(case):
-    """Try all points of a case; a known fault that none of them meets is a failure too."""
-    met, stories = try_points(case, find_points(case))
+    """Try all points of a case, up to MOST_POINTS; a known fault that none of them meets is a failure too."""
+    met, stories = try_points(case, choose_points(case, MOST_POINTS))
     mended = [known.what for known in case.known if known not in met]
     return met, stories + [f"no longer happens, so remove it from the case: {what}" for what in mended]
