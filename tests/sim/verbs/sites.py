@@ -172,7 +172,7 @@ CASES = [
     StandbyCase("site pull", is_pulled, replicated, node="b2", points=20),
     StandbyCase(SWITCH, is_switched, replicated, orders={GUEST: [END]}, then=check_stays, points=10),
     StandbyCase(BACK, is_back, switched, orders={GUEST: [END]}, then=check_stays, points=10),
-    StandbyCase(LOST, is_switched, without_home, orders={GUEST: [REWIND]}, then=let_home_return, points=8),
+    Case(LOST, is_switched, without_home, "b1", orders={GUEST: [REWIND]}, then=let_home_return, points=8),
     Case("site back web1 --lost --confirm lyon", is_reclaimed, without_standby, orders={GUEST: [REWIND]}, points=24),
     Case("site watch", is_kept_aside, home_returned, points=15),
     StandbyCase("site forget web1 --confirm web1", is_forgotten, replicated, points=30),
