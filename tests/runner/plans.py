@@ -96,7 +96,7 @@ def plan_default(files):
     beside the rest they get so little of two processors that they may fence each other.
     """
     stages = make_stages(files, DEFAULT, may_be_empty=False)
-    return [[[IMAGE], [PACKAGE, stages[CONTAINERS]], [LINT, stages[SYSTEM]], [stages[QUICK]]], [[stages[DRBD]]]]
+    return [[[IMAGE], [LINT], [PACKAGE, stages[CONTAINERS]], [stages[SYSTEM]], [stages[QUICK]]], [[stages[DRBD]]]]
 
 
 def plan_changed(files, touched):
