@@ -170,6 +170,12 @@ class Caller:
             self.sleep(1)
         raise AssertionError(f"DRBD does not come to rest: {before}")
 
+    def part(self):
+        """Disconnect both sides, and tell whether one had given up already; it is chance whether both have."""
+        self.settle()
+        errors = [self.run(node, *commands.disconnect_argv("c1")).err for node in NODES]
+        return ["given up" if any("(162)" in error for error in errors) else "not given up"]
+
     def state(self):
         """Describe the replicas of c1 once they are at rest."""
         self.settle()
@@ -209,5 +215,8 @@ def _describe_replica(replica):
     words = [replica.role, *(f"{each.disk} {each.size_kib}K" for each in replica.volumes)]
     for peer in replica.peers:
         words += ["/", peer.connection, peer.role]
-        words += [f"{each.replication} {each.disk} {each.out_of_sync_kib}K" for each in peer.volumes]
+        for own, each in zip(replica.volumes, peer.volumes):
+            # Between two disks without data the count means nothing, and is some blocks short of the size.
+            is_empty = own.disk == each.disk == "Inconsistent"
+            words += [each.replication, each.disk, *([] if is_empty else [f"{each.out_of_sync_kib}K"])]
     return " ".join(words) + ("" if replica.suspended == "no" else f" suspended:{replica.suspended}")

@@ -22,6 +22,8 @@ from tests.sim.tools.drbd_replica import (
 
 VERSION = "8.4.11"
 
+NO_CONNECTION = "??: Failure: (162) Invalid configuration request"
+
 MODULE_FILES = ("/proc/drbd", "/sys/module/drbd")
 
 
@@ -204,12 +206,18 @@ def _connect(replica, resource, *, discards_data=False):
     replica.start_thread(drbd_connection.seek, replica)
 
 
+def _disconnect(replica):
+    if replica.net is None:
+        raise Exit(10, NO_CONNECTION)
+    drbd_connection.disconnect(replica)
+
+
 def _allow_two_primaries(replica, value):
     """Set the option; a peer that is connected follows."""
     if replica.net is None:
-        raise Exit(10, f"{replica.name}: Failure: (162) Invalid configuration request")
+        raise Exit(10, NO_CONNECTION)
     if value == "no" and replica.role == replica.peer_role == PRIMARY:
-        raise Exit(10, f"{replica.name}: Failure: (164) Can not disable two-primaries with two primaries")
+        raise Exit(10, "??: Failure: (164) Can not clear allow_two_primaries as long as")
     for side in (replica, replica.peer) if replica.reaches_peer else (replica,):
         side.change(net={**side.net, "allow-two-primaries": value})
 
@@ -274,6 +282,8 @@ def drbdsetup(process):
         lines = (line for each in replicas for line in _format_events(each, statistics=len(call) == 3))
         return "".join(f"exists {line}\n" for line in (*lines, "-"))
     if call == ("show", "--show-defaults"):
+        if not replicas:
+            raise Exit(20, "received netlink error reply: No such device")
         return "".join(map(_format_options, replicas))
     if call == ("down",):
         for replica in replicas:
@@ -293,7 +303,7 @@ def drbdsetup(process):
 
 CHANGES = {
     ("detach",): _detach,
-    ("disconnect",): drbd_connection.disconnect,
+    ("disconnect",): _disconnect,
     ("invalidate",): _invalidate,
     ("new-current-uuid", "--clear-bitmap"): drbd_connection.declare_equal,
     ("resize", "--assume-clean"): _resize,
@@ -337,7 +347,7 @@ def _ask(node, call, resource):
     if call == ("create-md", "--force"):
         disk = _find_disks(node, own)[1]
         if getattr(disk, "is_attached", False):
-            raise Exit(20, f"Device '{own.minor}' is configured!")
+            raise Exit(20, f"open({own.metadata}) failed: Device or resource busy")
         disk.drbd_metadata = Metadata()
         return node.world.changed()
     return _change(node.part(Drbd), call, resource, own.minor)

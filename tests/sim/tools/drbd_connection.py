@@ -48,7 +48,7 @@ def lose(replica, *, gives_up=False, **state):
     """End a replica's connection, or its attempt at one. Unless it gives up it looks for its peer again."""
     peer, was_heard = replica.peer, replica.reaches_peer
     state.setdefault("peer_disk", replica.peer_disk if replica.peer_disk in (INCONSISTENT, OUTDATED) else UNKNOWN)
-    net = None if gives_up else replica.net
+    net, replica.lost_at = None if gives_up else replica.net, replica.world.clock
     replica.change(peer=None, net=net, peer_role="Unknown", replication="Off", progress=None, **state)
     replica.world.note(f"{replica.node.name}: {replica.name} is {replica.connection}")
     if replica.is_exposed:
@@ -90,6 +90,9 @@ def seek(replica):
         return
     for peer in node.part(type(replica.module)).replicas.values():
         if peer.connection == "Connecting" and peer.net["addresses"] == (other, own):
+            # Each side that has just lost its connection looks again by itself.
+            if replica.world.clock in (replica.lost_at, peer.lost_at):
+                return
             _meet(replica, peer)
 
 

@@ -48,7 +48,7 @@ class Metadata:
     def __init__(self):
         self.current, self.base, self.history = NEW, 0, (0, 0)
         self.is_consistent = self.was_up_to_date = self.was_primary = self.was_connected = False
-        self.is_peer_outdated = self.has_crashed = False
+        self.is_peer_outdated = self.has_crashed = self.shows_crash = False
         self.size, self.bitmap, self.active_extents = 0, Bitmap(), set()
 
     def begin_generation(self, number):
@@ -62,8 +62,8 @@ class Metadata:
 
     def apply_activity_log(self):
         """Take all that a primary may have been writing when it crashed for changed."""
+        self.has_crashed = self.shows_crash or self.was_primary
         if self.was_primary:
-            self.has_crashed = True
             for extent in sorted(self.active_extents):
                 self.bitmap.add(extent * EXTENT, min((extent + 1) * EXTENT, self.size))
 
@@ -71,7 +71,7 @@ class Metadata:
         """Return the line of drbdadm get-gi."""
         numbers = (self.current | self.was_primary, self.base, *self.history)
         flags = (self.is_consistent, self.was_up_to_date, self.was_primary, self.was_connected, False,
-                 self.is_peer_outdated, self.has_crashed)  # fmt: skip
+                 self.is_peer_outdated, self.shows_crash)  # fmt: skip
         return ":".join([*(f"{number:016X}" for number in numbers), *(str(int(flag)) for flag in flags)]) + "\n"
 
 

@@ -45,6 +45,7 @@ class Replica:
         self.peer, self.connections = None, 0
         """The other side while this one takes itself for connected, and how often that was so."""
         self.peer_role, self.peer_disk, self.replication = "Unknown", UNKNOWN, "Off"
+        self.lost_at = -1.0
         self.progress = None
         """Bytes that are left and bytes in all, of a resynchronisation or verification."""
         self.is_suspended = self.needs_generation = self.discards_data = self.is_changing = False
@@ -118,6 +119,8 @@ class Replica:
         metadata.is_consistent, metadata.was_up_to_date = self.disk > INCONSISTENT, self.disk > OUTDATED
         metadata.was_primary = self.role == PRIMARY or (self.peer_role == PRIMARY and self.peer_disk == DISKLESS)
         metadata.was_connected, metadata.is_peer_outdated = bool(self.peer), self.peer_disk in (INCONSISTENT, OUTDATED)
+        # The disk hears of the end of a crash only with the next change.
+        metadata.shows_crash = metadata.has_crashed
         metadata.has_crashed &= not self.disk == self.peer_disk == UP_TO_DATE
 
     def draw_generation(self):

@@ -97,7 +97,9 @@ class Lvm:
             volume.device = None
 
     def refuse_open(self, volume):
-        if volume.is_attached or (volume.device and is_open(self.node, volume.device)):
+        if volume.is_attached:
+            raise Exit(FAILED, f"  Logical volume {volume.name} is used by another device.")
+        if volume.device and is_open(self.node, volume.device):
             raise Exit(FAILED, f"  Logical volume {volume.name} in use.")
 
     def require_group(self, name):

@@ -1,0 +1,85 @@
+"""The real DRBD and LVM give the answers to which tests/sim/contract/test_drbd.py holds the played ones."""
+
+from __future__ import annotations
+
+import contextlib
+
+import pytest
+
+from kvmha.host import Host
+from tests.lab.drbd import pool_pair
+from tests.lab.drbd.pair import CLONE, NFS_GUEST, Pair
+from tests.lab.drbd.thin_pair import without_drbd
+from tests.sim.contract.drbd_calls import ANSWERS, BLOCK, FOLDER, Caller
+
+HOLDER = "holds-a-device.service"
+
+PREPARE = """\
+mkdir -p /root/.ssh
+sed -i 's/usage-count yes/usage-count no/' /etc/drbd.d/global_common.conf
+"""
+
+
+class LabCaller(Caller):
+    """Calls the nodes of a lab."""
+
+    def __init__(self, pair):
+        super().__init__()
+        self.pair, self.sleep = pair, pair.host.sleep
+
+    def run(self, node, *argv, given=""):
+        return self.pair.run(node, *argv, ok=None, given=given)
+
+    def address(self, node):
+        return self.pair.plan.node(node).addresses[1]
+
+    def write(self, node, device, block, word):
+        argv = ("dd", f"of={device}", f"bs={BLOCK}", f"seek={block}", "conv=nocreat,notrunc,fsync")
+        done = self.run(node, *argv, "iflag=fullblock", "oflag=direct", given=word.ljust(BLOCK, "\0"))
+        return [done.err.splitlines()[0].rpartition(": ")[2]] if done.rc else []
+
+    def read(self, node, device, block):
+        done = self.run(node, "dd", f"if={device}", f"bs={BLOCK}", f"skip={block}", "count=1", "iflag=direct")
+        return [done.err.splitlines()[0].rpartition(": ")[2] if done.rc else repr(done.out.strip("\0"))]
+
+    def hold(self, node, device):
+        options = ("--unit", HOLDER, "--service-type=exec", f"--property=StandardInput=file:{device}")
+        self.pair.run(node, "systemd-run", *options, "sleep", "infinity")
+
+    def release(self, node):
+        self.pair.run(node, "systemctl", "stop", HOLDER)
+
+    def set_link(self, *, is_up):
+        if is_up:
+            self.pair.lab.heal("n1")
+        else:
+            self.pair.lab.cut("n1", 1)
+
+    def power(self, node, state):
+        if state == "on":
+            self.pair.back(node)
+        else:
+            self.pair.lab.power(node, state)
+
+
+@pytest.fixture(scope="module")
+def caller(uml_lab):
+    pair = Pair(uml_lab, Host())
+    if pair.plan.drbd_modules:
+        pytest.skip("DRBD 8.4 only")
+    if pair.places(NFS_GUEST):
+        pair.guest("Stopped", NFS_GUEST)
+    # A bare lab will do, and is far quicker.
+    with without_drbd(pair) if pair.places(CLONE) else contextlib.nullcontext():
+        pool_pair.on_all(pair, PREPARE + pool_pair.MAKE)
+        yield LabCaller(pair)
+        pool_pair.on_all(pair, f"{pool_pair.REMOVE}rm -rf {FOLDER}")
+
+
+@pytest.mark.slow(rare="the answers change only with the versions of DRBD and LVM, or with a new call")
+@pytest.mark.parametrize("path", ANSWERS, ids=lambda path: path.stem)
+def test_the_recorded_answers_are_those_of_the_real_tools(caller, path, pytestconfig):
+    """After a new call, take the file from build/."""
+    answers = caller.answer_all(path.read_text())
+    (pytestconfig.rootpath / "build" / path.name).write_text(answers)
+    assert answers == path.read_text()
