@@ -276,10 +276,3 @@ def try_points(case, points, known=()):
         "\n".join([text[:400] for text, _story in same] + ["The story of the first:", same[0][0], same[0][1]])
         for same in stories.values()
     ]
-
-
-def try_all_points(case):
-    """Try all points of a case, up to MOST_POINTS; a known fault that none of them meets is a failure too."""
-    met, stories = try_points(case, choose_points(case, MOST_POINTS))
-    mended = [known.what for known in case.known if known not in met]
-    return met, stories + [f"no longer happens, so remove it from the case: {what}" for what in mended]

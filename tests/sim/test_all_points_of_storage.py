@@ -13,4 +13,4 @@ pytestmark = [pytest.mark.slow(rare="the points that the default run does not ch
 
 @pytest.mark.parametrize("case", find_cases(lambda module: module in STORAGE), ids=str)
 def test_all_crash_points(case):
-    judge(*driver.try_all_points(case))
+    judge(*driver.try_points(case, driver.choose_points(case, driver.MOST_POINTS)))

@@ -48,4 +48,6 @@ PAIRS = [
 @pytest.mark.parametrize(("first", "second"), PAIRS, ids=lambda line: line[0])
 def test_two_commands(first, second):
     case, other = command(first[0], "n1", *first[1:]), command(second[0], "n2", *second[1:])
-    judge(*driver.try_points(case, driver.find_meetings(case, other), KNOWN))
+    met, stories = driver.try_points(case, driver.find_meetings(case, other), KNOWN)
+    assert met or (first, second) != LINES[:2], "the restore during a move is mended: remove it from KNOWN"
+    judge(met, stories)
