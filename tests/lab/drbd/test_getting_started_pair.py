@@ -75,6 +75,8 @@ def test_getting_started_leads_to_a_guest_on_drbd_that_grows_survives_a_power_cu
     page = (checkout / "docs/getting-started.md").read_text().replace("/dev/sdb", "/dev/ubdb")
     # The lab's image has no placeholder.
     page = re.sub(r"    remove the cluster of one host.*\n", "", page)
+    # A migration reads all memory, and here each page of a process counts against the machine's vm.max_map_count.
+    page = page.replace("memory=512M", "memory=64M")
     files = typed_page.files(page)
     files["cluster.yaml"] = files["cluster.yaml"].replace("link: 1}", "link: 1, ping_timeout: 30}") + SLOW_HOSTS
     for name, content in files.items():
