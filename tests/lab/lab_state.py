@@ -12,7 +12,10 @@ from kvmha.record import Record
 FOLDERS = ("/etc/kvmha", "/etc/systemd/system")
 
 UNITS = re.compile(r"(?:kvmha-\S+\.(?:timer|path)|(?:kvmha-exporter|kvmha-double-run|ssh|corosync|pacemaker)\.service)")
-"""The units that run until somebody stops them; so do those of systemd-run."""
+"""The units that run until somebody stops them; so do those that a test starts by systemd-run."""
+
+PASSING = re.compile(r"run-|kvmha-(?!test-)")
+"""What kvmha itself starts by systemd-run, such as the check after a migration, ends by itself."""
 
 RECORDS = re.compile(r"dc-version|last-lrm-refresh|kvmha-fence-proof|kvmha-fenced|kvmha-update")
 """Names of the pairs in which Pacemaker and kvmha keep what has happened, which is no setting."""
@@ -126,4 +129,6 @@ def _list_units(lab, node):
     listing = ("systemctl", "list-units", "--state=active", "--type=service,timer,path", "--plain", "--no-legend")
     transient = Path(f"/proc/{lab.leader(node)}/root/run/systemd/transient")
     names = (line.split()[0] for line in lab.run(node, *listing, timeout=60).out.splitlines())
-    return [name for name in names if UNITS.fullmatch(name) or (transient / name).exists()]
+    return [
+        name for name in names if UNITS.fullmatch(name) or ((transient / name).exists() and not PASSING.match(name))
+    ]
