@@ -115,8 +115,8 @@ def _without_exclusions(text):
 def describe_state(world):
     """Return what a refused command must leave as it is: configurations, files that last, devices, and the disks that
     guests have open."""
-    state = {f"the configuration of {each.cib.find_property('cluster-name')}": _without_exclusions(each.cib.text_on_disk)
-             for each in find_partitions(world)}  # fmt: skip
+    own = (partition.cib for partition in find_partitions(world))
+    state = {f"the CIB of {each.find_property('cluster-name')}": _without_exclusions(each.text_on_disk) for each in own}
     for node in world.nodes.values():
         for top in ("/etc", "/srv", "/dev"):
             for path, entry in node.files.walk(top) if node.is_up else ():
