@@ -60,7 +60,7 @@ def confirm_majority(host: Host) -> None:
     A split shows only some seconds after the links have failed. A change waits for that, and is then made in one part.
     """
     status = query_status(host)
-    if not status.is_quorate or any(node.is_unclean for node in status.nodes):
+    if not status.has_majority:
         problem = "has lost sight of a node, so its last change may not last (see kvmha status; repeat the command)"
         raise CommandError((f"{own_node(host, status)}:",), problem)
 

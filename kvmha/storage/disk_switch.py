@@ -13,7 +13,8 @@ from kvmha.host import CommandError
 from kvmha.policy.pools import MADE
 from kvmha.tools.domain import disk_elements
 from kvmha.tools.libvirt import LibvirtError, LibvirtUnreachable
-from kvmha.tools.pacemaker import cib
+from kvmha.tools.libvirt.disk_changes import SWITCH_URI
+from kvmha.tools.pacemaker import cib, crm_mon
 from kvmha.tools.pacemaker.cib import guest_definitions, pool_disks
 from kvmha.tools.pacemaker.guest_definitions import AGENT
 
@@ -56,6 +57,8 @@ def end_moves(host: Host, libvirt: DiskChanges, guest: GuestIdentity, name: str,
         running = libvirt.query_running(guest)
         if disk_elements.find_source(running, disk.target) == disk.origin:
             _name_origin(host, guest, disk, running, node=node, timeout=timeout)
+    if SWITCH_URI in libvirt.query_running(guest):
+        _wait_for_majority(host, name, timeout)
     libvirt.resume_after_switch(guest)
     running = libvirt.query_running(guest)
     for disk in copies:
@@ -63,6 +66,18 @@ def end_moves(host: Host, libvirt: DiskChanges, guest: GuestIdentity, name: str,
         if mirror is not None and mirror.source == disk.source:
             libvirt.cancel_copy(guest, disk.target)
     return refusal
+
+
+def _wait_for_majority(host: Host, name: str, timeout: float) -> None:
+    """Wait until the definition here is the one that lasts. Raises CommandError.
+
+    A change during a split is made in one part only, and the other part would start the guest from the other disk.
+    """
+    for _ in host.poll(timeout, POLL_S):
+        status = crm_mon.query(host, timeout=timeout)
+        if status is not None and status.has_majority:
+            return
+    raise CommandError((f"{name}:",), "stays paused until this node has quorum and all lost nodes are fenced")
 
 
 def _pivot(host: Host, libvirt: DiskChanges, guest: GuestIdentity, disk: PoolDisk) -> str:

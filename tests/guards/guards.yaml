@@ -419,6 +419,30 @@ move-pauses-for-switch:
   tests:
     - sim/test_guards_of_disks.py::test_a_failover_between_the_new_definition_and_the_pivot_finds_all_writes
 
+move-resumes-with-majority:
+  harm: a guest writes to a copy that only its own part of a split cluster knows of
+  file: storage/disk_switch.py
+  text: 'if status is not None and status.has_majority:'
+  instead: 'if True:'
+  tests:
+    - sim/test_guards_of_disks.py::test_a_guest_whose_node_is_cut_off_in_the_switch_stays_paused_until_that_is_fenced
+
+restore-note-reaches-all:
+  harm: a restore writes although only its own part of a split cluster keeps the guest stopped
+  file: backup/guest_disks.py
+  text: '            _confirm_note(host, guest, note)'
+  instead: '            pass'
+  tests:
+    - sim/test_backups.py::test_a_restore_writes_nothing_if_only_its_own_node_may_have_the_note_that_keeps_the_guest_stopped
+
+site-record-reaches-all:
+  harm: a replica is written although only one part of a split cluster has recorded that
+  file: admission/safety.py
+  text: 'if not status.has_majority:'
+  instead: 'if False:'
+  tests:
+    - sim/test_sites.py::test_a_node_that_is_cut_off_while_it_records_an_update_writes_nothing_to_the_replica
+
 move-guest-ran:
   harm: a guest is switched to a copy although it has run elsewhere meanwhile
   file: guests/disks/mirror.py

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 
-from tests.sim import clusters, invariants
+from tests.sim import clusters, faults, invariants
 from tests.sim.files import Folder
 from tests.sim.guests import DROP, STOP
 from tests.sim.moments import held
@@ -141,3 +141,19 @@ def test_no_disk_is_made_in_a_folder_that_another_node_has_not_mounted():
     files.make_folders(f"{clusters.SHARED}/one")
     assert "is not there on n3" in world.kvmha("n1", "disk add db1 16M pool=one", rc=2).err
     assert list_pool(world, "one") == []
+
+
+def test_a_guest_whose_node_is_cut_off_in_the_switch_stays_paused_until_that_is_fenced():
+    world = clusters.three_nodes()
+    with held(world, "disk move web1 vdb two", "suspend web1"):
+        faults.inject(world, faults.CUT, world.nodes["n1"], None)
+    assert invariants.find_places(world)["web1"] != "n1"
+    assert not is_in_pool("web1", "vdb", "two")(world)
+
+
+def test_a_switch_goes_on_when_another_node_has_been_fenced():
+    world = clusters.three_nodes()
+    with held(world, "disk move web1 vdb two", "suspend web1") as move:
+        faults.inject(world, faults.CUT, world.nodes["n3"], None)
+    assert move.done.rc == 0
+    assert invariants.find_places(world)["web1"] == "n1"

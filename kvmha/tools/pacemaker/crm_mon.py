@@ -95,6 +95,11 @@ class ClusterStatus(Record):
     """Nodes and resources whose probe there answered "not installed", which the cluster takes for "not running"."""
     is_fencing_on: bool = True
 
+    @property
+    def has_majority(self) -> bool:
+        """Whether a change made here lasts: there is quorum, and no lost node may have it too."""
+        return self.is_quorate and not any(node.is_unclean for node in self.nodes)
+
     def resource(self, name: str) -> ResourceStatus | None:
         """Return the resource of that name, or None."""
         return next((resource for resource in self.resources if resource.name == name), None)
