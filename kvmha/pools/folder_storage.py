@@ -91,7 +91,8 @@ class FolderStorage(PoolStorage):
 
     def delete(self, disk: PoolDisk) -> None:
         """Delete a file, if QEMU's lock shows that no node has it open."""
-        if self._run(disk.place, "test", "-e", disk.source, ok=(0, 1)).rc == 0:
+        # Not by test -e, which takes an error of the storage for a missing file.
+        if os.path.basename(disk.source) in self._run(disk.place, "ls", "-1", "--", f"{disk.place}/").out.splitlines():
             try:
                 self._run(disk.place, *qemu_io.try_lock_argv(disk.source))
             except CommandFailed as error:
