@@ -42,6 +42,9 @@ def ask(argv, cib, *, given=""):
         with contextlib.suppress(OSError):
             return pickle.loads(path.read_bytes())
         answer = _run(argv, cib, given)
+        if answer[0]:
+            # A failure may be this run's own, such as a signal or a full disk.
+            return answer
         with contextlib.suppress(OSError):
             ANSWERS.mkdir(parents=True, exist_ok=True)
             draft = path.with_suffix(f".{os.getpid()}")
