@@ -23,9 +23,9 @@ from kvmha.cli.backup_choice import (
 from kvmha.errors import UserError
 from kvmha.guests.guest_store import ChangeOptions, GuestError
 from kvmha.record import plain
-from kvmha.recovery import cluster_restore, guest_restore, old_description
-from kvmha.recovery.cluster_restore import ALL, LEFT_OUT, ClusterRestore
-from kvmha.recovery.stored_cluster import StoredCluster
+from kvmha.restore import cluster_restore, guest_restore, old_description
+from kvmha.restore.cluster_restore import ALL, LEFT_OUT, ClusterRestore
+from kvmha.restore.stored_cluster import StoredCluster
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -34,8 +34,8 @@ if TYPE_CHECKING:
     from kvmha.cli.output import ChangeReport
     from kvmha.host import Host
     from kvmha.policy.stored_backups import Backup
-    from kvmha.recovery.cluster_restore import GuestOutcome
-    from kvmha.recovery.stored_cluster import ListedGuest
+    from kvmha.restore.cluster_restore import GuestOutcome
+    from kvmha.restore.stored_cluster import ListedGuest
     from kvmha.tools.restic import Restic
 
 FAILED = 1

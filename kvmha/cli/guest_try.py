@@ -9,7 +9,7 @@ from kvmha.errors import UserError
 from kvmha.interruption import Interruptible
 from kvmha.policy import units
 from kvmha.record import plain
-from kvmha.recovery.trial import Trial, plan_trial
+from kvmha.restore.trial import Trial, plan_trial
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

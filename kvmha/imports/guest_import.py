@@ -22,8 +22,8 @@ from kvmha.policy.backup_records import ProofRecord
 from kvmha.policy.foreign_machine import SourceError, printable
 from kvmha.policy.vmware_devices import AS_IS, EMULATED, VIRTIO
 from kvmha.record import Record
-from kvmha.recovery import arrival_files, guest_restore
-from kvmha.recovery.trial import format_consoles
+from kvmha.restore import arrival_files, guest_restore
+from kvmha.restore.trial import format_consoles
 from kvmha.tools.domain import imported_definition
 from kvmha.tools.guest_images import virt_v2v
 from kvmha.tools.proxmox import firmware_volumes

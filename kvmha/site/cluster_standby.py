@@ -20,8 +20,8 @@ from kvmha.policy.pool_users import is_named
 from kvmha.policy.pools import DELETING, MADE, REPLICA_WORK
 from kvmha.policy.site import ReplicaDisk, list_disk_names
 from kvmha.pools.live_pools import open_pools
-from kvmha.recovery import arrival_files
-from kvmha.recovery.new_home import adapt_guest
+from kvmha.restore import arrival_files
+from kvmha.restore.new_home import adapt_guest
 from kvmha.site import arrival
 from kvmha.site.standby import Standby
 from kvmha.tools.domain.disks import parse_hard_disks, read_disk
@@ -39,7 +39,7 @@ if TYPE_CHECKING:
     from kvmha.policy.stored_backups import Backup
     from kvmha.pools.cluster_pools import ClusterPools
     from kvmha.pools.storage import PoolStorage
-    from kvmha.recovery.stored_guest import StoredGuest
+    from kvmha.restore.stored_guest import StoredGuest
     from kvmha.tools.domain.disks import Disk
     from kvmha.tools.pacemaker.cib import Cib, Document, Element
     from kvmha.tools.restic import Restic

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
     from kvmha.description.fields import ClusterDescription
     from kvmha.policy.site import SiteState
-    from kvmha.recovery.stored_guest import StoredGuest
+    from kvmha.restore.stored_guest import StoredGuest
     from kvmha.site.standby import Standby
 
 UPDATED, CURRENT, LEFT, FAILED = "updated", "current", "left", "failed"

@@ -18,8 +18,8 @@ from kvmha.policy.backup_records import FAILED, ProofRecord
 from kvmha.policy.site import REPLICA, Rehearsal, Replica, age_s
 from kvmha.pools.disk_element import make_disk_element
 from kvmha.record import Record
-from kvmha.recovery import stored_fields
-from kvmha.recovery.new_home import adapt_guest
+from kvmha.restore import stored_fields
+from kvmha.restore.new_home import adapt_guest
 from kvmha.site import pull
 from kvmha.site.rehearsal import marked_rehearsal
 from kvmha.storage import layers

@@ -17,7 +17,7 @@ from kvmha.backup.leaving_guest import LeavingGuest
 from kvmha.description import stored_description
 from kvmha.errors import UserError
 from kvmha.host import CommandError
-from kvmha.recovery.stored_guest import read_stored_guest
+from kvmha.restore.stored_guest import read_stored_guest
 from kvmha.tools.pacemaker.cib import kept_stopped
 from tests import private_libvirt
 from tests.backup_workplace import Workplace

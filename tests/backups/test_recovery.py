@@ -18,7 +18,7 @@ from kvmha.backup import cluster_records, proof_schedule, schedule, store
 from kvmha.description import cluster_yaml, stored_description
 from kvmha.policy.site import Replica, SiteState
 from kvmha.pools.folder_storage import FolderStorage
-from kvmha.recovery import guest_restore
+from kvmha.restore import guest_restore
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import pool_disks, site_records
 from kvmha.tools.qemu.qemu_nbd import OpenImage

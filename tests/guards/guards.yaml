@@ -630,7 +630,7 @@ restore-saved-memory:
 
 restore-runs-at-home:
   harm: a restore adds a guest at the standby while it runs at its home
-  file: recovery/guest_restore.py
+  file: restore/guest_restore.py
   text: 'self._refuse_replica()'
   instead: 'pass'
   tests:

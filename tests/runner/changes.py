@@ -36,7 +36,7 @@ TESTS = {
     "kvmha/policy/": "contract/quorum contract/status_generated lab/scheduler/* sim/*",
     "kvmha/pools/": "disks/* backups/ceph_pool lab/pool_upkeep lab/drbd/pool*",
     "kvmha/power/": "lab/*shutdown lab/cold_start lab/drbd/blackout",
-    "kvmha/recovery/": "backups/recovery backups/try backups/clone lab/disaster",
+    "kvmha/restore/": "backups/recovery backups/try backups/clone lab/disaster",
     "kvmha/replication/": "lab/drbd/commands lab/drbd/losses lab/drbd/written_apart",
     "kvmha/resources/": "lab/acceptance lab/failover",
     "kvmha/resources/drbd/": "lab/drbd/agent lab/drbd/faults lab/drbd/power_cuts lab/drbd/story lab/drbd/tie_breaker",

@@ -28,7 +28,7 @@ FLOORS = (
     {"status"},
     {"apply", "adopt", "guests", "migration", "backup", "drill", "update",
      "incidents", "metrics", "lab"},
-    {"recovery", "power"},
+    {"restore", "power"},
     {"site", "imports"},
     {"cli"},
     {"__main__"},

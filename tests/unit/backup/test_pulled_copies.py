@@ -10,7 +10,7 @@ import pytest
 from kvmha.backup.proof_copies import PROOF, TRY, plan_copy
 from kvmha.backup.stored_pieces import read_files
 from kvmha.tools.domain import parse_tree
-from tests.unit.recovery.stored import BACKUP, domain
+from tests.unit.restore.stored import BACKUP, domain
 
 DEVICES = "<emulator>/srv/qemu</emulator><interface type='direct'><source dev='eth0'/></interface>"
 

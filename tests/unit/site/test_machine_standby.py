@@ -7,7 +7,7 @@ import pytest
 from kvmha.errors import UserError
 from kvmha.policy.site import Replica, SiteSettings
 from kvmha.site import machine_standby
-from tests.unit.recovery.stored import UUID, stored_guest
+from tests.unit.restore.stored import UUID, stored_guest
 
 
 @pytest.mark.parametrize(

@@ -14,9 +14,9 @@ from kvmha.policy import backup_records
 from kvmha.policy.stored_backups import Backup
 from kvmha.pools.cluster_pools import ClusterPools
 from kvmha.record import Record
-from kvmha.recovery import guest_restore, stored_fields
-from kvmha.recovery.stored_cluster import NO_BACKUP, REMOVED, STOPPED
-from kvmha.recovery.stored_guest import sort_for_arrival
+from kvmha.restore import guest_restore, stored_fields
+from kvmha.restore.stored_cluster import NO_BACKUP, REMOVED, STOPPED
+from kvmha.restore.stored_guest import sort_for_arrival
 from kvmha.tools.pacemaker.cib import own_properties
 
 TYPE_CHECKING = False
@@ -25,9 +25,9 @@ if TYPE_CHECKING:
 
     from kvmha.backup.progress import Say
     from kvmha.guests.guest_store import ChangeOptions
-    from kvmha.recovery.guest_restore import RestoreOrder
-    from kvmha.recovery.stored_cluster import ListedGuest, StoredCluster
-    from kvmha.recovery.stored_guest import StoredGuest
+    from kvmha.restore.guest_restore import RestoreOrder
+    from kvmha.restore.stored_cluster import ListedGuest, StoredCluster
+    from kvmha.restore.stored_guest import StoredGuest
 
 ALL = "all"
 """What messages call the guests together."""

@@ -8,12 +8,12 @@ import pytest
 
 from kvmha.description import cluster_yaml, render
 from kvmha.errors import UserError
-from kvmha.recovery import old_description
-from kvmha.recovery.stored_guest import parse_stored_guest, read_guest_files
+from kvmha.restore import old_description
+from kvmha.restore.stored_guest import parse_stored_guest, read_guest_files
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import guest_part, target_role
 from kvmha.tools.restic import StoredFile
-from tests.unit.recovery.stored import BACKUP, UUID, disk, domain, stored_guest
+from tests.unit.restore.stored import BACKUP, UUID, disk, domain, stored_guest
 
 CARD = "<interface type='bridge'><source bridge='br0'/>{}</interface>"
 

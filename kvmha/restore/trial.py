@@ -17,7 +17,7 @@ from kvmha.host import CommandError
 from kvmha.policy.formats import format_duration
 from kvmha.policy.stored_backups import Backup
 from kvmha.record import Record
-from kvmha.recovery.stored_guest import read_stored_guest
+from kvmha.restore.stored_guest import read_stored_guest
 from kvmha.tools.domain import parse_tree
 from kvmha.tools.qemu import qemu_process
 

@@ -30,8 +30,8 @@ from kvmha.policy.backup_records import BackupRecord
 from kvmha.policy.disk_pieces import piece_size
 from kvmha.policy.site import REPLICA
 from kvmha.record import Record
-from kvmha.recovery import arrival_files
-from kvmha.recovery.new_home import adapt_guest
+from kvmha.restore import arrival_files
+from kvmha.restore.new_home import adapt_guest
 from kvmha.storage import layers
 from kvmha.tools.domain import new_machine, parse_identity
 from kvmha.tools.domain.disks import parse_disks, read_disk
@@ -47,9 +47,9 @@ if TYPE_CHECKING:
     from kvmha.backup.progress import Say
     from kvmha.guests.guest_store import ChangeOptions
     from kvmha.policy.stored_backups import Backup
-    from kvmha.recovery.new_home import AdaptedGuest
-    from kvmha.recovery.stored_cluster import StoredCluster
-    from kvmha.recovery.stored_guest import StoredGuest
+    from kvmha.restore.new_home import AdaptedGuest
+    from kvmha.restore.stored_cluster import StoredCluster
+    from kvmha.restore.stored_guest import StoredGuest
     from kvmha.tools.pacemaker.cib import Element
 
 WORK = "restore"

@@ -7,7 +7,7 @@ import uuid as uuids
 
 from kvmha.firmware import paths
 from kvmha.record import Record
-from kvmha.recovery import stored_fields
+from kvmha.restore import stored_fields
 from kvmha.tools.domain import foreign_definition, moved_definition, new_machine, parse_identity
 from kvmha.tools.domain.disks import parse_disks
 
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Mapping, Sequence
     from xml.etree import ElementTree
 
-    from kvmha.recovery.stored_guest import StoredGuest
+    from kvmha.restore.stored_guest import StoredGuest
 
 OF_OLD_STORAGE = (
     "lock_time", "backup.without", "options.config", "options.domain", "options.definition", "options.backingfile",

@@ -22,7 +22,7 @@ from kvmha.firmware.paths import NVRAM, TPM_STATES
 from kvmha.policy.start_order import put_named_first
 from kvmha.policy.stored_backups import Backup
 from kvmha.record import Record
-from kvmha.recovery import stored_fields
+from kvmha.restore import stored_fields
 from kvmha.tools.domain import new_machine, parse_identity, parse_tree
 from kvmha.tools.domain import text as domain_text
 from kvmha.tools.domain.disks import parse_hard_disks
