@@ -6,10 +6,10 @@ import hashlib
 import os
 import shutil
 
-from kvmha.backup.catalog import find_backups
-from kvmha.backup.guest_view import DiskView, GuestView
-from kvmha.backup.store import store_view
+from kvmha.guest_data.guest_view import DiskView, GuestView
 from kvmha.host import Host
+from kvmha.repositories.catalog import find_backups
+from kvmha.repositories.store import store_view
 from kvmha.tools.restic import Restic
 
 MIB = 1 << 20

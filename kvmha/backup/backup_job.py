@@ -13,9 +13,9 @@ import os
 import threading
 
 from kvmha.backup.change_tracking import ChangeTracker
-from kvmha.backup.freeze import FrozenGuest, has_agent
-from kvmha.backup.guest_files import read_guest_files
-from kvmha.backup.guest_view import DiskView, GuestView, ViewError, ViewInterruptedError
+from kvmha.guest_data.freeze import FrozenGuest, has_agent
+from kvmha.guest_data.guest_files import read_guest_files
+from kvmha.guest_data.guest_view import DiskView, GuestView, ViewError, ViewInterruptedError
 from kvmha.interruption import Undisturbed
 from kvmha.policy.units import MIB
 from kvmha.record import Record

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from kvmha.backup import cluster_records, repository, schedule
-from kvmha.backup.repository import StoredState
+from kvmha.backup import schedule
 from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.policy import backup_plan, backup_upkeep
 from kvmha.record import Record
+from kvmha.repositories import cluster_records, repository
+from kvmha.repositories.repository import StoredState
 from kvmha.tools.pacemaker.pacemaker_errors import no_answer_error
 
 TYPE_CHECKING = False

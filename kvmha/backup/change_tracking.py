@@ -9,7 +9,7 @@ from __future__ import annotations
 import contextlib
 import secrets
 
-from kvmha.backup.disk_identity import identify_running
+from kvmha.guest_data.disk_identity import identify_running
 from kvmha.host import CommandError
 from kvmha.policy.disk_snapshots import IMAGE_PREFIX
 from kvmha.storage import layers

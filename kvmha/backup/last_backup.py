@@ -10,15 +10,13 @@ from __future__ import annotations
 import contextlib
 import functools
 
-from kvmha.backup import cluster_records, manual_run, run, schedule, stopped_disks
+from kvmha.backup import manual_run, run, schedule
 from kvmha.backup.backup_job import URI
-from kvmha.backup.catalog import find_backups
-from kvmha.backup.guest_view import ViewError
 from kvmha.backup.leaving_guest import LeavingGuest
-from kvmha.backup.repository import open_repository, refuse_unwritable
 from kvmha.backup.schedule import BackupOutcome
-from kvmha.backup.store import BY_HAND, prepare_backup
 from kvmha.errors import UserError, no_such
+from kvmha.guest_data import stopped_disks
+from kvmha.guest_data.guest_view import ViewError
 from kvmha.nodes import own_name
 from kvmha.nodes.access import NodeAccess
 from kvmha.ocf import state_file
@@ -26,6 +24,10 @@ from kvmha.policy import backup_plan
 from kvmha.policy.backup_records import BackupRecord
 from kvmha.policy.cluster_snapshot import REDUCED
 from kvmha.policy.guest_state import LAST_BACKUP_LOCK
+from kvmha.repositories import cluster_records
+from kvmha.repositories.catalog import find_backups
+from kvmha.repositories.repository import open_repository, refuse_unwritable
+from kvmha.repositories.store import BY_HAND, prepare_backup
 from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import kept_stopped, move_constraint, node_status
@@ -34,9 +36,9 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-    from kvmha.backup.progress import Say
     from kvmha.backup.schedule import MakeBackup
     from kvmha.host import Host
+    from kvmha.operations.progress import Say
     from kvmha.policy.backup_plan import BackupSettings
     from kvmha.policy.cluster_snapshot import ClusterSnapshot, Resource
     from kvmha.policy.stored_backups import Backup

@@ -8,9 +8,9 @@ from __future__ import annotations
 
 import contextlib
 
-from kvmha.backup.freeze import has_agent
-from kvmha.backup.guest_view import ViewError
 from kvmha.errors import UserError
+from kvmha.guest_data.freeze import has_agent
+from kvmha.guest_data.guest_view import ViewError
 from kvmha.interruption import Undisturbed
 from kvmha.ocf import state_file
 from kvmha.policy.guest_state import AWAKE, SHUT_DOWN_FILE
@@ -22,8 +22,8 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from kvmha.backup.progress import Say
     from kvmha.host import Host
+    from kvmha.operations.progress import Say
     from kvmha.policy.guest import GuestIdentity
 
 BUTTON_INTERVAL = 5.0

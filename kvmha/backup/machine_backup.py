@@ -7,18 +7,19 @@ import functools
 import json
 
 import kvmha
-from kvmha.backup import cluster_records, stopped_disks
 from kvmha.backup.backup_job import URI, Base, check_running_view, open_running_view
-from kvmha.backup.catalog import find_backups
-from kvmha.backup.cluster_files import FACTS, FACTS_VERSION
-from kvmha.backup.disk_identity import identify_stopped
-from kvmha.backup.guest_files import read_guest_files
-from kvmha.backup.guest_view import GuestView, ViewError, ViewInterruptedError
 from kvmha.backup.leaving_guest import LeavingGuest
-from kvmha.backup.repository import open_repository, refuse_missing_programs, refuse_unwritable
-from kvmha.backup.store import BY_HAND, prepare_backup, store_view
 from kvmha.errors import UserError, no_such
+from kvmha.guest_data import stopped_disks
+from kvmha.guest_data.disk_identity import identify_stopped
+from kvmha.guest_data.guest_files import read_guest_files
+from kvmha.guest_data.guest_view import GuestView, ViewError, ViewInterruptedError
 from kvmha.policy.guest import GuestIdentity
+from kvmha.repositories import cluster_records
+from kvmha.repositories.catalog import find_backups
+from kvmha.repositories.cluster_files import FACTS, FACTS_VERSION
+from kvmha.repositories.repository import open_repository, refuse_missing_programs, refuse_unwritable
+from kvmha.repositories.store import BY_HAND, prepare_backup, store_view
 from kvmha.storage import layers
 from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.libvirt.backup import GuestBackup
@@ -29,11 +30,11 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-    from kvmha.backup.progress import Say
-    from kvmha.backup.store import Preparation
     from kvmha.host import Host
+    from kvmha.operations.progress import Say
     from kvmha.policy.backup_plan import BackupSettings
     from kvmha.policy.stored_backups import Backup
+    from kvmha.repositories.store import Preparation
     from kvmha.tools.libvirt.definitions import KeptDomain
 
 FOLDER = "/var/lib/kvmha/last-backups"

@@ -4,23 +4,24 @@ from __future__ import annotations
 
 import contextlib
 
-from kvmha.backup import cluster_records, removal, repository, schedule, store
-from kvmha.backup.catalog import TAGS, Catalog
-from kvmha.backup.repository import open_repository
+from kvmha.backup import removal, schedule
 from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.nodes import own_name
 from kvmha.policy import backup_upkeep
 from kvmha.policy.backup_upkeep import COPY, PARTS, PRUNE, PRUNE_OFFSITE, VERIFY, VERIFY_OFFSITE
 from kvmha.record import Record
+from kvmha.repositories import cluster_records, repository, store
+from kvmha.repositories.catalog import TAGS, Catalog
+from kvmha.repositories.repository import open_repository
 from kvmha.tools.restic import RepositoryDamagedError, RepositoryMissingError
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
 
-    from kvmha.backup.progress import Say
     from kvmha.host import Host
+    from kvmha.operations.progress import Say
     from kvmha.policy.backup_plan import BackupSettings, ClusterBackups
     from kvmha.policy.stored_backups import Backup
     from kvmha.tools.restic import Restic

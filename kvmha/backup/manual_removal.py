@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from kvmha.backup import cluster_records, removal, repository, restore
-from kvmha.backup.catalog import Catalog
+from kvmha.backup import removal
 from kvmha.errors import UserError
+from kvmha.repositories import cluster_records, repository, stored_disks
+from kvmha.repositories.catalog import Catalog
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -26,7 +27,9 @@ class ManualRemoval:
         self._restic = repository.open_repository(host, settings)
         catalog = Catalog(host, self._restic, guest)
         self.total = len(catalog.backups)
-        self.chosen = [restore.find_by_id(catalog, guest, each) for each in dict.fromkeys(ids)] or list(catalog.backups)
+        self.chosen = [stored_disks.find_by_id(catalog, guest, each) for each in dict.fromkeys(ids)] or list(
+            catalog.backups
+        )
         if not self.chosen:
             raise UserError(f"{guest}: no backup in the repository")
         needed = removal.read_pulled(host, has_cluster=has_cluster).get(guest, ())

@@ -5,21 +5,22 @@ from __future__ import annotations
 import functools
 import json
 
-from kvmha.backup import alerts, cluster_records, run, schedule
+from kvmha.backup import alerts, run, schedule
 from kvmha.backup.schedule import BackupOutcome
-from kvmha.backup.store import BackupRequest
 from kvmha.errors import UserError, no_such
 from kvmha.host import CommandError
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy import backup_plan
+from kvmha.repositories import cluster_records
+from kvmha.repositories.store import BackupRequest
 from kvmha.stored_json import from_plain
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-    from kvmha.backup.progress import Say
     from kvmha.host import Host
+    from kvmha.operations.progress import Say
 
 ERROR_PREFIX = "kvmha: "
 """What each error of the command line begins with."""

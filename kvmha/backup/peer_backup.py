@@ -10,15 +10,14 @@ import contextlib
 import json
 
 from kvmha import system_log
-from kvmha.backup import cluster_records, schedule, snapshot_volumes, thin_replicas
+from kvmha.backup import schedule
 from kvmha.backup.backup_job import definition_files
-from kvmha.backup.catalog import find_backups
-from kvmha.backup.freeze import FrozenGuest, has_agent
-from kvmha.backup.guest_view import DiskView, GuestView
 from kvmha.backup.schedule import InterruptedBackup
-from kvmha.backup.snapshot_create import SnapshotMaker
-from kvmha.backup.store import USUAL, BackupCost, BackupRequest, Preparation, store_view
 from kvmha.errors import UserError
+from kvmha.guest_data import snapshot_volumes, thin_replicas
+from kvmha.guest_data.freeze import FrozenGuest, has_agent
+from kvmha.guest_data.guest_view import DiskView, GuestView
+from kvmha.guest_data.snapshot_create import SnapshotMaker
 from kvmha.host import CommandError
 from kvmha.interruption import Undisturbed
 from kvmha.nodes import own_name
@@ -26,6 +25,9 @@ from kvmha.policy import backup_plan
 from kvmha.policy.disk_snapshots import BACKUP, KEEP_LIMIT_PERCENT
 from kvmha.policy.stored_backups import Backup
 from kvmha.record import plain
+from kvmha.repositories import cluster_records
+from kvmha.repositories.catalog import find_backups
+from kvmha.repositories.store import USUAL, BackupCost, BackupRequest, Preparation, store_view
 from kvmha.stored_json import from_plain
 from kvmha.tools import drbd
 from kvmha.tools.block import lvm
@@ -37,7 +39,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
     from typing import Any
 
-    from kvmha.backup.snapshot_volumes import StoredSnapshot
+    from kvmha.guest_data.snapshot_volumes import StoredSnapshot
     from kvmha.host import Host
     from kvmha.policy.backup_plan import GuestBackupSettings
     from kvmha.policy.guest import GuestIdentity

@@ -6,24 +6,25 @@ own. libvirt ends it with this process, and with that end the programs that show
 
 from __future__ import annotations
 
-from kvmha.backup import cluster_records, schedule
-from kvmha.backup.catalog import Catalog, is_whole
-from kvmha.backup.guest_files import find_firmware_error
-from kvmha.backup.proof_copies import BOOT_LIMIT, PROOF, CopyGroup, name_copy, plan_copy, room_error
-from kvmha.backup.proof_watch import ProofInterruptedError, ProofWatch, node_obstacle
-from kvmha.backup.repository import open_repository
-from kvmha.backup.restore import choose_backup
-from kvmha.backup.served_disks import served_disks
-from kvmha.backup.stored_pieces import read_files
+from kvmha.backup import schedule
+from kvmha.copies.copy_group import BOOT_LIMIT, PROOF, CopyGroup, name_copy, plan_copy, room_error
+from kvmha.copies.copy_watch import ProofInterruptedError, ProofWatch, node_obstacle
+from kvmha.guest_data.guest_files import find_firmware_error
 from kvmha.host import CommandError
 from kvmha.policy.backup_records import ANSWERS, FAILED, UNKNOWN, ProofRecord
+from kvmha.repositories import cluster_records
+from kvmha.repositories.catalog import Catalog, is_whole
+from kvmha.repositories.repository import open_repository
+from kvmha.repositories.served_disks import served_disks
+from kvmha.repositories.stored_disks import choose_backup
+from kvmha.repositories.stored_pieces import read_files
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from kvmha.backup.proof_copies import GuestCopy
-    from kvmha.backup.proof_watch import CopyWatch
+    from kvmha.copies.copy_group import GuestCopy
+    from kvmha.copies.copy_watch import CopyWatch
     from kvmha.host import Host
     from kvmha.policy.backup_plan import BackupSettings
     from kvmha.policy.stored_backups import Backup

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from kvmha.backup import cluster_records, proof, schedule
-from kvmha.backup.cluster_records import PROOF_LIMIT_S, PROVING
-from kvmha.backup.proof_watch import ProofInterruptedError, node_obstacle
+from kvmha.backup import proof, schedule
+from kvmha.copies.copy_watch import ProofInterruptedError, node_obstacle
 from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.policy import backup_plan
 from kvmha.record import Record
+from kvmha.repositories import cluster_records
+from kvmha.repositories.cluster_records import PROOF_LIMIT_S, PROVING
 from kvmha.tools import restic
 from kvmha.tools.nbd import nbdkit
 

@@ -8,13 +8,13 @@ from __future__ import annotations
 import time
 
 from kvmha import system_log
-from kvmha.backup import cluster_records
-from kvmha.backup.catalog import is_finished
 from kvmha.errors import UserError, cannot_read
 from kvmha.gather import site_state
 from kvmha.host import CommandError
 from kvmha.policy import stored_backups
 from kvmha.policy.site import describe_pulled
+from kvmha.repositories import cluster_records
+from kvmha.repositories.catalog import is_finished
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import site_records
 from kvmha.tools.pacemaker.cib_names import CIB_FILE
@@ -24,10 +24,10 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    from kvmha.backup.catalog import Catalog
     from kvmha.host import Host
     from kvmha.policy.backup_plan import BackupSettings
     from kvmha.policy.stored_backups import Backup
+    from kvmha.repositories.catalog import Catalog
     from kvmha.tools.restic import Restic
 
 

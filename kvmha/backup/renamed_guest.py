@@ -5,15 +5,17 @@ Snapshots within images need nothing: they belong to the guest that has the imag
 
 from __future__ import annotations
 
-from kvmha.backup import catalog, cluster_records, repository, schedule, snapshot_volumes, thin_replicas
+from kvmha.backup import schedule
 from kvmha.errors import UserError
+from kvmha.guest_data import snapshot_volumes, thin_replicas
 from kvmha.host import CommandError, CommandMissing
+from kvmha.repositories import catalog, cluster_records, repository
 from kvmha.tools.block import lvm
 from kvmha.tools.restic import RepositoryMissingError
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from kvmha.backup.snapshot_volumes import StoredSnapshot
+    from kvmha.guest_data.snapshot_volumes import StoredSnapshot
     from kvmha.host import Host
     from kvmha.tools.restic import Restic
 

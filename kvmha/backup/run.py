@@ -6,22 +6,22 @@ import functools
 
 from kvmha import gather, system_log
 from kvmha.backup.backup_job import URI, Base, check_running_view, open_running_view
-from kvmha.backup.catalog import find_backups
-from kvmha.backup.cluster_files import make_files
-from kvmha.backup.guest_view import ViewError, ViewInterruptedError
 from kvmha.backup.peer_backup import CHECKPOINT, back_up_by_peer, has_reader
-from kvmha.backup.progress import say_nothing
-from kvmha.backup.repository import open_repository, refuse_missing_programs
 from kvmha.backup.schedule import InterruptedBackup
-from kvmha.backup.stopped_disks import check_stopped_view, open_stopped_view
-from kvmha.backup.store import USUAL, store_view
 from kvmha.errors import no_such
 from kvmha.facts.records import GUEST_AGENTS, definition_path
 from kvmha.gather.guest_identity import effective_params
+from kvmha.guest_data.guest_view import ViewError, ViewInterruptedError
+from kvmha.guest_data.stopped_disks import check_stopped_view, open_stopped_view
 from kvmha.nodes import own_name
+from kvmha.operations.progress import say_nothing
 from kvmha.policy.backup_records import BackupRecord
 from kvmha.policy.guest import GuestIdentity
 from kvmha.policy.units import MIB
+from kvmha.repositories.catalog import find_backups
+from kvmha.repositories.cluster_files import make_files
+from kvmha.repositories.repository import open_repository, refuse_missing_programs
+from kvmha.repositories.store import USUAL, store_view
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import guest_definitions
 from kvmha.tools.qemu import qemu_process
@@ -31,12 +31,12 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
     from contextlib import AbstractContextManager
 
-    from kvmha.backup.guest_view import GuestView
-    from kvmha.backup.progress import Say
-    from kvmha.backup.store import BackupRequest, Preparation
+    from kvmha.guest_data.guest_view import GuestView
     from kvmha.host import Host
+    from kvmha.operations.progress import Say
     from kvmha.policy.backup_plan import BackupSettings, GuestBackupSettings
     from kvmha.policy.stored_backups import Backup
+    from kvmha.repositories.store import BackupRequest, Preparation
     from kvmha.tools.pacemaker.cib import Document
 
     OpenView = AbstractContextManager[tuple[GuestView, Callable[..., None]]]

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import time
 
-from kvmha.backup import cluster_records, repository
 from kvmha.errors import UserError
 from kvmha.facts.records import GUEST_AGENTS
 from kvmha.gather import cluster_source
@@ -13,6 +12,7 @@ from kvmha.nodes import own_name
 from kvmha.policy import backup_plan
 from kvmha.policy.backup_records import BackupRecord
 from kvmha.record import Record
+from kvmha.repositories import cluster_records, repository
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import move_constraint
 

@@ -8,8 +8,6 @@ import json
 import sys
 import time
 
-from kvmha.backup import cluster_records, repository, restore
-from kvmha.backup.catalog import Catalog
 from kvmha.cli.messages import confirm
 from kvmha.cli.output import ChangeReport
 from kvmha.errors import UserError
@@ -18,6 +16,8 @@ from kvmha.policy.backup_records import is_past
 from kvmha.policy.fencing_proof import format_age
 from kvmha.policy.formats import format_bytes
 from kvmha.record import plain
+from kvmha.repositories import cluster_records, repository, stored_disks
+from kvmha.repositories.catalog import Catalog
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -52,10 +52,10 @@ def choose(args: argparse.Namespace, host: Host) -> tuple[Restic, Backup]:
     restic = repository.open_repository(host, read_settings(args, host))
     catalog = Catalog(host, restic, args.guest)
     if args.id is not None:
-        return restic, restore.choose_by_id(catalog, args.guest, args.id)
+        return restic, stored_disks.choose_by_id(catalog, args.guest, args.id)
     for backup in catalog.dated_ahead(args.guest):
         print(f"kvmha: {format_ahead(backup)}", file=sys.stderr)
-    return restic, restore.choose_backup(catalog, args.guest, until)
+    return restic, stored_disks.choose_backup(catalog, args.guest, until)
 
 
 def parse_until(text: str) -> tuple[float, ...]:

@@ -8,13 +8,13 @@ import os
 import sys
 import time
 
-from kvmha.backup import single_files
 from kvmha.cli import output
 from kvmha.cli.backup_choice import choose, format_backup, start_report
 from kvmha.errors import UserError
 from kvmha.interruption import Interruptible
 from kvmha.policy.formats import format_bytes, format_count
 from kvmha.record import plain
+from kvmha.restore import single_files
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.backup import cluster_records, maintenance
+from kvmha.backup import maintenance
 from kvmha.backup.manual_removal import ManualRemoval
 from kvmha.cli.backup_choice import (
     confirm_loss,
@@ -15,6 +15,7 @@ from kvmha.cli.backup_choice import (
 from kvmha.description import backup_settings, cluster_yaml
 from kvmha.errors import UserError
 from kvmha.interruption import Interruptible
+from kvmha.repositories import cluster_records
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

@@ -7,7 +7,7 @@ import math
 import sys
 
 from kvmha.admission.author import find_author
-from kvmha.backup import repository
+from kvmha.changes.guest_store import ChangeOptions, GuestError
 from kvmha.cli import output
 from kvmha.cli.backup_choice import (
     confirm_loss,
@@ -21,8 +21,8 @@ from kvmha.cli.backup_choice import (
     start_report,
 )
 from kvmha.errors import UserError
-from kvmha.guests.guest_store import ChangeOptions, GuestError
 from kvmha.record import plain
+from kvmha.repositories import repository
 from kvmha.restore import cluster_restore, guest_restore, old_description
 from kvmha.restore.cluster_restore import ALL, LEFT_OUT, ClusterRestore
 from kvmha.restore.stored_cluster import StoredCluster

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import shlex
 
-from kvmha.backup import restore, restore_folder
-from kvmha.backup.restore_in_place import InPlaceRestore
 from kvmha.cli.backup_choice import choose, confirm_loss, format_backup, print_progress, start_report
 from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.interruption import Interruptible
 from kvmha.policy.formats import format_bytes
+from kvmha.repositories import stored_disks
+from kvmha.restore import restore_folder
+from kvmha.restore.restore_in_place import InPlaceRestore
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -66,7 +67,7 @@ def _check_arguments(args: argparse.Namespace) -> None:
 def _write_folder(
     args: argparse.Namespace, host: Host, restic: Restic, backup: Backup, report: ChangeReport
 ) -> dict[str, object]:
-    targets, folder = restore.choose_targets(backup, args.disks), args.folder.rstrip("/") or "/"
+    targets, folder = stored_disks.choose_targets(backup, args.disks), args.folder.rstrip("/") or "/"
     sizes = ", ".join(f"{target} {format_bytes(backup.disks[target])}" for target in targets)
     verb = "would restore" if args.dry_run else "restoring"
     report.step(f"{args.guest}: {verb} {sizes} from {format_backup(backup, host.wall_clock())}")

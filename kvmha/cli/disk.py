@@ -7,10 +7,10 @@ import sys
 import time
 
 from kvmha.admission.author import find_author
+from kvmha.changes.guest_store import ChangeOptions, GuestError
 from kvmha.cli.output import ChangeReport, print_table
 from kvmha.errors import UserError
 from kvmha.guests.disks import add, grow, move, overview, remove
-from kvmha.guests.guest_store import ChangeOptions, GuestError
 from kvmha.policy.formats import format_bytes
 from kvmha.record import plain
 

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+from kvmha.changes.guest_store import query_cluster
 from kvmha.cli.output import ChangeReport
 from kvmha.description import output_folder
 from kvmha.guests import export
-from kvmha.guests.guest_store import query_cluster
 from kvmha.tools.kubevirt import manifests
 
 TYPE_CHECKING = False

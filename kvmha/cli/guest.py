@@ -9,10 +9,10 @@ import sys
 import time
 
 from kvmha.admission import safety
+from kvmha.changes.guest_store import query_cluster
 from kvmha.cli.output import print_table
 from kvmha.errors import no_such
 from kvmha.guests import console, first_boot, overview, undo
-from kvmha.guests.guest_store import query_cluster
 from kvmha.record import plain
 from kvmha.tools.domain import differences
 

@@ -6,10 +6,11 @@ import sys
 
 from kvmha.admission.author import find_author
 from kvmha.adopt import adopt_steps
+from kvmha.changes.guest_store import ChangeOptions, GuestError, query_cluster
 from kvmha.cli.output import ChangeReport
 from kvmha.errors import UserError
-from kvmha.guests import add, power, remove, running_guest, take, undo, update_definition
-from kvmha.guests.guest_store import ChangeOptions, GuestError, query_cluster
+from kvmha.guest_data import running_guest
+from kvmha.guests import add, power, remove, take, undo, update_definition
 from kvmha.record import plain
 
 TYPE_CHECKING = False

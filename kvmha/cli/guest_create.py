@@ -5,9 +5,9 @@ from __future__ import annotations
 import sys
 
 from kvmha.admission.author import find_author
+from kvmha.changes.guest_store import ChangeOptions, GuestError, query_cluster
 from kvmha.cli.output import ChangeReport
 from kvmha.guests import clone, create
-from kvmha.guests.guest_store import ChangeOptions, GuestError, query_cluster
 from kvmha.record import plain
 
 TYPE_CHECKING = False

@@ -6,8 +6,8 @@ import functools
 import sys
 
 from kvmha.admission.author import find_author
+from kvmha.changes.guest_store import ChangeOptions, GuestError, query_cluster
 from kvmha.cli.output import ChangeReport
-from kvmha.guests.guest_store import ChangeOptions, GuestError, query_cluster
 from kvmha.imports.guest_import import ImportOrder, import_guest
 from kvmha.record import plain
 

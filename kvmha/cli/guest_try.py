@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from kvmha.backup import repository, restore
-from kvmha.backup.catalog import Catalog
 from kvmha.cli import backup_choice
 from kvmha.errors import UserError
 from kvmha.interruption import Interruptible
 from kvmha.policy import units
 from kvmha.record import plain
+from kvmha.repositories import repository, stored_disks
+from kvmha.repositories.catalog import Catalog
 from kvmha.restore.trial import Trial, plan_trial
 
 TYPE_CHECKING = False
@@ -29,7 +29,9 @@ def run(args: argparse.Namespace, host: Host) -> int:
     until = backup_choice.parse_until(args.at) if args.at is not None else ()
     settings, report = backup_choice.read_settings(args, host), backup_choice.start_report(args)
     restic = repository.open_repository(host, settings)
-    backups = [restore.choose_backup(Catalog(host, restic, name), name, until) for name in dict.fromkeys(args.guests)]
+    backups = [
+        stored_disks.choose_backup(Catalog(host, restic, name), name, until) for name in dict.fromkeys(args.guests)
+    ]
     guests = plan_trial(host, restic, backups, settings.probes)
     for guest in guests:
         verb, backup = "would start" if args.dry_run else "starts", guest.backup

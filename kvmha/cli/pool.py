@@ -98,7 +98,7 @@ def repair(args: argparse.Namespace, host: Host) -> int:
 
 def print_users(_args: argparse.Namespace, host: Host) -> int:
     """Print what names the disks on this node, for the node that prunes."""
-    from kvmha.guests.guest_store import query_cluster
+    from kvmha.changes.guest_store import query_cluster
     from kvmha.pools.disk_users import find_users
 
     print(json.dumps(plain(find_users(host, query_cluster(host)))))

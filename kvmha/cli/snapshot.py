@@ -6,9 +6,7 @@ import json
 import sys
 import time
 
-from kvmha.backup import schedule, snapshot_restore, snapshots
-from kvmha.backup.cluster_snapshots import ClusterSnapshots, find_node
-from kvmha.backup.snapshot_timer import SnapshotTimer
+from kvmha.backup import schedule
 from kvmha.cli import output
 from kvmha.cli.backup_choice import confirm_loss, start_report
 from kvmha.interruption import Interruptible
@@ -16,16 +14,19 @@ from kvmha.nodes import own_name
 from kvmha.policy.disk_snapshots import MANUAL
 from kvmha.policy.formats import format_bytes
 from kvmha.record import plain
+from kvmha.snapshots import new_snapshot, snapshot_restore
+from kvmha.snapshots.cluster_snapshots import ClusterSnapshots, find_node
+from kvmha.snapshots.snapshot_timer import SnapshotTimer
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
     from collections.abc import Iterable, Sequence
 
-    from kvmha.backup.cluster_snapshots import ListedSnapshot
-    from kvmha.backup.snapshot_create import NewSnapshot
+    from kvmha.guest_data.snapshot_create import NewSnapshot
     from kvmha.host import Host
     from kvmha.policy.disk_snapshots import DiskSnapshot
+    from kvmha.snapshots.cluster_snapshots import ListedSnapshot
 
 FAILED = 1
 
@@ -43,12 +44,12 @@ def create(args: argparse.Namespace, host: Host) -> int:
         node = find_node(host, cluster, args.guest)
         if node != own_name(host):
             return _run_on_node(args, host, node, "create", args.guest)
-        new, problems = snapshots.snapshot_guest(host, cluster, args.guest, MANUAL, is_dry_run=args.dry_run)
+        new, problems = new_snapshot.snapshot_guest(host, cluster, args.guest, MANUAL, is_dry_run=args.dry_run)
     return _print_created(args, [new], [], [f"{args.guest}: no snapshot on {problem}" for problem in problems])
 
 
 def _run_on_node(args: argparse.Namespace, host: Host, node: str, *words: str) -> int:
-    return snapshots.run_on_node(host, node, [*words, *_list_options(args)])
+    return new_snapshot.run_on_node(host, node, [*words, *_list_options(args)])
 
 
 def _list_options(args: argparse.Namespace) -> list[str]:
@@ -62,7 +63,7 @@ def _print_created(
     """Print what was done, except for the timer, which runs every minute; return the exit code."""
     report = start_report(args)
     for new in created:
-        snapshot, place = new.snapshot, snapshots.format_place(new.nodes)
+        snapshot, place = new.snapshot, new_snapshot.format_place(new.nodes)
         if args.dry_run:
             report.step(f"{snapshot.guest}: would make a snapshot {place}")
         elif not args.due:
@@ -108,7 +109,7 @@ def remove(args: argparse.Namespace, host: Host) -> int:
     report, code = start_report(args), _report(listed.problems)
     chosen, verb = listed.choose(args.id), "would be removed" if args.dry_run else "removed"
     for nodes in listed.remove(chosen, is_dry_run=args.dry_run):
-        report.step(f"{args.guest}: snapshot {args.id} {verb} {snapshots.format_place(nodes)}")
+        report.step(f"{args.guest}: snapshot {args.id} {verb} {new_snapshot.format_place(nodes)}")
     report.finish(snapshot=chosen.snapshot, nodes=chosen.nodes, problems=listed.problems)
     return code
 

@@ -7,10 +7,11 @@ import functools
 from kvmha.admission import definition, libvirt_access, node_objections, safety
 from kvmha.adopt.adopt_parameters import KVMHA_AGENTS as SHELL_AGENTS
 from kvmha.adopt.adopt_steps import AdoptError
+from kvmha.changes import change
+from kvmha.changes.guest_store import GuestError, GuestStore
 from kvmha.errors import UserError
 from kvmha.gather import stopped_resources
-from kvmha.guests import change, libvirt_domains, overview, takeover
-from kvmha.guests.guest_store import GuestError, GuestStore
+from kvmha.guests import libvirt_domains, overview, takeover
 from kvmha.nodes import own_name
 from kvmha.policy.guest import GuestIdentity
 from kvmha.policy.pool_users import is_named
@@ -27,8 +28,8 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from kvmha.adopt.adopt_steps import Proof
-    from kvmha.guests.change import GuestChange
-    from kvmha.guests.guest_store import ChangeOptions
+    from kvmha.changes.change import GuestChange
+    from kvmha.changes.guest_store import ChangeOptions
     from kvmha.guests.takeover import Takeover
     from kvmha.host import Host
     from kvmha.tools.libvirt.definitions import KeptDomain

@@ -5,12 +5,13 @@ from __future__ import annotations
 import contextlib
 
 from kvmha.admission import definition
+from kvmha.changes import change
+from kvmha.changes.guest_store import GuestStore
 from kvmha.errors import UserError
 from kvmha.firmware import paths
-from kvmha.guests import change, clone_copy, first_boot, machine_fields, new_guest
+from kvmha.guests import clone_copy, first_boot, machine_fields, new_guest
 from kvmha.guests.add import Addition
 from kvmha.guests.clone_origin import Origin
-from kvmha.guests.guest_store import GuestStore
 from kvmha.guests.pool_guest import DiskOrder, PoolGuest
 from kvmha.guests.update_definition import set_sizes
 from kvmha.host import CommandError, CommandMissing
@@ -26,7 +27,7 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
 
-    from kvmha.guests.guest_store import ChangeOptions
+    from kvmha.changes.guest_store import ChangeOptions
     from kvmha.host import Host
     from kvmha.policy.pools import PoolDisk
     from kvmha.tools.pacemaker.cib import Document

@@ -6,11 +6,11 @@ import contextlib
 import functools
 
 from kvmha.admission import libvirt_access, limits, safety
+from kvmha.changes import change
 from kvmha.errors import UserError
 from kvmha.firmware import copies, paths
 from kvmha.firmware.state import GuestFirmware
 from kvmha.gather.guest_processes import libvirt_uri
-from kvmha.guests import change
 from kvmha.host import CommandError
 from kvmha.interruption import Undisturbed
 from kvmha.nodes.access import NodeAccess
@@ -24,7 +24,7 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-    from kvmha.guests.guest_store import GuestStore
+    from kvmha.changes.guest_store import GuestStore
     from kvmha.tools.domain.disks import Disk
     from kvmha.tools.libvirt import Libvirt
 

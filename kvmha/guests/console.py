@@ -8,11 +8,11 @@ import socket
 import threading
 
 from kvmha.admission import libvirt_access, safety
+from kvmha.changes import failures
+from kvmha.changes.change import find_guest
+from kvmha.changes.guest_store import query_cluster
 from kvmha.errors import UserError
-from kvmha.guests import failures
-from kvmha.guests.change import find_guest
-from kvmha.guests.guest_store import query_cluster
-from kvmha.guests.running_guest import find_identity
+from kvmha.guest_data.running_guest import find_identity
 from kvmha.host import CommandError
 from kvmha.interruption import Interruptible
 from kvmha.nodes.access import UNREACHED, NodeAccess

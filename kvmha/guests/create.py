@@ -5,14 +5,15 @@ from __future__ import annotations
 import functools
 
 from kvmha.admission import definition
+from kvmha.changes import change, live_description
+from kvmha.changes.guest_store import GuestError, GuestStore
 from kvmha.description import render
 from kvmha.errors import UserError
 from kvmha.firmware.paths import NVRAM, find_local_paths, parse_paths
 from kvmha.firmware.state import GuestFirmware
 from kvmha.gather.guest_processes import libvirt_uri
-from kvmha.guests import FOLDER, change, first_boot, live_description, new_disk, new_guest
+from kvmha.guests import FOLDER, first_boot, new_disk, new_guest
 from kvmha.guests.add import Addition, add_planned
-from kvmha.guests.guest_store import GuestError, GuestStore
 from kvmha.guests.pool_guest import DiskOrder, PoolGuest, refuse_known_guest
 from kvmha.host import CommandError
 from kvmha.interruption import Interruptible
@@ -26,8 +27,8 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    from kvmha.guests.change import GuestChange
-    from kvmha.guests.guest_store import ChangeOptions
+    from kvmha.changes.change import GuestChange
+    from kvmha.changes.guest_store import ChangeOptions
     from kvmha.guests.new_disk import NewDisk
     from kvmha.guests.new_guest import NewGuest
     from kvmha.host import Host

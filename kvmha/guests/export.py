@@ -6,8 +6,8 @@ import contextlib
 
 from kvmha.admission import definition as definitions
 from kvmha.admission import libvirt_access, safety
+from kvmha.changes.change import find_guest, read_definitions
 from kvmha.errors import UserError
-from kvmha.guests.change import find_guest, read_definitions
 from kvmha.guests.overview import IN_CLUSTER, domain_name
 from kvmha.host import CommandError
 from kvmha.ocf.spec import parse_params

@@ -5,12 +5,12 @@ from __future__ import annotations
 import math
 
 from kvmha.admission import libvirt_access, safety
+from kvmha.changes import failures
+from kvmha.changes.change import find_guest
+from kvmha.changes.guest_store import query_cluster
 from kvmha.errors import UserError
 from kvmha.gather.guest_identity import effective_params
-from kvmha.guests import failures
-from kvmha.guests.change import find_guest
-from kvmha.guests.guest_store import query_cluster
-from kvmha.guests.running_guest import find_identity
+from kvmha.guest_data.running_guest import find_identity
 from kvmha.policy.guest_load import GuestCounters, compute_load
 from kvmha.tools.libvirt.statistics import StatisticsReader
 

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+from kvmha.changes.guest_fields import FIXED, FROM_DEFINITION
 from kvmha.description import parsers
 from kvmha.description.fields.resources import GUEST
 from kvmha.errors import UserError, no_such
-from kvmha.guests.guest_fields import FIXED, FROM_DEFINITION
 from kvmha.guests.machine_fields import EXPECTED, join_units, not_valid, parse_memory, parse_vcpus
 from kvmha.policy import units
 from kvmha.record import Record

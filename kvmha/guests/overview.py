@@ -6,9 +6,9 @@ import functools
 
 from kvmha.admission import definition as definitions
 from kvmha.admission import libvirt_access
+from kvmha.changes.change import find_guest, read_definitions
 from kvmha.facts.records import GUEST_AGENTS
 from kvmha.gather.cluster_source import read_text_file
-from kvmha.guests.change import find_guest, read_definitions
 from kvmha.policy.guest import GuestIdentity
 from kvmha.record import Record
 from kvmha.tools import libvirt

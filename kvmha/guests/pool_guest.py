@@ -12,10 +12,10 @@ import hashlib
 import uuid
 
 from kvmha.admission import conflicts, definition, libvirt_access
+from kvmha.changes import change, guest_fields
+from kvmha.changes.guest_store import GuestError, GuestStore
 from kvmha.errors import UserError
-from kvmha.guests import change, guest_fields
 from kvmha.guests.add import Addition, add_planned
-from kvmha.guests.guest_store import GuestError, GuestStore
 from kvmha.host import CommandError
 from kvmha.interruption import Interruptible
 from kvmha.policy.formats import format_bytes
@@ -29,7 +29,7 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Sequence
 
-    from kvmha.guests.change import GuestChange
+    from kvmha.changes.change import GuestChange
     from kvmha.host import Host
     from kvmha.policy.pools import PoolDisk
     from kvmha.tools.pacemaker.cib import Element

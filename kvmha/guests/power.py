@@ -9,13 +9,13 @@ from __future__ import annotations
 import contextlib
 
 from kvmha.admission import room_check, safety
+from kvmha.changes import failures
+from kvmha.changes.change import find_guest
+from kvmha.changes.guest_store import START_TIMEOUT_S, GuestError, GuestStore
 from kvmha.errors import UserError
 from kvmha.facts.records import GUEST_AGENTS
 from kvmha.gather import stopped_resources
-from kvmha.guests import failures
-from kvmha.guests.change import find_guest
-from kvmha.guests.guest_store import START_TIMEOUT_S, GuestError, GuestStore
-from kvmha.guests.running_guest import RunningGuest
+from kvmha.guest_data.running_guest import RunningGuest
 from kvmha.host import CommandError
 from kvmha.interruption import Interruptible, Undisturbed
 from kvmha.record import Record
@@ -26,7 +26,7 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-    from kvmha.guests.guest_store import ChangeOptions
+    from kvmha.changes.guest_store import ChangeOptions
     from kvmha.host import Host
     from kvmha.tools.pacemaker.cib import Document, Element
     from kvmha.tools.pacemaker.crm_mon import ResourceStatus

@@ -6,11 +6,12 @@ Those of pools begin their seven days, after which kvmha pool prune deletes them
 from __future__ import annotations
 
 from kvmha.admission import safety
+from kvmha.changes import live_description, resource_change
+from kvmha.changes.change import find_guest, read_definitions
+from kvmha.changes.guest_store import read_description
 from kvmha.description import stored_description
 from kvmha.errors import UserError
-from kvmha.guests import FOLDER, first_boot, live_description, overview, resource_change
-from kvmha.guests.change import find_guest, read_definitions
-from kvmha.guests.guest_store import read_description
+from kvmha.guests import FOLDER, first_boot, overview
 from kvmha.host import CommandError
 from kvmha.interruption import Interruptible
 from kvmha.policy import firmware_copies
@@ -24,8 +25,8 @@ from kvmha.tools.pacemaker.cib import kept_stopped, own_properties, pool_disks
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from kvmha.changes.guest_store import ChangeOptions
     from kvmha.description.fields import ClusterDescription
-    from kvmha.guests.guest_store import ChangeOptions
     from kvmha.host import Host
     from kvmha.policy.pools import PoolDisk
     from kvmha.tools.pacemaker.cib import Element

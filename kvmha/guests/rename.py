@@ -11,14 +11,14 @@ import re
 from typing import Protocol
 
 from kvmha.admission import definition, node_objections, safety
+from kvmha.changes.change import find_guest, read_definitions
+from kvmha.changes.guest_store import GuestError, GuestStore
 from kvmha.description import stored_description
 from kvmha.errors import UserError
 from kvmha.firmware.paths import NVRAM, find_local_paths, parse_paths
 from kvmha.firmware.state import GuestFirmware
 from kvmha.gather.guest_processes import libvirt_uri
 from kvmha.guests import renamed_definition
-from kvmha.guests.change import find_guest, read_definitions
-from kvmha.guests.guest_store import GuestError, GuestStore
 from kvmha.host import CommandError
 from kvmha.policy import backup_records, firmware_copies
 from kvmha.record import Record
@@ -39,7 +39,7 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from kvmha.guests.guest_store import ChangeOptions
+    from kvmha.changes.guest_store import ChangeOptions
     from kvmha.host import Host
     from kvmha.tools.pacemaker.cib import Document, Element
 

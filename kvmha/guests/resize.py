@@ -18,7 +18,7 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Mapping
 
-    from kvmha.guests.guest_store import ChangeOptions
+    from kvmha.changes.guest_store import ChangeOptions
     from kvmha.host import Host
     from kvmha.tools.domain.sizes import Room
 

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from kvmha.admission import libvirt_access, safety
+from kvmha.changes import change
 from kvmha.errors import UserError
-from kvmha.guests import change, libvirt_domains
+from kvmha.guests import libvirt_domains
 from kvmha.guests.undo import list_revisions
 from kvmha.guests.update_definition import store_definition
 from kvmha.tools.domain import differences
@@ -13,7 +14,7 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from kvmha.guests.guest_store import ChangeOptions
+    from kvmha.changes.guest_store import ChangeOptions
     from kvmha.guests.update_definition import Update
     from kvmha.host import Host
     from kvmha.tools.libvirt.definitions import KeptDomain

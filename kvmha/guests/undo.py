@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from kvmha.admission import safety
+from kvmha.changes import change, old_configurations
+from kvmha.changes.guest_store import GuestStore, open_history
 from kvmha.errors import UserError
 from kvmha.facts.records import GUEST_AGENTS
-from kvmha.guests import change, old_configurations, overview, renamed_definition
-from kvmha.guests.guest_store import GuestStore, open_history
+from kvmha.guests import overview, renamed_definition
 from kvmha.guests.update_definition import store_definition
 from kvmha.record import Record
 from kvmha.tools.domain import graphics_passwords
@@ -17,7 +18,7 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
-    from kvmha.guests.guest_store import ChangeOptions
+    from kvmha.changes.guest_store import ChangeOptions
     from kvmha.guests.update_definition import Update
     from kvmha.host import Host
     from kvmha.tools.pacemaker.cib import Document, Element

@@ -7,9 +7,10 @@ import os
 import shlex
 
 from kvmha.admission import definition, safety
+from kvmha.changes import change
+from kvmha.changes.guest_store import GuestStore
 from kvmha.errors import UserError
-from kvmha.guests import FOLDER, change, overview, resize
-from kvmha.guests.guest_store import GuestStore
+from kvmha.guests import FOLDER, overview, resize
 from kvmha.guests.machine_fields import join_units, parse_memory, parse_vcpus
 from kvmha.record import Record
 from kvmha.tools.domain import differences, sizes
@@ -20,8 +21,8 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    from kvmha.guests.change import GuestChange
-    from kvmha.guests.guest_store import ChangeOptions
+    from kvmha.changes.change import GuestChange
+    from kvmha.changes.guest_store import ChangeOptions
     from kvmha.guests.overview import GuestOverview
     from kvmha.host import Host
     from kvmha.tools.pacemaker.cib import Document

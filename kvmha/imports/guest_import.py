@@ -5,13 +5,14 @@ from __future__ import annotations
 import contextlib
 
 from kvmha.admission import definition
-from kvmha.backup import proof_copies
 from kvmha.backup.proof import format_proof
+from kvmha.changes import arrival_files, change
+from kvmha.changes.guest_store import GuestStore
+from kvmha.copies import copy_group
 from kvmha.errors import UserError
 from kvmha.firmware.paths import NVRAM
-from kvmha.guests import change, new_guest
+from kvmha.guests import new_guest
 from kvmha.guests.add import Addition
-from kvmha.guests.guest_store import GuestStore
 from kvmha.guests.pool_guest import refuse_known_guest
 from kvmha.host import CommandError
 from kvmha.imports import node_fit, source_disks, sources, trial_boot
@@ -22,7 +23,7 @@ from kvmha.policy.backup_records import ProofRecord
 from kvmha.policy.foreign_machine import SourceError, printable
 from kvmha.policy.vmware_devices import AS_IS, EMULATED, VIRTIO
 from kvmha.record import Record
-from kvmha.restore import arrival_files, guest_restore
+from kvmha.restore import guest_restore
 from kvmha.restore.trial import format_consoles
 from kvmha.tools.domain import imported_definition
 from kvmha.tools.guest_images import virt_v2v
@@ -33,7 +34,7 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
-    from kvmha.guests.guest_store import ChangeOptions
+    from kvmha.changes.guest_store import ChangeOptions
     from kvmha.host import Host
     from kvmha.imports.sources import Source
     from kvmha.policy.foreign_machine import Machine
@@ -47,7 +48,7 @@ class ImportOrder(Record):
     arguments: tuple[str, ...] = ()
     is_as_is: bool = False
     is_tried: bool = False
-    timeout_s: float = proof_copies.BOOT_LIMIT
+    timeout_s: float = copy_group.BOOT_LIMIT
 
 
 class ImportOutcome(Record):
@@ -135,7 +136,7 @@ class _Import:
         planned = guest.check(self._xml)
         if self._order.is_tried:
             copy = trial_boot.plan_copy(guest, planned, self._xml, self._files)
-            proof_copies.refuse_no_room(self._host, [copy])
+            copy_group.refuse_no_room(self._host, [copy])
         self._report_machine()
         if self._options.is_dry_run:
             guest.store.report_definition(planned)

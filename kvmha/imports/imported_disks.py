@@ -10,10 +10,10 @@ import hashlib
 import os
 import tempfile
 
-from kvmha.backup.progress import Progress
 from kvmha.guests.pool_guest import DiskOrder, PoolGuest
 from kvmha.host import CommandError, ending_with_us
 from kvmha.imports import source_disks
+from kvmha.operations.progress import Progress
 from kvmha.policy.foreign_machine import printable
 from kvmha.policy.formats import format_bytes
 from kvmha.policy.pools import FULL_PERCENT, MADE, MAKING
@@ -29,9 +29,9 @@ if TYPE_CHECKING:
     import contextlib
     from collections.abc import Callable, Mapping, Sequence
 
+    from kvmha.changes.change import GuestChange
+    from kvmha.changes.guest_store import GuestStore
     from kvmha.guests.add import Addition
-    from kvmha.guests.change import GuestChange
-    from kvmha.guests.guest_store import GuestStore
     from kvmha.host import Host
     from kvmha.imports.source_disks import SourceDisk
     from kvmha.policy.pools import PoolDisk

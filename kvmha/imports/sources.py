@@ -8,10 +8,10 @@ import posixpath
 import re
 from urllib.parse import unquote
 
-from kvmha.backup.progress import Progress
 from kvmha.imports import source_disks, source_files
 from kvmha.imports.source_disks import SourceDisk, about
 from kvmha.imports.source_files import Archive, LocalFolder, OtherHost, RemoteFolder
+from kvmha.operations.progress import Progress
 from kvmha.policy.foreign_machine import SourceError, with_targets
 from kvmha.policy.formats import format_bytes
 from kvmha.tools.proxmox import commands, guest_conf

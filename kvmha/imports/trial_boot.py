@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from kvmha.backup import proof_copies
-from kvmha.backup.proof_copies import TRY, CopyGroup
-from kvmha.backup.proof_watch import CopyWatch
+from kvmha.copies import copy_group
+from kvmha.copies.copy_group import TRY, CopyGroup
+from kvmha.copies.copy_watch import CopyWatch
 from kvmha.policy.stored_backups import Backup
 from kvmha.tools.nbd import nbdkit
 from kvmha.tools.qemu import qemu_nbd
@@ -13,8 +13,8 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
-    from kvmha.backup.proof_copies import GuestCopy
-    from kvmha.guests.change import GuestChange
+    from kvmha.changes.change import GuestChange
+    from kvmha.copies.copy_group import GuestCopy
     from kvmha.imports.imported_disks import ImportedGuest
     from kvmha.policy.backup_records import ProofRecord
 
@@ -26,7 +26,7 @@ def plan_copy(guest: ImportedGuest, planned: GuestChange, xml: str, files: Mappi
         disks={disk.target: disk.size for disk in guest.disks},
     )  # fmt: skip
     probe = planned.guest.service.probe if planned.guest.service else ""
-    return proof_copies.plan_copy(guest.name, TRY, disks, xml, files, probe, has_agent=False)
+    return copy_group.plan_copy(guest.name, TRY, disks, xml, files, probe, has_agent=False)
 
 
 def boot_copy(guest: ImportedGuest, copy: GuestCopy, limit_s: float) -> ProofRecord:

@@ -9,9 +9,9 @@ from __future__ import annotations
 
 import contextlib
 
+from kvmha.changes import failures
 from kvmha.errors import UserError, no_such
 from kvmha.gather.cluster_source import QUERY_TIMEOUT_S, gather_live_snapshot
-from kvmha.guests import failures
 from kvmha.host import CommandError, CommandFailed
 from kvmha.nodes import lock
 from kvmha.nodes.access import LOGIN_TIMEOUT_S, NodeAccess

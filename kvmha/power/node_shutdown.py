@@ -15,7 +15,7 @@ from functools import partial
 
 from kvmha.errors import UserError
 from kvmha.facts.records import DRBD_AGENTS, PRIMARY_AGENT
-from kvmha.guests.running_guest import RunningGuest
+from kvmha.guest_data.running_guest import RunningGuest
 from kvmha.host import SIGTERM, CommandError
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy.shutdown import ATTRIBUTE, cut_times, reserve_s

@@ -2,32 +2,33 @@
 
 from __future__ import annotations
 
+from kvmha.changes import guest_fields
+from kvmha.changes.guest_store import GuestError, GuestStore, query_cluster
 from kvmha.description.configuration.settings import PRIORITY
 from kvmha.description.fields import Guest
 from kvmha.description.fields.resources import GUEST
 from kvmha.description.yaml_reader import defaults
 from kvmha.errors import UserError
-from kvmha.guests import guest_fields
-from kvmha.guests.guest_store import GuestError, GuestStore, query_cluster
 from kvmha.host import CommandError
 from kvmha.policy import backup_records
 from kvmha.policy.stored_backups import Backup
 from kvmha.pools.cluster_pools import ClusterPools
 from kvmha.record import Record
-from kvmha.restore import guest_restore, stored_fields
+from kvmha.repositories import stored_fields
+from kvmha.repositories.stored_guest import sort_for_arrival
+from kvmha.restore import guest_restore
 from kvmha.restore.stored_cluster import NO_BACKUP, REMOVED, STOPPED
-from kvmha.restore.stored_guest import sort_for_arrival
 from kvmha.tools.pacemaker.cib import own_properties
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
-    from kvmha.backup.progress import Say
-    from kvmha.guests.guest_store import ChangeOptions
+    from kvmha.changes.guest_store import ChangeOptions
+    from kvmha.operations.progress import Say
+    from kvmha.repositories.stored_guest import StoredGuest
     from kvmha.restore.guest_restore import RestoreOrder
     from kvmha.restore.stored_cluster import ListedGuest, StoredCluster
-    from kvmha.restore.stored_guest import StoredGuest
 
 ALL = "all"
 """What messages call the guests together."""

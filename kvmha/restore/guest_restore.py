@@ -11,27 +11,27 @@ import functools
 from xml.etree import ElementTree
 
 from kvmha.admission import definition
-from kvmha.backup import restore_checks
-from kvmha.backup.catalog import find_pieces, protect_backup
-from kvmha.backup.progress import say_nothing
-from kvmha.backup.store import name_cluster
-from kvmha.backup.stored_pieces import PieceReader
+from kvmha.changes import arrival_files, change, guest_fields
+from kvmha.changes.guest_store import GuestStore, query_cluster
 from kvmha.description import parsers
 from kvmha.errors import UserError
 from kvmha.facts.records import GUEST_AGENTS
 from kvmha.firmware.paths import TPM_STATES
-from kvmha.guests import change, guest_fields, new_guest
+from kvmha.guests import new_guest
 from kvmha.guests.add import Addition
-from kvmha.guests.guest_store import GuestStore, query_cluster
 from kvmha.guests.pool_guest import DiskOrder, PoolGuest, refuse_known_guest
 from kvmha.host import CommandError
+from kvmha.operations.progress import say_nothing
 from kvmha.policy import backup_records
 from kvmha.policy.backup_records import BackupRecord
 from kvmha.policy.disk_pieces import piece_size
 from kvmha.policy.site import REPLICA
 from kvmha.record import Record
-from kvmha.restore import arrival_files
-from kvmha.restore.new_home import adapt_guest
+from kvmha.repositories import restore_checks
+from kvmha.repositories.catalog import find_pieces, protect_backup
+from kvmha.repositories.new_home import adapt_guest
+from kvmha.repositories.store import name_cluster
+from kvmha.repositories.stored_pieces import PieceReader
 from kvmha.storage import layers
 from kvmha.tools.domain import new_machine, parse_identity
 from kvmha.tools.domain.disks import parse_disks, read_disk
@@ -44,12 +44,12 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping, Sequence
 
-    from kvmha.backup.progress import Say
-    from kvmha.guests.guest_store import ChangeOptions
+    from kvmha.changes.guest_store import ChangeOptions
+    from kvmha.operations.progress import Say
     from kvmha.policy.stored_backups import Backup
-    from kvmha.restore.new_home import AdaptedGuest
+    from kvmha.repositories.new_home import AdaptedGuest
+    from kvmha.repositories.stored_guest import StoredGuest
     from kvmha.restore.stored_cluster import StoredCluster
-    from kvmha.restore.stored_guest import StoredGuest
     from kvmha.tools.pacemaker.cib import Element
 
 WORK = "restore"

@@ -13,8 +13,8 @@ from kvmha.policy.secret_names import HIDDEN
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from kvmha.repositories.stored_guest import StoredGuest
     from kvmha.restore.stored_cluster import StoredCluster
-    from kvmha.restore.stored_guest import StoredGuest
 
 
 def find_description(repository: StoredCluster, guest: str = "") -> StoredGuest:

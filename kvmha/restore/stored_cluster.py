@@ -5,17 +5,17 @@ from __future__ import annotations
 import contextlib
 import math
 
-from kvmha.backup.catalog import Catalog
 from kvmha.errors import UserError
 from kvmha.policy.stored_backups import Backup
 from kvmha.record import Record
-from kvmha.restore.stored_guest import read_stored_guest
+from kvmha.repositories.catalog import Catalog
+from kvmha.repositories.stored_guest import read_stored_guest
 from kvmha.tools.restic import ResticError
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
-    from kvmha.restore.stored_guest import StoredGuest
+    from kvmha.repositories.stored_guest import StoredGuest
     from kvmha.tools.restic import Restic
 
 STOPPED, REMOVED, NO_BACKUP = "stopped", "removed", "no backup"

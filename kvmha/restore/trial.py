@@ -7,17 +7,17 @@ from __future__ import annotations
 
 import contextlib
 
-from kvmha.backup import proof_copies
 from kvmha.backup.proof import format_proof
-from kvmha.backup.proof_copies import TRY, CopyGroup, GuestCopy
-from kvmha.backup.proof_watch import CopyWatch
-from kvmha.backup.served_disks import served_disks
+from kvmha.copies import copy_group
+from kvmha.copies.copy_group import TRY, CopyGroup, GuestCopy
+from kvmha.copies.copy_watch import CopyWatch
 from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.policy.formats import format_duration
 from kvmha.policy.stored_backups import Backup
 from kvmha.record import Record
-from kvmha.restore.stored_guest import read_stored_guest
+from kvmha.repositories.served_disks import served_disks
+from kvmha.repositories.stored_guest import read_stored_guest
 from kvmha.tools.domain import parse_tree
 from kvmha.tools.qemu import qemu_process
 
@@ -51,12 +51,12 @@ def plan_trial(host: Host, restic: Restic, backups: Sequence[Backup], probes: Ma
     for backup in backups:
         stored = read_stored_guest(host, restic, backup)
         probe = stored.probe or probes.get(backup.guest, "")
-        copy = proof_copies.plan_copy(
+        copy = copy_group.plan_copy(
             backup.guest, TRY, backup, stored.definition, stored.files, probe, has_agent=stored.has_agent
         )
-        with proof_copies.hold_copy(host, copy):
+        with copy_group.hold_copy(host, copy):
             guests.append(TrialGuest(copy=copy, backup=backup))
-    proof_copies.refuse_no_room(host, [guest.copy for guest in guests])
+    copy_group.refuse_no_room(host, [guest.copy for guest in guests])
     return guests
 
 

@@ -6,9 +6,9 @@ import os
 
 from kvmha import system_log
 from kvmha.admission import safety
+from kvmha.changes.guest_store import START_TIMEOUT_S
 from kvmha.errors import UserError
 from kvmha.gather import stopped_resources
-from kvmha.guests.guest_store import START_TIMEOUT_S
 from kvmha.host import CommandError
 from kvmha.policy.site_messages import Arrival
 from kvmha.site.link import SiteError

@@ -7,21 +7,23 @@ import functools
 
 from kvmha.admission import definition, safety
 from kvmha.admission.author import find_author
-from kvmha.backup import cluster_records, last_backup, repository, restore_in_place
-from kvmha.backup.progress import say_nothing
-from kvmha.backup.repository import open_repository
+from kvmha.backup import last_backup
+from kvmha.changes import arrival_files, change
+from kvmha.changes.guest_store import ChangeOptions, GuestStore, query_cluster
 from kvmha.errors import UserError
 from kvmha.facts.records import GUEST_AGENTS
-from kvmha.guests import change, overview, remove
-from kvmha.guests.guest_store import ChangeOptions, GuestStore, query_cluster
+from kvmha.guests import overview, remove
 from kvmha.host import CommandError
 from kvmha.nodes import lock
+from kvmha.operations.progress import say_nothing
 from kvmha.policy.pool_users import is_named
 from kvmha.policy.pools import DELETING, MADE, REPLICA_WORK
 from kvmha.policy.site import ReplicaDisk, list_disk_names
 from kvmha.pools.live_pools import open_pools
-from kvmha.restore import arrival_files
-from kvmha.restore.new_home import adapt_guest
+from kvmha.repositories import cluster_records, repository
+from kvmha.repositories.new_home import adapt_guest
+from kvmha.repositories.repository import open_repository
+from kvmha.restore import restore_in_place
 from kvmha.site import arrival
 from kvmha.site.standby import Standby
 from kvmha.tools.domain.disks import parse_hard_disks, read_disk
@@ -33,13 +35,13 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
     from xml.etree import ElementTree
 
-    from kvmha.guests.change import GuestChange
+    from kvmha.changes.change import GuestChange
     from kvmha.policy.pools import PoolDisk
     from kvmha.policy.site import Replica, SiteState
     from kvmha.policy.stored_backups import Backup
     from kvmha.pools.cluster_pools import ClusterPools
     from kvmha.pools.storage import PoolStorage
-    from kvmha.restore.stored_guest import StoredGuest
+    from kvmha.repositories.stored_guest import StoredGuest
     from kvmha.tools.domain.disks import Disk
     from kvmha.tools.pacemaker.cib import Cib, Document, Element
     from kvmha.tools.restic import Restic

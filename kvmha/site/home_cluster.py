@@ -5,23 +5,14 @@ from __future__ import annotations
 import functools
 
 from kvmha.admission import safety
-from kvmha.backup import (
-    alerts,
-    catalog,
-    cluster_records,
-    differences,
-    guest_disks,
-    last_backup,
-    restore,
-    restore_in_place,
-)
-from kvmha.backup.repository import open_repository
+from kvmha.backup import alerts, last_backup
 from kvmha.backup.run import read_definition
+from kvmha.changes import failures
+from kvmha.changes.guest_store import query_cluster
 from kvmha.description import backup_settings
 from kvmha.errors import UserError
 from kvmha.facts.records import GUEST_AGENTS
-from kvmha.guests import failures
-from kvmha.guests.guest_store import query_cluster
+from kvmha.guest_data import guest_disks
 from kvmha.host import CommandError
 from kvmha.nodes import lock, own_name
 from kvmha.nodes.access import NodeAccess
@@ -30,6 +21,9 @@ from kvmha.policy.formats import format_bytes
 from kvmha.policy.site_messages import HomeGuest
 from kvmha.policy.site_records import format_record
 from kvmha.policy.site_switch import Absence, Watch, is_meant, is_over, is_same_time
+from kvmha.repositories import catalog, cluster_records, differences, stored_disks
+from kvmha.repositories.repository import open_repository
+from kvmha.restore import restore_in_place
 from kvmha.site import arrival, pull
 from kvmha.tools.domain import DomainXmlError, parse_identity
 from kvmha.tools.domain.disks import parse_hard_disks
@@ -278,7 +272,7 @@ class HomeCluster:
                     change = comparison.plan(target)
                     differences.write_differences(host, own, old, backup, target, disk, change=change, say=self.say)
                 else:
-                    restore.restore_disk(host, own, backup, target, disk, say=self.say)
+                    stored_disks.restore_disk(host, own, backup, target, disk, say=self.say)
             for note in restore_in_place.restore_firmware(host, guest, firmware):
                 self.say(f"{guest}: {note}")
             record = BackupRecord(at=backup.at, id=backup.id, node=self.here, is_frozen=backup.is_frozen)

@@ -16,7 +16,7 @@ from kvmha.policy.site import REPLICA, TAKEN, TAKING, age_s
 from kvmha.policy.site_messages import Arrival
 from kvmha.policy.site_switch import GIVEN_UP, RELEASED, STARTED
 from kvmha.record import Record
-from kvmha.restore.stored_guest import sort_for_arrival
+from kvmha.repositories.stored_guest import sort_for_arrival
 from kvmha.site import arrival, busy_replicas, pull, switch
 from kvmha.site.link import refuse_alive
 
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
     from kvmha.policy.site import Replica
-    from kvmha.restore.stored_guest import StoredGuest
+    from kvmha.repositories.stored_guest import StoredGuest
     from kvmha.site.link import Link
     from kvmha.site.standby import Standby
 

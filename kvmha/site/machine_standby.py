@@ -22,7 +22,7 @@ from kvmha.policy.guest import GuestIdentity
 from kvmha.policy.pools import FULL_PERCENT, PoolUse
 from kvmha.policy.site import ReplicaDisk, list_disk_names
 from kvmha.pools.disk_element import make_disk_element
-from kvmha.restore.new_home import adapt_guest
+from kvmha.repositories.new_home import adapt_guest
 from kvmha.site.standby import Standby
 from kvmha.tools.domain.disks import parse_hard_disks, read_disk
 from kvmha.tools.linux import capacity
@@ -36,8 +36,8 @@ if TYPE_CHECKING:
 
     from kvmha.policy.site import Replica, SiteState
     from kvmha.policy.stored_backups import Backup
-    from kvmha.restore.new_home import AdaptedGuest
-    from kvmha.restore.stored_guest import StoredGuest
+    from kvmha.repositories.new_home import AdaptedGuest
+    from kvmha.repositories.stored_guest import StoredGuest
     from kvmha.tools.domain.disks import Disk
     from kvmha.tools.libvirt.definitions import KeptDomain
     from kvmha.tools.restic import Restic

@@ -8,15 +8,15 @@ from __future__ import annotations
 import math
 
 from kvmha import system_log
-from kvmha.backup import catalog, differences, restore_checks
-from kvmha.backup.repository import open_repository
 from kvmha.errors import UserError
 from kvmha.policy import site_pull
 from kvmha.policy.backup_plan import BackupSettings
 from kvmha.policy.formats import format_duration
 from kvmha.policy.pulled_backups import count_data, format_foreign
 from kvmha.policy.site import REPLICA, TAKING
-from kvmha.restore.stored_guest import read_stored_guest
+from kvmha.repositories import catalog, differences, restore_checks
+from kvmha.repositories.repository import open_repository
+from kvmha.repositories.stored_guest import read_stored_guest
 from kvmha.site import pull_disks
 from kvmha.site.pull_disks import DiskUpdate, UpdateError
 from kvmha.tools.domain import parse_identity
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.policy.site import Replica, SiteSettings
     from kvmha.policy.stored_backups import Backup
-    from kvmha.restore.stored_guest import StoredGuest
+    from kvmha.repositories.stored_guest import StoredGuest
     from kvmha.site.standby import Standby
     from kvmha.tools.restic import Restic
 

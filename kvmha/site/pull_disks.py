@@ -8,11 +8,11 @@ from __future__ import annotations
 
 import functools
 
-from kvmha.backup.differences import Comparison, write_differences
 from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.policy.site import list_disks
 from kvmha.policy.site_pull import format_uuid
+from kvmha.repositories.differences import Comparison, write_differences
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

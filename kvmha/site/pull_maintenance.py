@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from kvmha.backup import alerts, maintenance, removal, schedule
-from kvmha.backup.catalog import Catalog
-from kvmha.backup.repository import open_repository
 from kvmha.host import CommandError
 from kvmha.policy import backup_plan, backup_upkeep, site_pull
 from kvmha.policy.backup_plan import ClusterBackups
 from kvmha.policy.backup_records import BackupRecord
 from kvmha.policy.backup_upkeep import COPY, PARTS, PRUNE, VERIFY, VERIFY_OFFSITE
 from kvmha.policy.site import TAKEN, describe_pulled
+from kvmha.repositories.catalog import Catalog
+from kvmha.repositories.repository import open_repository
 from kvmha.site.pull_disks import FAILURES
 from kvmha.site.pull_round import BUSY, FAILED, NOT_BACKED_UP, UPDATED, PullOutcome
 from kvmha.tools.restic import RepositoryDamagedError

@@ -5,8 +5,7 @@ from __future__ import annotations
 import contextlib
 import functools
 
-from kvmha.backup import alerts, catalog, differences
-from kvmha.backup.repository import refuse_missing_programs
+from kvmha.backup import alerts
 from kvmha.description import backup_settings, cluster_yaml
 from kvmha.errors import UserError, no_such
 from kvmha.host import CommandError
@@ -15,6 +14,8 @@ from kvmha.policy.formats import format_bytes
 from kvmha.policy.pulled_backups import NAME
 from kvmha.policy.site import REPLICA, Replica
 from kvmha.record import Record
+from kvmha.repositories import catalog, differences
+from kvmha.repositories.repository import refuse_missing_programs
 from kvmha.site import pull, pull_disks
 from kvmha.site.pull_disks import FAILURES
 from kvmha.tools.restic import RepositoryMissingError
@@ -25,7 +26,7 @@ if TYPE_CHECKING:
 
     from kvmha.description.fields import ClusterDescription
     from kvmha.policy.site import SiteState
-    from kvmha.restore.stored_guest import StoredGuest
+    from kvmha.repositories.stored_guest import StoredGuest
     from kvmha.site.standby import Standby
 
 UPDATED, CURRENT, LEFT, FAILED = "updated", "current", "left", "failed"

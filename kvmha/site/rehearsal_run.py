@@ -8,18 +8,18 @@ from __future__ import annotations
 import contextlib
 import functools
 
-from kvmha.backup import proof_copies
 from kvmha.backup.proof import format_proof
-from kvmha.backup.proof_copies import REHEARSAL, CopyGroup, GuestCopy
-from kvmha.backup.proof_watch import CopyWatch
+from kvmha.copies import copy_group
+from kvmha.copies.copy_group import REHEARSAL, CopyGroup, GuestCopy
+from kvmha.copies.copy_watch import CopyWatch
 from kvmha.errors import UserError, no_such
 from kvmha.nodes import lock
 from kvmha.policy.backup_records import FAILED, ProofRecord
 from kvmha.policy.site import REPLICA, Rehearsal, Replica, age_s
 from kvmha.pools.disk_element import make_disk_element
 from kvmha.record import Record
-from kvmha.restore import stored_fields
-from kvmha.restore.new_home import adapt_guest
+from kvmha.repositories import stored_fields
+from kvmha.repositories.new_home import adapt_guest
 from kvmha.site import pull
 from kvmha.site.rehearsal import marked_rehearsal
 from kvmha.storage import layers
@@ -76,7 +76,7 @@ def rehearse(standby: Standby, names: Sequence[str], *, is_dry_run: bool = False
         run = _Run(standby, is_dry_run=is_dry_run)
         members = sorted(filter(None, map(run.plan, chosen)), key=lambda member: -member.priority)
         if members:
-            proof_copies.refuse_no_room(standby.host, [member.copy for member in members])
+            copy_group.refuse_no_room(standby.host, [member.copy for member in members])
         if members and not is_dry_run:
             run.boot(members)
         order = dict.fromkeys([*(member.replica.guest for member in members), *chosen])
@@ -157,7 +157,7 @@ class _Run:
         disks = {target: make_disk_element("file", "raw", file=f"/{target}") for target in replica.disks}
         adapted = adapt_guest(stored, disks=disks, networks=standby.settings.networks, nodes=(), is_trusted=False)
         backup = stored.backup.replace(disks={target: disk.size for target, disk in replica.disks.items()})
-        copy = proof_copies.plan_copy(
+        copy = copy_group.plan_copy(
             guest, REHEARSAL, backup, adapted.xml, stored.files, stored.probe, has_agent=stored.has_agent
         )
         priority = stored_fields.parse_assignments(adapted.fields).get("priority", "")

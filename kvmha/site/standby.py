@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from kvmha.policy.backup_plan import BackupSettings
     from kvmha.policy.site import Replica, ReplicaDisk, SiteSettings, SiteState
     from kvmha.policy.stored_backups import Backup
-    from kvmha.restore.stored_guest import StoredGuest
+    from kvmha.repositories.stored_guest import StoredGuest
     from kvmha.tools.domain.disks import Disk
     from kvmha.tools.restic import Restic
 

@@ -15,7 +15,7 @@ from kvmha.policy.fencing_proof import CLOCK_AHEAD_S
 from kvmha.policy.site import REPLICA, RETURNING, TAKEN, TAKING
 from kvmha.policy.site_messages import BACK_UP, CHECK_LEAVE, GUESTS, LEAVE
 from kvmha.policy.site_switch import GIVEN_UP, SERVED, STARTED, is_same_time, name_taken
-from kvmha.restore.stored_guest import sort_for_arrival
+from kvmha.repositories.stored_guest import sort_for_arrival
 from kvmha.site import arrival, pull
 from kvmha.site.link import SiteError
 
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
     from kvmha.policy.site import Replica
     from kvmha.policy.site_messages import Arrival, HomeGuest
-    from kvmha.restore.stored_guest import StoredGuest
+    from kvmha.repositories.stored_guest import StoredGuest
     from kvmha.site.link import Link
     from kvmha.site.standby import Standby
 

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from kvmha.backup import cluster_records
 from kvmha.description import backup_settings, site_yaml
 from kvmha.errors import UserError
 from kvmha.host import CommandMissing
+from kvmha.repositories import cluster_records
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

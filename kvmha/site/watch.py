@@ -92,7 +92,7 @@ def watch_at_boot(host: Host, say: Callable[[str], None], *, is_dry_run: bool) -
 
 def watch_once(host: Host, say: Callable[[str], None], *, is_dry_run: bool) -> WatchResult:
     """Ask, and have the cluster follow the answer. Raises UserError, CommandError."""
-    from kvmha.backup import cluster_records
+    from kvmha.repositories import cluster_records
 
     try:
         described = cluster_records.read_description(host)

@@ -6,13 +6,13 @@ does only once the home's disks hold the last backup, or if the guest has never 
 
 from __future__ import annotations
 
-from kvmha.backup import catalog
-from kvmha.backup.repository import open_repository
 from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.policy.site import REPLICA, RETURNING
 from kvmha.policy.site_messages import CHECK_RETURN, RESUME, WRITE, Arrival
 from kvmha.policy.site_switch import GIVEN_UP, RELEASED, STARTED, STOPPING, UNDONE, is_over, name_taken
+from kvmha.repositories import catalog
+from kvmha.repositories.repository import open_repository
 from kvmha.site import switch
 from kvmha.site.home import format_aside
 from kvmha.site.link import SiteError

@@ -8,7 +8,7 @@ from unittest import mock
 
 import pytest
 
-from kvmha.backup import store
+from kvmha.repositories import store
 from tests.backups.guest import DAY, MIB, format_of
 from tests.zoo.animals import FOLDER
 

@@ -12,12 +12,13 @@ import uuid
 import pytest
 
 from kvmha import system_log
-from kvmha.backup import cluster_records, last_backup, machine_backup, run, store
+from kvmha.backup import last_backup, machine_backup, run
 from kvmha.backup.leaving_guest import LeavingGuest
 from kvmha.description import stored_description
 from kvmha.errors import UserError
 from kvmha.host import CommandError
-from kvmha.restore.stored_guest import read_stored_guest
+from kvmha.repositories import cluster_records, store
+from kvmha.repositories.stored_guest import read_stored_guest
 from kvmha.tools.pacemaker.cib import kept_stopped
 from tests import private_libvirt
 from tests.backup_workplace import Workplace

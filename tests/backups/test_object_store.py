@@ -8,9 +8,9 @@ import shutil
 
 import pytest
 
-from kvmha.backup import differences
-from kvmha.backup.catalog import find_backups
 from kvmha.policy.site import SiteSettings
+from kvmha.repositories import differences
+from kvmha.repositories.catalog import find_backups
 from kvmha.site.pull import open_other
 from tests.backups.ceph_pool import CEPH, ceph_of
 from tests.conftest import CHECKOUT

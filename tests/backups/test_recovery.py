@@ -14,10 +14,11 @@ from xml.etree import ElementTree
 import pytest
 
 from kvmha import alert, system_log
-from kvmha.backup import cluster_records, proof_schedule, schedule, store
+from kvmha.backup import proof_schedule, schedule
 from kvmha.description import cluster_yaml, stored_description
 from kvmha.policy.site import Replica, SiteState
 from kvmha.pools.folder_storage import FolderStorage
+from kvmha.repositories import cluster_records, store
 from kvmha.restore import guest_restore
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import pool_disks, site_records

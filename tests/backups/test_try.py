@@ -14,7 +14,8 @@ from pathlib import Path
 
 import pytest
 
-from kvmha.backup import cluster_records, proof_boot
+from kvmha.copies import copy_boot
+from kvmha.repositories import cluster_records
 from kvmha.tools.linux import capacity
 from kvmha.tools.qemu import qemu_memory
 from tests.backups.linux_guests import SYSTEM_MIB, after_answer_of, back_up, find_leftovers, in_background, wait_until
@@ -28,7 +29,7 @@ STAYS = "the copies stay for"
 
 @pytest.fixture
 def place(node, guest, monkeypatch):
-    monkeypatch.setattr(proof_boot, "STEADY_S", 1.0)
+    monkeypatch.setattr(copy_boot, "STEADY_S", 1.0)
     yield guest.workplace
     assert find_leftovers(node) == []
 

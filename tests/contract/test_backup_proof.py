@@ -12,15 +12,16 @@ import time
 
 import pytest
 
-from kvmha.backup import proof, proof_boot, schedule
-from kvmha.backup.guest_view import DiskView, GuestView
-from kvmha.backup.store import store_view
+from kvmha.backup import proof, schedule
+from kvmha.copies import copy_boot
+from kvmha.guest_data.guest_view import DiskView, GuestView
 from kvmha.host import Host
 from kvmha.lab import guest as lab_guest
 from kvmha.lab import image, initramfs
 from kvmha.policy.backup_plan import BackupSettings
 from kvmha.policy.backup_records import ANSWERS, BOOTED, FAILED
 from kvmha.policy.cluster_snapshot import ClusterSnapshot, Node
+from kvmha.repositories.store import store_view
 from kvmha.tools.libvirt import Libvirt
 from kvmha.tools.network import dnsmasq, netns
 from kvmha.tools.qemu import qemu_memory
@@ -105,7 +106,7 @@ def libvirt(tmp_path_factory):
 def place(libvirt, tmp_path, monkeypatch):
     snapshot = ClusterSnapshot(is_quorate=True, nodes=(Node(name="n1"),))
     monkeypatch.setattr(schedule, "gather_snapshot", lambda _host: snapshot)
-    monkeypatch.setattr("kvmha.backup.proof_watch.own_name", lambda _host: "n1")
+    monkeypatch.setattr("kvmha.copies.copy_watch.own_name", lambda _host: "n1")
     workplace = Workplace(tmp_path)
     workplace.host = NodeOfLibvirt(libvirt)
     return workplace
@@ -143,7 +144,7 @@ def prove(place, probe="", **how):
 
 
 def test_a_guest_that_goes_on_writing_has_booted(libvirt, place, monkeypatch):
-    monkeypatch.setattr(proof_boot, "STEADY_S", 5.0)
+    monkeypatch.setattr(copy_boot, "STEADY_S", 5.0)
     backup = back_up(place, WRITER)
     digest = place.digest()
     record = prove(place, limit_s=200)
@@ -163,7 +164,7 @@ def test_a_disk_without_a_boot_sector_fails(libvirt, place):
 
 @pytest.mark.slow(rare="a backup of a guest in a boot loop")
 def test_a_guest_that_restarts_again_and_again_fails(libvirt, place, monkeypatch):
-    monkeypatch.setattr(proof_boot, "STEADY_S", 5.0)
+    monkeypatch.setattr(copy_boot, "STEADY_S", 5.0)
     back_up(place, RESTARTER)
     record = prove(place, limit_s=300)
     assert record.state == FAILED
@@ -307,7 +308,7 @@ def test_the_guest_itself_does_not_answer_for_its_backup(libvirt, place):
     [("/bin/true", "its probe is a command"), ("tcp://127.0.0.1:22", "127.0.0.1: not an address of a guest")],
 )
 def test_a_probe_that_cannot_reach_the_second_guest_is_not_used(libvirt, place, monkeypatch, probe, reason):
-    monkeypatch.setattr(proof_boot, "STEADY_S", 1.0)
+    monkeypatch.setattr(copy_boot, "STEADY_S", 1.0)
     back_up(place, WRITER)
     record = prove(place, probe, limit_s=200)
     assert (record.state, record.said) == (BOOTED, f"its service was not asked: {reason}")

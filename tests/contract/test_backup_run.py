@@ -5,14 +5,14 @@ from __future__ import annotations
 import pytest
 
 from kvmha.backup import run, schedule
-from kvmha.backup.catalog import find_backups
-from kvmha.backup.repository import open_repository
-from kvmha.backup.restore import restore_disk
 from kvmha.backup.schedule import InterruptedBackup
-from kvmha.backup.stored_pieces import read_files
 from kvmha.host import Completed, Host
 from kvmha.policy.backup_plan import BackupSettings
 from kvmha.policy.cluster_snapshot import GUEST, ClusterSnapshot, Resource
+from kvmha.repositories.catalog import find_backups
+from kvmha.repositories.repository import open_repository
+from kvmha.repositories.stored_disks import restore_disk
+from kvmha.repositories.stored_pieces import read_files
 from tests import private_libvirt
 
 for module in ("nbd", "pyfuse3"):

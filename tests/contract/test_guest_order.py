@@ -6,8 +6,8 @@ import re
 
 import pytest
 
+from kvmha.changes.resource_change import ResourceChange
 from kvmha.description import cluster_yaml, render
-from kvmha.guests.resource_change import ResourceChange
 from kvmha.host import Host
 from kvmha.tools.pacemaker import cib
 

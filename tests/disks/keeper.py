@@ -8,8 +8,8 @@ import shlex
 import time
 from pathlib import Path
 
+from kvmha.changes import old_configurations
 from kvmha.description import stored_description
-from kvmha.guests import old_configurations
 from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.libvirt.disk_changes import DiskChanges
 from kvmha.tools.pacemaker import cib

@@ -320,7 +320,7 @@ change-waits-for-fencing:
 
 change-disturbs-others:
   harm: the change of one guest restarts or stops another
-  file: guests/guest_store.py
+  file: changes/guest_store.py
   text: 'yield from safety.find_disturbed(self.host, name, before.text, after.text)'
   instead: 'pass'
   tests:
@@ -429,7 +429,7 @@ move-resumes-with-majority:
 
 restore-note-reaches-all:
   harm: a restore writes although only its own part of a split cluster keeps the guest stopped
-  file: backup/guest_disks.py
+  file: guest_data/guest_disks.py
   text: '            _confirm_note(host, guest, note)'
   instead: '            pass'
   tests:
@@ -550,7 +550,7 @@ pool-folder-not-shared:
 
 backup-guest-started:
   harm: a backup of a stopped guest that has started meanwhile counts as whole
-  file: backup/stopped_disks.py
+  file: guest_data/stopped_disks.py
   text: 'if not self._starts() <= self._before:'
   instead: 'if False:'
   tests:
@@ -558,7 +558,7 @@ backup-guest-started:
 
 backup-half-restored:
   harm: half restored disks become the newest backup
-  file: backup/stopped_disks.py
+  file: guest_data/stopped_disks.py
   text: 'if is_kept and not self._is_restore and not kept_stopped.is_at_other_site(root, self._guest):'
   instead: 'if False:'
   tests:
@@ -590,7 +590,7 @@ backup-remove-last:
 
 restore-guest-stopped:
   harm: a restore overwrites the disks of a guest that the cluster runs
-  file: backup/guest_disks.py
+  file: guest_data/guest_disks.py
   text: 'reason = stop_error(snapshot, guest)'
   instead: 'reason = ""'
   tests:
@@ -598,7 +598,7 @@ restore-guest-stopped:
 
 restore-runs-by-hand:
   harm: a restore overwrites the disks of a guest that was started by hand on another node
-  file: backup/guest_disks.py
+  file: guest_data/guest_disks.py
   text: 'if answer:'
   instead: 'if False:'
   tests:
@@ -606,7 +606,7 @@ restore-runs-by-hand:
 
 restore-peer-unknown:
   harm: a restore overwrites disks although a node cannot say whether it runs the guest
-  file: backup/guest_disks.py
+  file: guest_data/guest_disks.py
   text: 'raise UserError(f"{guest}: cannot tell whether it runs on {node}: {answer}; nothing was changed")'
   instead: 'continue'
   tests:
@@ -614,7 +614,7 @@ restore-peer-unknown:
 
 restore-disk-in-use:
   harm: a restore overwrites a disk that another process writes
-  file: backup/guest_disks.py
+  file: guest_data/guest_disks.py
   text: 'if writer:'
   instead: 'if False:'
   tests:
@@ -622,7 +622,7 @@ restore-disk-in-use:
 
 restore-saved-memory:
   harm: a guest resumes its old memory on restored disks
-  file: backup/guest_disks.py
+  file: guest_data/guest_disks.py
   text: 'if host.exists(path):'
   instead: 'if False:'
   tests:
@@ -638,7 +638,7 @@ restore-runs-at-home:
 
 snapshot-disks-changed:
   harm: snapshot restore overwrites a disk that is not the snapshot's
-  file: backup/snapshot_restore.py
+  file: snapshots/snapshot_restore.py
   text: 'if GuestImages(host, cib.query_document(host), guest, as_defined=True).disks != self._images.disks:'
   instead: 'if False:'
   tests:

@@ -29,8 +29,8 @@ print(back_up_guest(Host(), settings, "{GUEST}").id)
 """
 
 RESTORE = f"""\
-from kvmha.backup.restore import restore_disk
-from kvmha.backup.catalog import find_backups
+from kvmha.repositories.stored_disks import restore_disk
+from kvmha.repositories.catalog import find_backups
 from kvmha.host import Host
 from kvmha.tools.restic import Restic
 restic = Restic(Host(), "{STORAGE}/repository", "{STORAGE}/password")

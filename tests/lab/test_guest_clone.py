@@ -29,7 +29,7 @@ STILL = """\
 import os, sys
 from kvmha.admission.author import find_author
 from kvmha.guests import clone_origin
-from kvmha.guests.guest_store import ChangeOptions, GuestStore, query_cluster
+from kvmha.changes.guest_store import ChangeOptions, GuestStore, query_cluster
 from kvmha.host import Host
 
 host, clone_origin.PAUSE_LIMITS_S = Host(), (6, 60)

@@ -25,7 +25,8 @@ mkdir -p {FOLDER}
 
 CALL = f"""\
 import sys
-from kvmha.backup import cluster_records, last_backup
+from kvmha.backup import last_backup
+from kvmha.repositories import cluster_records
 from kvmha.host import Host
 host = Host()
 settings, say = cluster_records.read_known(host).settings, lambda text: print(text, file=sys.stderr)

@@ -6,10 +6,10 @@ import functools
 import json
 from collections import UserDict
 
-from kvmha.backup import catalog
 from kvmha.policy.disk_pieces import piece_index, piece_size
 from kvmha.policy.site import REPLICA
 from kvmha.policy.site_messages import LEAVE, RESUME, WRITE
+from kvmha.repositories import catalog
 from kvmha.site import pull
 from kvmha.site.home_cluster import open_home
 from kvmha.site.link import COMMAND, Link

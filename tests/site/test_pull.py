@@ -6,9 +6,9 @@ import json
 
 import pytest
 
-from kvmha.backup import catalog
 from kvmha.errors import UserError
 from kvmha.policy.site import TAKEN, TAKING
+from kvmha.repositories import catalog
 from kvmha.site import pull
 from kvmha.tools.qemu.qemu_nbd import OpenImage
 from tests import private_libvirt

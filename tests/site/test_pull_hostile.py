@@ -6,9 +6,10 @@ import os
 
 import pytest
 
-from kvmha.backup import catalog, cluster_records, differences, maintenance
+from kvmha.backup import maintenance
 from kvmha.policy import site_records
 from kvmha.policy.site import TAKEN, age_s
+from kvmha.repositories import catalog, cluster_records, differences
 from kvmha.site import pull
 from kvmha.tools.pacemaker.cib import own_properties
 from tests.site.two_sites import DAY, MIB

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from kvmha.backup import proof_boot
-from kvmha.backup.proof_copies import CopyGroup
+from kvmha.copies import copy_boot
+from kvmha.copies.copy_group import CopyGroup
 from kvmha.description import site_yaml, stored_description
 from kvmha.errors import UserError
 from kvmha.policy.backup_records import ANSWERS, BOOTED, FAILED
@@ -29,7 +29,7 @@ from tests.zoo.one_node import DESCRIPTION
 
 @pytest.fixture(autouse=True)
 def _leave_nothing(node, sites, monkeypatch):
-    monkeypatch.setattr(proof_boot, "STEADY_S", 1.0)
+    monkeypatch.setattr(copy_boot, "STEADY_S", 1.0)
     yield
     assert find_leftovers(node) == []
 

@@ -10,11 +10,11 @@ import uuid as uuids
 
 from lxml import etree
 
-from kvmha.backup import cluster_records
-from kvmha.backup.catalog import Catalog
 from kvmha.description import site_yaml, stored_description
 from kvmha.gather import site_state
 from kvmha.policy.cluster_snapshot import GUEST, ClusterSnapshot, Node, Resource
+from kvmha.repositories import cluster_records
+from kvmha.repositories.catalog import Catalog
 from kvmha.site import pull, this_site
 from tests import private_libvirt
 from tests.backup_workplace import Workplace

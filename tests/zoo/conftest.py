@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.backup import proof_boot
+from kvmha.copies import copy_boot
 from kvmha.description import stored_description
 from kvmha.host import Host
 from kvmha.pools.folder_storage import FolderStorage
@@ -25,7 +25,7 @@ def node(tmp_path_factory):
         pytest.skip(", ".join(filter(None, missing)))
     with one_node(tmp_path_factory.mktemp("zoo")) as node, pytest.MonkeyPatch.context() as patch:
         # The lab waits for as long as a real proof does.
-        patch.setattr(proof_boot, "STEADY_S", 1.0)
+        patch.setattr(copy_boot, "STEADY_S", 1.0)
         # n2 is off, so it cannot show that it has the pool's folder too.
         patch.setattr(FolderStorage, "_refuse_unshared", lambda *_: None)
         stored_description.write(node.pacemaker.root, DESCRIPTION + POOLS)

@@ -11,12 +11,12 @@ import sys
 from pathlib import Path
 from unittest import mock
 
-from kvmha.backup import cluster_records
+from kvmha.changes import old_configurations
 from kvmha.cli.main import main
 from kvmha.description import cluster_yaml, render, stored_description
-from kvmha.guests import old_configurations
 from kvmha.host import Completed, Host
 from kvmha.policy.cluster_snapshot import GUEST, ClusterSnapshot, Node, Resource
+from kvmha.repositories import cluster_records
 from kvmha.tools.pacemaker import cib, crm_mon
 from kvmha.tools.pacemaker.cib import editor, move_constraint, own_properties
 from tests.conftest import CHECKOUT

@@ -10,11 +10,11 @@ import json
 import pytest
 
 from kvmha.admission import safety
-from kvmha.backup import cluster_files
 from kvmha.description import cluster_yaml
 from kvmha.errors import UserError
 from kvmha.gather.cluster import gather_definitions
 from kvmha.guests import new_disk, new_guest
+from kvmha.repositories import cluster_files
 from kvmha.storage import layers
 from kvmha.tools.domain import disk_sources
 from kvmha.tools.domain.disks import Disk, Image

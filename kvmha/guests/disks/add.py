@@ -22,8 +22,8 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from kvmha.changes.guest_store import ChangeOptions
     from kvmha.guests.disks.guest_disks import GuestDisks
-    from kvmha.guests.guest_store import ChangeOptions
     from kvmha.host import Host
     from kvmha.policy.pools import PoolDisk
 

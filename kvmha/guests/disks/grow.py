@@ -14,8 +14,8 @@ from kvmha.tools.qemu.qemu_block_commands import parse_broken_bitmap
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from kvmha.changes.guest_store import ChangeOptions
     from kvmha.guests.disks.guest_disks import GuestDisks
-    from kvmha.guests.guest_store import ChangeOptions
     from kvmha.host import Host
     from kvmha.policy.pools import PoolDisk
     from kvmha.tools.domain.disks import Disk

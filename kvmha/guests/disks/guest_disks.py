@@ -7,12 +7,12 @@ import functools
 import re
 
 from kvmha.admission import conflicts, definition, libvirt_access, limits, safety
+from kvmha.changes import change, live_description
+from kvmha.changes.guest_store import GuestError, GuestStore, query_cluster
 from kvmha.description import stored_description
 from kvmha.description.guest_sizes import drbd_resource
 from kvmha.description.resource_ids import drbd_primary_id
 from kvmha.errors import UserError, no_such
-from kvmha.guests import change, live_description
-from kvmha.guests.guest_store import GuestError, GuestStore, query_cluster
 from kvmha.host import CommandError
 from kvmha.policy.guest import GuestIdentity
 from kvmha.policy.units import GIB, KIB, MIB, TIB
@@ -29,8 +29,8 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterator
 
-    from kvmha.guests.change import GuestChange
-    from kvmha.guests.guest_store import ChangeOptions
+    from kvmha.changes.change import GuestChange
+    from kvmha.changes.guest_store import ChangeOptions
     from kvmha.host import Host
     from kvmha.policy.pools import PoolDisk
     from kvmha.pools.storage import PoolStorage

@@ -15,7 +15,7 @@ from kvmha.tools.pacemaker.cib import node_status, pool_disks
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from kvmha.guests.change import GuestChange
+    from kvmha.changes.change import GuestChange
     from kvmha.guests.disks.guest_disks import GuestDisks
     from kvmha.policy.pools import PoolDisk
     from kvmha.tools.pacemaker.cib import Element

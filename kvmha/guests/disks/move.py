@@ -9,11 +9,11 @@ import contextlib
 import functools
 
 from kvmha.admission import limits
+from kvmha.changes.old_configurations import MOVED
 from kvmha.errors import UserError
 from kvmha.guests.disks import mirror
 from kvmha.guests.disks.guest_disks import ADD, GROW, MOVE, DiskOutcome, format_size, hold_guest
 from kvmha.guests.disks.images import GuestImage
-from kvmha.guests.old_configurations import MOVED
 from kvmha.host import CommandError
 from kvmha.policy.formats import format_bytes
 from kvmha.policy.pools import DELETING, MAKING
@@ -26,9 +26,9 @@ from kvmha.tools.qemu import qemu_img
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from kvmha.guests.change import GuestChange
+    from kvmha.changes.change import GuestChange
+    from kvmha.changes.guest_store import ChangeOptions
     from kvmha.guests.disks.guest_disks import GuestDisks
-    from kvmha.guests.guest_store import ChangeOptions
     from kvmha.host import Host
     from kvmha.policy.pools import PoolDisk
     from kvmha.tools.domain.disks import Disk

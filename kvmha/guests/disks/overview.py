@@ -6,10 +6,11 @@ import contextlib
 import functools
 
 from kvmha.admission import libvirt_access, safety
+from kvmha.changes import change
+from kvmha.changes.guest_store import query_cluster
 from kvmha.errors import UserError, no_such
-from kvmha.guests import change, overview
+from kvmha.guests import overview
 from kvmha.guests.disks.guest_disks import REMOVE, format_continuation
-from kvmha.guests.guest_store import query_cluster
 from kvmha.host import CommandError
 from kvmha.policy.guest import GuestIdentity
 from kvmha.policy.pools import DELETING, KEPT_S, READY

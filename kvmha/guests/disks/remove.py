@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import functools
 
-from kvmha.guests import change
+from kvmha.changes import change
+from kvmha.changes.guest_store import GuestError
 from kvmha.guests.disks.guest_disks import ADD, GROW, MOVE, REMOVE, DiskOutcome, hold_guest
-from kvmha.guests.guest_store import GuestError
 from kvmha.tools.domain import disk_elements
 from kvmha.tools.domain.disk_elements import FIXED_BUSES, name_source
 from kvmha.tools.libvirt import LibvirtError, LibvirtUnreachable
@@ -14,8 +14,8 @@ from kvmha.tools.pacemaker import cib
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from kvmha.changes.guest_store import ChangeOptions
     from kvmha.guests.disks.guest_disks import GuestDisks
-    from kvmha.guests.guest_store import ChangeOptions
     from kvmha.host import Host
 
 POLL_S = 0.2

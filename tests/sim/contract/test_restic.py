@@ -8,12 +8,12 @@ import signal
 
 import pytest
 
-from kvmha.backup import catalog, restore
-from kvmha.backup.disk_pieces import mounted_pieces
-from kvmha.backup.guest_view import DiskView, GuestView
-from kvmha.backup.store import store_view
-from kvmha.backup.stored_pieces import read_files
+from kvmha.guest_data.guest_view import DiskView, GuestView
 from kvmha.host import Host
+from kvmha.repositories import catalog, stored_disks
+from kvmha.repositories.disk_pieces import mounted_pieces
+from kvmha.repositories.store import store_view
+from kvmha.repositories.stored_pieces import read_files
 from kvmha.tools.qemu import qemu_nbd
 from kvmha.tools.restic import Restic
 from tests.backup_workplace import PASSWORD, Workplace, missing_parts
@@ -56,7 +56,7 @@ def back_up_and_restore(host, folder):
     yield "dump", restic.read_file(first.id, "/domain.xml"), attempt(restic.read_file, first.id, "/none")
     images.create("to.raw", 14, old=2, gone=10)
     for backup in (first, second):
-        restore.restore_disk(host, restic, backup, "vda", f"{folder}/to.raw")
+        stored_disks.restore_disk(host, restic, backup, "vda", f"{folder}/to.raw")
         yield "restored", images.read("to.raw")
     restic.restore(second.id, f"{folder}/part", only=["/vda/000000/01"])
     yield "only", [host.list_names(f"{folder}/part{below}") for below in ("", "/vda/000000")]

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from kvmha.backup import backup_job, cluster_records, maintenance, repository, schedule
+from kvmha.backup import backup_job, maintenance, schedule
 from kvmha.backup.schedule import BackupOutcome, InterruptedBackup
 from kvmha.description import stored_description
 from kvmha.errors import UserError
@@ -15,6 +15,7 @@ from kvmha.policy.backup_plan import DAY_S
 from kvmha.policy.backup_records import ANSWERS, BackupRecord, ProofRecord
 from kvmha.policy.backup_upkeep import PRUNE_S
 from kvmha.policy.cluster_snapshot import ClusterSnapshot, Node
+from kvmha.repositories import cluster_records, repository
 from kvmha.tools.libvirt import LibvirtUnreachable
 from tests.unit.guests.cluster_in_memory import ClusterInMemory
 

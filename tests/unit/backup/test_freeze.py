@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from kvmha.backup.freeze import FrozenGuest
+from kvmha.guest_data.freeze import FrozenGuest
 from kvmha.policy.guest import GuestIdentity
 from tests.fakes import FakeHost
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.backup.guest_files import read_guest_files, read_stopped_guest_files
+from kvmha.guest_data.guest_files import read_guest_files, read_stopped_guest_files
 from kvmha.tools.pacemaker import crm_attribute
 from tests.fakes import FakeHost
 

@@ -7,8 +7,8 @@ import shutil
 
 import pytest
 
-from kvmha.backup.catalog import find_backups
 from kvmha.backup.maintenance import copy_backups
+from kvmha.repositories.catalog import find_backups
 from kvmha.tools.restic import RepositoryMissingError, Restic, ResticError
 from tests.backup_workplace import MIB, PIECE, leftovers
 from tests.unit.backup.test_store import restored

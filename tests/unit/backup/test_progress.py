@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.backup.progress import Progress
+from kvmha.operations.progress import Progress
 from tests.fakes import FakeHost
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.backup.proof_network import choose_addresses
+from kvmha.copies.copy_network import choose_addresses
 from kvmha.policy.network_links import Address
 
 OF_NODE = [

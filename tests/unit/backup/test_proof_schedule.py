@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.backup import cluster_records, proof, proof_schedule, schedule
-from kvmha.backup.proof_watch import ProofInterruptedError
+from kvmha.backup import proof, proof_schedule, schedule
+from kvmha.copies.copy_watch import ProofInterruptedError
 from kvmha.host import CommandError
 from kvmha.policy import backup_plan
 from kvmha.policy.backup_records import BOOTED, FAILED, ProofRecord
 from kvmha.policy.cluster_snapshot import GUEST, ClusterSnapshot, Node, Resource
+from kvmha.repositories import cluster_records
 from tests.unit.backup.test_cluster_records import DONE, Cluster
 
 

@@ -8,7 +8,7 @@ import time
 import pytest
 
 from kvmha.backup import schedule
-from kvmha.backup.proof_watch import CLUSTER_INTERVAL_S, ProofInterruptedError, ProofWatch
+from kvmha.copies.copy_watch import CLUSTER_INTERVAL_S, ProofInterruptedError, ProofWatch
 from kvmha.policy.cluster_snapshot import ClusterSnapshot, Node
 from kvmha.policy.guest import PROOF_UUID, GuestIdentity
 from kvmha.tools.qemu import qemu_memory, qemu_process

@@ -7,8 +7,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from kvmha.backup.proof_copies import PROOF, TRY, plan_copy
-from kvmha.backup.stored_pieces import read_files
+from kvmha.copies.copy_group import PROOF, TRY, plan_copy
+from kvmha.repositories.stored_pieces import read_files
 from kvmha.tools.domain import parse_tree
 from tests.unit.restore.stored import BACKUP, domain
 

@@ -7,10 +7,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from kvmha.backup import cluster_records, repository
-from kvmha.backup.repository import _read_environment, open_repository
 from kvmha.errors import UserError
 from kvmha.policy.backup_plan import BackupSettings
+from kvmha.repositories import cluster_records, repository
+from kvmha.repositories.repository import _read_environment, open_repository
 from kvmha.tools.restic import RepositoryMissingError
 from tests.fakes import FakeHost
 from tests.unit.backup.test_cluster_records import Cluster

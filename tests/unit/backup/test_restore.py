@@ -7,11 +7,11 @@ import subprocess
 
 import pytest
 
-from kvmha.backup.catalog import Catalog
-from kvmha.backup.guest_view import DiskView
-from kvmha.backup.restore import choose_backup, choose_by_id, restore_disk
-from kvmha.backup.store import store_view
 from kvmha.errors import UserError
+from kvmha.guest_data.guest_view import DiskView
+from kvmha.repositories.catalog import Catalog
+from kvmha.repositories.store import store_view
+from kvmha.repositories.stored_disks import choose_backup, choose_by_id, restore_disk
 from kvmha.tools.domain.disks import Disk, Image
 from kvmha.tools.qemu.qemu_nbd import ImageError
 from tests.backup_workplace import MIB

@@ -9,13 +9,14 @@ from types import SimpleNamespace
 
 import pytest
 
-from kvmha.backup import restore as restore_module
-from kvmha.backup import restore_folder, schedule
-from kvmha.backup.catalog import find_backups
+from kvmha.backup import schedule
 from kvmha.cli import backup_choice
 from kvmha.cli.main import main
 from kvmha.host import CommandError
 from kvmha.policy.cluster_snapshot import GUEST, ClusterSnapshot, Node, Resource
+from kvmha.repositories import stored_disks as restore_module
+from kvmha.repositories.catalog import find_backups
+from kvmha.restore import restore_folder
 from kvmha.tools import libvirt, restic
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import kept_stopped

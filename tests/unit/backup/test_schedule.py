@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.backup import cluster_records, repository, schedule
+from kvmha.backup import schedule
 from kvmha.policy.backup_records import BackupRecord
 from kvmha.policy.cluster_snapshot import GUEST, ClusterSnapshot, LocationScore, Node, Resource
+from kvmha.repositories import cluster_records, repository
 from tests.unit.backup.test_cluster_records import Cluster
 
 

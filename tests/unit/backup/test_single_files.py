@@ -13,13 +13,13 @@ from types import SimpleNamespace
 
 import pytest
 
-from kvmha.backup import single_files
-from kvmha.backup.single_files import extract
 from kvmha.cli import backup_files
 from kvmha.cli.backup_files import parse_path
 from kvmha.cli.main import main
 from kvmha.errors import UserError
 from kvmha.policy.stored_backups import Backup
+from kvmha.restore import single_files
+from kvmha.restore.single_files import extract
 from tests.fakes import FakeHost
 
 

@@ -6,9 +6,9 @@ import json
 
 import pytest
 
-from kvmha.backup import snapshot_volumes
-from kvmha.backup.snapshot_create import SnapshotMaker
-from kvmha.backup.thin_replicas import ReplicatedDisk
+from kvmha.guest_data import snapshot_volumes
+from kvmha.guest_data.snapshot_create import SnapshotMaker
+from kvmha.guest_data.thin_replicas import ReplicatedDisk
 from kvmha.host import CommandError
 from kvmha.tools.block import lvm
 from tests.fakes import FakeHost

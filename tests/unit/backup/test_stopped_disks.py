@@ -3,8 +3,8 @@ from __future__ import annotations
 import pytest
 
 from kvmha.backup import schedule
-from kvmha.backup.guest_view import ViewInterruptedError
-from kvmha.backup.stopped_disks import StartWatch, gather_snapshot, obstacle
+from kvmha.guest_data.guest_view import ViewInterruptedError
+from kvmha.guest_data.stopped_disks import StartWatch, gather_snapshot, obstacle
 from kvmha.policy.cluster_snapshot import GUEST, ClusterSnapshot, Node, Resource
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import kept_stopped

@@ -13,13 +13,13 @@ import time
 import pytest
 
 from kvmha.backup import removal
-from kvmha.backup.catalog import Catalog, find_backups
-from kvmha.backup.disk_pieces import PROGRAM
 from kvmha.backup.maintenance import copy_backups
-from kvmha.backup.restore import choose_backup, restore_disk
-from kvmha.backup.stored_pieces import read_files
 from kvmha.host import CommandError
 from kvmha.policy.backup_plan import BackupSettings
+from kvmha.repositories.catalog import Catalog, find_backups
+from kvmha.repositories.disk_pieces import PROGRAM
+from kvmha.repositories.stored_disks import choose_backup, restore_disk
+from kvmha.repositories.stored_pieces import read_files
 from kvmha.tools.restic import RepositoryLockedError, RepositoryMissingError, ResticError
 from tests.backup_workplace import MIB, PIECE, leftovers
 

@@ -8,7 +8,7 @@ from kvmha.description import cluster_yaml, description_text, render
 from kvmha.errors import UserError
 from kvmha.policy.cluster_snapshot import GUEST, ClusterSnapshot, Resource
 from kvmha.policy.protection import GuestProtection, ProtectionStatus
-from kvmha.restore import stored_fields
+from kvmha.repositories import stored_fields
 from kvmha.status import guest_waits
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import guest_order, guest_part

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from kvmha.changes.guest_fields import parse_guest
 from kvmha.description import cluster_yaml
 from kvmha.errors import UserError
-from kvmha.guests.guest_fields import parse_guest
 
 FENCED = "fencing: {agent: fence_ipmilan}"
 TEXT = f"""

@@ -8,7 +8,8 @@ import pytest
 
 from kvmha.admission import room_check
 from kvmha.gather import stopped_resources
-from kvmha.guests import power, running_guest
+from kvmha.guest_data import running_guest
+from kvmha.guests import power
 from kvmha.tools.pacemaker import crm_simulate
 from kvmha.tools.pacemaker.cib import editor, kept_stopped, move_constraint
 from kvmha.tools.pacemaker.crm_mon import parse_time

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from kvmha.admission.author import Author
+from kvmha.changes import change, resource_change
 from kvmha.description import cluster_yaml, render
-from kvmha.guests import change, resource_change
 from kvmha.tools.pacemaker import cib
 from tests.unit.guests.cluster_in_memory import UUID, ClusterInMemory
 

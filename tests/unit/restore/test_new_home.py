@@ -7,7 +7,7 @@ from xml.etree import ElementTree
 import pytest
 
 from kvmha.pools.disk_element import make_disk_element
-from kvmha.restore.new_home import adapt_guest
+from kvmha.repositories.new_home import adapt_guest
 from tests.unit.restore.stored import UUID, disk, domain, stored_guest
 
 LOADER = "<loader readonly='{}' type='pflash'>{}</loader>"

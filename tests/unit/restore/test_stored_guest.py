@@ -8,8 +8,8 @@ import pytest
 
 from kvmha.description import cluster_yaml, render
 from kvmha.errors import UserError
+from kvmha.repositories.stored_guest import parse_stored_guest, read_guest_files
 from kvmha.restore import old_description
-from kvmha.restore.stored_guest import parse_stored_guest, read_guest_files
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import guest_part, target_role
 from kvmha.tools.restic import StoredFile

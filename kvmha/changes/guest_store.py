@@ -1,0 +1,204 @@
+"""Store a change of a guest in the cluster, once nothing speaks against it."""
+
+from __future__ import annotations
+
+from kvmha import decision_journal
+from kvmha.admission import conflicts, definition, limits, node_objections, room_check, safety
+from kvmha.changes import old_configurations
+from kvmha.changes.old_configurations import History
+from kvmha.description import description_text
+from kvmha.errors import UserError
+from kvmha.gather import cluster_source, stopped_resources
+from kvmha.host import CommandError
+from kvmha.record import Record
+from kvmha.tools.pacemaker import cib, crm_resource
+from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
+from kvmha.tools.pacemaker.pacemaker_errors import no_answer_error
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+
+    from kvmha.admission.author import Author
+    from kvmha.changes.change import GuestChange
+    from kvmha.description.fields import ClusterDescription
+    from kvmha.host import Host
+    from kvmha.tools.pacemaker.cib import Document
+    from kvmha.tools.pacemaker.crm_mon import ClusterStatus
+
+START_TIMEOUT_S = 600.0
+"""Seconds for the cluster to start a guest: its own timeout may be long."""
+
+REFRESH_TIMEOUT_S = 60.0
+
+
+class GuestError(Exception):
+    """A command has failed after it began to change things; the message says why, and what the state is."""
+
+
+class ChangeOptions(Record):
+    """Who changes a guest by which command, and where its lines go."""
+
+    command: str
+    """As the journal and the log name it: ``guest add``."""
+    author: Author
+    report: Callable[[str], None]
+    """Gets each step, or in a dry run what would be done."""
+    warn: Callable[[str], None]
+    is_overridden: bool = False
+    is_dry_run: bool = False
+
+
+class GuestStore:
+    """The cluster as one command has found it. Raises UserError if it cannot be changed now."""
+
+    def __init__(self, host: Host, live: Document, options: ChangeOptions) -> None:
+        self.host, self.live, self.options = host, live, options
+        self.status = safety.query_status(host)
+        safety.refuse_without_majority(host, self.status)
+        self.described, unread = read_description(host, live)
+        for message in unread:
+            options.report(message)
+
+    def check(
+        self, planned: GuestChange, *, objections: Iterable[str] = (), future_files: Collection[str] = ()
+    ) -> bool:
+        """Tell whether there is anything to change. Raises UserError if something is against it.
+
+        ``objections`` are those that the command has found itself; ``future_files`` are those that it would make.
+        """
+        root = self.live.copy_tree()
+        unstored = planned.apply(root)
+        if unstored and planned.previous is not None:
+            raise UserError(f"{unstored}; nothing was changed")
+        text = cib.format_tree(root)
+        if text == cib.format_tree(self.live.root):
+            return False
+        after = cib.Document(text, root)
+        safety.refuse_too_large(self.host, self.live.records, after.text)
+        self.refuse((*objections, *self._find_objections(planned, after, future_files)))
+        if unstored:
+            self.options.report(unstored)
+        return True
+
+    def refuse(self, objections: Sequence[str]) -> None:
+        """Raise UserError for objections; with --override they go to the log, and in a dry run to the user."""
+        if objections and not self.options.is_overridden:
+            raise UserError("\n".join((*objections, "nothing was changed (--override continues)")))
+        for objection in objections:
+            if self.options.is_dry_run:
+                self.options.report(f"would be overridden: {objection}")
+            else:
+                decision_journal.log_warning(f"{self.options.command} --override, despite: {objection}")
+
+    def apply(self, planned: GuestChange, *, objections: Iterable[str] = ()) -> bool:
+        """Make a change, except in a dry run, and tell whether there was any. Raises UserError if it is refused."""
+        if not self.check(planned, objections=objections):
+            return False
+        self.report_definition(planned)
+        if self.options.is_dry_run:
+            return True
+        cib.apply_edit(self.host, planned.apply)
+        if self.described is not None and (planned.fields or planned.previous is None):
+            entry = description_text.format_guest(planned.name, planned.fields)
+            self.options.report(f"for guests in your cluster.yaml: {entry}")
+        return True
+
+    def report_definition(self, planned: GuestChange) -> None:
+        """Report what a new definition has got, exposes and loses, as far as the earlier one has not."""
+        name, report = planned.name, self.options.report
+        previous = planned.previous or StoredDefinition(xml="")
+        notes = [note for note in planned.notes if note.rpartition(" ")[2] not in previous.xml]
+        if notes:
+            self.report_notes(name, notes)
+        known = definition.find_readable_secrets(previous.xml) if previous.xml else ()
+        for part in set(definition.find_readable_secrets(planned.stored.xml)) - set(known):
+            report(f"{name}: <{part}> can be read by root and the group haclient on every node")
+        for kind in sorted(previous.passwords.keys() - planned.stored.passwords.keys()):
+            report(f"{name}: {kind} without its password from its next start on (passwd of <graphics> sets one)")
+        if planned.stored != previous:
+            self.report_limits(name, planned.stored.xml, previous.xml)
+
+    def report_notes(self, name: str, notes: Sequence[str]) -> None:
+        """Report what a definition was completed with."""
+        added = "would be added" if self.options.is_dry_run else "added"
+        self.options.report(f"{name}: {added} to its definition: {', '.join(notes)}")
+
+    def report_limits(self, name: str, xml: str, before: str = "") -> None:
+        """Report what kvmha cannot do with a guest of this definition, and could with the one before."""
+        known = set(limits.find_limits(self.host, before)) if before else set()
+        for limit in limits.find_limits(self.host, xml):
+            if limit not in known:
+                self.options.report(f"{name}: {limit}")
+
+    def wait_for_start(self, name: str) -> tuple[str, str]:
+        """Wait until the cluster is idle; return where a guest runs, and why it does not run if it should.
+
+        Of one that was down, earlier failures are forgotten, so that it is tried again.
+        """
+        before = self.status.resource(name)
+        if before is not None and not before.nodes:
+            crm_resource.refresh(self.host, name, timeout=REFRESH_TIMEOUT_S)
+        stopped = stopped_resources.wait_for_stopped(self.host, timeout=START_TIMEOUT_S)
+        seen = safety.query_status(self.host).resource(name)
+        node = seen.nodes[0] if seen is not None and seen.nodes else ""
+        return node, next((resource.said for resource in stopped if resource.name == name), "")
+
+    def history(self, name: str) -> History:
+        """Return the earlier definitions of a guest, from all nodes."""
+        return open_history(self.host, self.live, self.status, name, self.options.warn)
+
+    def _find_objections(self, planned: GuestChange, after: Document, future_files: Collection[str]) -> Iterator[str]:
+        """Yield what speaks against a change and can be overridden. Raises UserError for anything else."""
+        name, before, options = planned.name, self.live, self.options
+        # A move names a new copy, whose device may have the number of a disk that was left and deleted.
+        if planned.previous is not None and not options.author.name.endswith(old_configurations.MOVED):
+            yield from (
+                f"{name}: {disk}: {old} lacks what the guest has written to {now} since"
+                for disk, old, now in self.history(name).find_left_disks(
+                    planned.definition.name, planned.previous, planned.stored.xml
+                )
+            )
+        yield from conflicts.find_objections(self.host, before.text, after.text, warn=options.report, name=name)
+        yield from safety.find_refused_options(self.host, (planned.guest,), before.records, after.records)
+        resource = after.records.resource(name)
+        yield from node_objections.find_objections(
+            self.host, name, planned.definition, resource.params if resource is not None else {},
+            here=safety.own_node(self.host, self.status), nodes=safety.list_online(self.status, planned.guest.nodes),
+            unreachable=set(), warn=options.warn, future_files=future_files,
+            is_changed=planned.stored != planned.previous or before.records.resource(name) is None,
+        )  # fmt: skip
+        if planned.resource.differences:
+            yield from self.find_lacks_of_room(planned, after, future_files)
+        yield from safety.find_disturbed(self.host, name, before.text, after.text)
+
+    def find_lacks_of_room(self, planned: GuestChange, after: Document, future_files: Collection[str]) -> Iterable[str]:
+        """Return where a change would leave a guest without a node, now or after the loss of one."""
+        change = room_check.ConfigurationChange(
+            before=self.live.text, after=after.text, subject=f"{self.options.command} {planned.name}",
+            is_overridden=self.options.is_overridden, is_dry_run=self.options.is_dry_run,
+            future_files=tuple(future_files),
+        )  # fmt: skip
+        return room_check.find_objections(self.host, change)
+
+
+def query_cluster(host: Host) -> Document:
+    """Return the live CIB at the start of a command. Raises UserError if no cluster answers."""
+    try:
+        return cib.query_document(host)
+    except CommandError as error:
+        raise no_answer_error(error) from None
+
+
+def read_description(host: Host, live: Document) -> tuple[ClusterDescription | None, tuple[str, ...]]:
+    """Return the cluster's description, that of this node or the one applied last, and what cannot be used."""
+    described, unread = cluster_source.read_node_description(host, live.root)
+    if described is not None:
+        return described, unread
+    applied, problems = cluster_source.read_applied_description(live.records)
+    return applied, (*unread, *problems)
+
+
+def open_history(host: Host, live: Document, status: ClusterStatus, name: str, warn: Callable[[str], None]) -> History:
+    """Return the earlier definitions of a guest, also of one that was removed; ``warn`` gets the silent nodes."""
+    return History(host, old_configurations.find_uris(host, live.records, status, name), warn)

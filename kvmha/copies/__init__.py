@@ -1,0 +1,1 @@
+"""Throw-away copies of guests in a network of their own: for a proof, a try, a rehearsal or an import."""

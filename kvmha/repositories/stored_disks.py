@@ -1,0 +1,97 @@
+"""Backups back from the repository: which one, and one of its disks into a disk that is there."""
+
+from __future__ import annotations
+
+from kvmha.errors import UserError, no_such
+from kvmha.operations.progress import Progress, say_nothing
+from kvmha.policy.disk_pieces import piece_sizes, whole_pieces
+from kvmha.repositories.catalog import AHEAD
+from kvmha.repositories.stored_pieces import STEP, PieceReader
+from kvmha.storage import layers
+from kvmha.tools.qemu import qemu_nbd
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+
+    from kvmha.host import Host
+    from kvmha.operations.progress import Say
+    from kvmha.policy.stored_backups import Backup
+    from kvmha.repositories.catalog import Catalog
+    from kvmha.tools.domain.disks import Disk
+    from kvmha.tools.restic import Restic
+
+SHORTEST_ID = 4
+
+
+def choose_backup(catalog: Catalog, guest: str, until: Sequence[float] = ()) -> Backup:
+    """Return the last backup of a guest that counts, or the last that had been begun at a time. Raises UserError.
+
+    ``until`` has two moments for a local time in the night in which the clocks change.
+    """
+    own = catalog.of_guest(guest)
+    if not own:
+        raise UserError(f"{guest}: no backup in the repository")
+    first, last = (catalog.newest(guest, at) for at in (min(until, default=None), max(until, default=None)))
+    if last is not None and first != last:
+        ids = " or ".join(backup.id for backup in (first, last) if backup is not None)
+        raise UserError(f"--at: the clocks change at that time (add an offset such as +02:00, or use --id: {ids})")
+    if last is not None:
+        return last
+    if until and catalog.newest(guest) is not None:
+        raise UserError(f"{guest}: no backup is as old as that (the first is {own[0].id})")
+    raise UserError(f"{guest}: its last backup {own[-1].id} {catalog.objection(own[-1])} (see kvmha backup list)")
+
+
+def find_by_id(catalog: Catalog, guest: str, wanted: str) -> Backup:
+    """Return the backup of a guest whose id begins like this, whether it counts or not. Raises UserError."""
+    found = [
+        backup for backup in catalog.backups
+        if backup.guest == guest and len(wanted) >= SHORTEST_ID and backup.id.startswith(wanted[: len(backup.id)])
+    ]  # fmt: skip
+    if len(found) != 1:
+        raise UserError(f"{guest}: no such backup: {wanted or 'nothing'} (kvmha backup list {guest} has the ids)")
+    return found[0]
+
+
+def choose_by_id(catalog: Catalog, guest: str, wanted: str) -> Backup:
+    """Return the same if it is whole, whatever its date. Raises UserError."""
+    backup = find_by_id(catalog, guest, wanted)
+    if catalog.objection(backup) not in ("", AHEAD):
+        raise UserError(f"{guest}: backup {backup.id} {catalog.objection(backup)} (choose another one)")
+    return backup
+
+
+def choose_targets(backup: Backup, named: Sequence[str]) -> list[str]:
+    """Return the named disks of a backup, or without names all. Raises UserError."""
+    for target in named:
+        if target not in backup.disks:
+            raise no_such("disk", target, sorted(backup.disks), option="--disk")
+    return [target for target in sorted(backup.disks) if target in named or not named]
+
+
+def restore_disk(
+    host: Host, restic: Restic, backup: Backup, target: str, into: Disk | str, *,
+    watch: Callable[[], object] = lambda: None, say: Say = say_nothing,
+) -> None:  # fmt: skip
+    """Write a disk of a backup into a guest's disk, or a raw file or device, that is there and is large enough.
+
+    What is the same already is not written, so that holes stay holes, and a DRBD peer gets only the differences.
+    Raises UserError before anything is written; ResticError and ImageError leave the disk half restored.
+    """
+    disk = layers.plain_disk(host, into) if isinstance(into, str) else into
+    reader = PieceReader(host, restic, backup, target, is_secret=bool(disk.image.encryption), watch=watch, say=say)
+    size = backup.disks[target]
+    with layers.reach(host, disk, write=True) as access, qemu_nbd.open_image(host, access) as image:
+        if image.size < size:
+            raise UserError(f"{disk.image.label}: too small: {image.size} bytes ({target} has {size})")
+        reader.read(image.write_if_other)
+        sizes = piece_sizes(size)
+        zeros = [(start, min(length, size - start)) for start, length in image.find_zeros() if start < size]
+        rest = sorted(set(range(len(sizes))) - reader.found - whole_pieces(zeros, size))
+        progress = Progress(host, say, f"{backup.guest}: emptying the rest of {target}", len(rest) * sizes[0])
+        for index in rest:
+            watch()
+            for offset in range(0, sizes[index], STEP):
+                image.write_if_other(bytes(min(STEP, sizes[index] - offset)), index * sizes[0] + offset)
+            progress.add(sizes[index])

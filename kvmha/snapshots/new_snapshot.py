@@ -1,0 +1,159 @@
+"""Make a local snapshot of a guest, by hand or for the timer."""
+
+from __future__ import annotations
+
+import contextlib
+import secrets
+
+from kvmha import system_log
+from kvmha.errors import UserError
+from kvmha.guest_data import snapshot_volumes, thin_replicas
+from kvmha.guest_data.freeze import FrozenGuest, has_agent
+from kvmha.guest_data.snapshot_create import NewSnapshot, SnapshotMaker
+from kvmha.host import CommandError
+from kvmha.interruption import Undisturbed
+from kvmha.nodes import own_name
+from kvmha.nodes.access import UNREACHED, NodeAccess
+from kvmha.policy import disk_snapshots
+from kvmha.policy.disk_snapshots import DiskSnapshot
+from kvmha.repositories import cluster_records
+from kvmha.snapshots import snapshot_images
+from kvmha.snapshots.snapshot_images import GuestImages
+from kvmha.tools.domain.disks import parse_hard_disks
+from kvmha.tools.pacemaker import cib
+from kvmha.tools.pacemaker.cib import kept_stopped
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from kvmha.host import Host
+    from kvmha.policy.cluster_snapshot import ClusterSnapshot
+
+BEGUN = "/var/lib/kvmha/snapshots-begun"
+"""Has a file for each guest in whose images this node makes a snapshot, with its id.
+
+Without it, what a killed command has left would look like a snapshot of which a disk was removed later.
+"""
+
+
+def snapshot_guest(
+    host: Host, cluster: ClusterSnapshot, guest: str, kind: str, *, is_dry_run: bool = False
+) -> tuple[NewSnapshot, list[str]]:
+    """Make a snapshot of a guest that runs here, or is stopped; return it, and why nodes were left out.
+
+    Raises NotThinError if a disk can have none, BusyError, UserError, CommandError.
+    """
+    document = cib.query_document(host)
+    kept_stopped.refuse_at_other_site(document.root, guest)
+    if kept_stopped.is_kept_stopped(document.root, guest):
+        raise UserError(f"{guest}: a restore of its disks is under way, or has failed (restore them first)")
+    images, frozen = GuestImages(host, document, guest), None
+    if images.identity is not None and _may_freeze(host, guest) and has_agent(images.libvirt, images.identity):
+        frozen = FrozenGuest(host, images.libvirt, images.identity, images.uri)
+    maker = _prepare_volumes(host, cluster, images, kind)
+    if maker is not None and not images.disks:
+        new = maker.plan(guest, kind) if is_dry_run else maker.create(guest, kind, frozen)
+    else:
+        with images.hold(cluster):
+            with_images = _ImageMaker(host, images, maker, frozen)
+            new = with_images.plan(kind) if is_dry_run else with_images.create(kind)
+    if not is_dry_run:
+        log_snapshot(host, guest, f"snapshot {new.snapshot.id} made {format_place(new.nodes)}")
+    return new, maker.problems if maker is not None else []
+
+
+def format_place(nodes: Sequence[str]) -> str:
+    """Return where a snapshot is, given the nodes that have thin volumes of it."""
+    return f"on {', '.join(nodes)}" if nodes else "in its images"
+
+
+def _prepare_volumes(host: Host, cluster: ClusterSnapshot, images: GuestImages, kind: str) -> SnapshotMaker | None:
+    """Return the maker of the thin volumes; None for a guest that has only images."""
+    guest, without = images.guest, snapshot_images.list_not_replicated(images.definition)
+    if images.disks and parse_hard_disks(images.definition).keys() == set(without):
+        return None
+    disks = thin_replicas.find_disks(host, guest, images.definition, without)
+    # Without thin volumes here nothing could be restored, and the other nodes need not be asked.
+    thin_replicas.find_volumes(host, disks)
+    maker = SnapshotMaker(host, thin_replicas.node_hosts(host, cluster), disks)
+    if kind == disk_snapshots.TIMER and own_name(host) not in maker.origins:
+        # This node's snapshots say what is due: the others would get a new one every minute, and lose their old ones.
+        raise CommandError((f"{guest}:",), f"no snapshot made: {'; '.join(maker.problems)}")
+    return maker
+
+
+class _ImageMaker:
+    """Makes one snapshot of a guest that has images, and maybe thin volumes too."""
+
+    def __init__(
+        self, host: Host, images: GuestImages, volumes: SnapshotMaker | None, frozen: FrozenGuest | None
+    ) -> None:
+        self._host, self._images, self._volumes, self._frozen = host, images, volumes, frozen
+        self._mark, sizes = f"{BEGUN}/{images.guest}", images.prepare()
+        self._part = DiskSnapshot(id="", guest=images.guest, at=int(host.wall_clock()), kind="", disks=sizes)
+
+    def plan(self, kind: str) -> NewSnapshot:
+        """Return the snapshot that ``create`` would make, without an id."""
+        if self._volumes is None:
+            return NewSnapshot(snapshot=self._part.replace(kind=kind), nodes=(), is_identical=False)
+        return self._join(self._volumes.plan(self._part.guest, kind))
+
+    def create(self, kind: str) -> NewSnapshot:
+        """Make it, and remove what an interrupted command has left."""
+        self._remove_unfinished()
+        try:
+            if self._volumes is not None:
+                new = self._volumes.create(self._part.guest, kind, self._frozen, self._create_images)
+            else:
+                with self._frozen or contextlib.nullcontext():
+                    self._create_images(self._part.replace(id=secrets.token_hex(4), kind=kind))
+                new = NewSnapshot(snapshot=self._part, nodes=(), is_identical=False)
+        except BaseException:
+            with Undisturbed(), contextlib.suppress(CommandError):
+                self._remove_unfinished()
+            raise
+        self._host.remove(self._mark)
+        return self._join(new)
+
+    def _join(self, new: NewSnapshot) -> NewSnapshot:
+        return new.replace(snapshot=disk_snapshots.join_parts(new.snapshot, self._part))
+
+    def _create_images(self, snapshot: DiskSnapshot) -> str:
+        self._host.write(self._mark, snapshot.id)
+        # Once QEMU has begun, it lets no write through until it has ended: a later thaw does not matter.
+        is_frozen = self._frozen is not None and self._frozen.is_held
+        self._part = snapshot.replace(disks=self._part.disks, is_frozen=is_frozen, is_complete=True)
+        first_volume = self._volumes.disks[0].target if self._volumes is not None else ""
+        self._images.create(disk_snapshots.format_image_names(self._part, first_volume))
+        return next(iter(self._part.disks))
+
+    def _remove_unfinished(self) -> None:
+        if not self._host.exists(self._mark):
+            return
+        snapshot_id = self._host.read(self._mark)
+        stored = self._images.find_snapshots().get(snapshot_id)
+        thin = snapshot_volumes.find_snapshots(self._host).get(snapshot_id) if self._volumes is not None else None
+        volumes = thin.volumes if thin is not None and thin.snapshot.is_complete else {}
+        if stored is not None and stored.expected - {*stored.names, *volumes}:
+            self._images.remove(stored)
+        self._host.remove(self._mark)
+
+
+def run_on_node(host: Host, node: str, words: Sequence[str]) -> int:
+    """Have the guest's node run kvmha snapshot and print the result; return its exit code. Raises CommandError."""
+    code = NodeAccess(host).run_interactive(node, "kvmha", "snapshot", *words)
+    if code == UNREACHED:
+        raise CommandError((f"{node}:",), "cannot log in as root (run the command there)")
+    return code
+
+
+def _may_freeze(host: Host, guest: str) -> bool:
+    description = cluster_records.read_description(host)
+    guests = description.guests if description is not None else ()
+    return all(own.backup.freeze for own in guests if own.name == guest and own.backup is not None)
+
+
+def log_snapshot(host: Host, guest: str, text: str) -> None:
+    """Write to the journal what was done with a snapshot."""
+    system_log.write("kvmha", f"{guest}: {text}", fields={"EVENT": "snapshot", "GUEST": guest, "NODE": own_name(host)})
