@@ -163,11 +163,12 @@ class Host:
         ok: tuple[int, ...] | None = (0,),
         given: str = "",
         env: dict[str, str] | None = None,
+        on_output: Callable[[bytes], object] | None = None,
     ) -> Completed:
         """Run a command to its end, its whole process group killed after ``timeout`` seconds.
 
         ``ok`` are the exit codes that are answers, None for all of them; ``given`` becomes its standard input;
-        ``env`` is added to the fixed PATH and locale.
+        ``env`` is added to the fixed PATH and locale; ``on_output`` gets its standard output as it comes.
 
         Raises CommandMissing, CommandTimeout, CommandFailed.
         """
@@ -185,7 +186,7 @@ class Host:
         finally:
             _close(out_write, err_write, *close_after)
         try:
-            streams = self._read_streams(pid, argv, (out_read, err_read), until)
+            streams = self._read_streams(pid, argv, (out_read, err_read), until, on_output)
             status = self._reap(pid, until)
         except BaseException:
             kill_group(pid)
@@ -332,7 +333,14 @@ class Host:
             raise CommandMissing(argv, "is not installed")
         return program
 
-    def _read_streams(self, pid: int, argv: tuple[str, ...], ends: tuple[int, int], until: float) -> list[str]:
+    def _read_streams(
+        self,
+        pid: int,
+        argv: tuple[str, ...],
+        ends: tuple[int, int],
+        until: float,
+        on_output: Callable[[bytes], object] | None,
+    ) -> list[str]:
         """Read both streams until they close, or the child has ended and is silent, or the time is up."""
         chunks: dict[int, list[bytes]] = {end: [] for end in ends}
         sizes = dict.fromkeys(ends, 0)
@@ -359,6 +367,8 @@ class Host:
                         open_ends.discard(fd)
                         continue
                     chunks[fd].append(chunk)
+                    if on_output is not None and fd == ends[0]:
+                        on_output(chunk)
                     sizes[fd] += len(chunk)
                     if sizes[fd] > OUTPUT_LIMIT:
                         raise CommandError(argv, f"printed more than {OUTPUT_LIMIT} bytes")

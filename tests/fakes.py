@@ -142,6 +142,7 @@ class FakeHost(Host):
         ok: tuple[int, ...] | None = (0,),
         given: str = "",
         env: dict[str, str] | None = None,
+        on_output=None,
     ) -> Completed:
         assert timeout > 0, f"{argv} may not take any time"
         assert argv in self.commands, f"nobody scripted {argv}"
@@ -157,6 +158,8 @@ class FakeHost(Host):
             answer = answer()
         rc, out, err = (0, answer or "", "") if not isinstance(answer, tuple) else answer
         done = Completed(argv=argv, rc=rc, out=out, err=err)
+        if on_output and out:
+            on_output(out.encode())
         if ok is not None and rc not in ok:
             raise CommandFailed(done)
         return done

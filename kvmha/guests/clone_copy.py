@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
     from kvmha.guests.clone_origin import Origin
-    from kvmha.pools.storage import DiskImage
+    from kvmha.storage.copier import DiskImage
 
 PREFIX = "kvmha-clone"
 """Of the job's socket and scratch files: kvmha backup takes a job with its own names for a dead one, and ends it."""

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from kvmha.description.fields import ClusterDescription
     from kvmha.guests.new_guest import NewGuest
     from kvmha.host import Host
-    from kvmha.pools.storage import DiskImage
+    from kvmha.storage.copier import DiskImage
     from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 
 HEAD_BYTES = 1 << 20

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import json
 
 from kvmha.host import CommandError, CommandFailed, CommandMissing, Host
@@ -82,11 +83,13 @@ class RemoteHost(Host):
 
     def run(
         self, *command: str, timeout: float, ok: tuple[int, ...] | None = (0,), given: str = "",
-        env: dict[str, str] | None = None,
+        env: dict[str, str] | None = None, on_output: Callable[[bytes], object] | None = None,
     ) -> Completed:  # fmt: skip
         """Run a command there. Raises what ``Host.run`` raises; CommandFailed also if the node cannot be reached."""
         variables = (f"{name}={value}" for name, value in {"LC_ALL": "C", **(env or {})}.items())
-        done = self._host.run(*ssh.argv(self._node, "env", *variables, *command), timeout=timeout, ok=None, given=given)
+        argv = ssh.argv(self._node, "env", *variables, *command)
+        host_run = functools.partial(self._host.run, on_output=on_output) if on_output else self._host.run
+        done = host_run(*argv, timeout=timeout, ok=None, given=given)
         if done.rc == ssh.UNREACHED:
             raise CommandFailed(done)
         done = done.replace(argv=command)

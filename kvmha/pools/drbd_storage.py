@@ -21,7 +21,8 @@ from kvmha.policy.replica import IN_STEP
 from kvmha.pools import drbd_resources
 from kvmha.pools.disk_element import make_disk_element
 from kvmha.pools.drbd_node import DrbdNode, owner_tag
-from kvmha.pools.storage import DiskImage, PoolStorage
+from kvmha.pools.storage import PoolStorage
+from kvmha.storage.copier import DiskImage
 from kvmha.tools.block import lvm
 from kvmha.tools.drbd import commands
 from kvmha.tools.pacemaker import cib

@@ -13,8 +13,9 @@ from kvmha.errors import UserError
 from kvmha.host import CommandError, CommandFailed
 from kvmha.policy.pools import MAKING, PoolUse
 from kvmha.pools.disk_element import make_disk_element
-from kvmha.pools.storage import DiskImage, PoolStorage
+from kvmha.pools.storage import PoolStorage
 from kvmha.storage import guest_user
+from kvmha.storage.copier import DiskImage
 from kvmha.tools.linux import mountinfo
 from kvmha.tools.qemu import qemu_img, qemu_io
 

@@ -13,7 +13,8 @@ from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.policy.pools import MAKING, READY
 from kvmha.pools.disk_element import make_disk_element
-from kvmha.pools.storage import DiskImage, PoolStorage
+from kvmha.pools.storage import PoolStorage
+from kvmha.storage.copier import DiskImage
 from kvmha.tools.ceph import cluster, rbd
 from kvmha.tools.libvirt import ceph_secret
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import abc
 
 from kvmha.policy.units import MIB
-from kvmha.record import Record
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -15,17 +14,9 @@ if TYPE_CHECKING:
     from kvmha.description.fields import ClusterDescription, Pool
     from kvmha.nodes.access import NodeAccess
     from kvmha.policy.pools import PoolDisk, PoolUse
+    from kvmha.storage.copier import DiskImage
     from kvmha.tools.pacemaker.cib import Cib, Element
     from kvmha.tools.pacemaker.crm_mon import ClusterStatus
-
-
-class DiskImage(Record):
-    """A disk as qemu-img opens it on a node."""
-
-    path: str
-    image_format: str
-    launcher: tuple[str, ...] = ()
-    """What stands before the command, where a server refuses the disk to root."""
 
 
 class PoolStorage(abc.ABC):

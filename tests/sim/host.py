@@ -73,9 +73,13 @@ class NodeHost(Host):
     def _open_log(self, path):
         return OpenFile(self.node, path, os.O_WRONLY | os.O_CREAT | os.O_APPEND)
 
-    def run(self, *argv, timeout, ok=(0,), given="", env=None):
+    def run(self, *argv, timeout, ok=(0,), given="", env=None, on_output=None):
         child = self._spawn(argv, env, (input_of(self.world, given), PipeEnd(self.world), PipeEnd(self.world)))
+        until = self.now() + timeout
         try:
+            if on_output:
+                self._pass_output(child, on_output, until)
+                timeout = max(until - self.now(), 0)
             if not self.world.wait_until(lambda: not child.is_alive, timeout):
                 raise CommandTimeout(argv, f"did not end within {timeout:g} s")
         finally:
@@ -85,6 +89,15 @@ class NodeHost(Host):
         if ok is not None and done.rc not in ok:
             raise CommandFailed(done)
         return done
+
+    def _pass_output(self, child, on_output, until):
+        passed = bytearray()
+        while self.world.wait_until(lambda: child.out.data != passed or not child.is_alive, until - self.now()):
+            chunk = bytes(child.out.data[len(passed) :])
+            if not chunk:
+                return
+            passed.extend(chunk)
+            on_output(chunk)
 
     def _kill_group(self, leader):
         for process in list(self.node.processes.values()):

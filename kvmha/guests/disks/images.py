@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
     from kvmha.guests.disks.guest_disks import GuestDisks
-    from kvmha.pools.storage import DiskImage
+    from kvmha.storage.copier import DiskImage
     from kvmha.tools.domain.disks import Disk
     from kvmha.tools.qemu.qemu_block import BlockAccess
 

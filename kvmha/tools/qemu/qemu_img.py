@@ -174,6 +174,21 @@ COPY = (PROGRAM, "convert", "--object", COPY_MARK, "-n", "-t", "none")
 """Past the host's cache: qemu-img exits with 0 if its last flush fails, which is where that tells of a full pool."""
 
 
+def copy_options(bandwidth_mib_s: int, *, is_empty: bool, is_shared: bool, is_cached: bool) -> tuple[str, ...]:
+    """Return the options of COPY; it prints its progress."""
+    zeros = ("--target-is-zero",) if is_empty else ()
+    limit = ("-r", f"{bandwidth_mib_s}M") if bandwidth_mib_s else ()
+    return ("-p", *zeros, *limit, *(("-U",) if is_shared else ()), *(() if is_cached else ("-T", "none")))
+
+
+def parse_progress(output: bytes) -> float:
+    """Return the part of its data that a copy has done, from 0 to 1, by what it has printed last; 0 for nothing."""
+    import re
+
+    percents = re.findall(rb"\((\d+\.\d+)/100%\)", output)
+    return float(percents[-1]) / 100 if percents else 0.0
+
+
 def copy_argv(image: str, image_format: str, path: str, disk_format: str, *, is_empty: bool) -> tuple[str, ...]:
     """Return the command that copies an image into a disk that is there, and is as large or larger.
 

@@ -7,7 +7,7 @@ import contextlib
 import pytest
 
 from kvmha.host import Host
-from kvmha.storage import layers
+from kvmha.storage import copier, layers
 from kvmha.tools.domain.disks import Disk, Image
 from kvmha.tools.qemu import qemu_block_commands, qemu_img, qemu_io, qemu_nbd
 from kvmha.tools.qemu.internal_snapshots import SnapshotImage
@@ -125,6 +125,18 @@ def copy(host, folder):
     yield "emptied", images.read("a.qcow2")
 
 
+def copy_with_progress(host, folder):
+    images, seen = Images(host, folder), []
+    images.create("a.qcow2", 4, zero=0, two=2, three=3)
+    path, image_format = images.named("to.raw")
+    target = copier.DiskImage(path=path, image_format=image_format)
+    images.create("to.raw", 4)
+    copier.copy_disk(host, images.access("a.qcow2"), target, 4 * MIB, on_progress=lambda *done: seen.append(done))
+    yield "copied", images.read("to.raw")
+    yield "progress", seen[-1], seen == sorted(seen)
+    yield "no source", attempt(copier.copy_disk, host, target.replace(path=f"{folder}/none"), target, MIB)
+
+
 def lock(host, folder):
     images = Images(host, folder)
     images.create("empty.raw", 1)
@@ -178,7 +190,9 @@ def leave_bitmap_in_use(host, folder):
     yield "resize", images.run(*qemu_img.resize_argv(path, "qcow2", 8 * MIB))
 
 
-@pytest.mark.parametrize("scenario", [make_and_grow, stand_on_another, copy, lock, snapshot, leave_bitmap_in_use])
+@pytest.mark.parametrize(
+    "scenario", [make_and_grow, stand_on_another, copy, copy_with_progress, lock, snapshot, leave_bitmap_in_use]
+)
 def test_the_played_tools_answer_as_the_real_ones(scenario, tmp_path):
     if missing := {"qemu-utils", "python3-libnbd"} & set(missing_parts()):
         pytest.skip(f"needs {', '.join(sorted(missing))}")

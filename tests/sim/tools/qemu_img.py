@@ -128,7 +128,7 @@ def resize(process, words):
 
 
 def convert(process, words):
-    flags, valued = ("-n", "-U", "--target-is-zero"), ("--object", "-t", "-T", "-r", "-f", "-O")
+    flags, valued = ("-n", "-p", "-U", "--target-is-zero"), ("--object", "-t", "-T", "-r", "-f", "-O")
     options, (name, path) = parse_options(words, flags, valued)
     world, is_zero = process.world, "--target-is-zero" in options
     with opened_source(process, name, options, excludes=(WRITE, RESIZE)) as source:
@@ -150,6 +150,8 @@ def convert(process, words):
                 target.copy_from({**target.records, **records} if is_zero else records, start, end)
                 world.changed()
                 world.sleep(part_s)
+                if "-p" in options:
+                    print(f"    ({100 * end / size:.2f}/100%)", end="\r")
 
 
 def _split(records, size):

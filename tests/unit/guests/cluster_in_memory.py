@@ -59,7 +59,7 @@ class ClusterInMemory(FakeHost):
         self.refusal = ""
         """What the agent says against any parameters."""
 
-    def run(self, *argv, timeout, ok=(0,), given="", env=None):
+    def run(self, *argv, timeout, ok=(0,), given="", env=None, on_output=None):
         self.ran.append(argv)
         rc, out = self._answer(argv)
         done = Completed(argv=argv, rc=rc, out=out, err="")

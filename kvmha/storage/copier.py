@@ -1,0 +1,109 @@
+"""Copy a disk that nobody writes to, by qemu-img.
+
+Invariants: zeros are not written to an empty target, so holes stay holes. What is copied is on the storage when a
+function returns or yields. A copy on this node ends with the command, and the agent of DRBD ends any to demote.
+"""
+
+from __future__ import annotations
+
+from kvmha.host import CommandFailed, ending_with_us
+from kvmha.record import Record
+from kvmha.tools.qemu import qemu_block, qemu_img
+from kvmha.tools.qemu.qemu_block import BlockAccess
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator, Mapping, Sequence
+    from typing import Any
+
+    from kvmha.host import Host
+
+    OnProgress = Callable[[int, int], object]
+    """Gets the bytes that are done, and the bytes in all."""
+
+TIMEOUT_S, SLICE_TIMEOUT_S = 7 * 86_400.0, 3600.0
+
+SLICE = 1 << 30
+"""Bytes that one run of qemu-img copies where a copy can be continued; it continues at the start of one."""
+
+
+class DiskImage(Record):
+    """A disk as qemu-img opens it on a node: a file, a device, or a URI."""
+
+    path: str
+    image_format: str
+    launcher: tuple[str, ...] = ()
+    """What stands before the command, where a server refuses the disk to root."""
+
+
+class Piece(Record):
+    """A part of a disk that lies in one file."""
+
+    start: int
+    size: int
+    options: Mapping[str, Any]
+
+
+def _ignore_progress(_done: int, _total: int) -> None:
+    pass
+
+
+def copy_disk(
+    host: Host, source: DiskImage | BlockAccess, target: DiskImage | BlockAccess, size: int, *,
+    on_progress: OnProgress = _ignore_progress, bandwidth_mib_s: int = 0, is_empty: bool = True,
+    is_shared: bool = False, remote: Callable[..., tuple[str, ...]] | None = None, timeout: float = TIMEOUT_S,
+) -> None:  # fmt: skip
+    """Copy a disk of ``size`` bytes into one that is as large or larger. Raises CommandError.
+
+    A target that is not empty gets zeros where the source has nothing. A source that a guest has open is refused,
+    unless it ``is_shared``: then a guest can also start meanwhile, and the caller has to notice that. ``remote`` turns
+    a command into one for the other node on which both disks are.
+    """
+    # What another node has written may not be in this one's cache.
+    is_cached = not source.launcher and not (isinstance(source, BlockAccess) and source.is_device)
+    options = qemu_img.copy_options(bandwidth_mib_s, is_empty=is_empty, is_shared=is_shared, is_cached=is_cached)
+    (*secrets, source_name), (*target_secrets, target_name) = _arguments(source), _arguments(target)
+    formats = ("-f", _format(source), "-O", _format(target))
+    copy = (*qemu_img.COPY, *options, *formats, *secrets, *target_secrets, source_name, target_name)
+    launcher = source.launcher or target.launcher
+    argv = remote(*launcher, *copy) if remote else (*launcher, *ending_with_us(), *copy)
+
+    def note_output(output: bytes) -> None:
+        if part := qemu_img.parse_progress(output):
+            on_progress(int(size * part), size)
+
+    done = host.run(*argv, timeout=timeout, ok=None, on_output=note_output)
+    if done.rc:
+        raise CommandFailed(done.replace(argv=copy, out="", err=qemu_img.parse_error(done.err)))
+
+
+def copy_slices(
+    host: Host, pieces: Sequence[Piece], target: BlockAccess, done: int, *,
+    on_progress: OnProgress = _ignore_progress, bandwidth_mib_s: int = 0,
+) -> Iterator[int]:  # fmt: skip
+    """Copy a disk from byte ``done`` on, and yield each time from where it could be continued. Raises CommandError.
+
+    Behind ``done`` the target has zeros, or the same data from an earlier run. What is in no piece is zeros.
+    """
+    total = max((piece.start + piece.size for piece in pieces), default=0)
+    for piece in pieces:
+        for offset in range(max(done - piece.start, 0), piece.size, SLICE):
+            start, size = piece.start + offset, min(SLICE, piece.size - offset)
+
+            def note_progress(copied: int, _size: int, start: int = start) -> None:
+                on_progress(start + copied, total)
+
+            copy_disk(
+                host, BlockAccess(options=qemu_block.format_slice(piece.options, offset, size)),
+                target.replace(options=qemu_block.format_slice(target.options, start, size)), size,
+                on_progress=note_progress, bandwidth_mib_s=bandwidth_mib_s, timeout=SLICE_TIMEOUT_S,
+            )  # fmt: skip
+            yield start + size
+
+
+def _arguments(disk: DiskImage | BlockAccess) -> tuple[str, ...]:
+    return disk.arguments() if isinstance(disk, BlockAccess) else (disk.path,)
+
+
+def _format(disk: DiskImage | BlockAccess) -> str:
+    return str(disk.options["driver"]) if isinstance(disk, BlockAccess) else disk.image_format
