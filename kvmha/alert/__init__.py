@@ -44,6 +44,11 @@ class Alert(Record):
     """The same as HTML, attached to mails."""
 
 
+def tell(host: Host, kind: str, subject: str, sentence: str) -> None:
+    """Send an alert that is one sentence, within half a minute. Never raises."""
+    send(host, Alert(kind=kind, subject=subject, sentence=sentence), seconds=30.0)
+
+
 def send(
     host: Host, alert: Alert, *, seconds: float, recipient: str = "", event: str = "", failures: list[str] | None = None
 ) -> tuple[str, ...]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kvmha import alert
-from kvmha.backup.proof import format_proof
+from kvmha.copies.copy_lines import format_proof
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -12,31 +12,24 @@ if TYPE_CHECKING:
     from kvmha.backup.schedule import BackupOutcome
     from kvmha.host import Host
 
-TIMEOUT_S = 30.0
-
-
-def send(host: Host, kind: str, subject: str, sentence: str) -> None:
-    """Send one alert."""
-    alert.send(host, alert.Alert(kind=kind, subject=subject, sentence=sentence), seconds=TIMEOUT_S)
-
 
 def send_for_backup(host: Host, outcome: BackupOutcome) -> None:
     """Send the alert about a backup, if one is due."""
     guest = outcome.guest
     if outcome.is_alert_due and outcome.record is not None:
-        send(host, "backup-unusual", guest, f"{guest}: backup: {outcome.record.warning}")
+        alert.tell(host, "backup-unusual", guest, f"{guest}: backup: {outcome.record.warning}")
     elif outcome.is_alert_due:
         sentence = f"{guest}: no backup that is fresh enough, and another one failed: {outcome.failure}"
-        send(host, "backup-failed", guest, sentence)
+        alert.tell(host, "backup-failed", guest, sentence)
 
 
 def send_for_maintenance(host: Host, problem: MaintenanceProblem) -> None:
     """Send the alert about a damaged repository, if one is due."""
     if problem.is_alert_due:
-        send(host, "backup-damaged", problem.address, f"{problem.sentence} (see kvmha backup status)")
+        alert.tell(host, "backup-damaged", problem.address, f"{problem.sentence} (see kvmha backup status)")
 
 
 def send_for_proof(host: Host, outcome: ProofOutcome) -> None:
     """Send the alert about a guest that did not start from its backup, if one is due."""
     if outcome.is_alert_due and outcome.proof is not None:
-        send(host, "backup-not-started", outcome.guest, format_proof(outcome.guest, outcome.proof))
+        alert.tell(host, "backup-not-started", outcome.guest, format_proof(outcome.guest, outcome.proof))

@@ -10,12 +10,12 @@ from __future__ import annotations
 import contextlib
 import functools
 
-from kvmha.backup import manual_run, run, schedule
+from kvmha.backup import manual_run, node_work, run, schedule
 from kvmha.backup.backup_job import URI
 from kvmha.backup.leaving_guest import LeavingGuest
 from kvmha.backup.schedule import BackupOutcome
 from kvmha.errors import UserError, no_such
-from kvmha.guest_data import stopped_disks
+from kvmha.guest_data import live_cluster, stopped_disks
 from kvmha.guest_data.guest_view import ViewError
 from kvmha.nodes import own_name
 from kvmha.nodes.access import NodeAccess
@@ -83,7 +83,7 @@ def give_back(host: Host, guest: str) -> None:
     A guest that was stopped before stays so.
     """
     access = NodeAccess(host)
-    nodes = _find_resource(schedule.gather_snapshot(host), guest).nodes
+    nodes = _find_resource(live_cluster.gather_snapshot(host), guest).nodes
     if nodes and nodes[0] != access.here:
         access.run(nodes[0], "kvmha", "backup", "run", guest, "--give-back", timeout=WAIT_LIMIT_S + 60.0)
     else:
@@ -102,7 +102,7 @@ def check_last(host: Host, guest: str) -> str:
             move_constraint.moving_until(root, guest) > host.wall_clock()
         ),
         "its memory is saved at each stop, and no backup has that (remove its parameter snapshot": (
-            run.find_params(document, guest).get("snapshot")
+            live_cluster.find_params(document, guest).get("snapshot")
         ),
     }
     for obstacle in filter(obstacles.get, obstacles):
@@ -112,7 +112,7 @@ def check_last(host: Host, guest: str) -> str:
 
 def list_left_out(host: Host, settings: BackupSettings, guest: str) -> tuple[str, ...]:
     """Return the targets of the disks that a guest's backups leave out. Raises UserError, CommandError."""
-    disks = parse_hard_disks(run.read_definition(host, cib.query_document(host), guest))
+    disks = parse_hard_disks(live_cluster.read_definition(host, cib.query_document(host), guest))
     return tuple(target for target in disks if target in settings.of_guest(guest).without)
 
 
@@ -206,7 +206,7 @@ def give_back_here(host: Host, guest: str) -> None:
 
 
 def _make_when_idle(host: Host, guest: str, make: MakeBackup, say: Say) -> BackupOutcome:
-    if not cluster_records.is_idle(host, is_dry_run=True):
+    if not node_work.is_idle(host, is_dry_run=True):
         say(f"{guest}: waiting for the end of another backup on {own_name(host)}")
     return schedule.make_backup(host, guest, make, wait_s=WAIT_LIMIT_S)
 
@@ -224,7 +224,10 @@ def _hold(host: Host, guest: str) -> Iterator[None]:
 
 
 def _find_leaving(host: Host, document: Document, guest: str) -> LeavingGuest | None:
-    identity, uri = run.find_running_guest(host, document, guest), run.find_params(document, guest).get("hypervisor")
+    identity, uri = (
+        live_cluster.find_running_guest(host, document, guest),
+        live_cluster.find_params(document, guest).get("hypervisor"),
+    )
     return None if identity is None else LeavingGuest(host, guest, identity, uri or URI)
 
 
@@ -265,8 +268,8 @@ def _back_up_paused(
     refuse_unwritable(restic)
     run.check_guest(host, settings, guest)
     prepared = prepare_backup(restic, guest)
-    timeout_s = _find_resource(schedule.gather_snapshot(host), guest).stop_timeout_s
-    modes, here = run.find_params(document, guest).get("shutdown_mode") or "agent", own_name(host)
+    timeout_s = _find_resource(live_cluster.gather_snapshot(host), guest).stop_timeout_s
+    modes, here = live_cluster.find_params(document, guest).get("shutdown_mode") or "agent", own_name(host)
     events: set[tuple[str, int]] = set()
 
     def check(root: Element) -> None:

@@ -7,6 +7,7 @@ import functools
 import json
 
 import kvmha
+from kvmha.backup import node_work
 from kvmha.backup.backup_job import URI, Base, check_running_view, open_running_view
 from kvmha.backup.leaving_guest import LeavingGuest
 from kvmha.errors import UserError, no_such
@@ -15,7 +16,6 @@ from kvmha.guest_data.disk_identity import identify_stopped
 from kvmha.guest_data.guest_files import read_guest_files
 from kvmha.guest_data.guest_view import GuestView, ViewError, ViewInterruptedError
 from kvmha.policy.guest import GuestIdentity
-from kvmha.repositories import cluster_records
 from kvmha.repositories.catalog import find_backups
 from kvmha.repositories.cluster_files import FACTS, FACTS_VERSION
 from kvmha.repositories.repository import open_repository, refuse_missing_programs, refuse_unwritable
@@ -53,14 +53,14 @@ def back_up_domain(host: Host, settings: BackupSettings, name: str, *, is_last: 
     returns the same backup. If it fails, the guest runs.
     """
     refuse_missing_programs(host)
-    with cluster_records.only_work(host, name, wait_s=WAIT_LIMIT_S):
+    with node_work.only_work(host, name, wait_s=WAIT_LIMIT_S):
         domain = _DomainBackup(host, settings, name, say)
         return domain.make_last() if is_last else domain.make()
 
 
 def resume_domain(host: Host, name: str, uuid: str) -> None:
     """Have a guest boot that a killed ``back_up_domain`` has left paused. Raises UserError, CommandError."""
-    with cluster_records.only_work(host, name, wait_s=WAIT_LIMIT_S):
+    with node_work.only_work(host, name, wait_s=WAIT_LIMIT_S):
         identity = qemu_process.complete_identity(host, GuestIdentity(name="", uuid=uuid))
         LeavingGuest(host, name, identity, URI).resume()
 

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import contextlib
 
-from kvmha.backup import removal, schedule
+from kvmha.backup import node_work, removal, schedule
 from kvmha.errors import UserError
+from kvmha.guest_data import live_cluster
 from kvmha.host import CommandError
 from kvmha.nodes import own_name
 from kvmha.policy import backup_upkeep
@@ -114,7 +115,7 @@ def _find_task(host: Host, tried: set[str]) -> tuple[ClusterBackups, str] | None
     tasks = [task for task in due if task not in tried]
     if known is None or not tasks:
         return None
-    snapshot = schedule.gather_snapshot(host)
+    snapshot = live_cluster.gather_snapshot(host)
     return next(((known, task) for task in tasks if backup_upkeep.choose_node(snapshot, task) == own_name(host)), None)
 
 
@@ -196,7 +197,7 @@ def list_own_guests(host: Host, catalog: Catalog, known: ClusterBackups) -> list
 
 def _remove_old(host: Host, known: ClusterBackups, *, is_offsite: bool) -> None:
     restic = open_repository(host, known.settings, is_offsite=is_offsite)
-    with cluster_records.only_work(host, "the removal of old backups"):
+    with node_work.only_work(host, "the removal of old backups"):
         catalog = Catalog(host, restic)
         pulled = removal.read_pulled(host, has_cluster=True)
         removal.remove_old(host, restic, catalog, known.settings, list_own_guests(host, catalog, known), pulled)

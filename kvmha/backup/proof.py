@@ -6,12 +6,13 @@ own. libvirt ends it with this process, and with that end the programs that show
 
 from __future__ import annotations
 
-from kvmha.backup import schedule
+from kvmha.backup import node_work
 from kvmha.copies.copy_group import BOOT_LIMIT, PROOF, CopyGroup, name_copy, plan_copy, room_error
 from kvmha.copies.copy_watch import ProofInterruptedError, ProofWatch, node_obstacle
+from kvmha.guest_data import live_cluster
 from kvmha.guest_data.guest_files import find_firmware_error
 from kvmha.host import CommandError
-from kvmha.policy.backup_records import ANSWERS, FAILED, UNKNOWN, ProofRecord
+from kvmha.policy.backup_records import FAILED, UNKNOWN, ProofRecord
 from kvmha.repositories import cluster_records
 from kvmha.repositories.catalog import Catalog, is_whole
 from kvmha.repositories.repository import open_repository
@@ -42,7 +43,7 @@ def prove_guest(host: Host, guest: str, probe: str = "") -> ProofRecord:
     Raises UserError; ProofInterruptedError if the cluster needs the node for something else; CommandError.
     """
     settings = cluster_records.read_known(host).settings
-    with cluster_records.only_work(host, guest):
+    with node_work.only_work(host, guest):
         proof = prove_backup(host, settings, guest, probe or settings.probes.get(guest, ""))
     cluster_records.record_proof(host, guest, proof)
     return proof
@@ -51,8 +52,8 @@ def prove_guest(host: Host, guest: str, probe: str = "") -> ProofRecord:
 def check_proof(host: Host, guest: str) -> ProofRecord:
     """Return the result of a dry run of ``prove_guest``: failed, or else unknown. Raises as ``prove_guest``."""
     settings = cluster_records.read_known(host).settings
-    with cluster_records.only_work(host, guest):
-        obstacle = node_obstacle(host, schedule.gather_snapshot(host))
+    with node_work.only_work(host, guest):
+        obstacle = node_obstacle(host, live_cluster.gather_snapshot(host))
         if obstacle:
             raise ProofInterruptedError(guest, obstacle)
         restic = open_repository(host, settings)
@@ -124,17 +125,3 @@ def check_room(host: Host, guest: str, memory_kib: int) -> None:
     reason = room_error(host, guest, [memory_kib])
     if reason:
         raise ProofInterruptedError(guest, reason)
-
-
-def format_proof(guest: str, proof: ProofRecord, source: str = "") -> str:
-    """Return the line about a start from a backup, or from another source."""
-    source = source or f"backup {proof.id}"
-    if proof.has_failed:
-        return f"{guest}: did not start from {source}: {proof.said}"
-    if not proof.has_passed:
-        return f"{guest}: not known whether it started from {source}: {proof.said}"
-    note = f" ({proof.said})" if proof.said else ""
-    if proof.state == ANSWERS:
-        who = f"its service {proof.service}" if proof.service else "its guest agent"
-        return f"{guest}: started from {source}, {who} answered after {proof.seconds:.0f} s{note}"
-    return f"{guest}: booted from {source}: it reads and writes its disks after {proof.seconds:.0f} s{note}"

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from kvmha.backup import proof, schedule
+from kvmha.backup import node_work, proof, schedule
 from kvmha.copies.copy_watch import ProofInterruptedError, node_obstacle
 from kvmha.errors import UserError
+from kvmha.guest_data import live_cluster
 from kvmha.host import CommandError
 from kvmha.policy import backup_plan
 from kvmha.record import Record
@@ -64,7 +65,7 @@ def choose_due_guest(host: Host, *, is_dry_run: bool = False) -> str | None:
     offset_s = schedule.local_offset_s(now)
     due = backup_plan.choose_proofs(known, schedule.read_guests(host), now=now, utc_offset_s=offset_s)
     is_claimed = abs(now - known.upkeep.proving_at) <= PROOF_LIMIT_S
-    if not due or is_claimed or not cluster_records.is_idle(host, is_dry_run=is_dry_run):
+    if not due or is_claimed or not node_work.is_idle(host, is_dry_run=is_dry_run):
         return None
     # A guest that is always ended, as by what it writes, does not keep the others from their turn.
     turn = int(now // PROOF_LIMIT_S) % len(due)
@@ -73,7 +74,7 @@ def choose_due_guest(host: Host, *, is_dry_run: bool = False) -> str | None:
 
 def _find_fitting(host: Host, guests: tuple[str, ...]) -> str | None:
     """Return the first of these guests for which this node has room; None also if the cluster needs the node."""
-    snapshot = schedule.gather_snapshot(host)
+    snapshot = live_cluster.gather_snapshot(host)
     if node_obstacle(host, snapshot):
         return None
     for guest in guests:

@@ -4,14 +4,12 @@ from __future__ import annotations
 
 import functools
 
-from kvmha import gather, system_log
+from kvmha import system_log
 from kvmha.backup.backup_job import URI, Base, check_running_view, open_running_view
 from kvmha.backup.peer_backup import CHECKPOINT, back_up_by_peer, has_reader
 from kvmha.backup.schedule import InterruptedBackup
-from kvmha.errors import no_such
-from kvmha.facts.records import GUEST_AGENTS, definition_path
-from kvmha.gather.guest_identity import effective_params
-from kvmha.guest_data.guest_view import ViewError, ViewInterruptedError
+from kvmha.guest_data import live_cluster
+from kvmha.guest_data.guest_view import ViewInterruptedError
 from kvmha.guest_data.stopped_disks import check_stopped_view, open_stopped_view
 from kvmha.nodes import own_name
 from kvmha.operations.progress import say_nothing
@@ -23,12 +21,10 @@ from kvmha.repositories.cluster_files import make_files
 from kvmha.repositories.repository import open_repository, refuse_missing_programs
 from kvmha.repositories.store import USUAL, store_view
 from kvmha.tools.pacemaker import cib
-from kvmha.tools.pacemaker.cib import guest_definitions
-from kvmha.tools.qemu import qemu_process
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
+    from collections.abc import Callable
     from contextlib import AbstractContextManager
 
     from kvmha.guest_data.guest_view import GuestView
@@ -55,13 +51,13 @@ def back_up_guest(
     own, repository = settings.of_guest(guest), open_repository(host, settings)
     refuse_missing_programs(host)
     begun = host.now()
-    identity, result = find_running_guest(host, document, guest), None
+    identity, result = live_cluster.find_running_guest(host, document, guest), None
     cluster_files = functools.partial(make_files, host, document, guest, identity.name if identity else guest)
     own = own if paused is None else own.replace(freeze=False)
     # Only the node that has read the backup before knows what has changed since.
     may_peer_read = paused is None or (paused.last is not None and paused.last.checkpoint.startswith(CHECKPOINT))
     if identity is not None and may_peer_read:
-        uri = find_params(document, guest).get("hypervisor") or URI
+        uri = live_cluster.find_params(document, guest).get("hypervisor") or URI
         result = back_up_by_peer(
             host, guest, identity, uri, own, cluster_files, request, is_prepared=paused is not None
         )
@@ -96,10 +92,13 @@ def check_guest(host: Host, settings: BackupSettings, guest: str) -> None:
     """Raise what ``back_up_guest`` raises before it reads the disks; change nothing."""
     document, own = cib.query_document(host), settings.of_guest(guest)
     refuse_missing_programs(host)
-    identity, uri = find_running_guest(host, document, guest), find_params(document, guest).get("hypervisor") or URI
+    identity, uri = (
+        live_cluster.find_running_guest(host, document, guest),
+        live_cluster.find_params(document, guest).get("hypervisor") or URI,
+    )
     try:
         if identity is None:
-            check_stopped_view(host, guest, read_definition(host, document, guest), without=own.without)
+            check_stopped_view(host, guest, live_cluster.read_definition(host, document, guest), without=own.without)
         elif not has_reader(host, guest, identity, uri, own):
             check_running_view(host, identity, uri=uri, without=own.without)
     except ViewInterruptedError as error:
@@ -115,47 +114,11 @@ def _open_view(
     own: GuestBackupSettings,
 ) -> OpenView:
     """Return the context with the guest's view, from its QEMU if that runs here. Raises UserError, CommandError."""
-    params = find_params(document, guest)
+    params = live_cluster.find_params(document, guest)
     if identity is None:
-        definition = read_definition(host, document, guest)
+        definition = live_cluster.read_definition(host, document, guest)
         last_id = last.id if last is not None else None
         return open_stopped_view(host, guest, definition, without=own.without, params=params, base=last_id)
     base = Base(id=last.id, checkpoint=last.checkpoint) if last is not None and last.checkpoint else None
     uri = params.get("hypervisor") or URI
     return open_running_view(host, identity, uri=uri, base=base, without=own.without, freeze=own.freeze)
-
-
-def find_running_guest(host: Host, document: Document, guest: str) -> GuestIdentity | None:
-    """Return name and UUID of a guest's domain; None unless it runs on this node. Raises UserError."""
-    params = find_params(document, guest)
-    identity = qemu_process.find_marked_guest(host, guest)
-    if identity is None:
-        kept = gather.name_kept_definitions(guest_definitions.read(document.root))
-        definition = gather.read_definition(host, definition_path(params), kept)
-        identity = qemu_process.complete_identity(
-            host, GuestIdentity(name=params.get("domain") or definition.name, uuid=definition.uuid.lower())
-        )
-    return None if qemu_process.read_status(host, identity) is None else identity
-
-
-def find_params(document: Document, guest: str) -> Mapping[str, str]:
-    """Return the parameters of a guest's resource. Raises UserError if there is no such guest."""
-    live = document.records
-    guests = sorted(resource.id for resource in live.primitives() if resource.agent in GUEST_AGENTS)
-    if guest not in guests:
-        raise no_such("guest", guest, guests)
-    return effective_params(live, guest)
-
-
-def read_definition(host: Host, document: Document, guest: str) -> str:
-    """Return the definition that a guest is started from. Raises UserError, ViewError."""
-    path, kept = (
-        definition_path(find_params(document, guest)),
-        gather.name_kept_definitions(guest_definitions.read(document.root)),
-    )
-    if path in kept:
-        return kept[path].decode()
-    try:
-        return host.read_user_text(path)
-    except OSError as error:
-        raise ViewError(guest, f"cannot read its definition {path}: {error.strerror}") from None

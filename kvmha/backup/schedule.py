@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import time
 
+from kvmha.backup import node_work
 from kvmha.errors import UserError
 from kvmha.facts.records import GUEST_AGENTS
-from kvmha.gather import cluster_source
+from kvmha.guest_data import live_cluster
 from kvmha.host import CommandError
 from kvmha.nodes import own_name
 from kvmha.policy import backup_plan
@@ -14,7 +15,6 @@ from kvmha.policy.backup_records import BackupRecord
 from kvmha.record import Record
 from kvmha.repositories import cluster_records, repository
 from kvmha.tools.pacemaker import cib
-from kvmha.tools.pacemaker.cib import move_constraint
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -22,7 +22,6 @@ if TYPE_CHECKING:
 
     from kvmha.host import Host
     from kvmha.policy.backup_plan import BackupSettings
-    from kvmha.policy.cluster_snapshot import ClusterSnapshot
 
     MakeBackup = Callable[[Host, BackupSettings, str], BackupRecord]
 
@@ -44,26 +43,16 @@ class BackupOutcome(Record):
     """The guest has no backup, or an overdue one, and nobody has heard of that yet; or this one looks wrong."""
 
 
-def gather_snapshot(host: Host) -> ClusterSnapshot:
-    """Return the running cluster. Raises UserError, CommandError."""
-    return cluster_source.gather_live_snapshot(host)
-
-
 def local_offset_s(now: float) -> int:
     """Return how far the local clock is ahead of UTC at a moment."""
     return time.localtime(now).tm_gmtoff
-
-
-def are_guests_moved(snapshot: ClusterSnapshot) -> bool:
-    """Tell whether guests are being moved, also from a node that is drained: nothing of backups begins meanwhile."""
-    return any(preference.id.startswith(move_constraint.PREFIX) for preference in snapshot.preferences)
 
 
 def make_due_backups(host: Host, make: MakeBackup) -> Iterator[BackupOutcome]:
     """Make each backup that is due on this node, and yield what came of it. Raises UserError, CommandError."""
     # What a killed process left is ended also if nothing is due. The cluster is gathered only if something is: most
     # clusters have no backups set up, and are looked at every few minutes.
-    if not cluster_records.is_idle(host) or not _may_be_due(host):
+    if not node_work.is_idle(host) or not _may_be_due(host):
         return
     tried: set[str] = set()
     while True:
@@ -77,7 +66,7 @@ def make_due_backups(host: Host, make: MakeBackup) -> Iterator[BackupOutcome]:
 
 def list_due_guests(host: Host) -> tuple[str, ...]:
     """Return the guests that ``make_due_backups`` would back up now; change nothing. Raises as that."""
-    return _find_due(host) if cluster_records.is_idle(host, is_dry_run=True) and _may_be_due(host) else ()
+    return _find_due(host) if node_work.is_idle(host, is_dry_run=True) and _may_be_due(host) else ()
 
 
 def read_guests(host: Host) -> tuple[str, ...]:
@@ -97,8 +86,8 @@ def _may_be_due(host: Host) -> bool:
 
 
 def _find_due(host: Host) -> tuple[str, ...]:
-    snapshot = gather_snapshot(host)
-    if are_guests_moved(snapshot):
+    snapshot = live_cluster.gather_snapshot(host)
+    if live_cluster.are_guests_moved(snapshot):
         return ()
     now = host.wall_clock()
     return backup_plan.choose_due(snapshot, own_name(host), now=now, utc_offset_s=local_offset_s(now))
@@ -113,7 +102,7 @@ def make_backup(
     Raises UserError if none are set up, or another one is being made here; CommandError if the cluster does not answer.
     """
     known = cluster_records.read_known(host)
-    with cluster_records.running_backup(host, guest, wait_s=wait_s):
+    with node_work.running_backup(host, guest, wait_s=wait_s):
         # The backup that was waited for may have been of this guest.
         known = cluster_records.read_known(host) if wait_s else known
         settings, before = known.settings, known.backups.get(guest, BackupRecord())
@@ -138,7 +127,7 @@ def check_backup(
 ) -> BackupOutcome:
     """Return the outcome of a dry run of ``make_backup``: a failure, or neither that nor a record. Raises as that."""
     known = cluster_records.read_known(host)
-    with cluster_records.only_work(host, guest):
+    with node_work.only_work(host, guest):
         try:
             repository.claim_guest(host, known, guest, override=override, is_dry_run=True)
             check(host, known.settings, guest)

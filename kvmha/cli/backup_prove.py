@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from kvmha.backup.proof import check_proof, format_proof, prove_guest
+from kvmha.backup.proof import check_proof, prove_guest
 from kvmha.cli.backup_choice import start_report
+from kvmha.copies.copy_lines import format_proof
 from kvmha.errors import UserError
 from kvmha.interruption import Interruptible
 from kvmha.record import plain

@@ -8,8 +8,8 @@ import shutil
 import threading
 
 from kvmha import gather
-from kvmha.backup import schedule
 from kvmha.errors import UserError
+from kvmha.guest_data import live_cluster
 from kvmha.host import CommandError
 from kvmha.nodes import own_name
 from kvmha.policy import backup_plan
@@ -51,7 +51,7 @@ def node_obstacle(host: Host, snapshot: ClusterSnapshot) -> str:
     """Return why no guest can be started from a backup on this node now."""
     if snapshot.is_quorate is not True:
         return "no quorum"
-    if schedule.are_guests_moved(snapshot):
+    if live_cluster.are_guests_moved(snapshot):
         return GUESTS_MOVED
     return backup_plan.node_obstacle(snapshot, own_name(host))
 
@@ -135,7 +135,7 @@ class ProofWatch(CopyWatch):
         self._claims, self._guests = self._read_claims(), self._find_guests()
 
     def __enter__(self) -> CopyWatch:
-        self._reason = node_obstacle(self._host, schedule.gather_snapshot(self._host))
+        self._reason = node_obstacle(self._host, live_cluster.gather_snapshot(self._host))
         self.check()
         return super().__enter__()
 
@@ -159,7 +159,7 @@ class ProofWatch(CopyWatch):
         if self._are_guests_moved():
             return GUESTS_MOVED
         try:
-            return node_obstacle(self._host, schedule.gather_snapshot(self._host))
+            return node_obstacle(self._host, live_cluster.gather_snapshot(self._host))
         except (CommandError, UserError, OSError) as error:
             return str(error)
 

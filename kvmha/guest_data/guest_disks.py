@@ -10,10 +10,10 @@ import contextlib
 import functools
 import os
 
-from kvmha.backup.run import find_params, read_definition
 from kvmha.errors import UserError, no_such
 from kvmha.gather.guest_processes import libvirt_uri
 from kvmha.guest_data import stopped_disks
+from kvmha.guest_data.live_cluster import find_params, read_definition
 from kvmha.host import CommandError
 from kvmha.nodes import own_name
 from kvmha.record import Record

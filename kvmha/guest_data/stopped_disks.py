@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import contextlib
 
-from kvmha.backup import schedule
+from kvmha.guest_data import live_cluster
 from kvmha.guest_data.disk_identity import identify_stopped
 from kvmha.guest_data.guest_files import read_stopped_guest_files
 from kvmha.guest_data.guest_view import DiskView, GuestView, ViewError, ViewInterruptedError
@@ -38,7 +38,7 @@ def gather_snapshot(host: Host, guest: str) -> ClusterSnapshot:
     That is the rule by which the guest's start is refused: with fencing on, the scheduler itself marks such a node.
     Raises UserError, CommandError.
     """
-    snapshot = schedule.gather_snapshot(host)
+    snapshot = live_cluster.gather_snapshot(host)
     if snapshot.is_fencing_on or all(node.is_online for node in snapshot.nodes):
         return snapshot
     text = cib.query(host)

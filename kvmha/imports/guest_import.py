@@ -5,10 +5,10 @@ from __future__ import annotations
 import contextlib
 
 from kvmha.admission import definition
-from kvmha.backup.proof import format_proof
 from kvmha.changes import arrival_files, change
 from kvmha.changes.guest_store import GuestStore
 from kvmha.copies import copy_group
+from kvmha.copies.copy_lines import format_consoles, format_proof
 from kvmha.errors import UserError
 from kvmha.firmware.paths import NVRAM
 from kvmha.guests import new_guest
@@ -24,7 +24,6 @@ from kvmha.policy.foreign_machine import SourceError, printable
 from kvmha.policy.vmware_devices import AS_IS, EMULATED, VIRTIO
 from kvmha.record import Record
 from kvmha.restore import guest_restore
-from kvmha.restore.trial import format_consoles
 from kvmha.tools.domain import imported_definition
 from kvmha.tools.guest_images import virt_v2v
 from kvmha.tools.proxmox import firmware_volumes

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import re
 
 from kvmha.errors import UserError, cannot_read
@@ -179,3 +180,15 @@ def _unquote(part: re.Match[str]) -> str:
     if text[0] == '"':
         return re.sub(r'\\([$`"\\])', r"\1", text[1:-1])
     return text[1:-1] if text[0] == "'" else text[-1]
+
+
+def record_restore(host: Host, restic: Restic, guest: str) -> None:
+    """Have a cluster that has restored a guest go on from its backups, whoever made them. Raises CommandError."""
+    known = cluster_records.read(host)
+    foreign = find_foreign(host, Catalog(host, restic, guest), known, guest) if known else None
+    if foreign is not None:
+        # It may be read-only.
+        with contextlib.suppress(CommandError):
+            protect_backup(restic, foreign)
+        record = BackupRecord(at=foreign.at, id=foreign.id, is_frozen=foreign.is_frozen)
+        cluster_records.record_backup(host, guest, record)

@@ -1,18 +1,23 @@
-"""Backups back from the repository: which one, and one of its disks into a disk that is there."""
+"""Backups back from the repository: which one, and its disks and firmware into those of a guest."""
 
 from __future__ import annotations
 
 from kvmha.errors import UserError, no_such
+from kvmha.firmware.paths import parse_paths
+from kvmha.guest_data import guest_files
+from kvmha.guest_data.live_cluster import find_params, read_definition
+from kvmha.host import CommandError
 from kvmha.operations.progress import Progress, say_nothing
 from kvmha.policy.disk_pieces import piece_sizes, whole_pieces
 from kvmha.repositories.catalog import AHEAD
-from kvmha.repositories.stored_pieces import STEP, PieceReader
+from kvmha.repositories.stored_pieces import STEP, PieceReader, read_files
 from kvmha.storage import layers
+from kvmha.tools.pacemaker import cib
 from kvmha.tools.qemu import qemu_nbd
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Callable, Mapping, Sequence
 
     from kvmha.host import Host
     from kvmha.operations.progress import Say
@@ -95,3 +100,27 @@ def restore_disk(
             for offset in range(0, sizes[index], STEP):
                 image.write_if_other(bytes(min(STEP, sizes[index] - offset)), index * sizes[0] + offset)
             progress.add(sizes[index])
+
+
+def read_firmware(host: Host, restic: Restic, backup: Backup) -> Mapping[str, bytes] | None:
+    """Return the files of a backup whose guest has UEFI or a TPM; call it before a disk is written.
+
+    Raises UserError for variables that must not be used, and CommandError.
+    """
+    if not parse_paths(read_definition(host, cib.query_document(host), backup.guest)):
+        return None
+    files = read_files(restic, backup)
+    guest_files.refuse_firmware(backup, files)
+    return files
+
+
+def restore_firmware(host: Host, guest: str, files: Mapping[str, bytes] | None) -> list[str]:
+    """Give a stopped guest what ``read_firmware`` has returned; return what to know. Raises CommandError."""
+    if files is None:
+        return []
+    document = cib.query_document(host)
+    params, definition = find_params(document, guest), read_definition(host, document, guest)
+    try:
+        return guest_files.restore_firmware(host, guest, params, definition, files)
+    except OSError as error:
+        raise CommandError((f"{error.filename}:",), f"cannot be written: {error.strerror}") from None

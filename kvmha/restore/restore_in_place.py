@@ -2,23 +2,17 @@
 
 from __future__ import annotations
 
-import contextlib
-
-from kvmha.backup.run import find_params, read_definition
 from kvmha.errors import UserError
-from kvmha.firmware.paths import parse_paths
-from kvmha.guest_data import guest_disks, guest_files
-from kvmha.host import CommandError
-from kvmha.policy.backup_records import BackupRecord
-from kvmha.repositories import cluster_records, repository, restore_checks, stored_disks
-from kvmha.repositories.catalog import Catalog, protect_backup
-from kvmha.repositories.stored_pieces import PieceReader, read_files
+from kvmha.guest_data import guest_disks
+from kvmha.guest_data.live_cluster import read_definition
+from kvmha.repositories import repository, restore_checks, stored_disks
+from kvmha.repositories.stored_pieces import PieceReader
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import kept_stopped
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
+    from collections.abc import Callable, Sequence
 
     from kvmha.guest_data.guest_disks import GuestDisk
     from kvmha.host import Host
@@ -42,7 +36,9 @@ class InPlaceRestore:
         if self.objections and not override:
             remedy = "--as FOLDER writes the disks to files; --override continues"
             raise UserError("\n".join((*self.objections, f"nothing was changed ({remedy})")))
-        self._firmware = read_firmware(host, restic, backup) if len(self.disks) == len(backup.disks) else None
+        self._firmware = (
+            stored_disks.read_firmware(host, restic, backup) if len(self.disks) == len(backup.disks) else None
+        )
 
     def _find_disks(self) -> tuple[GuestDisk, ...]:
         guest, sizes = self._backup.guest, {target: self._backup.disks[target] for target in self._targets}
@@ -78,7 +74,7 @@ class InPlaceRestore:
         def write(disk: GuestDisk, watch: Callable[[], None]) -> None:
             stored_disks.restore_disk(host, restic, backup, disk.target, disk.disk, watch=watch, say=say)
             if disk == self.disks[-1]:
-                notes.extend(restore_firmware(host, backup.guest, self._firmware))
+                notes.extend(stored_disks.restore_firmware(host, backup.guest, self._firmware))
 
         guest_disks.write_disks(host, backup.guest, self.disks, write)
         return notes
@@ -86,7 +82,7 @@ class InPlaceRestore:
     def record(self) -> None:
         """Have the cluster go on from the backups of a guest whose disks were all restored. Raises CommandError."""
         if len(self.disks) == len(self._backup.disks):
-            record_restore(self._host, self._restic, self._backup.guest)
+            repository.record_restore(self._host, self._restic, self._backup.guest)
 
 
 def _find_objections(host: Host, restic: Restic, backup: Backup, targets: Sequence[str]) -> list[str]:
@@ -97,39 +93,3 @@ def _find_objections(host: Host, restic: Restic, backup: Backup, targets: Sequen
         remedy = "--as FOLDER writes its disks and its definition to files, for kvmha guest add"
         raise UserError(f"{error}; --add adds it from the backup, if it runs nowhere else; {remedy}") from None
     return restore_checks.find_objections(host, restic, backup, targets, definition)
-
-
-def record_restore(host: Host, restic: Restic, guest: str) -> None:
-    """Have a cluster that has restored a guest go on from its backups, whoever made them. Raises CommandError."""
-    known = cluster_records.read(host)
-    foreign = repository.find_foreign(host, Catalog(host, restic, guest), known, guest) if known else None
-    if foreign is not None:
-        # It may be read-only.
-        with contextlib.suppress(CommandError):
-            protect_backup(restic, foreign)
-        record = BackupRecord(at=foreign.at, id=foreign.id, is_frozen=foreign.is_frozen)
-        cluster_records.record_backup(host, guest, record)
-
-
-def read_firmware(host: Host, restic: Restic, backup: Backup) -> Mapping[str, bytes] | None:
-    """Return the files of a backup whose guest has UEFI or a TPM; call it before a disk is written.
-
-    Raises UserError for variables that must not be used, and CommandError.
-    """
-    if not parse_paths(read_definition(host, cib.query_document(host), backup.guest)):
-        return None
-    files = read_files(restic, backup)
-    guest_files.refuse_firmware(backup, files)
-    return files
-
-
-def restore_firmware(host: Host, guest: str, files: Mapping[str, bytes] | None) -> list[str]:
-    """Give a stopped guest what ``read_firmware`` has returned; return what to know. Raises CommandError."""
-    if files is None:
-        return []
-    document = cib.query_document(host)
-    params, definition = find_params(document, guest), read_definition(host, document, guest)
-    try:
-        return guest_files.restore_firmware(host, guest, params, definition, files)
-    except OSError as error:
-        raise CommandError((f"{error.filename}:",), f"cannot be written: {error.strerror}") from None

@@ -7,9 +7,9 @@ from __future__ import annotations
 
 import contextlib
 
-from kvmha.backup.proof import format_proof
-from kvmha.copies import copy_group
+from kvmha.copies import copy_group, copy_lines
 from kvmha.copies.copy_group import TRY, CopyGroup, GuestCopy
+from kvmha.copies.copy_lines import format_proof
 from kvmha.copies.copy_watch import CopyWatch
 from kvmha.errors import UserError
 from kvmha.host import CommandError
@@ -18,7 +18,6 @@ from kvmha.policy.stored_backups import Backup
 from kvmha.record import Record
 from kvmha.repositories.served_disks import served_disks
 from kvmha.repositories.stored_guest import read_stored_guest
-from kvmha.tools.domain import parse_tree
 from kvmha.tools.qemu import qemu_process
 
 TYPE_CHECKING = False
@@ -60,13 +59,6 @@ def plan_trial(host: Host, restic: Restic, backups: Sequence[Backup], probes: Ma
     return guests
 
 
-def format_consoles(copy: GuestCopy) -> str:
-    """Return the line on how a copy is reached."""
-    command = f"kvmha guest console {copy.identity.name}"
-    has_screen = parse_tree(copy.xml).find("devices/graphics") is not None
-    return f"{copy.guest}: console on this node: {command}{f'; its screen: {command} --vnc' if has_screen else ''}"
-
-
 class Trial:
     """The copies of one command."""
 
@@ -92,7 +84,7 @@ class Trial:
         ):
             for guest in self._guests:
                 self._serve(group, guest)
-                self._say(format_consoles(guest.copy))
+                self._say(copy_lines.format_consoles(guest.copy))
             for name, result in group.boot():
                 self.results[name] = result
                 self._say(format_proof(name, result))

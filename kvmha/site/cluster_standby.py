@@ -12,7 +12,7 @@ from kvmha.changes import arrival_files, change
 from kvmha.changes.guest_store import ChangeOptions, GuestStore, query_cluster
 from kvmha.errors import UserError
 from kvmha.facts.records import GUEST_AGENTS
-from kvmha.guests import overview, remove
+from kvmha.guests import remove
 from kvmha.host import CommandError
 from kvmha.nodes import lock
 from kvmha.operations.progress import say_nothing
@@ -23,7 +23,6 @@ from kvmha.pools.live_pools import open_pools
 from kvmha.repositories import cluster_records, repository
 from kvmha.repositories.new_home import adapt_guest
 from kvmha.repositories.repository import open_repository
-from kvmha.restore import restore_in_place
 from kvmha.site import arrival
 from kvmha.site.standby import Standby
 from kvmha.tools.domain.disks import parse_hard_disks, read_disk
@@ -231,7 +230,7 @@ class ClusterStandby(Standby):
             last_backup.give_back(host, guest)
         else:
             self._add(live, replica, stored)
-        restore_in_place.record_restore(host, open_repository(host, self.backup), guest)
+        repository.record_restore(host, open_repository(host, self.backup), guest)
 
     def _add(self, live: Document, replica: Replica, stored: StoredGuest) -> None:
         pools = self._open_pools()
@@ -315,7 +314,11 @@ def _refuse_used(live: Document, disk: PoolDisk) -> None:
 def _find_definition(live: Document, replica: Replica) -> str:
     """Return the definition by which the cluster runs a replica as a guest; nothing if it does not."""
     resource = live.records.resource(replica.guest)
-    own = None if resource is None else change.read_definitions(live.root).get(overview.domain_name(resource))
+    own = (
+        None
+        if resource is None
+        else change.read_definitions(live.root).get(resource.params.get("domain") or resource.id)
+    )
     return own.xml if own is not None and definition.parse(own.xml, replica.guest).uuid == replica.uuid else ""
 
 

@@ -4,15 +4,16 @@ from __future__ import annotations
 
 import functools
 
+from kvmha import alert
 from kvmha.admission import safety
-from kvmha.backup import alerts, last_backup
-from kvmha.backup.run import read_definition
+from kvmha.backup import last_backup
 from kvmha.changes import failures
 from kvmha.changes.guest_store import query_cluster
 from kvmha.description import backup_settings
 from kvmha.errors import UserError
 from kvmha.facts.records import GUEST_AGENTS
 from kvmha.guest_data import guest_disks
+from kvmha.guest_data.live_cluster import read_definition
 from kvmha.host import CommandError
 from kvmha.nodes import lock, own_name
 from kvmha.nodes.access import NodeAccess
@@ -23,7 +24,6 @@ from kvmha.policy.site_records import format_record
 from kvmha.policy.site_switch import Absence, Watch, is_meant, is_over, is_same_time
 from kvmha.repositories import catalog, cluster_records, differences, stored_disks
 from kvmha.repositories.repository import open_repository
-from kvmha.restore import restore_in_place
 from kvmha.site import arrival, pull
 from kvmha.tools.domain import DomainXmlError, parse_identity
 from kvmha.tools.domain.disks import parse_hard_disks
@@ -171,7 +171,7 @@ class HomeCluster:
     def alert(self, guest: str, text: str) -> None:
         """Tell the people of this site, and whoever waits."""
         self.say(text)
-        alerts.send(self.host, "site-taken", guest, text)
+        alert.tell(self.host, "site-taken", guest, text)
 
     # ----------------------------------------------------------------- backups
 
@@ -257,7 +257,7 @@ class HomeCluster:
             return None
         disks = self._find_disks(guest, wanted.disks, is_dry_run=False)
         backup = new or differences.copy_backup(host, pull.open_other(host, self.settings), own, wanted, say=self.say)
-        firmware = restore_in_place.read_firmware(host, own, backup)
+        firmware = stored_disks.read_firmware(host, own, backup)
 
         def forget_last(root: Element) -> None:
             if kept_stopped.is_at_other_site(root, guest):
@@ -273,7 +273,7 @@ class HomeCluster:
                     differences.write_differences(host, own, old, backup, target, disk, change=change, say=self.say)
                 else:
                     stored_disks.restore_disk(host, own, backup, target, disk, say=self.say)
-            for note in restore_in_place.restore_firmware(host, guest, firmware):
+            for note in stored_disks.restore_firmware(host, guest, firmware):
                 self.say(f"{guest}: {note}")
             record = BackupRecord(at=backup.at, id=backup.id, node=self.here, is_frozen=backup.is_frozen)
             cluster_records.record_backup(host, guest, record)

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from kvmha.backup import alerts, maintenance, removal, schedule
+from kvmha import alert
+from kvmha.backup import maintenance, removal, schedule
 from kvmha.host import CommandError
 from kvmha.policy import backup_plan, backup_upkeep, site_pull
 from kvmha.policy.backup_plan import ClusterBackups
@@ -115,7 +116,7 @@ def _verify(standby: Standby, restic: Restic, prefix: str) -> None:
     if fields["damage"]:
         if not was_damaged:
             sentence = f"{restic.repository}: damaged: {fields['damage']}"
-            alerts.send(standby.host, "backup-damaged", restic.repository, sentence)
+            alert.tell(standby.host, "backup-damaged", restic.repository, sentence)
         raise CommandError(("damaged:",), str(fields["damage"]))
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import functools
 
-from kvmha.backup import alerts
+from kvmha import alert
 from kvmha.description import backup_settings, cluster_yaml
 from kvmha.errors import UserError, no_such
 from kvmha.host import CommandError
@@ -330,13 +330,13 @@ def send_alerts(standby: Standby) -> None:
     # Once all guests are here, their home may be gone for good.
     is_needed = not replicas or any(replica.state == REPLICA for replica in replicas)
     if is_needed and site_pull.is_alert_due(state.pull, now):
-        alerts.send(host, "site-pull-failed", home, f"{standby.name}: gets no backups of {home}: {state.pull.failure}")
+        alert.tell(host, "site-pull-failed", home, f"{standby.name}: gets no backups of {home}: {state.pull.failure}")
         standby.change_state(lambda each: each.replace(pull=each.pull.replace(is_alerted=True)))
     for replica in (replica for replica in replicas if site_pull.is_alert_due(replica, now)):
         if replica.state != REPLICA and not replica.failure.startswith(NOT_BACKED_UP):
             continue
         kind = "site-pull-failed" if replica.state == REPLICA else "backup-failed"
-        alerts.send(host, kind, replica.guest, f"{replica.guest}: at {standby.name}: {replica.failure}")
+        alert.tell(host, kind, replica.guest, f"{replica.guest}: at {standby.name}: {replica.failure}")
         standby.update(replica.guest, is_alerted=True)
 
 

@@ -8,9 +8,9 @@ from __future__ import annotations
 import contextlib
 import functools
 
-from kvmha.backup.proof import format_proof
 from kvmha.copies import copy_group
 from kvmha.copies.copy_group import REHEARSAL, CopyGroup, GuestCopy
+from kvmha.copies.copy_lines import format_proof
 from kvmha.copies.copy_watch import CopyWatch
 from kvmha.errors import UserError, no_such
 from kvmha.nodes import lock

@@ -8,10 +8,8 @@ from __future__ import annotations
 import contextlib
 import os
 
-from kvmha.backup import run
-from kvmha.backup.backup_job import URI
 from kvmha.errors import UserError
-from kvmha.guest_data import guest_disks, stopped_disks
+from kvmha.guest_data import guest_disks, live_cluster, stopped_disks
 from kvmha.host import CommandError
 from kvmha.nodes import lock
 from kvmha.nodes.access import NodeAccess
@@ -36,7 +34,7 @@ if TYPE_CHECKING:
     from kvmha.tools.pacemaker.cib import Document
     from kvmha.tools.qemu.internal_snapshots import ImageInfo
 
-LIBVIRT_TIMEOUT_S = 30.0
+URI, LIBVIRT_TIMEOUT_S = "qemu:///system", 30.0
 
 
 class BusyError(UserError):
@@ -64,12 +62,12 @@ class GuestImages:
     def __init__(self, host: Host, document: Document, guest: str, *, as_defined: bool = False) -> None:
         """``as_defined`` takes the disks of the guest's next start. Raises UserError."""
         self._host, self.guest = host, guest
-        self.identity = None if as_defined else run.find_running_guest(host, document, guest)
-        self.uri = run.find_params(document, guest).get("hypervisor") or URI
+        self.identity = None if as_defined else live_cluster.find_running_guest(host, document, guest)
+        self.uri = live_cluster.find_params(document, guest).get("hypervisor") or URI
         self.libvirt = GuestBackup(host, self.uri, lambda: LIBVIRT_TIMEOUT_S)
         self._monitor = RunningSnapshots(host, self.uri, lambda: RunningSnapshots.limit_s)
         live = self.libvirt.live_definition(self.identity) if self.identity is not None else None
-        self.definition = live or run.read_definition(host, document, guest)
+        self.definition = live or live_cluster.read_definition(host, document, guest)
         self.disks = choose_images(self.definition)
         self._nodes: dict[str, str] = {}
 

@@ -10,9 +10,9 @@ from __future__ import annotations
 import contextlib
 import os
 
-from kvmha.backup.run import find_params
 from kvmha.errors import UserError
 from kvmha.guest_data import guest_disks, snapshot_volumes, stopped_disks, thin_replicas
+from kvmha.guest_data.live_cluster import find_params
 from kvmha.host import CommandError, CommandMissing
 from kvmha.interruption import Undisturbed
 from kvmha.nodes.access import UNREACHED, NodeAccess

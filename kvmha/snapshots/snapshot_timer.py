@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import contextlib
 
-from kvmha.backup import alerts, schedule
+from kvmha import alert
 from kvmha.errors import UserError
-from kvmha.guest_data import snapshot_volumes
+from kvmha.guest_data import live_cluster, snapshot_volumes
 from kvmha.guest_data.thin_replicas import NotThinError
 from kvmha.host import CommandError, CommandMissing
 from kvmha.nodes import own_name
@@ -78,12 +78,12 @@ class SnapshotTimer:
                 sentences.append((snapshot.guest, f"snapshot {snapshot.id} removed on {own_name(host)}: {reason}"))
             by_id = _find_volumes(host)
         for guest, sentence in sentences:
-            alerts.send(host, "snapshot-removed", guest, f"{guest}: {sentence}")
+            alert.tell(host, "snapshot-removed", guest, f"{guest}: {sentence}")
 
     def _serve_guests(self, every_s: int, keep: int, *, with_images: bool) -> None:
         """Make the due snapshots of the guests on this node, and remove the expired ones from their images."""
-        host, cluster = self._host, schedule.gather_snapshot(self._host)
-        if schedule.are_guests_moved(cluster):
+        host, cluster = self._host, live_cluster.gather_snapshot(self._host)
+        if live_cluster.are_guests_moved(cluster):
             return
         here, document = own_name(host), cib.query_document(host)
         on_volumes = [stored.snapshot for stored in _find_volumes(host).values()]

@@ -5,14 +5,14 @@ from __future__ import annotations
 import json
 import shlex
 
-from kvmha.backup import schedule
+from kvmha.guest_data import live_cluster
 from kvmha.tools.pacemaker.cib import kept_stopped
 
 
 class SnapshotCommands:
     def __init__(self, guest, monkeypatch):
         self.guest = guest
-        monkeypatch.setattr(schedule, "gather_snapshot", self._gather)
+        monkeypatch.setattr(live_cluster, "gather_snapshot", self._gather)
 
     @property
     def is_kept_stopped(self):

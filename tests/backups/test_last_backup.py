@@ -12,7 +12,7 @@ import uuid
 import pytest
 
 from kvmha import system_log
-from kvmha.backup import last_backup, machine_backup, run
+from kvmha.backup import last_backup, machine_backup, node_work, run
 from kvmha.backup.leaving_guest import LeavingGuest
 from kvmha.description import stored_description
 from kvmha.errors import UserError
@@ -48,7 +48,7 @@ class Home:
         node.pacemaker, self.restic = Pacemaker(), Workplace(node.folder).restic
         node.write("/etc/corosync/authkey", os.urandom(16))
         self.settings, self.disks = cluster_records.read_known(node).settings, {}
-        monkeypatch.setattr("kvmha.backup.schedule.gather_snapshot", self._snapshot)
+        monkeypatch.setattr("kvmha.guest_data.live_cluster.gather_snapshot", self._snapshot)
         monkeypatch.setattr(system_log, "write", lambda _tag, text, **_how: self.journal.append(text))
         self.changes = {"stop_timeout_s": 120.0}
         """What the played cluster says of the guest."""
@@ -335,7 +335,7 @@ def test_what_is_against_it_changes_nothing(home):
 @pytest.mark.slow
 def test_it_waits_for_another_backup_of_the_node(home):
     home.add("a.raw")
-    lock = home.node.lock(cluster_records.LOCK, timeout=0.0)
+    lock = home.node.lock(node_work.LOCK, timeout=0.0)
     states = []
     threading.Timer(5.0, lambda: (states.append(home.numbers().is_clean), home.node.unlock(lock))).start()
     home.require_same(home.leave())

@@ -14,8 +14,8 @@ from pathlib import Path
 
 import pytest
 
+from kvmha.backup import node_work
 from kvmha.copies import copy_boot
-from kvmha.repositories import cluster_records
 from kvmha.tools.linux import capacity
 from kvmha.tools.qemu import qemu_memory
 from tests.backups.linux_guests import SYSTEM_MIB, after_answer_of, back_up, find_leftovers, in_background, wait_until
@@ -112,7 +112,7 @@ def test_a_person_works_on_a_copy_while_backups_and_their_removal_go_on(node, pl
         wait_until(lambda: STAYS in output())
         assert "kvmha guest console web1-try --vnc" in output()
         assert node.sh(f"{node.program} guest console web1-try --stdio < /dev/null").startswith("RFB 003")
-        assert cluster_records.is_idle(node)
+        assert node_work.is_idle(node)
         place.restic.forget(old.id)
         packs = set(node.folder.glob("repository/data/*/*"))
         node.sh("restic -q -r repository -p password --no-cache prune --max-unused 0")
@@ -153,7 +153,7 @@ def test_nothing_is_left_however_the_command_ends(node, place, number):
     with in_background(node, f"guest try web1 {ALONE}") as (process, output):
         wait_until(lambda: "web1-try" in node.sh("virsh list --state-running --name"))
         assert "web1-try: runs on this node already" in try_guests(node, "web1", code=2).err
-        assert cluster_records.is_idle(node)
+        assert node_work.is_idle(node)
         assert list(node.folder.glob("repository/locks/*")) == []
         process.send_signal(number)
         assert process.wait(60) == (0 if number == signal.SIGINT else -number)

@@ -6,10 +6,11 @@ from types import SimpleNamespace
 
 import pytest
 
-from kvmha.backup import backup_job, maintenance, schedule
+from kvmha.backup import backup_job, maintenance, node_work, schedule
 from kvmha.backup.schedule import BackupOutcome, InterruptedBackup
 from kvmha.description import stored_description
 from kvmha.errors import UserError
+from kvmha.guest_data import live_cluster
 from kvmha.host import CommandError
 from kvmha.policy.backup_plan import DAY_S
 from kvmha.policy.backup_records import ANSWERS, BackupRecord, ProofRecord
@@ -46,7 +47,7 @@ class Cluster(ClusterInMemory):
         """Whether this node's lock for backups is held."""
 
     def lock(self, path, *, timeout):
-        if path != cluster_records.LOCK:
+        if path != node_work.LOCK:
             return 2
         if self.is_locked:
             return None
@@ -214,7 +215,9 @@ def tasks(monkeypatch):
         )  # fmt: skip
 
     monkeypatch.setattr(maintenance, "open_repository", open_repository)
-    monkeypatch.setattr(schedule, "gather_snapshot", lambda _host: ClusterSnapshot(is_quorate=True, nodes=seen.nodes))
+    monkeypatch.setattr(
+        live_cluster, "gather_snapshot", lambda _host: ClusterSnapshot(is_quorate=True, nodes=seen.nodes)
+    )
     return seen
 
 

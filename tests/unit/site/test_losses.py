@@ -28,7 +28,7 @@ GUEST, UUID, NOTE = "web1", "5e0f6a1c-0000-4000-8000-000000000001", "site:lyon"
 def home(mocker):
     """Return a home whose guest has two disks, and backups without the second; what it says is in ``lines``."""
     xml = f"<domain><name>web1</name><devices>{DISK.format('vda')}{DISK.format('vdb')}</devices></domain>"
-    for name in ("kvmha.site.home_cluster.read_definition", "kvmha.backup.run.read_definition"):
+    for name in ("kvmha.site.home_cluster.read_definition", "kvmha.guest_data.live_cluster.read_definition"):
         mocker.patch(name, return_value=xml)
     for name in ("query_cluster", "cib.query_document", "safety.query_status", "arrival.log", "open_repository"):
         mocker.patch(f"kvmha.site.home_cluster.{name}")
@@ -64,7 +64,7 @@ def test_disks_that_a_way_back_writes_no_longer_count_as_their_last_backup(home,
     mocker.patch.object(home_cluster.catalog, "find_backups", return_value=[SimpleNamespace(at=2.0, disks={"vda": 1})])
     mocker.patch.object(home_cluster.differences, "Comparison")
     mocker.patch.object(home_cluster.restore, "restore_disk", side_effect=KeyboardInterrupt)
-    mocker.patch.object(home_cluster.restore_in_place, "read_firmware")
+    mocker.patch.object(home_cluster.stored_disks, "read_firmware")
     home._find_disks = lambda *_, **__: [SimpleNamespace(target="vda", disk=None)]
     with pytest.raises(KeyboardInterrupt):
         home.prepare_write(GUEST, 1.0, 2.0)()

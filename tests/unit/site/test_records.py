@@ -30,7 +30,7 @@ def damaged(mocker):
     stored_description.write(host.root, DESCRIPTION + "site: {standby: lyon, hosts: [b1]}\n")
     own_properties.write(host.root, absences.BLOCK, {f"{absences.PREFIX}db1": "{"})
     mocker.patch.object(home_cluster, "read_definition", return_value="")
-    mocker.patch.object(home_cluster.alerts, "send")
+    mocker.patch.object(home_cluster.alert, "tell")
     mocker.patch.object(home, "keep_aside")
     mocker.patch.object(home_cluster.HomeCluster, "hold")
     return home_cluster.open_home(host, print)

@@ -1,0 +1,83 @@
+"""One backup, proof or removal at a time on a node, and the mark that the cluster has while a backup is made."""
+
+from __future__ import annotations
+
+import contextlib
+
+from kvmha.backup import backup_job
+from kvmha.errors import UserError
+from kvmha.host import CommandError
+from kvmha.nodes import own_name
+from kvmha.policy.backup_records import RUNNING
+from kvmha.repositories.cluster_records import CLUSTER_TIMEOUT_S
+from kvmha.tools.libvirt import LibvirtError
+from kvmha.tools.pacemaker import cib
+from kvmha.tools.pacemaker.cib import node_status
+from kvmha.tools.pacemaker.crm_attribute import Attribute
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from kvmha.host import Host
+
+
+LOCK = "/run/kvmha/backup.lock"
+
+
+@contextlib.contextmanager
+def running_backup(host: Host, guest: str, *, wait_s: float = 0.0) -> Iterator[None]:
+    """Mark that this node backs up a guest, for as long as the context lasts. The mark vanishes with the node.
+
+    Raises UserError if this node makes another backup, CommandError if the cluster does not answer.
+    """
+    mark = Attribute.named(RUNNING + guest)
+    with only_work(host, guest, wait_s=wait_s):
+        _remove_old_marks(host)
+        mark.write(host, str(int(host.wall_clock())), timeout=CLUSTER_TIMEOUT_S)
+        try:
+            yield
+        finally:
+            # Only a mark has the timer look for a job that libvirt did not end. It removes one that stays, too.
+            with contextlib.suppress(CommandError):
+                backup_job.end_dead_jobs(host)
+                mark.write(host, "", timeout=CLUSTER_TIMEOUT_S)
+
+
+@contextlib.contextmanager
+def only_work(host: Host, subject: str, *, wait_s: float = 0.0) -> Iterator[None]:
+    """Keep this node from other work on backups for as long as the context lasts. Raises UserError if there is some."""
+    lock = host.lock(LOCK, timeout=wait_s)
+    if lock is None:
+        raise UserError(f"{subject}: this node is making another backup (wait for its end: kvmha backup status)")
+    try:
+        yield
+    finally:
+        host.unlock(lock)
+
+
+def is_idle(host: Host, *, is_dry_run: bool = False) -> bool:
+    """Tell whether this node makes no backup, and end those whose processes died. Raises CommandError."""
+    lock = host.lock(LOCK, timeout=0.0)
+    if lock is None:
+        return False
+    try:
+        if not is_dry_run:
+            _remove_old_marks(host)
+    finally:
+        host.unlock(lock)
+    return True
+
+
+def _remove_old_marks(host: Host) -> None:
+    """End the backups whose processes died, and remove their marks; those stay if libvirt does not answer."""
+    root = cib.query_document(host, timeout=CLUSTER_TIMEOUT_S).root
+    attributes = node_status.transient_attributes(root).get(own_name(host), {})
+    marks = [name for name in attributes if name.startswith(RUNNING)]
+    try:
+        if marks:
+            backup_job.end_dead_jobs(host)
+    except LibvirtError:
+        return
+    for name in marks:
+        Attribute.named(name).write(host, "", timeout=CLUSTER_TIMEOUT_S)

@@ -1,0 +1,67 @@
+"""The running cluster, and what it has of one guest: its parameters, its definition, and its domain on this node."""
+
+from __future__ import annotations
+
+from kvmha import gather
+from kvmha.errors import no_such
+from kvmha.facts.records import GUEST_AGENTS, definition_path
+from kvmha.gather import cluster_source
+from kvmha.gather.guest_identity import effective_params
+from kvmha.guest_data.guest_view import ViewError
+from kvmha.policy.guest import GuestIdentity
+from kvmha.tools.pacemaker.cib import guest_definitions, move_constraint
+from kvmha.tools.qemu import qemu_process
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from kvmha.host import Host
+    from kvmha.policy.cluster_snapshot import ClusterSnapshot
+    from kvmha.tools.pacemaker.cib import Document
+
+
+def gather_snapshot(host: Host) -> ClusterSnapshot:
+    """Return the running cluster. Raises UserError, CommandError."""
+    return cluster_source.gather_live_snapshot(host)
+
+
+def are_guests_moved(snapshot: ClusterSnapshot) -> bool:
+    """Tell whether guests are being moved, also from a node that is drained: nothing of backups begins meanwhile."""
+    return any(preference.id.startswith(move_constraint.PREFIX) for preference in snapshot.preferences)
+
+
+def find_running_guest(host: Host, document: Document, guest: str) -> GuestIdentity | None:
+    """Return name and UUID of a guest's domain; None unless it runs on this node. Raises UserError."""
+    params = find_params(document, guest)
+    identity = qemu_process.find_marked_guest(host, guest)
+    if identity is None:
+        kept = gather.name_kept_definitions(guest_definitions.read(document.root))
+        definition = gather.read_definition(host, definition_path(params), kept)
+        identity = qemu_process.complete_identity(
+            host, GuestIdentity(name=params.get("domain") or definition.name, uuid=definition.uuid.lower())
+        )
+    return None if qemu_process.read_status(host, identity) is None else identity
+
+
+def find_params(document: Document, guest: str) -> Mapping[str, str]:
+    """Return the parameters of a guest's resource. Raises UserError if there is no such guest."""
+    live = document.records
+    guests = sorted(resource.id for resource in live.primitives() if resource.agent in GUEST_AGENTS)
+    if guest not in guests:
+        raise no_such("guest", guest, guests)
+    return effective_params(live, guest)
+
+
+def read_definition(host: Host, document: Document, guest: str) -> str:
+    """Return the definition that a guest is started from. Raises UserError, ViewError."""
+    path, kept = (
+        definition_path(find_params(document, guest)),
+        gather.name_kept_definitions(guest_definitions.read(document.root)),
+    )
+    if path in kept:
+        return kept[path].decode()
+    try:
+        return host.read_user_text(path)
+    except OSError as error:
+        raise ViewError(guest, f"cannot read its definition {path}: {error.strerror}") from None
