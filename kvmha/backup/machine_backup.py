@@ -7,7 +7,7 @@ import functools
 import json
 
 import kvmha
-from kvmha.backup import node_work
+from kvmha.backup import node_work, schedule
 from kvmha.backup.backup_job import URI, Base, check_running_view, open_running_view
 from kvmha.backup.leaving_guest import LeavingGuest
 from kvmha.errors import UserError, no_such
@@ -15,8 +15,11 @@ from kvmha.guest_data import stopped_disks
 from kvmha.guest_data.disk_identity import identify_stopped
 from kvmha.guest_data.guest_files import read_guest_files
 from kvmha.guest_data.guest_view import GuestView, ViewError, ViewInterruptedError
+from kvmha.policy import backup_plan
+from kvmha.policy.backup_plan import ClusterBackups
+from kvmha.policy.backup_records import BackupRecord
 from kvmha.policy.guest import GuestIdentity
-from kvmha.repositories.catalog import find_backups
+from kvmha.repositories.catalog import Catalog, find_backups
 from kvmha.repositories.cluster_files import FACTS, FACTS_VERSION
 from kvmha.repositories.repository import open_repository, refuse_missing_programs, refuse_unwritable
 from kvmha.repositories.store import BY_HAND, prepare_backup, store_view
@@ -56,6 +59,14 @@ def back_up_domain(host: Host, settings: BackupSettings, name: str, *, is_last: 
     with node_work.only_work(host, name, wait_s=WAIT_LIMIT_S):
         domain = _DomainBackup(host, settings, name, say)
         return domain.make_last() if is_last else domain.make()
+
+
+def is_due(host: Host, settings: BackupSettings, name: str) -> bool:
+    """Tell whether a guest's next backup is due; one that was pulled does not count. Raises UserError, CommandError."""
+    last, now = Catalog(host, open_repository(host, settings), name).newest(name), host.wall_clock()
+    record = BackupRecord(at=last.at) if last is not None and not last.pulled_at else BackupRecord()
+    known = ClusterBackups(settings=settings, backups={name: record})
+    return backup_plan.next_time(known, name, now=now, utc_offset_s=schedule.local_offset_s(now)) <= now
 
 
 def resume_domain(host: Host, name: str, uuid: str) -> None:

@@ -49,9 +49,121 @@ class MaintenanceProblem(Record):
     """It is damaged, and was not before."""
 
     @property
+    def problem(self) -> str:
+        """The problem, for people."""
+        return "damaged: " * self.is_damage + self.message
+
+    @property
     def sentence(self) -> str:
-        """The repository and its problem, for people."""
-        return f"{self.address}: {'damaged: ' * self.is_damage}{self.message}"
+        """The repository and its problem."""
+        return f"{self.address}: {self.problem}"
+
+
+class Maintenance:
+    """The maintenance of a cluster's repositories; a single machine overrides where its records are.
+
+    Methods raise UserError, CommandError.
+    """
+
+    def __init__(self, host: Host) -> None:
+        self.host = host
+
+    def read(self) -> ClusterBackups | None:
+        """Return what is known of the backups now; None if none are set up."""
+        return cluster_records.read(self.host)
+
+    def record(self, **fields: object) -> None:
+        """Change these fields of the maintenance's record."""
+        cluster_records.record_maintenance(self.host, **fields)
+
+    def choose_task(self, due: Sequence[str]) -> str:
+        """Return the first of these tasks that is this node's; nothing if none is."""
+        snapshot, here = live_cluster.gather_snapshot(self.host), own_name(self.host)
+        return next((task for task in due if backup_upkeep.choose_node(snapshot, task) == here), "")
+
+    def create_repository(self, restic: Restic, like: Restic) -> None:
+        """Make the second repository."""
+        repository.create(self.host, restic, like=like)
+
+    def plan(self) -> Iterator[tuple[str, str]]:
+        """Yield the repository and the words of each task that is due here; change nothing."""
+        for known, task in self._find_tasks():
+            yield _find_address(known, task), f"would {TASK_WORDS[task]}"
+
+    def run(self, watch: Callable[[], None] = lambda: None) -> Iterator[MaintenanceProblem]:
+        """Do the tasks that are due here, and yield what goes wrong."""
+        known, failures = None, []
+        for known, task in self._find_tasks():
+            is_offsite, begun = task not in (VERIFY, PRUNE), self.host.wall_clock()
+            try:
+                if task in (VERIFY, VERIFY_OFFSITE):
+                    yield from self.verify(known, is_offsite=is_offsite, is_whole=False, watch=watch)
+                    continue
+                if task == COPY:
+                    self._copy_offsite(known, watch)
+                else:
+                    self._remove_old(known, is_offsite=is_offsite)
+                self.record(**{task: begun})
+            except (CommandError, UserError, OSError) as error:
+                failures.append(f"{_find_address(known, task)}: {error}")
+                yield MaintenanceProblem(address=_find_address(known, task), message=str(error))
+        if failures or (known is not None and known.upkeep.failure):
+            self.record(failed_at=self.host.wall_clock() if failures else 0.0, failure="; ".join(failures))
+
+    def _find_tasks(self) -> Iterator[tuple[ClusterBackups, str]]:
+        """Yield each due task once. One may take hours, and what it finds decides about the next."""
+        tried: set[str] = set()
+        while known := self.read():
+            now = self.host.wall_clock()
+            due = backup_upkeep.list_due_tasks(known, now=now, utc_offset_s=schedule.local_offset_s(now))
+            left = [task for task in due if task not in tried]
+            if not (task := self.choose_task(left) if left else ""):
+                return
+            tried.add(task)
+            yield known, task
+
+    def verify(
+        self, known: ClusterBackups, *, is_offsite: bool, is_whole: bool, watch: Callable[[], object] = lambda: None
+    ) -> Iterator[MaintenanceProblem]:
+        """Read a repository's data, or the part that is next; record what came of it, and yield damage."""
+        restic, prefix = open_repository(self.host, known.settings, is_offsite=is_offsite), "offsite_" * is_offsite
+        parts, damage = getattr(known.upkeep, f"{prefix}verified_parts"), ""
+        was_damaged = bool(getattr(known.upkeep, f"{prefix}damage"))
+        # Only all of it tells that it was repaired.
+        part = (1, 1) if is_whole or was_damaged else (int(parts) % PARTS + 1, PARTS)
+        try:
+            restic.verify(*part, watch=watch)
+        except RepositoryDamagedError as error:
+            damage = str(error)
+        fields = {"verified_at": self.host.wall_clock(), "verified_parts": parts + (not damage), "damage": damage}
+        self.record(**{prefix + name: value for name, value in fields.items()})
+        if damage:
+            yield MaintenanceProblem(
+                address=restic.repository, message=damage, is_damage=True, is_alert_due=not was_damaged
+            )
+
+    def _remove_old(self, known: ClusterBackups, *, is_offsite: bool) -> None:
+        restic = open_repository(self.host, known.settings, is_offsite=is_offsite)
+        with node_work.only_work(self.host, "the removal of old backups"):
+            catalog = Catalog(self.host, restic)
+            # After the catalog: a backup that replaces a replica's is then the newest, or named.
+            guests, pulled = list_own_guests(self.host, catalog, known), (self.read() or known).pulled
+            removal.remove_old(self.host, restic, catalog, known.settings, guests, pulled)
+
+    def _copy_offsite(self, known: ClusterBackups, watch: Callable[[], object]) -> None:
+        """Copy what the second repository lacks; it is made for the first copy, and never again."""
+        source, offsite = (open_repository(self.host, known.settings, is_offsite=is_it) for is_it in (False, True))
+        try:
+            copy_backups(source, offsite, watch)
+        except RepositoryMissingError:
+            if known.upkeep.copied_at:
+                raise
+            self.create_repository(offsite, source)
+            copy_backups(source, offsite, watch)
+
+
+def _find_address(known: ClusterBackups, task: str) -> str:
+    return known.settings.repository if task in (VERIFY, PRUNE) else known.settings.offsite
 
 
 def maintain_repositories(host: Host, meanwhile: Callable[[], object] = lambda: None) -> tuple[MaintenanceProblem, ...]:
@@ -63,60 +175,18 @@ def maintain_repositories(host: Host, meanwhile: Callable[[], object] = lambda: 
     if lock is None:
         return ()
     try:
-        return tuple(_do_tasks(host, _every(host, LOOK_INTERVAL_S, meanwhile)))
+        return tuple(Maintenance(host).run(_every(host, LOOK_INTERVAL_S, meanwhile)))
     finally:
         host.unlock(lock)
 
 
-def describe_due_tasks(host: Host) -> Iterator[str]:
-    """Yield a line for each task that ``maintain_repositories`` would do now; change nothing."""
+def describe_due_tasks(host: Host) -> list[str]:
+    """Return a line for each task that ``maintain_repositories`` would do now; change nothing."""
     lock = host.lock(LOCK, timeout=0.0)
     if lock is None:
-        return
+        return []
     host.unlock(lock)
-    described: set[str] = set()
-    while found := _find_task(host, described):
-        known, task = found
-        described.add(task)
-        address = known.settings.repository if task in (VERIFY, PRUNE) else known.settings.offsite
-        yield f"{address}: would {TASK_WORDS[task]}"
-
-
-def _do_tasks(host: Host, watch: Callable[[], None]) -> Iterator[MaintenanceProblem]:
-    tried: set[str] = set()
-    failures: list[str] = []
-    # Each task may take hours, and what one finds decides about the next.
-    while found := _find_task(host, tried):
-        known, task = found
-        tried.add(task)
-        is_offsite = task not in (VERIFY, PRUNE)
-        address = known.settings.offsite if is_offsite else known.settings.repository
-        try:
-            if task in (VERIFY, VERIFY_OFFSITE):
-                yield from verify(host, known, is_offsite=is_offsite, is_whole=False, watch=watch)
-                continue
-            begun = host.wall_clock()
-            if task == COPY:
-                _copy_offsite(host, known, watch)
-            else:
-                _remove_old(host, known, is_offsite=is_offsite)
-            cluster_records.record_maintenance(host, **{task: begun})
-        except (CommandError, UserError) as error:
-            failures.append(f"{address}: {error}")
-            yield MaintenanceProblem(address=address, message=str(error))
-    if failures or (tried and cluster_records.read_known(host).upkeep.failure):
-        failed_at = host.wall_clock() if failures else 0.0
-        cluster_records.record_maintenance(host, failed_at=failed_at, failure="; ".join(failures))
-
-
-def _find_task(host: Host, tried: set[str]) -> tuple[ClusterBackups, str] | None:
-    known, now = cluster_records.read(host), host.wall_clock()
-    due = backup_upkeep.list_due_tasks(known, now=now, utc_offset_s=schedule.local_offset_s(now)) if known else ()
-    tasks = [task for task in due if task not in tried]
-    if known is None or not tasks:
-        return None
-    snapshot = live_cluster.gather_snapshot(host)
-    return next(((known, task) for task in tasks if backup_upkeep.choose_node(snapshot, task) == own_name(host)), None)
+    return [f"{address}: {words}" for address, words in Maintenance(host).plan()]
 
 
 def _every(host: Host, interval_s: float, call: Callable[[], object]) -> Callable[[], None]:
@@ -134,30 +204,6 @@ def _every(host: Host, interval_s: float, call: Callable[[], object]) -> Callabl
     return watch
 
 
-def verify(
-    host: Host, known: ClusterBackups, *, is_offsite: bool, is_whole: bool, watch: Callable[[], object] = lambda: None
-) -> Iterator[MaintenanceProblem]:
-    """Read a repository's data, or the part that is next; have the cluster keep what came of it, and yield damage.
-
-    Raises UserError, CommandError.
-    """
-    restic, prefix = open_repository(host, known.settings, is_offsite=is_offsite), "offsite_" if is_offsite else ""
-    parts, damage = getattr(known.upkeep, f"{prefix}verified_parts"), ""
-    was_damaged = bool(getattr(known.upkeep, f"{prefix}damage"))
-    # Only all of it tells that it was repaired.
-    part = (1, 1) if is_whole or was_damaged else (int(parts) % PARTS + 1, PARTS)
-    try:
-        restic.verify(*part, watch=watch)
-    except RepositoryDamagedError as error:
-        damage = str(error)
-    fields = {"verified_at": host.wall_clock(), "verified_parts": parts + (not damage), "damage": damage}
-    cluster_records.record_maintenance(host, **{prefix + name: value for name, value in fields.items()})
-    if damage:
-        yield MaintenanceProblem(
-            address=restic.repository, message=damage, is_damage=True, is_alert_due=not was_damaged
-        )
-
-
 def verify_whole(host: Host, say: Say, *, is_dry_run: bool) -> Iterator[tuple[str, str]]:
     """Read all data of each repository; yield its address and its damage. A dry run only opens it.
 
@@ -171,7 +217,8 @@ def verify_whole(host: Host, say: Say, *, is_dry_run: bool) -> Iterator[tuple[st
             yield address, ""
         else:
             say(f"{address}: reading all data")
-            yield address, "".join(each.message for each in verify(host, known, is_offsite=is_offsite, is_whole=True))
+            problems = Maintenance(host).verify(known, is_offsite=is_offsite, is_whole=True)
+            yield address, "".join(each.message for each in problems)
 
 
 def prune(host: Host, settings: BackupSettings, known: ClusterBackups | None, *, is_dry_run: bool) -> Sequence[Backup]:
@@ -193,26 +240,6 @@ def list_own_guests(host: Host, catalog: Catalog, known: ClusterBackups) -> list
     """Return the guests whose backups this cluster has made, or was told to go on from."""
     recorded = (guest for guest, record in sorted(known.backups.items()) if record.at)
     return [guest for guest in recorded if repository.find_foreign(host, catalog, known, guest) is None]
-
-
-def _remove_old(host: Host, known: ClusterBackups, *, is_offsite: bool) -> None:
-    restic = open_repository(host, known.settings, is_offsite=is_offsite)
-    with node_work.only_work(host, "the removal of old backups"):
-        catalog = Catalog(host, restic)
-        pulled = removal.read_pulled(host, has_cluster=True)
-        removal.remove_old(host, restic, catalog, known.settings, list_own_guests(host, catalog, known), pulled)
-
-
-def _copy_offsite(host: Host, known: ClusterBackups, watch: Callable[[], object]) -> None:
-    """Copy what the second repository lacks; it is made for the first copy, and never again."""
-    source, offsite = (open_repository(host, known.settings, is_offsite=is_offsite) for is_offsite in (False, True))
-    try:
-        copy_backups(source, offsite, watch)
-    except RepositoryMissingError:
-        if known.upkeep.copied_at:
-            raise
-        repository.create(host, offsite, like=source)
-        copy_backups(source, offsite, watch)
 
 
 def copy_backups(restic: Restic, offsite: Restic, watch: Callable[[], object] = lambda: None) -> None:

@@ -14,10 +14,10 @@ if TYPE_CHECKING:
 
     from kvmha.drill.cluster_watch import ClusterNames, ClusterWatch
     from kvmha.drill.evaluation import Baseline
-    from kvmha.drill.write_check import WriteService
     from kvmha.host import Host
     from kvmha.nodes.access import NodeAccess
     from kvmha.outages.drill_records import Breach, DrillOrder, Prediction
+    from kvmha.outages.write_check import WriteService
     from kvmha.tools.network.service_clients import Clients, ProbeTarget
 
 TICK_S = 0.5

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kvmha.description import cluster_yaml
-from kvmha.drill import catalogue, drill_order, write_check
+from kvmha.drill import catalogue, drill_order
 from kvmha.drill.cluster_watch import ClusterNames
 from kvmha.drill.context import DrillInputs
 from kvmha.errors import UserError, no_such
@@ -11,6 +11,7 @@ from kvmha.gather import cluster_source, preconditions, service_targets
 from kvmha.gather.cluster_source import ClusterFiles
 from kvmha.gather.guest_identity import read_guest_identity
 from kvmha.nodes.access import NodeAccess
+from kvmha.outages import write_check
 from kvmha.outages.drill_records import NODE, Drill, DrillOrder, Prediction
 from kvmha.policy import drill_gates
 from kvmha.record import Record

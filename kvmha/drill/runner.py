@@ -9,7 +9,6 @@ from __future__ import annotations
 import kvmha
 from kvmha.drill import cluster_watch, effect, evaluation, inject, revert
 from kvmha.drill.context import TICK_S, DrillContext, DrillInputs, DrillStopped
-from kvmha.drill.write_check import Writers
 from kvmha.errors import UserError
 from kvmha.host import SIGTERM, CommandError
 from kvmha.interruption import InterruptHandler
@@ -17,6 +16,7 @@ from kvmha.nodes.access import NodeAccess
 from kvmha.nodes.observer_streams import ObserverStreams
 from kvmha.outages import drill_store
 from kvmha.outages.drill_records import ABORTED, BROKEN, ERROR, LATE, PASSED, SURVIVED, UNDISTURBED, DrillOrder, Outcome
+from kvmha.outages.write_check import Writers
 from kvmha.tools.network.service_clients import Clients
 
 TYPE_CHECKING = False

@@ -9,6 +9,9 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
 
+INSTALL_UNIT = "kvmha-update-install"
+"""The service in which packages are installed: it goes on if the connection or this process ends."""
+
 RPM_INSTALLED = ("rpm", "--query", "--all", "--queryformat=installed %{NAME} %{EVR}\\n")
 """``list_installed`` of the managers whose packages are RPMs."""
 

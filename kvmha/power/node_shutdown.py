@@ -18,6 +18,7 @@ from kvmha.facts.records import DRBD_AGENTS, PRIMARY_AGENT
 from kvmha.guest_data.running_guest import RunningGuest
 from kvmha.host import SIGTERM, CommandError
 from kvmha.nodes.access import NodeAccess
+from kvmha.policy.package_updates import INSTALL_UNIT
 from kvmha.policy.shutdown import ATTRIBUTE, cut_times, reserve_s
 from kvmha.power import shutdown
 from kvmha.power.shutdown import QUERY_TIMEOUT_S
@@ -28,7 +29,6 @@ from kvmha.tools.pacemaker import cib, crm_resource, promotion_constraints
 from kvmha.tools.pacemaker.cib import shutdown_hold
 from kvmha.tools.pacemaker.crm_attribute import Attribute, standby_argv
 from kvmha.tools.systemd import systemctl
-from kvmha.update.node_packages import INSTALL_UNIT
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

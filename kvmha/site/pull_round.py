@@ -9,6 +9,7 @@ from kvmha import alert
 from kvmha.description import backup_settings, cluster_yaml
 from kvmha.errors import UserError, no_such
 from kvmha.host import CommandError
+from kvmha.nodes.lock import HeldError
 from kvmha.policy import site_pull
 from kvmha.policy.formats import format_bytes
 from kvmha.policy.pulled_backups import NAME
@@ -31,8 +32,6 @@ if TYPE_CHECKING:
 
 UPDATED, CURRENT, LEFT, FAILED = "updated", "current", "left", "failed"
 
-BUSY = "another command works on its replica"
-"""What ``Standby.hold`` says of a replica that is held."""
 
 NOT_BACKED_UP = "not backed up: "
 """What the failure of a guest that runs on a single machine begins with."""
@@ -231,7 +230,7 @@ class PullRound:
                 return self._pull(guest)
         except FAILURES as error:
             reason = str(error).removeprefix(f"{guest}: ")
-            if BUSY in reason:
+            if isinstance(error, HeldError):
                 return PullOutcome(guest=guest, result=LEFT if self._is_due else FAILED, message=reason)
             replica = standby.read_state().replicas.get(guest)
             if replica is not None and replica.state == REPLICA:

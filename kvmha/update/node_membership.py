@@ -8,12 +8,12 @@ from kvmha.errors import UserError
 from kvmha.gather import fence_trials
 from kvmha.host import CommandError
 from kvmha.policy import fencing_proof, update_run
+from kvmha.policy.package_updates import INSTALL_UNIT
 from kvmha.policy.update_run import NodeNetwork, find_network_loss
 from kvmha.tools.corosync import corosync_cfgtool, corosync_quorumtool
 from kvmha.tools.network import ip_address
 from kvmha.tools.pacemaker import crm_mon
 from kvmha.tools.systemd import systemctl
-from kvmha.update.node_packages import INSTALL_UNIT
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

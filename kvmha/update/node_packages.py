@@ -7,6 +7,7 @@ import re
 
 from kvmha.errors import UserError
 from kvmha.host import CommandError, CommandFailed, CommandTimeout, Completed
+from kvmha.policy.package_updates import INSTALL_UNIT
 from kvmha.policy.program_version import parse_version
 from kvmha.tools.packages import apt, dnf, zypper
 from kvmha.tools.systemd import systemctl
@@ -31,8 +32,6 @@ REFRESH_TIMEOUT_S = 600.0
 
 FEATURE_SET = re.compile(r"Supporting v([0-9.]+):")
 
-INSTALL_UNIT = "kvmha-update-install"
-"""The service in which packages are installed: it goes on if the connection or this process ends."""
 
 INSTALL_LOG = "/var/log/kvmha-update.log"
 

@@ -14,6 +14,10 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
 # A room is a folder of kvmha/ or a module beside them. It may import from itself and from the floors below its own.
+FEATURES = {
+    "apply", "adopt", "guests", "migration", "backup", "snapshots", "restore", "site", "power", "imports", "drill",
+    "update", "incidents", "metrics", "lab",
+}  # fmt: skip
 FLOORS = (
     {"record", "errors", "interruption", "module_finder", "system_calls", "system_log"},
     {"host", "stored_json", "data_files"},
@@ -24,23 +28,29 @@ FLOORS = (
     {"gather", "check", "pages"},
     {"alert", "whatif", "partitions"},
     {"resources", "observe", "admission"},
+    {"operations"},
     {"replication", "pools"},
-    {"status"},
-    {"apply", "adopt", "guests", "migration", "backup", "drill", "update",
-     "incidents", "metrics", "lab"},
-    {"restore", "power"},
-    {"site", "imports"},
+    {"guest_data"},
+    {"changes"},
+    {"repositories"},
+    {"copies", "status"},
+    FEATURES,
     {"cli"},
     {"__main__"},
-)  # fmt: skip
+)
 MAY_IMPORT = {name: set().union(*FLOORS[:number]) for number, floor in enumerate(FLOORS) for name in floor}
 MAY_IMPORT["policy"] = {"record", "stored_json"}
 MAY_IMPORT["resources"] -= {"description", "facts", "gather", "check", "whatif", "outages", "pages"}
 
 # A feature may use the verbs of another, and never its plumbing: what two of them need lies in a room below.
-USES_VERBS_OF = {"guests": {"adopt"}, "update": {"migration", "drill"}, "lab": {"drill"}}
-for _room, _others in USES_VERBS_OF.items():
-    MAY_IMPORT[_room] |= _others
+# By feature, the modules of others that it may import: each is the way into a verb, or has its arguments.
+USES_VERBS = {
+    "guests": {"adopt.adopt_plan", "adopt.adopt_steps", "adopt.adopt_parameters", "adopt.adopt_utilization"},
+    "update": {"migration.drain", "migration.migrate", "migration.context", "migration.supervision", "drill.orphaned"},
+    "restore": {"guests.add", "guests.new_guest", "guests.pool_guest"},
+    "imports": {"guests.add", "guests.new_guest", "guests.pool_guest", "restore.guest_restore"},
+    "site": {"backup.last_backup", "backup.machine_backup", "backup.maintenance", "guests.remove"},
+}
 
 # Modules of these rooms know nothing of each other: a tool is one foreign program, a resource is one agent.
 STRANGERS = ("tools", "resources")
@@ -156,6 +166,9 @@ def wrong_direction(seen: Import) -> Iterator[str]:
         yield seen.refused("the package itself imports nothing")
     elif mine not in MAY_IMPORT:
         yield seen.refused(f"give the room {mine} its place in MAY_IMPORT")
+    elif theirs != mine and {mine, theirs} <= FEATURES:
+        if seen.target.removeprefix("kvmha.") not in USES_VERBS.get(mine, ()):
+            yield seen.refused(f"no verb of {theirs} that {mine} uses (move what both need to a shared room)")
     elif theirs != mine and theirs not in MAY_IMPORT[mine]:
         yield seen.refused(f"{mine} may not import {theirs}")
     elif seen.target.startswith(SHARED):
@@ -216,6 +229,16 @@ def test_imports_run_one_way(checkout: Path) -> None:
     assert violations(checkout / "kvmha") == []
 
 
+def test_features_use_the_verbs_that_are_listed_and_not_each_other_in_turn(checkout: Path) -> None:
+    trees, used = modules(checkout / "kvmha"), {}
+    for name in (name for name in trees if room(name) in FEATURES):
+        for seen in imports(name, trees[name], set(trees)):
+            if seen.target.startswith("kvmha.") and room(seen.target) in FEATURES - {room(name)}:
+                used.setdefault(room(name), set()).add(seen.target.removeprefix("kvmha."))
+    assert used == USES_VERBS
+    graphlib.TopologicalSorter({name: {verb.partition(".")[0] for verb in used[name]} for name in used}).prepare()
+
+
 def test_every_hot_resource_is_known(checkout: Path) -> None:
     folder = checkout / "kvmha/resources"
     resources = {f"kvmha.resources.{path.stem}" for path in (*folder.glob("[!_]*.py"), *folder.glob("[!_]*/"))}
@@ -226,6 +249,9 @@ def test_every_hot_resource_is_known(checkout: Path) -> None:
     ("path", "source", "said"),
     [
         pytest.param("policy/quorum.py", "from kvmha.host import Host", "policy may not import host", id="upwards"),
+        pytest.param("site/pull.py", "from kvmha.backup.node_work import LOCK", "no verb of backup", id="plumbing"),
+        pytest.param("power/ups.py", "import kvmha.guests.remove", "no verb of guests", id="verb-of-another-user"),
+        pytest.param("copies/boot.py", "import kvmha.backup.run", "copies may not import backup", id="shared-room"),
         pytest.param("policy/quorum.py", "import time", "policy decides on values", id="policy-asks-the-clock"),
         pytest.param("tools/ip.py", "from kvmha.tools import drbd", "do not import each other", id="tool-imports-tool"),
         pytest.param(
@@ -262,6 +288,7 @@ def test_a_wrong_import_is_found(tmp_path: Path, path: str, source: str, said: s
     [
         pytest.param("tools/ip.py", "TYPE_CHECKING = False\nif TYPE_CHECKING:\n  import typing", id="for-the-checker"),
         pytest.param("tools/ip.py", "def announce():\n  import json", id="inside-the-action"),
+        pytest.param("site/switch.py", "import kvmha.guests.remove", id="feature-uses-verb"),
         pytest.param("host.py", "import os\nos.posix_spawn", id="host-starts-processes"),
         pytest.param("cli/status.py", "from kvmha import __version__", id="the-version"),
         pytest.param("resources/drbd.py", "from kvmha.tools import drbd", id="resource-uses-tool"),

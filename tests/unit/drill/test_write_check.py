@@ -9,9 +9,10 @@ import time
 
 import pytest
 
-from kvmha.drill import evaluation, write_check
+from kvmha.drill import evaluation
 from kvmha.errors import UserError
 from kvmha.lab import guest_service
+from kvmha.outages import write_check
 from kvmha.outages.drill_records import WriteResult
 
 WORD = "20261123T100000-power-cut"

@@ -63,7 +63,7 @@ def test_disks_that_a_way_back_writes_no_longer_count_as_their_last_backup(home,
     mocker.patch.object(home_cluster.cib, "apply_edit", lambda _host, edit: edit(root))
     mocker.patch.object(home_cluster.catalog, "find_backups", return_value=[SimpleNamespace(at=2.0, disks={"vda": 1})])
     mocker.patch.object(home_cluster.differences, "Comparison")
-    mocker.patch.object(home_cluster.restore, "restore_disk", side_effect=KeyboardInterrupt)
+    mocker.patch.object(home_cluster.stored_disks, "restore_disk", side_effect=KeyboardInterrupt)
     mocker.patch.object(home_cluster.stored_disks, "read_firmware")
     home._find_disks = lambda *_, **__: [SimpleNamespace(target="vda", disk=None)]
     with pytest.raises(KeyboardInterrupt):
