@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from kvmha.backup import schedule
 from kvmha.errors import UserError
-from kvmha.guest_data import live_cluster
+from kvmha.gather import cluster_source
 from kvmha.host import CommandError
 from kvmha.policy import backup_plan, backup_upkeep
 from kvmha.record import Record
@@ -43,7 +43,7 @@ class BackupStatus(Record):
 def read_status(host: Host) -> BackupStatus:
     """Return the status. Raises UserError if no cluster answers, or no backups are set up."""
     try:
-        snapshot = live_cluster.gather_snapshot(host)
+        snapshot = cluster_source.gather_live_snapshot(host)
     except CommandError as error:
         raise no_answer_error(error) from None
     known, repository_error = snapshot.backups, ""

@@ -15,14 +15,15 @@ from kvmha.backup.backup_job import URI
 from kvmha.backup.leaving_guest import LeavingGuest
 from kvmha.backup.schedule import BackupOutcome
 from kvmha.errors import UserError, no_such
-from kvmha.guest_data import live_cluster, stopped_disks
+from kvmha.gather import cluster_source
+from kvmha.guest_data import live_cluster
 from kvmha.guest_data.guest_view import ViewError
 from kvmha.nodes import own_name
 from kvmha.nodes.access import NodeAccess
 from kvmha.ocf import state_file
+from kvmha.operations import guest_watch
 from kvmha.policy import backup_plan
 from kvmha.policy.backup_records import BackupRecord
-from kvmha.policy.cluster_snapshot import REDUCED
 from kvmha.policy.guest_state import LAST_BACKUP_LOCK
 from kvmha.repositories import cluster_records
 from kvmha.repositories.catalog import find_backups
@@ -47,7 +48,6 @@ if TYPE_CHECKING:
 WAIT_LIMIT_S = 1800.0
 """For another backup of the node to end, and for the cluster to stop a guest and what needs it."""
 
-POLL_S = 0.2
 
 SETTLE_LIMIT_S, SETTLE_POLL_S = 180.0, 1.0
 """For a start or a stop of the guest to end, and for nodes to join, as after a boot."""
@@ -83,7 +83,7 @@ def give_back(host: Host, guest: str) -> None:
     A guest that was stopped before stays so.
     """
     access = NodeAccess(host)
-    nodes = _find_resource(live_cluster.gather_snapshot(host), guest).nodes
+    nodes = _find_resource(cluster_source.gather_live_snapshot(host), guest).nodes
     if nodes and nodes[0] != access.here:
         access.run(nodes[0], "kvmha", "backup", "run", guest, "--give-back", timeout=WAIT_LIMIT_S + 60.0)
     else:
@@ -119,7 +119,7 @@ def list_left_out(host: Host, settings: BackupSettings, guest: str) -> tuple[str
 def _gather_settled(host: Host, guest: str) -> ClusterSnapshot:
     """Return the cluster once it does not start, stop or probe the guest, and no node joins; or at the deadline."""
     for _ in host.poll(SETTLE_LIMIT_S, SETTLE_POLL_S):
-        snapshot = stopped_disks.gather_snapshot(host, guest)
+        snapshot = guest_watch.gather_snapshot(host, guest)
         is_busy = _find_resource(snapshot, guest).pending.lower() not in ("", "migrating")
         if not is_busy and not any(node.is_pending for node in snapshot.nodes):
             break
@@ -144,7 +144,7 @@ def _choose_node(host: Host, snapshot: ClusterSnapshot, guest: str) -> str:
     if resource.nodes:
         node, obstacle = backup_plan.choose_node(snapshot, resource)
     else:
-        obstacle = stopped_disks.obstacle(snapshot, guest)
+        obstacle = guest_watch.obstacle(snapshot, guest)
         below = (each for each in snapshot.resources if {each.name, each.parent} & {*resource.requires_promoted})
         results = sorted(node_status.operation_results(cib.query_document(host).root), key=lambda each: -each.at)
         nodes = [node for each in below for node in each.promoted]
@@ -181,7 +181,7 @@ def back_up_last_here(host: Host, guest: str, note: str, say: Say) -> BackupOutc
     with _hold(host, guest):
         document = cib.query_document(host)
     last_id = kept_stopped.read_last_backup(document.root, guest, note)
-    if last_id and not stopped_disks.obstacle(stopped_disks.gather_snapshot(host, guest), guest):
+    if last_id and not guest_watch.obstacle(guest_watch.gather_snapshot(host, guest), guest):
         for backup in find_backups(open_repository(host, cluster_records.read_known(host).settings), guest):
             if backup.id == last_id:
                 return BackupOutcome(guest=guest, record=BackupRecord(at=backup.at, id=backup.id))
@@ -268,30 +268,20 @@ def _back_up_paused(
     refuse_unwritable(restic)
     run.check_guest(host, settings, guest)
     prepared = prepare_backup(restic, guest)
-    timeout_s = _find_resource(live_cluster.gather_snapshot(host), guest).stop_timeout_s
+    timeout_s = _find_resource(cluster_source.gather_live_snapshot(host), guest).stop_timeout_s
     modes, here = live_cluster.find_params(document, guest).get("shutdown_mode") or "agent", own_name(host)
-    events: set[tuple[str, int]] = set()
+    watches: list[guest_watch.RunWatch] = []
 
     def check(root: Element) -> None:
         leaving.require_shut_down()
-        events.update(_list_events(root, guest, here))
+        watches.append(guest_watch.RunWatch(root, guest, stops_on=here))
 
     with leaving.shut_down(timeout_s, say, asks_agent="agent" in modes):
         record = run.back_up_guest(host, settings, guest, BY_HAND, say, paused=prepared)
         cluster_records.record_backup(host, guest, record)
         _keep_stopped(host, guest, note, check)
-    has_run = _wait_for_stop(host, guest, leaving.is_awake)
-    return None if has_run or _list_events(cib.query_document(host).root, guest, here) - events else record
-
-
-def _list_events(root: Element, guest: str, here: str) -> set[tuple[str, int]]:
-    """Return node and call of what a start of the guest leaves in the history: a failure here, or a run elsewhere."""
-    return {
-        (result.node, result.call) for result in node_status.operation_results(root)
-        if result.resource == guest and (
-            result.rc not in (0, *REDUCED) if result.node == here else result.operation != "monitor"
-        )
-    }  # fmt: skip
+    was_awake = _wait_for_stop(host, guest, leaving.is_awake)
+    return None if was_awake or watches[-1].has_run(cib.query_document(host).root) else record
 
 
 def _keep_stopped(host: Host, guest: str, note: str, check: Callable[[Element], None] = lambda _root: None) -> None:
@@ -305,13 +295,10 @@ def _keep_stopped(host: Host, guest: str, note: str, check: Callable[[Element], 
 
 def _wait_for_stop(host: Host, guest: str, is_awake: Callable[[], bool] = lambda: False) -> bool:
     """Wait until no node can write to the guest's disks; tell whether it was seen awake. Raises ViewError."""
-    has_run, obstacle = False, ""
-    for _ in host.poll(WAIT_LIMIT_S, POLL_S):
-        has_run |= is_awake()
-        snapshot = stopped_disks.gather_snapshot(host, guest)
-        obstacle, resource = stopped_disks.obstacle(snapshot, guest), _find_resource(snapshot, guest)
-        if not obstacle:
-            return has_run
-        if resource.is_blocked or not resource.is_managed or snapshot.is_quorate is not True:
-            break
-    raise ViewError(guest, f"the cluster has not stopped it: {obstacle} (kvmha log --guest {guest} shows why)")
+    looks = [is_awake()]
+    obstacle = guest_watch.wait_until_stopped(
+        host, guest, timeout=WAIT_LIMIT_S, for_disks=True, on_look=lambda _seen: looks.append(is_awake())
+    )
+    if obstacle:
+        raise ViewError(guest, f"the cluster has not stopped it: {obstacle} (kvmha log --guest {guest} shows why)")
+    return any(looks)

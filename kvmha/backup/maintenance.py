@@ -6,7 +6,7 @@ import contextlib
 
 from kvmha.backup import node_work, removal, schedule
 from kvmha.errors import UserError
-from kvmha.guest_data import live_cluster
+from kvmha.gather import cluster_source
 from kvmha.host import CommandError
 from kvmha.nodes import own_name
 from kvmha.policy import backup_upkeep
@@ -78,7 +78,7 @@ class Maintenance:
 
     def choose_task(self, due: Sequence[str]) -> str:
         """Return the first of these tasks that is this node's; nothing if none is."""
-        snapshot, here = live_cluster.gather_snapshot(self.host), own_name(self.host)
+        snapshot, here = cluster_source.gather_live_snapshot(self.host), own_name(self.host)
         return next((task for task in due if backup_upkeep.choose_node(snapshot, task) == here), "")
 
     def create_repository(self, restic: Restic, like: Restic) -> None:

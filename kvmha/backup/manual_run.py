@@ -8,7 +8,7 @@ import json
 from kvmha.backup import alerts, run, schedule
 from kvmha.backup.schedule import BackupOutcome
 from kvmha.errors import UserError, no_such
-from kvmha.guest_data import live_cluster
+from kvmha.gather import cluster_source
 from kvmha.host import CommandError
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy import backup_plan
@@ -34,7 +34,7 @@ def back_up_guests(
 
     Raises UserError, CommandError.
     """
-    snapshot = live_cluster.gather_snapshot(host)
+    snapshot = cluster_source.gather_live_snapshot(host)
     if snapshot.backups is None:
         raise UserError(cluster_records.NOT_SET_UP)
     settings, all_names = snapshot.backups.settings, [guest.name for guest in snapshot.guests]

@@ -13,7 +13,8 @@ from kvmha import system_log
 from kvmha.backup.backup_job import definition_files
 from kvmha.backup.schedule import InterruptedBackup
 from kvmha.errors import UserError
-from kvmha.guest_data import live_cluster, snapshot_volumes, thin_replicas
+from kvmha.gather import cluster_source
+from kvmha.guest_data import snapshot_volumes, thin_replicas
 from kvmha.guest_data.freeze import FrozenGuest, has_agent
 from kvmha.guest_data.guest_view import DiskView, GuestView
 from kvmha.guest_data.snapshot_create import SnapshotMaker
@@ -124,7 +125,7 @@ def _prepare_snapshot(
         # The other node would read the volume, below encryption and slices.
         return None
     thin_replicas.find_volumes(host, disks)
-    cluster = live_cluster.gather_snapshot(host)
+    cluster = cluster_source.gather_live_snapshot(host)
     nodes = thin_replicas.node_hosts(host, cluster)
     peers = [name for name in nodes if nodes[name] is not host and not backup_plan.node_obstacle(cluster, name)]
     maker = SnapshotMaker(host, nodes, disks)

@@ -9,7 +9,7 @@ from __future__ import annotations
 from kvmha.backup import node_work
 from kvmha.copies.copy_group import BOOT_LIMIT, PROOF, CopyGroup, name_copy, plan_copy, room_error
 from kvmha.copies.copy_watch import ProofInterruptedError, ProofWatch, node_obstacle
-from kvmha.guest_data import live_cluster
+from kvmha.gather import cluster_source
 from kvmha.guest_data.guest_files import find_firmware_error
 from kvmha.host import CommandError
 from kvmha.policy.backup_records import FAILED, UNKNOWN, ProofRecord
@@ -53,7 +53,7 @@ def check_proof(host: Host, guest: str) -> ProofRecord:
     """Return the result of a dry run of ``prove_guest``: failed, or else unknown. Raises as ``prove_guest``."""
     settings = cluster_records.read_known(host).settings
     with node_work.only_work(host, guest):
-        obstacle = node_obstacle(host, live_cluster.gather_snapshot(host))
+        obstacle = node_obstacle(host, cluster_source.gather_live_snapshot(host))
         if obstacle:
             raise ProofInterruptedError(guest, obstacle)
         restic = open_repository(host, settings)

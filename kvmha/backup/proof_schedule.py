@@ -5,7 +5,7 @@ from __future__ import annotations
 from kvmha.backup import node_work, proof, schedule
 from kvmha.copies.copy_watch import ProofInterruptedError, node_obstacle
 from kvmha.errors import UserError
-from kvmha.guest_data import live_cluster
+from kvmha.gather import cluster_source
 from kvmha.host import CommandError
 from kvmha.policy import backup_plan
 from kvmha.record import Record
@@ -74,7 +74,7 @@ def choose_due_guest(host: Host, *, is_dry_run: bool = False) -> str | None:
 
 def _find_fitting(host: Host, guests: tuple[str, ...]) -> str | None:
     """Return the first of these guests for which this node has room; None also if the cluster needs the node."""
-    snapshot = live_cluster.gather_snapshot(host)
+    snapshot = cluster_source.gather_live_snapshot(host)
     if node_obstacle(host, snapshot):
         return None
     for guest in guests:

@@ -6,7 +6,8 @@ Snapshots within images need nothing: they belong to the guest that has the imag
 from __future__ import annotations
 
 from kvmha.errors import UserError
-from kvmha.guest_data import live_cluster, snapshot_volumes, thin_replicas
+from kvmha.gather import cluster_source
+from kvmha.guest_data import snapshot_volumes, thin_replicas
 from kvmha.host import CommandError, CommandMissing
 from kvmha.repositories import catalog, cluster_records, repository
 from kvmha.tools.block import lvm
@@ -84,7 +85,7 @@ class StoredCopies:
 
     def _find_snapshots(self) -> tuple[list[tuple[Host, list[StoredSnapshot]]], list[str]]:
         """Return the nodes with their snapshots, and those that may have some and do not tell, with the reason."""
-        cluster = live_cluster.gather_snapshot(self._host)
+        cluster = cluster_source.gather_live_snapshot(self._host)
         by_node, silent = [], [f"{node.name}: offline" for node in cluster.members if not node.is_online]
         for name, node in thin_replicas.node_hosts(self._host, cluster).items() if cluster.replicas else ():
             try:

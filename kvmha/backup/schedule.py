@@ -7,6 +7,7 @@ import time
 from kvmha.backup import node_work
 from kvmha.errors import UserError
 from kvmha.facts.records import GUEST_AGENTS
+from kvmha.gather import cluster_source
 from kvmha.guest_data import live_cluster
 from kvmha.host import CommandError
 from kvmha.nodes import own_name
@@ -86,7 +87,7 @@ def _may_be_due(host: Host) -> bool:
 
 
 def _find_due(host: Host) -> tuple[str, ...]:
-    snapshot = live_cluster.gather_snapshot(host)
+    snapshot = cluster_source.gather_live_snapshot(host)
     if live_cluster.are_guests_moved(snapshot):
         return ()
     now = host.wall_clock()

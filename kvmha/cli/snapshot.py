@@ -8,7 +8,7 @@ import time
 
 from kvmha.cli import output
 from kvmha.cli.backup_choice import confirm_loss, start_report
-from kvmha.guest_data import live_cluster
+from kvmha.gather import cluster_source
 from kvmha.interruption import Interruptible
 from kvmha.nodes import own_name
 from kvmha.policy.disk_snapshots import MANUAL
@@ -40,7 +40,7 @@ def create(args: argparse.Namespace, host: Host) -> int:
             timer = SnapshotTimer(host, is_dry_run=args.dry_run)
             timer.run()
             return _print_created(args, timer.created, timer.removed, timer.problems)
-        cluster = live_cluster.gather_snapshot(host)
+        cluster = cluster_source.gather_live_snapshot(host)
         node = find_node(host, cluster, args.guest)
         if node != own_name(host):
             return _run_on_node(args, host, node, "create", args.guest)
@@ -78,7 +78,7 @@ def _print_created(
 
 def print_snapshots(args: argparse.Namespace, host: Host) -> int:
     """Print the snapshots, and which nodes have each."""
-    cluster = live_cluster.gather_snapshot(host)
+    cluster = cluster_source.gather_live_snapshot(host)
     listed = ClusterSnapshots(host, cluster, args.guest)
     if args.guest and not listed.snapshots:
         find_node(host, cluster, args.guest)
@@ -100,7 +100,7 @@ def _format_row(listed: ListedSnapshot) -> tuple[str, ...]:
 
 def remove(args: argparse.Namespace, host: Host) -> int:
     """Remove a snapshot from all nodes, and from the guest's images."""
-    cluster = live_cluster.gather_snapshot(host)
+    cluster = cluster_source.gather_live_snapshot(host)
     listed = ClusterSnapshots(host, cluster, args.guest)
     if any(row.is_in_images and row.snapshot.id == args.id for row in listed.snapshots):
         node = find_node(host, cluster, args.guest)
@@ -116,7 +116,7 @@ def remove(args: argparse.Namespace, host: Host) -> int:
 
 def restore(args: argparse.Namespace, host: Host) -> int:
     """Restore a snapshot, once a person has confirmed it."""
-    guest, cluster, report = args.guest, live_cluster.gather_snapshot(host), start_report(args)
+    guest, cluster, report = args.guest, cluster_source.gather_live_snapshot(host), start_report(args)
     node = find_node(host, cluster, guest)
     if args.confirm is not None and node != own_name(host):
         words = [*filter(None, [args.id]), "--confirm", args.confirm, *_list_options(args)]

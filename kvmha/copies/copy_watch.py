@@ -9,6 +9,7 @@ import threading
 
 from kvmha import gather
 from kvmha.errors import UserError
+from kvmha.gather import cluster_source
 from kvmha.guest_data import live_cluster
 from kvmha.host import CommandError
 from kvmha.nodes import own_name
@@ -135,7 +136,7 @@ class ProofWatch(CopyWatch):
         self._claims, self._guests = self._read_claims(), self._find_guests()
 
     def __enter__(self) -> CopyWatch:
-        self._reason = node_obstacle(self._host, live_cluster.gather_snapshot(self._host))
+        self._reason = node_obstacle(self._host, cluster_source.gather_live_snapshot(self._host))
         self.check()
         return super().__enter__()
 
@@ -159,7 +160,7 @@ class ProofWatch(CopyWatch):
         if self._are_guests_moved():
             return GUESTS_MOVED
         try:
-            return node_obstacle(self._host, live_cluster.gather_snapshot(self._host))
+            return node_obstacle(self._host, cluster_source.gather_live_snapshot(self._host))
         except (CommandError, UserError, OSError) as error:
             return str(error)
 

@@ -16,6 +16,7 @@ from kvmha.guest_data import stopped_disks
 from kvmha.guest_data.live_cluster import find_params, read_definition
 from kvmha.host import CommandError
 from kvmha.nodes import own_name
+from kvmha.operations import guest_watch
 from kvmha.record import Record
 from kvmha.storage import layers
 from kvmha.tools import libvirt
@@ -60,7 +61,7 @@ def find_guest_disks(
     ``without_layers`` is for what was read from a raw disk's storage itself, below encryption and slices.
     Raises UserError if a disk is in use, or the guest may run.
     """
-    images = _check_guest(host, stopped_disks.gather_snapshot(host, guest), guest, targets, runs_here=False)
+    images = _check_guest(host, guest_watch.gather_snapshot(host, guest), guest, targets, runs_here=False)
     if without_layers:
         images = {target: _strip_layers(host, disk) for target, disk in images.items()}
     return tuple(_open_disk(host, target, images[target], size, is_dry_run) for target, size in targets.items())
@@ -68,7 +69,7 @@ def find_guest_disks(
 
 def check_before_stop(host: Host, guest: str, targets: Mapping[str, int]) -> None:
     """Raise the UserError that ``find_guest_disks`` would raise ``without_layers`` once the guest has stopped."""
-    snapshot = stopped_disks.gather_snapshot(host, guest)
+    snapshot = guest_watch.gather_snapshot(host, guest)
     resource, runs_here = snapshot.resource(guest), False
     if resource is not None and resource.is_managed:
         stopped = resource.replace(nodes=(), pending="", target_role="Stopped")
@@ -133,7 +134,7 @@ def stop_error(snapshot: ClusterSnapshot, guest: str) -> str:
     resource = snapshot.resource(guest)
     if resource is not None and resource.is_wanted:
         return f"has to be stopped (kvmha guest stop {guest})"
-    return stopped_disks.obstacle(snapshot, guest)
+    return guest_watch.obstacle(snapshot, guest)
 
 
 def _refuse_running_elsewhere(
@@ -265,7 +266,7 @@ def _confirm_note(host: Host, guest: str, before: str) -> None:
     A split shows only some seconds after the links have failed. A change waits for that, and is then made in one part.
     """
     try:
-        reason = stopped_disks.obstacle(stopped_disks.gather_snapshot(host, guest), guest)
+        reason = guest_watch.obstacle(guest_watch.gather_snapshot(host, guest), guest)
     except (CommandError, UserError) as error:
         reason = str(error)
     if reason:

@@ -1,11 +1,10 @@
-"""The running cluster, and what it has of one guest: its parameters, its definition, and its domain on this node."""
+"""What the running cluster has of a guest: its parameters, its definition, and its domain on this node."""
 
 from __future__ import annotations
 
 from kvmha import gather
 from kvmha.errors import no_such
 from kvmha.facts.records import GUEST_AGENTS, definition_path
-from kvmha.gather import cluster_source
 from kvmha.gather.guest_identity import effective_params
 from kvmha.guest_data.guest_view import ViewError
 from kvmha.policy.guest import GuestIdentity
@@ -19,11 +18,6 @@ if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.policy.cluster_snapshot import ClusterSnapshot
     from kvmha.tools.pacemaker.cib import Document
-
-
-def gather_snapshot(host: Host) -> ClusterSnapshot:
-    """Return the running cluster. Raises UserError, CommandError."""
-    return cluster_source.gather_live_snapshot(host)
 
 
 def are_guests_moved(snapshot: ClusterSnapshot) -> bool:

@@ -7,16 +7,16 @@ from __future__ import annotations
 
 import contextlib
 
-from kvmha.guest_data import live_cluster
 from kvmha.guest_data.disk_identity import identify_stopped
 from kvmha.guest_data.guest_files import read_stopped_guest_files
 from kvmha.guest_data.guest_view import DiskView, GuestView, ViewError, ViewInterruptedError
 from kvmha.host import CommandError
+from kvmha.operations import guest_watch
 from kvmha.storage import layers
 from kvmha.tools.domain import parse_identity
 from kvmha.tools.domain.disks import parse_hard_disks
-from kvmha.tools.pacemaker import cib, promotion_constraints
-from kvmha.tools.pacemaker.cib import kept_stopped, node_status
+from kvmha.tools.pacemaker import cib
+from kvmha.tools.pacemaker.cib import kept_stopped
 from kvmha.tools.qemu import qemu_nbd
 
 TYPE_CHECKING = False
@@ -24,48 +24,10 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
 
     from kvmha.host import Host
-    from kvmha.policy.cluster_snapshot import ClusterSnapshot
+    from kvmha.tools.pacemaker.cib import Element
 
 QUERY_INTERVAL = 5.0
 """Seconds between two looks at the cluster."""
-
-STARTS = ("start", "migrate_from")
-
-
-def gather_snapshot(host: Host, guest: str) -> ClusterSnapshot:
-    """Return the running cluster; a lost node that may run the guest is unclean, also with fencing off.
-
-    That is the rule by which the guest's start is refused: with fencing on, the scheduler itself marks such a node.
-    Raises UserError, CommandError.
-    """
-    snapshot = live_cluster.gather_snapshot(host)
-    if snapshot.is_fencing_on or all(node.is_online for node in snapshot.nodes):
-        return snapshot
-    text = cib.query(host)
-    absent = promotion_constraints.parse_absent_nodes(text, guest)
-    # Guests that are nodes run no guests.
-    absent += tuple(resource.meta.get("remote-node", "") for resource in cib.parse(text).primitives())
-    nodes = (
-        node if node.is_online or node.name in absent else node.replace(is_unclean=True) for node in snapshot.nodes
-    )
-    return snapshot.replace(nodes=tuple(nodes))
-
-
-def obstacle(snapshot: ClusterSnapshot, guest: str) -> str:
-    """Return why another node may write to a guest's disks; nothing if none can."""
-    resource = snapshot.resource(guest)
-    if snapshot.is_quorate is not True:
-        return "no quorum"
-    lost = sorted(node.name for node in snapshot.nodes if node.is_unclean)
-    if lost:
-        remedy = f"once {lost[0]} is switched off: pcs stonith confirm {lost[0]}"
-        return f"it is not known what runs on {', '.join(lost)} ({remedy})"
-    joining = sorted(node.name for node in snapshot.nodes if node.is_pending)
-    if joining:
-        return f"it is not known what runs on {', '.join(joining)}"
-    if resource is None or resource.nodes:
-        return f"it runs on {', '.join(resource.nodes)}" if resource is not None else "the cluster has no such resource"
-    return f"{resource.pending.lower()} is under way" if resource.pending else ""
 
 
 @contextlib.contextmanager
@@ -98,7 +60,7 @@ def check_stopped_view(host: Host, guest: str, definition: str, *, without: tupl
 
 
 def _refuse_writers(host: Host, guest: str) -> None:
-    reason = obstacle(gather_snapshot(host, guest), guest)
+    reason = guest_watch.obstacle(guest_watch.gather_snapshot(host, guest), guest)
     if reason:
         raise ViewInterruptedError(guest, f"cannot be backed up here: {reason}")
 
@@ -128,23 +90,20 @@ class StartWatch:
 
     def __init__(self, host: Host, guest: str, *, is_restore: bool = False) -> None:
         self._host, self._guest, self._is_restore = host, guest, is_restore
-        self._before, self._next = self._starts(), host.now() + QUERY_INTERVAL
+        self._runs, self._next = guest_watch.RunWatch(self._read_cluster(), guest), host.now() + QUERY_INTERVAL
 
-    def _starts(self) -> set[tuple[str, int, int]]:
+    def _read_cluster(self) -> Element:
         root = cib.query_document(self._host).root
         is_kept = kept_stopped.is_kept_stopped(root, self._guest)
         if is_kept and not self._is_restore and not kept_stopped.is_at_other_site(root, self._guest):
             reason = "a restore of its disks is under way, or has failed (restore them first: kvmha backup restore)"
             raise ViewInterruptedError(self._guest, f"cannot be backed up: {reason}")
-        return {
-            (result.node, result.call, result.rc) for result in node_status.operation_results(root)
-            if result.resource == self._guest and result.operation in STARTS
-        }  # fmt: skip
+        return root
 
     def check(self, *, is_last: bool = False) -> None:
         """Raise ViewInterruptedError if there was a start, or a restore."""
         if not is_last and self._host.now() < self._next:
             return
-        if not self._starts() <= self._before:
+        if self._runs.has_run(self._read_cluster()):
             raise ViewInterruptedError(self._guest, "backup interrupted: the guest starts (it can be made again)")
         self._next = self._host.now() + QUERY_INTERVAL

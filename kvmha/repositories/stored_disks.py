@@ -17,7 +17,7 @@ from kvmha.tools.qemu import qemu_nbd
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
+    from collections.abc import Callable, Collection, Mapping, Sequence
 
     from kvmha.host import Host
     from kvmha.operations.progress import Say
@@ -82,6 +82,7 @@ def restore_disk(
     """Write a disk of a backup into a guest's disk, or a raw file or device, that is there and is large enough.
 
     What is the same already is not written, so that holes stay holes, and a DRBD peer gets only the differences.
+    A disk that has grown since gets zeros in its new part.
     Raises UserError before anything is written; ResticError and ImageError leave the disk half restored.
     """
     disk = layers.plain_disk(host, into) if isinstance(into, str) else into
@@ -91,15 +92,27 @@ def restore_disk(
         if image.size < size:
             raise UserError(f"{disk.image.label}: too small: {image.size} bytes ({target} has {size})")
         reader.read(image.write_if_other)
-        sizes = piece_sizes(size)
-        zeros = [(start, min(length, size - start)) for start, length in image.find_zeros() if start < size]
-        rest = sorted(set(range(len(sizes))) - reader.found - whole_pieces(zeros, size))
-        progress = Progress(host, say, f"{backup.guest}: emptying the rest of {target}", len(rest) * sizes[0])
-        for index in rest:
-            watch()
-            for offset in range(0, sizes[index], STEP):
-                image.write_if_other(bytes(min(STEP, sizes[index] - offset)), index * sizes[0] + offset)
-            progress.add(sizes[index])
+        rest = _list_rest(size, reader.found, image.size, image.find_zeros())
+        progress = Progress(host, say, f"{backup.guest}: emptying the rest of {target}", sum(each for _, each in rest))
+        for start, length in rest:
+            for offset in range(start, start + length, STEP):
+                watch()
+                zeros = bytes(min(STEP, start + length - offset))
+                image.write_if_other(zeros, offset)
+                progress.add(len(zeros))
+
+
+def _list_rest(
+    size: int, written: Collection[int], disk_size: int, zeros: Sequence[tuple[int, int]]
+) -> list[tuple[int, int]]:
+    """Return start and length of what may not be zeros, of the pieces that a backup lacks and behind its end."""
+    sizes = piece_sizes(size)
+    empty = whole_pieces([(start, min(length, size - start)) for start, length in zeros if start < size], size)
+    rest, end = [(index * sizes[0], sizes[index]) for index in sorted({*range(len(sizes))} - {*written, *empty})], size
+    for start, length in (*sorted(zeros), (disk_size, 0)):
+        rest += [(end, start - end)] if start > end else []
+        end = max(end, start + length)
+    return rest
 
 
 def read_firmware(host: Host, restic: Restic, backup: Backup) -> Mapping[str, bytes] | None:

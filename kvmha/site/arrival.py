@@ -5,11 +5,10 @@ from __future__ import annotations
 import os
 
 from kvmha import system_log
-from kvmha.admission import safety
 from kvmha.changes.guest_store import START_TIMEOUT_S
 from kvmha.errors import UserError
-from kvmha.gather import stopped_resources
 from kvmha.host import CommandError
+from kvmha.operations import guest_watch
 from kvmha.policy.site_messages import Arrival
 from kvmha.site.link import SiteError
 from kvmha.tools.network import service_probe
@@ -27,9 +26,6 @@ SWITCH, LOST, BACK = "switch", "lost", "back"
 HOOK_TIMEOUT_S = 60.0
 
 POLL_S, PROBE_TIMEOUT_S = 0.5, 10.0
-
-CALM_S = 10.0
-"""A cluster that has begun nothing for so long is asked why a guest does not run."""
 
 
 def log(guest: str, text: str) -> None:
@@ -55,19 +51,10 @@ def choose_probe(settings: SiteSettings, guest: str, probe_at_home: str) -> str:
 
 def wait_in_cluster(host: Host, site: str, guest: str) -> str:
     """Return a guest's node once it runs, without waiting for what else the cluster does. Raises CommandError."""
-    calm_since = host.now()
-    for _ in host.poll(START_TIMEOUT_S, POLL_S):
-        status = safety.query_status(host)
-        seen = status.resource(guest)
-        if seen is not None and seen.nodes and not seen.pending and not seen.is_failed:
-            return seen.nodes[0]
-        if any(each.pending for each in status.resources):
-            calm_since = host.now()
-        elif host.now() - calm_since > CALM_S:
-            reason = stopped_resources.wait_for_resource(host, guest, timeout=START_TIMEOUT_S)
-            if reason:
-                raise SiteError(f"{guest}: does not start at {site}: {reason}")
-    raise SiteError(f"{guest}: does not start at {site} (see kvmha status there)")
+    start = guest_watch.wait_until_running(host, guest, timeout=START_TIMEOUT_S)
+    if start.error:
+        raise SiteError(f"{guest}: does not start at {site}: {start.error}")
+    return start.node
 
 
 def welcome(

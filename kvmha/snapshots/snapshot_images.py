@@ -9,10 +9,11 @@ import contextlib
 import os
 
 from kvmha.errors import UserError
-from kvmha.guest_data import guest_disks, live_cluster, stopped_disks
+from kvmha.guest_data import guest_disks, live_cluster
 from kvmha.host import CommandError
 from kvmha.nodes import lock
 from kvmha.nodes.access import NodeAccess
+from kvmha.operations import guest_watch
 from kvmha.policy import disk_snapshots
 from kvmha.policy.disk_snapshots import CREATE_LIMIT_PERCENT
 from kvmha.storage import layers
@@ -101,7 +102,7 @@ class GuestImages:
         # QEMU itself keeps other nodes from the images of a guest that runs here.
         with hold_disks(host, cluster if self.identity is None else None, guest):
             if self.identity is None:
-                guest_disks.refuse_running(host, stopped_disks.gather_snapshot(host, guest), guest)
+                guest_disks.refuse_running(host, guest_watch.gather_snapshot(host, guest), guest)
             elif self.libvirt.backup_socket(self.identity) is not None:
                 raise BusyError(f"{guest}: a backup is under way (wait for its end); nothing was changed")
             elif parse_tree(self.definition).find("devices/disk/mirror") is not None:

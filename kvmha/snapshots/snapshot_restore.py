@@ -11,11 +11,12 @@ import contextlib
 import os
 
 from kvmha.errors import UserError
-from kvmha.guest_data import guest_disks, snapshot_volumes, stopped_disks, thin_replicas
+from kvmha.guest_data import guest_disks, snapshot_volumes, thin_replicas
 from kvmha.guest_data.live_cluster import find_params
 from kvmha.host import CommandError, CommandMissing
 from kvmha.interruption import Undisturbed
 from kvmha.nodes.access import UNREACHED, NodeAccess
+from kvmha.operations import guest_watch
 from kvmha.policy.disk_snapshots import KEEP_LIMIT_PERCENT, join_parts
 from kvmha.policy.units import MIB
 from kvmha.record import Record
@@ -45,7 +46,7 @@ if TYPE_CHECKING:
     from kvmha.snapshots.cluster_snapshots import ClusterSnapshots
     from kvmha.tools.block.lvm import ThinPool
 
-STOP_LIMIT_S, POLL_S = 1800.0, 2.0
+STOP_LIMIT_S = 1800.0
 
 LOCKS = "/run/kvmha/snapshot-restore"
 
@@ -138,7 +139,7 @@ class _Restore:
         self._origins = thin_replicas.find_volumes(host, disks) if disks else {}
         self._refuse_other_disks()
         self._image_sizes = self._read_image_sizes(pool_disks.read(document.records).values())
-        if find_params(document, guest).get("snapshot") and stopped_disks.obstacle(cluster, guest):
+        if find_params(document, guest).get("snapshot") and guest_watch.obstacle(cluster, guest):
             raise UserError(f"{guest}: its memory is saved at each stop (first: kvmha guest stop {guest})")
         self._least_sizes = {name: size if name in replicated else 0 for name, size in sorted(snapshot.disks.items())}
         guest_disks.check_before_stop(host, guest, self._least_sizes)
@@ -244,7 +245,7 @@ class _Restore:
         host, guest = self._host, self._guest
         try:
             guest_disks.keep_stopped(host, guest, self._note or ",".join([*self._origins, *self._images.disks]))
-            _wait_for_stop(host, guest)
+            guest_watch.wait_until_stopped(host, guest, timeout=STOP_LIMIT_S, for_disks=True)
             # The agent writes it into the definition if the guest has come to other images.
             if GuestImages(host, cib.query_document(host), guest, as_defined=True).disks != self._images.disks:
                 raise UserError(f"{guest}: its disks have changed in the meantime; nothing was written")
@@ -282,14 +283,6 @@ def _check_room(host: Host, cluster: ClusterSnapshot, sizes: Mapping[ReplicatedD
                     f"{name}: thin pool {pool.name} is {pool.data_percent:.0f} % full, and the restore writes up to "
                     f"{size // MIB} MiB (extend it with lvextend); nothing was changed"
                 )
-
-
-def _wait_for_stop(host: Host, guest: str) -> None:
-    """Wait while the cluster stops the guest."""
-    for _ in host.poll(STOP_LIMIT_S, POLL_S):
-        resource = stopped_disks.gather_snapshot(host, guest).resource(guest)
-        if resource is None or not resource.is_managed or not (resource.nodes or resource.pending):
-            return
 
 
 def _copy_parts(

@@ -6,6 +6,7 @@ import contextlib
 
 from kvmha import alert
 from kvmha.errors import UserError
+from kvmha.gather import cluster_source
 from kvmha.guest_data import live_cluster, snapshot_volumes
 from kvmha.guest_data.thin_replicas import NotThinError
 from kvmha.host import CommandError, CommandMissing
@@ -82,7 +83,7 @@ class SnapshotTimer:
 
     def _serve_guests(self, every_s: int, keep: int, *, with_images: bool) -> None:
         """Make the due snapshots of the guests on this node, and remove the expired ones from their images."""
-        host, cluster = self._host, live_cluster.gather_snapshot(self._host)
+        host, cluster = self._host, cluster_source.gather_live_snapshot(self._host)
         if live_cluster.are_guests_moved(cluster):
             return
         here, document = own_name(host), cib.query_document(host)

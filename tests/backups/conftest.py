@@ -6,7 +6,7 @@ import pytest
 
 from kvmha import alert, system_log
 from kvmha.backup import proof_schedule
-from kvmha.guest_data import live_cluster
+from kvmha.gather import cluster_source
 from tests import backup_workplace, private_libvirt
 from tests.backups.guest import Guest
 from tests.zoo.one_node import one_node
@@ -26,7 +26,7 @@ def guest(node, monkeypatch):
     """web1, without disks so far, in a new cluster with an empty repository."""
     guest = Guest(node)
     monkeypatch.setattr(node, "wall_clock", guest.wall_clock)
-    monkeypatch.setattr(live_cluster, "gather_snapshot", guest.snapshot)
+    monkeypatch.setattr(cluster_source, "gather_live_snapshot", guest.snapshot)
     monkeypatch.setattr(proof_schedule, "prove_due_backup", lambda _host: None)
     monkeypatch.setattr(system_log, "write", lambda _tag, text, **_how: guest.journal.append(text))
     monkeypatch.setattr(alert, "send", lambda _host, each, seconds: guest.alerts.append(each))

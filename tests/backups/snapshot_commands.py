@@ -5,14 +5,14 @@ from __future__ import annotations
 import json
 import shlex
 
-from kvmha.guest_data import live_cluster
+from kvmha.gather import cluster_source
 from kvmha.tools.pacemaker.cib import kept_stopped
 
 
 class SnapshotCommands:
     def __init__(self, guest, monkeypatch):
         self.guest = guest
-        monkeypatch.setattr(live_cluster, "gather_snapshot", self._gather)
+        monkeypatch.setattr(cluster_source, "gather_live_snapshot", self._gather)
 
     @property
     def is_kept_stopped(self):

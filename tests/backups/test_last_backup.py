@@ -48,7 +48,7 @@ class Home:
         node.pacemaker, self.restic = Pacemaker(), Workplace(node.folder).restic
         node.write("/etc/corosync/authkey", os.urandom(16))
         self.settings, self.disks = cluster_records.read_known(node).settings, {}
-        monkeypatch.setattr("kvmha.guest_data.live_cluster.gather_snapshot", self._snapshot)
+        monkeypatch.setattr("kvmha.gather.cluster_source.gather_live_snapshot", self._snapshot)
         monkeypatch.setattr(system_log, "write", lambda _tag, text, **_how: self.journal.append(text))
         self.changes = {"stop_timeout_s": 120.0}
         """What the played cluster says of the guest."""

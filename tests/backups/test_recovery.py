@@ -16,7 +16,7 @@ import pytest
 from kvmha import alert, system_log
 from kvmha.backup import proof_schedule
 from kvmha.description import cluster_yaml, stored_description
-from kvmha.guest_data import live_cluster
+from kvmha.gather import cluster_source
 from kvmha.policy.site import Replica, SiteState
 from kvmha.pools.folder_storage import FolderStorage
 from kvmha.repositories import cluster_records, store
@@ -106,7 +106,7 @@ class Site:
 
 @pytest.fixture
 def site(node, monkeypatch):
-    monkeypatch.setattr(live_cluster, "gather_snapshot", lambda host: node.pacemaker.snapshot(host))
+    monkeypatch.setattr(cluster_source, "gather_live_snapshot", lambda host: node.pacemaker.snapshot(host))
     monkeypatch.setattr(proof_schedule, "prove_due_backup", lambda _host: None)
     monkeypatch.setattr(system_log, "write", lambda _tag, _text, **_how: None)
     monkeypatch.setattr(alert, "send", lambda _host, _each, seconds: None)

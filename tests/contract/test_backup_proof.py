@@ -14,7 +14,7 @@ import pytest
 
 from kvmha.backup import proof
 from kvmha.copies import copy_boot
-from kvmha.guest_data import live_cluster
+from kvmha.gather import cluster_source
 from kvmha.guest_data.guest_view import DiskView, GuestView
 from kvmha.host import Host
 from kvmha.lab import guest as lab_guest
@@ -106,7 +106,7 @@ def libvirt(tmp_path_factory):
 @pytest.fixture
 def place(libvirt, tmp_path, monkeypatch):
     snapshot = ClusterSnapshot(is_quorate=True, nodes=(Node(name="n1"),))
-    monkeypatch.setattr(live_cluster, "gather_snapshot", lambda _host: snapshot)
+    monkeypatch.setattr(cluster_source, "gather_live_snapshot", lambda _host: snapshot)
     monkeypatch.setattr("kvmha.copies.copy_watch.own_name", lambda _host: "n1")
     workplace = Workplace(tmp_path)
     workplace.host = NodeOfLibvirt(libvirt)

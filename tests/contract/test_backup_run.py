@@ -6,7 +6,7 @@ import pytest
 
 from kvmha.backup import run
 from kvmha.backup.schedule import InterruptedBackup
-from kvmha.guest_data import live_cluster
+from kvmha.gather import cluster_source
 from kvmha.host import Completed, Host
 from kvmha.policy.backup_plan import BackupSettings
 from kvmha.policy.cluster_snapshot import GUEST, ClusterSnapshot, Resource
@@ -59,7 +59,7 @@ def libvirt(tmp_path_factory):
 
 def test_a_guest_goes_to_the_repository_and_comes_back(libvirt, tmp_path, monkeypatch):
     stopped = ClusterSnapshot(is_quorate=True, resources=(Resource(name="web1", kind=GUEST, agent=""),))
-    monkeypatch.setattr(live_cluster, "gather_snapshot", lambda _host: stopped)
+    monkeypatch.setattr(cluster_source, "gather_live_snapshot", lambda _host: stopped)
     guest = libvirt.guest("web1", vda="raw", vdb="qcow2")
     host = NodeOfCluster()
     host.cib = CIB.format(name="web1", config=f"{libvirt.folder}/web1.xml")

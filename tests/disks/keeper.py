@@ -53,7 +53,7 @@ class DiskKeeper:
         self.pacemaker.on_patch = self._keep_old_configuration
         self.sh(f"rm -rf {old_configurations.FOLDER}")
         stored_description.write(self.pacemaker.root, DESCRIPTION + POOLS)
-        monkeypatch.setattr("kvmha.guest_data.live_cluster.gather_snapshot", self.pacemaker.snapshot)
+        monkeypatch.setattr("kvmha.gather.cluster_source.gather_live_snapshot", self.pacemaker.snapshot)
 
     def _keep_old_configuration(self):
         root = self.pacemaker.root

@@ -551,7 +551,7 @@ pool-folder-not-shared:
 backup-guest-started:
   harm: a backup of a stopped guest that has started meanwhile counts as whole
   file: guest_data/stopped_disks.py
-  text: 'if not self._starts() <= self._before:'
+  text: 'if self._runs.has_run(self._read_cluster()):'
   instead: 'if False:'
   tests:
     - sim/test_guards_of_backups.py::test_a_backup_of_a_stopped_guest_that_starts_meanwhile_does_not_count

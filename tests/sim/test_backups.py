@@ -89,6 +89,19 @@ def test_a_killed_snapshot_restore_continues_and_a_grown_disk_keeps_its_size():
     assert open_disks(world, "db1")["vda"].size == 24 * MIB
 
 
+@pytest.mark.parametrize("line", ["backup restore db1 --confirm db1", "snapshot restore db1 --confirm db1"])
+def test_a_restore_leaves_zeros_in_the_part_of_a_disk_that_has_grown_since(line):
+    world = run(backups.with_backup(), "disk grow db1 vda 24M")
+    (db1,) = (each for each in invariants.find_qemus(world) if each.name == "db1")
+    assert db1.write("vda", 22 * MIB, b"newer".ljust(512, b"\0"))
+    invariants.write_records(world, 3)
+    world.guests.allow("db1", STOP, REWIND)
+    assert backups.read_disks(run(world, "guest stop db1"), "db1")["vda"][22 * MIB] == b"newer"
+    disks = backups.read_disks(run(world, line), "db1")
+    assert (backups.has_mark(disks, EARLY), 22 * MIB in disks["vda"]) == (True, False)
+    assert open_disks(world, "db1")["vda"].size == 24 * MIB
+
+
 def test_what_a_killed_snapshot_create_has_left_is_not_restored_and_goes_with_the_next():
     world = backups.without_backup()
     world.guests.allow("db1", STOP)

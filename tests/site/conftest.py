@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kvmha import alert, system_log
-from kvmha.guest_data import live_cluster
+from kvmha.gather import cluster_source
 from tests import backup_workplace, private_libvirt
 from tests.site.two_sites import Sites
 from tests.zoo.one_node import one_node
@@ -27,7 +27,7 @@ def sites(node, monkeypatch):
     """The cluster demo without guests, and the machine lyon without replicas; both repositories are empty."""
     sites = Sites(node)
     monkeypatch.setattr(node, "wall_clock", sites.wall_clock)
-    monkeypatch.setattr(live_cluster, "gather_snapshot", sites.snapshot)
+    monkeypatch.setattr(cluster_source, "gather_live_snapshot", sites.snapshot)
     monkeypatch.setattr(system_log, "write", lambda _tag, text, **_how: sites.journal.append(text))
     monkeypatch.setattr(alert, "send", lambda _host, each, seconds: sites.alerts.append(each))
     yield sites

@@ -221,7 +221,7 @@ def one_node(folder):
     try:
         with libvirt, libvirt.in_network():
             node = OneNode(libvirt)
-            with mock.patch("kvmha.guest_data.live_cluster.gather_snapshot", node.pacemaker.snapshot):
+            with mock.patch("kvmha.gather.cluster_source.gather_live_snapshot", node.pacemaker.snapshot):
                 yield node
     finally:
         for path in (folder / "run").glob("openvswitch/*.pid"):

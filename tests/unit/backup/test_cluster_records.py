@@ -10,7 +10,7 @@ from kvmha.backup import backup_job, maintenance, node_work, schedule
 from kvmha.backup.schedule import BackupOutcome, InterruptedBackup
 from kvmha.description import stored_description
 from kvmha.errors import UserError
-from kvmha.guest_data import live_cluster
+from kvmha.gather import cluster_source
 from kvmha.host import CommandError
 from kvmha.policy.backup_plan import DAY_S
 from kvmha.policy.backup_records import ANSWERS, BackupRecord, ProofRecord
@@ -216,7 +216,7 @@ def tasks(monkeypatch):
 
     monkeypatch.setattr(maintenance, "open_repository", open_repository)
     monkeypatch.setattr(
-        live_cluster, "gather_snapshot", lambda _host: ClusterSnapshot(is_quorate=True, nodes=seen.nodes)
+        cluster_source, "gather_live_snapshot", lambda _host: ClusterSnapshot(is_quorate=True, nodes=seen.nodes)
     )
     return seen
 

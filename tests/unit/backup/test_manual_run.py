@@ -10,7 +10,7 @@ import pytest
 from kvmha.backup import schedule
 from kvmha.backup.schedule import BackupOutcome
 from kvmha.cli.main import main
-from kvmha.guest_data import live_cluster
+from kvmha.gather import cluster_source
 from kvmha.policy.backup_plan import BackupSettings, ClusterBackups
 from kvmha.policy.backup_records import BackupRecord
 from kvmha.policy.cluster_snapshot import GUEST, ClusterSnapshot, Node, Resource
@@ -53,7 +53,7 @@ def host(monkeypatch):
         resources=tuple(Resource(name=name, agent="a", kind=GUEST, nodes=nodes) for name, nodes in places.items()),
         backups=ClusterBackups(settings=BackupSettings(repository="/srv/backup", password_file="/key")),
     )  # fmt: skip
-    monkeypatch.setattr(live_cluster, "gather_snapshot", lambda _host: snapshot)
+    monkeypatch.setattr(cluster_source, "gather_live_snapshot", lambda _host: snapshot)
     monkeypatch.setattr(
         schedule, "make_backup", lambda _host, name, _make, override: BackupOutcome(guest=name, record=DONE)
     )

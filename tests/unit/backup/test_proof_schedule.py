@@ -6,7 +6,7 @@ import pytest
 
 from kvmha.backup import proof, proof_schedule
 from kvmha.copies.copy_watch import ProofInterruptedError
-from kvmha.guest_data import live_cluster
+from kvmha.gather import cluster_source
 from kvmha.host import CommandError
 from kvmha.policy import backup_plan
 from kvmha.policy.backup_records import BOOTED, FAILED, ProofRecord
@@ -24,7 +24,7 @@ def cluster(monkeypatch):
     cluster_records.record_backup(host, "db1", DONE)
     guest = Resource(name="db1", agent="a", kind=GUEST, nodes=("n2",), memory_mib=512)
     snapshot = ClusterSnapshot(is_quorate=True, nodes=(Node(name="n1"),), resources=(guest,))
-    monkeypatch.setattr(live_cluster, "gather_snapshot", lambda _host: snapshot)
+    monkeypatch.setattr(cluster_source, "gather_live_snapshot", lambda _host: snapshot)
     monkeypatch.setattr(proof, "check_room", lambda _host, _guest, _memory_kib: None)
     return host
 
@@ -110,7 +110,7 @@ def test_a_node_that_cannot_do_it_leaves_it_to_others(monkeypatch, cluster, lack
     if lacks == "room":
         monkeypatch.setattr(proof, "check_room", refuse)
     if lacks == "quorum":
-        monkeypatch.setattr(live_cluster, "gather_snapshot", lambda _host: ClusterSnapshot(is_quorate=False))
+        monkeypatch.setattr(cluster_source, "gather_live_snapshot", lambda _host: ClusterSnapshot(is_quorate=False))
     cluster.is_locked = lacks == "idleness"
     assert prove(monkeypatch, cluster, ProofRecord(at=5000.0, id="ab12", state=BOOTED)) == (None, [])
     assert cluster_records.read_known(cluster).upkeep.proving_at == 0.0

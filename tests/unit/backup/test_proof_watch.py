@@ -8,7 +8,7 @@ import time
 import pytest
 
 from kvmha.copies.copy_watch import CLUSTER_INTERVAL_S, ProofInterruptedError, ProofWatch
-from kvmha.guest_data import live_cluster
+from kvmha.gather import cluster_source
 from kvmha.policy.cluster_snapshot import ClusterSnapshot, Node
 from kvmha.policy.guest import PROOF_UUID, GuestIdentity
 from kvmha.tools.qemu import qemu_memory, qemu_process
@@ -39,10 +39,12 @@ def wait_for_reason(watch):
 def test_a_guest_that_starts_is_seen_while_the_cluster_does_not_answer(monkeypatch, host):
     answers, is_asked = threading.Event(), threading.Event()
     snapshot = ClusterSnapshot(is_quorate=True, nodes=(Node(name="n1"),))
-    monkeypatch.setattr(live_cluster, "gather_snapshot", lambda _host: snapshot)
+    monkeypatch.setattr(cluster_source, "gather_live_snapshot", lambda _host: snapshot)
     with ProofWatch(host, "web1", PROOF) as watch:
         monkeypatch.setattr(
-            live_cluster, "gather_snapshot", lambda _host: (is_asked.set(), answers.wait(2 * LIMIT_S), snapshot)[2]
+            cluster_source,
+            "gather_live_snapshot",
+            lambda _host: (is_asked.set(), answers.wait(2 * LIMIT_S), snapshot)[2],
         )
         host.clock += CLUSTER_INTERVAL_S
         assert is_asked.wait(LIMIT_S)
@@ -58,9 +60,9 @@ def test_a_cluster_that_cannot_be_read_ends_it_too(monkeypatch, host):
         raise OSError(28, "No space left on device")
 
     snapshot = ClusterSnapshot(is_quorate=True, nodes=(Node(name="n1"),))
-    monkeypatch.setattr(live_cluster, "gather_snapshot", lambda _host: snapshot)
+    monkeypatch.setattr(cluster_source, "gather_live_snapshot", lambda _host: snapshot)
     with ProofWatch(host, "web1", PROOF) as watch:
-        monkeypatch.setattr(live_cluster, "gather_snapshot", fail)
+        monkeypatch.setattr(cluster_source, "gather_live_snapshot", fail)
         host.clock += CLUSTER_INTERVAL_S
         with pytest.raises(ProofInterruptedError, match="No space left on device"):
             wait_for_reason(watch)

@@ -67,7 +67,7 @@ def test_a_disk_comes_from_an_export_and_goes_into_an_image(workplace):
         restore_disk(workplace.host, workplace.restic, made, "vda", str(workplace.folder / "missing"))
 
 
-def test_a_block_device_keeps_what_lies_behind_the_disk(workplace):
+def test_a_block_device_that_has_grown_gets_zeros_in_its_new_part(workplace):
     workplace.write(0, os.urandom(5 * MIB))
     made, _ = workplace.back_up()
     file = workplace.folder / "device"
@@ -80,4 +80,4 @@ def test_a_block_device_keeps_what_lies_behind_the_disk(workplace):
         restore_disk(workplace.host, workplace.restic, made, "vda", device)
     finally:
         subprocess.run(["losetup", "--detach", device], check=True)
-    assert file.read_bytes() == workplace.disk.read_bytes() + b"x" * MIB
+    assert file.read_bytes() == workplace.disk.read_bytes() + bytes(MIB)

@@ -11,7 +11,7 @@ import pytest
 
 from kvmha.cli import backup_choice
 from kvmha.cli.main import main
-from kvmha.guest_data import live_cluster
+from kvmha.gather import cluster_source
 from kvmha.host import CommandError
 from kvmha.policy.cluster_snapshot import GUEST, ClusterSnapshot, Node, Resource
 from kvmha.repositories import stored_disks as restore_module
@@ -141,7 +141,7 @@ def guest_disk(workplace, monkeypatch):
             raise cluster.active
         return SimpleNamespace(is_active=cluster.active)
 
-    monkeypatch.setattr(live_cluster, "gather_snapshot", snapshot)
+    monkeypatch.setattr(cluster_source, "gather_live_snapshot", snapshot)
     monkeypatch.setattr(cib, "query", lambda *_args, **_options: root)
     monkeypatch.setattr(cib, "apply_edit", lambda _host, edit: edit(cluster.tree))
     monkeypatch.setattr(libvirt, "import_binding", lambda: None)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kvmha.backup import schedule
-from kvmha.guest_data import live_cluster
+from kvmha.gather import cluster_source
 from kvmha.policy.backup_records import BackupRecord
 from kvmha.policy.cluster_snapshot import GUEST, ClusterSnapshot, LocationScore, Node, Resource
 from kvmha.repositories import cluster_records, repository
@@ -26,7 +26,7 @@ def cluster(monkeypatch):
         host.gathered += 1
         return host.snapshot.replace(backups=cluster_records.read(host))
 
-    monkeypatch.setattr(live_cluster, "gather_snapshot", gather)
+    monkeypatch.setattr(cluster_source, "gather_live_snapshot", gather)
     monkeypatch.setattr(repository, "create_missing", lambda _host, _settings: None)
     monkeypatch.setattr(repository, "claim_guest", lambda *_args, **_how: None)
     return host

@@ -2,9 +2,10 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.guest_data import live_cluster
+from kvmha.gather import cluster_source
 from kvmha.guest_data.guest_view import ViewInterruptedError
-from kvmha.guest_data.stopped_disks import StartWatch, gather_snapshot, obstacle
+from kvmha.guest_data.stopped_disks import StartWatch
+from kvmha.operations.guest_watch import gather_snapshot, obstacle
 from kvmha.policy.cluster_snapshot import GUEST, ClusterSnapshot, Node, Resource
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import kept_stopped
@@ -53,7 +54,7 @@ def test_without_fencing_a_lost_node_may_run_the_guest(monkeypatch, expected, la
     text = f"<cib><configuration><resources/></configuration><status>{state}</status></cib>"
     nodes = (Node(name="n1"), Node(name="n2", is_online=False))
     cluster = CLUSTER.replace(nodes=nodes, properties={"stonith-enabled": fencing})
-    monkeypatch.setattr(live_cluster, "gather_snapshot", lambda _host: cluster)
+    monkeypatch.setattr(cluster_source, "gather_live_snapshot", lambda _host: cluster)
     monkeypatch.setattr(cib, "query", lambda _host, **_how: text)
     assert bool(obstacle(gather_snapshot(FakeHost(), "web1"), "web1")) == is_refused
 

@@ -12,7 +12,7 @@ from kvmha.backup import maintenance, proof, proof_schedule, schedule
 from kvmha.backup.proof_schedule import ProofOutcome
 from kvmha.backup.schedule import BackupOutcome
 from kvmha.cli.main import main
-from kvmha.guest_data import live_cluster
+from kvmha.gather import cluster_source
 from kvmha.host import CommandTimeout
 from kvmha.policy.backup_plan import BackupSettings, ClusterBackups
 from kvmha.policy.backup_records import ANSWERS, BOOTED, FAILED, BackupRecord, ProofRecord, UpkeepRecord
@@ -49,7 +49,7 @@ def status(monkeypatch, capsys):
             is_quorate=True, nodes=(Node(name="n1"), Node(name="n2", attributes=attributes)), backups=known,
             resources=(Resource(name="web1", agent="a", kind=GUEST, nodes=nodes),),
         )  # fmt: skip
-        monkeypatch.setattr(live_cluster, "gather_snapshot", lambda _host: snapshot)
+        monkeypatch.setattr(cluster_source, "gather_live_snapshot", lambda _host: snapshot)
         monkeypatch.setattr(repository, "read_state", lambda *_args, **_options: StoredState(last=known.backups))
         host = FakeHost()
         host.wall_clock = lambda: NOW
@@ -99,7 +99,7 @@ def test_as_json_every_value_is_there(status):
 
 
 def test_without_the_section_the_way_to_it_is_named(monkeypatch, capsys):
-    monkeypatch.setattr(live_cluster, "gather_snapshot", lambda _host: ClusterSnapshot())
+    monkeypatch.setattr(cluster_source, "gather_live_snapshot", lambda _host: ClusterSnapshot())
     assert main(["backup", "status"], FakeHost()) == 2
     assert "no backups are set up (add the section backup to cluster.yaml" in capsys.readouterr().err
 
@@ -111,7 +111,7 @@ def test_a_repository_that_does_not_answer_leaves_what_the_cluster_knows(monkeyp
     known = ClusterBackups(settings=SETTINGS, backups={"web1": DONE})
     web1 = Resource(name="web1", agent="a", kind=GUEST, nodes=("n1",))
     snapshot = ClusterSnapshot(is_quorate=True, nodes=(Node(name="n1"),), backups=known, resources=(web1,))
-    monkeypatch.setattr(live_cluster, "gather_snapshot", lambda _host: snapshot)
+    monkeypatch.setattr(cluster_source, "gather_live_snapshot", lambda _host: snapshot)
     monkeypatch.setattr(repository, "read_state", silent)
     host = FakeHost()
     host.wall_clock = lambda: NOW
@@ -126,7 +126,7 @@ def test_a_failed_copy_to_the_second_repository_is_not_well(monkeypatch, capsys)
     known = ClusterBackups(settings=SETTINGS, backups={"web1": DONE}, upkeep=upkeep)
     web1 = Resource(name="web1", agent="a", kind=GUEST, nodes=("n1",))
     snapshot = ClusterSnapshot(is_quorate=True, nodes=(Node(name="n1"),), backups=known, resources=(web1,))
-    monkeypatch.setattr(live_cluster, "gather_snapshot", lambda _host: snapshot)
+    monkeypatch.setattr(cluster_source, "gather_live_snapshot", lambda _host: snapshot)
     monkeypatch.setattr(repository, "read_state", lambda *_args, **_options: StoredState(last=known.backups))
     host = FakeHost()
     host.wall_clock = lambda: NOW
@@ -220,7 +220,7 @@ def test_the_backups_of_a_guest_are_listed(monkeypatch, capsys):
 def test_what_came_of_a_start_from_a_backup_is_said_and_kept(monkeypatch, capsys, found, code, message):
     kept = {}
     snapshot = ClusterSnapshot(is_quorate=True, nodes=(Node(name="n1"),))
-    monkeypatch.setattr(live_cluster, "gather_snapshot", lambda _host: snapshot)
+    monkeypatch.setattr(cluster_source, "gather_live_snapshot", lambda _host: snapshot)
     monkeypatch.setattr("kvmha.copies.copy_watch.own_name", lambda _host: "n1")
     monkeypatch.setattr(cluster_records, "read_known", lambda _host: ClusterBackups(settings=SETTINGS))
     monkeypatch.setattr(cluster_records, "record_proof", lambda _host, guest, record: kept.update({guest: record}))
@@ -241,7 +241,7 @@ def test_a_service_that_cannot_be_asked_is_refused(capsys, service):
 )
 def test_no_guest_is_started_from_a_backup_where_the_cluster_comes_first(monkeypatch, capsys, change, reason):
     snapshot = ClusterSnapshot(**{"is_quorate": True, "nodes": (Node(name="n1"),), **change})
-    monkeypatch.setattr(live_cluster, "gather_snapshot", lambda _host: snapshot)
+    monkeypatch.setattr(cluster_source, "gather_live_snapshot", lambda _host: snapshot)
     monkeypatch.setattr("kvmha.copies.copy_watch.own_name", lambda _host: "n1")
     monkeypatch.setattr(cluster_records, "read_known", lambda _host: ClusterBackups(settings=SETTINGS))
     assert main(["backup", "prove", "web1"], FakeHost()) == 1

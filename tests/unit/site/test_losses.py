@@ -75,8 +75,8 @@ def test_a_way_back_with_uefi_variables_that_name_a_file_is_refused_before_it_wr
     xml = "<domain><name>web1</name><os><loader type='pflash'>/code</loader><nvram>/vars.qcow2</nvram></os></domain>"
     backup, header = SimpleNamespace(guest=GUEST, id="ab12", at=2.0, disks={}), bytearray(b"QFI\xfb".ljust(104, b"\0"))
     mocker.patch.object(home_cluster.catalog, "find_backups", return_value=[backup])
-    mocker.patch.object(home_cluster.restore_in_place, "read_definition", return_value=xml)
-    mocker.patch.object(home_cluster.restore_in_place, "read_files", return_value={"nvram": header})
+    mocker.patch.object(home_cluster.stored_disks, "read_definition", return_value=xml)
+    mocker.patch.object(home_cluster.stored_disks, "read_files", return_value={"nvram": header})
     home._find_disks = lambda *_, **__: []
     assert home.prepare_write(GUEST, 1.0, 2.0)
     header[15] = 1
