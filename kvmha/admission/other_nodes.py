@@ -11,7 +11,7 @@ from kvmha.gather.guest_processes import libvirt_uri
 from kvmha.host import CommandError
 from kvmha.policy.guest import GuestIdentity
 from kvmha.record import Record
-from kvmha.storage.disks import read_chain
+from kvmha.storage.image_files import read_named_files
 from kvmha.tools import guest_definitions, libvirt
 from kvmha.tools.domain.disks import parse_disks
 from kvmha.tools.domain.start_needs import parse_start_needs
@@ -101,7 +101,7 @@ def _is_outdated(there: libvirt.Libvirt) -> bool:
 def _find_missing(host: Host, there: libvirt.Libvirt, params: Mapping[str, str], xml: str) -> Iterator[str]:
     """Yield what a node lacks. The images below a disk are those that this node finds there."""
     needs = parse_start_needs(xml)
-    below = [image.path for disk in parse_disks(xml) if not disk.is_optional for image in read_chain(host, disk)]
+    below = [path for disk in parse_disks(xml) if not disk.is_optional for path in read_named_files(host, disk).paths]
     files = [os.path.normpath(file) for file in (*needs.files, *below) if not file.startswith(NOT_LISTED)]
     folders = {path: there.read_folder(path) for path in sorted({os.path.dirname(file) for file in files})}
     for file in dict.fromkeys(files):

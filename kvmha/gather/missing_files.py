@@ -9,7 +9,8 @@ from kvmha.firmware.paths import parse_paths
 from kvmha.host import CommandTimeout
 from kvmha.policy import firmware_copies, start_files
 from kvmha.storage.claims import read_claims
-from kvmha.storage.disks import POOL_FOLDERS, find_disks, read_chain
+from kvmha.storage.disks import POOL_FOLDERS, find_disks
+from kvmha.storage.image_files import read_named_files
 from kvmha.storage.locks import guest_lock_s
 from kvmha.tools.domain import find_attribute, parse_nvram, parse_tree
 from kvmha.tools.domain.disks import Disk, Image
@@ -129,7 +130,7 @@ def find_missing_files(host: Host, xml: str, base: str = "", *others: str, made:
     files = [*needs.files, *others, *_volume_paths(host, disks)]
     template = find_attribute(parse_tree(xml), "os/nvram", "template")
     files += [template] if template and _is_missing(host, parse_nvram(xml)) else []
-    files += [base, *(image.path for disk in disks for image in read_chain(host, disk))]
+    files += [base, *(path for disk in disks for path in read_named_files(host, disk).paths)]
     missing = [file for file in files if file not in ("", made) and _is_missing(host, file)]
     links = host.list_names("/sys/class/net") if needs.links else ()
     missing += [f"bridge {name}" for name in needs.links if links and name not in links]

@@ -14,13 +14,11 @@ from kvmha.gather import stopped_resources
 from kvmha.guests import libvirt_domains, overview, takeover
 from kvmha.nodes import own_name
 from kvmha.policy.guest import GuestIdentity
-from kvmha.policy.pool_users import is_named
-from kvmha.policy.pools import DELETING
 from kvmha.record import Record
 from kvmha.tools.domain import graphics_passwords
 from kvmha.tools.libvirt import libvirt_autostart
 from kvmha.tools.pacemaker import cib
-from kvmha.tools.pacemaker.cib import pool_disks, target_role
+from kvmha.tools.pacemaker.cib import target_role
 from kvmha.tools.qemu import qemu_process
 
 TYPE_CHECKING = False
@@ -33,7 +31,7 @@ if TYPE_CHECKING:
     from kvmha.guests.takeover import Takeover
     from kvmha.host import Host
     from kvmha.tools.libvirt.definitions import KeptDomain
-    from kvmha.tools.pacemaker.cib import Document, Element, Resource
+    from kvmha.tools.pacemaker.cib import Document, Resource
 
 
 class Addition(Record):
@@ -125,8 +123,7 @@ def add_planned(
 
     ``domain`` is what libvirt on this node is to give up. With ``is_stopped`` a new guest is not started.
     """
-    take_back = functools.partial(_take_back_disks, xml=planned.stored.xml)
-    planned = planned.replace(is_stopped=is_stopped or planned.is_stopped, also=(*planned.also, take_back))
+    planned = planned.replace(is_stopped=is_stopped or planned.is_stopped)
     host, options, name = store.host, store.options, planned.name
     forgotten = libvirt_domains.snapshots_error(domain, own_name(host)) if domain is not None else ""
     is_changed = store.apply(planned, objections=filter(None, (forgotten,)))
@@ -147,15 +144,6 @@ def add_planned(
             options.warn(f"{name}: libvirt on {own_name(host)} keeps its own definition: {kept}")
     node, reason = store.wait_for_start(name)
     return addition.replace(node=node, error=reason)
-
-
-def _take_back_disks(root: Element, xml: str) -> None:
-    """End the seven days of the disks of pools that a definition names, as that of a guest which was removed."""
-    for disk in pool_disks.read(cib.read_records(root)).values():
-        if disk.unused_since and is_named(disk, xml):
-            if disk.state == DELETING:
-                raise UserError(f"{disk.name}: is being deleted by kvmha pool prune (nothing was changed)")
-            pool_disks.write(root, disk.replace(unused_since=0.0))
 
 
 def _take_over(store: GuestStore, resource: Resource, planned: Takeover) -> Move:

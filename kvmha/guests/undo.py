@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.admission import safety
+from kvmha.admission import conflicts, safety
 from kvmha.changes import change, old_configurations
 from kvmha.changes.guest_store import GuestStore, open_history
 from kvmha.errors import UserError
@@ -81,6 +81,7 @@ def restore_all(host: Host, live: Document, options: ChangeOptions) -> Restorati
         definitions = guest_definitions.to_properties({**restored, **_readable_definitions(new)})
         own_properties.write(new, guest_definitions.PROPERTY, definitions)
 
+    store.refuse(conflicts.find_objections(host, live.text, live.edited(edit).text, warn=options.report))
     errors = {name: "no earlier definition on any node" for name, domain in guests.items() if domain not in restored}
     if not options.is_dry_run:
         cib.apply_edit(host, edit)

@@ -63,6 +63,10 @@ class PoolDisk(Record):
     nodes: tuple[str, ...] = ()
     diskless: tuple[str, ...] = ()
     """These four are those of a DRBD resource."""
+    guest_uuid: str = ""
+    """Of the guest whose definition got it last, and whose data it has: a name may be another guest's by now."""
+    order: str = ""
+    """What the command that made it with its guest was told, and the state of its source, as digests."""
 
 
 class PoolUse(Record):
@@ -91,9 +95,14 @@ def choose_name(guest: str, target: str, taken: Collection[str]) -> str:
     return next(name for name in names if name not in taken)
 
 
-def choose_minor(taken: Collection[int]) -> int:
-    """Return the number of a new DRBD device."""
-    return next(minor for minor in itertools.count(FIRST_MINOR) if minor not in taken)
+def choose_minor(taken: Collection[int], highest_deleted: int) -> int:
+    """Return the number of a new DRBD device. None is given twice: old definitions name the devices of their time."""
+    return next(minor for minor in itertools.count(max(FIRST_MINOR, highest_deleted + 1)) if minor not in taken)
+
+
+def belongs_to(disk: PoolDisk, guest: str, uuid: str) -> bool:
+    """Tell whether the data on a disk are those of this guest."""
+    return disk.guest_uuid == uuid if disk.guest_uuid and uuid else disk.guest == guest
 
 
 def list_ports(ports: str) -> range:

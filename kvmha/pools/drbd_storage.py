@@ -173,7 +173,8 @@ class DrbdStorage(PoolStorage):
         """Return a new disk with a device and a port that no other resource has on any node."""
         surveys = [self.parts[node].survey for node in (*self.nodes, *self.pool.diskless)]
         known = (*map(pool_resources.drbd_resource, others), *self.described.drbd)
-        minor = pools.choose_minor({each.minor for each in known}.union(*(survey.minors for survey in surveys)))
+        minors = {each.minor for each in known}.union(*(survey.minors for survey in surveys))
+        minor = pools.choose_minor(minors, pool_disks.read_highest_deleted(live))
         taken = {each.port for each in known}.union(*(survey.ports for survey in surveys))
         port = next((port for port in pools.list_ports(self.pool.ports or "") if port not in taken), None)
         if port is None:

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from kvmha.policy.guest_claims import STANDS_ON, Claim
-from kvmha.storage.disks import find_disks, read_chain
+from kvmha.storage.disks import find_disks
+from kvmha.storage.image_files import read_named_files
 from kvmha.tools.block import block_device
 from kvmha.tools.domain.claims import disk_claims, other_claims
 
@@ -16,7 +17,11 @@ if TYPE_CHECKING:
 
 def read_claims(host: Host, xml: str) -> tuple[Claim, ...]:
     """Return the claims of a definition; storage whose server is away makes it wait. Raises DomainXmlError."""
-    disks = [disk.replace(chain=(*disk.chain, *read_chain(host, disk))) for disk in find_disks(host, xml)]
+    disks = []
+    for disk in find_disks(host, xml):
+        named = read_named_files(host, disk)
+        disks.append(disk.replace(chain=(*disk.chain, *named.below)))
+        disks += [disk.replace(image=part, chain=()) for part in named.parts]
     return tuple(each for claim in (*disk_claims(disks), *other_claims(xml)) for each in with_aliases(host, claim))
 
 

@@ -369,6 +369,46 @@ guest-shares-disk:
   tests:
     - unit/admission/test_conflicts.py::test_nothing_lets_two_write_to_one_disk
 
+definition-names-foreign-disk:
+  harm: an old definition gives a guest the disk of a removed guest
+  file: admission/conflicts.py
+  text: 'elif not belongs_to(disk, guest.id, own.uuid) and'
+  instead: 'elif False and'
+  tests:
+    - sim/test_old_definitions.py::test_the_disk_of_a_removed_guest_goes_to_no_other
+
+disk-of-earlier-namesake:
+  harm: a guest gets the data of another guest that had its name
+  file: policy/pools.py
+  text: 'if disk.guest_uuid and uuid else'
+  instead: 'if False else'
+  tests:
+    - sim/test_old_definitions.py::test_a_guest_of_the_same_name_is_another_guest
+
+minor-used-again:
+  harm: a new disk gets the device that old definitions of another guest name
+  file: policy/pools.py
+  text: 'max(FIRST_MINOR, highest_deleted + 1)'
+  instead: 'FIRST_MINOR'
+  tests:
+    - sim/test_old_definitions.py::test_the_number_of_a_deleted_disk_is_not_given_again
+
+undo-all-conflicts:
+  harm: a lost definition comes back with a disk that another guest has by now
+  file: guests/undo.py
+  text: 'conflicts.find_objections(host, live.text, live.edited(edit).text, warn=options.report)'
+  instead: '()'
+  tests:
+    - sim/test_old_definitions.py::test_lost_definitions_are_checked_when_they_come_back
+
+image-parts-claimed:
+  harm: two guests write to one file, which an image names as its data file or extent
+  file: storage/claims.py
+  text: 'for part in named.parts]'
+  instead: 'for part in ()]'
+  tests:
+    - unit/admission/test_conflicts.py::test_all_files_that_an_image_names_are_disks_of_its_guest
+
 create-disk-not-empty:
   harm: guest create overwrites a disk that has data
   file: guests/new_disk.py

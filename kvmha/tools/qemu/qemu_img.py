@@ -214,6 +214,14 @@ def parse_header(head: bytes) -> str:
     return head[offset : offset + size].decode("utf-8", "surrogateescape") if offset else ""
 
 
+def parse_qed_header(head: bytes) -> str:
+    """Return the same of a QED image (QEMU's docs/interop/qed_spec.txt)."""
+    if head[:4] != b"QED\0" or not int.from_bytes(head[16:24], "little") & 1:
+        return ""
+    offset, size = int.from_bytes(head[56:60], "little"), int.from_bytes(head[60:64], "little")
+    return head[offset : offset + size].decode("utf-8", "surrogateescape")
+
+
 BACKING_FORMAT, DATA_FILE = 0xE2792ACA, 0x44415441
 """Extensions of a qcow2 header."""
 

@@ -136,3 +136,39 @@ def test_no_start_is_promised_where_another_guest_has_the_port(cluster):
     assert [guest.missing for guest in _with_taken_ports(gather(cluster), guests)] == [
         {"n2": ("port 5901 (two has it)",)}, {"n1": ("port 5901 (one has it)",)},
     ]  # fmt: skip
+
+
+def image(image_format):
+    return disk("/srv/b", f"<driver type='{image_format}'/>")
+
+
+def qcow2(*, data_file=b"", backing=b""):
+    extensions = b"\xe2\x79\x2a\xca\0\0\0\5qcow2\0\0\0" * bool(backing)
+    extensions += b"DATA" + len(data_file).to_bytes(4, "big") + data_file if data_file else b""
+    place = (512 * bool(backing)).to_bytes(8, "big") + len(backing).to_bytes(4, "big")
+    return ((b"QFI\xfb\0\0\0\2" + place).ljust(72, b"\0") + extensions).ljust(512, b"\0") + backing
+
+
+QED = (b"QED\0".ljust(16, b"\0") + b"\1").ljust(56, b"\0") + b"\x40\0\0\0\1\0\0\0a"
+SPARSE = ((b"KDMV".ljust(12, b"\0") + b"\1").ljust(28, b"\0") + b"\1").ljust(512, b"\0") + b'RW 1 SPARSE "a"\n'
+
+
+@pytest.mark.parametrize(
+    ("image_format", "content", "message"),
+    [
+        ("qcow2", qcow2(data_file=b"/srv/a"), "two: /srv/a is a disk of one"),
+        ("qcow2", qcow2(backing=b"below"), "writes to /srv/a, and /srv/b of two stands on that"),
+        ("vmdk", b'version=1\nRW 8 FLAT "c" 0\nRW 8 FLAT "link" 0\n', "two: /srv/link is a disk of one as /srv/a"),
+        ("vmdk", SPARSE + b'parentFileNameHint="a"\n', "writes to /srv/a, and /srv/b of two stands on that"),
+        ("qed", QED, "writes to /srv/a, and /srv/b of two stands on that"),
+        ("vmdk", b'RW 8 FLAT "gone" 0\n', "has no file /srv/gone"),
+        ("vmdk", SPARSE, ""),
+        ("raw", qcow2(data_file=b"/srv/a"), ""),
+    ],
+    ids=["data file", "data file below", "extent", "parent", "qed", "missing extent", "renamed", "written by a guest"],
+)
+def test_all_files_that_an_image_names_are_disks_of_its_guest(cluster, capsys, image_format, content, message):
+    cluster.files |= {"/srv/b": content, "/srv/c": b"", "/srv/below": qcow2(data_file=b"a")}
+    assert add(cluster, "one", disk("/srv/a")) == 0
+    assert add(cluster, "two", image(image_format)) == (2 if message else 0)
+    assert message in capsys.readouterr().err

@@ -34,7 +34,8 @@ def test_records_are_written_and_removed_one_by_one():
     assert pool_disks.read(cib.read_records(root)) == {"web1-vda": DISK, "db-vda": other}
     for name in ("web1-vda", "db-vda"):
         pool_disks.remove(root, name)
-    assert root.find(".//cluster_property_set") is None
+    assert [block.get("id") for block in root.iter("cluster_property_set")] == [pool_disks.DELETED_MINOR]
+    assert pool_disks.read_highest_deleted(cib.read_records(root)) == DISK.minor
 
 
 def test_a_record_of_format_1_opens_also_with_a_field_of_a_later_release():

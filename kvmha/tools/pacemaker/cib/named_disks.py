@@ -1,10 +1,11 @@
-"""What becomes of an unused disk of a pool when a definition names it again."""
+"""What becomes of the record of a pool's disk when a definition that names it is written or removed."""
 
 from __future__ import annotations
 
 from kvmha.errors import UserError
 from kvmha.policy.pool_users import is_named
 from kvmha.policy.pools import DELETING
+from kvmha.tools.domain import parse_identity
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import editor, pool_disks
 
@@ -17,7 +18,10 @@ if TYPE_CHECKING:
 
 
 def keep(root: Element, before: Mapping[str, StoredDefinition], after: Mapping[str, StoredDefinition]) -> None:
-    """End the seven days of the disks that changed definitions name. Raises UserError for one that is being deleted."""
+    """Note whose the disks of changed definitions are, and end the seven days of those that they name.
+
+    Raises UserError for one that is being deleted.
+    """
     if editor.find_element(root, pool_disks.BLOCK) is None:
         return
     try:
@@ -25,10 +29,14 @@ def keep(root: Element, before: Mapping[str, StoredDefinition], after: Mapping[s
     except UserError:
         # Nothing is deleted while a record cannot be read, and an agent has to store a definition all the same.
         return
-    for name, definition in after.items():
-        old = before[name].xml if name in before else ""
-        for disk in disks.values() if definition.xml != old else ():
-            if disk.state == DELETING and is_named(disk, definition.xml) and not is_named(disk, old):
+    for name in sorted(before.keys() | after.keys()):
+        old, new = (definitions[name].xml if name in definitions else "" for definitions in (before, after))
+        for disk in list(disks.values()) if new != old else ():
+            was_named, is_kept = is_named(disk, old), is_named(disk, new)
+            if disk.state == DELETING and is_kept and not was_named:
                 raise UserError(f"{name}: {disk.source} is being deleted (kvmha pool prune finishes that)")
-            if disk.state != DELETING and disk.unused_since and is_named(disk, definition.xml):
-                pool_disks.write(root, disk.replace(unused_since=0.0))
+            if disk.state != DELETING and (was_named or is_kept):
+                uuid = (was_named and disk.guest_uuid) or parse_identity((new or old).encode()).uuid
+                disks[disk.name] = disk.replace(guest_uuid=uuid, unused_since=0.0 if is_kept else disk.unused_since)
+                if disks[disk.name] != disk:
+                    pool_disks.write(root, disks[disk.name])

@@ -19,6 +19,9 @@ if TYPE_CHECKING:
 
 BLOCK, PREFIX = "kvmha-disks", "kvmha-disk-"
 
+DELETED_MINOR = "kvmha-deleted-minor-1"
+"""The block, and its one property, with the highest number of a DRBD device that a deleted disk has had."""
+
 FORMAT = 1
 
 TIMED_OUT = 124
@@ -63,7 +66,17 @@ def write(root: Element, disk: PoolDisk) -> None:
     own_properties.write(root, BLOCK, {**own_properties.read(cib.read_records(root), BLOCK), PREFIX + disk.name: text})
 
 
+def read_highest_deleted(live: cib.Cib) -> int:
+    """Return the highest number of a DRBD device that a deleted disk has had; 0 if there was none."""
+    text = own_properties.read(live, DELETED_MINOR).get(DELETED_MINOR, "")
+    return int(text) if text.isdecimal() else 0
+
+
 def remove(root: Element, name: str) -> None:
     """Remove a disk's record from a configuration, if it is there."""
-    values = own_properties.read(cib.read_records(root), BLOCK)
+    live = cib.read_records(root)
+    values = own_properties.read(live, BLOCK)
+    minor = _parse(name, values[PREFIX + name]).minor if PREFIX + name in values else 0
+    if minor > read_highest_deleted(live):
+        own_properties.write(root, DELETED_MINOR, {DELETED_MINOR: str(minor)})
     own_properties.write(root, BLOCK, {other: text for other, text in values.items() if other != PREFIX + name})
