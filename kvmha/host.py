@@ -453,6 +453,16 @@ class Host:
         finally:
             posix.close(folder)
 
+    def make_private_folder(self, path: str) -> bool:
+        """Make a folder that only this user can enter, and tell whether there is one now that can be written."""
+        try:
+            _make_folder(_parent_of(path))
+            if not self.exists(path):
+                posix.mkdir(path, 0o700)
+            return self.mode_and_owner(path) == (0o700, posix.geteuid()) and posix.access(path, posix.W_OK)
+        except OSError:
+            return False
+
     def remove(self, path: str) -> None:
         """Remove a file; one that is not there is fine."""
         try:

@@ -164,6 +164,10 @@ class FakeHost(Host):
             raise CommandFailed(done)
         return done
 
+    def make_private_folder(self, path: str) -> bool:
+        """Have none, so that the scripted commands are those of a plain ssh."""
+        return False
+
     def start(self, *argv: str, log: str, env: dict[str, str] | None = None) -> int:
         raise AssertionError(f"nobody scripted a start of {argv}")
 

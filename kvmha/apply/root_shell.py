@@ -42,7 +42,8 @@ class RootShell:
 
     def run(self, node: str, script: str, *arguments: str, given: str = "") -> str:
         """Return the output of a script. Keys go by ``given``: arguments show in the list of processes."""
-        argv = ssh.with_connect_timeout(self.access.argv(node, "sh", "-c", script, "sh", *arguments), CONNECT_TIMEOUT_S)
+        command = self.access.shared_argv(node, "sh", "-c", script, "sh", *arguments)
+        argv = ssh.with_connect_timeout(command, CONNECT_TIMEOUT_S)
         try:
             return self.host.run(*argv, given=given, timeout=self.timeout_s, env={"HOME": "/root"}).out
         except CommandFailed as error:

@@ -38,7 +38,7 @@ def handler(args: argparse.Namespace, host: Host) -> int:
     _check_power_cycle_options(args)
     facts = fence_proof.gather_facts(host)
     paths = fence_proof.choose_paths(facts, args.node)
-    access = NodeAccess(host, own_node(host, facts.node_names))
+    access = NodeAccess(host, own_node(host, facts.node_names), is_shared=False)
     paths = tuple(path for path in paths if path.node == access.here or not args.here)
     only_plans = args.dry_run and not args.show
     not_asked: dict[str, str] = {}

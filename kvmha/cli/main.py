@@ -118,7 +118,12 @@ def _run(argv: list[str], host: Host) -> int:
 
             return completion.print_candidates(argv[1:], host, make_parser)
         args = make_parser(argv).parse_args(argv)
-        code: int = args.handler(args, host)
+        try:
+            code: int = args.handler(args, host)
+        finally:
+            # A verb that has not loaded it has logged in nowhere, and its start is not made longer.
+            if access := sys.modules.get("kvmha.nodes.access"):
+                access.log_out(host)
         return code
     except UserError as error:
         return _print_error(str(error), BAD_INPUT)

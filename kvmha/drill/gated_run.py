@@ -57,7 +57,7 @@ def run_drill(host: Host, request: DrillRequest, operator: Operator) -> tuple[Ou
             prepared = preparation.prepare_drill(request, host)
             _check_gates(request, prepared)
         inputs = prepared.inputs.replace(gates=tuple((gate.name, gate.is_open, gate.said) for gate in prepared.gates))
-        runner = DrillRunner(host, NodeAccess(host), prepared.order, inputs, operator.show_message)
+        runner = DrillRunner(host, NodeAccess(host, is_shared=False), prepared.order, inputs, operator.show_message)
         outcome = runner.run()
         earlier = drill_store.read_outcomes(host)
         drill_store.record_outcome(host, outcome)

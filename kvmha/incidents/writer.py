@@ -251,7 +251,7 @@ def share_reports(host: Host, status: ClusterStatus) -> None:
             if node in (access.here, *incident.holders):
                 continue
             held = incident.replace(holders=(*incident.holders, node))
-            command = access.argv(node, "kvmha", "incidents", "--keep")
+            command = access.shared_argv(node, "kvmha", "incidents", "--keep")
             try:
                 host.run(*command, given=json.dumps(plain(held)), timeout=SHARE_TIMEOUT_S)
                 store.write_incident(host, held, page.render_html(held))

@@ -1,9 +1,14 @@
-"""The one way to run commands on the nodes: on this one directly, on all others by ssh as root."""
+"""The one way to run commands on the nodes: on this one directly, on all others by ssh as root.
+
+A process logs in once on each node, and its commands share that connection until ``log_out``. What gets a terminal,
+streams for long, or outlives the process has a connection of its own.
+"""
 
 from __future__ import annotations
 
-import functools
+import contextlib
 import json
+import os
 
 from kvmha.host import CommandError, CommandFailed, CommandMissing, Host
 from kvmha.nodes import own_name
@@ -25,20 +30,53 @@ UNREACHED = ssh.UNREACHED
 """The exit code of a command whose node cannot be reached."""
 
 
+SOCKETS = "/run/kvmha/ssh"
+"""Of the shared connections; whoever can open one is root on that node."""
+
+
+def log_out(host: Host) -> None:
+    """End the shared connections of this process; those of one that was killed end when they have been idle."""
+    try:
+        names = host.list_names(SOCKETS)
+    except PermissionError:
+        return
+    for name in names:
+        if name.startswith(f"{os.getpid()}-"):
+            with contextlib.suppress(CommandError):
+                host.run(*ssh.end_master_argv(f"{SOCKETS}/{name}"), timeout=ssh.CONNECT_LIMIT, ok=None)
+
+
 class NodeAccess:
     """Runs commands on the nodes of the cluster."""
 
-    def __init__(self, host: Host, here: str = "") -> None:
-        self.host = host
+    def __init__(self, host: Host, here: str = "", *, is_shared: bool = True) -> None:
+        """Who cuts the power of nodes shares no connection: a new one tells sooner that a node is off."""
+        self.host, self._is_shared = host, is_shared
         self.here = here or own_name(host)
 
     def argv(self, node: str, *words: str) -> tuple[str, ...]:
-        """Return the command line that runs a command on a node."""
+        """Return the command line that runs a command on a node, by a connection of its own."""
         return words if node == self.here else ssh.argv(node, *words)
 
-    def run(self, node: str, *words: str, timeout: float, ok: tuple[int, ...] | None = (0,)) -> Completed:
-        """Run a command on a node. Raises CommandError."""
-        return self.host.run(*self.argv(node, *words), timeout=timeout, ok=ok)
+    def shared_argv(self, node: str, *words: str) -> tuple[str, ...]:
+        """Return the same by the shared connection, if there can be one; the command must end before this process."""
+        argv = self.argv(node, *words)
+        if node == self.here or not self._is_shared or not self.host.make_private_folder(SOCKETS):
+            return argv
+        return ssh.with_master(argv, f"{SOCKETS}/{os.getpid()}-")
+
+    def run(self, node: str, *words: str, timeout: float, ok: tuple[int, ...] | None = (0,), **more: Any) -> Completed:
+        """Run a command on a node; ``more`` is for ``Host.run``. Raises CommandError."""
+        argv = self.shared_argv(node, *words)
+        if argv == self.argv(node, *words):
+            return self.host.run(*argv, timeout=timeout, ok=ok, **more)
+        done = self.host.run(*argv, timeout=timeout, ok=None, **more)
+        if done.rc == UNREACHED and not done.err:
+            # Only the master knows why, and it tells nobody.
+            done = done.replace(err=f"connection to {node} lost")
+        if ok is not None and done.rc not in ok:
+            raise CommandFailed(done)
+        return done
 
     def follow(self, node: str, *words: str, on_line: Callable[[str], object]) -> int:
         """Run a command on a node without a timeout, pass on each line that it prints, and return its exit code."""
@@ -64,7 +102,7 @@ class NodeAccess:
 
     def host_of(self, node: str) -> Host:
         """Return a node as a host, for functions that only run commands."""
-        return self.host if node == self.here else RemoteHost(self.host, node)
+        return self.host if node == self.here else RemoteHost(self, node)
 
     def query_json(self, node: str, *words: str, timeout: float, ok: tuple[int, ...] | None = (0,)) -> Any:
         """Return the JSON that a command prints on a node. Raises CommandError, also for any other output."""
@@ -78,8 +116,12 @@ class NodeAccess:
 class RemoteHost(Host):
     """Another node, for functions that only run commands: its files are still those of this node."""
 
-    def __init__(self, host: Host, node: str) -> None:
-        self._host, self._node = host, node
+    def __init__(self, access: NodeAccess, node: str) -> None:
+        self._access, self._node = access, node
+
+    def make_private_folder(self, path: str) -> bool:
+        """Make none there."""
+        return False
 
     def run(
         self, *command: str, timeout: float, ok: tuple[int, ...] | None = (0,), given: str = "",
@@ -87,9 +129,8 @@ class RemoteHost(Host):
     ) -> Completed:  # fmt: skip
         """Run a command there. Raises what ``Host.run`` raises; CommandFailed also if the node cannot be reached."""
         variables = (f"{name}={value}" for name, value in {"LC_ALL": "C", **(env or {})}.items())
-        argv = ssh.argv(self._node, "env", *variables, *command)
-        host_run = functools.partial(self._host.run, on_output=on_output) if on_output else self._host.run
-        done = host_run(*argv, timeout=timeout, ok=None, given=given)
+        more = {"on_output": on_output} if on_output else {}
+        done = self._access.run(self._node, "env", *variables, *command, timeout=timeout, ok=None, given=given, **more)
         if done.rc == ssh.UNREACHED:
             raise CommandFailed(done)
         done = done.replace(argv=command)

@@ -67,7 +67,7 @@ class NodeShutdown:
 
     def __init__(self, host: Host, request: shutdown.ShutdownRequest, say: Callable[[str], None]) -> None:
         self._host, self._request, self._say = host, request, say
-        self._access = NodeAccess(host)
+        self._access = NodeAccess(host, is_shared=False)
         self._here, self._began_at = self._access.here, host.now()
         self._ups, self._is_primary = nut.read_monitored(host)
         self._empty_at, self._reviewed_at, self._busy_at = math.inf, -math.inf, host.now()

@@ -9,6 +9,9 @@ from kvmha.host import CommandError, Host
 CONNECT_LIMIT = 5
 """Seconds to reach the other node."""
 
+IDLE_LIMIT = 30
+"""Seconds after which a shared connection that nobody uses ends by itself."""
+
 UNREACHED = 255
 """ssh's exit code where it could not connect or log in (ssh(1))."""
 
@@ -27,6 +30,22 @@ def argv(node: str, *command: str) -> tuple[str, ...]:
         node,
         shlex.join(command),
     )  # fmt: skip
+
+
+def with_master(command: tuple[str, ...], prefix: str) -> tuple[str, ...]:
+    """Return a command line of ``argv`` that uses the connection of an earlier one with this prefix, or leaves its own.
+
+    The master of a connection has a session of its own and none of our descriptors; its socket is the prefix and a hash
+    of the destination. If it is gone, is full, or gives up a silent node (in 20 s at most), ssh connects anew
+    (muxclient in OpenSSH's mux.c). The socket's folder has to exist.
+    """
+    options = ("-o", "ControlMaster=auto", "-o", f"ControlPath={prefix}%C", "-o", f"ControlPersist={IDLE_LIMIT}")
+    return ("ssh", *options, *command[1:])
+
+
+def end_master_argv(socket: str) -> tuple[str, ...]:
+    """Return the command that ends a master, without a word to its node."""
+    return ("ssh", "-O", "exit", "-S", socket, "master")
 
 
 def with_terminal(command: tuple[str, ...]) -> tuple[str, ...]:

@@ -30,7 +30,7 @@ TESTS = {
     "kvmha/lab/": "lab/lab lab/debian_13 lab/failover",
     "kvmha/metrics/": "lab/metrics lab/monitoring",
     "kvmha/migration/": "lab/*migrat* lab/balance",
-    "kvmha/nodes/": "lab/apply_by_ssh lab/log_and_page",
+    "kvmha/nodes/": "lab/apply_by_ssh lab/log_and_page lab/logins",
     "kvmha/ocf/": "lab/acceptance",
     "kvmha/outages/": "lab/incidents lab/drill",
     "kvmha/pages/": "unit/*browser unit/update/report_page lab/log_and_page",

@@ -178,6 +178,10 @@ class NodeHost(Host):
         self.step("write", path)
         self.files.put(path, text, mode)
 
+    def make_private_folder(self, path):
+        self.files.make_folders(path).mode = 0o700
+        return True
+
     def remove(self, path):
         entry = self.files.find(path, follow=False)
         if isinstance(entry, Folder):

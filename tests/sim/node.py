@@ -42,6 +42,7 @@ class Node(Parts):
         """Time, identifier, text and fields of what was written to the system log."""
         self.missing_programs = set()
         self.host = NodeHost(self)
+        self.logins = 0
         self.mounts = [("/", "ext4", "/dev/sda1", "rw")]
         self.files = Files(world, world.new_volume())
         for path in ("/etc", "/root", "/srv", "/sys", "/var/lib", "/var/log", "/var/tmp", "/var/cache"):

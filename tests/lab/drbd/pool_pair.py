@@ -44,8 +44,6 @@ truncate --size 2G /var/tmp/pools.img
 vgcreate pools "$(losetup --find --show /var/tmp/pools.img)"
 lvcreate --type thin-pool --size 1G --name fast pools
 lvcreate --type thin-pool --size 400M --name other pools
-# A login takes three seconds here.
-printf 'ControlMaster auto\\nControlPath /run/ssh-%%h\\nControlPersist 60\\n' >> /root/.ssh/config
 sync
 """
 

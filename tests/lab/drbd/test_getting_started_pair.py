@@ -48,9 +48,6 @@ modprobe dm-thin-pool
 echo 'activation { monitoring = 0 }' >/etc/lvm/lvmlocal.conf
 """
 
-SHARE_LOGINS = "printf 'ControlMaster auto\\nControlPath /run/ssh-%%h\\nControlPersist 60\\n' >/root/.ssh/config"
-"""A login takes three seconds here."""
-
 FORGET_LOGINS = "rm /root/.ssh/config"
 """A shared login would outlive the node that it leads to."""
 
@@ -92,7 +89,6 @@ def test_getting_started_leads_to_a_guest_on_drbd_that_grows_survives_a_power_cu
             assert type_in(bare, f"    {line}", log) == []
 
         type_section("3. Prepare the hosts")
-        type_line(f"every# {SHARE_LOGINS}")
         type_section("4. Set up the cluster")
         type_line("every# systemctl is-active kvmha-survivor.timer && systemctl stop kvmha-survivor.timer")
         type_section("5. Create a guest")
@@ -104,7 +100,6 @@ def test_getting_started_leads_to_a_guest_on_drbd_that_grows_survives_a_power_cu
         assert pair.settled()["web1"] == ("n2",)
         assert_disk(pair, "n2")
 
-        type_line(f"every# {SHARE_LOGINS}")
         type_line("n1# kvmha drbd sync web1-vda")
         (resource,) = json.loads(pair.run("n1", "kvmha", "drbd", "status", "--json").out)["resources"]
         assert (resource["level"], resource["side"]["role"]) == ("well", "Secondary")

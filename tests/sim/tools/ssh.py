@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import math
 import shlex
 import sys
 
 from tests.sim.descriptors import PipeEnd
+from tests.sim.files import File
 from tests.sim.programs import Exit, NotPlayed, program
 
 ALIVE_COUNT = 3
@@ -20,7 +22,7 @@ def parse(argv):
         if word == "-o":
             name, _, value = words.pop(0).partition("=")
             options.setdefault(name, value)
-        elif word in ("-l", "-e", "-i", "-p"):
+        elif word in ("-l", "-e", "-i", "-p", "-O", "-S"):
             options[word] = words.pop(0)
         elif word in ("-G", "-t", "-T"):
             options[word] = ""
@@ -29,16 +31,45 @@ def parse(argv):
     return options, words[0].removeprefix("ssh://"), " ".join(words[1:])
 
 
+class Master(File):
+    """The socket of a shared connection."""
+
+    def __init__(self, boot, ends_at):
+        super().__init__()
+        self.boot, self.ends_at = boot, ends_at
+
+
+def connect(process, there, name, options):
+    """Log in, unless a master has; return the master of the connection, if it is shared."""
+    world, here, path = process.world, process.node, options.get("ControlPath", "none").replace("%C", name)
+    master = here.files.find(path) if path != "none" else None
+    if master and world.clock < master.ends_at:
+        is_heard = world.wait_until(lambda: world.can_reach(here, there), find_silence_s(options))
+        if is_heard and master.boot == there.boots:
+            return master
+    if master:
+        here.files.remove(path)
+    if not world.wait_until(lambda: world.can_reach(here, there), float(options.get("ConnectTimeout", 130))):
+        raise Exit(255, f"ssh: connect to host {name} port 22: Connection timed out")
+    there.logins += 1
+    return None if path == "none" else here.files.add(path, Master(there.boots, math.inf))
+
+
+def find_silence_s(options):
+    return ALIVE_COUNT * float(options.get("ServerAliveInterval", 7200))
+
+
 @program("ssh")
 def ssh(process):
     options, name, command = parse(process.argv)
     if "-G" in options:
         return f"hostname {name}\n"
+    if options.get("-O") == "exit":
+        return process.node.files.remove(options["-S"])
     world, here, there = process.world, process.node, process.world.find_node(name)
     if there is None:
         raise Exit(255, f"ssh: Could not resolve hostname {name}: Name or service not known")
-    if not world.wait_until(lambda: world.can_reach(here, there), float(options.get("ConnectTimeout", 130))):
-        raise Exit(255, f"ssh: connect to host {name} port 22: Connection timed out")
+    master = connect(process, there, name, options)
     words = shlex.split(command)
     # Without a terminal the command goes on when the connection ends.
     streams = (process.fds[0], PipeEnd(world), PipeEnd(world))
@@ -52,10 +83,14 @@ def ssh(process):
 
     while True:
         world.wait_until(lambda: remote.out.data or remote.err.data or not remote.is_alive or not is_connected())
-        if not world.wait_until(is_connected, ALIVE_COUNT * float(options.get("ServerAliveInterval", 7200))):
-            raise Exit(255, f"Timeout, server {name} not responding.")
+        if not world.wait_until(is_connected, find_silence_s(options)):
+            if master:
+                master.ends_at = world.clock
+            raise Exit(255, "" if master else f"Timeout, server {name} not responding.")
         for end, stream in ((remote.out, sys.stdout), (remote.err, sys.stderr)):
             stream.buffer.write(end.data)
             end.data.clear()
         if not remote.is_alive:
+            if master:
+                master.ends_at = world.clock + float(options["ControlPersist"])
             return remote.rc if remote.rc >= 0 else 255
