@@ -850,3 +850,11 @@ import-backing-file:
   instead: 'if False:'
   tests:
     - unit/imports/test_sources.py::test_an_image_with_a_backing_file_is_refused_before_qemu_opens_it
+
+returning-node-wins:
+  harm: a fenced node returns with the configuration of its own part of a split
+  file: alert/after_fencing.py
+  text: '        _raise_version(host)'
+  instead: '        pass'
+  tests:
+    - sim/test_returning_node.py::test_changes_of_a_node_that_was_cut_off_do_not_return_with_it

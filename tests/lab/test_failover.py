@@ -94,6 +94,19 @@ def test_a_node_that_is_cut_off_is_fenced_and_its_guest_runs_elsewhere(cluster):
     assert cluster.lab.leader("n3") != leader, "web3 was started before n3 was fenced"
 
 
+@pytest.mark.slow(guards=("returning-node-wins",))
+def test_changes_of_a_node_that_was_cut_off_do_not_return_with_it(cluster):
+    note = ("crm_attribute", "--type", "crm_config", "--name", "note")
+    cluster.lab.cut("n3")
+    cluster.run("n3", "sh", "-c", f"for number in 1 2 3 4 5; do {' '.join(note)} --update $number & done; wait")
+    cluster.wait("n3 is lost", lambda: not node_is_online(cluster, "n3"))
+    cluster.wait("n3 was fenced", lambda: cluster.status("n1").losses_of_power("n3"))
+    cluster.lab.heal("n3")
+    cluster.wait("n3 has booted and joined", lambda: node_is_online(cluster, "n3"))
+    assert cluster.run("n3", "sh", "-c", "grep -l 'name=.note.' /var/lib/pacemaker/cib/cib-*.raw").out
+    assert [cluster.run(node, *note, "--query", ok=None).rc for node in cluster.nodes] == [105] * 3
+
+
 def test_every_node_can_ask_every_other_nodes_power(cluster):
     for asker in cluster.nodes:
         for node in cluster.plan.nodes:

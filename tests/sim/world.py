@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import gc
 import hashlib
 import heapq
 import math
@@ -27,6 +28,9 @@ EPOCH = 4_000_000_020
 
 MAX_TURNS = 200_000
 """Turns of threads at one moment, after which they are taken to spin."""
+
+# A world has many objects, which all live until its end: the collector's usual pace would take a tenth of the time.
+gc.set_threshold(50_000, 20, 20)
 
 
 class World(Parts):

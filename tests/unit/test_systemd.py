@@ -60,6 +60,9 @@ def test_every_unit_calls_a_verb_with_options_that_it_has(checkout):
         program, *words = shlex.split(line.partition("=")[2])
         if program == "/bin/sh":
             program, *words = shlex.split(words[-1].partition("exec ")[2])
+        if program.startswith("/usr/lib/kvmha/"):
+            assert (checkout / "handlers" / program.rpartition("/")[2]).is_file()
+            continue
         assert program == "/usr/bin/kvmha"
         assert callable(main.make_parser(words).parse_args(words).handler)
 
@@ -73,7 +76,8 @@ def test_every_timer_has_its_service_and_only_what_harms_nobody_is_on_from_the_i
     assert enabled == (
         "kvmha-fence-prove.timer", "kvmha-alerts.timer", "kvmha-start-files.timer", "kvmha-backup.timer",
         "kvmha-snapshot.timer", "kvmha-site-pull.timer", "kvmha-site-watch.timer", "kvmha-site-boot.service",
-        "kvmha-lost-drill.path", "kvmha-incidents.path", "kvmha-power-on.service", "kvmha-shutdown-boot.service",
+        "kvmha-lost-drill.path", "kvmha-incidents.path", "kvmha-after-fencing.path",
+        "kvmha-power-on.service", "kvmha-shutdown-boot.service",
         "kvmha-cold-start.service",
     )  # fmt: skip
     for script in ("postinst", "postrm"):

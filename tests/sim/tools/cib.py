@@ -27,6 +27,11 @@ def format_element(element):
     return etree.tostring(element, encoding="unicode", pretty_print=True, with_tail=False)
 
 
+def without_version(text):
+    """Return a CIB with the same version as any other, so that equal states are equal texts."""
+    return re.sub(r' (admin_epoch|epoch|num_updates)="\d+"', r' \1="1"', text, count=3)
+
+
 def child(parent, tag, **attributes):
     """Return the child with this tag and these attributes, made if there is none."""
     found = (
@@ -74,10 +79,11 @@ class Cib:
     @property
     def text_on_disk(self):
         """The configuration as a node stores it: without the status and the coordinator."""
-        text = self.text[: self.text.rindex("<status")] + "<status/>\n</cib>\n"
-        return re.sub(
-            r' dc-uuid="[^"]*"', "", re.sub(r' num_updates="\d+"', ' num_updates="0"', text, count=1), count=1
-        )
+        if "disk" not in self._texts:
+            start, _, rest = self.text[: self.text.rindex("<status")].partition("\n")
+            start = re.sub(r' dc-uuid="[^"]*"', "", re.sub(r' num_updates="\d+"', ' num_updates="0"', start))
+            self._texts["disk"] = f"{start}\n{rest}<status/>\n</cib>\n"
+        return self._texts["disk"]
 
     @property
     def text_to_read(self):
@@ -85,7 +91,7 @@ class Cib:
         the schema, which was checked when it was written."""
         if "read" not in self._texts:
             start, _, rest = self.text.partition("\n")
-            start = re.sub(r'\b(epoch|num_updates)="\d+"', r'\1="1"', start)
+            start = without_version(start)
             self._texts["read"] = re.sub(r'validate-with="[^"]*"', 'validate-with="none"', start) + rest
         return self._texts["read"]
 

@@ -11,13 +11,14 @@ from pathlib import Path
 from kvmha.cli import main
 from kvmha.nodes.access import RemoteHost
 from kvmha.ocf import agent
+from kvmha.tools.pacemaker import crm_mon
 from tests.sim.programs import PROGRAMS, NotPlayed, installed, program, replace
 from tests.sim.system_calls import CHECKOUT, current, outside
 
 MAKE_A_HOST = (
     "ocf.agent", "alert.power_on", "alert.pacemaker_alert", "resources.virtual_domain.firmware_copy",
     "resources.virtual_domain.after_migration", "resources.virtual_domain.start_wait", "resources.drbd.before_resync",
-    "resources.drbd.fence_peer", "resources.drbd.split_brain_mark",
+    "alert.after_fencing", "resources.drbd.fence_peer", "resources.drbd.split_brain_mark",
 )  # fmt: skip
 """The modules in which a process begins with ``Host()``."""
 
@@ -26,6 +27,10 @@ for name in MAKE_A_HOST:
 replace(agent, "_read_environment", lambda: dict(current.process.env))
 # The files of a RemoteHost are those of the node that asks.
 replace(RemoteHost, "exists", lambda _remote, path: current.process.node.host.exists(path))
+
+
+# Equal texts come again and again, and what is made of them is frozen.
+replace(crm_mon, "parse", functools.lru_cache(maxsize=500)(crm_mon.parse))
 
 
 @program("kvmha")

@@ -252,7 +252,16 @@ class Partition:
             self.members = [member for member in self.members if member.node.name != name]
             is_planned = any(each.task == "stonith" and each.node == name for each in self.controller.running.values())
             self.world.changed() if is_planned else self.changed()
+            self._fire_path_unit()
         self._alert(name, f"Operation {action} of {name} by {delegate} for pacemaker-controld.1@{delegate}: OK")
+
+    def _fire_path_unit(self):
+        """Start the service that waits for the end of a fencing; the real one has been waiting since the decision."""
+        from tests.sim.tools.systemd import Systemd
+
+        systemd = self.members[0].node.part(Systemd)
+        if self.members[0].is_running and systemd.find("kvmha-after-fencing.path").is_on:
+            systemd.start("kvmha-after-fencing.service")
 
     def _alert(self, name, description):
         """Start the alert agents on each member; they hear of fencing only."""

@@ -13,7 +13,7 @@ from kvmha.tools.pacemaker.cib.node_status import PROBE_ANSWERS
 from tests.sim.programs import Exit, NotPlayed, program
 from tests.sim.system_calls import CHECKOUT, outside
 from tests.sim.tools import real_pacemaker
-from tests.sim.tools.cib import format_element, parse
+from tests.sim.tools.cib import format_element, parse, without_version
 from tests.sim.tools.controller import format_time, time_options
 from tests.sim.tools.corosync import Corosync
 from tests.sim.tools.executor import Action
@@ -54,9 +54,7 @@ def _run_on_configuration(process):
     """Have the real program read or change the configuration."""
     reads = {"--query", "--get-parameter"} & set(process.argv)
     partition = connect(process, to_write=not reads)
-    answer = real_pacemaker.ask(
-        process.argv, re.sub(r' epoch="\d+"', ' epoch="1"', partition.cib.text_on_disk, count=1)
-    )
+    answer = real_pacemaker.ask(process.argv, without_version(partition.cib.text_on_disk))
     if real_pacemaker.CIB in answer[3]:
         root, changed = partition.cib.root, parse(answer[3][real_pacemaker.CIB]).find("configuration")
         if format_element(changed) != format_element(root.find("configuration")):
@@ -71,6 +69,8 @@ def cibadmin(process):
     words = process.argv[1:]
     if words == ("--patch", "--xml-pipe"):
         return _patch(process)
+    if words[0] == "--modify" and words[-1].startswith("<cib "):
+        return _modify_root(process, parse(words[-1]))
     if words[0] != "--query":
         return _run_on_configuration(process)
     cib, other = connect(process).cib, option(process, "--node")
@@ -87,6 +87,14 @@ def cibadmin(process):
     if not found:
         raise Exit(NO_SUCH, "Call cib_query failed (-6): No such device or address")
     return format_element(found[0])
+
+
+def _modify_root(process, attributes):
+    """Change attributes of the root, which is no change of the configuration."""
+    cib = connect(process, to_write=True).cib
+    cib.root.attrib.update(attributes.attrib)
+    cib.touch()
+    process.world.changed()
 
 
 @program("crm_diff")
@@ -126,7 +134,7 @@ def crm_mon(process):
 @program("crm_simulate", "crm_verify")
 def read_given_cib(process):
     """Run the real program on the CIB of its standard input, and put the files that it saves on the node."""
-    given = re.sub(r'\b(epoch|num_updates)="\d+"', r'\1="1"', process.read_input(), count=2)
+    given = without_version(process.read_input())
     saved = {os.path.basename(word): word for word in process.argv if word.endswith(".xml")}
     argv = tuple(os.path.basename(word) if word in saved.values() else word for word in process.argv)
     if argv[0] == "crm_simulate" and "--set-datetime" not in argv:

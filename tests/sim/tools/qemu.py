@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import json
 import signal
 from xml.etree.ElementTree import SubElement
@@ -358,9 +359,14 @@ def running(node):
 
 def read_disks(node, xml):
     """Return by target the records that a start of a definition would find on a node; None for a disk that it lacks."""
+    return {target: images.read_records(node, *image) for target, image in _list_written_disks(xml).items()}
+
+
+@functools.lru_cache(maxsize=200)
+def _list_written_disks(xml):
     disks = [libvirt_xml.complete_disk(disk) for disk in libvirt_xml.parse(xml).findall("devices/disk")]
     return {
-        find_target(disk): images.read_records(node, find_path(disk), disk.find("driver").get("type"))
+        find_target(disk): (find_path(disk), disk.find("driver").get("type"))
         for disk in disks
         if disk.find("readonly") is None and disk.find("source") is not None
     }

@@ -29,7 +29,7 @@ DEFAULT_TIMEOUT = "90"
 
 FAILED = "Job for {} failed because the control process exited with error code."
 
-WAIT_FOR_QUORUM = {"kvmha-cold-start.service", "kvmha-shutdown-boot.service"}
+WAIT_FOR_QUORUM = {"kvmha-after-fencing.service", "kvmha-cold-start.service", "kvmha-shutdown-boot.service"}
 
 SWITCH_ON_S = 30.0
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from kvmha.tools.domain.disks import parse_lasting_disks
 from tests.sim import clusters, invariants
-from tests.sim.driver import Case, Known
+from tests.sim.driver import Case
 from tests.sim.guests import DROP, STOP
 from tests.sim.tools import images
 
@@ -71,12 +71,6 @@ def list_pool(world, pool):
     return [name for name in world.nodes["n1"].files.names(f"{clusters.SHARED}/{pool}") if not name.startswith(".")]
 
 
-RETURNING_NODE_WINS = Known(
-    64,
-    "a node that has stored the switch while it was cut off returns with the newest configuration, and the stale copy",
-    r"^links cut of n1 at step \d+ \(n1: (libvirt on n1: suspend|cibadmin|crm_diff).* => a failover finds all records",
-)
-
 MOVE_OF_STOPPED = Case("disk move web1 vda one", is_in_pool("web1", "vda", "one"), stopped_guest, name="stopped")
 
 CASES = [
@@ -84,9 +78,7 @@ CASES = [
     Case("disk grow db1 vdb 32M", has_size("db1", "vdb", 32 * MIB), pool_disks),
     Case("disk grow web1 vda 32M", has_size("web1", "vda", 32 * MIB), stopped_guest, name="stopped", points=20),
     Case("disk move db1 vda one", is_in_pool("db1", "vda", "one"), points=120),
-    Case(
-        "disk move web1 vdb two", is_in_pool("web1", "vdb", "two"), name="on its own node", known=(RETURNING_NODE_WINS,)
-    ),
+    Case("disk move web1 vdb two", is_in_pool("web1", "vdb", "two"), name="on its own node"),
     MOVE_OF_STOPPED,
     Case(
         "disk remove db1 vdb",
