@@ -15,7 +15,7 @@ from rich.table import Table
 from kvmha.errors import UserError
 from kvmha.host import Host
 from kvmha.record import Record, plain
-from tests.bench import bench_runner
+from tests.bench import bench_runner, guest_commands
 from tests.bench.speed import Aim, median
 from tests.bench.tables import WIDTH, aim_lines
 
@@ -65,6 +65,9 @@ def main(words: list[str]) -> int:
     """Run it and return the exit code: 2 if it could not be run."""
     parser = argparse.ArgumentParser(prog="./dev bench commands", description=__doc__)
     parser.add_argument("--runs", type=int, default=7, help="runs of each command (default: 7)")
+    parser.add_argument(
+        "--beside", action="append", default=[], metavar="COMMIT", help="also make guests with the kvmha of a commit"
+    )
     bench_runner.add_lab_options(parser)
     return bench_runner.run(_run, parser.parse_args(words))
 
@@ -77,6 +80,7 @@ def _run(args: argparse.Namespace, host: Host) -> int:
         argv = ("/usr/bin/python3", "-c", MEASURE, *COMMANDS)
         # The first round fills the caches.
         rounds = [json.loads(lab.run("n1", *argv, timeout=600).out) for _ in range(args.runs + 1)][1:]
+        changes = guest_commands.measure(lab, args.beside, args.runs)
     rows = {}
     for command, runs in zip(COMMANDS, zip(*rounds)):
         seconds, own, tools = (median(list(values)) for values in zip(*runs))
@@ -86,13 +90,19 @@ def _run(args: argparse.Namespace, host: Host) -> int:
             is_reached=rows[command].own <= aim)
         for command, aim in {**dict.fromkeys(HELPS, 0.2), STATUS: 0.5}.items()
     )  # fmt: skip
+    aims += tuple(aim for commit in args.beside for aim in guest_commands.judge(changes, commit))
     if args.json:
-        print(json.dumps({"rows": plain(list(rows.values())), "aims": plain(aims)}, indent=2))
+        print(
+            json.dumps({"rows": plain(list(rows.values())), "changes": plain(changes), "aims": plain(aims)}, indent=2)
+        )
         return 0
     table = Table("command", "seconds", "processor: itself", "its tools")
     for row in rows.values():
         table.add_row(row.command, *(f"{value:.2f}" for value in (row.seconds, row.own, row.tools)))
-    Console(width=None if sys.stdout.isatty() else WIDTH).print(table, *aim_lines(aims), sep="\n")
+    second = Table("command", "version", "seconds", "programs", "logins")
+    for each in changes:
+        second.add_row(each.command, each.version, f"{each.seconds:.2f}", f"{each.programs:g}", f"{each.logins:g}")
+    Console(width=None if sys.stdout.isatty() else WIDTH).print(table, second, *aim_lines(aims), sep="\n")
     return 0
 
 
