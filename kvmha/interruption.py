@@ -46,6 +46,17 @@ class Interruptible(_Handled):
         raise KeyboardInterrupt
 
 
+class InterruptibleByDefault(Interruptible):
+    """The same for the signals that would kill the process; one that is handled or ignored, as by nohup, stays so."""
+
+    def __enter__(self) -> InterruptibleByDefault:
+        super().__enter__()
+        for number, handler in self._before.items():
+            if handler != signal.SIG_DFL:
+                signal.signal(number, handler)
+        return self
+
+
 class Undisturbed(_Handled):
     """A context that is not interrupted, as it reverts something; each signal prints that."""
 

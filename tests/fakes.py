@@ -133,7 +133,8 @@ class FakeHost(Host):
     # -------------------------------------------------------------- commands
 
     def which(self, program: str) -> str | None:
-        return f"/usr/bin/{program}"
+        # Its claims stay on this machine; the simulation has those of a cluster.
+        return None if program == "attrd_updater" else f"/usr/bin/{program}"
 
     def run(
         self,

@@ -7,7 +7,7 @@ import sys
 import time
 
 from kvmha.admission.author import find_author
-from kvmha.changes.guest_store import ChangeOptions, GuestError
+from kvmha.changes.guest_store import ChangeOptions
 from kvmha.cli.output import ChangeReport, print_table
 from kvmha.errors import UserError
 from kvmha.guests.disks import add, grow, move, overview, remove
@@ -20,8 +20,6 @@ if TYPE_CHECKING:
 
     from kvmha.guests.disks.guest_disks import DiskOutcome
     from kvmha.host import Host
-
-FAILED = 1
 
 MOST_MIB_S = 1 << 20
 
@@ -49,19 +47,13 @@ def _format_row(disk: overview.DiskOverview) -> tuple[str, ...]:
 
 
 def change_disk(args: argparse.Namespace, host: Host) -> int:
-    """Run the verb that the arguments name. Raises UserError if nothing was changed."""
+    """Run the verb that the arguments name. Raises UserError, CommandError."""
     report = ChangeReport(is_json=args.json, is_dry_run=args.dry_run)
     options = ChangeOptions(
         command=f"disk {args.verb}", author=find_author(host), report=report.step, warn=_warn,
         is_overridden=args.override, is_dry_run=args.dry_run,
     )  # fmt: skip
-    try:
-        outcome = _run_verb(args, host, options)
-    except GuestError as error:
-        for line in str(error).splitlines():
-            _warn(f"kvmha: {line}")
-        return FAILED
-    report.finish(**plain(outcome))
+    report.finish(**plain(_run_verb(args, host, options)))
     return 0
 
 

@@ -9,6 +9,7 @@ work takes long to import, ``add`` is in the module of that name in ``arguments`
 from __future__ import annotations
 
 import argparse
+import contextvars
 import errno
 import importlib.util
 import os
@@ -99,7 +100,8 @@ def main(argv: list[str] | None = None, host: Host | None = None) -> int:
     """Run the command line and return its exit code; argparse leaves by SystemExit on its own account."""
     try:
         try:
-            return _run(sys.argv[1:] if argv is None else argv, host or Host())
+            # A command is no step of the operation in which its caller may be.
+            return contextvars.Context().run(_run, sys.argv[1:] if argv is None else argv, host or Host())
         finally:
             # If the reader has gone, what is still buffered must find that out here.
             sys.stdout.flush()
@@ -107,8 +109,8 @@ def main(argv: list[str] | None = None, host: Host | None = None) -> int:
         # Nobody reads on, as with kvmha ... | head. The interpreter's last flush must not complain about it.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         return NO_READER
-    except KeyboardInterrupt:
-        return INTERRUPTED
+    except KeyboardInterrupt as interruption:
+        return _print_error(str(interruption), INTERRUPTED) if interruption.args else INTERRUPTED
 
 
 def _run(argv: list[str], host: Host) -> int:

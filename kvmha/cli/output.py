@@ -7,6 +7,7 @@ import shutil
 import sys
 import textwrap
 
+from kvmha.operations.progress import clear_bar
 from kvmha.record import plain
 
 TYPE_CHECKING = False
@@ -67,6 +68,7 @@ class ChangeReport:
 
     def step(self, line: str) -> None:
         """Print a step, or in a dry run what would be done; beside JSON on standard error."""
+        clear_bar()
         print(line, file=sys.stderr if self.is_json else sys.stdout, flush=True)
 
     def finish(self, **result: object) -> None:

@@ -7,7 +7,6 @@ import sys
 
 from kvmha.cli import output
 from kvmha.errors import no_such
-from kvmha.interruption import Interruptible
 from kvmha.policy import pool_state
 from kvmha.policy.formats import format_bytes
 from kvmha.policy.protection import WELL
@@ -65,13 +64,15 @@ def _format_row(state: PoolState) -> tuple[str, ...]:
 
 def prune(args: argparse.Namespace, host: Host) -> int:
     """Delete the disks whose seven days are over."""
+    from kvmha.operations.frame import operate
     from kvmha.pools.live_pools import open_pools
     from kvmha.pools.prune import Prune
 
     report = output.ChangeReport(is_json=args.json, is_dry_run=args.dry_run)
     pruning = Prune(open_pools(host, report.step), is_dry_run=args.dry_run)
-    with Interruptible():
+    with operate(host, "pool prune", is_dry_run=args.dry_run) as operation:
         pruning.run()
+        operation.end(FAILED if pruning.problems else 0)
     if not (pruning.deleted or pruning.kept or pruning.problems):
         report.step("no disk is unused")
     code = _report(pruning.problems)
@@ -88,8 +89,7 @@ def repair(args: argparse.Namespace, host: Host) -> int:
     pools = open_pools(host, report.step)
     if pools.status.node(args.node) is None:
         raise no_such("node", args.node, (node.name for node in pools.status.nodes))
-    with Interruptible():
-        names = repair_node(pools, args.node, is_dry_run=args.dry_run)
+    names = repair_node(pools, args.node, is_dry_run=args.dry_run)
     if not names:
         report.step(f"{args.node}: lacks no replica")
     report.finish(node=args.node, disks=names)

@@ -76,9 +76,8 @@ def hold_everywhere(access: NodeAccess, nodes: Iterable[str], name: str, refusal
         raise HeldError(f"{refusal}, on {access.here} (wait for its end; nothing was changed)")
     try:
         for node in sorted(set(nodes) - {access.here}):
-            script = f'test ! -e "$0" || flock --nonblock --conflict-exit-code {HELD} "$0" true'
             try:
-                is_held_there = access.run(node, "sh", "-c", script, path, timeout=ASK_TIMEOUT_S, ok=(0, HELD)).rc
+                is_held_there = is_held_on(access, node, path)
             except CommandError as error:
                 raise UserError(f"{node}: {error} (expected root's ssh to it; nothing was changed)") from None
             if is_held_there:
@@ -88,9 +87,15 @@ def hold_everywhere(access: NodeAccess, nodes: Iterable[str], name: str, refusal
         access.host.unlock(held)
 
 
+def is_held_on(access: NodeAccess, node: str, path: str) -> bool:
+    """Tell whether a process of a node holds the lock of a file. Raises CommandError."""
+    script = f'test ! -e "$0" || flock --nonblock --conflict-exit-code {HELD} "$0" true'
+    return bool(access.run(node, "sh", "-c", script, path, timeout=ASK_TIMEOUT_S, ok=(0, HELD)).rc)
+
+
 @contextlib.contextmanager
 def hold_when_free(
-    host: Host, hold_now: Callable[[], AbstractContextManager[None]], timeout: float, say: Callable[[str], None], *,
+    host: Host, hold_now: Callable[[], AbstractContextManager[None]], timeout: float, say: Callable[[str], object], *,
     meanwhile: Callable[[], None] = lambda: None,
 ) -> Iterator[None]:  # fmt: skip
     """Enter a context that raises HeldError while another command has it; after the timeout that error is raised."""

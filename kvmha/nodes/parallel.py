@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextvars
 import threading
 
 from kvmha.host import kill_group
@@ -38,14 +39,14 @@ class _Call(threading.Thread):
 
     def __init__(self, function: Callable[[], Any]) -> None:
         super().__init__(daemon=True)
-        self.function = function
+        self.function, self._context = function, contextvars.copy_context()
         self.result: Any = None
         self.error: BaseException | None = None
 
     def run(self) -> None:
         """Call the function, and keep what it returns or raises."""
         try:
-            self.result = self.function()
+            self.result = self._context.run(self.function)
         except BaseException as error:
             self.error = error
 

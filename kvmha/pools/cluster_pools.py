@@ -11,9 +11,11 @@ import os
 
 from kvmha.errors import UserError, no_such
 from kvmha.host import CommandError
-from kvmha.nodes import lock, own_name
+from kvmha.nodes import own_name
 from kvmha.nodes.access import NodeAccess
+from kvmha.operations.frame import operate
 from kvmha.policy import pools
+from kvmha.policy.claims import CHANGE
 from kvmha.policy.formats import format_bytes
 from kvmha.policy.pools import MADE, MAKING, READY, PoolDisk
 from kvmha.pools.drbd_storage import DrbdStorage
@@ -33,6 +35,11 @@ if TYPE_CHECKING:
     from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 
 KINDS: dict[str, type[PoolStorage]] = {"drbd": DrbdStorage, "folder": FolderStorage, "rbd": RbdStorage}
+
+
+def list_members(status: ClusterStatus) -> list[str]:
+    """Return the nodes on which a command may run."""
+    return [node.name for node in status.nodes if node.is_online and node.kind in ("", "member")]
 
 
 class ClusterPools:
@@ -73,11 +80,11 @@ class ClusterPools:
         return tuple(disk for disk in self.disks.values() if (disk.guest, disk.work) == (guest, work))
 
     @contextlib.contextmanager
-    def hold(self, guest: str, *, is_dry_run: bool = False) -> Iterator[None]:
-        """Be the only command in the cluster that works on a guest's disks; ``disks`` is read again once it is."""
-        nodes = [node.name for node in self.status.nodes if node.is_online and node.kind in ("", "member")]
-        with lock.hold_everywhere(self.access, nodes, f"disks-{guest}", f"{guest}: another command works on its disks"):
-            if not is_dry_run:
+    def hold(self, guest: str, *, kind: str = CHANGE, is_dry_run: bool = False) -> Iterator[None]:
+        """Claim a guest and its disks, as a step of the command; ``disks`` is read again then."""
+        with operate(self.host, "pool", guest, kind=kind, is_dry_run=is_dry_run) as operation:
+            operation.hold_disks_lock(guest, list_members(self.status))
+            if not operation.is_dry_run:
                 self.live = cib.query_document(self.host).records
                 self.disks = pool_disks.read(self.live)
             yield

@@ -6,6 +6,8 @@ from kvmha.description.pool_resources import data_volume
 from kvmha.description.resource_ids import drbd_clone_id, drbd_primary_id
 from kvmha.errors import UserError, no_such
 from kvmha.host import CommandError
+from kvmha.operations.frame import operate
+from kvmha.policy.claims import READ
 from kvmha.policy.formats import format_bytes
 from kvmha.policy.pools import MADE, READY
 from kvmha.policy.replica import DISKLESS
@@ -32,19 +34,23 @@ def repair_node(pools: ClusterPools, node: str, *, is_dry_run: bool) -> tuple[st
     nodes = [each.name for each in pools.described.nodes] if pools.described else []
     if pools.names and node not in nodes:
         raise no_such("node", node, nodes)
-    storages = [pools.storage(name) for name in pools.names]
-    plans = [(each, _plan(pools, each, node)) for each in storages if isinstance(each, DrbdStorage)]
-    for storage in () if is_dry_run else storages:
-        storage.prepare_node(node)
-    for storage, missing in plans:
-        for disk, source in missing:
-            pools.report(f"{disk.name}: {'would get' if is_dry_run else 'making'} a replica on {node}")
-            if not is_dry_run:
-                with pools.hold(disk.guest):
+    with operate(pools.host, "pool repair", details=node, is_dry_run=is_dry_run) as operation:
+        storages = [pools.storage(name) for name in pools.names]
+        plans = [(each, _plan(pools, each, node)) for each in storages if isinstance(each, DrbdStorage)]
+        names = tuple(disk.name for _storage, missing in plans for disk, _source in missing)
+        if not operation.proceed():
+            for name in names:
+                pools.report(f"{name}: would get a replica on {node}")
+            return names
+        for storage in storages:
+            storage.prepare_node(node)
+        for storage, missing in plans:
+            for disk, source in missing:
+                pools.report(f"{disk.name}: making a replica on {node}")
+                with pools.hold(disk.guest, kind=READ):
                     _make_replica(storage, disk, source, node)
-        if not is_dry_run:
             _start_replicas(pools, storage, node)
-    return tuple(disk.name for _storage, missing in plans for disk, _source in missing)
+    return names
 
 
 def _list_disks(pools: ClusterPools, storage: DrbdStorage, node: str) -> list[PoolDisk]:
@@ -59,18 +65,18 @@ def _plan(pools: ClusterPools, storage: DrbdStorage, node: str) -> list[tuple[Po
         return []
     try:
         if lack := storage.on_each([node], storage.find_lack)[0]:
-            raise UserError(f"pool {storage.pool.name}: {lack}; nothing was changed")
+            raise UserError(f"pool {storage.pool.name}: {lack}")
         lacking = (each for each in disks if each.name not in part.survey.resources or _needs_data(part, each))
         missing = [(disk, _find_source(storage, disk, node)) for disk in lacking]
     except CommandError as error:
-        raise UserError(f"pool {storage.pool.name}: {error} (nothing was changed)") from None
+        raise UserError(f"pool {storage.pool.name}: {error}") from None
     needed = sum(source.size * source.data_percent / 100 for disk, source in missing if _needs_data(part, disk))
     if needed:
         thin_pool = part.volumes[storage.thin_pool]
         free = thin_pool.size * (MOST_PERCENT - thin_pool.data_percent) / 100
         if needed > free:
             sizes = f"need {format_bytes(round(needed))}, and {node} has room for {format_bytes(max(round(free), 0))}"
-            raise UserError(f"pool {storage.pool.name}: the replicas {sizes} (lvextend; nothing was changed)")
+            raise UserError(f"pool {storage.pool.name}: the replicas {sizes} (lvextend)")
     return missing
 
 
@@ -85,7 +91,7 @@ def _find_source(storage: DrbdStorage, disk: PoolDisk, node: str) -> Volume:
         replica = part.query_replica(disk)
         if replica is not None and replica.is_up_to_date:
             return part.volumes[data_volume(disk)]
-    raise UserError(f"{disk.name}: no other node has current data (see kvmha drbd status; nothing was changed)")
+    raise UserError(f"{disk.name}: no other node has current data (see kvmha drbd status)")
 
 
 def _make_replica(storage: DrbdStorage, disk: PoolDisk, source: Volume, node: str) -> None:

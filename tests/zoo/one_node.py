@@ -44,7 +44,7 @@ ip link set br0 up
 PROGRAMS = {
     "cibadmin": '[ "$1" != --query ] || cat cib.xml',
     "crm_mon": "cat crm_mon.xml",
-    "attrd_updater": "true",
+    "attrd_updater": '[ "$2" != --all ] || exit 102',
     "crm_attribute": 'for word; do case $last in --name) name=$word ;; --update) echo "$word" > "$name"; exit ;; esac\n'
     'last=$word; done; cat "$name" 2>/dev/null || true',
 }

@@ -8,7 +8,7 @@ from __future__ import annotations
 import functools
 
 from kvmha.errors import UserError
-from kvmha.guests.disks.guest_disks import ADD, LARGEST, REMOVE, DiskOutcome, hold_guest
+from kvmha.guests.disks.guest_disks import ADD, LARGEST, REMOVE, DiskOutcome, claim_guest
 from kvmha.policy.formats import format_bytes
 from kvmha.policy.pools import DELETING, READY
 from kvmha.policy.units import MIB, parse_size
@@ -38,9 +38,9 @@ class Wish(Record):
 
 
 def add_disk(host: Host, name: str, words: Sequence[str], options: ChangeOptions) -> DiskOutcome:
-    """Add a disk. Raises UserError if nothing was changed, GuestError otherwise."""
+    """Add a disk. Raises UserError, CommandError."""
     wish = _parse_wish(name, words)
-    with hold_guest(host, name, options) as guest:
+    with claim_guest(host, name, options, *words) as guest:
         guest.refuse_jobs()
         disk, bus, objections = _plan(guest, wish)
         is_defined = disk_elements.find_source(guest.xml, disk.target) == disk.source
@@ -50,10 +50,9 @@ def add_disk(host: Host, name: str, words: Sequence[str], options: ChangeOptions
         node, obstacle = guest.choose_node(), ""
         if guest.node and bus in FIXED_BUSES and disk.target not in guest.running:
             obstacle = f"{bus} disks cannot be plugged into a running guest"
-        if not options.is_dry_run:
-            with guest.changing():
-                disk = disk if is_defined else _define(guest, disk, bus, node)
-                obstacle = obstacle or _attach(guest, disk)
+        if guest.operation.proceed():
+            disk = disk if is_defined else _define(guest, disk, bus, node)
+            obstacle = obstacle or _attach(guest, disk)
         added = f"{name}: {disk.target} {'would be ' if options.is_dry_run else ''}added"
         options.report(f"{added}, {format_bytes(disk.size)} in {disk.pool} ({disk.name})")
         if obstacle:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kvmha.errors import UserError
-from kvmha.guests.disks.guest_disks import ADD, GROW, LARGEST, MOVE, DiskOutcome, format_size, hold_guest
+from kvmha.guests.disks.guest_disks import ADD, GROW, LARGEST, MOVE, DiskOutcome, claim_guest, format_size
 from kvmha.guests.disks.images import INFO_TIMEOUT_S, GuestImage
 from kvmha.host import CommandError, CommandFailed
 from kvmha.policy.formats import format_bytes
@@ -22,12 +22,12 @@ if TYPE_CHECKING:
 
 
 def grow_disk(host: Host, name: str, word: str, size_text: str, options: ChangeOptions) -> DiskOutcome:
-    """Grow a disk to a size, or by one with a plus. Raises UserError if nothing was changed, GuestError otherwise."""
+    """Grow a disk to a size, or by one with a plus. Raises UserError, CommandError."""
     try:
         amount, is_added = parse_size(size_text.removeprefix("+")), size_text.startswith("+")
     except ValueError:
         raise UserError(f'{name}: not valid: "{size_text}" (expected a size such as 60G, or +10G)') from None
-    with hold_guest(host, name, options) as guest:
+    with claim_guest(host, name, options, word, size_text) as guest:
         target = guest.find_target(word)
         guest.refuse_unfinished(target, ADD, MOVE)
         disk = guest.find_disk(target)
@@ -51,13 +51,14 @@ def grow_disk(host: Host, name: str, word: str, size_text: str, options: ChangeO
             guest.pools.refuse_no_room(made.pool)
         if is_grown and made is not None:
             guest.pools.storage(made.pool).refuse_out_of_step(made)
-        if is_grown and not options.is_dry_run:
-            with guest.changing():
-                _grow_without_broken_bitmaps(guest, disk, made, size)
-        grown = f"{'would be ' if options.is_dry_run else ''}grown to" if is_grown else "unchanged, it has"
-        options.report(f"{name}: {target} {grown} {format_bytes(size)}")
-        if is_grown and not options.is_dry_run:
-            options.report(f"{name}: its partitions and file systems are grown in the guest")
+        if not is_grown:
+            options.report(f"{name}: {target} unchanged, it has {format_bytes(size)}")
+        elif guest.operation.proceed():
+            _grow_without_broken_bitmaps(guest, disk, made, size)
+            options.report(f"{name}: {target} grown to {format_bytes(size)}")
+            options.report(f"{name}: now grow its partitions and file systems in the guest")
+        else:
+            options.report(f"{name}: {target} would be grown to {format_bytes(size)}")
         if is_grown and made is not None:
             guest.end_work(made, size=size, work_size=0)
     return DiskOutcome(guest=name, target=target, result="grown" if is_grown else "unchanged", size=size,

@@ -4,19 +4,19 @@ from __future__ import annotations
 
 import contextlib
 import functools
-import re
 
 from kvmha.admission import conflicts, definition, libvirt_access, limits, safety
 from kvmha.changes import change, live_description
-from kvmha.changes.guest_store import GuestError, GuestStore, query_cluster
+from kvmha.changes.guest_store import GuestStore, query_cluster
 from kvmha.description import stored_description
 from kvmha.description.guest_sizes import drbd_resource
 from kvmha.description.resource_ids import drbd_primary_id
 from kvmha.errors import UserError, no_such
 from kvmha.host import CommandError
+from kvmha.operations.frame import operate
 from kvmha.policy.guest import GuestIdentity
 from kvmha.policy.units import GIB, KIB, MIB, TIB
-from kvmha.pools.cluster_pools import ClusterPools
+from kvmha.pools.cluster_pools import ClusterPools, list_members
 from kvmha.record import Record
 from kvmha.tools.domain.disk_elements import name_source
 from kvmha.tools.domain.disks import parse_disks, read_disk
@@ -32,6 +32,7 @@ if TYPE_CHECKING:
     from kvmha.changes.change import GuestChange
     from kvmha.changes.guest_store import ChangeOptions
     from kvmha.host import Host
+    from kvmha.operations.frame import Operation
     from kvmha.policy.pools import PoolDisk
     from kvmha.pools.storage import PoolStorage
     from kvmha.tools.domain.disks import Disk
@@ -44,8 +45,6 @@ LARGEST = 1024 * TIB
 
 FOR_WAY_BACK = ("disk add", "disk grow")
 """What a guest that is at another site may need before it comes back."""
-
-UNCHANGED = re.compile(r"[;\n] ?nothing was changed| \(nothing was changed\)")
 
 
 class DiskOutcome(Record):
@@ -66,8 +65,8 @@ class DiskOutcome(Record):
 class GuestDisks:
     """The guest as the cluster and its libvirt showed it last. Raises UserError if its disks cannot be changed now."""
 
-    def __init__(self, host: Host, name: str, options: ChangeOptions) -> None:
-        self.host, self.name, self.options = host, name, options
+    def __init__(self, host: Host, name: str, options: ChangeOptions, operation: Operation) -> None:
+        self.host, self.name, self.options, self.operation = host, name, options, operation
         self.read()
 
     def read(self) -> None:
@@ -88,7 +87,7 @@ class GuestDisks:
         try:
             self.running_xml = self.libvirt.query_running(self.identity) if self.node else ""
         except CommandError as error:
-            raise UserError(f"{name}: {self.node}: {error} (nothing was changed)") from None
+            raise UserError(f"{name}: {self.node}: {error}") from None
         self.defined = {disk.target: disk for disk in parse_disks(self.xml)}
         self.running = {disk.target: disk for disk in (parse_disks(self.running_xml) if self.node else ())}
 
@@ -111,7 +110,7 @@ class GuestDisks:
             problem = "is being restored or removed (finish that first"
         else:
             return seen.nodes[0] if seen.nodes else ""
-        raise UserError(f"{self.name}: {problem}; nothing was changed)")
+        raise UserError(f"{self.name}: {problem})")
 
     # ---------------------------------------------------------------- its disks
 
@@ -183,14 +182,14 @@ class GuestDisks:
         here = self.pools.access.here
         node = next(filter(None, (self.node, *primaries, here if here in ready else "", *ready)), "")
         if not node:
-            raise UserError(f"{self.name}: none of its nodes is online: {', '.join(allowed)} (nothing was changed)")
+            raise UserError(f"{self.name}: none of its nodes is online: {', '.join(allowed)}")
         return node
 
     # ------------------------------------------------------------------ refusals
 
     def refusal(self, target: str, problem: str, remedy: str) -> UserError:
         """Return the error for a disk that is not changed."""
-        return UserError(f"{self.name}: {target} {problem} ({remedy}; nothing was changed)")
+        return UserError(f"{self.name}: {target} {problem} ({remedy})")
 
     def refuse_jobs(self, *, own_copy: str = "") -> None:
         """Refuse a guest that libvirt is backing up, migrating or copying, but for the copy of one target."""
@@ -199,12 +198,12 @@ class GuestDisks:
         try:
             blockers = self.libvirt.migration_blockers(self.identity)
         except CommandError as error:
-            raise UserError(f"{self.name}: {self.node}: {error} (nothing was changed)") from None
+            raise UserError(f"{self.name}: {self.node}: {error}") from None
         busy = [target for target in blockers.busy_disks if target != own_copy]
         job = "migration" if blockers.is_moving else blockers.job or (busy and f"block job of {', '.join(busy)}")
         if job:
             remedy = "wait for its end, or see kvmha disk list" if busy else "wait for its end"
-            raise UserError(f"{self.name}: a {job} is under way ({remedy}; nothing was changed)")
+            raise UserError(f"{self.name}: a {job} is under way ({remedy})")
 
     def refuse_unfinished(self, target: str, *works: str) -> None:
         """Refuse a target on which one of these commands was interrupted, or the one that made the guest."""
@@ -289,9 +288,8 @@ class GuestDisks:
 
     def end_work(self, disk: PoolDisk, **changes: object) -> None:
         """End a command's work on a disk, after its result is reported: from here on the same command begins again."""
-        if not self.options.is_dry_run:
-            with self.changing():
-                self.pools.update(disk, work="", **changes)
+        if self.operation.proceed():
+            self.pools.update(disk, work="", **changes)
 
     def report_left(self, source: str) -> None:
         """Report what becomes of a source that the guest no longer has."""
@@ -305,24 +303,14 @@ class GuestDisks:
         if resource := self.find_drbd(source):
             report(f"{self.name}: if your cluster.yaml has {resource} among its disks, take it out there")
 
-    @contextlib.contextmanager
-    def changing(self) -> Iterator[None]:
-        """Turn the errors of a command that has begun to change things into GuestError."""
-        try:
-            yield
-        except (UserError, CommandError) as error:
-            unfinished = f"{self.name}: {self.options.command} is unfinished (the same command continues it)"
-            raise GuestError(f"{UNCHANGED.sub('', str(error))}\n{unfinished}") from None
-
 
 @contextlib.contextmanager
-def hold_guest(host: Host, name: str, options: ChangeOptions) -> Iterator[GuestDisks]:
-    """Give a guest on whose disks no other command in the cluster works meanwhile. Raises UserError."""
-    live = query_cluster(host)
-    change.read_kept_definition(live, name)
-    # These pools are only for the lock, and need not be read again.
-    with ClusterPools(host, live.records, None, safety.query_status(host), options.report).hold(name, is_dry_run=True):
-        yield GuestDisks(host, name, options)
+def claim_guest(host: Host, name: str, options: ChangeOptions, *words: str) -> Iterator[GuestDisks]:
+    """Give a guest within the frame of a command with these words. Raises UserError."""
+    with operate(host, options.command, name, details=" ".join(words), is_dry_run=options.is_dry_run) as operation:
+        change.read_kept_definition(query_cluster(host), name)
+        operation.hold_disks_lock(name, list_members(safety.query_status(host)))
+        yield GuestDisks(host, name, options, operation)
 
 
 def format_size(size: int) -> str:

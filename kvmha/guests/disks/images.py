@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 
 from kvmha.errors import UserError
-from kvmha.host import CommandError, ending_with_us
+from kvmha.host import CommandError
+from kvmha.operations.progress import Progress
 from kvmha.storage import layers
+from kvmha.storage.copier import copy_disk
 from kvmha.tools.domain.disk_elements import name_source
 from kvmha.tools.qemu import qemu_block_commands, qemu_img
 
@@ -19,7 +22,7 @@ if TYPE_CHECKING:
     from kvmha.tools.domain.disks import Disk
     from kvmha.tools.qemu.qemu_block import BlockAccess
 
-INFO_TIMEOUT_S, WORK_TIMEOUT_S, COPY_TIMEOUT_S = 60.0, 1800.0, 7 * 86_400.0
+INFO_TIMEOUT_S, WORK_TIMEOUT_S = 60.0, 1800.0
 
 
 class GuestImage:
@@ -62,15 +65,15 @@ class GuestImage:
             node, _names = guest.libvirt.find_node(guest.identity, running.image.index)
             guest.libvirt.remove_bitmap(guest.identity, node, name)
 
-    def copy_to(self, image: DiskImage, bandwidth_mib_s: int) -> None:
+    def copy_to(self, image: DiskImage, size: int, bandwidth_mib_s: int) -> None:
         """Copy the data of a disk that nobody writes to into an empty one."""
-        guard = ending_with_us() if self.node == self._guest.pools.access.here else ()
-
-        def argv(access: BlockAccess) -> tuple[str, ...]:
-            copy = qemu_block_commands.copy_argv(access, image.path, image.image_format, bandwidth_mib_s)
-            return (*(() if access.launcher else image.launcher), *guard, *copy)
-
-        self._run(argv, COPY_TIMEOUT_S)
+        guest, nodes = self._guest, self._guest.pools.access
+        progress = Progress(guest.host, guest.options.report, f"{guest.name}: copying {self._disk.target}")
+        with layers.reach(guest.host, self._disk, write=False) as source:
+            copy_disk(
+                guest.host, source, image, size, on_progress=progress.update, bandwidth_mib_s=bandwidth_mib_s,
+                is_shared=True, remote=None if self.node == nodes.here else functools.partial(nodes.argv, self.node),
+            )  # fmt: skip
 
     @contextlib.contextmanager
     def refusing(self) -> Iterator[None]:
@@ -79,7 +82,7 @@ class GuestImage:
             yield
         except CommandError as error:
             subject = f"{self._guest.name}: {self._disk.target} on {self.node}"
-            raise UserError(f"{subject}: {error} (nothing was changed)") from None
+            raise UserError(f"{subject}: {error}") from None
 
     def _run(self, argv: Callable[[BlockAccess], tuple[str, ...]], timeout: float, *, write: bool = False) -> str:
         with layers.reach(self._guest.host, self._disk, write=write) as access:

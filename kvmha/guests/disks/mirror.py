@@ -7,11 +7,13 @@ import functools
 
 from kvmha.errors import UserError
 from kvmha.host import CommandError
+from kvmha.operations.guest_watch import RunWatch
+from kvmha.operations.progress import Progress
 from kvmha.storage import disk_switch
 from kvmha.tools.domain import disk_elements
 from kvmha.tools.libvirt import LibvirtError, LibvirtUnreachable
 from kvmha.tools.pacemaker import cib
-from kvmha.tools.pacemaker.cib import node_status, pool_disks
+from kvmha.tools.pacemaker.cib import pool_disks
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -20,27 +22,15 @@ if TYPE_CHECKING:
     from kvmha.policy.pools import PoolDisk
     from kvmha.tools.pacemaker.cib import Element
 
-    Actions = frozenset[tuple[str, str, int, int]]
-
-POLL_S, REPORT_S, CIB_TIMEOUT_S = 0.5, 30.0, 60.0
+POLL_S, CIB_TIMEOUT_S = 0.5, 60.0
 
 BITMAP_PREFIX = "kvmha-"
 """Of the bitmaps that backups keep in an image."""
 
 
-def read_actions(root: Element, name: str) -> Actions:
-    """Return what the cluster has done with a guest last, or is doing, on each node; without its monitors."""
-    return frozenset(
-        (result.node, result.operation, result.call, result.rc)
-        for result in node_status.operation_results(root)
-        if result.resource == name and not result.interval_ms and (result.operation != "monitor" or result.rc == 0)
-    )
-
-
-def refuse_new_actions(root: Element, name: str, known: Actions) -> None:
+def refuse_new_actions(root: Element, name: str, watch: RunWatch) -> None:
     """Raise UserError, within a transaction, if the guest may have run anywhere else than it did."""
-    actions = read_actions(root, name)
-    if not actions <= known or any(rc == node_status.PENDING for *_, rc in actions):
+    if watch.has_run(root):
         raise UserError(f"{name}: was started, stopped or migrated during the copy, and stays on its disk")
 
 
@@ -51,7 +41,7 @@ def copy(guest: GuestDisks, disk: PoolDisk, bandwidth_mib_s: int) -> None:
         _remove_bitmaps(guest, target)
         destination = disk_elements.format_element(guest.pools.storage(disk.pool).make_element(disk))
         guest.open_in_qemu(disk, lambda: libvirt.start_copy(identity, target, destination))
-    reported_at, is_set_up = host.now(), False
+    progress, is_set_up = Progress(host, guest.options.report, f"{guest.name}: copying {target}"), False
     while True:
         mirror = disk_elements.find_mirror(libvirt.query_running(identity), target)
         if mirror is None or mirror.source != disk.source:
@@ -63,9 +53,8 @@ def copy(guest: GuestDisks, disk: PoolDisk, bandwidth_mib_s: int) -> None:
             is_set_up = True
         if mirror.is_ready:
             return
-        if host.now() >= reported_at + REPORT_S:
-            (done, total), reported_at = libvirt.query_progress(identity, target), host.now()
-            guest.options.report(f"{guest.name}: {target}: {100 * done // max(total, 1)} % copied")
+        if progress.is_due:
+            progress.update(*libvirt.query_progress(identity, target))
         host.sleep(POLL_S)
 
 
@@ -90,14 +79,14 @@ def _keep_holes(guest: GuestDisks, target: str, index: str) -> None:
 def switch(guest: GuestDisks, disk: PoolDisk, planned: GuestChange) -> None:
     """Pause the guest, and store the definition that names its copy. ``end`` has to follow in any case."""
     host, libvirt, identity = guest.host, guest.libvirt, guest.identity
-    known = read_actions(guest.live.root, guest.name)
+    watch = RunWatch(guest.live.root, guest.name)
 
     def allow(root: Element) -> None:
-        refuse_new_actions(root, guest.name, known)
+        refuse_new_actions(root, guest.name, watch)
         guest.pools.edit(root, disk, work_size=disk.size)
 
     def store(root: Element) -> None:
-        refuse_new_actions(root, guest.name, known)
+        refuse_new_actions(root, guest.name, watch)
         if not pool_disks.read(cib.read_records(root)).get(disk.name, disk.replace(work_size=0)).work_size:
             raise UserError(f"{guest.name}: the switch has taken too long, and its agent has resumed it on its disk")
         planned.apply(root)

@@ -12,9 +12,11 @@ from kvmha.admission import limits
 from kvmha.changes.old_configurations import MOVED
 from kvmha.errors import UserError
 from kvmha.guests.disks import mirror
-from kvmha.guests.disks.guest_disks import ADD, GROW, MOVE, DiskOutcome, format_size, hold_guest
+from kvmha.guests.disks.guest_disks import ADD, GROW, MOVE, DiskOutcome, claim_guest, format_size
 from kvmha.guests.disks.images import GuestImage
 from kvmha.host import CommandError
+from kvmha.operations.frame import SAME_COMMAND
+from kvmha.operations.guest_watch import RunWatch
 from kvmha.policy.formats import format_bytes
 from kvmha.policy.pools import DELETING, MAKING
 from kvmha.tools.domain import disk_elements, find_attribute
@@ -41,16 +43,16 @@ DIRECT_CACHES = ("none", "directsync")
 def move_disk(
     host: Host, name: str, word: str, pool: str, options: ChangeOptions, *, bandwidth_mib_s: int = 0
 ) -> DiskOutcome:
-    """Move a disk into a pool. Raises UserError if nothing was changed, GuestError otherwise."""
+    """Move a disk into a pool. Raises UserError, CommandError."""
     options = options.replace(author=options.author.replace(name=f"{options.author.name}{MOVED}"))
-    with hold_guest(host, name, options) as guest:
+    with claim_guest(host, name, options, word, pool) as guest:
         target, storage = guest.find_target(word), guest.pools.storage(pool)
         guest.refuse_unfinished(target, ADD, GROW)
         new = guest.find_unfinished(MOVE, target)
         if new is not None and new.pool != storage.pool.name:
             raise guest.refusal(target, f"has an unfinished move to {new.pool}", "name that pool, or give --cancel")
         guest.refuse_jobs(own_copy=target if new is not None else "")
-        if new is not None and not options.is_dry_run and (new.work_size or SWITCH_URI in guest.running_xml):
+        if new is not None and (new.work_size or SWITCH_URI in guest.running_xml) and guest.operation.proceed():
             _end_switch(guest)
             new = guest.find_unfinished(MOVE, target)
         if new is None or not _is_defined(guest, new):
@@ -60,12 +62,12 @@ def move_disk(
                 options.report(f"{name}: {target} unchanged, it is in {made.pool}")
                 return _outcome(made.replace(guest=name, target=target, origin=""), "unchanged")
             new = _plan(guest, disk, storage.pool.name, new)
-            if not options.is_dry_run:
-                with guest.changing():
-                    new = (_move_open if target in guest.running else _move_closed)(guest, new, bandwidth_mib_s)
-        if not options.is_dry_run:
-            with guest.changing():
-                _finish(guest, new)
+        if guest.operation.proceed():
+            guest.operation.remedy = f"the same command continues it; --cancel in the place of {pool} gives it up"
+            if not _is_defined(guest, new):
+                new = (_move_open if target in guest.running else _move_closed)(guest, new, bandwidth_mib_s)
+            guest.operation.remedy = SAME_COMMAND
+            _finish(guest, new)
     moved = f"{name}: {target} {'would be ' if options.is_dry_run else ''}moved to {new.pool}"
     options.report(f"{moved}, {format_bytes(new.size)} ({new.name})")
     guest.report_left(new.origin)
@@ -74,18 +76,17 @@ def move_disk(
 
 
 def cancel_move(host: Host, name: str, word: str, options: ChangeOptions) -> DiskOutcome:
-    """Give up an interrupted move. Raises UserError if nothing was changed, GuestError otherwise."""
-    with hold_guest(host, name, options) as guest:
+    """Give up an interrupted move. Raises UserError, CommandError."""
+    with claim_guest(host, name, options, word, "--cancel") as guest:
         target = guest.find_target(word)
         new = guest.find_unfinished(MOVE, target)
         if new is None:
             raise guest.refusal(target, "has no unfinished move", "see kvmha disk list")
         if _is_defined(guest, new):
             raise guest.refusal(target, f"is in {new.pool} already", f"give {new.pool} to finish the move")
-        if not options.is_dry_run:
+        if guest.operation.proceed():
             _end_switch(guest)
-            with guest.changing():
-                guest.abandon(new)
+            guest.abandon(new)
     cancelled = f"its move {'would be' if options.is_dry_run else 'is'} cancelled"
     options.report(f"{name}: {target} stays {new.origin}: {cancelled}, and {new.name} is deleted after 7 days")
     return DiskOutcome(guest=name, target=target, result="cancelled", source=new.origin, left=new.source)
@@ -101,10 +102,9 @@ def _is_defined(guest: GuestDisks, new: PoolDisk) -> bool:
 
 
 def _end_switch(guest: GuestDisks) -> None:
-    with guest.changing():
-        if guest.node:
-            mirror.end(guest)
-            guest.read()
+    if guest.node:
+        mirror.end(guest)
+        guest.read()
 
 
 def _plan(guest: GuestDisks, disk: Disk, pool: str, begun: PoolDisk | None) -> PoolDisk:
@@ -214,15 +214,15 @@ def _move_open(guest: GuestDisks, new: PoolDisk, bandwidth_mib_s: int) -> PoolDi
 
 
 def _move_closed(guest: GuestDisks, new: PoolDisk, bandwidth_mib_s: int) -> PoolDisk:
-    """Copy a disk that QEMU does not have. The guest is not kept from starting: the move gives way."""
-    known, image = mirror.read_actions(guest.live.root, guest.name), GuestImage(guest, guest.defined[new.target])
+    """Copy a disk that QEMU does not have. The cluster may start the guest: the move then gives way."""
+    watch, image = RunWatch(guest.live.root, guest.name), GuestImage(guest, guest.defined[new.target])
     new = _make(guest, new, image.node, must_be_empty=True)
     guest.options.report(f"{guest.name}: copying {new.target} to {new.pool} on {image.node}")
-    image.copy_to(guest.pools.storage(new.pool).image(new), bandwidth_mib_s)
+    image.copy_to(guest.pools.storage(new.pool).image(new), new.size, bandwidth_mib_s)
     planned = _plan_switch(guest, new)
 
     def store(root: Element) -> None:
-        mirror.refuse_new_actions(root, guest.name, known)
+        mirror.refuse_new_actions(root, guest.name, watch)
         if new.target in guest.running or kept_stopped.is_kept_stopped(root, guest.name):
             raise UserError(f"{guest.name}: {new.target} was opened during the copy, and stays on its disk")
         planned.apply(root)

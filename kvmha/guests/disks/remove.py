@@ -5,8 +5,8 @@ from __future__ import annotations
 import functools
 
 from kvmha.changes import change
-from kvmha.changes.guest_store import GuestError
-from kvmha.guests.disks.guest_disks import ADD, GROW, MOVE, REMOVE, DiskOutcome, hold_guest
+from kvmha.guests.disks.guest_disks import ADD, GROW, MOVE, REMOVE, DiskOutcome, claim_guest
+from kvmha.operations.frame import UnfinishedError
 from kvmha.tools.domain import disk_elements
 from kvmha.tools.domain.disk_elements import FIXED_BUSES, name_source
 from kvmha.tools.libvirt import LibvirtError, LibvirtUnreachable
@@ -22,8 +22,8 @@ POLL_S = 0.2
 
 
 def remove_disk(host: Host, name: str, word: str, options: ChangeOptions, *, timeout_s: float) -> DiskOutcome:
-    """Remove a disk, waiting so long for the guest. Raises UserError if nothing was changed, GuestError otherwise."""
-    with hold_guest(host, name, options) as guest:
+    """Remove a disk, waiting so long for the guest. Raises UserError, CommandError."""
+    with claim_guest(host, name, options, word) as guest:
         target = guest.find_target(word)
         guest.refuse_unfinished(target, MOVE, GROW)
         guest.refuse_jobs()
@@ -35,14 +35,13 @@ def remove_disk(host: Host, name: str, word: str, options: ChangeOptions, *, tim
         first = guest.plan(xml, *marks) if is_open else guest.plan_release(xml, source)
         if target in guest.defined:
             guest.store.check(first, objections=[*_find_objections(guest, target), *guest.find_saved_state()])
-        if not options.is_dry_run:
-            with guest.changing():
-                if made is not None and target not in guest.defined and not is_open:
-                    guest.abandon(made)
-                else:
-                    cib.apply_edit(host, first.apply)
-                if is_open and bus not in FIXED_BUSES:
-                    _detach(guest, target, source, timeout_s)
+        if guest.operation.proceed():
+            if made is not None and target not in guest.defined and not is_open:
+                guest.abandon(made)
+            else:
+                cib.apply_edit(host, first.apply)
+            if is_open and bus not in FIXED_BUSES:
+                _detach(guest, target, source, timeout_s)
     outcome = DiskOutcome(guest=name, target=target, result="removed", source=source, left=source,
                           pool=made.pool if made else "", size=made.size if made else 0)  # fmt: skip
     if bus in FIXED_BUSES:
@@ -77,7 +76,7 @@ def _find_objections(guest: GuestDisks, target: str) -> list[str]:
 
 
 def _detach(guest: GuestDisks, target: str, source: str, timeout_s: float) -> None:
-    """Unplug a disk that the definition no longer has, and give it up. Raises GuestError if the guest keeps it."""
+    """Unplug a disk that the definition no longer has, and give it up. Fails if the guest keeps it."""
     libvirt, identity, reason = guest.libvirt, guest.identity, f"has not released {target} within {timeout_s:g} s"
     try:
         libvirt.request_detach(identity, target)
@@ -91,8 +90,8 @@ def _detach(guest: GuestDisks, target: str, source: str, timeout_s: float) -> No
     guest.read()
     if target in guest.running:
         remedy = f"unmount it in the guest, or kvmha guest restart {guest.name}; then the same command finishes"
-        raise GuestError(f"{guest.name}: {reason}. It may still do so, and does not have it after its next start "
-                         f"({remedy})")  # fmt: skip
+        state = "It may still do so, and does not have it after its next start"
+        raise UnfinishedError(f"{guest.name}: {reason}. {state} ({remedy})")
     if source in map(name_source, guest.defined.values()):
-        raise GuestError(f"{guest.name}: its definition has {source} again, and the running guest does not")
+        raise UnfinishedError(f"{guest.name}: its definition has {source} again, and the running guest does not")
     cib.apply_edit(guest.host, guest.plan_release(guest.xml, source).apply)

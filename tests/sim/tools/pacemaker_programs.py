@@ -164,15 +164,16 @@ def crm_attribute(process):
 @program("attrd_updater")
 def attrd_updater(process):
     node, name = option(process, "--node", default=process.node.name), option(process, "--name")
-    member = connect(process).find_member(node)
-    values = member.private_attributes if member else {}
+    members = {each.node.name: each.private_attributes for each in connect(process).members}
     if "--query" in process.argv:
-        if values.get(name) is None:
-            raise Exit(NO_SUCH, f"Could not query value of {name}: attribute does not exist")
-        return f'name="{name}" host="{node}" value="{values[name]}"\n'
+        chosen = members if "--all" in process.argv else {node: members.get(node, {})}
+        if not any(name in values for values in members.values()):
+            raise Exit(INVALID, f"attrd_updater: Could not query value of {name}: attribute does not exist")
+        lines = (f'name="{name}" host="{host}" value="{values.get(name) or ""}"\n' for host, values in chosen.items())
+        return "".join(lines)
     if "--private" not in process.argv:
         raise NotPlayed(process.argv)
-    values[name] = option(process, "--update")
+    members[node][name] = option(process, "--update")
     return process.world.changed()
 
 

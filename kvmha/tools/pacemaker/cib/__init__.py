@@ -14,6 +14,7 @@ import weakref
 
 from lxml import etree
 
+from kvmha import running_command
 from kvmha.errors import UserError
 from kvmha.host import CommandError, CommandFailed
 from kvmha.tools.pacemaker.cib import editor, escaping, move_constraint, node_status
@@ -195,11 +196,16 @@ def apply_edit(host: Host, edit: Callable[[Element], object], *, timeout: float 
         patch = make_patch(host, before.text, format_tree(root))
         try:
             host.run(PROGRAM, "--patch", "--xml-pipe", given=patch, timeout=timeout)
+            running_command.note_change()
             return
         except CommandFailed:
             now = query_document(host, timeout=timeout).root
             if all(now.get(attribute) == version[attribute] for attribute in VERSION_ATTRIBUTES) or host.now() > until:
                 raise
+        except BaseException:
+            # The cluster may have taken it.
+            running_command.note_change()
+            raise
 
 
 def query_joined(host: Host, *, timeout: float) -> str:

@@ -1,0 +1,132 @@
+"""The tasks of this node: who ran which command, and how it ended. One file each, so none is ever half written.
+
+A task holds a lock on a file in /run for as long as its process lives, and removes the file at its end. So a file
+without a lock is that of a killed process, and a running task without a file has lost its node.
+
+A task has no arguments and no error messages, which may hold secrets. One that cannot be written runs all the same.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+
+from kvmha.record import Record, plain
+from kvmha.stored_json import from_plain
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from kvmha.host import Host
+
+FOLDER, LOCKS, FORMAT = "/var/lib/kvmha/tasks", "/run/kvmha/tasks", 1
+
+MOST_TASKS = 1000
+"""How many are kept of people, and as many of timers: a timer's tasks displace none of a person."""
+
+TIMER = "timer"
+"""The user of background work."""
+
+RUNNING, DONE, REFUSED, FAILED, UNFINISHED, INTERRUPTED, KILLED, NODE_DIED = (
+    "running", "done", "refused", "failed", "unfinished", "interrupted", "killed", "node died"
+)  # fmt: skip
+
+
+class Task(Record):
+    """One run of a command."""
+
+    id: str
+    verb: str
+    guests: tuple[str, ...]
+    details: str
+    """What else tells it from others, such as a disk and a pool."""
+    user: str
+    node: str
+    pid: int
+    started_at: float
+    ended_at: float | None = None
+    result: str = RUNNING
+    remedy: str = ""
+    """How to go on, if it has left something unfinished."""
+
+
+def choose_id(host: Host, node: str) -> str:
+    """Return an id that no task has, and that sorts by time."""
+    milliseconds = int(host.wall_clock() * 1000)
+    while True:
+        name = f"{milliseconds:014d}-{node}-{os.getpid()}"
+        if not any(map(host.exists, (lock_path(name), _path(name, ""), _path(name, TIMER)))):
+            return name
+        milliseconds += 1
+
+
+def lock_path(task_id: str) -> str:
+    """Return the file whose lock a task holds."""
+    return f"{LOCKS}/{task_id}"
+
+
+def _path(task_id: str, user: str) -> str:
+    return f"{FOLDER}/{'timers' if user == TIMER else 'people'}/{task_id}.json"
+
+
+@contextlib.contextmanager
+def running(host: Host, task_id: str) -> Iterator[None]:
+    """Have a task count as running. Raises OSError."""
+    held = host.lock(lock_path(task_id), timeout=1.0)
+    try:
+        yield
+    finally:
+        try:
+            with contextlib.suppress(OSError):
+                host.remove(lock_path(task_id))
+        finally:
+            host.unlock(held)
+
+
+def is_running(host: Host, task_id: str) -> bool:
+    """Tell whether a task of this node runs; a user who may not look is told that it does."""
+    if not host.exists(lock_path(task_id)):
+        return False
+    try:
+        held = host.lock(lock_path(task_id), timeout=0.0)
+    except OSError:
+        return True
+    host.unlock(held)
+    return held is None
+
+
+def write(host: Host, task: Task) -> None:
+    """Write a task if that is possible, and remove the oldest ones at its end."""
+    path = _path(task.id, task.user)
+    folder = os.path.dirname(path)
+    with contextlib.suppress(OSError):
+        try:
+            host.write(path, json.dumps({"format": FORMAT, **plain(task)}))
+        except OSError:
+            if task.result != RUNNING:
+                # It would say for ever that its node has died.
+                host.remove(path)
+        for name in host.list_names(folder)[:-MOST_TASKS] if task.result != RUNNING else ():
+            if not is_running(host, old := name.partition(".json")[0]):
+                host.remove(f"{folder}/{name}")
+                host.remove(lock_path(old))
+
+
+def read_own(host: Host) -> Iterator[Task]:
+    """Yield the tasks of this node that can be read."""
+    for folder in (f"{FOLDER}/{name}" for name in host.list_names(FOLDER)):
+        for path in (f"{folder}/{name}" for name in host.list_names(folder) if name.endswith(".json")):
+            with contextlib.suppress(OSError, ValueError):
+                task = _read(host, path)
+                if task.result == RUNNING and not is_running(host, task.id):
+                    # It may have ended just now.
+                    task = _read(host, path)
+                    if task.result == RUNNING:
+                        task = task.replace(result=KILLED if host.exists(lock_path(task.id)) else NODE_DIED)
+                yield task
+
+
+def _read(host: Host, path: str) -> Task:
+    return from_plain(Task, json.loads(host.read(path)))

@@ -1,0 +1,17 @@
+"""The operation that this command is in, for the doors through which changes pass; ``operations.frame`` sets it."""
+
+from __future__ import annotations
+
+from contextvars import ContextVar
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from typing import Any
+
+operation: ContextVar[Any] = ContextVar("operation", default=None)
+
+
+def note_change() -> None:
+    """Have the operation, if there is one, know that something has changed, or may have."""
+    if operation.get() is not None:
+        operation.get().note_change()
