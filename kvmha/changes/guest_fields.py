@@ -4,17 +4,18 @@ from __future__ import annotations
 
 import yaml
 
-from kvmha.description import validation
+from kvmha.changes.machine_fields import EXPECTED, join_units
+from kvmha.description import parsers, validation
 from kvmha.description.fields import Guest
 from kvmha.description.fields.resources import GUEST
 from kvmha.description.yaml_editor import format_node
 from kvmha.description.yaml_reader import Reader, build_record
-from kvmha.errors import UserError
+from kvmha.errors import UserError, no_such
 from kvmha.record import Record, plain
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Collection, Iterable
     from typing import Any
 
     from kvmha.description.fields import ClusterDescription
@@ -31,6 +32,8 @@ FROM_DEFINITION = ("memory", "vcpu", "disks")
 """Fields that follow from the definition, and are therefore not written down a second time."""
 
 EMPTY_MARK = yaml.Mark("arguments", 0, 0, 0, None, None)
+
+OF_CLUSTER_YAML = tuple(field.name for field in GUEST if field.name not in (*FIXED, *FROM_DEFINITION))
 
 
 def parse_guest(description: ClusterDescription, base: Guest, assignments: Iterable[str]) -> Guest:
@@ -139,3 +142,27 @@ def _contradictions(description: ClusterDescription, guest: dict[str, Any]) -> I
     for where, problem in validation.find_errors(values):
         if where.startswith(place):
             yield f"{where[len(place) :]}: {problem}"
+
+
+def split_arguments(
+    name: str, assignments: Iterable[str], own: Collection[str]
+) -> tuple[dict[str, str], tuple[str, ...]]:
+    """Return the values of a command's ``own`` fields, and the arguments that are fields of cluster.yaml."""
+    try:
+        parsers.xml_id(name)
+    except ValueError:
+        raise UserError(f"{name}: not a guest's name (expected a letter or _, then letters, digits, ., _, -)") from None
+    values: dict[str, str] = {}
+    fields = []
+    for assignment in join_units(assignments):
+        field, equals, value = assignment.partition("=")
+        value = "true" if not equals and field in ("secure-boot", "tpm") else value
+        if field not in own and field.partition(".")[0] not in OF_CLUSTER_YAML:
+            raise no_such("field", field, (*own, *OF_CLUSTER_YAML), option=name)
+        if not value:
+            raise UserError(f"{name}: {field}: no value (expected {field}={EXPECTED.get(field, 'value')})")
+        if field in values:
+            raise UserError(f"{name}: {field}: given twice, {values[field]} and {value} (expected once)")
+        values[field] = value
+        fields += [] if field in own else [assignment]
+    return values, tuple(fields)

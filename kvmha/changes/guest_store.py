@@ -8,8 +8,9 @@ from kvmha.changes import old_configurations
 from kvmha.changes.old_configurations import History
 from kvmha.description import description_text
 from kvmha.errors import UserError
-from kvmha.gather import cluster_source, stopped_resources
+from kvmha.gather import cluster_source
 from kvmha.host import CommandError
+from kvmha.operations import guest_watch
 from kvmha.record import Record
 from kvmha.tools.pacemaker import cib, crm_resource
 from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
@@ -139,10 +140,8 @@ class GuestStore:
         before = self.status.resource(name)
         if before is not None and not before.nodes:
             crm_resource.refresh(self.host, name, timeout=REFRESH_TIMEOUT_S)
-        stopped = stopped_resources.wait_for_stopped(self.host, timeout=START_TIMEOUT_S)
-        seen = safety.query_status(self.host).resource(name)
-        node = seen.nodes[0] if seen is not None and seen.nodes else ""
-        return node, next((resource.said for resource in stopped if resource.name == name), "")
+        start = guest_watch.wait_for_start(self.host, name, timeout=START_TIMEOUT_S, may_be_stopped=True)
+        return start.node, start.error
 
     def history(self, name: str) -> History:
         """Return the earlier definitions of a guest, from all nodes."""

@@ -17,6 +17,7 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
 
+    from kvmha.changes.addition import Addition
     from kvmha.host import Host
     from kvmha.tools.pacemaker.cib import Document
 
@@ -72,7 +73,7 @@ def _print_outcome(outcome: add.AddOutcome, report: ChangeReport) -> int:
     return 0 if addition is None else _print_error(addition.guest, addition.error)
 
 
-def _format_addition(addition: add.Addition, *, is_dry_run: bool) -> str:
+def _format_addition(addition: Addition, *, is_dry_run: bool) -> str:
     if is_dry_run:
         return "unchanged" if addition.result == "unchanged" else f"would be {addition.result}"
     state = f"running on {addition.node}" if addition.node else "stopped"

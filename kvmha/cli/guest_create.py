@@ -14,7 +14,7 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
 
-    from kvmha.guests.add import Addition
+    from kvmha.changes.addition import Addition
     from kvmha.host import Host
 
 FAILED = 1

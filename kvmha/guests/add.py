@@ -7,11 +7,12 @@ import functools
 from kvmha.admission import definition, libvirt_access, node_objections, safety
 from kvmha.adopt.adopt_parameters import KVMHA_AGENTS as SHELL_AGENTS
 from kvmha.adopt.adopt_steps import AdoptError
-from kvmha.changes import change
+from kvmha.changes import change, libvirt_domains
+from kvmha.changes.addition import Addition, add_planned
 from kvmha.changes.guest_store import GuestError, GuestStore
 from kvmha.errors import UserError
 from kvmha.gather import stopped_resources
-from kvmha.guests import libvirt_domains, overview, takeover
+from kvmha.guests import overview, takeover
 from kvmha.nodes import own_name
 from kvmha.policy.guest import GuestIdentity
 from kvmha.record import Record
@@ -32,20 +33,6 @@ if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.tools.libvirt.definitions import KeptDomain
     from kvmha.tools.pacemaker.cib import Document, Resource
-
-
-class Addition(Record):
-    """A guest that was added; in a dry run, one that would be."""
-
-    guest: str
-    result: str
-    """added, changed or unchanged."""
-    node: str = ""
-    """Where it runs; empty if it does not, and in a dry run."""
-    completed: tuple[str, ...] = ()
-    """What was added to its definition."""
-    error: str = ""
-    """Why it does not run although it should."""
 
 
 class Move(Record):
@@ -114,36 +101,6 @@ def _refuse_running(store: GuestStore, planned: GuestChange) -> None:
     elif qemu_process.find_processes(store.host, GuestIdentity(name=new.name, uuid=new.uuid)):
         remedy = f"leave --stopped out; kvmha guest stop {planned.name} stops it afterwards"
         raise UserError(f"--stopped: {new.name} runs on {own_name(store.host)} ({remedy})")
-
-
-def add_planned(
-    store: GuestStore, planned: GuestChange, domain: KeptDomain | None = None, *, is_stopped: bool = False
-) -> Addition:
-    """Add a guest, and wait until it runs. Raises UserError if nothing was changed.
-
-    ``domain`` is what libvirt on this node is to give up. With ``is_stopped`` a new guest is not started.
-    """
-    planned = planned.replace(is_stopped=is_stopped or planned.is_stopped)
-    host, options, name = store.host, store.options, planned.name
-    forgotten = libvirt_domains.snapshots_error(domain, own_name(host)) if domain is not None else ""
-    is_changed = store.apply(planned, objections=filter(None, (forgotten,)))
-    if planned.previous is None and name != planned.definition.name:
-        options.report(f"{name}: the cluster's name for {planned.definition.name} (name= chooses another)")
-    result = "unchanged" if not is_changed else "added" if planned.previous is None else "changed"
-    addition = Addition(guest=name, result=result, completed=planned.notes if result == "added" else ())
-    if options.is_dry_run:
-        if domain is not None and domain.is_persistent:
-            options.report(f"{name}: libvirt on {own_name(host)} would be told to give up its own definition")
-        return addition
-    if is_changed:
-        options.report(f"{name}: {result}; waiting for the cluster")
-    if domain is not None:
-        # Before the first monitor, which reports a definition that the cluster does not use.
-        kept = libvirt_domains.release_domain(host, domain)
-        if kept:
-            options.warn(f"{name}: libvirt on {own_name(host)} keeps its own definition: {kept}")
-    node, reason = store.wait_for_start(name)
-    return addition.replace(node=node, error=reason)
 
 
 def _take_over(store: GuestStore, resource: Resource, planned: Takeover) -> Move:

@@ -5,20 +5,21 @@ from __future__ import annotations
 import contextlib
 
 from kvmha.admission import definition
-from kvmha.changes import change
+from kvmha.changes import change, guest_fields, guest_networks, machine_fields
+from kvmha.changes.addition import Addition
 from kvmha.changes.guest_store import GuestStore
+from kvmha.changes.pool_guest import DiskOrder, PoolGuest
 from kvmha.errors import UserError
 from kvmha.firmware import paths
-from kvmha.guests import clone_copy, first_boot, machine_fields, new_guest
-from kvmha.guests.add import Addition
-from kvmha.guests.clone_origin import Origin
-from kvmha.guests.pool_guest import DiskOrder, PoolGuest
+from kvmha.guests import clone_copy, first_boot
+from kvmha.guests.clone_origin import Origin, query_stamp
 from kvmha.guests.update_definition import set_sizes
 from kvmha.host import CommandError, CommandMissing
 from kvmha.record import Record
 from kvmha.storage import layers
 from kvmha.tools.domain import new_machine, parse_identity
 from kvmha.tools.domain.disks import parse_hard_disks
+from kvmha.tools.domain.moved_definition import with_networks
 from kvmha.tools.guest_images import guestfs, system_identity, xorriso
 from kvmha.tools.guest_images.system_identity import HOST_KEYS, HOST_NAME, MACHINE_ID, System
 from kvmha.tools.qemu import qemu_nbd
@@ -72,7 +73,7 @@ class Clone(Record):
 
 def clone_guest(host: Host, live: Document, order: CloneOrder, options: ChangeOptions) -> Clone:
     """Make a clone, or continue with that. Raises UserError if nothing was changed, and GuestError."""
-    values, fields = new_guest.split_arguments(order.name, order.arguments, machine_fields.OF_CLONE)
+    values, fields = guest_fields.split_arguments(order.name, order.arguments, machine_fields.OF_CLONE)
     change.read_kept_definition(live, order.origin)
     if order.name == order.origin:
         raise UserError(f"{order.name}: the name of its origin (expected a new name)")
@@ -85,6 +86,9 @@ def clone_guest(host: Host, live: Document, order: CloneOrder, options: ChangeOp
     guest = PoolGuest(GuestStore(host, live, options), order.name, "clone", arguments, fields)
     guest.pools.storage(values.get("pool", ""))
     with guest.hold(order.origin) as release_origin:
+        guest.set_source(
+            order.origin, query_stamp(guest.store, order.origin), ["--keep-identity"] * order.keeps_identity
+        )
         added = guest.find_added()
         return Clone(addition=added) if added else _Cloning(guest, order, values, seed).run(release_origin)
 
@@ -96,7 +100,9 @@ class _Cloning:
         self._guest, self._order, self._seed = guest, order, seed
         self._host, self._options, self._name = guest.host, guest.options, guest.name
         self._origin = Origin(guest.store, order.origin)
-        self._machine = set_sizes(self._name, new_machine.as_clone(self._origin.xml, self._name), values)
+        self._networks = guest_networks.parse_networks(self._name, values.get("network", ""))
+        machine = with_networks(new_machine.as_clone(self._origin.xml, self._name), self._networks)
+        self._machine = set_sizes(self._name, machine, values)
         self._variables = self._origin.read_variables()
         self._sources = self._find_sources()
         pool = values.get("pool", "")
@@ -155,7 +161,16 @@ class _Cloning:
             if seed:
                 self._boot_once(xml, seed, system)
             not_renewed = self._report_identity(system, is_seeded=bool(seed))
-            return Clone(addition=guest.add(xml, is_stopped=self._order.is_stopped), not_renewed=not_renewed)
+            reason = self._find_reason_to_stay_stopped() if not_renewed else ""
+            if reason:
+                self._options.report(f"{self._name}: {reason}")
+            addition = guest.add(xml, is_stopped=self._order.is_stopped or bool(reason))
+            return Clone(addition=addition, not_renewed=not_renewed)
+
+    def _find_reason_to_stay_stopped(self) -> str:
+        origin = self._origin
+        reason = guest_networks.find_reason_to_stay_stopped(self._name, origin.name, origin.xml, self._networks)
+        return "" if self._order.is_stopped else reason
 
     def _report_plan(self) -> Clone:
         self._guest.report_disks()
@@ -167,6 +182,10 @@ class _Cloning:
             self._options.report(f"{self._name}: would boot once without its network, until it powers itself off")
         obstacle = self._find_obstacle()
         not_renewed = self._report_identity(System(obstacle=obstacle), is_seeded=bool(self._seed)) if obstacle else ()
+        if not self._seed and (reason := self._find_reason_to_stay_stopped()):
+            self._options.report(
+                f"{self._name}: {'' if obstacle else 'unless cloud-init renews its addresses, it '}{reason}"
+            )
         return Clone(addition=Addition(guest=self._name, result="added"), not_renewed=not_renewed)
 
     def _fill(self) -> None:

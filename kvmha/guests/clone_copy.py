@@ -16,9 +16,11 @@ from kvmha.errors import UserError
 from kvmha.guests import new_disk
 from kvmha.host import CommandError
 from kvmha.interruption import Undisturbed
+from kvmha.operations.progress import Progress
 from kvmha.policy.formats import format_bytes
 from kvmha.policy.units import GIB
-from kvmha.storage import layers
+from kvmha.storage import copier, layers
+from kvmha.storage.copier import DiskImage
 from kvmha.tools.libvirt import safeguards
 from kvmha.tools.libvirt.backup import BEGIN_LIMIT, BackupOrder, GuestBackup, scratch_path, socket_path
 from kvmha.tools.nbd import nbd_export
@@ -29,7 +31,6 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
     from kvmha.guests.clone_origin import Origin
-    from kvmha.storage.copier import DiskImage
 
 PREFIX = "kvmha-clone"
 """Of the job's socket and scratch files: kvmha backup takes a job with its own names for a dead one, and ends it."""
@@ -68,10 +69,15 @@ def copy_disks(origin: Origin, images: Mapping[str, DiskImage]) -> None:
         return
     with origin.stopped() as has_stayed:
         for target, image in images.items():
-            with _serve(origin, target) as (uri, _size):
-                new_disk.copy_to_new(origin.host, uri, "raw", image)
+            with _serve(origin, target) as (uri, size):
+                _copy(origin, target, uri, size, image)
         if not has_stayed():
             raise origin.error("was started while its disks were copied")
+
+
+def _copy(origin: Origin, target: str, uri: str, size: int, image: DiskImage) -> None:
+    progress = Progress(origin.host, origin.report, f"{origin.name}: copying {target}")
+    copier.copy_disk(origin.host, DiskImage(path=uri, image_format="raw"), image, size, on_progress=progress.update)
 
 
 @contextlib.contextmanager
@@ -118,11 +124,12 @@ class _BackupJob:
         guard = self._host.start(*safeguards.abort_after_us_argv(self._guest.uuid, self._socket), log="/dev/null")
         try:
             self._libvirt.start_backup(self._guest, BackupOrder(disks=self._disks, folder=self._folder, prefix=PREFIX))
+            sizes = {disk.target: disk.size for disk in self._disks}
             for target, image in images.items():
                 uri = nbd_export.export_uri(target, self._socket)
                 self._host.call_watched(
-                    functools.partial(new_disk.copy_to_new, self._host, uri, "raw", image), self._check_room,
-                    interval=WATCH_INTERVAL_S, what="qemu-img", timeout=new_disk.COPY_TIMEOUT_S,
+                    functools.partial(_copy, self._origin, target, uri, sizes[target], image), self._check_room,
+                    interval=WATCH_INTERVAL_S, what="qemu-img", timeout=copier.TIMEOUT_S,
                 )  # fmt: skip
             if not self._libvirt.has_lasted(self._guest, self._socket, self._disks):
                 raise self._origin.error("has moved or stopped while its disks were copied")

@@ -14,6 +14,9 @@ from kvmha.gather.guest_processes import libvirt_uri
 from kvmha.host import CommandError
 from kvmha.interruption import Undisturbed
 from kvmha.nodes.access import NodeAccess
+from kvmha.operations.guest_watch import RunWatch
+from kvmha.storage.disks import find_disks
+from kvmha.storage.image_files import read_named_files
 from kvmha.tools.domain import parse_identity
 from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.libvirt import safeguards
@@ -40,7 +43,7 @@ class Origin:
     """A guest that can be cloned. Raises UserError for any other."""
 
     def __init__(self, store: GuestStore, name: str) -> None:
-        self.host, self.name, self._report = store.host, name, store.options.report
+        self.host, self.name, self.report = store.host, name, store.options.report
         self.xml = change.read_kept_text(store.live, name)
         self.identity = parse_identity(self.xml.encode())
         self.params = store.live.records.effective(change.find_guest(store.live.records, name)).params
@@ -116,21 +119,14 @@ class Origin:
                 work()
                 if has_stayed():
                     return
-            self._report(f"{self.name}: may have written to its disks meanwhile")
+            self.report(f"{self.name}: may have written to its disks meanwhile")
         raise self.error(f"did not stand still in {len(PAUSE_LIMITS_S)} attempts")
 
     @contextlib.contextmanager
     def stopped(self) -> Iterator[Callable[[], bool]]:
         """Give a function that tells whether the guest has been stopped ever since. Nothing keeps it from starting."""
-
-        def query_starts() -> set[tuple[str, int, int]]:
-            results = node_status.operation_results(cib.query_document(self.host).root)
-            own = (each for each in results if each.resource == self.name and each.operation in ("start", "stop"))
-            return {(each.node, each.call, each.rc) for each in own}
-
-        before = query_starts()
-        was_stopped = not self._query_node()
-        yield lambda: was_stopped and query_starts() <= before and not self._query_node()
+        watch, was_stopped = RunWatch(cib.query_document(self.host).root, self.name), not self._query_node()
+        yield lambda: was_stopped and not watch.has_run(cib.query_document(self.host).root) and not self._query_node()
 
     @contextlib.contextmanager
     def _paused(self, limit_s: int) -> Iterator[Callable[[], bool]]:
@@ -155,7 +151,7 @@ class Origin:
         finally:
             with Undisturbed():
                 self._resume(node)
-                self._report(f"{self.name}: was paused for {min(self.host.now() - began, limit_s):.1f} s")
+                self.report(f"{self.name}: was paused for {min(self.host.now() - began, limit_s):.1f} s")
                 self.access.run(node, "systemctl", "stop", unit, timeout=TIMEOUT_S, ok=None)
 
     def _is_paused(self, node: str) -> bool:
@@ -170,6 +166,21 @@ class Origin:
             node = self._query_node()
         if node and self._is_paused(node):
             self._connect(node).resume(self.identity)
+
+
+def query_stamp(store: GuestStore, name: str) -> str:
+    """Return a word that is another one once a guest has changed, or may have run; nothing while it runs."""
+    host, seen, xml = store.host, store.status.resource(name), change.read_kept_text(store.live, name)
+    if seen is None or seen.nodes or seen.pending:
+        return ""
+    disks = [disk for disk in find_disks(host, xml) if disk.is_written and not disk.is_drive]
+    with contextlib.suppress(OSError):
+        if all(host.kind(disk.path) == "file" for disk in disks):
+            files = [path for disk in disks for path in (disk.path, *read_named_files(host, disk).paths)]
+            return repr((xml, [host.changed_at(path) for path in files]))
+    # A device has no time of its last write. With the probes, a node that has forgotten a run counts as a run.
+    results = (each for each in node_status.operation_results(store.live.root) if each.resource == name)
+    return repr((xml, sorted((each.node, each.operation, each.call, each.at) for each in results)))
 
 
 def _list_written_disks(xml: str) -> dict[str, Disk]:

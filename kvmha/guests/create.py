@@ -6,17 +6,19 @@ import functools
 
 from kvmha.admission import definition
 from kvmha.changes import change, live_description
+from kvmha.changes.addition import Addition, add_planned
 from kvmha.changes.guest_store import GuestError, GuestStore
+from kvmha.changes.pool_guest import DiskOrder, PoolGuest, refuse_known_guest
 from kvmha.description import render
 from kvmha.errors import UserError
 from kvmha.firmware.paths import NVRAM, find_local_paths, parse_paths
 from kvmha.firmware.state import GuestFirmware
 from kvmha.gather.guest_processes import libvirt_uri
 from kvmha.guests import FOLDER, first_boot, new_disk, new_guest
-from kvmha.guests.add import Addition, add_planned
-from kvmha.guests.pool_guest import DiskOrder, PoolGuest, refuse_known_guest
 from kvmha.host import CommandError
 from kvmha.interruption import Interruptible
+from kvmha.operations.progress import Progress
+from kvmha.storage.copier import DiskImage, copy_disk
 from kvmha.tools.domain import parse_identity, sizes
 from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.guest_images import virt_install, xorriso
@@ -54,8 +56,10 @@ def create_guest(
     if new.pool_size:
         guest = PoolGuest(store, new.name, "create", fields, new.fields)
         guest.pools.storage(new.pool)
+        guest.set_source("its image or a file for cloud-init", _query_stamp(host, new, seed))
         with guest.hold():
-            return guest.find_added() or _create_in_pool(guest, new, seed, timeout_s, is_stopped=is_stopped)
+            added = guest.find_added(trusts_unknown=True)
+            return added or _create_in_pool(guest, new, seed, timeout_s, is_stopped=is_stopped)
     refuse_known_guest(host, live, new.name)
     _refuse_unusable_node(host, new)
     described = store.described or live_description.describe(host, live.records)
@@ -72,7 +76,7 @@ def create_guest(
     try:
         with Interruptible():
             options.report(f"{new.name}: writing {disk.path}")
-            new_disk.fill(host, disk, new.image)
+            new_disk.fill(host, disk, new.image, Progress(host, options.report, f"{new.name}: writing").update)
             if new.iso or seed:
                 _boot_once(store, new, machine, seed, timeout_s)
                 _copy_firmware(store, planned, machine)
@@ -84,6 +88,14 @@ def create_guest(
         options.warn(f"kvmha: {new.name}: never finished its first boot: interrupted ({command})")
         raise
     return _add_to_cluster(host, new, xml, options.replace(command="guest add"), is_stopped=is_stopped)
+
+
+def _query_stamp(host: Host, new: NewGuest, seed: Mapping[str, str]) -> str:
+    """Return a word that is another one once the image or the seed has changed; nothing if the image is gone."""
+    try:
+        return repr((host.size(new.image or new.iso), host.changed_at(new.image or new.iso), sorted(seed.items())))
+    except OSError:
+        return ""
 
 
 def _create_in_pool(
@@ -112,7 +124,11 @@ def _create_in_pool(
         if not guest.is_filled:
             if new.image:
                 options.report(f"{new.name}: writing {disk.source}")
-                new_disk.copy_to_new(host, new.image, image_format, guest.pools.storage(disk.pool).image(disk))
+                progress = Progress(host, options.report, f"{new.name}: writing")
+                copy_disk(
+                    host, DiskImage(path=new.image, image_format=image_format),
+                    guest.pools.storage(disk.pool).image(disk), image_size, on_progress=progress.update,
+                )  # fmt: skip
             if new.iso or seed:
                 _boot_once(guest.store, new, machine, seed, timeout_s)
                 _copy_firmware(guest.store, planned, machine)
@@ -171,7 +187,7 @@ def _boot_once(store: GuestStore, new: NewGuest, machine: str, seed: Mapping[str
     """Boot the guest with the seed or the installer until it powers itself off. Raises CommandError."""
     host, identity = store.host, parse_identity(machine.encode())
     medium = new.iso or first_boot.make_seed(host, identity, seed)
-    console = f"virt-viewer --connect qemu+ssh://root@{host.name()}/system {new.name}"
+    console = f"kvmha guest console {new.name} --vnc, on this node"
     store.options.report(f"{new.name}: first boot{f'; install it now: {console}' if new.iso else ''}")
     try:
         xml = (virt_install.with_installer if new.iso else virt_install.with_seed)(machine, medium)

@@ -9,11 +9,12 @@ from kvmha.admission import conflicts
 from kvmha.description.guest_sizes import drbd_resource
 from kvmha.description.resource_ids import drbd_primary_id
 from kvmha.errors import UserError, cannot_read, no_such
-from kvmha.host import CommandError, ending_with_us
+from kvmha.host import CommandError
 from kvmha.nodes import own_name
 from kvmha.policy.units import GIB
 from kvmha.record import Record
 from kvmha.storage import guest_user
+from kvmha.storage.copier import DiskImage, copy_disk
 from kvmha.tools.qemu import qemu_img
 
 TYPE_CHECKING = False
@@ -23,7 +24,7 @@ if TYPE_CHECKING:
     from kvmha.description.fields import ClusterDescription
     from kvmha.guests.new_guest import NewGuest
     from kvmha.host import Host
-    from kvmha.storage.copier import DiskImage
+    from kvmha.storage.copier import OnProgress
     from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 
 HEAD_BYTES = 1 << 20
@@ -196,21 +197,14 @@ def reserve(host: Host, disk: NewDisk) -> Iterator[None]:
         raise
 
 
-def fill(host: Host, disk: NewDisk, image: str) -> None:
+def fill(host: Host, disk: NewDisk, image: str, on_progress: OnProgress = lambda _done, _total: None) -> None:
     """Put an image on the disk, or nothing. Raises CommandError."""
     if disk.is_file and disk.is_there:
         _create(host, disk)
     if image:
-        argv = qemu_img.copy_argv(
-            image, disk.source_format, disk.path, disk.image_format, is_empty=_is_empty(host, disk)
-        )
-        host.run(*disk.launcher, *argv, timeout=COPY_TIMEOUT_S)
-
-
-def copy_to_new(host: Host, source: str, source_format: str, disk: DiskImage) -> None:
-    """Copy an image to a disk that is all zeros; what is zeros in the image is not written. Raises CommandError."""
-    argv = qemu_img.copy_argv(source, source_format, disk.path, disk.image_format, is_empty=True)
-    host.run(*disk.launcher, *ending_with_us(), *argv, timeout=COPY_TIMEOUT_S)
+        source = DiskImage(path=image, image_format=disk.source_format)
+        target = DiskImage(path=disk.path, image_format=disk.image_format, launcher=disk.launcher)
+        copy_disk(host, source, target, disk.source_size, on_progress=on_progress, is_empty=_is_empty(host, disk))
 
 
 def measure_data(host: Host, image: str, image_format: str) -> int:

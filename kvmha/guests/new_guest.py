@@ -2,22 +2,17 @@
 
 from __future__ import annotations
 
-from kvmha.changes.guest_fields import FIXED, FROM_DEFINITION
-from kvmha.description import parsers
-from kvmha.description.fields.resources import GUEST
-from kvmha.errors import UserError, no_such
-from kvmha.guests.machine_fields import EXPECTED, join_units, not_valid, parse_memory, parse_vcpus
+from kvmha.changes.guest_fields import split_arguments
+from kvmha.changes.machine_fields import EXPECTED, not_valid, parse_memory, parse_vcpus
+from kvmha.errors import UserError
 from kvmha.policy import units
 from kvmha.record import Record
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable
+    from collections.abc import Iterable
 
 REQUIRED = ("memory", "vcpu", "disk", "network")
-
-OF_CLUSTER_YAML = tuple(field.name for field in GUEST if field.name not in (*FIXED, *FROM_DEFINITION))
-
 
 MOST_BYTES = 1_000_000 * units.TIB
 
@@ -53,30 +48,6 @@ class NewGuest(Record):
     def has_seed(self) -> bool:
         """Tell whether cloud-init is given something."""
         return bool(self.user_data or self.network_config)
-
-
-def split_arguments(
-    name: str, assignments: Iterable[str], own: Collection[str]
-) -> tuple[dict[str, str], tuple[str, ...]]:
-    """Return the values of a command's ``own`` fields, and the arguments that are fields of cluster.yaml."""
-    try:
-        parsers.xml_id(name)
-    except ValueError:
-        raise UserError(f"{name}: not a guest's name (expected a letter or _, then letters, digits, ., _, -)") from None
-    values: dict[str, str] = {}
-    fields = []
-    for assignment in join_units(assignments):
-        field, equals, value = assignment.partition("=")
-        value = "true" if not equals and field in ("secure-boot", "tpm") else value
-        if field not in own and field.partition(".")[0] not in OF_CLUSTER_YAML:
-            raise no_such("field", field, (*own, *OF_CLUSTER_YAML), option=name)
-        if not value:
-            raise UserError(f"{name}: {field}: no value (expected {field}={EXPECTED.get(field, 'value')})")
-        if field in values:
-            raise UserError(f"{name}: {field}: given twice, {values[field]} and {value} (expected once)")
-        values[field] = value
-        fields += [] if field in own else [assignment]
-    return values, tuple(fields)
 
 
 def parse(name: str, assignments: Iterable[str]) -> NewGuest:

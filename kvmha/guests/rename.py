@@ -73,7 +73,9 @@ def rename_guest(host: Host, live: Document, old: str, new: str, options: Change
     """Rename a guest. Raises UserError if nothing was changed, and GuestError."""
     store = GuestStore(host, live, options)
     previous, _, at_text = own_properties.read(live.records, BLOCK).get(f"{BLOCK}-{new}", "").partition(" ")
-    if previous == old:
+    # That guest may have been removed since, and its old name given to another.
+    is_continued = previous == old and live.records.resource(new) is not None
+    if is_continued:
         renaming, at = Renaming(guest=new, previous=old), float(at_text)
     else:
         at = host.wall_clock()
@@ -86,6 +88,8 @@ def rename_guest(host: Host, live: Document, old: str, new: str, options: Change
         remedy = f"kvmha guest rename {old} {new} continues"
         raise GuestError(f"{new}: renamed, but not yet all its backups and snapshots: {error} ({remedy})") from None
     cib.apply_edit(host, lambda root: _note_unfinished(root, new, ""))
+    if is_continued and live.records.resource(old) is not None:
+        raise GuestError(f"{old}: not renamed: {new} is an earlier guest of that name, whose renaming is finished now")
     return renaming
 
 

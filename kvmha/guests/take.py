@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 from kvmha.admission import libvirt_access, safety
-from kvmha.changes import change
+from kvmha.changes import change, libvirt_domains
 from kvmha.errors import UserError
-from kvmha.guests import libvirt_domains
 from kvmha.guests.undo import list_revisions
 from kvmha.guests.update_definition import store_definition
 from kvmha.tools.domain import differences

@@ -12,11 +12,11 @@ from kvmha.admission import definition as definitions
 from kvmha.admission import libvirt_access, safety
 from kvmha.adopt import adopt_plan, adopt_steps, adopt_utilization
 from kvmha.adopt.adopt_plan import AdoptPlan, Swap
+from kvmha.changes import libvirt_domains
 from kvmha.changes.change import find_guest, read_definitions
 from kvmha.errors import UserError, cannot_write
 from kvmha.facts.records import GUEST_AGENT
 from kvmha.gather.guest_processes import libvirt_uri
-from kvmha.guests import libvirt_domains
 from kvmha.host import CommandError
 from kvmha.record import Record
 from kvmha.tools.domain import graphics_passwords

@@ -9,9 +9,9 @@ import shlex
 from kvmha.admission import definition, safety
 from kvmha.changes import change
 from kvmha.changes.guest_store import GuestStore
+from kvmha.changes.machine_fields import join_units, parse_memory, parse_vcpus
 from kvmha.errors import UserError
 from kvmha.guests import FOLDER, overview, resize
-from kvmha.guests.machine_fields import join_units, parse_memory, parse_vcpus
 from kvmha.record import Record
 from kvmha.tools.domain import differences, sizes
 from kvmha.tools.guest_images import virt_xml

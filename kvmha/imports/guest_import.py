@@ -5,15 +5,15 @@ from __future__ import annotations
 import contextlib
 
 from kvmha.admission import definition
-from kvmha.changes import arrival_files, change
+from kvmha.changes import arrival_files, change, guest_fields
+from kvmha.changes.addition import Addition
+from kvmha.changes.guest_networks import parse_networks
 from kvmha.changes.guest_store import GuestStore
+from kvmha.changes.pool_guest import refuse_known_guest
 from kvmha.copies import copy_group
 from kvmha.copies.copy_lines import format_consoles, format_proof
 from kvmha.errors import UserError
 from kvmha.firmware.paths import NVRAM
-from kvmha.guests import new_guest
-from kvmha.guests.add import Addition
-from kvmha.guests.pool_guest import refuse_known_guest
 from kvmha.host import CommandError
 from kvmha.imports import node_fit, source_disks, sources, trial_boot
 from kvmha.imports.imported_disks import ImportedGuest
@@ -23,7 +23,6 @@ from kvmha.policy.backup_records import ProofRecord
 from kvmha.policy.foreign_machine import SourceError, printable
 from kvmha.policy.vmware_devices import AS_IS, EMULATED, VIRTIO
 from kvmha.record import Record
-from kvmha.restore import guest_restore
 from kvmha.tools.domain import imported_definition
 from kvmha.tools.guest_images import virt_v2v
 from kvmha.tools.proxmox import firmware_volumes
@@ -95,9 +94,11 @@ class _Import:
         self._host, self._options, self._source, self._order = store.host, store.options, source, order
         names = [word.partition("=")[2] for word in order.arguments if word.startswith("name=")]
         self._name = names[0] if names else definition.resource_name(source.machine.name)
-        new_guest.split_arguments(self._name, order.arguments, ("pool", "network", "name"))
-        self._wishes = guest_restore.parse_order(self._name, [w for w in order.arguments if not w.startswith("name=")])
-        self.guest = ImportedGuest(store, self._name, self._wishes.fields)
+        words = [word for word in order.arguments if not word.startswith("name=")]
+        guest_fields.split_arguments(self._name, order.arguments, ("pool", "network", "name"))
+        values, fields = guest_fields.split_arguments(self._name, words, ("pool", "network"))
+        self._pool, self._networks = values.get("pool", ""), parse_networks(self._name, values.get("network", ""))
+        self.guest = ImportedGuest(store, self._name, fields)
         self._converts = False
         self._files: Mapping[str, bytes] = {}
         self._stamp = self._xml = ""
@@ -108,14 +109,23 @@ class _Import:
         return node_fit.with_identity(self._source.machine, self._name, self._source.digest)
 
     def is_added(self) -> bool:
-        """Tell whether an earlier run has added the guest. Raises UserError if another one has its name."""
+        """Tell whether the same order has added the guest from the source as it is. Raises UserError for any other."""
         live, name = self.guest.store.live, self._name
         kept = change.read_definitions(live.root).get(name)
         if kept and live.records.resource(name) and definition.parse(kept.xml, name).uuid == self._machine.uuid:
-            self._options.report(f"{name}: is there already, and is not copied again (kvmha guest remove {name} first)")
+            self._source.open_disks()
+            self._note_order(self._source.query_stamp(), has_passed=self._order.is_tried)
+            self.guest.refuse_other_order(
+                other="with other arguments" + ", or has not passed --try" * self._order.is_tried
+            )
+            self._options.report(f"{name}: is there already, made by the same command from the same source")
             return True
         refuse_known_guest(self._host, live, name)
         return False
+
+    def _note_order(self, stamp: str, *, has_passed: bool) -> None:
+        options = ["--as-is"] * self._order.is_as_is + ["--try"] * has_passed
+        self.guest.set_source("its source", stamp, (*self._order.arguments, *options))
 
     def check(self) -> None:
         """Make all checks, the quick ones first, and report what the guest becomes."""
@@ -124,14 +134,14 @@ class _Import:
             remedy = "delete them; --override imports its current state without them"
             raise SourceError(f"has snapshots: {', '.join(source.machine.snapshots)} ({remedy})")
         if source.machine.disks:
-            guest.pools.storage(self._wishes.pool)
+            guest.pools.storage(self._pool)
         devices = self._choose_devices()
         self._define(devices)
         source.open_disks()
         self._stamp, self._files = source.query_stamp(), self._read_firmware()
         self._define(devices)
         disks = {drive.target: source.disks[drive.key] for drive in self._machine.disks}
-        guest.plan_copies(disks, self._stamp, self._wishes.pool, converts=self._converts)
+        guest.plan_copies(disks, self._stamp, self._pool, converts=self._converts)
         planned = guest.check(self._xml)
         if self._order.is_tried:
             copy = trial_boot.plan_copy(guest, planned, self._xml, self._files)
@@ -150,14 +160,14 @@ class _Import:
             return EMULATED if machine.is_windows else AS_IS
         if not virt_v2v.find_program(self._host):
             raise UserError(f"not installed: {virt_v2v.PROGRAM} (apt install virt-v2v; --as-is imports without it)")
-        if self.guest.pools.storage(self._wishes.pool).pool.kind == "rbd":
+        if self.guest.pools.storage(self._pool).pool.kind == "rbd":
             remedy = "choose another pool and kvmha disk move afterwards, or --as-is"
             raise UserError(f"{self._name}: virt-v2v converts no disks on Ceph ({remedy})")
         self._converts = True
         return VIRTIO
 
     def _define(self, devices: str) -> None:
-        machine = node_fit.with_bridges(self._host, self._identify(), self._wishes.networks)
+        machine = node_fit.with_bridges(self._host, self._identify(), self._networks)
         if devices:
             machine = vmware_devices.choose_devices(machine, devices, is_converted=self._converts)
         machine, kind = node_fit.with_machine_type(self._host, machine)
@@ -250,6 +260,7 @@ class _Import:
             notes = [note for note in notes if " not copied to " in note]
             for note in (*notes, *arrival_files.install_probe(self._host, planned, guest.store.status)):
                 self._options.warn(f"{self._name}: {note}")
+            self._note_order(self._stamp, has_passed=self._order.is_tried and not has_failed)
             return self._finish(guest.add_stopped(xml)).replace(trial=trial, has_failed_trial=has_failed)
 
     def _refuse_changed_source(self) -> None:

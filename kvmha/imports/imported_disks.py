@@ -10,7 +10,7 @@ import hashlib
 import os
 import tempfile
 
-from kvmha.guests.pool_guest import DiskOrder, PoolGuest
+from kvmha.changes.pool_guest import DiskOrder, PoolGuest
 from kvmha.host import CommandError, ending_with_us
 from kvmha.imports import source_disks
 from kvmha.operations.progress import Progress
@@ -18,7 +18,7 @@ from kvmha.policy.foreign_machine import printable
 from kvmha.policy.formats import format_bytes
 from kvmha.policy.pools import FULL_PERCENT, MADE, MAKING
 from kvmha.policy.vmware_devices import EMULATED, VIRTIO
-from kvmha.storage import layers
+from kvmha.storage import copier, layers
 from kvmha.tools.domain import new_machine
 from kvmha.tools.domain.disks import read_disk
 from kvmha.tools.guest_images import virt_v2v
@@ -29,9 +29,9 @@ if TYPE_CHECKING:
     import contextlib
     from collections.abc import Callable, Mapping, Sequence
 
+    from kvmha.changes.addition import Addition
     from kvmha.changes.change import GuestChange
     from kvmha.changes.guest_store import GuestStore
-    from kvmha.guests.add import Addition
     from kvmha.host import Host
     from kvmha.imports.source_disks import SourceDisk
     from kvmha.policy.pools import PoolDisk
@@ -123,11 +123,11 @@ class ImportedGuest(PoolGuest):
                 continue
             begun, what = int(step), f"{self.name}: copying {disk.target}"
             self.options.report(f"{what}{f': continues after {format_bytes(begun)}' if begun else ''}")
-            progress = Progress(self.host, self.options.report, what, source.size - begun)
+            progress = Progress(self.host, self.options.report, what, source.size)
+            progress.skip(begun)
             record_at = self.host.now() + FIRST_RECORD_S
             with self.reach(disk, write=True) as target:
-                for done in source_disks.copy_slices(self.host, source, target, begun):
-                    progress.update(done - begun)
+                for done in copier.copy_slices(self.host, source.pieces, target, begun, on_progress=progress.update):
                     if self.host.now() >= record_at:
                         self._record(str(done), disk)
                         self._refuse_full(disk.pool)

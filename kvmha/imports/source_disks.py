@@ -10,10 +10,11 @@ import posixpath
 import tempfile
 from typing import Any
 
-from kvmha.host import CommandError, ending_with_us
+from kvmha.host import CommandError
 from kvmha.policy.foreign_machine import SourceError
 from kvmha.policy.formats import format_bytes
 from kvmha.record import Record
+from kvmha.storage.copier import Piece
 from kvmha.tools.qemu import qemu_block, qemu_img
 from kvmha.tools.vmware import vmdk
 
@@ -23,25 +24,13 @@ if TYPE_CHECKING:
 
     from kvmha.host import Host
     from kvmha.imports.source_files import Folder, SourceFile
-    from kvmha.tools.qemu.qemu_block import BlockAccess
 
 HEAD = 2 << 20
 """Bytes in which qcow2 and VMDK name other files."""
 
-SLICE = 1 << 30
-"""Bytes of a disk that one run of qemu-img copies; a copy continues at the start of one."""
-
 TIMEOUT_S = 3600.0
 
 MOST_FIRMWARE = 256 << 20
-
-
-class Piece(Record):
-    """A part of a disk that lies in one file."""
-
-    start: int
-    size: int
-    options: Mapping[str, Any]
 
 
 class SourceDisk(Record):
@@ -148,19 +137,3 @@ def read_small_disk(host: Host, disk: SourceDisk) -> bytes:
         name = qemu_block.format_name(qemu_block.format_slice(piece.options, 0, size))
         _run(host, *qemu_img.extract_argv(name, file.name))
         return file.read()
-
-
-def copy_slices(host: Host, disk: SourceDisk, target: BlockAccess, done: int) -> Iterator[int]:
-    """Copy a disk from ``done`` on, and yield each time up to where the target has it. Raises CommandError.
-
-    Behind ``done`` the target has zeros, or the same data from an earlier run. Zeros are not written.
-    """
-    for piece in disk.pieces:
-        for offset in range(max(done - piece.start, 0), piece.size, SLICE):
-            size = min(SLICE, piece.size - offset)
-            source = qemu_block.format_name(qemu_block.format_slice(piece.options, offset, size))
-            into = qemu_block.format_slice(target.options, piece.start + offset, size)
-            *secrets, name = target.replace(options=into).arguments()
-            argv = qemu_img.copy_argv(source, "raw", name, "raw", is_empty=True)
-            _run(host, *target.launcher, *ending_with_us(), *argv[:-2], *secrets, *argv[-2:])
-            yield piece.start + offset + size

@@ -11,15 +11,13 @@ import functools
 from xml.etree import ElementTree
 
 from kvmha.admission import definition
-from kvmha.changes import arrival_files, change, guest_fields
+from kvmha.changes import arrival_files, change, guest_fields, guest_networks
+from kvmha.changes.addition import Addition
 from kvmha.changes.guest_store import GuestStore, query_cluster
-from kvmha.description import parsers
+from kvmha.changes.pool_guest import DiskOrder, PoolGuest, refuse_known_guest
 from kvmha.errors import UserError
 from kvmha.facts.records import GUEST_AGENTS
 from kvmha.firmware.paths import TPM_STATES
-from kvmha.guests import new_guest
-from kvmha.guests.add import Addition
-from kvmha.guests.pool_guest import DiskOrder, PoolGuest, refuse_known_guest
 from kvmha.host import CommandError
 from kvmha.operations.progress import say_nothing
 from kvmha.policy import backup_records
@@ -89,15 +87,8 @@ class RestoredGuest(Record):
 
 def parse_order(subject: str, arguments: Iterable[str], **more: object) -> RestoreOrder:
     """Return the order of ``field=value`` arguments; ``subject`` is the name in messages. Raises UserError."""
-    values, fields = new_guest.split_arguments(subject, arguments, ("pool", "network"))
-    networks = {}
-    for item in values["network"].split(",") if "network" in values else ():
-        old, colon, new = item.rpartition(":")
-        try:
-            networks[parsers.line(old) if colon else ANY_NETWORK] = parsers.interface(new)
-        except ValueError:
-            expected = "a bridge, none, or pairs such as br0:br20,br1:br21"
-            raise UserError(f'{subject}: network: not valid: "{item}" (expected {expected})') from None
+    values, fields = guest_fields.split_arguments(subject, arguments, ("pool", "network"))
+    networks = guest_networks.parse_networks(subject, values.get("network", ""))
     return RestoreOrder(pool=values.get("pool", ""), networks=networks, fields=fields).replace(**more)
 
 
@@ -127,6 +118,7 @@ class _NewGuest(PoolGuest):
         backup = stored.backup
         arguments = (f"origin={backup.guest}", f"at={backup.at:.3f}", f"pool={order.pool}", *own)
         super().__init__(store, order.new_name or backup.guest, WORK, arguments, ())
+        self.set_source(f"the backup of {backup.guest}", f"{backup.at:.3f}")
 
     def use_fields(self, fields: Sequence[str]) -> None:
         self._fields = fields
@@ -145,7 +137,7 @@ class _NewGuest(PoolGuest):
         live, name = self.store.live, self.name
         resource = live.records.resource(name)
         if self.is_copy or resource is None:
-            added = self.find_added()
+            added = self.find_added(trusts_unknown=True)
             own = next((each for each in self.pools.storage().described.guests if each.name == name), None)
             if added is None and own is not None and (own.config or own.definition or own.disks):
                 raise UserError(f"{name}: cluster.yaml has it, with its old definition or disks ({STILL_DESCRIBED})")
@@ -166,6 +158,8 @@ class _NewGuest(PoolGuest):
         if not record.at:
             remedy = f"{STILL_DESCRIBED}; kvmha backup restore {name} overwrites the disks that it has"
             raise UserError(f"{name}: the cluster has it, and not from its backup ({remedy})")
+        if not is_one_of_all:
+            self.refuse_other_order(trusts_unknown=True)
         node, reason = ("", "") if self.options.is_dry_run else self.store.wait_for_start(name)
         return Addition(guest=name, result="unchanged", node=node, error=reason)
 
@@ -270,14 +264,11 @@ class _Restore:
     def _find_reason_to_stay_stopped(self) -> str:
         name, origin = self._guest.name, self._backup.guest
         shared = [disk for disk in parse_disks(self._stored.definition) if disk.is_shareable and not disk.is_drive]
-        on_old_network = any(
-            not {network, ANY_NETWORK} & self._order.networks.keys()
-            for network in list_networks(self._stored.definition)
-        )
         if self._order.is_stopped:
             return ""
-        if self._guest.is_copy and on_old_network and origin in self._list_guests():
-            return f"stays stopped, as it would answer at the addresses of {origin} (kvmha guest start {name})"
+        if self._guest.is_copy and origin in self._list_guests():
+            networks = self._order.networks
+            return guest_networks.find_reason_to_stay_stopped(name, origin, self._stored.definition, networks)
         if not self._guest.is_copy and any(disk.is_written for disk in shared):
             return f"stays stopped until it shares that disk again (kvmha guest edit {name}, and guest start)"
         return ""

@@ -17,6 +17,7 @@ import pytest
 from kvmha.host import Host
 from kvmha.imports import source_disks, sources
 from kvmha.policy.foreign_machine import SourceError
+from kvmha.storage import copier
 from kvmha.tools.proxmox import commands, firmware_volumes
 from kvmha.tools.qemu.qemu_block import BlockAccess
 from tests.foreign_guests import CONF, OVF, VMX, format_manifest, qemu_img, to_vmdk, write_ova, write_raw
@@ -104,18 +105,18 @@ SOURCES = {
 
 @pytest.mark.parametrize("kind", list(SOURCES))
 def test_a_copy_that_is_continued_is_equal_and_has_its_holes(kind, folder, raw, tmp_path, monkeypatch):
-    monkeypatch.setattr(source_disks, "SLICE", 3 * MIB)
+    monkeypatch.setattr(copier, "SLICE", 3 * MIB)
     path, copy = SOURCES[kind](folder, raw), tmp_path / "copy"
     qemu_img("create", "-f", "qcow2", copy, "8M")
     target = BlockAccess(options={"driver": "qcow2", "file": {"driver": "file", "filename": str(copy)}})
     before = {file: (file.stat().st_mtime_ns, file.read_bytes()) for file in folder.iterdir()}
     with opened(path) as source:
         (disk,), stamp = source.disks.values(), source.query_stamp()
-        done = next(source_disks.copy_slices(Host(), disk, target, 0))
+        done = next(copier.copy_slices(Host(), disk.pieces, target, 0))
         assert (done, source_disks.measure_data(Host(), disk) > 0) == (3 * MIB, True)
     with opened(path) as source:
         (disk,) = source.disks.values()
-        assert list(source_disks.copy_slices(Host(), disk, target, done))[-1] == 8 * MIB
+        assert list(copier.copy_slices(Host(), disk.pieces, target, done))[-1] == 8 * MIB
         assert source.query_stamp() == stamp
         assert before == {file: (file.stat().st_mtime_ns, file.read_bytes()) for file in folder.iterdir()}
         for file in folder.iterdir():

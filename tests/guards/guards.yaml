@@ -843,6 +843,45 @@ import-source-changed:
   tests:
     - sim/test_guards_of_guests.py::test_a_source_that_is_written_during_its_import_is_not_added
 
+repeated-source-changed:
+  harm: a second import, create or clone ends well, and the guest has the data of the first
+  file: changes/pool_guest.py
+  text: 'if stamp != now else ""'
+  instead: 'if False else ""'
+  tests:
+    - sim/test_repeated_commands.py::test_an_import_is_repeated_only_with_its_arguments_and_its_source
+
+repeated-other-arguments:
+  harm: an import or a restore with other arguments ends well, and has ignored them
+  file: changes/pool_guest.py
+  text: 'if disk is not None and words != now_words:'
+  instead: 'if False:'
+  tests:
+    - sim/test_repeated_commands.py::test_an_import_is_repeated_only_with_its_arguments_and_its_source
+
+repeated-clone-of-running:
+  harm: a second clone of a running guest ends well, and has the data of the first
+  file: guests/clone.py
+  text: 'guest.find_added()'
+  instead: 'guest.set_source("", "same") or guest.find_added()'
+  tests:
+    - sim/test_repeated_commands.py::test_a_clone_is_repeated_only_while_its_origin_has_not_run
+
+repeated-rename:
+  harm: guest rename ends well, and has only finished the renaming of a guest that is gone
+  file: guests/rename.py
+  text: ' and live.records.resource(new) is not None'
+  tests:
+    - sim/test_repeated_commands.py::test_an_unfinished_renaming_of_an_earlier_guest_is_not_taken_for_this_one
+
+second-guest-stays-stopped:
+  harm: a clone, or a second guest from a backup, answers at the addresses of its origin
+  file: changes/guest_networks.py
+  text: 'if all({network, ANY_NETWORK} & networks.keys() for network in list_networks(xml)):'
+  instead: 'if True:'
+  tests:
+    - sim/test_repeated_commands.py::test_a_clone_with_the_addresses_of_its_origin_stays_stopped
+
 import-backing-file:
   harm: an imported image reads a file of this host as its backing file
   file: imports/source_disks.py

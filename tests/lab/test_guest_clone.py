@@ -13,6 +13,9 @@ from tests.lab.test_guest_create import POWER_OFF_ONCE, USER_DATA
 
 CLONE = ("guest", "clone", "new1", "new2", QUICK)
 
+BESIDE = ("--keep-identity", "network=br0")
+"""With these a clone is started on its origin's network."""
+
 ORIGIN, DATA = f"{FOLDER}/origin.qcow2", f"{FOLDER}/data.img"
 
 DEVICES = f"""\
@@ -70,12 +73,13 @@ def test_a_running_guest_is_copied_and_both_run_on_one_node(cluster, pool):  # n
     add_origin(cluster, pool)
     number = cluster.run("n1", "virsh", "domid", "new1").out
     assert "runs on n1, where its disks have to be copied" in kvmha(cluster, "n2", *CLONE, code=2).err
-    result = json.loads(kvmha(cluster, "n1", *CLONE, "prefers=n1", "memory=48M", "--keep-identity", "--json").out)
+    result = json.loads(kvmha(cluster, "n1", *CLONE, "prefers=n1", "memory=48M", *BESIDE, "--json").out)
     assert (result["node"], result["result"], "machine-id" in result["not_renewed"]) == ("n1", "added", True)
     assert_copied(cluster)
     running = [cluster.run("n1", "virsh", "dumpxml", name).out for name in ("new1", "new2")]
     for pattern in ("<uuid>.*", "<mac .*", "<graphics .*", "<memory .*"):
         assert len({re.search(pattern, xml)[0] for xml in running}) == 2
+    assert "<listen type='none'/>" in running[1]
     assert cluster.run("n1", "virsh", "domid", "new1").out == number
     assert "None" in cluster.run("n1", "virsh", "domjobinfo", "new1").out
 
@@ -86,7 +90,8 @@ def test_a_killed_clone_leaves_no_job_and_continues(cluster, pool):  # noqa: F81
     command = (*CLONE, "--stopped", "--keep-identity")
     for _ in kill_at_each_step(cluster, command, "new2"):
         cluster.wait("no job", lambda: "None" in cluster.run("n1", "virsh", "domjobinfo", "new1").out, limit=20)
-        kvmha(cluster, "n1", *command)
+        # Once it is added, nothing is left to continue, and its origin has run on.
+        kvmha(cluster, "n1", *command, code=2 if "new2" in cluster.guest_nodes() else 0)
         (disk,) = read_disks(cluster)
         assert (disk.name, disk.state, len(list(pool.glob("new2*")))) == ("new2-vda", "ready", 1)
         cluster.run("n1", "qemu-img", "compare", "-U", ORIGIN, disk.source)
@@ -116,7 +121,7 @@ def test_a_clone_has_the_variables_of_uefi_and_a_tpm_of_its_own(cluster, pool): 
     # The last bytes are spare, and the firmware leaves them alone.
     mark = f"printf mark | dd of={variables.format('new1')} bs=1 seek=540668 conv=notrunc"
     cluster.run("n1", "sh", "-c", mark)
-    done = kvmha(cluster, "n1", *CLONE, "prefers=n2", "--keep-identity")
+    done = kvmha(cluster, "n1", *CLONE, "prefers=n2", *BESIDE)
     assert "its TPM is empty" in done.err
     assert cluster.run("n2", "tail", "--bytes=4", variables.format("new2")).out == "mark"
     uuid = cluster.run("n2", "virsh", "domuuid", "new2").out.strip()

@@ -29,7 +29,6 @@ NOT_SIMULATED = {
     "drill run": "its faults are real ones of a kernel",
     "drill abort": "as drill run",
     "drill at-node": "as drill run",
-    "guest import": "the hosts of Proxmox and VMware are not played",
 }
 """Their interruptions are tested on doubles or real daemons only."""
 

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from kvmha.imports import source_disks
 from tests.sim import clusters, invariants
-from tests.sim.tools import images
+from tests.sim.moments import held
 from tests.sim.tools.packages import KERNEL
+from tests.sim.verbs.guests import IMPORT, SOURCE, to_import
 from tests.sim.verbs.updates import outdated
 
 SHARED_FOLDER = "<filesystem type='mount'><source dir='/srv'/><target dir='srv'/></filesystem>"
@@ -50,19 +50,9 @@ def test_an_update_does_not_go_on_with_a_node_that_a_guest_has_not_left():
     assert (invariants.find_places(world)["db1"], world.nodes["n2"].boots) == ("n2", boots)
 
 
-def test_a_source_that_is_written_during_its_import_is_not_added(monkeypatch):
-    world = clusters.three_nodes()
-    node = world.nodes["n1"]
-    node.files.put("/root/backup/qemu-server.conf", "name: old1\nmemory: 512\nvirtio0: local:vm-101-disk-0,size=8M\n")
-    source = images.create(node, "/root/backup/disk-drive-virtio0.raw", "raw", 8 << 20)
-    source.write(0, b"early".ljust(512, b"\0"))
-
-    def copy_while_written(_host, disk, _target, _begun):
-        """Stand in for the copy in slices, which the simulation's qemu-img does not make."""
-        world.sleep(1)
-        source.write(0, b"late".ljust(512, b"\0"))
-        yield disk.size
-
-    monkeypatch.setattr(source_disks, "copy_slices", copy_while_written)
-    assert "has changed during the copy" in world.kvmha("n1", "guest import /root/backup pool=one", rc=1).err
+def test_a_source_that_is_written_during_its_import_is_not_added():
+    world = to_import()
+    with held(world, IMPORT, "qemu-img: copy", "qemu-img: copy") as command:
+        world.nodes["n1"].files.find(SOURCE).changed_at += 1
+    assert (command.done.rc, "has changed during the copy" in command.done.err) == (1, True)
     assert "old1" not in list_guests(world)

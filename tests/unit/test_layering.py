@@ -47,8 +47,6 @@ MAY_IMPORT["resources"] -= {"description", "facts", "gather", "check", "whatif",
 USES_VERBS = {
     "guests": {"adopt.adopt_plan", "adopt.adopt_steps", "adopt.adopt_parameters", "adopt.adopt_utilization"},
     "update": {"migration.drain", "migration.migrate", "migration.context", "migration.supervision", "drill.orphaned"},
-    "restore": {"guests.add", "guests.new_guest", "guests.pool_guest"},
-    "imports": {"guests.add", "guests.new_guest", "guests.pool_guest", "restore.guest_restore"},
     "site": {"backup.last_backup", "backup.machine_backup", "backup.maintenance", "guests.remove"},
 }
 

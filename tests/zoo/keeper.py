@@ -206,6 +206,9 @@ class Keeper(Copies, Restores):
         if self.is_refused("clone", *argv):
             return
         self.kvmha(*argv)
+        if not self.place.where(clone.name):
+            assert self.running().find("devices/interface") is not None, "only its origin's addresses keep it stopped"
+            self.place.start(clone.name)
         rows = self.ask("disk", "list", clone.name)
         clone.disks = {row["target"]: f"-f qcow2 {row['source']}" for row in rows}
         # A pool has whole MiB.

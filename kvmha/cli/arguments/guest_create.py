@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from kvmha.changes import machine_fields
 from kvmha.cli.arguments import NO_ROOM, add_change_options, add_override, run_late
-from kvmha.guests import machine_fields
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -32,9 +32,10 @@ def add_verbs(verbs: Any) -> None:
         help="make a new guest as a copy of another",
         description="Copy a guest, running or stopped, to new disks in pools, and add the copy to the cluster. It has "
         "its own UUID, MAC addresses and TPM; its Linux gets its own machine-id, ssh host keys and host name. On DRBD "
-        "and Ceph nothing is copied, and a running guest is paused for a moment. After an interruption the same "
+        "and Ceph nothing is copied, and a running guest is paused for a moment. A copy that may have its origin's "
+        "addresses stays stopped, unless network says where its cards belong. After an interruption the same "
         f"command continues. Exit codes as for create. Fields: {', '.join(machine_fields.OF_CLONE)}, as for create; "
-        "others are those of guests[] in cluster.yaml.",
+        "network also takes pairs such as br0:br20; others are those of guests[] in cluster.yaml.",
     )
     parser.add_argument("origin", metavar="GUEST")
     parser.add_argument("guest", metavar="NAME")

@@ -134,6 +134,12 @@ def copy_with_progress(host, folder):
     copier.copy_disk(host, images.access("a.qcow2"), target, 4 * MIB, on_progress=lambda *done: seen.append(done))
     yield "copied", images.read("to.raw")
     yield "progress", seen[-1], seen == sorted(seen)
+    images.create("sliced.qcow2", 5)
+    pieces = [copier.Piece(start=0, size=4 * MIB, options=images.access("a.qcow2").options)]
+    yield (
+        "one slice",
+        (list(copier.copy_slices(host, pieces, images.access("sliced.qcow2"), 0)), images.read("sliced.qcow2")),
+    )
     yield "no source", attempt(copier.copy_disk, host, target.replace(path=f"{folder}/none"), target, MIB)
 
 

@@ -38,10 +38,20 @@ def _parse_layer(options):
     return storage["filename"], options["driver"], backing
 
 
+def _open_first_slice(process, options, **how):
+    """Return the image of a slice that is all of it, or the part that a copy writes to."""
+    image = open_named(process, f"json:{json.dumps(options['file'])}", "", **how)
+    if image.size < options["size"] or (image.size > options["size"] and not how.get("write")):
+        raise NotPlayed(f"the slice {options}")
+    return image
+
+
 def open_named(process, name, image_format, *, share=False, excludes=(), **how):
     """Return the image of a path, or of options in JSON, as a tool opens it. Raises ImageError."""
     if name.startswith("json:"):
         options = json.loads(name.removeprefix("json:"))
+        if options.get("offset") == 0:
+            return _open_first_slice(process, options, share=share, excludes=excludes, **how)
         name, image_format, backing = _parse_layer(options)
         share, how = share or options.get("force-share", False), {"backing": backing, **how}
     return images.open_image(process, name, image_format, share=share, excludes=excludes, **how)

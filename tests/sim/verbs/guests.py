@@ -8,7 +8,7 @@ from kvmha.tools.pacemaker.cib import guest_definitions
 from tests.sim import clusters, invariants
 from tests.sim.driver import Case
 from tests.sim.guests import END, STOP
-from tests.sim.tools import images, libvirt_xml
+from tests.sim.tools import images, libvirt_xml, qemu
 from tests.sim.violation import Violation
 
 MIB = 1 << 20
@@ -16,6 +16,10 @@ MIB = 1 << 20
 IMAGE, SYSTEM = "/root/debian.qcow2", b"a system"
 
 NEW = "memory=1G vcpu=1 network=none"
+
+IMPORT, SOURCE = "guest import /root/backup pool=one", "/root/backup/disk-drive-virtio0.raw"
+
+IMPORTED = dict.fromkeys((0, 3 * MIB, 7 * MIB), SYSTEM)
 
 CONFIG = "/etc/kvmha/db1.xml"
 
@@ -52,8 +56,8 @@ def is_removed(world):
 
 def has_restarted(name):
     def is_done(world):
-        qemu = find_qemu(world, name)
-        return bool(qemu) and qemu.process.started_at > find_qemu(clusters.three_nodes(), name).process.started_at
+        own = find_qemu(world, name)
+        return bool(own) and own.process.started_at > find_qemu(clusters.three_nodes(), name).process.started_at
 
     return is_done
 
@@ -107,9 +111,9 @@ def with_files():
     node.files.put("/root/user-data", "#cloud-config\nhostname: new1\n")
     node.files.put("/root/db1.xml", node.files.read("/root/db1.xml").replace(b">1024<", b">512<"))
     _put_domain(world, "new1")
-    for qemu in invariants.find_qemus(world):
-        for target in qemu.disks:
-            qemu.write(target, 0, SYSTEM)
+    for each in invariants.find_qemus(world):
+        for target in each.disks:
+            each.write(target, 0, SYSTEM)
     return world
 
 
@@ -131,6 +135,23 @@ def _after(*lines, orders=()):
 stopped_db1 = _after("guest stop db1", orders=[STOP])
 smaller_db1 = _after("guest set db1 memory=512")
 created = _after(f"guest create new1 {NEW} disk=16M pool=one image={IMAGE}")
+
+
+@clusters.stored
+def to_import():
+    """Return the three nodes, where n1 has what vma extract writes of a guest of Proxmox."""
+    world = clusters.three_nodes()
+    node = world.nodes["n1"]
+    node.files.put("/root/backup/qemu-server.conf", "name: old1\nmemory: 512\nvirtio0: local:vm-101-disk-0,size=8M\n")
+    source = images.create(node, SOURCE, "raw", 8 * MIB)
+    for offset in IMPORTED:
+        source.write(offset, SYSTEM)
+    return world
+
+
+def is_imported(world):
+    guest = find_defined(world, "old1")
+    return bool(guest) and not guest.should_run and qemu.read_disks(world.nodes["n1"], guest.xml) == {"vda": IMPORTED}
 
 
 @clusters.stored
@@ -213,6 +234,7 @@ CASES = [
     Case("guest clone web1 new1 pool=one", is_clone("new1", "web1"), with_files, name="running",
          again=clone_where_it_runs, points=45),
     Case("guest clone db1 new1 pool=two", is_clone("new1", "db1"), stopped_db1, name="stopped", points=15),
+    Case(IMPORT, is_imported, to_import, points=15),
     Case("guest rename db1 db2", lambda world: bool(find_defined(world, "db2")) and not find_defined(world, "db1"),
          stopped_db1, points=25),
     Case("guest remove db1", is_removed, orders={"db1": [STOP]}, points=20),

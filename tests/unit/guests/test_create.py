@@ -62,7 +62,7 @@ def cluster(guest_cluster, monkeypatch):
             return 0, json.dumps({"format": image_format, "virtual-size": host.sizes.get(argv[-1], GIB)})
         if argv[4:6] == ("qemu-img", "create"):
             host.files[argv[-2]] = b"new"
-        elif argv[:2] == ("qemu-img", "convert"):
+        elif "convert" in argv:
             host.files[argv[-1]] = host.files[argv[-2]]
         elif argv[0] == "xorriso":
             names = dict(word.split("=") for word in argv[argv.index("-graft-points") + 1 :])

@@ -10,6 +10,7 @@ from kvmha.description import cluster_yaml
 from kvmha.description.resource_ids import drbd_primary_id
 from kvmha.errors import UserError
 from kvmha.guests import new_disk, new_guest
+from kvmha.host import ending_with_us
 from kvmha.tools.pacemaker.crm_mon import ClusterStatus, ResourceStatus
 from kvmha.tools.qemu import qemu_img
 from tests.fakes import FakeHost
@@ -115,7 +116,7 @@ def test_a_compressed_image_is_no_image(host, described):
 def test_a_device_gets_zeros_where_the_image_has_none_unless_it_has_them(host, described, differs, options):
     disk = find(host, described, "disk=web4")
     host.commands["cmp", "--silent", "--bytes=2147483648", "/dev/zero", DEVICE] = (differs, "", "")
-    argv = (*qemu_img.COPY, *options, "-f", "qcow2", "-O", "raw", IMAGE, DEVICE)
+    argv = (*ending_with_us(), *qemu_img.COPY, "-p", *options, "-f", "qcow2", "-O", "raw", IMAGE, DEVICE)
     host.commands[argv] = ""
     new_disk.fill(host, disk, IMAGE)
     assert host.ran[-1] == argv

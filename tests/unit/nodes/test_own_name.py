@@ -35,7 +35,7 @@ MAY_USE_HOST_NAME = {
     "guests/console.py",
     "guests/create.py",
     "guests/first_boot.py",
-    "guests/pool_guest.py",
+    "changes/pool_guest.py",
     "imports/node_fit.py",
     "metrics/server.py",
     "nodes/__init__.py",

@@ -1,7 +1,8 @@
 """A guest that is being made on new disks of pools, by ``guest create``, ``guest clone`` or a restore.
 
 Invariant: the records of its disks are all that the command needs to continue, so it continues on any node. A disk
-that may be half written is made again, as only a new disk is known to be zeros.
+that may be half written is made again, as only a new disk is known to be zeros. They also keep the order, so
+that a guest from last week's source is not taken for the one that is asked for today.
 """
 
 from __future__ import annotations
@@ -9,16 +10,18 @@ from __future__ import annotations
 import contextlib
 import functools
 import hashlib
+import time
 import uuid
 
 from kvmha.admission import conflicts, definition, libvirt_access
 from kvmha.changes import change, guest_fields
+from kvmha.changes.addition import Addition, add_planned
 from kvmha.changes.guest_store import GuestError, GuestStore
 from kvmha.errors import UserError
-from kvmha.guests.add import Addition, add_planned
 from kvmha.host import CommandError
 from kvmha.interruption import Interruptible
 from kvmha.policy.formats import format_bytes
+from kvmha.policy.pool_users import is_named
 from kvmha.policy.pools import DELETING, MADE, MAKING
 from kvmha.pools.cluster_pools import ClusterPools
 from kvmha.record import Record
@@ -60,6 +63,10 @@ def refuse_known_guest(host: Host, live: cib.Document, name: str) -> None:
         raise UserError(f"{name}: libvirt on {host.name()} has a domain of that name ({remedy})")
 
 
+def _digest(words: Iterable[str]) -> str:
+    return hashlib.sha256("\0".join(words).encode(errors="surrogateescape")).hexdigest()[:8]
+
+
 class PoolGuest:
     """One run of such a command. Its methods are called in their order here, within ``hold``."""
 
@@ -68,7 +75,8 @@ class PoolGuest:
         self.host, self.options, self.name = store.host, store.options, name
         self._work, self._arguments, self._fields = work, sorted(arguments), fields
         self._orders: Sequence[DiskOrder] = ()
-        self._filled = FILLED + hashlib.sha256("\0".join(self._arguments).encode()).hexdigest()[:8]
+        self._filled = FILLED + _digest(self._arguments)
+        self._source = self._order = ""
         self.disks: tuple[PoolDisk, ...] = ()
         self._use(store)
 
@@ -91,7 +99,38 @@ class PoolGuest:
     def _uuid(self, disk: PoolDisk) -> str:
         return str(uuid.uuid5(uuid.NAMESPACE_URL, "\0".join(("kvmha:guest", disk.id, *self._arguments))))
 
-    def find_added(self) -> Addition | None:
+    def set_source(self, source: str, stamp: str, options: Iterable[str] = ()) -> None:
+        """Note what the guest is made from, and the options that decide how.
+
+        ``stamp`` is another one once the source has changed, and empty if that cannot be told.
+        """
+        self._source = source
+        self._order = f"{_digest((*self._arguments, *sorted(options)))}:{_digest([stamp]) if stamp else ''}"
+
+    def refuse_other_order(self, *, trusts_unknown: bool = False, other: str = "with other arguments") -> None:
+        """Refuse a guest that is there already, unless the same order has made it from the source as it is now.
+
+        With ``trusts_unknown`` it may be on disks that do not tell, as an older kvmha has made them.
+        """
+        live, name = self.store.live, self.name
+        kept = change.read_definitions(live.root).get(change.find_guest(live.records, name).params.get("domain", ""))
+        disk = next(
+            (each for each in self.pools.disks.values() if each.order and kept and is_named(each, kept.xml)), None
+        )
+        (words, _, stamp), (now_words, _, now) = (
+            text.partition(":") for text in (disk.order if disk else "", self._order)
+        )
+        if disk is not None and words != now_words:
+            problem = f"was made {other}"
+        elif not (stamp and now):
+            problem = "" if disk is None and trusts_unknown else f"{self._source} may have changed since"
+        else:
+            problem = f"{self._source} has changed since" if stamp != now else ""
+        if problem:
+            since = time.strftime(" since %Y-%m-%d %H:%M", time.localtime(disk.made_at)) if disk else ""
+            raise UserError(f"{name}: is there already{since}, and {problem} (kvmha guest remove {name} comes first)")
+
+    def find_added(self, *, trusts_unknown: bool = False) -> Addition | None:
         """Return the guest if the same command has added it already. Raises UserError if its name is taken."""
         kept = change.read_definitions(self.store.live.root).get(self.name)
         own = [self._uuid(disk) for disk in self.pools.disks.values() if disk.guest == self.name]
@@ -99,6 +138,7 @@ class PoolGuest:
         if not is_known or self.store.live.records.resource(self.name) is None:
             refuse_known_guest(self.host, self.store.live, self.name)
             return None
+        self.refuse_other_order(trusts_unknown=trusts_unknown)
         self.options.report(f"{self.name}: is there already, made by the same command")
         node, reason = ("", "") if self.options.is_dry_run else self.store.wait_for_start(self.name)
         return Addition(guest=self.name, result="unchanged", node=node, error=reason)
@@ -226,7 +266,7 @@ class PoolGuest:
         def hand_over(root: Element) -> None:
             for disk, order in zip(self.disks, self._orders):
                 self.pools.hand_over(root, disk)
-                self.pools.edit(root, disk, origin=order.origin)
+                self.pools.edit(root, disk, origin=order.origin, order=self._order)
 
         planned = self._plan_addition(xml, self._fields).replace(also=(hand_over, *also))
         return add_planned(self.store, planned, is_stopped=is_stopped)

@@ -33,7 +33,7 @@ EXPECTED = {
 }
 """The fields that become the guest's machine, and what is right for each."""
 
-OF_CLONE = ("pool", "memory", "vcpu", "user-data", "network-config")
+OF_CLONE = ("pool", "memory", "vcpu", "network", "user-data", "network-config")
 """Those that a clone can be given."""
 
 

@@ -1,0 +1,95 @@
+"""A command that makes a guest is a repetition only if it is the same order, on the same source."""
+
+from __future__ import annotations
+
+import pytest
+
+from kvmha.tools.pacemaker.cib import own_properties
+from tests.sim import clusters, pair
+from tests.sim.guests import REWIND, STOP
+from tests.sim.tools import images
+from tests.sim.verbs import backups
+from tests.sim.verbs.guests import IMAGE, IMPORT, NEW, SOURCE, created, find_defined, find_qemu, stopped_db1, to_import
+
+CARD = "<interface type='bridge'><source bridge='br0'/></interface>"
+
+
+def touch(world, path):
+    world.sleep(60)
+    world.nodes["n1"].files.find(path).changed_at = world.wall_clock()
+
+
+def test_an_import_is_repeated_only_with_its_arguments_and_its_source():
+    world = to_import()
+    world.kvmha("n1", IMPORT, rc=0)
+    assert '"result": "unchanged"' in world.kvmha("n1", f"{IMPORT} --json", rc=0).out
+    assert "was made with other arguments" in world.kvmha("n1", f"{IMPORT} priority=5", rc=2).err
+    assert "has not passed --try" in world.kvmha("n1", f"{IMPORT} --try", rc=2).err
+    touch(world, SOURCE)
+    assert "its source has changed since" in world.kvmha("n1", IMPORT, rc=2).err
+    world.kvmha("n1", "guest remove old1", rc=0)
+    world.kvmha("n1", IMPORT, rc=0)
+    assert "is there already, made by" in world.kvmha("n1", IMPORT, rc=0).out
+
+
+def test_a_guest_of_last_weeks_image_is_not_the_one_that_is_asked_for():
+    world, line = created(), f"guest create new1 {NEW} disk=16M pool=one image={IMAGE}"
+    assert "new1: unchanged" in world.kvmha("n1", line, rc=0).out
+    world.sleep(60)
+    images.create(world.nodes["n1"], IMAGE, "qcow2", 8 << 20).write(0, b"a newer system")
+    assert "cloud-init has changed since" in world.kvmha("n1", line, rc=2).err
+
+
+def test_a_clone_is_repeated_only_while_its_origin_has_not_run():
+    world, line = stopped_db1(), "guest clone db1 new1 --stopped"
+    world.kvmha("n1", line, rc=0)
+    assert "new1: unchanged" in world.kvmha("n1", line, rc=0).out
+    assert "with other arguments" in world.kvmha("n1", f"{line} --keep-identity", rc=2).err
+    world.kvmha("n1", "guest start db1", rc=0)
+    assert "db1 may have changed since" in world.kvmha("n1", line, rc=2).err
+    world.kvmha("n1", "guest stop db1", rc=0)
+    assert "db1 has changed since" in world.kvmha("n1", line, rc=2).err
+
+
+def test_on_devices_the_clusters_history_tells_whether_the_origin_has_run():
+    world, line = pair.pair(), "guest clone web1 new1 --stopped"
+    world.guests.allow("web1", STOP)
+    for each in ("guest stop web1", line, line, "guest start web1", "guest stop web1"):
+        world.kvmha("n1", each, rc=0)
+    assert "web1 has changed since" in world.kvmha("n1", line, rc=2).err
+
+
+def test_a_guest_that_was_added_from_one_backup_is_not_taken_for_that_of_another():
+    world = backups.run(backups.with_backup(), "backup run web1")
+    world.guests.allow("web1", STOP, REWIND)
+    line, first = "backup restore web1 --add --stopped --confirm web1", next(iter(backups.read_backups(world, "web1")))
+    backups.run(world, "guest remove web1", line, line)
+    assert "with other arguments" in world.kvmha("n1", f"{line} --id {first}", rc=2).err
+
+
+@pytest.mark.parametrize(("new", "code", "name"), [("db2", 0, "db2"), ("web1", 1, "db1")])
+def test_an_unfinished_renaming_of_an_earlier_guest_is_not_taken_for_this_one(new, code, name):
+    world = stopped_db1()
+    note = {f"kvmha-renames-{new}": "db1 1.0"}
+    pair.edit_cib(world, lambda root: own_properties.write(root, "kvmha-renames", note))
+    world.kvmha("n1", f"guest rename db1 {new}", rc=code)
+    assert find_defined(world, name)
+
+
+@clusters.stored
+def with_card():
+    world = clusters.empty_nodes()
+    for node in world.nodes.values():
+        for bridge in ("br0", "br1"):
+            node.files.make_folders(f"/sys/class/net/{bridge}/bridge")
+    clusters.add_guest(world, "n1", "erp", "raw", fields="prefers=n1", devices=CARD)
+    return world
+
+
+@pytest.mark.parametrize(("field", "runs"), [("", False), ("network=br9:br1", False), ("network=br0:br1", True)])
+def test_a_clone_with_the_addresses_of_its_origin_stays_stopped(field, runs):
+    world, line = with_card(), f"guest clone erp test {field}"
+    for option in ("--dry-run", ""):
+        assert ("stays stopped" in world.kvmha("n1", f"{line} {option}", rc=0).out) != runs
+    world.settle()
+    assert (bool(find_qemu(world, "test")), "br1" in find_defined(world, "test").xml) == (runs, runs)
