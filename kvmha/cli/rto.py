@@ -9,9 +9,10 @@ from kvmha.cli import cluster_options, output
 from kvmha.outages import outage_history
 from kvmha.policy.fencing_proof import format_age
 from kvmha.policy.formats import format_seconds
+from kvmha.policy.protection import WELL
 from kvmha.policy.recovery_objectives import BREAKS, NOT_PROMISED, UNKNOWN
 from kvmha.record import plain
-from kvmha.status import recovery_limits
+from kvmha.status import check_table, recovery_limits
 from kvmha.status.cluster_status import gather_status
 
 TYPE_CHECKING = False
@@ -50,6 +51,8 @@ def run(args: argparse.Namespace, host: Host) -> int:
         output.print_wrapped(f"{entry.guest}: {entry.said}" for entry in entries if entry.said)
         output.print_wrapped(f"{entry.guest}: {entry.wait}" for entry in entries if entry.wait)
         output.print_wrapped(f"{entry.guest}: {saving}" for entry in entries for saving in entry.boot_savings)
+        failed = (point for point in status.points if point.name == check_table.POINT and point.level != WELL)
+        output.print_wrapped(f"{point.said}; remedy: {point.remedy}" for point in failed)
         report.finish()
     return PROMISE_BROKEN if any(entry.verdict in (BREAKS, UNKNOWN) for entry in entries) else 0
 

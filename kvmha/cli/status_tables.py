@@ -57,10 +57,14 @@ def _guests_table(status: ProtectionStatus) -> Table:
     for name in ("guest", "on", "state", "back after", "limit"):
         table.add_column(name, overflow="fold")
     for guest in status.guests:
-        style = STYLES[WELL] if guest.state == "running" else STYLES[REDUCED]
+        style = STYLES[WELL] if guest.shown_state == "running" else STYLES[REDUCED]
         limit = f"{guest.limit_s:g} s" if guest.limit_s is not None else "-"
         table.add_row(
-            guest.name, " ".join(guest.nodes) or "-", Text(guest.state, style=style), _format_recovery(guest), limit
+            guest.name,
+            " ".join(guest.nodes) or "-",
+            Text(guest.shown_state, style=style),
+            _format_recovery(guest),
+            limit,
         )
     return table
 

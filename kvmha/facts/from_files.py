@@ -256,10 +256,7 @@ def facts_from_files(
         source=source,
         ring=None if conf is None else ring_facts(corosync_conf.parse(conf)),
         cib=None if document is None else document.records,
-        nodes=nodes,
         agents=agents or {},
-        drbd=drbd_facts(nodes),
-        booth=_booth_facts(nodes),
         node_memory={node.node: node.memory_mib for node in nodes if node.memory_mib},
         missing_by_node={}
         if root is None or now is None
@@ -267,10 +264,16 @@ def facts_from_files(
         reported_locks={} if root is None else start_files.parse_lock_times(node_status.transient_attributes(root)),
         remarks=() if root is None else _degraded_monitors(root),
     )
+    facts = with_node_settings(facts, nodes)
+    return facts.replace(guests=guest_facts(facts), conflicts=find_conflicts(facts))
+
+
+def with_node_settings(facts: Facts, nodes: tuple[NodeFacts, ...]) -> Facts:
+    """Return the facts with these nodes, and their settings of DRBD, booth and sbd. Raises DrbdConfError."""
+    facts = facts.replace(nodes=nodes, drbd=drbd_facts(nodes), booth=_booth_facts(nodes))
     uses_sbd = _uses_sbd(facts)
     # Its settings exist on many nodes where it is installed but not used.
-    facts = facts.replace(uses_sbd=uses_sbd, sbd=_sbd_of_nodes(nodes) if uses_sbd else None)
-    return facts.replace(guests=guest_facts(facts), conflicts=find_conflicts(facts))
+    return facts.replace(uses_sbd=uses_sbd, sbd=_sbd_of_nodes(nodes) if uses_sbd else None)
 
 
 def _degraded_monitors(root: Element) -> tuple[FailedOperation, ...]:

@@ -6,6 +6,8 @@ read as the live one is. corosync.conf and a description add what a CIB does not
 
 from __future__ import annotations
 
+import functools
+
 from kvmha.facts import add_description, facts_from_files
 from kvmha.facts.from_files import ring_facts
 from kvmha.facts.quorum_settings import quorum_settings
@@ -14,6 +16,7 @@ from kvmha.gather import durations, fence_trials, name_kept_definitions, read_de
 from kvmha.gather.constraints import ConstraintReader
 from kvmha.gather.dependencies import Dependencies
 from kvmha.gather.missing_files import add_missing_files
+from kvmha.gather.own_constraints import read_own_constraints
 from kvmha.gather.resources import (
     CPU_NAMES,
     MEMORY_NAMES,
@@ -67,18 +70,22 @@ def gather_snapshot(
 
     Raises UserError if it is not a CIB, CommandError, CorosyncConfError.
     """
-
-    def read() -> Facts:
-        now = host.wall_clock()
-        facts = facts_from_files(conf=conf, cib=cib, nodes=nodes, source=source, cib_source=source, now=now)
-        return facts if wanted is None else add_description(facts, wanted)
-
     document = cib_reader.load(cib, source)
+    read = functools.partial(read_facts, host, cib, conf=conf, wanted=wanted, nodes=nodes, source=source)
     facts = (configured or FactsCache()).facts(document.root, read)
     text = scheduler_status or crm_simulate.query_state(host, cib, folder=folder)
     part = "cluster_status" if "<cluster_status>" in text else "revised_cluster_status"
     status = crm_mon.parse_part(text, part, is_quorate=False)
     return build_snapshot(facts, document.root, status, source=source, at=at)
+
+
+def read_facts(
+    host: Host, cib: str, *, conf: str | None, wanted: ClusterDescription | None, nodes: tuple[NodeFacts, ...],
+    source: str,
+) -> Facts:  # fmt: skip
+    """Return the facts of a cluster with what its description adds. Raises UserError, CorosyncConfError."""
+    facts = facts_from_files(conf=conf, cib=cib, nodes=nodes, source=source, cib_source=source, now=host.wall_clock())
+    return facts if wanted is None else add_description(facts, wanted)
 
 
 def with_own_votes(host: Host, snapshot: ClusterSnapshot) -> ClusterSnapshot:
@@ -175,6 +182,7 @@ def build_snapshot(
         resources=build_resources(facts, cib, status, ran, pairings, Dependencies(cib, reading, pairings, root)),
         preferences=preferences,
         pairings=pairings,
+        own_constraints=read_own_constraints(cib),
         replicas=replica_scores(cib, attributes),
         failures=tuple(
             cluster_snapshot.FailedOperation(

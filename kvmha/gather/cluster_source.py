@@ -8,7 +8,7 @@ import functools
 from kvmha.description import backup_settings, pool_resources, stored_description
 from kvmha.description import cluster_yaml as description
 from kvmha.errors import UserError, cannot_read
-from kvmha.gather.cluster import FactsCache, gather_definitions, gather_snapshot
+from kvmha.gather.cluster import FactsCache, gather_definitions, gather_snapshot, read_facts
 from kvmha.gather.update_record import find_updated_node
 from kvmha.host import CommandError
 from kvmha.nodes.parallel import run_parallel
@@ -27,9 +27,10 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from kvmha.description.fields import ClusterDescription, Pool
+    from kvmha.facts import Facts
     from kvmha.host import Host
     from kvmha.policy.cluster_snapshot import ClusterSnapshot
-    from kvmha.policy.node_facts import NodeFacts
+    from kvmha.policy.node_facts import GuestDefinition, NodeFacts
     from kvmha.policy.site import SiteSettings
     from kvmha.tools.pacemaker.cib import Element
 
@@ -72,6 +73,10 @@ class Source(Record):
     """The status by crm_mon of the running cluster; None for a file."""
     pools: tuple[Pool, ...] = ()
     site: SiteSettings | None = None
+    definitions: tuple[GuestDefinition, ...] = ()
+    """Those that this node has read."""
+    read_facts: Callable[[], Facts] | None = None
+    """Returns what the check of the cluster judges; call it after ``read``, which has the errors."""
 
     @property
     def text(self) -> str:
@@ -99,7 +104,9 @@ def load(files: ClusterFiles, host: Host, folder: str, *, remedy: str = REMEDY, 
     nodes = gather_definitions(host, text, source, _definitions_folder(files, host)) if has_definitions else ()
     backups, updated_node = read_backups(document.records, applied or wanted), find_updated_node(document.records)
     _check_node_states(document.root, source)
-    read_snapshot = _make_snapshot_reader(host, files, folder, conf=conf, wanted=wanted, nodes=nodes)
+    configured = FactsCache()
+    read_snapshot = _make_snapshot_reader(host, files, folder, configured, conf=conf, wanted=wanted, nodes=nodes)
+    read_own = functools.partial(read_facts, host, text, conf=conf, wanted=wanted, nodes=nodes, source=source)
 
     def read(cib: str, scheduler_status: str = "") -> ClusterSnapshot:
         snapshot = read_snapshot(cib, scheduler_status)
@@ -107,7 +114,11 @@ def load(files: ClusterFiles, host: Host, folder: str, *, remedy: str = REMEDY, 
         return with_fence_times(snapshot, status)
 
     pools, site = (wanted.pools, (applied or wanted).site) if wanted is not None else ((), None)
-    return Source(document=document, read=read, bandwidth=_bandwidth(wanted), status=status, pools=pools, site=site)
+    return Source(
+        document=document, read=read, bandwidth=_bandwidth(wanted), status=status, pools=pools, site=site,
+        definitions=tuple(definition for node in nodes for definition in node.definitions or ()),
+        read_facts=lambda: configured.facts(document.root, read_own),
+    )  # fmt: skip
 
 
 def _read_cluster(
@@ -138,11 +149,10 @@ def _check_node_states(root: Element, source: str) -> None:
 
 
 def _make_snapshot_reader(
-    host: Host, files: ClusterFiles, folder: str, *, conf: str | None, wanted: ClusterDescription | None,
-    nodes: tuple[NodeFacts, ...],
+    host: Host, files: ClusterFiles, folder: str, configured: FactsCache, *, conf: str | None,
+    wanted: ClusterDescription | None, nodes: tuple[NodeFacts, ...],
 ) -> Callable[[str, str], ClusterSnapshot]:  # fmt: skip
     """Return the function that makes a snapshot of a CIB of this cluster, and refuses files of another cluster."""
-    configured = FactsCache()
 
     @functools.cache
     def is_device_alive() -> bool | None:

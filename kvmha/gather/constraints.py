@@ -1,13 +1,14 @@
 """Read constraints into the values that decisions use: one resource, one node, one score.
 
 Tags, patterns, sets and rules on node attributes are resolved; a rule that asks for something else, such as a date, is
-left out and reported.
+left out and reported, unless it is one of kvmha's own.
 """
 
 from __future__ import annotations
 
 import re
 
+from kvmha.gather.own_constraints import DATED_PREFIXES
 from kvmha.policy.cluster_snapshot import ColocationScore, LocationScore, parse_score
 from kvmha.tools.pacemaker.cib import Rule
 
@@ -126,7 +127,7 @@ class ConstraintReader:
             return self._holds(where, one, node)
         if one.kind != "expression":
             message = f"{where}: rule ignored, it depends on more than node attributes: {one.kind}"
-            if message not in self.unread:
+            if message not in self.unread and not where.startswith(DATED_PREFIXES):
                 self.unread.append(message)
             return None
         return expression_holds(one.attributes, {"#uname": node, **self.attributes.get(node, {})})

@@ -11,7 +11,7 @@ from kvmha.gather.dependencies import Dependencies, max_instances
 from kvmha.policy import cluster_snapshot
 from kvmha.policy.cluster_snapshot import parse_score
 from kvmha.policy.guest_claims import SAME_ON_NODE
-from kvmha.tools.pacemaker.cib import is_true, kept_stopped
+from kvmha.tools.pacemaker.cib import is_true, kept_stopped, node_status
 from kvmha.tools.pacemaker.cib.values import current_role_name
 
 TYPE_CHECKING = False
@@ -29,6 +29,8 @@ SCORE_ATTRIBUTES = (f"{PROMOTION_SCORE_PREFIX}{{disk}}", "master-{resource}")
 """Under which node attribute a replica's score is: of kvmha's set by DRBD's name, else as crm_attribute --promotion."""
 
 NUMBER = re.compile("[+-]?[0-9]{1,15}")
+
+MIGRATION = ("migrate_to", "migrate_from")
 
 MEMORY_NAMES = ("hv_memory", "host_memory", "memory")
 CPU_NAMES = ("cpu", "cpus")
@@ -62,7 +64,11 @@ def build_resources(
         )
         for resource in cib.primitives()
     ]
-    resources = _with_taken_ports(facts, resources)
+    failed = {op.resource for op in ran if op.operation in MIGRATION and op.rc not in (0, node_status.PENDING)}
+    resources = [
+        resource.replace(has_failed_migration=True) if resource.name in failed and len(resource.nodes) > 1 else resource
+        for resource in _with_taken_ports(facts, resources)
+    ]
     # What runs and is configured no more, and what a bundle brings with it.
     for name, instances in sorted(instances_by_name.items()):
         agent = instances[0].agent

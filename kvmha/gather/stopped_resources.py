@@ -41,7 +41,8 @@ def _wait_for_snapshot(host: Host, timeout: float) -> ClusterSnapshot:
     crm_resource.wait_idle(host, timeout=timeout)
     document = cib.query_document(host)
     status = crm_mon.query_again(host, timeout=LOOK_LIMIT)
-    snapshot = build_snapshot(facts_from_files(cib=document.text), document.root, status, source="live", at=None)
+    facts = facts_from_files(cib=document.text)
+    snapshot = build_snapshot(facts, document.root, status, source="live", at=host.wall_clock())
     return snapshot.replace(is_quorate=status.is_quorate)
 
 

@@ -13,7 +13,6 @@ from kvmha.policy import (
     backup_upkeep,
     fencing_proof,
     placement,
-    protection,
     recovery_objectives,
     server_room_losses,
     stopped_resources,
@@ -24,6 +23,7 @@ from kvmha.policy.units import MIB
 from kvmha.record import Record
 from kvmha.status.cluster_status import SchedulerAnswers, gather_status
 from kvmha.tools.pacemaker import cib
+from kvmha.tools.qemu import qemu_process
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -52,6 +52,8 @@ class GatheredStatus(Record):
 
     pacemaker: str
     """The answer of crm_mon just before it was gathered."""
+    domains: tuple[str, ...]
+    """The status files of this node's libvirt then: Pacemaker tells nothing of a guest that somebody else starts."""
     at: float
     snapshot: ClusterSnapshot
     status: ProtectionStatus
@@ -76,7 +78,8 @@ class ProtectionCollector:
     def collect(self, host: Host, samples: Samples) -> None:
         """Add the status of the cluster, and its constraints. Raises CommandError, UserError."""
         pacemaker, last = self._query_pacemaker(), self._last
-        if last is None or pacemaker != last.pacemaker or host.now() - last.at > KEPT_S:
+        is_changed = last is None or (pacemaker, _list_domains(host)) != (last.pacemaker, last.domains)
+        if last is None or is_changed or host.now() - last.at > KEPT_S:
             with self._gathering:
                 last = self._last = self._gather(host, pacemaker)
         elif host.now() - last.at > RENEW_S:
@@ -101,11 +104,17 @@ class ProtectionCollector:
                 self._last = None
 
     def _gather(self, host: Host, pacemaker: str) -> GatheredStatus:
-        at, samples = host.now(), Samples()
+        at, domains, samples = host.now(), _list_domains(host), Samples()
         snapshot, status = gather_status(host, answers=self._answers, crm_mon_xml=pacemaker)
         add_constraints(cib.parse(self._answers.cib, cluster_source.LIVE), samples)
         add_status(snapshot, status, samples)
-        return GatheredStatus(pacemaker=pacemaker, at=at, snapshot=snapshot, status=status, samples=samples)
+        return GatheredStatus(
+            pacemaker=pacemaker, domains=domains, at=at, snapshot=snapshot, status=status, samples=samples
+        )
+
+
+def _list_domains(host: Host) -> tuple[str, ...]:
+    return tuple(name for name in host.list_names(qemu_process.STATUS_FOLDER) if name.endswith(".xml"))
 
 
 def add_status(snapshot: ClusterSnapshot, status: ProtectionStatus, samples: Samples) -> None:
@@ -118,14 +127,16 @@ def add_status(snapshot: ClusterSnapshot, status: ProtectionStatus, samples: Sam
     for name, level in levels.items():
         samples.add("kvmha_point_level", level, name)
     kept_stopped = stopped_resources.find_kept_stopped(snapshot)
-    double_runs = protection.find_double_runs(snapshot)
+    for rule in status.failed_rules:
+        samples.add("kvmha_check_failed", 1, rule)
     for guest in status.guests:
         samples.add("kvmha_guest_wanted", guest.name not in kept_stopped, guest.name)
         running_on = [node for node in guest.nodes if stopped_resources.is_running_on(snapshot, node)]
         samples.add("kvmha_guest_running", bool(running_on), guest.name)
         for name in running_on:
             samples.add("kvmha_guest_running_on", 1, guest.name, name)
-        samples.add("kvmha_double_run", guest.name in double_runs, guest.name)
+        samples.add("kvmha_double_run", guest.name in status.double_runs, guest.name)
+        samples.add("kvmha_guest_run_state", 1, guest.name, guest.run_state)
     cluster = placement.cluster_from_snapshot(snapshot)
     add_memory(cluster, samples)
     for plan in placement.plan_losses(cluster).plans:

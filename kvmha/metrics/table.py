@@ -138,14 +138,16 @@ PROTECTION = (*_metrics("protection", "ha_cluster_pacemaker_", {
 }), *_metrics("protection", "kvmha_", {
     "protected": ("", "1 if all is well, as the exit code of `kvmha status`"),
     "point_level": ("point", "Each point of `kvmha status`: 0 well, 1 reduced, 2 bad, 3 unknown"),
+    "check_failed": ("rule", "1 for a rule of `kvmha cluster check` that keeps the cluster from being well"),
     "guest_wanted": ("guest", "1 if the guest is meant to run"),
     "guest_running": ("guest", "1 if the guest runs, or is moving"),
+    "guest_run_state": ("guest state", "1 for what the guest does, such as running, paused, asleep, frozen, waiting"),
     "guest_running_on": ("guest node", "1 for the node on which the guest runs"),
     "guest_recovery_seconds": ("guest kind", "How long the guest is away if its node fails: predicted, or measured the "
                                "last time"),
     "guest_recovery_limit_seconds": ("guest", "How long it may be away (recovery_limit)"),
     "guest_recovery_limit_kept": ("guest", "1 if that limit is kept, 0 if not or if it is not known"),
-    "double_run": ("guest", "1 if the cluster sees the guest run on two nodes"),
+    "double_run": ("guest", "1 if the guest runs on two nodes; at least the exporter beside the second copy tells"),
     "survives_loss": ("node", "1 if all guests have a place without this node"),
     "loss_missing_bytes": ("node", "Memory missing without this node for the guest that lacks most; 0 if all have a "
                            "place"),

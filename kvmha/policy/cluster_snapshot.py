@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 
 from kvmha.policy.firmware_copies import FirmwareRecord
+from kvmha.policy.own_constraints import OwnConstraint
 from kvmha.record import Record
 
 TYPE_CHECKING = False
@@ -115,6 +116,8 @@ class Resource(Record):
     is_managed: bool = True
     is_failed: bool = False
     is_blocked: bool = False
+    has_failed_migration: bool = False
+    """Until that is cleared, the cluster has it on the target too."""
     is_orphaned: bool = False
     pending: str = ""
     clone_max: int | None = None
@@ -230,6 +233,8 @@ class ClusterSnapshot(Record):
     resources: tuple[Resource, ...] = ()
     preferences: tuple[LocationScore, ...] = ()
     pairings: tuple[ColocationScore, ...] = ()
+    own_constraints: tuple[OwnConstraint, ...] = ()
+    """What kvmha has set for a time; rules with a date are not among the preferences."""
     replicas: tuple[ReplicaScore, ...] = ()
     failures: tuple[FailedOperation, ...] = ()
     properties: Mapping[str, str] = {}

@@ -12,16 +12,20 @@ from kvmha.policy import (
     cold_start,
     failover,
     fencing_proof,
+    own_constraints,
     placement,
     quorum,
+    run_state,
     stopped_resources,
     survivor,
     timing,
 )
 from kvmha.policy.cluster_snapshot import FENCING, INFINITY, ClusterSnapshot
+from kvmha.policy.cluster_snapshot import REDUCED as DEGRADED
 from kvmha.policy.failover import FailureEvent
 from kvmha.policy.formats import format_count
 from kvmha.policy.placement.host_fit import BANNED
+from kvmha.policy.run_state import ClusterGuest, LibvirtAnswers
 from kvmha.record import Record
 
 TYPE_CHECKING = False
@@ -37,7 +41,9 @@ WELL, REDUCED, BAD, UNKNOWN = "well", "reduced", "bad", "unknown"
 
 ROOM = "room"
 
-NOT_BACK = "it would not come back"
+NOT_BACK, NOT_PROTECTED = "it would not come back", "not protected"
+
+NOT_ASKED = LibvirtAnswers()
 
 DAY_S = 86_400.0
 STALE_PROOF_S = 90 * DAY_S
@@ -69,6 +75,19 @@ class GuestProtection(Record):
     """What the time is counted to, or why there is none; of a guest that does not run, the reason."""
     wait: str = ""
     """How much of that time it waits for which guests of its field ``after``."""
+    run_state: str = ""
+    """What it does, in a word of policy.run_state: a guest whose ``state`` is running may be paused, or frozen."""
+    remark: str = ""
+    """Why that is its run state, or what else its monitor says."""
+
+    @property
+    def shown_state(self) -> str:
+        """Its state for people."""
+        if self.run_state == run_state.WAITING and self.state.startswith("waits"):
+            return self.state.replace("waits", run_state.WAITING, 1)
+        word = "runs twice" if self.run_state == run_state.TWICE else self.run_state or self.state
+        is_unmanaged = self.state.endswith(", unmanaged") and self.run_state not in ("", run_state.BLOCKED)
+        return f"{word}, unmanaged" if is_unmanaged else word
 
 
 class ProtectionStatus(Record):
@@ -80,6 +99,10 @@ class ProtectionStatus(Record):
     """The numbers behind the points of the pools."""
     site: SiteStatus | None = None
     """Those behind the point of a second site."""
+    double_runs: tuple[str, ...] = ()
+    """The guests that run on more than one node."""
+    failed_rules: tuple[str, ...] = ()
+    """The rules of the cluster's check that count for the status, and have found something."""
 
     @property
     def level(self) -> str:
@@ -95,14 +118,18 @@ class ProtectionStatus(Record):
 
 
 def judge_protection(
-    snapshot: ClusterSnapshot, *, now: float | None = None, losses: int = 1, starting: Collection[str] = ()
-) -> ProtectionStatus:
+    snapshot: ClusterSnapshot, *, now: float | None = None, losses: int = 1, starting: Collection[str] = (),
+    answers: LibvirtAnswers = NOT_ASKED,
+) -> ProtectionStatus:  # fmt: skip
     """Return how well a cluster is protected; ``now`` is in seconds since the epoch.
 
     ``losses`` is after how many nodes at a time there has to be room for the guests; ``starting`` are the resources
     that Pacemaker is about to start.
     """
     down = stopped_resources.find_stopped(snapshot, starting)
+    seen = list_cluster_guests(snapshot)
+    states = {guest.name: run_state.judge_run_state(guest, answers) for guest in seen}
+    twice = [guest for guest in seen if states[guest.name][0] == run_state.TWICE]
     points = (
         _nodes_point(snapshot),
         _quorum_point(snapshot),
@@ -114,8 +141,9 @@ def judge_protection(
         *_firmware_point(snapshot, now),
         *_split_point(snapshot),
         *_backup_point(snapshot, now),
-        _actions_point(snapshot),
-        *_resources_point(down, is_delayed=stopped_resources.is_start_delayed(snapshot)),
+        _actions_point(snapshot, twice, answers),
+        *_constraints_point(snapshot, now),
+        *_resources_point(snapshot, down),
     )
     failovers = {
         node.name: failover.predict_failover(snapshot, FailureEvent(dead=(node.name,))) for node in snapshot.members
@@ -125,14 +153,54 @@ def judge_protection(
     if any(any(guest.missing.values()) for guest in snapshot.guests):
         cluster = placement.cluster_from_snapshot(snapshot)
         guests = tuple(_with_missing_files(cluster, guest) for guest in guests)
-    return ProtectionStatus(points=points, guests=guests)
+    guests = tuple(_with_run_state(guest, *states[guest.name]) for guest in guests)
+    return ProtectionStatus(points=points, guests=guests, double_runs=tuple(guest.name for guest in twice))
 
 
-def _resources_point(down: tuple[StoppedResource, ...], *, is_delayed: bool) -> Iterable[ProtectionPoint]:
+def list_cluster_guests(snapshot: ClusterSnapshot) -> tuple[ClusterGuest, ...]:
+    """Return what the cluster knows of each guest's run state."""
+    remarks: dict[str, list[tuple[str, str]]] = {}
+    for failure in (each for each in snapshot.failures if each.rc in DEGRADED):
+        remarks.setdefault(failure.resource, []).append((failure.node, failure.reason))
+    return tuple(
+        ClusterGuest(
+            name=guest.name, nodes=guest.nodes, pending=guest.pending, is_lost=_is_lost(snapshot, guest),
+            is_failed=guest.is_failed, is_blocked=guest.is_blocked, has_failed_migration=guest.has_failed_migration,
+            remark=run_state.find_remark(remarks.get(guest.name, ()), guest.nodes),
+        )
+        for guest in snapshot.guests
+    )  # fmt: skip
+
+
+def _is_lost(snapshot: ClusterSnapshot, guest: Resource) -> bool:
+    return bool(guest.nodes) and not any(stopped_resources.is_running_on(snapshot, name) for name in guest.nodes)
+
+
+def _with_run_state(guest: GuestProtection, state: str, remark: str) -> GuestProtection:
+    guest = guest.replace(run_state=state, remark=remark)
+    if state not in (run_state.TWICE, run_state.GONE, run_state.BLOCKED):
+        return guest
+    message = f"{NOT_PROTECTED}: {remark or 'a failure has blocked it'}"
+    return guest.replace(usual_s=None, is_within=False if guest.limit_s is not None else None, said=message)
+
+
+def _constraints_point(snapshot: ClusterSnapshot, now: float | None) -> Iterable[ProtectionPoint]:
+    """Say what kvmha has set for a time, if anything; the hold of a shutdown has a point of its own."""
+    own = [each for each in snapshot.own_constraints if each.kind != own_constraints.SHUTDOWN]
+    own.sort(key=lambda each: each.is_over(now))
+    if own:
+        message = "; ".join(f"{each.resource}: {each.describe(now)}" for each in own[:3]) + " ..." * (len(own) > 3)
+        point = ProtectionPoint(name="constraints", level=WELL, said=message)
+        yield point if own[0].is_over(now) else point.replace(level=REDUCED, remedy=own[0].remedy)
+
+
+def _resources_point(snapshot: ClusterSnapshot, down: tuple[StoppedResource, ...]) -> Iterable[ProtectionPoint]:
     """Say what should run and does not, if anything; where all starts are delayed, the cause has the remedy."""
     if down:
         level = BAD if any(resource.code == stopped_resources.DOWN for resource in down) else REDUCED
-        remedy = "" if is_delayed else f"kvmha log --guest {down[0].name} shows its last actions"
+        hold = stopped_resources.find_hold(snapshot, down[0].name)
+        remedy = hold.remedy if hold else f"kvmha log --guest {down[0].name} shows its last actions"
+        remedy = "" if stopped_resources.is_start_delayed(snapshot) else remedy
         yield ProtectionPoint(name="resources", level=level, said="; ".join(map(str, down)), remedy=remedy)
 
 
@@ -193,7 +261,8 @@ def _management_point(snapshot: ClusterSnapshot) -> Iterable[ProtectionPoint]:
                 said=f"{name} is set: {effect}", remedy=f"when the work is done: pcs property set {name}="
             )
             return
-    guests = [guest for guest in snapshot.guests if guest.nodes and not guest.is_managed]
+    # The cluster counts a blocked guest as unmanaged too; the point of the actions has its remedy.
+    guests = [guest for guest in snapshot.guests if guest.nodes and not guest.is_managed and not guest.is_blocked]
     names = [guest.name for guest in guests]
     if guests:
         remedy = f"when the work is done: pcs resource meta {names[0]} is-managed= maintenance="
@@ -439,15 +508,23 @@ def _is_replica_of(snapshot: ClusterSnapshot, name: str, disk: str) -> bool:
     return any(replica.resource == name and replica.disk == disk for replica in snapshot.replicas)
 
 
+ENDED_BY_RESUME = ("paused by an administrator", "paused after a revert to a snapshot", "suspended by the guest itself")
+
+
 def _clear_command(snapshot: ClusterSnapshot, name: str) -> str:
     """Return what clears a failure. --cleanup would restart a running guest that has migrated (seen with 2.1.5)."""
     guest = next((guest for guest in snapshot.guests if guest.name == name), None)
     if guest is None:
         return f"crm_resource --cleanup --resource {name}"
+    remarks = (each.reason for each in snapshot.failures if each.resource == name and each.rc in DEGRADED)
+    if any(reason.endswith(ENDED_BY_RESUME) for reason in remarks):
+        return f"kvmha guest resume {name}"
     return f"kvmha guest {'start' if guest.is_wanted else 'stop'} {name} (it only clears that)"
 
 
-def _actions_point(snapshot: ClusterSnapshot) -> ProtectionPoint:
+def _actions_point(
+    snapshot: ClusterSnapshot, twice: Sequence[ClusterGuest], answers: LibvirtAnswers
+) -> ProtectionPoint:
     pending = [f"{resource.name} {resource.pending.lower()}" for resource in snapshot.resources if resource.pending]
     failed = [
         f"{failure.resource} {failure.operation} on {failure.node}" + (f" ({failure.reason})" if failure.reason else "")
@@ -455,23 +532,22 @@ def _actions_point(snapshot: ClusterSnapshot) -> ProtectionPoint:
     ]
     failed += [f"fencing of {node.name}" for node in snapshot.nodes if node.is_unclean and node.has_failed_fencing]
     stuck = [resource.name for resource in snapshot.resources if resource.is_blocked]
-    twice = find_double_runs(snapshot)
-    problems = [f"{name} runs on more than one node" for name in twice]
+    problems = [
+        f"{guest.name} runs on more than one node ({', '.join(run_state.find_copies(guest, answers))})"
+        for guest in twice
+    ]
     problems += [f"{len(stuck)} blocked: {_first_three(stuck)}"] if stuck else []
     problems += [f"{len(failed)} failed: {_first_three(failed)}"] if failed else []
     problems += [f"{len(pending)} under way: {_first_three(pending)}"] if pending else []
     if not problems:
         return ProtectionPoint(name="actions", level=WELL, said="nothing failed, nothing is under way")
     level = BAD if twice or stuck else REDUCED
-    broken = [*twice, *(failure.resource for failure in snapshot.failures), *stuck]
+    broken = [*(guest.name for guest in twice), *stuck, *(failure.resource for failure in snapshot.failures)]
     remedy = f"kvmha log --guest {broken[0]} shows why" if broken else ""
     remedy += f"; then {_clear_command(snapshot, broken[0])}" if broken and not twice else ""
+    for node in run_state.find_strays(twice[0], answers)[:1] if twice else ():
+        remedy = f"at once, on {node}: virsh destroy {twice[0].name}; then check the guest's file systems"
     return ProtectionPoint(name="actions", level=level, said="; ".join(problems), remedy=remedy)
-
-
-def find_double_runs(snapshot: ClusterSnapshot) -> tuple[str, ...]:
-    """Return the guests that the cluster sees run on more than one node, though they are not moving."""
-    return tuple(guest.name for guest in snapshot.guests if len(guest.nodes) > 1 and not guest.pending)
 
 
 def _first_three(items: Sequence[str]) -> str:
@@ -481,7 +557,7 @@ def _first_three(items: Sequence[str]) -> str:
 def _judge_guest(
     snapshot: ClusterSnapshot, guest: Resource, looks: Mapping[str, failover.FailoverOutlook], reason: str
 ) -> GuestProtection:
-    is_lost = bool(guest.nodes) and not any(stopped_resources.is_running_on(snapshot, name) for name in guest.nodes)
+    is_lost = _is_lost(snapshot, guest)
     standing = "lost" if is_lost else "failed" if guest.is_failed else "running" if guest.nodes else "stopped"
     state = (guest.pending.lower() or standing) + ("" if guest.is_managed else ", unmanaged")
     status = GuestProtection(name=guest.name, nodes=guest.nodes, state=state, limit_s=guest.limit_s)

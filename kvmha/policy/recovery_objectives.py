@@ -103,13 +103,14 @@ def _compare_recovery(guest: GuestProtection, measured: list[MeasuredRecovery], 
 
 def _judge_recovery(entry: RecoveryObjective, why: str) -> tuple[str, str]:
     if entry.limit_s is None:
-        return NOT_PROMISED, ""
+        return NOT_PROMISED, why if entry.foretold_s is None else ""
     if entry.foretold_s is not None and entry.foretold_s > entry.limit_s:
         return BREAKS, f"it would take {entry.foretold_s:.1f} s with the present configuration"
     if entry.last_s is not None and entry.last_s > entry.limit_s:
         return BREAKS, f"the last time it took {entry.last_s:.1f} s"
     if entry.foretold_s is None:
-        return (BREAKS, why) if "would not come back" in why else (UNKNOWN, why or "nothing is predicted")
+        is_broken = "would not come back" in why or why.startswith("not protected")
+        return (BREAKS, why) if is_broken else (UNKNOWN, why or "nothing is predicted")
     if entry.last_s is None:
         return KEEPS, "as predicted; never measured"
     if entry.last_s > CONTRADICTION_RATIO * entry.foretold_s:

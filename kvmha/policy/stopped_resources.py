@@ -10,6 +10,7 @@ from itertools import islice
 
 from kvmha.policy import placement
 from kvmha.policy.cluster_snapshot import FENCING, GUEST, REDUCED, add_scores
+from kvmha.policy.own_constraints import EXCLUSION
 from kvmha.policy.placement.host_fit import CPUS, HUGE_PAGES, MEMORY, UTILIZATION
 from kvmha.policy.placement.hosts_and_guests import MEMORY_UNKNOWN
 from kvmha.record import Record
@@ -19,6 +20,7 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Iterator, Mapping
 
     from kvmha.policy.cluster_snapshot import ClusterSnapshot, FailedOperation, Node, Resource
+    from kvmha.policy.own_constraints import OwnConstraint
 
 DOWN, STARTING, UNMANAGED = "down", "starting", "unmanaged"
 
@@ -160,6 +162,8 @@ def why_not_started(snapshot: ClusterSnapshot, resource: Resource) -> str:
         return "the cluster has no quorum, and starts nothing"
     if snapshot.is_property_true("stop-all-resources"):
         return "stop-all-resources is set"
+    if hold := find_hold(snapshot, resource.name):
+        return f"{hold.describe(snapshot.at)} ({hold.remedy})"
     unclean = [node.name for node in snapshot.nodes if node.is_unclean]
     if unclean and snapshot.is_fencing_on and not any(start_obstacles(snapshot, resource.name)):
         return f"it waits until {', '.join(unclean)} is fenced"
@@ -172,6 +176,12 @@ def why_not_started(snapshot: ClusterSnapshot, resource: Resource) -> str:
             return f"it cannot run without {name}, which is promoted nowhere"
     head, obstacles = explain_no_start(snapshot, resource.name)
     return f"{head} ({obstacles})" if obstacles else head
+
+
+def find_hold(snapshot: ClusterSnapshot, name: str) -> OwnConstraint | None:
+    """Return the constraint of kvmha that lets a resource run on no node now, if there is one."""
+    own = (each for each in snapshot.own_constraints if each.resource == name)
+    return next((each for each in own if each.is_stopping(snapshot.at)), None)
 
 
 def explain_no_start(snapshot: ClusterSnapshot, name: str) -> tuple[str, str]:
@@ -241,7 +251,9 @@ def _format_failure(failure: FailedOperation) -> str:
 def _scheduler_obstacles(snapshot: ClusterSnapshot, resource: Resource, node: Node) -> Iterator[tuple[str, bool]]:
     """Yield what the scheduler itself has against a node: a location rule, or utilization that is not left there."""
     if not _may_run(snapshot, resource.name, node.name):
-        yield f"{node.name}: a location constraint bans {resource.name}", False
+        own = (each for each in snapshot.own_constraints if each.resource == resource.name and each.until is None)
+        ban = next((each for each in own if (each.node == node.name) == (each.kind == EXCLUSION)), None)
+        yield f"{node.name}: {ban.describe(None) if ban else f'a location constraint bans {resource.name}'}", False
     if snapshot.properties.get("placement-strategy", "default") in placement.COUNTING_STRATEGIES:
         for name, amount in sorted(resource.utilization.items()):
             used = sum(

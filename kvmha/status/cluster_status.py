@@ -7,14 +7,16 @@ import tempfile
 import threading
 
 from kvmha.errors import UserError
-from kvmha.gather import cluster_source
+from kvmha.gather import cluster_source, node_report
 from kvmha.gather.cluster_source import ClusterFiles
+from kvmha.gather.node_domains import NodeDomains
 from kvmha.host import CommandError
 from kvmha.nodes import own_name
-from kvmha.policy import protection, recovery_verdict, server_room_losses, stopped_resources, timing
+from kvmha.nodes.parallel import run_parallel
+from kvmha.policy import libvirt_point, protection, recovery_verdict, server_room_losses, stopped_resources, timing
 from kvmha.policy.formats import format_count
-from kvmha.policy.protection import BAD, REDUCED, UNKNOWN, WELL, ProtectionPoint
-from kvmha.status import guest_waits
+from kvmha.policy.protection import BAD, NOT_ASKED, REDUCED, UNKNOWN, WELL, ProtectionPoint
+from kvmha.status import check_table, guest_waits
 from kvmha.tools import alert_conf, drbd
 from kvmha.tools.pacemaker import crm_simulate
 from kvmha.tools.pacemaker.cib import guest_order, own_properties, pool_disks
@@ -27,9 +29,11 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from kvmha.gather.cluster_source import Source
+    from kvmha.gather.node_report import NodeReport
     from kvmha.host import Host
     from kvmha.policy.cluster_snapshot import ClusterSnapshot
     from kvmha.policy.protection import ProtectionStatus
+    from kvmha.policy.run_state import LibvirtAnswers
     from kvmha.tools.pacemaker.cib import Cib
     from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 
@@ -46,6 +50,8 @@ class SchedulerAnswers:
         self.cib, self.state = "", ""
         self.left_down: dict[str, dict[str, str]] | None = None
         """By node, the guests that its loss leaves down, with the reasons; None until it is asked."""
+        self.domains = NodeDomains()
+        """The nodes' libvirt daemons, whose answers are never kept."""
         self._status: ClusterStatus | None = None
 
     def update(self, host: Host, source: Source, folder: str) -> None:
@@ -73,11 +79,18 @@ def gather_status(
     with crm_simulate.temporary_folder() as folder:
         source = cluster_source.load(files, host, folder, remedy=remedy, crm_mon_xml=crm_mon_xml)
         scheduler = _Scheduler(host, source, folder)
-        answers.update(host, source, folder)
+        _, of_libvirt, reports = run_parallel(
+            lambda: answers.update(host, source, folder),
+            lambda: _query_libvirt(host, source, answers.domains),
+            lambda: node_report.query_reports(host, _list_online(source)),
+        )
         snapshot = source.read(source.text, answers.state).replace(at=host.wall_clock())
         snapshot = cluster_source.with_live_state(snapshot, source.status)
         starting = _starting_resources(scheduler, snapshot)
-        status = protection.judge_protection(snapshot, now=snapshot.at, losses=losses, starting=starting)
+        of_libvirt = _without_changed(of_libvirt, snapshot, source.status)
+        status = protection.judge_protection(
+            snapshot, now=snapshot.at, losses=losses, starting=starting, answers=of_libvirt
+        )
         try:
             if answers.left_down is None and any(guest.usual_s is not None for guest in status.guests):
                 answers.left_down = simulation.guests_left_down(scheduler.simulate_loss, snapshot)
@@ -86,13 +99,14 @@ def gather_status(
             status = recovery_verdict.without_scheduler(status, str(error))
     after = guest_order.read_after(source.document.records)
     status = guest_waits.with_predicted_waits(status, snapshot, after)
+    status = _with_check(host, libvirt_point.with_answers(status, snapshot, of_libvirt), snapshot, source, reports)
     status = status.replace(points=(*status.points, *server_room_losses.make_points(snapshot)))
     if source.site is not None:
         from kvmha.status.second_site import with_site
 
         status = with_site(status, source.site, source.document.records, now=host.wall_clock())
     if source.status is not None:
-        status = guest_waits.with_current_waits(host, status, after)
+        status = guest_waits.with_current_waits(host, status, after, of_libvirt)
         own = find_own_definitions(host, source.document.records, source.status)
         if source.pools or own_properties.read(source.document.records, pool_disks.BLOCK):
             from kvmha.status.pool_status import with_pools
@@ -117,6 +131,35 @@ def watch_status(
             if attempt == 0:
                 raise
             yield error
+
+
+def _list_online(source: Source) -> list[str]:
+    nodes = source.status.nodes if source.status is not None else ()
+    return [node.name for node in nodes if node.is_online and not node.is_guest and node.kind != "remote"]
+
+
+def _query_libvirt(host: Host, source: Source, domains: NodeDomains) -> LibvirtAnswers:
+    if source.status is None:
+        return NOT_ASKED
+    return domains.query(host, source.document.records, source.status, definitions=source.definitions)
+
+
+def _without_changed(answers: LibvirtAnswers, snapshot: ClusterSnapshot, seen: ClusterStatus | None) -> LibvirtAnswers:
+    """Return the answers without the guests that moved between the queries of the CIB and of crm_mon."""
+    nodes = {resource.name: set(resource.nodes) for resource in (seen.resources if seen is not None else ())}
+    same = {guest.name for guest in snapshot.guests if set(guest.nodes) == nodes.get(guest.name)}
+    return answers.replace(copies={name: copies for name, copies in answers.copies.items() if name in same})
+
+
+def _with_check(
+    host: Host, status: ProtectionStatus, snapshot: ClusterSnapshot, source: Source, reports: dict[str, NodeReport]
+) -> ProtectionStatus:
+    assert source.read_facts is not None, "cluster_source.load sets it"
+    facts = source.read_facts()
+    if source.status is not None:
+        facts = node_report.with_reports(host, facts, reports)
+    unreported = [node for node in _list_online(source) if node not in reports]
+    return check_table.with_findings(status, snapshot, facts, unreported=unreported)
 
 
 class _Scheduler:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 
 from kvmha.host import CommandError
+from kvmha.policy.run_state import PAUSED, RUNNING, WAITING
 from kvmha.policy.start_order import WAIT_ATTRIBUTE, WAIT_LIMIT_S, start_waves
 from kvmha.tools.pacemaker import attrd_updater
 
@@ -14,7 +15,8 @@ if TYPE_CHECKING:
 
     from kvmha.host import Host
     from kvmha.policy.cluster_snapshot import ClusterSnapshot
-    from kvmha.policy.protection import GuestProtection, ProtectionStatus
+    from kvmha.policy.protection import ProtectionStatus
+    from kvmha.policy.run_state import LibvirtAnswers
 
 TIMEOUT_S = 5.0
 
@@ -42,21 +44,25 @@ def with_predicted_waits(
     return status.replace(guests=tuple(guests.values()))
 
 
-def with_current_waits(host: Host, status: ProtectionStatus, after: Mapping[str, Sequence[str]]) -> ProtectionStatus:
+def with_current_waits(
+    host: Host, status: ProtectionStatus, after: Mapping[str, Sequence[str]], answers: LibvirtAnswers
+) -> ProtectionStatus:
     """Return a status in which a guest that waits now has that as its state."""
-    return status.replace(
-        guests=tuple(_with_wait(host, each) if after.get(each.name) else each for each in status.guests)
-    )
+    guests = []
+    for guest in status.guests:
+        is_asked = guest.state == "running" and after.get(guest.name)
+        wait = query_wait(host, guest.name, guest.nodes[0], guest.run_state, answers) if is_asked else ""
+        guests.append(guest.replace(state=wait, run_state=WAITING, remark=f"it {wait}") if wait else guest)
+    return status.replace(guests=tuple(guests))
 
 
-def _with_wait(host: Host, guest: GuestProtection) -> GuestProtection:
-    if guest.state != "running":
-        return guest
-    with contextlib.suppress(CommandError, ValueError):
-        value = attrd_updater.query(host, WAIT_ATTRIBUTE + guest.name, guest.nodes[0], timeout=TIMEOUT_S)
-        began_at, names = value.split()
-        waited_s = max(host.wall_clock() - float(began_at), 0.0)
-        # The value stays if the guest is resumed by hand just when its watcher has died.
-        if waited_s < WAIT_LIMIT_S:
-            return guest.replace(state=f"waits for {names.replace(',', ', ')} ({waited_s:.0f} s)")
-    return guest
+def query_wait(host: Host, guest: str, node: str, run_state: str, answers: LibvirtAnswers) -> str:
+    """Return for whom a guest with the field ``after`` waits; nothing is asked if libvirt has it running."""
+    if run_state in (PAUSED, WAITING) or (run_state == RUNNING and node not in answers.answered):
+        with contextlib.suppress(CommandError, ValueError):
+            began_at, names = attrd_updater.query(host, WAIT_ATTRIBUTE + guest, node, timeout=TIMEOUT_S).split()
+            waited_s = max(host.wall_clock() - float(began_at), 0.0)
+            # The value stays if the guest is resumed by hand just when its watcher has died.
+            if waited_s < WAIT_LIMIT_S:
+                return f"waits for {names.replace(',', ', ')} ({waited_s:.0f} s)"
+    return ""

@@ -55,7 +55,9 @@ def with_site(status: ProtectionStatus, settings: SiteSettings, live: cib.Cib, *
         point = ProtectionPoint(name=site_status.POINT, level=UNKNOWN, said=str(error))
         return status.replace(points=(*status.points, point))
     guests = tuple(
-        guest.replace(state="away", said=f"away at {site.standby}") if guest.name in site.away else guest
+        guest.replace(state="away", run_state="away", said=f"away at {site.standby}")
+        if guest.name in site.away
+        else guest
         for guest in status.guests
     )
     return status.replace(points=(*status.points, site_status.make_point(site)), guests=guests, site=site)

@@ -174,7 +174,7 @@ def _format_time(at: float) -> str:
 
 def _tiles(snapshot: ClusterSnapshot, status: ProtectionStatus, entries: tuple[RecoveryObjective, ...]) -> str:
     online = sum(node.is_online for node in snapshot.nodes)
-    running = sum(guest.state.startswith("running") for guest in status.guests)
+    running = sum(guest.shown_state.startswith("running") for guest in status.guests)
     predictions = [(entry.foretold_s, entry.guest) for entry in entries if entry.foretold_s is not None]
     longest = max(predictions, default=None)
     exposed = sum(bool(guest.nodes and guest.said) and guest.usual_s is None for guest in status.guests)
@@ -208,7 +208,7 @@ def _guests(status: ProtectionStatus, entries: tuple[RecoveryObjective, ...]) ->
     if not status.guests:
         return make_paragraph("The cluster has no guests.")
     rows = [
-        (guest.name, guest.state, *map(format_seconds, (entry.foretold_s, entry.last_s, entry.limit_s)))
+        (guest.name, guest.shown_state, *map(format_seconds, (entry.foretold_s, entry.last_s, entry.limit_s)))
         for guest, entry in zip(status.guests, entries)
     ]
     broken = [f"{entry.guest}: {entry.said}" for entry in entries if entry.verdict == recovery_objectives.BREAKS]

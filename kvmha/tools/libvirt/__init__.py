@@ -119,6 +119,21 @@ class Libvirt(NodeQueries, NodeFiles, GuestMigration, StartObjects):
 
         return self._call(query, limit=limit)
 
+    def list_active(self) -> tuple[Domain, ...]:
+        """Return the domains that have a process. No QEMU is asked, and the call takes as long as the caller has."""
+
+        def query(libvirt: Any, connection: Any) -> tuple[Domain, ...]:
+            domains = []
+            for domain in connection.listAllDomains(libvirt.VIR_CONNECT_LIST_DOMAINS_ACTIVE):
+                try:
+                    domains.append(_describe(domain))
+                except libvirt.libvirtError as error:
+                    if error.get_error_code() != libvirt.VIR_ERR_NO_DOMAIN:
+                        raise
+            return tuple(domain for domain in domains if domain.is_active)
+
+        return self._call(query, limit=None)
+
     def number(self, guest: GuestIdentity) -> int | None:
         """Return the id of a running domain, None if it does not run: every start and every migration gives a new one.
 
@@ -258,9 +273,16 @@ class Libvirt(NodeQueries, NodeFiles, GuestMigration, StartObjects):
         except LibvirtSilent:
             return "QEMU does not answer libvirt"
 
-    def disk_errors(self, guest: GuestIdentity) -> tuple[str, ...]:
-        """Return the targets of the disks on which QEMU met an error since the guest last went on."""
-        return self._on_domain(guest, lambda _libvirt, domain: tuple(domain.diskErrors())) or ()
+    def disk_errors(self, guest: GuestIdentity) -> dict[str, bool]:
+        """Return the targets of the disks on which QEMU met an error since the guest last went on, and for each whether
+        that was ENOSPC. A quota's EDQUOT is an error like any other to QEMU (blk_iostatus_set_err).
+        """
+
+        def query(libvirt: Any, domain: Any) -> dict[str, bool]:
+            no_space = libvirt.VIR_DOMAIN_DISK_ERROR_NO_SPACE
+            return {target: error == no_space for target, error in domain.diskErrors().items()}
+
+        return self._on_domain(guest, query) or {}
 
     def resume_after_io_error(self, guest: GuestIdentity) -> bool:
         """Have a guest go on if an I/O error is what it stands still for; tell whether that was so."""

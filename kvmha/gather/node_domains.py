@@ -1,0 +1,194 @@
+"""Ask the libvirt of each node which of the cluster's guests it runs, on the way that a migration takes.
+
+Pacemaker looks for a guest on the other nodes only when they join. A monitor with role=Stopped would go on looking,
+but its answer is acted on: a second copy has both stopped, and a failed monitor leads to a stop that may fence a node.
+These questions change nothing.
+"""
+
+from __future__ import annotations
+
+import functools
+import os
+import threading
+
+from kvmha.facts.records import GUEST_AGENTS, UUID, definition_path
+from kvmha.gather import read_definition
+from kvmha.gather.guest_processes import ANSWER_TIMEOUT_S, libvirt_uri, query_status
+from kvmha.gather.missing_files import LIBVIRT_FOLDER, URI
+from kvmha.host import CommandError
+from kvmha.nodes import own_name
+from kvmha.policy.guest import GuestIdentity
+from kvmha.policy.run_state import LibvirtAnswers
+from kvmha.record import Record
+from kvmha.tools import libvirt
+from kvmha.tools.libvirt import migration_uri
+from kvmha.tools.pacemaker.cib import is_true
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Mapping
+
+    from kvmha.host import Host
+    from kvmha.policy.guest import GuestState
+    from kvmha.policy.node_facts import GuestDefinition
+    from kvmha.tools.libvirt import Domain
+    from kvmha.tools.pacemaker.cib import Cib, Resource
+    from kvmha.tools.pacemaker.crm_mon import ClusterStatus
+
+SECOND_LOOK_S = 0.3
+"""Seconds between two looks. Nodes answer one after the other, so one look may show a guest before and after a move."""
+
+GIVEN_UP_S = 3600.0
+"""Seconds after which a daemon that has not answered is asked again."""
+
+
+class _Look(Record):
+    """The answers of all nodes at about one moment."""
+
+    domains: Mapping[str, tuple[Domain, ...]]
+    errors: Mapping[str, str]
+
+
+class NodeDomains:
+    """Questions to the nodes' daemons.
+
+    Invariant: one at a time to each. Nothing ends a thread that waits for a stopped daemon, and whoever keeps asking
+    would leave one more each time.
+    """
+
+    def __init__(self) -> None:
+        self._questions: dict[str, threading.Lock] = {}
+
+    def query(
+        self, host: Host, live: Cib, status: ClusterStatus, *, definitions: Iterable[GuestDefinition] = (),
+        only: str = "",
+    ) -> LibvirtAnswers:  # fmt: skip
+        """Return what runs on the nodes that are online; with ``only``, of one guest and on its own nodes.
+
+        ``definitions`` are those that the caller has read already.
+        """
+        resources = (live.effective(resource) for resource in live.primitives() if only in ("", resource.id))
+        guests = [each for each in resources if each.agent in GUEST_AGENTS and _is_in_system_qemu(each)]
+        online = [node.name for node in status.nodes if node.is_online and not node.is_unclean and not node.is_guest]
+        nodes = [node for node in online if guests and (not only or node in _find_nodes(status, only))]
+        uris = _choose_uris(host, guests, nodes)
+        if not uris:
+            return LibvirtAnswers(unasked=tuple(nodes))
+        known = {definition.path: definition for definition in definitions}
+        identities = {guest.id: _read_identity(host, guest, known) for guest in guests}
+        look = self._look(host, uris)
+        copies = _match(identities, look, status)
+        if doubted := [name for name in copies if _differs(name, copies[name], look, status)]:
+            host.sleep(SECOND_LOOK_S)
+            again = _match(identities, self._look(host, {node: uris[node] for node in look.domains}), status)
+            later = _query_again(host)
+            for name in doubted:
+                if later is None or later.resource(name) != status.resource(name) or again.get(name) != copies[name]:
+                    del copies[name]
+        # Without a guest that migrates, the nodes need no way to each other.
+        has_ways = any(is_true(guest.meta.get("allow-migrate", "")) for guest in guests)
+        silent = {
+            node: error
+            for node, error in look.errors.items()
+            if (has_ways or uris[node] == URI) and any(_may_run(live, guest, node, status) for guest in guests)
+        }
+        unasked = tuple(node for node in nodes if node not in look.domains and node not in silent)
+        return LibvirtAnswers(answered=tuple(look.domains), silent=silent, unasked=unasked, copies=copies)
+
+    def _look(self, host: Host, uris: Mapping[str, str]) -> _Look:
+        calls = [functools.partial(self._list_domains, host, uri) for uri in uris.values()]
+        domains, errors = {}, {}
+        for node, answer in zip(uris, host.call_in_parallel(calls, what="libvirt", timeout=ANSWER_TIMEOUT_S)):
+            if isinstance(answer, CommandError):
+                errors[node] = str(answer)
+            elif isinstance(answer, BaseException):
+                raise answer
+            else:
+                domains[node] = answer
+        return _Look(domains=domains, errors=errors)
+
+    def _list_domains(self, host: Host, uri: str) -> tuple[Domain, ...]:
+        question = self._questions.setdefault(uri, threading.Lock())
+        if not question.acquire(blocking=False):
+            raise libvirt.LibvirtSilent("has not answered the last question yet")
+        try:
+            connection = libvirt.Libvirt(host, uri, lambda: GIVEN_UP_S)
+            connection.is_read_only = True
+            return connection.list_active()
+        finally:
+            question.release()
+
+
+def _is_in_system_qemu(guest: Resource) -> bool:
+    return (guest.params.get("hypervisor") or URI) == URI
+
+
+def _may_run(live: Cib, guest: Resource, node: str, status: ClusterStatus) -> bool:
+    """Tell whether a node is of use to a guest; one that is there for its vote alone may have no libvirt."""
+    if node in _find_nodes(status, guest.id):
+        return True
+    bans = (each for each in live.locations if each.node == node and each.score == "-INFINITY")
+    is_standby = any(each.name == node and each.is_standby for each in status.nodes)
+    return not is_standby and all(ban.resource != guest.id for ban in bans)
+
+
+def _choose_uris(host: Host, guests: list[Resource], nodes: list[str]) -> dict[str, str]:
+    """Return where each node's libvirt is reached. Keys for TLS and ssh are root's, so other users lack those ways."""
+    if not nodes or not host.exists(LIBVIRT_FOLDER):
+        return {}
+    try:
+        libvirt.import_binding()
+    except libvirt.LibvirtMissing:
+        return {}
+    here = own_name(host, nodes)
+    params = max(guests, key=lambda guest: is_true(guest.meta.get("allow-migrate", ""))).params
+    uris = {node: URI if node == here else libvirt_uri(params, node) for node in nodes}
+    is_root = os.geteuid() == 0
+    return {
+        node: uri for node, uri in uris.items() if is_root or uri == URI or migration_uri.transport_of(uri) == "tcp"
+    }
+
+
+def _read_identity(host: Host, guest: Resource, known: Mapping[str, GuestDefinition]) -> GuestIdentity:
+    """Return by what libvirt knows a guest; nothing if this node cannot tell."""
+    path, domain = definition_path(guest.params), guest.params.get("domain", "")
+    definition = known.get(path) or (read_definition(host, path) if guest.params.get("config") else None)
+    if definition is not None and not definition.error:
+        return GuestIdentity(name=definition.name, uuid=definition.uuid.lower())
+    return GuestIdentity(uuid=domain.lower()) if UUID.fullmatch(domain) else GuestIdentity(name=domain)
+
+
+def _match(
+    identities: Mapping[str, GuestIdentity], look: _Look, status: ClusterStatus
+) -> dict[str, dict[str, GuestState]]:
+    """Return the copies of each guest by node: by UUID, and by name on its own node or where it has no UUID."""
+    copies: dict[str, dict[str, GuestState]] = {name: {} for name, each in identities.items() if each.label}
+    for node, domains in look.domains.items():
+        by_uuid = {domain.identity.uuid: domain for domain in domains}
+        by_name = {domain.identity.name: domain for domain in domains}
+        for name, on_nodes in copies.items():
+            identity = identities[name]
+            domain = by_uuid.get(identity.uuid)
+            if domain is None and identity.name in by_name and (not identity.uuid or node in _find_nodes(status, name)):
+                domain = by_name[identity.name]
+            if domain is not None:
+                on_nodes[node] = domain.seen
+    return copies
+
+
+def _differs(name: str, copies: Mapping[str, GuestState], look: _Look, status: ClusterStatus) -> bool:
+    """Tell whether a guest is anywhere but on the one node on which the cluster has it."""
+    nodes = _find_nodes(status, name)
+    return len(nodes) > 1 or copies.keys() != look.domains.keys() & set(nodes)
+
+
+def _find_nodes(status: ClusterStatus, name: str) -> tuple[str, ...]:
+    seen = status.resource(name)
+    return seen.nodes if seen is not None else ()
+
+
+def _query_again(host: Host) -> ClusterStatus | None:
+    try:
+        return query_status(host)
+    except CommandError:
+        return None

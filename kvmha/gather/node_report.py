@@ -1,0 +1,107 @@
+"""A node's facts as the cluster keeps them, so that a status can run the rules of the check without asking the node.
+
+The report is a private attribute: it is not in the CIB, aborts no transition, and goes when the node leaves.
+Invariant: a report that is old, unreadable or of another version says nothing.
+"""
+
+from __future__ import annotations
+
+import base64
+import contextlib
+import functools
+import json
+import zlib
+
+from kvmha.facts.from_files import with_node_settings
+from kvmha.facts.records import KEPT, definition_path
+from kvmha.policy.node_facts import FORMATS, NodeFacts, format_node_facts, parse_node_facts
+from kvmha.policy.start_files import CLOCK_AHEAD_S, FRESH_S
+from kvmha.record import Record
+from kvmha.tools.corosync import corosync_conf
+from kvmha.tools.drbd.drbd_conf import DrbdConfError
+from kvmha.tools.pacemaker import attrd_updater
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from kvmha.facts import Facts
+    from kvmha.host import Host
+
+ATTRIBUTE, VERSION = "kvmha-node-facts", 1
+
+TIMEOUT_S = 5.0
+
+MAX_LENGTH = 60_000
+"""Characters of the longest report: half of what Pacemaker's daemons take in one message."""
+
+
+class NodeReport(Record):
+    """A node's facts, and when it has gathered them, in seconds since the epoch."""
+
+    at: float
+    facts: NodeFacts
+
+
+def publish_report(host: Host, node: NodeFacts) -> None:
+    """Leave this node's facts in the cluster, without those that change by themselves. Raises CommandError."""
+    # What a start lacks has a report of its own; claims and needs are those of the reader's definitions.
+    definitions = tuple(each.replace(needs=None, claims=(), missing=()) for each in node.definitions or ())
+    node = node.replace(runtime=None, expected_votes=None, round_trips=(), servers=None, definitions=definitions)
+    text = _format_report(node, host.wall_clock())
+    if len(text) > MAX_LENGTH:
+        text = _format_report(node.replace(definitions=None, drbd=None), host.wall_clock())
+    attrd_updater.write(host, ATTRIBUTE, text, timeout=TIMEOUT_S)
+
+
+def _format_report(node: NodeFacts, at: float) -> str:
+    text = json.dumps({"version": VERSION, "at": at, "facts": format_node_facts(node, FORMATS[-1])})
+    return base64.b64encode(zlib.compress(text.encode())).decode()
+
+
+def query_reports(host: Host, nodes: Sequence[str]) -> dict[str, NodeReport]:
+    """Return the reports of those nodes that have one."""
+    calls = [functools.partial(attrd_updater.query, host, ATTRIBUTE, node, timeout=TIMEOUT_S) for node in nodes]
+    reports = {}
+    for node, text in zip(nodes, host.call_in_parallel(calls, what=attrd_updater.PROGRAM, timeout=TIMEOUT_S + 1)):
+        with contextlib.suppress(ValueError, TypeError, KeyError, zlib.error):
+            values = json.loads(zlib.decompress(base64.b64decode(text))) if text and isinstance(text, str) else {}
+            if values["version"] == VERSION and -CLOCK_AHEAD_S <= host.wall_clock() - values["at"] <= FRESH_S:
+                reports[node] = NodeReport(at=values["at"], facts=parse_node_facts(values["facts"]).replace(node=node))
+    return reports
+
+
+def with_reports(host: Host, facts: Facts, reports: dict[str, NodeReport]) -> Facts:
+    """Return the facts of the running cluster with those that its nodes have reported; what was read just now stays."""
+    paths = {definition_path(guest.resource.params) for guest in facts.guests}
+    nodes = {name: _drop_outdated(host, report, paths) for name, report in reports.items()}
+    for own in facts.nodes:
+        # That this user may not read a definition says nothing of the node.
+        read = tuple(each for each in own.definitions or () if each.missing or not each.error)
+        unread = {each.path for each in own.definitions or ()} - {each.path for each in read}
+        reported = nodes.get(own.node, own.replace(definitions=()))
+        rest = (each for each in reported.definitions or () if each.path in unread)
+        nodes[own.node] = reported.replace(definitions=(*read, *rest))
+    try:
+        return with_node_settings(facts, tuple(nodes.values()))
+    except DrbdConfError:
+        return with_node_settings(facts, tuple(node.replace(drbd=None) for node in nodes.values()))
+
+
+def _drop_outdated(host: Host, report: NodeReport, paths: set[str]) -> NodeFacts:
+    """Return a node's facts without the digests of files that have been written here since.
+
+    Such a file was most likely written on all nodes, and they report at different times.
+    """
+
+    def is_outdated(path: str) -> bool:
+        try:
+            return path.startswith(KEPT) or host.changed_at(path) > report.at
+        except OSError:
+            return False
+
+    node = report.facts
+    if node.definitions is not None:
+        present = (each for each in node.definitions if each.path in paths)
+        node = node.replace(definitions=tuple(e.replace(digest="") if is_outdated(e.path) else e for e in present))
+    return node.replace(corosync_conf=None) if is_outdated(corosync_conf.PATH) else node

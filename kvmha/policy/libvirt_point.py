@@ -1,0 +1,64 @@
+"""What the nodes' libvirt daemons say, put into the status: which are silent, and where the cluster is mistaken."""
+
+from __future__ import annotations
+
+from kvmha.policy import placement, run_state
+from kvmha.policy.protection import BAD, REDUCED, WELL, ProtectionPoint, list_cluster_guests
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from kvmha.policy.cluster_snapshot import ClusterSnapshot
+    from kvmha.policy.protection import GuestProtection, ProtectionStatus
+    from kvmha.policy.run_state import LibvirtAnswers
+
+POINT = "libvirt"
+
+
+def with_answers(status: ProtectionStatus, snapshot: ClusterSnapshot, answers: LibvirtAnswers) -> ProtectionStatus:
+    """Return a status in which no guest has a time that the scheduler may send to a node whose libvirt is silent."""
+    points = list(_find_mistakes(status, snapshot, answers))
+    if answers.silent:
+        cluster = placement.cluster_from_snapshot(snapshot)
+        guests, level = [], REDUCED
+        for guest in status.guests:
+            others = [node.name for node in snapshot.members if guest.nodes and node.name not in guest.nodes]
+            spares = [node for node in others if not placement.reasons_against(cluster, guest.name, node)]
+            silent = [node for node in spares if node in answers.silent]
+            level = BAD if silent and silent == spares else level
+            guests.append(_without_time(guest, silent))
+        status = status.replace(guests=tuple(guests))
+        message = "; ".join(f"{node}: {error}" for node, error in answers.silent.items())
+        remedy = f"systemctl status libvirtd on {next(iter(answers.silent))}; if it runs, check the way of migrations"
+        points.append(ProtectionPoint(name=POINT, level=level, said=message, remedy=remedy))
+    if not points and answers.answered:
+        unasked = f"; cannot be asked from here on {', '.join(answers.unasked)}" if answers.unasked else ""
+        points = [ProtectionPoint(name=POINT, level=WELL, said=f"answers on {', '.join(answers.answered)}{unasked}")]
+    return status.replace(points=(*status.points, *points))
+
+
+def _find_mistakes(
+    status: ProtectionStatus, snapshot: ClusterSnapshot, answers: LibvirtAnswers
+) -> Iterator[ProtectionPoint]:
+    """Yield the first guest that runs where the cluster does not have it, and the first that is gone."""
+    strays = [
+        (guest.name, node)
+        for guest in list_cluster_guests(snapshot)
+        for node in (() if guest.name in status.double_runs else run_state.find_strays(guest, answers))
+    ]
+    for name, node in strays[:1]:
+        message = "; ".join(f"{name} runs on {node}, where the cluster has not started it" for name, node in strays)
+        yield ProtectionPoint(name=POINT, level=BAD, said=message, remedy=f"shut {name} down on {node} (virsh list)")
+    gone = [guest for guest in status.guests if guest.run_state == run_state.GONE]
+    for guest in gone[:1]:
+        refresh = f"crm_resource --refresh --resource {guest.name} --node {guest.nodes[0]}"
+        message = "; ".join(f"{each.name}: {each.remark}" for each in gone)
+        yield ProtectionPoint(name=POINT, level=BAD, said=message, remedy=f"unless its monitor finds that: {refresh}")
+
+
+def _without_time(guest: GuestProtection, silent: list[str]) -> GuestProtection:
+    if not silent or guest.usual_s is None:
+        return guest
+    message = f"not known whether it would come back: libvirt does not answer on {', '.join(silent)}"
+    return guest.replace(usual_s=None, is_within=None, said=message, wait="")

@@ -1,0 +1,64 @@
+"""The constraints that kvmha's commands and handlers set for a time, in plain words."""
+
+from __future__ import annotations
+
+from kvmha.policy.formats import format_duration
+from kvmha.record import Record
+
+MOVE, RESTART, DISK_COPY, SHUTDOWN, EXCLUSION, NEW_DISK = (
+    "move", "restart", "disk copy", "shutdown", "exclusion", "new disk",
+)  # fmt: skip
+
+EFFECTS = {
+    MOVE: "kvmha migrate or drain sends it to {node}",
+    RESTART: "kvmha guest restart ties it to {node}",
+    DISK_COPY: "a migration with its disks ties it to {node}",
+    SHUTDOWN: "held by a shutdown of the cluster",
+    EXCLUSION: "banned from {node}, whose replica may be out of date",
+    NEW_DISK: "tied to {node} while its disk is being made",
+}
+
+REMEDIES = {
+    MOVE: "if that command has died, kvmha migrate {resource} {node} ends its work",
+    RESTART: "if that command has died, kvmha guest start {resource} ends its work",
+    DISK_COPY: "if that command has died, kvmha migrate {resource} on {node} reverts it",
+    SHUTDOWN: "kvmha cluster start ends the hold",
+    EXCLUSION: "the ban ends when that replica is up to date (kvmha drbd status)",
+    NEW_DISK: "if the command that makes it has died, run it again (kvmha disk list)",
+}
+
+
+class OwnConstraint(Record):
+    """What one command or handler has set for one resource. Times are seconds since the epoch."""
+
+    kind: str
+    resource: str
+    node: str = ""
+    until: float | None = None
+    """When it ends by itself; None if it lasts until it is removed."""
+    stopped_until: float = 0.0
+    """Until when it lets the resource run on no node."""
+
+    def is_over(self, now: float | None) -> bool:
+        """Tell whether it has no effect any more; without a time that is not known."""
+        return self.until is not None and now is not None and self.until <= now
+
+    def is_stopping(self, now: float | None) -> bool:
+        """Tell whether it keeps the resource from running."""
+        return now is not None and now < self.stopped_until
+
+    def describe(self, now: float | None) -> str:
+        """Return what it does to the resource, and for how long."""
+        effect = EFFECTS[self.kind].format(node=self.node)
+        if self.is_over(now):
+            return f"the constraint of a {self.kind} is left over, and has no effect"
+        if now is not None and self.is_stopping(now):
+            return f"{effect}, and stays stopped for {format_duration(self.stopped_until - now)} at most"
+        if now is None or self.until is None:
+            return effect
+        return f"{effect}, for {format_duration(self.until - now)} at most"
+
+    @property
+    def remedy(self) -> str:
+        """What ends it."""
+        return REMEDIES[self.kind].format(resource=self.resource, node=self.node)

@@ -1,0 +1,105 @@
+"""What the rules of ``kvmha cluster check`` mean for the status.
+
+Invariant: every error of the check keeps the status from being well, and takes the predicted time from the guests that
+it concerns, unless the table says that their recovery does not depend on it. So a new rule needs no line here.
+"""
+
+from __future__ import annotations
+
+from kvmha import check
+from kvmha.check.rule import ERROR, NODES, run_rules
+from kvmha.policy.formats import format_count
+from kvmha.policy.protection import BAD, NOT_PROTECTED, REDUCED, WELL, ProtectionPoint
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from kvmha.check.rule import Finding, Rule
+    from kvmha.facts import Facts
+    from kvmha.policy.cluster_snapshot import ClusterSnapshot
+    from kvmha.policy.protection import GuestProtection, ProtectionStatus
+
+POINT = "check"
+
+WARNINGS = frozenset(("start-timeout", "on-fail-idle", "cold-start"))
+"""The warnings that count too, as reduced: with each of them a guest may stay down."""
+
+KEEPS_TIME = frozenset((
+    # The prediction counts them itself, node by node.
+    "fencing-off", "fencing-none", "fencing-disabled", "fencing-self", "stop-all", "start-files", "definition",
+    "same-port-or-device", "guest-too-large",
+    # They do their harm at another time than after the loss of a node.
+    "stop-timeout", "migrate-timeout", "arrive-timeout", "shutdown-order", "cold-start", "conf-differs", "alert-conf",
+    "same-address", "address-of-node",
+))  # fmt: skip
+
+SAID_BY = {
+    "fencing-off": "fencing", "fencing-none": "fencing", "fencing-disabled": "fencing", "fencing-self": "fencing",
+    "stop-all": "management",
+}  # fmt: skip
+"""Rules whose finding has no line of its own while that point is bad."""
+
+MOST_LINES, MOST_SUBJECTS = 5, 3
+
+RULES = {rule.id: rule for rule in check.RULES if rule.severity == ERROR or rule.id in WARNINGS}
+
+
+def with_findings(
+    status: ProtectionStatus, snapshot: ClusterSnapshot, facts: Facts, *, unreported: Sequence[str] = ()
+) -> ProtectionStatus:
+    """Return a status with what the check finds; ``unreported`` are the nodes that have told nothing of themselves."""
+    findings = run_rules(facts, tuple(RULES.values()))[0]
+    bad = {point.name for point in status.points if point.level == BAD}
+    points = [_make_point(each, RULES[each.rule]) for each in findings if SAID_BY.get(each.rule) not in bad]
+    if len(points) > MOST_LINES:
+        more = f"{len(points) - MOST_LINES + 1} more"
+        points[MOST_LINES - 1 :] = [points[MOST_LINES - 1].replace(said=more, remedy="kvmha cluster check --live")]
+    if not findings:
+        lacking = f"; no facts of {', '.join(unreported)} yet (kvmha cluster facts --publish there)" * bool(unreported)
+        points = [ProtectionPoint(name=POINT, level=WELL, said=f"kvmha cluster check has no error{lacking}")]
+    reasons: dict[str, str] = {}
+    for finding in (each for each in findings if each.rule not in KEEPS_TIME):
+        for name in _find_concerned(finding, snapshot):
+            reasons.setdefault(name, f"{NOT_PROTECTED}: the rule {finding.rule} of kvmha cluster check fails")
+    return status.replace(
+        points=(*status.points, *points),
+        guests=tuple(_without_time(guest, reasons.get(guest.name, "")) for guest in status.guests),
+        failed_rules=tuple(dict.fromkeys(finding.rule for finding in findings)),
+    )
+
+
+def _make_point(finding: Finding, rule: Rule) -> ProtectionPoint:
+    subjects = ", ".join(finding.subjects[:MOST_SUBJECTS])
+    if len(finding.subjects) > MOST_SUBJECTS:
+        subjects += f" and {len(finding.subjects) - MOST_SUBJECTS} more"
+    steps = [" ".join(step.split()) for step in finding.commands or finding.by_hand]
+    remedy = steps[0] if steps else f"in cluster.yaml, {finding.yaml}"
+    if len(steps) > 1:
+        remedy += f"; kvmha cluster check --live has {format_count(len(steps) - 1, 'more step')}"
+    if NODES in rule.needs or rule.area in ("drbd", "sbd", "tickets"):
+        remedy += "; after a change on a node, kvmha cluster facts --publish there"
+    level = BAD if finding.severity == ERROR else REDUCED
+    return ProtectionPoint(name=POINT, level=level, said=f"{subjects}: {finding.message} [{rule.id}]", remedy=remedy)
+
+
+def _find_concerned(finding: Finding, snapshot: ClusterSnapshot) -> set[str]:
+    """Return the guests that a finding is about, or that depend on what it is about; all if that cannot be told."""
+    concerned: set[str] = set()
+    guests = snapshot.guests
+    for subject in finding.subjects:
+        if any(guest.name == subject for guest in guests):
+            concerned.add(subject)
+            continue
+        fenced = {node.name for node in snapshot.nodes if any(device.name == subject for device in node.fencing)}
+        if fenced:
+            concerned.update(guest.name for guest in guests if fenced.intersection(guest.nodes))
+        else:
+            concerned.update(guest.name for guest in guests if finding.area != "drbd" or guest.disks)
+    return concerned
+
+
+def _without_time(guest: GuestProtection, reason: str) -> GuestProtection:
+    if not reason or guest.usual_s is None:
+        return guest
+    return guest.replace(usual_s=None, is_within=None if guest.limit_s is None else False, said=reason, wait="")
