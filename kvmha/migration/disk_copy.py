@@ -13,6 +13,7 @@ import os
 from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.interruption import Interruptible
+from kvmha.operations import guest_watch
 from kvmha.policy.disk_copy_plan import DiskCopyPlan
 from kvmha.policy.formats import format_bytes
 from kvmha.resources.virtual_domain import disk_copy_state
@@ -114,9 +115,10 @@ class DiskCopy:
                 self._write_state()
                 self._keep_stopped()
                 self._wait_for_stop()
+                watch = guest_watch.RunWatch(cib.query_document(self.host).root, self.guest.name)
                 for file in self.files:
                     self._copy_file(file)
-                self._check_still_stopped()
+                self._check_still_stopped(watch)
                 self._rename_source_disks()
         except (CommandError, DiskCopyError, OSError) as error:
             raise DiskCopyError(f"{error}{self.revert()}") from None
@@ -137,23 +139,20 @@ class DiskCopy:
         self._held_until, self._extended_at = expires_at, self.host.now()
 
     def _wait_for_stop(self) -> None:
-        for _ in self.host.poll(self._timeout_s("stop"), POLL_INTERVAL_S):
-            self.context.refresh()
-            if self._is_guest_stopped():
-                return
-            self._extend_hold()
-        raise DiskCopyError(f"{self.guest.name}: not stopped by the cluster")
+        name, timeout = self.guest.name, self._timeout_s("stop")
+        guest_watch.wait_until_stopped(self.host, name, timeout=timeout, on_look=lambda _seen: self._extend_hold())
+        if not self._is_guest_stopped():
+            raise DiskCopyError(f"{name}: not stopped by the cluster")
 
     def _is_guest_stopped(self) -> bool:
-        status = self.context.status.resource(self.guest.name)
+        status = self.context.refresh().resource(self.guest.name)
         if status is not None and (status.nodes or status.pending):
             return False
         domain = self._source_libvirt.domain(self.guest.identity)
         return domain is None or not domain.is_active
 
-    def _check_still_stopped(self) -> None:
-        self.context.refresh()
-        if not self._is_guest_stopped():
+    def _check_still_stopped(self, watch: guest_watch.RunWatch) -> None:
+        if not self._is_guest_stopped() or watch.has_run(cib.query_document(self.host).root):
             raise DiskCopyError(f"{self.guest.name}: was started while its disks were copied")
 
     def _copy_file(self, file: DiskFile) -> None:
@@ -278,11 +277,9 @@ class DiskCopy:
         raise last_error
 
     def _wait_for_start(self) -> str:
-        for _ in self.host.poll(self._timeout_s("start"), POLL_INTERVAL_S):
-            self.context.refresh()
-            status = self.context.status.resource(self.guest.name)
-            if status is not None and status.nodes == (self.source,) and not status.pending:
-                return f"{self.guest.name}: started on {self.source} again"
+        start = guest_watch.wait_until_running(self.host, self.guest.name, timeout=self._timeout_s("start"))
+        if start.node:
+            return f"{self.guest.name}: started on {start.node} again"
         return f"{self.guest.name}: not running on {self.source} yet"
 
     def _timeout_s(self, name: str) -> float:

@@ -133,7 +133,7 @@ migrate-cold-needs-leave:
 copy-disks-guest-started:
   harm: a guest moves with disks that it has written since they were copied
   file: migration/disk_copy.py
-  text: 'if not self._is_guest_stopped():'
+  text: 'if not self._is_guest_stopped() or watch.has_run(cib.query_document(self.host).root):'
   instead: 'if False:'
   tests:
     - unit/migration/test_disk_copy.py::test_a_guest_that_was_started_meanwhile_is_not_moved
