@@ -13,6 +13,7 @@ from kvmha.gather.backup_programs import find_missing_programs
 from kvmha.gather.missing_files import add_missing_files
 from kvmha.gather.secret_files import read_secret_files
 from kvmha.host import CommandError, CommandFailed
+from kvmha.policy.guest import GuestIdentity
 from kvmha.policy.node_facts import REFUSED, GuestDefinition, NodeFacts
 from kvmha.tools import alert_conf
 from kvmha.tools.corosync import corosync_cmapctl, corosync_conf, corosync_quorumtool
@@ -21,6 +22,7 @@ from kvmha.tools.domain import parse_identity
 from kvmha.tools.domain.claims import disk_claims, other_claims
 from kvmha.tools.domain.disks import parse_disks
 from kvmha.tools.domain.memory import parse_memory
+from kvmha.tools.domain.screens import find_open_screens
 from kvmha.tools.drbd import drbd_conf
 from kvmha.tools.drbd import metadata as drbd_metadata
 from kvmha.tools.fencing import sbd
@@ -28,6 +30,7 @@ from kvmha.tools.libvirt import libvirt_autostart
 from kvmha.tools.linux import acpid, capacity
 from kvmha.tools.network import ip_address
 from kvmha.tools.pacemaker import booth_conf, guest_definitions, stonith_admin
+from kvmha.tools.qemu import qemu_process
 from kvmha.tools.systemd import busctl, systemctl, timedatectl
 
 TYPE_CHECKING = False
@@ -67,7 +70,7 @@ def gather_node(
     watchdog = try_query(why_unknown, "has_watchdog", lambda: sbd.find_watchdog(host))
     try_query(why_unknown, "corosync_conf", lambda: _test_corosync_conf(host))
     kept, secrets = query_kept_definitions(host, guests), read_secret_files(host, secret_files)
-    definitions = tuple(read_definition(host, path, kept) for path in guests)
+    definitions = tuple(_with_running_screens(host, read_definition(host, path, kept)) for path in guests)
     drbd = try_query(why_unknown, "drbd", lambda: read_drbd_conf(host))
     return NodeFacts(
         node=node,
@@ -163,11 +166,20 @@ def read_definition(host: Host, path: str, kept: Mapping[str, bytes] | None = No
         return GuestDefinition(path=path, error=f"{path}: {error}")
     return GuestDefinition(
         path=path, name=identity.name, uuid=identity.uuid, memory_mib=memory.mib or None, digest=_digest(text),
-        claims=claims,
+        claims=claims, open_screens=find_open_screens(xml),
         needs=named.replace(
             huge_pages={str(page or DEFAULT_PAGE_KIB): _mib_up(kib) for page, kib in sorted(memory.huge_pages.items())}
         ),
     )  # fmt: skip
+
+
+def _with_running_screens(host: Host, definition: GuestDefinition) -> GuestDefinition:
+    """Return a definition with whether its guest listens now: a change of that waits for its next start."""
+    running = qemu_process.parse_definition(qemu_process.read_status_xml(host, GuestIdentity(name=definition.name)))
+    try:
+        return definition.replace(runs_with_open_screen=bool(running and find_open_screens(running)))
+    except ValueError:
+        return definition
 
 
 class _RefusedError(ValueError):

@@ -27,6 +27,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from kvmha.host import Host
+    from kvmha.tools.pacemaker.cib import Document
 
 FOLDER = "/run/kvmha/vnc"
 
@@ -72,6 +73,8 @@ def _find_node(host: Host, name: str) -> tuple[NodeAccess, str]:
     if _find_copy(host, name) is not None:
         return NodeAccess(host, host.name()), host.name()
     live = query_cluster(host)
+    if _find_first_boot(host, live, name) is not None:
+        return NodeAccess(host, host.name()), host.name()
     find_guest(live.records, name)
     status = safety.query_status(host)
     seen = status.resource(name)
@@ -86,11 +89,21 @@ def _find_copy(host: Host, name: str) -> GuestIdentity | None:
     return guest if guest is not None and guest.is_proof else None
 
 
+def _find_first_boot(host: Host, live: Document, name: str) -> GuestIdentity | None:
+    """Return a guest that runs on this node before the cluster has it, as while its system is installed."""
+    if live.records.resource(name) is not None:
+        return None
+    guest = qemu_process.complete_identity(host, GuestIdentity(name=name))
+    return guest if guest.uuid else None
+
+
 def open_here(host: Host, name: str, kind: str) -> int:
     """Do as ``open_console`` with a guest of this node."""
     started = started_domains.read(host, name)
     guest = started.guest if started is not None else _find_copy(host, name)
-    guest = guest or find_identity(host, query_cluster(host).records, name)
+    if guest is None:
+        live = query_cluster(host)
+        guest = _find_first_boot(host, live, name) or find_identity(host, live.records, name)
     libvirt = libvirt_access.connect(host)
     domain = libvirt.domain(guest)
     xml = libvirt.live_definition(guest) if domain is not None and domain.is_active else None

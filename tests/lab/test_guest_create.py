@@ -180,6 +180,8 @@ def test_a_guest_is_made_in_a_pool_and_grows_while_it_runs(cluster, pool):  # no
     (disk,), (file,) = read_disks(cluster), pool.glob("new1*")
     assert (disk.state, disk.work, disk.size) == ("ready", "", 2 << 40)
     assert file.stat().st_blocks * 512 < 4 << 20
+    assert "qemu" not in cluster.run("n2", "ss", "--listening", "--tcp", "--processes").out
+    assert cluster.run("n2", "kvmha", "guest", "console", "new1", "--stdio").out.startswith("RFB 003")
 
     grown = kvmha(cluster, "n1", "guest", "set", "new1", "memory=256M", "vcpu=3").out
     assert "256 MiB takes effect at once" in grown

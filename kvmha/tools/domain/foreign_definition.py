@@ -12,6 +12,7 @@ from xml.etree import ElementTree
 
 from kvmha.tools.domain import parse_tree, slot_numbers
 from kvmha.tools.domain.moved_definition import ANY_NETWORK, name_network
+from kvmha.tools.domain.screens import without_listeners
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -62,7 +63,7 @@ ELEMENTS = {
     **{f"devices/{tag}": "type" for tag in CHARACTER_DEVICES},
     **{f"devices/{tag}/target": "type port name" for tag in CHARACTER_DEVICES},
     "devices/serial/target/model": "name",
-    "devices/graphics": "type autoport passwd keymap", "devices/graphics/image": "compression",
+    "devices/graphics": "type passwd keymap", "devices/graphics/image": "compression",
     "devices/video": "", "devices/video/model": "type ram vram vram64 vgamem heads primary",
     "devices/video/model/resolution": "x y", "devices/input": "type bus model", "devices/hub": "type",
     "devices/sound": "model", "devices/sound/codec": "type", "devices/audio": "id type",
@@ -130,7 +131,7 @@ def keep_allowed(xml: str, *, mapped: Collection[str] = ()) -> tuple[str, list[s
     if slots is not None:
         slot_numbers.add(new, slots)
     ElementTree.indent(new)
-    return ElementTree.tostring(new, encoding="unicode"), lost
+    return without_listeners(ElementTree.tostring(new, encoding="unicode")), lost
 
 
 def _replace_host_ends(domain: Element, mapped: Collection[str]) -> list[str]:
@@ -144,7 +145,6 @@ def _replace_host_ends(domain: Element, mapped: Collection[str]) -> list[str]:
         addresses = {screen.get("listen"), *(each.get("address") for each in screen.findall("listen"))}
         if addresses - {None, "127.0.0.1"} or screen.get("autoport") == "no":
             lost.append("the address and port of <graphics>")
-        screen.set("autoport", "yes")
     for devices in domain.findall("devices"):
         for device in list(devices):
             kind = device.get("type", "")

@@ -150,7 +150,7 @@ class _Devices:
         if "tablet" in places:
             _add(self._devices, "input", type="tablet", bus="usb")
         if "video" in places:
-            _add(self._devices, "graphics", type="vnc", autoport="yes")
+            _add(_add(self._devices, "graphics", type="vnc"), "listen", type="none")
             _add(self._add_device("video", places["video"]), "model", type=machine.video)
         if "rng" in places:
             _add(self._add_device("rng", places["rng"], model="virtio"), "backend", "/dev/urandom", model="random")

@@ -8,6 +8,7 @@ from xml.etree import ElementTree
 
 from kvmha.tools.domain import parse_tree
 from kvmha.tools.domain.disks import parse_disks, read_disk
+from kvmha.tools.domain.screens import without_listeners
 from kvmha.tools.domain.text import DomainText
 
 TYPE_CHECKING = False
@@ -78,26 +79,15 @@ def as_clone(xml: str, name: str) -> str:
     for place, nvram in zip(text.find("os/nvram"), domain.findall("os/nvram")):
         kept = {key: value for key, value in nvram.attrib.items() if key != "type"}
         text.replace(place, _format(ElementTree.Element("nvram", kept)) if kept else "")
-    for screen in text.find("devices/graphics"):
-        if screen.attributes.get("type") in ("vnc", "spice"):
-            for key in ("port", "tlsPort", "socket"):
-                text.remove_attribute(screen, key)
-            text.set_attribute(screen, "autoport", "yes")
-            if "websocket" in screen.attributes:
-                text.set_attribute(screen, "websocket", "-1")
-    for path, key in (
-        ("devices/graphics/listen", "socket"),
-        ("devices/interface/virtualport/parameters", "interfaceid"),
-    ):
-        for element in text.find(path):
-            text.remove_attribute(element, key)
+    for element in text.find("devices/interface/virtualport/parameters"):
+        text.remove_attribute(element, "interfaceid")
     for cid in text.find("devices/vsock/cid"):
         text.replace(cid, "<cid auto='yes'/>")
     for tag in ("serial", "console", "parallel", "channel"):
         for place, device in zip(text.find(f"devices/{tag}"), domain.findall(f"devices/{tag}")):
             if device.get("type") in ON_THE_HOST or device.find("log") is not None:
                 text.replace(place, _format(_without_host_end(device)))
-    return text.text
+    return without_listeners(text.text)
 
 
 def _without_host_end(device: ElementTree.Element) -> ElementTree.Element:

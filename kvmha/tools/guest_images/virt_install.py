@@ -31,7 +31,7 @@ def make_argv(
         PROGRAM, "--connect", "qemu:///system", "--name", name, "--memory", str(memory_mib), "--vcpus", str(vcpus),
         "--osinfo", osinfo, "--disk", f"path={STAND_IN}", "--disk", "device=cdrom",
         "--network", network if network == "none" else f"bridge={network}", *_boot_options(firmware, has_secure_boot),
-        *tpm, "--graphics", "vnc", "--sound", "none", "--import", "--dry-run", "--print-xml",
+        *tpm, "--graphics", "vnc,listen=none", "--sound", "none", "--import", "--dry-run", "--print-xml",
     )  # fmt: skip
 
 

@@ -42,7 +42,7 @@ MACHINE = """\
       <source mode="bind"/>
       <target type="virtio" name="org.qemu.guest_agent.0"/>
     </channel>
-    <graphics type="vnc" port="-1"/>
+    {screen}
   </devices>
 </domain>
 """
@@ -53,6 +53,11 @@ CARD = """
       <mac address="52:54:00:{mac}"/>
       <model type="virtio"/>
     </interface>"""
+
+SCREENS = {
+    "vnc": '<graphics type="vnc" port="-1"/>',
+    "vnc,listen=none": '<graphics type="vnc">\n      <listen type="none"/>\n    </graphics>',
+}
 
 
 @program("virt-install")
@@ -65,6 +70,7 @@ def virt_install(process):
     return MACHINE.format(
         name=options["--name"], uuid=uuid.UUID(bytes=drawn[:16], version=4), kib=int(options["--memory"]) * 1024,
         vcpus=options["--vcpus"], card=bridge and CARD.format(bridge=bridge, mac=drawn[16:].hex(":")),
+        screen=SCREENS[options["--graphics"]],
     )  # fmt: skip
 
 

@@ -308,6 +308,7 @@ BREAKS = {
     "same-port-or-device": ("three", claims(ON_NODE, ON_NODE), claims(ON_NODE), ()),
     "definition": ("three", definitions(digest="another"), definitions(), ()),
     "start-files": ("three", definitions(missing=("/srv/iso/web1.iso",)), definitions(), ()),
+    "open-screen": ("three", definitions(open_screens=("vnc",)), definitions(), ()),
     "autostart": ("three", fields(autostarted=("web1",)), fields(autostarted=("router",)), ()),
     "migration-network": (
         "three",

@@ -262,3 +262,9 @@ def test_any_descriptor_manifest_and_firmware_volume_is_refused_or_read():
             except SourceError:
                 refused += 1
         assert 0 < refused < 500
+
+
+def test_the_screen_of_an_imported_guest_does_not_listen():
+    parse, content = READERS["conf"]
+    (screen,) = define(parse(content.encode())).findall("devices/graphics")
+    assert (screen.attrib, screen.find("listen").attrib) == ({"type": "vnc"}, {"type": "none"})

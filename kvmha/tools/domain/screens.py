@@ -1,0 +1,52 @@
+"""A guest's screens, VNC and SPICE: whether they listen, and a definition in which they do not.
+
+A screen that listens on an address, 127.0.0.1 too, gives its keyboard to every user of the node. One with
+``<listen type='none'/>`` is reached only through libvirt, as ``kvmha guest console`` does.
+"""
+
+from __future__ import annotations
+
+from kvmha.tools.domain import parse_tree
+from kvmha.tools.domain.text import DomainText
+
+KINDS = ("vnc", "spice")
+
+LISTENING = ("port", "tlsPort", "autoport", "listen", "socket", "websocket", "defaultMode")
+"""Attributes that go with a listener. libvirt refuses a secure mode of SPICE without a port for TLS."""
+
+NO_LISTENER = "<listen type='none'/>"
+
+
+def without_listeners(xml: str) -> str:
+    """Return a definition whose screens do not listen. Passwords stay.
+
+    A guest with SPICE alone also gets VNC, for kvmha guest console; not with OpenGL, beside which QEMU has no VNC.
+    """
+    text = DomainText(xml)
+    screens = [screen for screen in text.find("devices/graphics") if screen.attributes.get("type") in KINDS]
+    for screen in screens:
+        for name in LISTENING:
+            text.remove_attribute(screen, name)
+        for child in text.children(screen):
+            if child.path[-1] in ("listen", "channel"):
+                text.remove(child)
+    # An element without an end tag is rewritten as a whole, so that is a step of its own.
+    text = DomainText(text.text)
+    screens = [screen for screen in text.find("devices/graphics") if screen.attributes.get("type") in KINDS]
+    for screen in screens:
+        text.insert_into(screen, NO_LISTENER)
+    has_opengl = parse_tree(xml).find("devices/graphics/gl[@enable='yes']") is not None
+    if [screen.attributes["type"] for screen in screens] == ["spice"] and not has_opengl:
+        text.insert_after(screens[0], f"<graphics type='vnc'>{NO_LISTENER}</graphics>")
+    return text.text
+
+
+def find_open_screens(xml: str) -> tuple[str, ...]:
+    """Return the types of the screens that listen on a port without a password. Raises DomainXmlError."""
+    return tuple(
+        screen.get("type", "")
+        for screen in parse_tree(xml).findall("devices/graphics")
+        if screen.get("type") in KINDS and not screen.get("passwd") and not screen.get("socket")
+        # Without any <listen>, libvirt takes the address of qemu.conf.
+        if {listener.get("type") for listener in screen.findall("listen")} not in ({"none"}, {"socket"})
+    )
