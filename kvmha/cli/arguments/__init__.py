@@ -25,6 +25,27 @@ def run_late(name: str) -> Callable[[argparse.Namespace, Host], int]:
     return handler
 
 
+def seconds(text: str) -> int:
+    """Return the seconds of a time with its unit, such as 90s or 5m, or of a bare number of seconds."""
+    return _parse_time(text, 1)
+
+
+def minutes(text: str) -> float:
+    """Return the minutes of a time with its unit, or of a bare number of minutes."""
+    return _parse_time(text, 60) / 60
+
+
+def _parse_time(text: str, bare_unit_s: int) -> int:
+    import argparse
+
+    from kvmha.policy.units import parse_duration
+
+    try:
+        return parse_duration(text) if text[-1:].isalpha() else int(text) * bare_unit_s
+    except ValueError:
+        raise argparse.ArgumentTypeError(f"not a time: {text} (expected a whole number, or 90s, 5m, 2h)") from None
+
+
 def add_override(parser: argparse.ArgumentParser, text: str) -> None:
     """Add the option that continues despite objections; --force is its earlier name, which scripts may use."""
     import argparse

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.cli.arguments import NO_ROOM, add_change_options, add_override, run_late
+from kvmha.cli.arguments import NO_ROOM, add_change_options, add_override, run_late, seconds
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -49,7 +49,7 @@ def add(subparsers: Any) -> None:
         "ever if kvmha has not made it.",
     )  # fmt: skip
     removing.add_argument(
-        "--timeout", metavar="SECONDS", type=int, default=30,
+        "--timeout", metavar="SECONDS", type=seconds, default=30,
         help="how long to wait for the guest to release the disk (default: 30)",
     )  # fmt: skip
     for verb in (adding, moving, removing):

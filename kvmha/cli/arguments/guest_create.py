@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kvmha.changes import machine_fields
-from kvmha.cli.arguments import NO_ROOM, add_change_options, add_override, run_late
+from kvmha.cli.arguments import NO_ROOM, add_change_options, add_override, minutes, run_late
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -64,7 +64,7 @@ def _add_import(verbs: Any) -> None:
         "--try", dest="is_tried", action="store_true", help="boot a copy without an uplink, and ask its service"
     )
     parser.add_argument(
-        "--timeout", type=int, default=5, metavar="MINUTES", help="how long --try waits for an answer (default: 5)"
+        "--timeout", type=minutes, default=5, metavar="MINUTES", help="how long --try waits for an answer (default: 5)"
     )
     add_override(parser, "continue despite objections, such as snapshots on Proxmox or no room after a node's loss")
     add_change_options(parser)
@@ -75,7 +75,7 @@ def _add_options(parser: argparse.ArgumentParser, verb: str, *, timeout_min: int
     parser.add_argument("--stopped", action="store_true", help="do not start it, as for a template")
     add_override(parser, NO_ROOM)
     parser.add_argument(
-        "--timeout", type=int, default=timeout_min, metavar="MINUTES",
+        "--timeout", type=minutes, default=timeout_min, metavar="MINUTES",
         help=f"end a first boot that takes longer (default: {timeout_min})",
     )  # fmt: skip
     add_change_options(parser)

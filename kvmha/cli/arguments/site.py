@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.cli.arguments import add_change_options, run_late
+from kvmha.cli.arguments import add_change_options, run_late, seconds
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -109,7 +109,7 @@ def _add_switch(verbs: Any) -> None:
         parser.add_argument("--all", action="store_true", help="all guests, by their priority")
         parser.add_argument("--confirm", metavar="SITE", help="with --lost: the lost site's name, which is else asked")
         parser.add_argument(
-            "--wait", metavar="SECONDS", type=int, default=300, help="how long a service has to answer (300)"
+            "--wait", metavar="SECONDS", type=seconds, default=300, help="how long a service has to answer (300)"
         )
         add_change_options(parser)
 

@@ -7,7 +7,7 @@ printed as a command.
 
 from __future__ import annotations
 
-from kvmha.cli.arguments import add_change_options, run_late
+from kvmha.cli.arguments import add_change_options, run_late, seconds
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -103,7 +103,7 @@ def _add_promote(verbs: Any) -> None:
     verb.add_argument("resource", metavar="RESOURCE")
     verb.add_argument("--accept-loss", action="store_true", help="promote it; asks for the resource's name")
     verb.add_argument("--confirm", metavar="RESOURCE", help="the resource's name, instead of typing it")
-    verb.add_argument("--wait", type=int, default=120, metavar="SECONDS",
+    verb.add_argument("--wait", type=seconds, default=120, metavar="SECONDS",
                       help="how long to wait for the promotion (default: %(default)s)")  # fmt: skip
     add_change_options(verb)
     verb.set_defaults(handler=run_late("drbd.promote.run"))

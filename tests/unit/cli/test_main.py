@@ -138,7 +138,27 @@ def test_arguments_may_follow_an_option(line: str, key: str, value: object) -> N
 
 
 @pytest.mark.parametrize(
-    "line", ["guest add a.xml --stoped x=1", "disk move a vda nas --json b", "guest stop a --json b"]
+    ("line", "value"),
+    [("guest clone a b --timeout 5", 5), ("guest clone a b --timeout 90s", 1.5), ("disk remove a vdb --timeout 5", 5),
+     ("disk remove a vdb --timeout 2m", 120)],
+)  # fmt: skip
+def test_a_time_has_its_unit_or_that_of_the_option(line: str, value: float) -> None:
+    assert make_parser(line.split()).parse_args(line.split()).timeout == value
+
+
+def test_what_is_no_time_is_refused_with_examples(capsys: pytest.CaptureFixture[str]) -> None:
+    with pytest.raises(SystemExit):
+        main(["disk", "remove", "a", "vdb", "--timeout", "2x"])
+    assert "--timeout: not a time: 2x (expected a whole number, or 90s, 5m, 2h)" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "guest add a.xml --stoped x=1",
+        "disk move a vda nas --json b",
+        "guest stop a --json b",
+    ],
 )
 def test_a_word_too_many_is_refused_after_an_option_too(line: str, capsys: pytest.CaptureFixture[str]) -> None:
     with pytest.raises(SystemExit):
