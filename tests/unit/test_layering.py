@@ -19,7 +19,7 @@ FEATURES = {
     "update", "incidents", "metrics", "lab",
 }  # fmt: skip
 FLOORS = (
-    {"record", "errors", "interruption", "module_finder", "system_calls", "system_log"},
+    {"record", "errors", "interruption", "module_finder", "running_command", "system_calls", "system_log"},
     {"host", "stored_json", "data_files"},
     {"policy"},
     {"tools", "ocf"},
