@@ -50,6 +50,12 @@ export const createGuest = status => ({
 /** @param {string} guest @returns {Action} */
 export const start = guest => ({label: "Start", title: `Start ${guest}`, words: () => ["guest", "start", guest]});
 
+/** @param {string} guest @returns {Action} */
+export const pause = guest => ({label: "Pause", title: `Pause ${guest}`, words: () => ["guest", "pause", guest]});
+
+/** @param {string} guest @returns {Action} */
+export const resume = guest => ({label: "Resume", title: `Resume ${guest}`, words: () => ["guest", "resume", guest]});
+
 /** @param {string} label @param {string} guest @returns {Action} */
 const shutDown = (label, guest) => ({
     label,

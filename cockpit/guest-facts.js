@@ -7,11 +7,22 @@ import {formatAge} from "./format.js";
 import {badge} from "./widgets.js";
 
 /** @type {Record<string, string>} */
-const LEVELS = {running: "well", stopped: "none", away: "none", failed: "bad", lost: "bad"};
+const LEVELS = {
+    running: "well", stopped: "none", away: "none",
+    failed: "bad", lost: "bad", gone: "bad", blocked: "bad", crashed: "bad", frozen: "bad", "runs twice": "bad",
+};
+
+const RESUMABLE = ["paused", "asleep"];
 
 const BY_NAME = new Intl.Collator("en", {numeric: true});
 
 /** @typedef {ReturnType<typeof listGuests>[number]} GuestFacts */
+
+/** @param {Guest} guest */
+function formatState({state, run_state: runState}) {
+    const word = runState === "twice" ? "runs twice" : runState;
+    return state.endsWith(", unmanaged") && word !== "blocked" ? `${word}, unmanaged` : word;
+}
 
 /**
  * Return the guests by name, as the texts that are shown: they change less often than the numbers.
@@ -19,10 +30,13 @@ const BY_NAME = new Intl.Collator("en", {numeric: true});
  */
 export function listGuests(status) {
     const backups = new Map(status.backups.map(backup => [backup.guest, backup]));
-    return status.guests.map(({name, nodes, state, usual_s: seconds, limit_s: limit, is_within: isWithin, said}) => {
-        const backup = backups.get(name);
+    return status.guests.map(guest => {
+        const {name, nodes, usual_s: seconds, limit_s: limit, is_within: isWithin, said, remark} = guest;
+        const backup = backups.get(name), state = formatState(guest);
         return {
             name, nodes, state, said,
+            // That of a wait counts its seconds.
+            remark: state === "waiting" ? remark.replace(/ \(.*\)$/, "") : remark,
             recovery: seconds === null ? "" : `${seconds.toFixed(0)} s${limit === null ? "" : ` (limit ${limit} s)`}`,
             isLate: isWithin === false,
             backup: !backup ? "not set up" : backup.age_s === null ? "none yet" : formatAge(backup.age_s),
@@ -48,10 +62,12 @@ export function renderBackup({backup, isBackupWell}) {
 }
 
 /** @param {GuestFacts} guest @param {() => Status} readStatus */
-export function renderControls({name, nodes}, readStatus) {
+export function renderControls({name, nodes, state}, readStatus) {
     const power = nodes.length ? [actions.stop(name), actions.start(name)] : [actions.start(name), actions.stop(name)];
-    return el("div", {class: "controls"}, actionButton(power[0]), actionMenu(`More for ${name}`, () => [
-        actions.restart(name),
+    const [first, ...more] = RESUMABLE.includes(state) ? [actions.resume(name), power[0]]
+        : [power[0], ...nodes.length ? [state.startsWith("running") ? actions.pause(name) : actions.resume(name)] : []];
+    return el("div", {class: "controls"}, actionButton(first), actionMenu(`More for ${name}`, () => [
+        actions.restart(name), ...more,
         actions.migrate(name, readStatus().room.map(room => room.node).filter(node => !nodes.includes(node))),
         actions.clone(name, readStatus()), actions.snapshot(name), actions.backUp(name), power[1], actions.remove(name),
     ]));

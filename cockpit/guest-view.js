@@ -24,6 +24,18 @@ function renderFacts(guest) {
 }
 
 /**
+ * Return what is wrong with a guest: the points that name it, or else its remark.
+ * @param {Status} status
+ * @param {import("./guest-facts.js").GuestFacts} guest
+ */
+function listWarnings({points}, {name, remark}) {
+    const own = points.filter(({level, said}) => level !== "well" && said.split(/[\s,:;()]+/).includes(name));
+    const lines = own.map(({level, said, remedy}) => ({level, text: remedy ? `${said}. Remedy: ${remedy}` : said}));
+    const isSaid = !remark || lines.some(({text}) => text.includes(remark));
+    return isSaid ? lines : [{level: "reduced", text: remark}, ...lines];
+}
+
+/**
  * Return what only root can read: it reaches libvirt, other nodes and the repository.
  * @param {string} name
  * @param {() => Status} readStatus
@@ -63,9 +75,9 @@ function rootParts(name, readStatus) {
 
 /** @param {Status} status @param {string} name @returns {View} */
 export function guestView(status, name) {
-    const head = el("div"), facts = el("div"), element = el("div", {class: "cards"});
+    const head = el("div"), warnings = el("div"), facts = el("div"), element = el("div", {class: "cards"});
     const parts = access.isAdmin ? rootParts(name, () => status) : null;
-    const overview = card("Overview", [actionButton(resize(name))], facts, parts?.details.element);
+    const overview = card("Overview", [actionButton(resize(name))], warnings, facts, parts?.details.element);
     const [disks, snapshots, backups, log] = parts?.cards.map(part => part.element) ?? [];
     fill(element, head, ...parts ? [
         el("div", {class: "beside"}, parts.screen.element, overview), parts.graphs.element, disks,
@@ -80,6 +92,9 @@ export function guestView(status, name) {
             if (!guest) return;
             show(head, [guest.state, guest.nodes], () => el(
                 "div", {class: "title"}, el("h2", {}, name), renderState(guest), renderControls(guest, () => status),
+            ));
+            show(warnings, listWarnings(status, guest), lines => el(
+                "div", {class: "stack"}, ...lines.map(({level, text}) => notice(level, text)),
             ));
             show(facts, {...guest, memory: size?.memory_mib ?? null, cpus: size?.cpus ?? null}, renderFacts);
             parts?.update(guest);

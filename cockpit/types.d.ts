@@ -28,7 +28,7 @@ interface Point { name: string, level: string, said: string, remedy: string }
 
 interface Guest {
     name: string, nodes: string[], state: string, usual_s: number | null, limit_s: number | null,
-    is_within: boolean | null, said: string,
+    is_within: boolean | null, said: string, run_state: string, remark: string,
 }
 
 interface NodeRoom {

@@ -13,6 +13,7 @@ from kvmha.changes.guest_store import query_cluster
 from kvmha.cli.output import print_table
 from kvmha.errors import no_such
 from kvmha.guests import console, first_boot, overview, undo
+from kvmha.policy import run_state
 from kvmha.record import plain
 from kvmha.tools.domain import differences
 
@@ -50,7 +51,9 @@ def list_guests(args: argparse.Namespace, host: Host) -> int:
 
 
 def _format_state(guest: GuestOverview) -> str:
-    return f"{guest.state} on {guest.node}" if guest.node else guest.state
+    if guest.run_state == run_state.TWICE:
+        return "runs twice"
+    return f"{guest.run_state} on {guest.node}" if guest.node else guest.run_state
 
 
 def _format_number(number: int | None, unit: str = "") -> str:
@@ -59,6 +62,8 @@ def _format_number(number: int | None, unit: str = "") -> str:
 
 def _print_waiting(guests: tuple[GuestOverview, ...]) -> None:
     for guest in guests:
+        if guest.remark:
+            print(guest.remark if guest.remark.startswith(guest.name) else f"{guest.name}: {guest.remark}")
         for change in guest.waiting:
             print(f"{guest.name}: {change}")
 

@@ -10,7 +10,7 @@ from kvmha.changes.guest_store import ChangeOptions, GuestError, query_cluster
 from kvmha.cli.output import ChangeReport
 from kvmha.errors import UserError
 from kvmha.guest_data import running_guest
-from kvmha.guests import add, power, remove, take, undo, update_definition
+from kvmha.guests import add, power, remove, run_states, take, undo, update_definition
 from kvmha.record import plain
 
 TYPE_CHECKING = False
@@ -89,7 +89,9 @@ def _switch(args: argparse.Namespace, host: Host, live: Document, options: Chang
     if change.ended:
         is_asked_for = args.force and change.ended == running_guest.POWER_CUT
         _print_text(report, f"{change.guest}: {'its power was cut' if is_asked_for else ENDINGS[change.ended]}")
-    state = f"running on {change.node}" if change.node else "stopped"
+    standstill = run_states.query_standstill(host, change.guest) if change.node and args.verb == "start" else ""
+    state = f"{standstill or 'running'} on {change.node}" if change.node else "stopped"
+    state += f" (kvmha guest resume {change.guest} lets it go on)" if standstill in ("paused", "asleep") else ""
     if change.result == "unchanged":
         _print_text(report, f"{change.guest}: unchanged, {state}")
     elif args.dry_run:
@@ -97,7 +99,7 @@ def _switch(args: argparse.Namespace, host: Host, live: Document, options: Chang
         _print_text(report, f"{change.guest}: would be {result}")
     elif not change.error:
         _print_text(report, f"{change.guest}: {state}")
-    report.finish(**plain(change))
+    report.finish(**plain(change), **({"run_state": standstill} if standstill else {}))
     return _print_error(change.guest, change.error)
 
 

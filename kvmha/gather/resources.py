@@ -64,7 +64,7 @@ def build_resources(
         )
         for resource in cib.primitives()
     ]
-    failed = {op.resource for op in ran if op.operation in MIGRATION and op.rc not in (0, node_status.PENDING)}
+    failed = find_failed_migrations(ran)
     resources = [
         resource.replace(has_failed_migration=True) if resource.name in failed and len(resource.nodes) > 1 else resource
         for resource in _with_taken_ports(facts, resources)
@@ -76,6 +76,11 @@ def build_resources(
             cluster_snapshot.Resource(name=name, agent=agent, kind=resource_kind(agent), **_current_state(instances))
         )
     return tuple(resources)
+
+
+def find_failed_migrations(ran: tuple[OperationResult, ...]) -> set[str]:
+    """Return the resources that have a failed migration in their history."""
+    return {op.resource for op in ran if op.operation in MIGRATION and op.rc not in (0, node_status.PENDING)}
 
 
 def _with_taken_ports(facts: Facts, resources: list[cluster_snapshot.Resource]) -> list[cluster_snapshot.Resource]:

@@ -9,6 +9,7 @@ from kvmha.admission import libvirt_access
 from kvmha.changes.change import find_guest, read_definitions
 from kvmha.facts.records import GUEST_AGENTS
 from kvmha.gather.cluster_source import read_text_file
+from kvmha.guests.run_states import gather_run_states
 from kvmha.policy.guest import GuestIdentity
 from kvmha.record import Record
 from kvmha.tools import libvirt
@@ -48,6 +49,9 @@ class GuestOverview(Record):
     changed_on: str = ""
     waiting: tuple[str, ...] = ()
     """What differs while it runs, and holds from its next start on."""
+    run_state: str = ""
+    """What it does, in a word of policy.run_state: a guest whose ``state`` is running may be paused, or lost."""
+    remark: str = ""
 
 
 def list_guests(host: Host, live: cib.Document, status: ClusterStatus, *, only: str = "") -> tuple[GuestOverview, ...]:
@@ -57,7 +61,8 @@ def list_guests(host: Host, live: cib.Document, status: ClusterStatus, *, only: 
     """
     stored, primitives = read_definitions(live.root), live.records.primitives()
     guests = sorted((each for each in primitives if each.agent in GUEST_AGENTS), key=lambda guest: guest.id)
-    overviews = [_overview(guest, stored, status) for guest in guests]
+    states = gather_run_states(host, live, status, only=only)
+    overviews = [_with_run_state(_overview(guest, stored, status), states) for guest in guests]
     calls = {
         guest.id: functools.partial(_waiting_changes, host, guest.params, seen.node, stored[domain_name(guest)].xml)
         for guest, seen in zip(guests, overviews)
@@ -106,6 +111,11 @@ def _overview(guest: Resource, stored: Mapping[str, StoredDefinition], status: C
         definition=IN_CLUSTER, memory_mib=size.memory_mib, vcpus=size.vcpus, revision=kept.revision,
         changed_at=kept.changed_at, changed_by=kept.changed_by, changed_on=kept.changed_on,
     )  # fmt: skip
+
+
+def _with_run_state(guest: GuestOverview, states: Mapping[str, tuple[str, str]]) -> GuestOverview:
+    state, remark = states.get(guest.name, (guest.state, ""))
+    return guest.replace(run_state=state, remark=remark)
 
 
 def _number(text: str | None) -> int | None:

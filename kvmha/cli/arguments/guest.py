@@ -60,6 +60,7 @@ def add(subparsers: Any) -> None:
     gone.add_argument("guest", metavar="GUEST")
     gone.set_defaults(verb="remove", override=False)
     daily = (*_add_power(verbs), _add_rename(verbs))
+    _add_pause(verbs)
     _add_console(verbs)
     _add_load(verbs)
     _add_try(verbs)
@@ -101,6 +102,25 @@ def _add_power(verbs: Any) -> tuple[argparse.ArgumentParser, ...]:
         parser.add_argument("guest", metavar="GUEST")
         parser.set_defaults(verb=verb)
     return starter, stopper, restarter
+
+
+def _add_pause(verbs: Any) -> None:
+    """Add pause and resume."""
+    pauser = verbs.add_parser(
+        "pause",
+        help="have a guest stand still",
+        description="Have a guest's processors stand still until kvmha guest resume. It keeps its memory and its "
+        "node, and does not migrate. After the loss of its node it boots on another one.",
+    )
+    resumer = verbs.add_parser(
+        "resume",
+        help="let a paused guest go on",
+        description="Let a guest go on that is paused, is asleep, or waits for the guests of its field after.",
+    )
+    for verb, parser in (("pause", pauser), ("resume", resumer)):
+        parser.add_argument("guest", metavar="GUEST")
+        parser.set_defaults(verb=verb, handler=run_late("guest_pause.run"))
+        add_change_options(parser)
 
 
 def _add_rename(verbs: Any) -> argparse.ArgumentParser:

@@ -49,6 +49,18 @@ def is_stopped(name):
     return lambda world: not find_qemu(world, name) and not find_defined(world, name).should_run
 
 
+def is_paused(name):
+    return lambda world: [each.is_executing for each in invariants.find_qemus(world) if each.name == name] == [False]
+
+
+@clusters.stored
+def paused_db1():
+    world = clusters.three_nodes()
+    world.kvmha("n1", "guest pause db1", rc=0)
+    world.settle()
+    return world
+
+
 def is_removed(world):
     is_kept = world.nodes["n1"].files.find("/var/lib/kvmha/guests/db1.xml") is not None
     return is_kept and not find_defined(world, "db1") and not find_qemu(world, "db1")
@@ -242,6 +254,8 @@ CASES = [
     Case("guest edit db1 /root/db1.xml", is_defined_with("db1", 512), with_files, points=5),
     Case("guest take db1", is_defined_with("db1", 512), edited_by_virsh, node="n2", points=10),
     Case("guest undo db1 --revision 1", is_defined_with("db1", 1024), smaller_db1, points=10),
+    Case("guest pause db1", is_paused("db1"), orders={"db1": [STOP]}, leaves=("db1 is paused",), points=6),
+    Case("guest resume db1", runs("db1"), paused_db1, orders={"db1": [STOP]}, points=6),
     Case("guest start db1", runs("db1"), to_start, points=15),
     Case("guest stop db1", is_stopped("db1"), orders={"db1": [STOP]}, points=15),
     Case("guest restart db1", has_restarted("db1"), orders={"db1": [STOP]}, again=restart_after_ban, points=25),

@@ -1,0 +1,25 @@
+"""kvmha guest pause and resume."""
+
+from __future__ import annotations
+
+from kvmha.cli.output import ChangeReport
+from kvmha.guests import pause
+from kvmha.record import plain
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    import argparse
+
+    from kvmha.host import Host
+
+
+def run(args: argparse.Namespace, host: Host) -> int:
+    """Pause or resume a guest, and print what it does then."""
+    report = ChangeReport(is_json=args.json, is_dry_run=args.dry_run)
+    work, state = (pause.pause_guest, "paused") if args.verb == "pause" else (pause.resume_guest, "running")
+    change = work(host, args.guest, is_dry_run=args.dry_run)
+    if not args.json:
+        done = f"would be {change.result}" if args.dry_run else state
+        print(f"{change.guest}: {f'unchanged, {state}' if change.result == 'unchanged' else done} on {change.node}")
+    report.finish(**plain(change))
+    return 0
