@@ -8,8 +8,11 @@ Only nodes that the alert's option ``power_on`` names are switched on, and only 
 the configuration is read again right before. A node whose device has merely cut it off from its disks may still write,
 and must stay cut off.
 
-handlers/power-on first writes a note of each such node to disk. A node that fails before it has switched another one on
-finds the note after its next boot, and does it then: one of a pair would otherwise wait for the other without quorum.
+A node in somebody's standby or maintenance that the cluster has lost stays off: they may have their hands in it.
+
+handlers/power-on first writes a note of each such node to disk, which stays until the node has power, is to stay off,
+or people know. kvmha-power.timer acts on a note that this agent has left, and so does the next boot: one of a
+pair would otherwise wait for the other without quorum.
 Earlier versions wrote a note of every fenced node, so the alert in the configuration decides, not the note.
 """
 
@@ -31,14 +34,23 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
     from typing import NoReturn
 
-    from kvmha.tools.pacemaker.crm_mon import ClusterStatus
+    from kvmha.tools.pacemaker.cib import Cib
+    from kvmha.tools.pacemaker.crm_mon import ClusterStatus, FenceEvent
 
 NODE_VARIABLE, RC_VARIABLE = "CRM_alert_node", "CRM_alert_rc"
 """Pacemaker's variables for a fencing (*Pacemaker Explained*, Alerts). CRM_alert_task has no action there, but
 "st_notify_fence" (seen with 2.1.5): only the history tells whether it was a reboot."""
 
-DELAYS_S = (0.0, 20.0)
-"""Seconds before each attempt; handlers/power-on has waited before the first one."""
+ATTEMPTS, INTERVAL_S = 2, 20.0
+"""How often the coordinator tries, and the seconds between two looks; handlers/power-on has waited before the first."""
+
+WAIT_S = 120.0
+"""Seconds for which the agent waits for a coordinator to act: the loss of one is known after token and consensus."""
+
+OVERDUE_S = 150.0
+"""Seconds after which a note is the timer's."""
+
+NO_FENCING = "the cluster knows of no fencing"
 
 QUERY_TIMEOUT_S = 30.0
 
@@ -63,16 +75,37 @@ def find_reason_against(status: ClusterStatus, node: str) -> str:
         return "it is back"
     if any(other.is_online and shutdown.ATTRIBUTE in other.attributes for other in status.nodes):
         return "the cluster shuts down"
-    completed = [fencing for fencing in status.fencings if fencing.target == node and fencing.status == "success"]
-    last = max(completed, key=lambda each: crm_mon.parse_time(each.completed) or 0.0, default=None)
+    last = _find_last(status, node, "success")
     if any(fencing.target == node and fencing.status == "pending" for fencing in status.fencings):
         return "another fencing of it is under way"
     if last is None:
-        return "the cluster knows of no fencing"
+        return NO_FENCING
     if last.action == "on":
         return "it was switched on"
     # Somebody may be working on the open machine.
     return "it was switched off on purpose" if last.action == "off" else ""
+
+
+def _find_last(status: ClusterStatus, node: str, *results: str) -> FenceEvent | None:
+    events = [fencing for fencing in status.fencings if fencing.target == node and fencing.status in results]
+    return max(events, key=lambda each: crm_mon.parse_time(each.completed) or 0.0, default=None)
+
+
+def _is_being_switched_on(status: ClusterStatus, node: str) -> bool:
+    return any((each.target, each.action, each.status) == (node, "on", "pending") for each in status.fencings)
+
+
+def _is_set_aside(status: ClusterStatus, live: Cib | None, node: str) -> bool:
+    """Tell whether a node was lost in a standby or maintenance that is not that of an update or of its UPS."""
+    from kvmha.gather.update_record import find_updated_node
+    from kvmha.tools.pacemaker.cib import is_true, ups_drain
+
+    last = _find_last(status, node, "success")
+    if live is None or (last is not None and not last.is_by_cluster) or find_updated_node(live) == node:
+        return False
+    attributes = next((each.attributes for each in live.nodes if each.name == node), {})
+    is_standby = is_true(attributes.get("standby", "")) and ups_drain.STANDBY_MARK not in attributes
+    return is_standby or is_true(attributes.get("maintenance", ""))
 
 
 def run(environ: Mapping[str, str], host: Host) -> int:
@@ -80,34 +113,44 @@ def run(environ: Mapping[str, str], host: Host) -> int:
     node = environ.get(NODE_VARIABLE, "")
     if environ.get(RC_VARIABLE) != "0" or node not in environ.get(POWER_ON_NODES, "").split():
         return 0
-    error = _ensure_power_on(host, node)
-    host.remove(f"{NOTES_FOLDER}/{node}")
+    error, is_decided = _ensure_power_on(host, node)
+    if is_decided:
+        host.remove(f"{NOTES_FOLDER}/{node}")
     if error:
         _send_alert(host, node, error)
     return 1 if error else 0
 
 
-def _ensure_power_on(host: Host, node: str) -> str:
-    """Have a fenced node switched on, here or by another coordinator; return why it may still be off."""
-    error = ""
-    for pause in DELAYS_S:
-        host.sleep(pause)
+def _ensure_power_on(host: Host, node: str) -> tuple[str, bool]:
+    """Have a fenced node switched on, here or by another coordinator.
+
+    Return why it may still be off, and whether a coordinator has dealt with it.
+    """
+    error, attempts, failures = "", 0, 0
+    for _ in host.poll(WAIT_S, INTERVAL_S):
         try:
             status = crm_mon.query(host, timeout=QUERY_TIMEOUT_S)
+            if status is not None and _is_being_switched_on(status, node):
+                continue
             if status is None or find_reason_against(status, node):
-                return ""
+                return "", status is not None
             coordinator = next((node_status.name for node_status in status.nodes if node_status.is_dc), "")
             if coordinator == own_name(host, (node_status.name for node_status in status.nodes)):
-                return _switch_on(host, node) or ""
-            # The coordinator may fail, and this node may be the next one: check again after the delay.
+                attempts += 1
+                return _switch_on(host, status, node) or "", True
+            # The coordinator may have failed unnoticed, and this node may be the next one.
             error = "" if coordinator else "the cluster has no coordinator"
+            last = _find_last(status, node, "success", "failed")
+            failures += bool(coordinator and last is not None and last.action == "on")
         except (CommandError, UserError) as failure:
             error = str(failure)
-    return error
+        if ATTEMPTS in (attempts, failures):
+            return error, True
+    return error, False
 
 
-def _switch_on(host: Host, node: str, *, is_dry_run: bool = False) -> str | None:
-    """Have the cluster switch a node on; return why it must not be, or None for a node that the alert does not name.
+def _switch_on(host: Host, status: ClusterStatus, node: str, *, is_dry_run: bool = False) -> str | None:
+    """Have the cluster switch a node on; return why it must not be, or None for a node that is to stay off.
 
     Raises CommandError, UserError.
     """
@@ -115,7 +158,7 @@ def _switch_on(host: Host, node: str, *, is_dry_run: bool = False) -> str | None
     from kvmha.gather import fence_trials
 
     facts = fence_trials.gather_facts(host)
-    if node not in fence_trials.nodes_powered_on_later(facts):
+    if node not in fence_trials.nodes_powered_on_later(facts) or _is_set_aside(status, facts.cib, node):
         return None
     error = power_on_error(device.agent for level in facts.fencing_of(node) for device in level)
     if not error and not is_dry_run:
@@ -124,18 +167,41 @@ def _switch_on(host: Host, node: str, *, is_dry_run: bool = False) -> str | None
     return error
 
 
+def read_notes(host: Host) -> dict[str, float]:
+    """Return the noted nodes, and the seconds since their fencing."""
+    return {node: host.wall_clock() - _read_fencing_time(host, node) for node in host.list_names(NOTES_FOLDER)}
+
+
 def power_on_noted_nodes(host: Host, *, is_dry_run: bool = False) -> dict[str, str]:
     """Switch on the noted nodes; return for each why it may still be off, or an empty text.
 
     This is done without quorum as well: the missing nodes may be the ones without power. A dry run does not wait for
     the cluster to start.
     """
+    return _end_notes(host, read_notes(host), 0.0 if is_dry_run else BOOT_TIMEOUT_S, is_dry_run=is_dry_run)
+
+
+def power_on_overdue_nodes(host: Host) -> dict[str, str]:
+    """Do the same for the notes that the alert agent has left, if there is a coordinator. Raises CommandError."""
+    notes = {node: age_s for node, age_s in read_notes(host).items() if abs(age_s) >= OVERDUE_S}
+    status = crm_mon.query(host, timeout=QUERY_TIMEOUT_S) if notes else None
+    if status is None or not _has_coordinator(status):
+        return {}
+    waiting = {node: age_s for node, age_s in notes.items() if not _is_being_switched_on(status, node)}
+    return _end_notes(host, waiting, 0.0, is_dry_run=False)
+
+
+def _has_coordinator(status: ClusterStatus) -> bool:
+    return any(node_status.is_dc for node_status in status.nodes)
+
+
+def _end_notes(host: Host, notes: Mapping[str, float], timeout: float, *, is_dry_run: bool) -> dict[str, str]:
     results = {}
-    for node in host.list_names(NOTES_FOLDER):
-        if host.wall_clock() - _read_fencing_time(host, node) > MAX_NOTE_AGE_S:
+    for node, age_s in notes.items():
+        if age_s > MAX_NOTE_AGE_S:
             results[node] = "its fencing was more than a day ago"
         else:
-            error = _power_on_noted(host, node, is_dry_run=is_dry_run)
+            error = _power_on_noted(host, node, timeout, is_dry_run=is_dry_run)
             if error is not None:
                 results[node] = error
             if error and not is_dry_run:
@@ -146,25 +212,28 @@ def power_on_noted_nodes(host: Host, *, is_dry_run: bool = False) -> dict[str, s
 
 
 def _read_fencing_time(host: Host, node: str) -> float:
-    """Return when a node was fenced, in seconds since the epoch; the current time if that cannot be read."""
+    """Return when a node was fenced, in seconds since the epoch; an overdue time if that cannot be read."""
     try:
         return float(host.read(f"{NOTES_FOLDER}/{node}"))
     except (OSError, ValueError):
-        return host.wall_clock()
+        return host.wall_clock() - 2 * OVERDUE_S
 
 
-def _power_on_noted(host: Host, node: str, *, is_dry_run: bool) -> str | None:
-    """Switch a noted node on as soon as the cluster answers; return why it may still be off, None if not listed."""
+def _power_on_noted(host: Host, node: str, timeout: float, *, is_dry_run: bool) -> str | None:
+    """Switch a noted node on as soon as the cluster answers; return why it may still be off; None if nothing is due."""
     error = ""
-    for _ in host.poll(0.0 if is_dry_run else BOOT_TIMEOUT_S, POLL_S):
+    for _ in host.poll(timeout, POLL_S):
         try:
             status = crm_mon.query(host, timeout=QUERY_TIMEOUT_S)
-            if status is None or not any(node_status.is_dc for node_status in status.nodes):
+            if status is None or not _has_coordinator(status):
                 error = "the cluster did not start on this node"
             elif status.node(node) is None:
                 return "no longer a node of the cluster"
+            # A cluster that was down as a whole has forgotten its fencings.
+            elif find_reason_against(status, node) not in ("", NO_FENCING):
+                return None
             else:
-                return _switch_on(host, node, is_dry_run=is_dry_run)
+                return _switch_on(host, status, node, is_dry_run=is_dry_run)
         except (CommandError, UserError) as failure:
             error = str(failure)
     return error

@@ -5,10 +5,11 @@ from __future__ import annotations
 import contextlib
 import sys
 
+from kvmha.alert import power_on
 from kvmha.cli.messages import confirm
 from kvmha.cli.output import ChangeReport
 from kvmha.errors import UserError
-from kvmha.power import boot_wait
+from kvmha.power import boot_wait, leftovers
 from kvmha.power.cold_start import ColdStart
 from kvmha.record import plain
 
@@ -28,6 +29,12 @@ def run(args: argparse.Namespace, host: Host) -> int:
     _check_options(args)
     if args.boot:
         boot_wait.wait_at_boot(host, report.step)
+        return 0
+    if args.due:
+        errors = power_on.power_on_overdue_nodes(host)
+        for node, error in errors.items():
+            report.step(f"{node}: may still be off: {error}" if error else f"{node}: switched on")
+        leftovers.end_leftovers(host, report.step)
         return 0
 
     def confirm_off(node: str, question: str) -> None:
@@ -53,6 +60,8 @@ def run(args: argparse.Namespace, host: Host) -> int:
 def _check_options(args: argparse.Namespace) -> None:
     if args.boot and (args.without or args.dry_run or args.json):
         raise UserError("--boot: cannot be used with --without, --dry-run or --json")
+    if args.due and (args.boot or args.without or args.dry_run or args.json):
+        raise UserError("--due: cannot be used with --boot, --without, --dry-run or --json")
     if args.accept_loss and not args.without:
         raise UserError("--accept-loss: needs --without")
     if args.wait <= 0:

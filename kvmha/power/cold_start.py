@@ -8,6 +8,7 @@ only if it holds for every missing node.
 from __future__ import annotations
 
 import contextlib
+from functools import partial
 
 from kvmha.changes import failures
 from kvmha.errors import UserError, no_such
@@ -24,7 +25,7 @@ from kvmha.record import Record
 from kvmha.tools import ssh
 from kvmha.tools.corosync import corosync_cmapctl, corosync_quorumtool
 from kvmha.tools.pacemaker import cib, crm_mon, crm_resource, stonith_admin
-from kvmha.tools.pacemaker.cib import guest_order, shutdown_hold
+from kvmha.tools.pacemaker.cib import guest_order
 from kvmha.tools.systemd import systemctl
 
 TYPE_CHECKING = False
@@ -291,12 +292,16 @@ class ColdStart:
     def _end_hold(self) -> None:
         """Remove the hold of a shutdown; only with quorum, as this node's configuration may be an old one."""
         status = self._query_status()
-        if status is None or not status.is_quorate or not shutdown_hold.read_end(cib.query_document(self._host).root):
+        if status is None or not status.is_quorate:
+            return
+        end = partial(shutdown.end_shutdown, nodes=[node.name for node in status.nodes if node.is_online])
+        live = cib.query_document(self._host)
+        if live.edited(end).text == cib.format_tree(live.root):
             return
         self._report(f"{'would remove' if self._is_dry_run else 'removing'} the hold of the shutdown")
         if not self._is_dry_run:
             self._refuse_shutdown()
-            cib.apply_edit(self._host, shutdown_hold.release)
+            cib.apply_edit(self._host, end)
             for node in self._nodes.find_members(self._nodes.query_votes()):
                 self._start_units(node, *AFTER_SHUTDOWN_UNITS)
 

@@ -21,13 +21,14 @@ from kvmha.nodes.access import NodeAccess
 from kvmha.policy.package_updates import INSTALL_UNIT
 from kvmha.policy.shutdown import ATTRIBUTE, cut_times, reserve_s
 from kvmha.power import shutdown
+from kvmha.power.joining_nodes import JoiningNodes
 from kvmha.power.shutdown import QUERY_TIMEOUT_S
 from kvmha.record import plain
 from kvmha.tools import drbd, nut
 from kvmha.tools.corosync import corosync_cpgtool
 from kvmha.tools.pacemaker import cib, crm_resource, promotion_constraints
-from kvmha.tools.pacemaker.cib import shutdown_hold
-from kvmha.tools.pacemaker.crm_attribute import Attribute, standby_argv
+from kvmha.tools.pacemaker.cib import shutdown_hold, ups_drain
+from kvmha.tools.pacemaker.crm_attribute import Attribute
 from kvmha.tools.systemd import systemctl
 
 TYPE_CHECKING = False
@@ -74,15 +75,20 @@ class NodeShutdown:
         self._live: cib.Cib | None = None
         self._is_whole, self._is_quorate, self._is_stalled = not request.drains, False, False
         self._held: dict[str, str] = {}
+        self._leaving: Sequence[str] | None = None
+        """The guests that a drain has left on this node; None while they may still migrate."""
+        self._is_marked, self._joining = False, JoiningNodes(self._access, request)
+        self._other_work: list[int] = []
+        self._abort = 0
         self._cut: set[str] = set()
         self._agents: dict[str, int] = {}
 
     def run(self) -> None:
         """Shut down, and switch the node off. Raises CommandError only if systemd refuses that."""
         steps = (
-            self._announce, self._end_other_work, self._read_cluster, self._drain, self._stop_guests, self._stop_roles,
-            self._wait_for_replicas, self._stop_others, self._stop_pacemaker, self._wait_for_packages,
-            self._wait_for_nodes,
+            self._announce, self._end_other_work, self._read_cluster, self._hold_guests, self._wait_for_other_work,
+            self._drain, self._stop_guests, self._stop_roles, self._wait_for_replicas, self._stop_others,
+            self._stop_pacemaker, self._wait_for_packages, self._wait_for_nodes,
         )  # fmt: skip
         for step in steps:
             try:
@@ -103,7 +109,7 @@ class NodeShutdown:
                 return
 
     def _review(self) -> None:
-        """Read the battery, and renew the hold."""
+        """Read the battery, write again what may be lost or about to end, and tell the nodes that have joined."""
         host, request = self._host, self._request
         if host.now() - self._reviewed_at < REVIEW_S:
             return
@@ -119,28 +125,50 @@ class NodeShutdown:
             if self._held:
                 edit = partial(shutdown_hold.hold, roles=self._held, now=host.wall_clock())
                 cib.apply_edit(host, edit, timeout=QUERY_TIMEOUT_S)
+            elif not self._is_whole and self._is_quorate:
+                cib.apply_edit(host, self._write_drain, timeout=QUERY_TIMEOUT_S)
         except (CommandError, UserError) as error:
-            self._say(f"cannot write the hold: {error}")
+            self._say(f"cannot write the {'hold' if self._held else 'standby'}: {error}")
+        with contextlib.suppress(OSError):
+            self._write_mark()
+        self._tell_joining_nodes()
         self._reviewed_at = host.now()
+
+    def _review_now(self) -> None:
+        self._reviewed_at = -math.inf
+        self._review()
+
+    def _tell_joining_nodes(self) -> None:
+        # A node whose Pacemaker did not run does not know whether more than its own UPS fails.
+        if self._is_whole and (self._live is not None or self._request.others):
+            self._joining.tell()
 
     # ------------------------------------------------------------- preparation
 
     def _announce(self) -> None:
         shutdown.tell_others(self._access, self._request)
-        self._host.write(shutdown.MARK, json.dumps(plain(self._request)))
+        self._write_mark()
+
+    def _write_mark(self) -> None:
+        if not self._is_marked:
+            self._host.write(shutdown.MARK, json.dumps(plain(self._request)))
+            self._is_marked = True
 
     def _end_other_work(self) -> None:
         """End backups, moves, a drill and an update, and keep the timers from beginning more."""
         host = self._host
         host.run("systemctl", "stop", "--no-block", "kvmha-*.timer", timeout=QUERY_TIMEOUT_S, ok=None)
-        abort = self._start("kvmha", "drill", "abort")
-        pids = [pid for pid in host.pids() if self._is_other_work(pid)]
-        for pid in pids:
+        self._abort = self._start("kvmha", "drill", "abort")
+        self._other_work = [pid for pid in host.pids() if self._is_other_work(pid)]
+        for pid in self._other_work:
             self._say(f"ending kvmha {find_verb(host.cmdline(pid))}")
             host.kill(pid, SIGTERM, still=partial(self._is_other_work, pid), wait=0.0)
+
+    def _wait_for_other_work(self) -> None:
+        abort = self._abort
         for _ in self._poll(SHORT_LIMIT_S):
-            abort = abort if abort and host.wait(abort, timeout=0.5) is None else 0
-            if not abort and not any(map(self._is_other_work, pids)):
+            abort = abort if abort and self._host.wait(abort, timeout=0.5) is None else 0
+            if not abort and not any(map(self._is_other_work, self._other_work)):
                 return
 
     def _start(self, *argv: str) -> int:
@@ -153,6 +181,9 @@ class NodeShutdown:
     def _read_cluster(self) -> None:
         for _ in self._poll(SHORT_LIMIT_S):
             status = shutdown.query_status(self._host)
+            if status is not None and not any(node.is_online and not node.is_pending for node in status.nodes):
+                # Pacemaker has only just started: it runs nothing, and its configuration may be an old one.
+                return
             self._live = shutdown.query_configuration(self._host) or self._live
             self._is_quorate = status is not None and status.is_quorate
             if any(node.is_dc for node in status.nodes) if status else not self._is_active("pacemaker"):
@@ -168,6 +199,7 @@ class NodeShutdown:
         if self._is_whole or self._live is None:
             return
         self._say("only this node's UPS fails: its guests move")
+        self._review_now()
         if self._request.ends_standby:
             pid = self._start("kvmha", "drain", self._here, "--cold", "--override", "--no-probe")
         for _ in self._poll(math.inf):
@@ -191,20 +223,39 @@ class NodeShutdown:
         """Have the cluster stop resources. Without quorum nothing is written: it could undo the others' changes."""
         if self._is_quorate:
             self._held.update(roles)
-            self._reviewed_at = -math.inf
+            self._review_now()
         else:
             self._host.run("systemctl", "stop", "--no-block", "pacemaker", timeout=QUERY_TIMEOUT_S)
+
+    def _hold_guests(self) -> None:
+        """Hold the guests before anything is waited for: those of a node that dies would start on another."""
+        if self._live is not None and self._is_whole:
+            with contextlib.suppress(CommandError):
+                Attribute.named(ATTRIBUTE).write(self._host, "true", timeout=QUERY_TIMEOUT_S)
+            self._hold({name: "" for wave in shutdown.plan_waves(self._live) for name in wave.guests})
+
+    def _write_drain(self, root: cib.Element) -> None:
+        """Have the guests leave this node, and no other: no hold, which would outlast a battery that ends early."""
+        if root.get("have-quorum") == "0":
+            return
+        now = self._host.wall_clock()
+        ups_drain.move_cold(root, self._leaving or (), self._here, now=now)
+        if self._leaving is not None and not self._leaving:
+            ups_drain.end_cold_moves_of(root, self._here)
+        if self._request.ends_standby:
+            ups_drain.mark_standby(root, self._here, now=now, is_on=self._leaving is not None)
 
     def _stop_guests(self) -> None:
         host, live = self._host, self._live
         if live is None:
             return
-        status = shutdown.query_status(host)
-        if self._is_whole:
-            with contextlib.suppress(CommandError):
-                Attribute.named(ATTRIBUTE).write(host, "true", timeout=QUERY_TIMEOUT_S)
+        status = shutdown.query_status(host) or shutdown.query_status(host)
         every = shutdown.plan_waves(live, None if self._is_whole else self._list_own(status))
-        self._hold({name: "" for wave in every for name in wave.guests})
+        if self._is_whole:
+            self._hold_guests()
+        else:
+            self._leaving = [name for wave in every for name in wave.guests]
+            self._hold({})
         running = {resource.name for resource in status.resources if resource.nodes} if status else None
         waves, began_at, told = shutdown.plan_waves(live, running) if self._is_whole else every, host.now(), None
         self._busy_at = began_at
@@ -238,7 +289,7 @@ class NodeShutdown:
         host, status = self._host, shutdown.query_status(self._host)
         if status is None:
             return ["what Pacemaker does not tell"] if self._is_active("pacemaker") else []
-        online = {node.name for node in status.nodes if node.is_online}
+        online = {node.name for node in status.nodes if node.is_online and (self._is_whole or node.name == self._here)}
         seen = [resource for resource in status.resources if online & set(resource.nodes) and _is_in_use(resource)]
         if any(resource.pending not in ("", "Monitoring") for resource in status.resources):
             self._busy_at, self._is_stalled = host.now(), False
@@ -311,9 +362,11 @@ class NodeShutdown:
 
     def _stop_pacemaker(self) -> None:
         host = self._host
-        if not self._is_whole and self._held:
-            self._release_hold()
-        self._held = {}
+        if not self._is_whole:
+            self._leaving = ()
+            self._review_now()
+        # From here on nothing is written.
+        self._held, self._is_quorate = {}, False
         self._say("stopping Pacemaker")
         host.run("systemctl", "stop", "--no-block", "pacemaker", timeout=QUERY_TIMEOUT_S)
         # A cluster that waits for a fencing lets no node leave.
@@ -324,15 +377,6 @@ class NodeShutdown:
         self._cut_power(shutdown.plan_waves(self._live) if self._live is not None else ())
         host.run(*systemctl.kill_argv("pacemaker", "KILL"), timeout=QUERY_TIMEOUT_S)
 
-    def _release_hold(self) -> None:
-        """Let the guests that a drain has not moved start on the other nodes."""
-        host, status = self._host, shutdown.query_status(self._host)
-        if status is not None and not shutdown.is_under_way(host, status):
-            with contextlib.suppress(CommandError):
-                if self._request.ends_standby:
-                    host.run(*standby_argv(self._here, is_on=True), timeout=QUERY_TIMEOUT_S)
-                cib.apply_edit(host, shutdown_hold.release, timeout=QUERY_TIMEOUT_S)
-
     def _wait_for_packages(self) -> None:
         for _ in self._poll(STEP_LIMIT_S, spare=0.4, least_s=0.0):
             if not self._is_active(INSTALL_UNIT):
@@ -341,8 +385,13 @@ class NodeShutdown:
     def _wait_for_nodes(self) -> None:
         """Keep this node's vote until no Pacemaker needs it; a UPS's primary then lets the others go first."""
         for _ in self._poll(2 * STEP_LIMIT_S if self._is_whole else 0.0, spare=0.3):
+            self._tell_joining_nodes()
             if not corosync_cpgtool.has_pacemaker(self._host, timeout=QUERY_TIMEOUT_S):
                 break
+        for _ in self._poll(LEAST_S, spare=0.3, least_s=0.0):
+            if not self._joining.is_busy:
+                break
+            self._tell_joining_nodes()
         if self._is_primary and self._is_whole and self._request.is_ups:
             for _ in self._poll(SHORT_LIMIT_S, spare=0.2, least_s=0.0):
                 pass

@@ -24,7 +24,7 @@ from kvmha.stored_json import from_plain
 from kvmha.tools import nut
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.pacemaker import cib, crm_attribute, crm_mon
-from kvmha.tools.pacemaker.cib import guest_order, shutdown_hold
+from kvmha.tools.pacemaker.cib import guest_order, shutdown_hold, ups_drain
 from kvmha.tools.systemd import systemctl
 
 TYPE_CHECKING = False
@@ -32,6 +32,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Collection
 
     from kvmha.host import Host
+    from kvmha.tools.pacemaker.cib import Element
     from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 
 UNIT = "kvmha-shutdown"
@@ -96,7 +97,7 @@ def plan_shutdown(host: Host, request: ShutdownRequest | None = None) -> Shutdow
         usable = [node.name for node in status.nodes if node.is_online and not (node.is_standby or node.is_maintenance)]
         by_node = description.ups_by_node
         states = {name: nut.query_state(host, name) for name in set(by_node.values()) - {by_node.get(access.here)}}
-        if can_drain(access.here, by_node, states, usable):
+        if can_drain(access.here, by_node, states, online):
             nodes, request = (access.here,), request.replace(drains=True, ends_standby=access.here in usable)
     running = [resource for resource in status.resources if set(resource.nodes) & set(nodes) & set(online)]
     waves = plan_waves(live, {resource.name for resource in running})
@@ -158,10 +159,10 @@ def start_shutdown(host: Host, plan: ShutdownPlan) -> None:
     tell_others(access, plan.request.replace(others=plan.nodes))
 
 
-def tell_others(access: NodeAccess, request: ShutdownRequest) -> None:
-    """Start the service on the other nodes, and wait for none: one may be dead."""
-    for node in sorted(set(request.others) - {access.here}):
-        access.host.start(*access.argv(node, *service_argv(request.replace(others=()))), log="/dev/null")
+def tell_others(access: NodeAccess, request: ShutdownRequest) -> dict[str, int]:
+    """Start the service on the other nodes, and wait for none, as one may be dead; return the processes by node."""
+    argv, nodes = service_argv(request.replace(others=())), sorted(set(request.others) - {access.here})
+    return {node: access.host.start(*access.argv(node, *argv), log="/dev/null") for node in nodes}
 
 
 def service_argv(request: ShutdownRequest) -> tuple[str, ...]:
@@ -210,6 +211,14 @@ def is_under_way(host: Host, status: ClusterStatus) -> bool:
         return True
 
 
+def end_shutdown(root: Element, nodes: Collection[str]) -> None:
+    """Remove the hold from a configuration, and what the drains of these nodes have left."""
+    shutdown_hold.release(root)
+    for node in nodes:
+        ups_drain.end_standby(root, node)
+        ups_drain.end_cold_moves_of(root, node)
+
+
 def finish_after_boot(host: Host, say: Callable[[str], None]) -> None:
     """Remove the hold as soon as there is quorum; a node that is back too early, as after a fencing, goes off again.
 
@@ -232,7 +241,8 @@ def finish_after_boot(host: Host, say: Callable[[str], None]) -> None:
                 say("the cluster still shuts down: this node does so again")
                 host.run(*service_argv(request.replace(drains=False, others=())), timeout=60.0)
                 return
-            cib.apply_edit(host, shutdown_hold.release)
+            cib.apply_edit(host, partial(end_shutdown, nodes=(here,)))
+            # An earlier version has noted this in the mark alone.
             if request.ends_standby:
                 host.run(*crm_attribute.standby_argv(here, is_on=False), timeout=60.0)
         except CommandError as error:

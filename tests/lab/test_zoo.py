@@ -71,8 +71,9 @@ class InLab:
             self.is_cut = True
             self.cluster.lab.power(self.doomed, "off")
             # Its fencing switches it on again, without the shared folder, in which kvmha looks for new disks there too.
-            self.sh(f"crm_attribute --node {self.doomed} --name standby --update on")
             self.cluster.wait(f"{self.doomed} is on", lambda: self.cluster.lab.leader(self.doomed), limit=600)
+            # Only now: a node in standby would stay off.
+            self.sh(f"crm_attribute --node {self.doomed} --name standby --update on")
             self.cluster.wait(f"{self.doomed} is back", lambda: self.cluster.status(self.doomed), limit=600)
             self.connect_storage(self.doomed)
         self.sh(next(animal.on_nodes for animal in ANIMALS if animal.name == guest), self.doomed)

@@ -246,6 +246,10 @@ def _add_start(verbs: Any) -> None:
         "--boot", action="store_true",
         help="only wait for the other nodes after a shutdown (kvmha-cold-start.service does so before Pacemaker)",
     )  # fmt: skip
+    verb.add_argument(
+        "--due", action="store_true",
+        help="only end what a dead node has left of a shutdown or a fencing (kvmha-power.timer does so every minute)",
+    )  # fmt: skip
     add_change_options(verb)
     verb.set_defaults(handler=run_late("cluster_start.run"))
 

@@ -72,6 +72,8 @@ class FenceEvent(Record):
     """When it ended, as crm_mon writes it; empty while it is under way."""
     is_confirmed_by_hand: bool = False
     """Somebody has said that the node is off; no device has done anything."""
+    is_by_cluster: bool = False
+    """The cluster has asked for it, as for a lost node; else a person or a program has."""
 
     @property
     def takes_power(self) -> bool:
@@ -210,6 +212,7 @@ def _status(root: Element, *, is_quorate: bool) -> ClusterStatus | None:
                 status=event.get("status", ""),
                 completed=event.get("completed", ""),
                 is_confirmed_by_hand=event.get("delegate") == "a human",
+                is_by_cluster=event.get("client", "").startswith("pacemaker-controld"),
             )
             for event in root.iterfind("fence_history/fence_event")
         ),

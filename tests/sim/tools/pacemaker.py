@@ -16,6 +16,9 @@ JOIN_S, FENCE_S = 2.0, 2.0
 EMPTY = """<cib validate-with="pacemaker-3.9" epoch="0" num_updates="0" admin_epoch="0"><configuration><crm_config/>
 <nodes/><resources/><constraints/></configuration><status/></cib>"""
 
+CONTROLLER, ADMIN = "pacemaker-controld.1", "stonith_admin.1"
+"""Who has asked for a fencing, as in the history of tests/contract/recorded."""
+
 OFFLINE = {"crmd": "offline", "join": "down"}
 
 
@@ -220,7 +223,7 @@ class Partition:
 
     # ----------------------------------------------------------------- fencing
 
-    def fence(self, name, action, report, *, delay=0):
+    def fence(self, name, action, report, *, delay=0, client=CONTROLLER):
         """Switch a node by its device; ``report`` is told whether that has worked."""
         path = f"//primitive[@class='stonith'][.//nvpair[@name='pcmk_host_list'][@value='{name}']]//nvpair"
         options = {pair.get("name"): pair.get("value") for pair in self.cib.root.xpath(path)}
@@ -228,9 +231,9 @@ class Partition:
             target, _, seconds = entry.rpartition(":")
             delay += parse_timeout_ms(seconds) / 1000 if target in ("", name) and action != "on" else 0
         does = options.get("pcmk_reboot_action", action) if action == "reboot" else action
-        self.world.after(FENCE_S + delay, self._switch, name, action, does if options else None, report)
+        self.world.after(FENCE_S + delay, self._switch, name, action, does if options else None, report, client)
 
-    def _switch(self, name, action, does, report):
+    def _switch(self, name, action, does, report, client):
         alive = [each for each in self.members if each.is_running and each.partition is self and each.node.name != name]
         if alive and does:
             node = self.world.nodes[name]
@@ -239,11 +242,11 @@ class Partition:
                 node.power_off()
             if does != "off":
                 node.power_on()
-            self.note_fencing(name, action, alive[0].node.name)
+            self.note_fencing(name, action, alive[0].node.name, client)
         report(bool(alive and does))
 
-    def note_fencing(self, name, action, delegate):
-        self.fencings.append((name, action, delegate, self.world.wall_clock()))
+    def note_fencing(self, name, action, delegate, client):
+        self.fencings.append((name, action, delegate, self.world.wall_clock(), client))
         if action != "on":
             self.cib.set_membership(name, in_ccm="false", expected="down", **OFFLINE)
             remove(list(self.cib.node_state(name)))
@@ -253,7 +256,7 @@ class Partition:
             is_planned = any(each.task == "stonith" and each.node == name for each in self.controller.running.values())
             self.world.changed() if is_planned else self.changed()
             self._fire_path_unit()
-        self._alert(name, f"Operation {action} of {name} by {delegate} for pacemaker-controld.1@{delegate}: OK")
+        self._alert(name, f"Operation {action} of {name} by {delegate} for {client}@{delegate}: OK")
 
     def _fire_path_unit(self):
         """Start the service that waits for the end of a fencing; the real one has been waiting since the decision."""

@@ -17,7 +17,7 @@ from tests.sim.tools.cib import format_element, parse, without_version
 from tests.sim.tools.controller import format_time, time_options
 from tests.sim.tools.corosync import Corosync
 from tests.sim.tools.executor import Action
-from tests.sim.tools.pacemaker import Pacemaker
+from tests.sim.tools.pacemaker import ADMIN, Pacemaker
 
 NOT_CONNECTED, NO_SUCH, TIMED_OUT, INVALID, OLD = 102, 105, 124, 78, 103
 
@@ -123,9 +123,9 @@ def crm_mon(process):
     partition = connect(process)
     code, out, _errors, _files = real_pacemaker.ask(process.argv, partition.cib.text_to_read)
     events = "".join(
-        f'<fence_event action="{action}" target="{target}" client="pacemaker-controld.1" origin="{target}" '
+        f'<fence_event action="{action}" target="{target}" client="{client}" origin="{target}" '
         f'status="success" delegate="{delegate}" completed="{format_time(at)}"/>'
-        for target, action, delegate, at in reversed(partition.fencings)
+        for target, action, delegate, at, client in reversed(partition.fencings)
     )
     sys.stdout.write(out.replace("  <status ", f"<fence_history>{events}</fence_history><status ") if events else out)
     return code
@@ -233,9 +233,9 @@ def stonith_admin(process):
         return read_fence_metadata()
     partition, results = connect(process, to_write=True), []
     if option(process, "--confirm"):
-        return partition.note_fencing(option(process, "--confirm"), "off", "a human")
+        return partition.note_fencing(option(process, "--confirm"), "off", "a human", ADMIN)
     action, name = {"--reboot": "reboot", "--unfence": "on"}[process.argv[1]], process.argv[2]
-    partition.fence(name, action, results.append)
+    partition.fence(name, action, results.append, client=ADMIN)
     process.world.wait_until(lambda: results, float(option(process, "--timeout")))
     return 0 if results == [True] else 1
 

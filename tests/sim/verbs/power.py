@@ -5,7 +5,7 @@ from __future__ import annotations
 import dataclasses
 
 from tests.sim import clusters, invariants
-from tests.sim.driver import Case, Known
+from tests.sim.driver import Case
 from tests.sim.guests import END, STOP
 from tests.sim.tools.nut import Ups, UpsServers
 from tests.sim.tools.qemu import Habits
@@ -119,31 +119,15 @@ def has_left_alone(world):
     return list_powered(world) == ["n1", "n3"] and has_all_guests(world)
 
 
-HOLD_OF_DEAD_NODE = Known(
-    65, "the hold of a node that dies in its drain keeps its guests down",
-    r"^power cut of n2 .* => guests that should run do: db1 does not run",
-)  # fmt: skip
-
-HOLD_STAYS = Known(
-    65, "the hold of a drain stays if its service is killed, fails to remove it, or has no quorum then",
-    r"^(kill|error|quorum lost) .* => the same command again ends it: exit 0: n2: only its UPS fails",
-)  # fmt: skip
-
-STANDBY_STAYS = Known(
-    65, "the standby of a drain stays if its mark is not written, or is written over",
-    r"^error .*(write /var/lib/kvmha/shutdown.json|systemctl poweroff).* => no hold is left: standby of n2",
-)  # fmt: skip
-
 UPS_OF_ONE_NODE = Case(
     "cluster shutdown --ups", has_left_alone, low_battery(), "n2", "time to migrate", orders={"db1": [END]},
     again=call_as_upsmon, is_detached=True, then=switch_all_on, spared=SILENT_UPS, points=12,
-    known=(MOVE_STAYS, STANDBY_STAYS),
+    known=(MOVE_STAYS,),
 )  # fmt: skip
 
 NO_TIME_TO_MIGRATE = dataclasses.replace(
-    UPS_OF_ONE_NODE, world=low_battery("db1"), name="no time to migrate", points=15,
-    known=(HOLD_OF_DEAD_NODE, HOLD_STAYS, MOVE_STAYS, STANDBY_STAYS),
-)  # fmt: skip
+    UPS_OF_ONE_NODE, world=low_battery("db1"), name="no time to migrate", points=15
+)
 
 CASES = [
     Case(

@@ -154,7 +154,7 @@ def test_a_note_of_a_node_that_is_not_listed_is_dropped(host):
 def test_an_attempt_that_fails_is_made_again_and_then_people_are_told(host):
     host.commands[ON] = (1, "", "No such device")
     assert power_on.run(EVENT, host) == 1
-    assert host.ran.count(ON) == len(power_on.DELAYS_S)
+    assert host.ran.count(ON) == power_on.ATTEMPTS
     (told,) = host.told
     assert (told.kind, told.subject) == ("power-on-failed", "n3")
     assert "No such device" in told.sentence
@@ -180,6 +180,42 @@ def test_who_takes_over_from_a_coordinator_that_died_before_it_did_so_does_it(ho
 
 
 NOTE = f"{power_on.NOTES_FOLDER}/n3"
+
+
+def test_a_coordinator_whose_death_is_noticed_late_is_taken_over_from(host):
+    host.commands[crm_mon.ARGV] = lambda: status(REBOOT, dc="n2" if host.clock < 1031 else "n1")
+    assert power_on.run(EVENT, host) == 0
+    assert host.ran[-1] == ON
+
+
+@pytest.mark.parametrize("events", [(), (("on", "pending", ""),)])
+def test_the_note_stays_until_the_node_is_seen_with_power(host, events):
+    host.files[NOTE] = f"{host.wall_clock():.0f}\n".encode()
+    host.commands[crm_mon.ARGV] = status(REBOOT, *events, dc="n2")
+    power_on.run(EVENT, host)
+    assert (power_on.power_on_overdue_nodes(host), NOTE in host.files) == ({}, True)
+    host.files[NOTE] = f"{host.wall_clock() - 180:.0f}\n".encode()
+    host.commands[crm_mon.ARGV] = status(REBOOT, dc="n2")
+    assert (power_on.power_on_overdue_nodes(host), NOTE in host.files) == ({"n3": ""}, False)
+    assert host.ran.count(ON) == 1
+
+
+def test_a_coordinator_that_has_tried_in_vain_tells_people_alone(host):
+    host.files[NOTE] = b""
+    host.commands[crm_mon.ARGV] = status(REBOOT, ("on", "failed", "2026-12-20 03:00:05Z"), dc="n2")
+    assert (power_on.run(EVENT, host), NOTE in host.files, host.told) == (0, False, [])
+
+
+@pytest.mark.parametrize(
+    ("names", "is_switched"), [("standby", False), ("maintenance", False), ("standby kvmha-ups-standby", True)]
+)
+def test_a_note_does_not_switch_on_a_node_that_somebody_has_set_aside(host, names, is_switched):
+    pairs = "".join(f'<nvpair id="n3-{name}" name="{name}" value="1"/>' for name in names.split())
+    aside = f'uname="n3"><instance_attributes id="n3-a">{pairs}</instance_attributes></node>'
+    host.commands[cib.query_argv()] = configuration("fence_ipmilan").replace('uname="n3"/>', aside)
+    host.files[NOTE], host.commands[crm_mon.ARGV] = b"", status()
+    power_on.power_on_noted_nodes(host)
+    assert (ON in host.ran, NOTE in host.files) == (is_switched, False)
 
 
 def test_the_note_goes_when_all_is_done(host):

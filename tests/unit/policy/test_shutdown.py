@@ -34,20 +34,20 @@ def test_an_empty_battery_leaves_nothing():
 
 
 @pytest.mark.parametrize(
-    ("upses", "states", "usable", "drains"),
+    ("upses", "states", "voting", "drains"),
     [
         pytest.param("ab", {"b": MAINS}, "12", True, id="pair"),
         pytest.param("aa", {"a": MAINS}, "12", False, id="one-ups"),
         pytest.param("ab", {"b": BATTERY}, "12", False, id="dead-street"),
         pytest.param("ab", {"b": MAINS.replace(is_forced=True)}, "12", False, id="about-to-be-switched-off"),
         pytest.param("ab", {"b": None}, "12", False, id="silent"),
-        pytest.param("ab", {"b": MAINS}, "1", False, id="other-in-standby"),
+        pytest.param("ab", {"b": MAINS}, "1", False, id="other-is-away"),
         pytest.param("abb", {"b": MAINS}, "123", True, id="one-of-three"),
         pytest.param("aab", {"b": MAINS}, "123", False, id="no-quorum-afterwards"),
         pytest.param("abc", {"b": MAINS, "c": MAINS}, "12", False, id="third-is-away"),
         pytest.param("", {}, "12", False, id="not-described"),
     ],
 )
-def test_a_node_goes_alone_only_if_the_others_can_go_on(upses, states, usable, drains):
+def test_a_node_goes_alone_only_if_the_others_can_go_on(upses, states, voting, drains):
     by_node = {str(number): ups for number, ups in enumerate(upses, 1)}
-    assert can_drain("1", by_node, states, list(usable)) is drains
+    assert can_drain("1", by_node, states, list(voting)) is drains

@@ -33,7 +33,7 @@ class Node(FakeHost):
     def __init__(self):
         super().__init__()
         self.began_at, self.times, self.lines = self.clock, {}, []
-        for argv in (STOP, REMOVE_BAN, systemctl.POWER_OFF, ("corosync-cpgtool", "-n")):
+        for argv in (STOP, REMOVE_BAN, systemctl.POWER_OFF, ("corosync-cpgtool", "-n"), ("corosync-quorumtool", "-s")):
             self.commands[argv] = ""
         self.commands["systemctl", "stop", "--no-block", "kvmha-*.timer"] = ""
         self.commands[Attribute.named(ATTRIBUTE).write_argv("true")] = ""

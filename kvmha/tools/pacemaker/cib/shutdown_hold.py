@@ -17,20 +17,23 @@ if TYPE_CHECKING:
 
 PREFIX = "kvmha-shutdown-"
 
+SINCE = "-since-"
+"""Before the time at the end of a rule's id."""
+
 LEASE_S = 600
 """Seconds after which a hold ends that nobody renews. It is renewed when half of that is left."""
 
 
 def hold(root: Element, roles: Mapping[str, str], *, now: float) -> None:
     """Ban resources from all nodes, each in this role or, without one, in any; renew all bans that end soon."""
-    held = {location.get("rsc") for location in _list_bans(root)}
+    held = list_held(root)
     for resource, role in roles.items():
         if resource in held or editor.find_element(root, resource) is None:
             continue
         name = editor.unused_id(root, f"{PREFIX}{resource}")
         location = root.makeelement("rsc_location", {"id": name, "rsc": resource})
         editor.find_or_add_section(root, "constraints").append(location)
-        attributes = {"id": f"{name}-rule", "score": "-INFINITY", **({"role": role} if role else {})}
+        attributes = {"id": f"{name}{SINCE}{int(now)}", "score": "-INFINITY", **({"role": role} if role else {})}
         location.append(root.makeelement("rule", attributes))
     for rule in (rule for location in _list_bans(root) for rule in location.iterchildren("rule")):
         if _read_end(rule) < now + LEASE_S / 2:
@@ -42,6 +45,17 @@ def hold(root: Element, roles: Mapping[str, str], *, now: float) -> None:
 def read_end(root: Element) -> float:
     """Return until when the hold counts, in seconds since 1970; 0 if there is none."""
     return max(map(_read_end, _list_bans(root)), default=0.0)
+
+
+def read_beginning(root: Element) -> float | None:
+    """Return when the hold was written, in seconds since 1970; None if an earlier version wrote it."""
+    times = (rule.get("id", "").rpartition(SINCE)[2] for ban in _list_bans(root) for rule in ban.iterchildren("rule"))
+    return min((float(time) for time in times if time.isdecimal()), default=None)
+
+
+def list_held(root: Element) -> set[str]:
+    """Return the resources that the hold names, also after its end."""
+    return {location.get("rsc", "") for location in _list_bans(root)}
 
 
 def release(root: Element) -> None:

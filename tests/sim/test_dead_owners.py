@@ -1,0 +1,190 @@
+"""What a process of the shutdown or of a fencing has begun, another one ends."""
+
+from __future__ import annotations
+
+import pytest
+
+from kvmha.alert import power_on
+from kvmha.tools.pacemaker.cib import shutdown_hold
+from tests.sim import clusters, invariants
+from tests.sim.guests import END
+from tests.sim.test_shutdown import allow_stops
+from tests.sim.tools.pacemaker import Pacemaker
+from tests.sim.tools.qemu import Habits
+from tests.sim.verbs import power
+
+ENDS_LEFTOVERS = "cluster start --due"
+
+
+def read_cib(world, node="n1"):
+    return world.nodes[node].part(Pacemaker).partition.cib
+
+
+def lose(world, name):
+    invariants.cut_power(world, world.nodes[name])
+    world.nodes[name].is_broken = True
+
+
+def dead_in_drain():
+    """Return the nodes after n2 has lost its battery while it shut db1 down."""
+    world = power.low_battery("db1")()
+    world.part(Habits).ignore_power_button.add("db1")
+    world.guests.allow("db1", END)
+    world.kvmha("n2", "cluster shutdown --ups", rc=0)
+    assert world.wait_until(lambda: "shutting down: db1" in world.story(), 60)
+    lose(world, "n2")
+    world.settle()
+    return world
+
+
+def test_the_guests_of_a_node_that_dies_in_its_drain_start_after_the_fencing():
+    assert power.has_left_alone(dead_in_drain())
+
+
+def test_what_that_node_has_left_is_removed_by_another_and_its_standby_ends_with_its_boot():
+    world = dead_in_drain()
+    assert "kvmha-cold-db1" in read_cib(world).text
+    world.kvmha("n3", ENDS_LEFTOVERS, rc=0)
+    assert "kvmha-cold-db1" not in read_cib(world).text
+    assert invariants.find_leftovers(world) == ["standby of n2"]
+    power.switch_all_on(world)
+    assert (invariants.find_leftovers(world), "kvmha-ups-standby" in read_cib(world).text) == ([], False)
+
+
+def test_a_drained_node_that_has_lost_its_mark_ends_its_standby_by_the_timer():
+    world = dead_in_drain()
+    world.nodes["n2"].files.remove("/var/lib/kvmha/shutdown.json")
+    power.switch_all_on(world)
+    world.kvmha("n1", ENDS_LEFTOVERS, rc=0)
+    assert invariants.find_leftovers(world) == ["standby of n2"]
+    world.kvmha("n2", ENDS_LEFTOVERS, rc=0)
+    assert invariants.find_leftovers(world) == []
+
+
+@pytest.mark.parametrize(("nodes", "state"), [("n3", "standby"), ("n3", "maintenance"), ("n1 n3", "standby")])
+def test_a_node_that_takes_no_guests_still_votes_so_one_empty_ups_stops_one_node(nodes, state):
+    world = power.low_battery()()
+    for node in nodes.split():
+        assert world.run("n1", "crm_attribute", "--node", node, "--name", state, "--update", "on").rc == 0
+    world.settle()
+    assert "only its UPS fails" in world.kvmha("n2", "cluster shutdown --ups --dry-run", rc=0).out
+
+
+def test_the_others_go_on_beside_a_node_in_standby():
+    world = power.low_battery()()
+    world.kvmha("n1", "drain n3", rc=0)
+    world.kvmha("n2", "cluster shutdown --ups", rc=0)
+    world.settle()
+    assert power.has_left_alone(world)
+    power.switch_all_on(world)
+    assert invariants.find_leftovers(world) == ["standby of n3"]
+
+
+def shutdown_without_n3(slow_s):
+    """Return the nodes in a shutdown that n3, which is off and has no mark, knows nothing of."""
+    world = allow_stops(clusters.three_nodes())
+    assert world.run("n3", "systemctl", "poweroff").rc == 0
+    world.settle()
+    if slow_s:
+        world.part(Habits).ignore_power_button.add("db1")
+    world.kvmha("n1", power.SHUT_DOWN, rc=0)
+    world.sleep(slow_s)
+    return world
+
+
+def test_a_node_that_joins_a_shutdown_goes_off_too():
+    world = shutdown_without_n3(15)
+    world.events.clear()
+    world.nodes["n3"].power_on()
+    assert world.wait_until(lambda: not power.list_powered(world), 120), world.story()
+    assert "n3: start" not in world.story()
+
+
+def test_a_node_whose_own_ups_fails_while_its_pacemaker_is_stopped_takes_no_other_along():
+    world = power.low_battery()()
+    world.kvmha("n1", "drain n2", rc=0)
+    assert world.run("n2", "systemctl", "stop", "pacemaker").rc == 0
+    world.kvmha("n2", "cluster shutdown --ups", rc=0)
+    world.settle()
+    assert power.has_left_alone(world)
+
+
+def test_the_hold_does_not_wait_for_other_work_so_the_guests_of_a_node_that_dies_start_nowhere():
+    world = allow_stops(clusters.three_nodes())
+    for node in world.nodes.values():
+        node.add_process(("python3", "/usr/bin/kvmha", "backup", "run"), on_signal=lambda _process, _number: None)
+    world.kvmha("n2", power.SHUT_DOWN, rc=0)
+    lose(world, "n1")
+    world.settle()
+    assert not power.list_powered(world)
+    assert "start web1" not in world.story(1000).rpartition(power.SHUT_DOWN)[2]
+
+
+def held_by_all():
+    world = allow_stops(clusters.three_nodes())
+    world.part(Habits).ignore_power_button.add("db1")
+    world.kvmha("n1", power.SHUT_DOWN, rc=0)
+    world.sleep(10)
+    return world
+
+
+def test_a_hold_is_removed_when_no_node_shuts_down_any_more_and_not_before():
+    world = held_by_all()
+    for node in world.nodes:
+        world.kvmha("n1", ENDS_LEFTOVERS, rc=0)
+        assert shutdown_hold.read_end(read_cib(world).root)
+        assert world.run(node, "systemctl", "stop", "kvmha-shutdown").rc == 0
+    world.settle()
+    world.kvmha("n1", ENDS_LEFTOVERS, rc=0)
+    world.settle()
+    assert (power.is_whole(world), invariants.find_leftovers(world)) == (True, [])
+
+
+def test_a_hold_stays_while_a_node_that_has_stopped_its_pacemaker_is_still_on():
+    world = held_by_all()
+    assert world.run("n3", "systemctl", "stop", "kvmha-shutdown").rc == 0
+    assert world.wait_until(lambda: world.story().count("Pacemaker has stopped") >= 2, 200)
+    world.sleep(5)
+    world.kvmha("n3", ENDS_LEFTOVERS, rc=0)
+    assert shutdown_hold.read_end(read_cib(world, "n3").root)
+
+
+def drained_n3():
+    world = clusters.three_nodes()
+    world.kvmha("n1", "drain n3", rc=0)
+    world.settle()
+    return world
+
+
+def test_a_node_in_standby_that_is_switched_off_by_hand_stays_off():
+    world = drained_n3()
+    invariants.cut_power(world, world.nodes["n3"])
+    world.settle()
+    world.sleep(600)
+    for node in ("n1", "n2"):
+        world.kvmha(node, ENDS_LEFTOVERS, rc=0)
+        world.kvmha(node, "fence power-on", rc=0)
+    assert power.list_powered(world) == ["n1", "n2"]
+
+
+def test_a_node_in_standby_comes_back_from_a_reboot_that_somebody_has_asked_for():
+    world = drained_n3()
+    assert world.run("n1", "stonith_admin", "--reboot", "n3", "--timeout", "60").rc == 0
+    world.settle()
+    assert power.is_whole(world)
+
+
+def test_a_fenced_node_whose_alert_agents_have_died_is_switched_on_by_the_timer():
+    world = clusters.three_nodes()
+    invariants.cut_power(world, world.nodes["n3"])
+    assert world.wait_until(lambda: world.nodes["n2"].files.find(f"{power_on.NOTES_FOLDER}/n3"), 60)
+    for node in world.nodes.values():
+        for process in [each for each in node.processes.values() if "power-on" in " ".join(each.argv)]:
+            process.end()
+    world.sleep(180)
+    assert power.list_powered(world) == ["n1", "n2"]
+    world.kvmha("n2", ENDS_LEFTOVERS, rc=0)
+    world.settle()
+    assert power.is_whole(world)
+    world.kvmha("n1", ENDS_LEFTOVERS, rc=0)
+    assert not any(node.files.find(f"{power_on.NOTES_FOLDER}/n3") for node in world.nodes.values())
