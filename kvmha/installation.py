@@ -166,7 +166,7 @@ def remove(host: Host, root: Path, ocf: Path, *, is_dry_run: bool, report: Calla
     folders = (ocf / "resource.d/kvmha", ocf / "lib/kvmha", root / HANDLERS)
     links = [link for folder in folders if folder.is_dir() for link in sorted(folder.iterdir())]
     _check_foreign(links)
-    units = [link for link in sorted((root / UNITS).glob("kvmha-*")) if _is_ours(link)]
+    units = [link for link in sorted((root / UNITS).glob("kvmha[-.]*")) if _is_ours(link)]
     has_started_units = bool(units) and is_running_system(root, host)
     if has_started_units and is_dry_run:
         report(f"would stop and disable {', '.join(unit.name for unit in units)}")

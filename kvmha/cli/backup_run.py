@@ -10,6 +10,7 @@ from kvmha.copies.copy_lines import format_proof
 from kvmha.errors import UserError
 from kvmha.interruption import Interruptible
 from kvmha.repositories import cluster_records, repository
+from kvmha.tools.systemd import background
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -23,9 +24,6 @@ if TYPE_CHECKING:
 
 FAILED = 1
 
-NICENESS = 15
-"""Guests and the cluster come first, also when a backup is started by hand; kvmha-backup.service has the same."""
-
 
 def run_backups(args: argparse.Namespace, host: Host) -> int:
     """Make the backups, and print what came of each."""
@@ -35,7 +33,7 @@ def run_backups(args: argparse.Namespace, host: Host) -> int:
         raise UserError("--full and --override are for backups by hand (expected GUEST or --all)")
     if args.when_idle or args.last is not None or args.give_back:
         return _work_for_site(args, host)
-    host.lower_priority(NICENESS)
+    background.yield_to_guests(host)
     if args.from_snapshot:
         return _store_snapshot(host)
     printer = _Printer(start_report(args), is_due=args.due)

@@ -12,6 +12,7 @@ from kvmha.policy.site import format_slow_line, list_disks
 from kvmha.site import pull_round, pull_timer, switch, this_site
 from kvmha.site.link import link_to_home
 from kvmha.site.pull_round import FAILED, UPDATED, PullRound
+from kvmha.tools.systemd import background
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -19,8 +20,6 @@ if TYPE_CHECKING:
 
     from kvmha.host import Host
     from kvmha.site.standby import Standby
-
-NICENESS = 15
 
 
 def pull_guests(args: argparse.Namespace, host: Host) -> int:
@@ -32,7 +31,7 @@ def pull_guests(args: argparse.Namespace, host: Host) -> int:
     if standby is None or (args.due and not pull_timer.has_turn(standby)):
         report.finish(guests=[], slow_line="")
         return 0
-    host.lower_priority(NICENESS)
+    background.yield_to_guests(host)
     outcomes = []
     with Interruptible():
         if args.due:

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import base64
 import json
-import re
 import zlib
 
 from kvmha.description import cluster_yaml, description_text
@@ -28,8 +27,10 @@ if TYPE_CHECKING:
 PROPERTY = "kvmha-description"
 """The property, and the id of its block."""
 
-HAS_SITE = "kvmha-has-site"
-"""A property beside it if the text may have the section ``site``: units look for that, and else start nothing."""
+HAS_SITE, LACKS = "kvmha-has-site", "kvmha-lacks-"
+"""Properties beside it, by which handlers/has-work tells whether a timer has anything to do."""
+
+TIMED_SECTIONS = ("backup", "site", "snapshots")
 
 SOURCE = "the description applied last"
 """What messages call it."""
@@ -66,8 +67,18 @@ def write(root: Element, text: str) -> None:
     """Write the text of a valid cluster.yaml into a configuration, without its passwords."""
     content = json.dumps({"format": FORMAT, "text": description_text.hide_secrets(text)})
     packed = base64.b64encode(zlib.compress(content.encode(), 9)).decode()
-    marks = {HAS_SITE: "true"} if re.search(r"\bsite\W*:", text) else {}
-    own_properties.write(root, PROPERTY, {PROPERTY: packed, **marks})
+    lacking = _list_lacking(text)
+    marks = [*(LACKS + section for section in lacking), *(() if "site" in lacking else (HAS_SITE,))]
+    own_properties.write(root, PROPERTY, {PROPERTY: packed, **dict.fromkeys(marks, "true")})
+
+
+def _list_lacking(text: str) -> list[str]:
+    """Return the sections for timers that a text is known to lack."""
+    try:
+        described = cluster_yaml.parse(text, SOURCE, keeps_all=True, was_parsed=True)
+    except UserError:
+        return []
+    return [section for section in TIMED_SECTIONS if getattr(described, section) is None]
 
 
 def replace(root: Element, text: str) -> None:

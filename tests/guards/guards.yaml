@@ -759,6 +759,75 @@ shutdown-hold-needs-quorum:
   tests:
     - sim/test_shutdown.py::test_a_node_without_quorum_stops_its_guest_and_writes_no_hold
 
+drain-holds-no-guest:
+  harm: the guests of a node that dies in its drain start on no node
+  file: power/node_shutdown.py
+  text: 'self._hold({})'
+  instead: 'self._hold(dict.fromkeys(self._leaving, ""))'
+  tests:
+    - sim/test_dead_owners.py::test_the_guests_of_a_node_that_dies_in_its_drain_start_after_the_fencing
+
+standby-votes:
+  harm: one empty UPS shuts the whole cluster down while another node is in standby
+  file: power/shutdown.py
+  text: 'by_node, states, online)'
+  instead: 'by_node, states, usable)'
+  tests:
+    - sim/test_dead_owners.py::test_the_others_go_on_beside_a_node_in_standby
+
+hold-comes-first:
+  harm: the guests of a node that dies at the beginning of a shutdown start on another, to be stopped there
+  file: power/node_shutdown.py
+  text: 'self._hold_guests, self._wait_for_other_work,'
+  instead: 'self._wait_for_other_work,'
+  tests:
+    - sim/test_dead_owners.py::test_the_hold_does_not_wait_for_other_work_so_the_guests_of_a_node_that_dies_start_nowhere
+
+joining-node-is-told:
+  harm: a node that boots during a shutdown stays on, and starts all guests
+  file: power/node_shutdown.py
+  text: 'self._joining.tell()'
+  instead: 'pass'
+  tests:
+    - sim/test_dead_owners.py::test_a_node_that_joins_a_shutdown_goes_off_too
+
+lone-node-tells-nobody:
+  harm: the empty UPS of a node whose Pacemaker is stopped shuts the whole cluster down
+  file: power/node_shutdown.py
+  text: ' and (self._live is not None or self._request.others)'
+  tests:
+    - sim/test_dead_owners.py::test_a_node_whose_own_ups_fails_while_its_pacemaker_is_stopped_takes_no_other_along
+
+hold-has-owner:
+  harm: the timer lets guests start on nodes that are about to go off
+  file: power/leftovers.py
+  text: ' and not _has_owner(host, root, status)'
+  tests:
+    - sim/test_dead_owners.py::test_a_hold_stays_while_a_node_that_has_stopped_its_pacemaker_is_still_on
+
+standby-stays-off:
+  harm: a node in standby that somebody has switched off gets power while they work on it
+  file: alert/power_on.py
+  text: ' or _is_set_aside(status, facts.cib, node)'
+  tests:
+    - sim/test_dead_owners.py::test_a_node_in_standby_that_is_switched_off_by_hand_stays_off
+
+power-on-note-stays:
+  harm: a fenced node stays off, and nobody knows, if the coordinator dies just then
+  file: alert/power_on.py
+  text: 'if is_decided:'
+  instead: 'if True:'
+  tests:
+    - unit/alert/test_power_on.py::test_the_note_stays_until_the_node_is_seen_with_power
+
+timer-in-doubt-works:
+  harm: backups and snapshots stop without a word for a description that this node cannot read
+  file: description/stored_description.py
+  text: '        return []'
+  instead: '        return list(TIMED_SECTIONS)'
+  tests:
+    - contract/test_has_work.py::test_a_description_that_cannot_be_read_here_is_known_to_lack_nothing
+
 cold-start-accepts-loss:
   harm: cluster start --without promotes a stale replica without --accept-loss
   file: power/lone_replicas.py

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import shlex
 from pathlib import Path
 
@@ -11,7 +12,8 @@ from kvmha.alert import power_on
 from kvmha.cli import main
 from kvmha.incidents import writer
 from kvmha.outages import drill_store
-from kvmha.tools.systemd import systemctl
+from kvmha.tools.systemd import background, systemctl
+from tests.fakes import FakeHost
 
 # Each of these has guests to serve as long as there are guests. The other modular daemons end when they are idle, and
 # one that a stopping guest needs could not start while a unit stops that is ordered after it.
@@ -54,6 +56,32 @@ def test_on_a_busy_node_the_cluster_manager_gets_the_processors_of_ten_jobs(chec
     assert cpu_weight(drop_in.partition("\n[Service]\n")[2]) >= 10 * jobs
 
 
+def test_work_that_yields_to_guests_is_in_a_slice_beside_theirs(checkout):
+    """A dash in the name would put it below another slice."""
+    (name, text), *others = units(checkout, "slice").items()
+    assert (f"{name}.slice", "-" in name, others) == (background.SLICE, False, [])
+    assert cpu_weight(text) <= 10
+    yielding = [text for text in units(checkout, "service").values() if "Guests and the cluster come first" in text]
+    assert len(yielding) >= 3
+    assert all(f"\nSlice={background.SLICE}\n" in text for text in yielding)
+
+
+@pytest.mark.parametrize(
+    ("cgroup", "is_moved"),
+    [
+        ("0::/user.slice/user-0.slice/session-4.scope", True),
+        ("0::/system.slice/ssh.service", True),
+        ("0::/kvmha.slice/kvmha-backup.service", False),
+        ("0::/system.slice/somebody.service", False),
+    ],
+)
+def test_a_backup_by_hand_or_for_a_peer_goes_into_that_slice_and_a_service_keeps_its_processes(cgroup, is_moved):
+    host, argv = FakeHost(), background.enter_argv(os.getpid())
+    host.files["/proc/self/cgroup"], host.commands[argv] = f"{cgroup}\n".encode(), (1, "", "no bus")
+    background.yield_to_guests(host)
+    assert host.ran == [argv] * is_moved
+
+
 def test_every_unit_calls_a_verb_with_options_that_it_has(checkout):
     for text in units(checkout, "service").values():
         (line,) = (line for line in text.splitlines() if line.startswith("ExecStart="))
@@ -77,7 +105,7 @@ def test_every_timer_has_its_service_and_only_what_harms_nobody_is_on_from_the_i
         "kvmha-fence-prove.timer", "kvmha-alerts.timer", "kvmha-start-files.timer", "kvmha-backup.timer",
         "kvmha-snapshot.timer", "kvmha-site-pull.timer", "kvmha-site-watch.timer", "kvmha-site-boot.service",
         "kvmha-lost-drill.path", "kvmha-incidents.path", "kvmha-after-fencing.path",
-        "kvmha-power-on.service", "kvmha-shutdown-boot.service",
+        "kvmha-power-on.service", "kvmha-power.timer", "kvmha-shutdown-boot.service",
         "kvmha-cold-start.service",
     )  # fmt: skip
     for script in ("postinst", "postrm"):

@@ -1,0 +1,160 @@
+"""A timer with nothing to do starts no Python, and one with work does: handlers/has-work on what kvmha writes."""
+
+from __future__ import annotations
+
+import json
+import re
+import subprocess
+import time
+
+import pytest
+
+from kvmha.alert import channels, power_on
+from kvmha.apply.apply_plan import EMPTY_CIB
+from kvmha.description import stored_description
+from kvmha.policy import backup_records, pool_state
+from kvmha.policy.pool_state import PoolProblem, PoolSample
+from kvmha.pools import stored_samples
+from kvmha.tools.pacemaker import cib
+from kvmha.tools.pacemaker.cib import own_properties, pool_disks, shutdown_hold, ups_drain
+from tests.fakes import FakeHost
+
+TIMERS = ("alerts", "backup", "pools", "power", "site-pull", "site-watch", "snapshot", "survivor")
+
+PLAIN = """\
+cluster: demo
+nodes:
+  - {name: n1, addresses: [10.0.0.1], fencing: {agent: fence_ipmilan}}
+  - {name: n2, addresses: [10.0.0.2], fencing: {agent: fence_ipmilan}}
+# backup: later; snapshots: later; site: later
+"""
+BACKUP = "backup: {repository: /srv/repository, password_file: /etc/kvmha/backup.key}\n"
+
+CONFIGURATION = EMPTY_CIB.replace("<nodes/>", '<nodes><node id="1" uname="n1"/></nodes>').replace(
+    "<resources/>", '<resources><primitive id="web1" class="ocf" provider="kvmha" type="VirtualDomain"/></resources>'
+)
+
+
+class Node:
+    """A folder for the files of n1, where Pacemaker runs and n2 coordinates."""
+
+    def __init__(self, checkout, folder):
+        self.folder, self.root = folder, cib.parse_tree(CONFIGURATION)
+        text = (checkout / "handlers/has-work").read_text()
+        self.put("/has-work", re.sub(r"(?<=[ =])/(etc|var|run|proc)/", rf"{folder}/\1/", text))
+        self.answer(systemctl="", crm_node="echo n1", crmadmin="echo 'Designated Controller is: n2'", lvs="")
+        self.answer(crm_attribute="exit 105")
+        stored_description.write(self.root, PLAIN)
+
+    def put(self, path, text):
+        (self.folder / path[1:]).parent.mkdir(parents=True, exist_ok=True)
+        (self.folder / path[1:]).write_text(text)
+
+    def answer(self, **programs):
+        for name, body in programs.items():
+            self.put(f"/bin/{name}", f"#!/bin/sh\n{body}\n")
+            (self.folder / "bin" / name).chmod(0o755)
+
+    def list_started(self):
+        self.put("/var/lib/pacemaker/cib/cib.xml", cib.format_tree(self.root))
+        env, script = {"PATH": f"{self.folder}/bin:/usr/bin:/bin"}, self.folder / "has-work"
+        done = {
+            name: subprocess.run(["sh", script, name], env=env, capture_output=True, check=False) for name in TIMERS
+        }
+        assert {(each.returncode in (0, 1), each.stderr) for each in done.values()} == {(True, b"")}
+        return [name for name, each in done.items() if each.returncode == 0]
+
+
+@pytest.fixture
+def node(checkout, tmp_path):
+    return Node(checkout, tmp_path)
+
+
+def test_each_timer_that_fires_more_than_once_an_hour_asks_first(checkout):
+    folder = checkout / "packaging/systemd"
+    rare = {"drbd-verify", "fence-prove", "start-files"}
+    assert {timer.stem.removeprefix("kvmha-") for timer in folder.glob("*.timer")} == {*TIMERS, *rare} - {"pools"}
+    for name in TIMERS:
+        assert f"\nExecCondition=/usr/lib/kvmha/has-work {name}\n" in (folder / f"kvmha-{name}.service").read_text()
+
+
+def test_an_idle_node_starts_nothing(node):
+    node.put("/proc/drbd", "")
+    node.put("/etc/kvmha/cluster.yaml", PLAIN)
+    assert node.list_started() == []
+
+
+def test_each_section_starts_its_timer(node):
+    own_properties.write(node.root, backup_records.BLOCK, {"kvmha-backup-web1": "{}"})
+    stored_description.write(node.root, PLAIN + BACKUP)
+    assert node.list_started() == ["backup"]
+    stored_description.write(node.root, PLAIN + "snapshots: {every: 1h}\n")
+    assert node.list_started() == ["snapshot"]
+    node.answer(systemctl="exit 3")
+    assert node.list_started() == []
+
+
+def test_a_description_of_an_earlier_version_or_of_the_node_alone_keeps_its_timers(node):
+    own_properties.write(node.root, backup_records.BLOCK, {"kvmha-backup-web1": "{}"})
+    own_properties.write(node.root, stored_description.PROPERTY, {stored_description.PROPERTY: "packed"})
+    assert node.list_started() == ["backup", "site-watch", "snapshot"]
+    own_properties.write(node.root, stored_description.PROPERTY, {})
+    assert node.list_started() == []
+    node.put("/etc/kvmha/cluster.yaml", PLAIN + BACKUP)
+    assert node.list_started() == ["backup"]
+
+
+def test_a_description_that_cannot_be_read_here_is_known_to_lack_nothing(node):
+    stored_description.write(node.root, PLAIN + "later: true\n")
+    assert node.list_started() == ["backup", "site-pull", "snapshot"]
+
+
+def test_a_thin_snapshot_by_hand_is_watched_also_without_a_cluster(node):
+    node.put("/proc/drbd", "")
+    node.answer(systemctl="exit 3", lvs="echo '  guest=web1,kvmha-snapshot-1'")
+    assert node.list_started() == ["snapshot"]
+
+
+@pytest.mark.parametrize(
+    ("ages", "has_problem"), [((10, 270), False), ((10, 300), False), ((-60,), False), ((10,), True), ((), False)]
+)
+def test_the_pools_are_measured_when_the_command_would(node, ages, has_problem):
+    problems, now, host = (PoolProblem(level="bad", said="full"),) * has_problem, time.time(), FakeHost()
+    samples = [PoolSample(name=f"p{age}", kind="folder", place="/p", at=now - age, problems=problems) for age in ages]
+    stored_samples.write_latest(host, samples)
+    node.put(stored_samples.LATEST, host.read(stored_samples.LATEST))
+    assert node.list_started() == ["pools"] * pool_state.is_due(samples, now=now)
+
+
+def test_the_first_disk_has_the_pools_measured(node):
+    own_properties.write(node.root, pool_disks.BLOCK, {"kvmha-disk-a": "{}"})
+    assert node.list_started() == ["pools"]
+
+
+@pytest.mark.parametrize("count", [0, 12])
+def test_alerts_are_summed_up_if_one_was_held_back(node, count):
+    node.put(channels.STATE_FILES[1], json.dumps({"last": {"fencing n1": [1.5e9, count]}, "sent": [1.4e9, 1.5e9]}))
+    assert node.list_started() == ["alerts"] * bool(count)
+
+
+@pytest.mark.parametrize("answer", ["echo 'Designated Controller is: n1'", "exit 1"])
+def test_the_survivor_is_chosen_unless_another_node_is_known_to_coordinate(node, answer):
+    node.answer(crmadmin=answer)
+    assert node.list_started() == ["survivor"]
+
+
+@pytest.mark.parametrize(
+    "leave",
+    [
+        lambda node: shutdown_hold.hold(node.root, {"web1": ""}, now=0),
+        lambda node: ups_drain.move_cold(node.root, ["web1"], "n2", now=0),
+        lambda node: node.put(f"{power_on.NOTES_FOLDER}/n2", ""),
+        lambda node: node.answer(crm_attribute=""),
+    ],
+    ids=["hold", "cold move", "note", "own standby"],
+)
+def test_what_a_shutdown_or_a_fencing_leaves_starts_the_timer(node, leave):
+    ups_drain.mark_standby(node.root, "n1", now=0, is_on=True)
+    assert node.list_started() == []
+    leave(node)
+    assert node.list_started() == ["power"]
