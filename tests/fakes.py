@@ -408,6 +408,8 @@ class FakeLibvirt:
         """A guest that goes on after an I/O error meets no other."""
         self.failed_disks: tuple[str, ...] = ()
         """The targets of the disks on which an I/O error was met."""
+        self.has_no_space = False
+        """That error was ENOSPC."""
         self.destroy_works = True
         self.lag = 0.0
         """Seconds for which libvirt still calls a guest active whose process has ended."""
@@ -588,9 +590,9 @@ class FakeLibvirt:
         self._spend(min(QEMU_LIMIT, self.left()))
         return "QEMU does not answer libvirt"
 
-    def disk_errors(self, guest: GuestIdentity) -> tuple[str, ...]:
+    def disk_errors(self, guest: GuestIdentity) -> dict[str, bool]:
         self._enter("disk_errors")
-        return self.failed_disks
+        return dict.fromkeys(self.failed_disks, self.has_no_space)
 
     def resume_after_io_error(self, guest: GuestIdentity) -> bool:
         self._enter("resume_after_io_error")

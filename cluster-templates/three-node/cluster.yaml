@@ -146,7 +146,7 @@ guests:
     # For the prediction of its recovery: from QEMU's start to an answer, and how long it may be away at most.
     boot_time: 20
     recovery_limit: 120
-    # A guest that does not answer is restarted.
+    # It is restarted if its service keeps failing, and after a shutdown from inside unless it has on_shutdown: stop.
     service: {probe: "http://10.77.0.51:80/", interval: 60, timeout: 20}
 
   - name: web2

@@ -1,13 +1,10 @@
-"""What the nodes need of a guest of a backup before it is added: its firmware's state, and the command of its probe."""
+"""What the nodes need of a guest of a backup before it is added: its firmware's state."""
 
 from __future__ import annotations
 
-from kvmha.admission import safety
-from kvmha.description import node_files, render
+from kvmha.description import render
 from kvmha.guest_data import guest_files
 from kvmha.host import CommandError
-from kvmha.nodes.access import LOGIN_TIMEOUT_S, NodeAccess
-from kvmha.policy.migrated_guest import PROBE_FOLDER
 from kvmha.tools.pacemaker import cib
 
 TYPE_CHECKING = False
@@ -16,9 +13,6 @@ if TYPE_CHECKING:
 
     from kvmha.changes.change import GuestChange
     from kvmha.host import Host
-    from kvmha.tools.pacemaker.crm_mon import ClusterStatus
-
-INSTALL = 'mkdir -p "${0%/*}" && cat >"$0.new" && chmod 755 "$0.new" && sync "$0.new" && mv "$0.new" "$0"'
 
 
 def install_firmware(host: Host, planned: GuestChange, files: Mapping[str, bytes]) -> list[str]:
@@ -36,19 +30,3 @@ def install_firmware(host: Host, planned: GuestChange, files: Mapping[str, bytes
         )
     except OSError as error:
         raise CommandError((f"{error.filename}:",), f"cannot be written: {error.strerror}") from None
-
-
-def install_probe(host: Host, planned: GuestChange, status: ClusterStatus) -> list[str]:
-    """Write the command that asks the guest's service on all nodes; return a sentence on each node that lacks it."""
-    path, notes = f"{PROBE_FOLDER}/{planned.name}", []
-    access, online = NodeAccess(host, safety.own_node(host, status)), safety.list_online(status)
-    for file in (each for each in node_files.list_node_files(planned.after) if each.path == path):
-        text = render.Templates(planned.after).render(file.template, **file.words)
-        for node in planned.guest.nodes or [each.name for each in planned.after.nodes]:
-            try:
-                if node not in online:
-                    raise CommandError((node,), "is offline")
-                access.host_of(node).run("sh", "-c", INSTALL, path, given=text, timeout=LOGIN_TIMEOUT_S)
-            except CommandError as error:
-                notes.append(f"its service is not checked on {node}: {error} (copy {path} there)")
-    return notes

@@ -10,10 +10,8 @@ import re
 
 from kvmha.description.configuration.settings import sbd_delay_start_s
 from kvmha.description.host_network import is_ups_server
-from kvmha.policy.migrated_guest import PROBE_FOLDER
 from kvmha.record import Record
 from kvmha.tools import nut
-from kvmha.tools.network import service_probe
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -22,8 +20,8 @@ if TYPE_CHECKING:
 
     from kvmha.description.fields import ClusterDescription, DrbdResource
 
-NAMED_BY_RESOURCES = ("drbd/", "probes/", "booth/")
-"""Folders of files that resources need to start or to be monitored."""
+NAMED_BY_RESOURCES = ("drbd/", "booth/")
+"""Folders of files that resources need to start."""
 
 SYSTEMD = "/etc/systemd"
 RELOAD_UNITS = ("systemctl", "daemon-reload")
@@ -171,8 +169,3 @@ def _ups_files(description: ClusterDescription) -> Iterator[NodeFile]:
 def _service_files(description: ClusterDescription) -> Iterator[NodeFile]:
     if description.booth:
         yield _same_named_file("booth/booth.conf", "/etc/booth/booth.conf")
-    for guest in description.guests:
-        if guest.service and not guest.service.probe.startswith("/"):
-            variables = {"guest": guest, "service": service_probe.parse(guest.service.probe)}
-            yield _same_named_file(f"probes/{guest.name}", f"{PROBE_FOLDER}/{guest.name}",
-                        template="probes/probe", mode=0o755, words=variables)  # fmt: skip

@@ -87,7 +87,7 @@ def file_mode(name: str) -> int:
     """Return the permissions of a rendered file."""
     if name in SECRET_FILES or name.startswith("nut/"):
         return 0o700 if name.endswith(".sh") else 0o600
-    return 0o755 if name.endswith(".sh") or name.startswith("probes/") else 0o644
+    return 0o755 if name.endswith(".sh") else 0o644
 
 
 EMPTY_LINES = re.compile(r"\n{3,}")

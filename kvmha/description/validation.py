@@ -366,7 +366,10 @@ def _guest_errors(values: Values) -> Errors:
             if wanted is not None and sizes and len(sizes) == len(allowed) and wanted > max(sizes):
                 yield f"{place}.{field}", f"too large for every node: {wanted} (expected at most {max(sizes)}{unit})"
     for place, guest in _groups(values, "guests"):
-        for field, option in (("downtime_limit", "migration_downtime"), ("service", "monitor_scripts")):
+        for field, option in (
+            ("downtime_limit", "migration_downtime"), ("service", "monitor_scripts"), ("service", "service_probe"),
+            ("on_shutdown", "on_shutdown"),
+        ):  # fmt: skip
             if guest.get(field) is not None and option in (guest.get("options") or {}):
                 yield f"{place}.options.{option}", f"already given by the guest's field {field} (leave it out)"
         if guest.get("config") and guest.get("definition"):

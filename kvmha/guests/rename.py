@@ -146,8 +146,6 @@ def _list_notes(store: GuestStore, after: Document, old: str, new: str) -> Itera
         yield "rename it in your cluster.yaml too"
         if guest.definition and params.get("domain") == new:
             yield f"write its definition again: kvmha guest show {new} --xml > {guest.definition}"
-        if guest.service is not None and not guest.service.probe.startswith("/"):
-            yield f"its probe stays {params.get('monitor_scripts')} until node.sh and apply --overwrite {new} have run"
 
 
 def _copy_firmware(store: GuestStore, old: str, new_xml: str) -> None:

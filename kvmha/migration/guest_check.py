@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from kvmha.host import CommandError
 from kvmha.policy import guest_performance
+from kvmha.policy.service_check import is_address, select_probes
 from kvmha.record import MESSAGE_AS_SAID, Record
 from kvmha.tools.domain import has_connected_agent
 from kvmha.tools.libvirt import LibvirtError
+from kvmha.tools.network import service_probe
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -79,9 +81,14 @@ def check_guest(context: MigrationContext, move: PacemakerMove) -> tuple[CheckRe
             results.append(CheckResult(code="agent", is_well=not silence, message=silence or "guest agent: answers"))
     except LibvirtError as error:
         results.append(CheckResult(code="libvirt", is_well=False, message=f"not checked: {error}"))
-    # The scripts that the cluster's own deep monitor runs, which know the guest's service.
-    scripts = guest.param("monitor_scripts").split()
-    return (*results, *(_run_script(context, script) for script in scripts))
+    # What the cluster's own deep monitor asks.
+    probes = select_probes(guest.param("service_probe"), guest.param("monitor_scripts"))
+    return (*results, *((_ask_address if is_address(probe) else _run_script)(context, probe) for probe in probes))
+
+
+def _ask_address(context: MigrationContext, address: str) -> CheckResult:
+    error = service_probe.find_error(context.host, address, SCRIPT_TIMEOUT_S)
+    return CheckResult(code="service", is_well=not error, message=f"{address}: {error or 'ok'}")
 
 
 def _run_script(context: MigrationContext, script: str) -> CheckResult:

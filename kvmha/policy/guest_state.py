@@ -18,6 +18,15 @@ RESUME = "resume"
 AWAKE = ("running", "blocked")
 """States in which a guest can be expected to answer."""
 
+IO_ERROR = ("paused", "ioerror")
+"""State and reason of a guest that QEMU has paused for an error of a disk."""
+
+RESUMED_FILE = "VirtualDomain-resumed"
+"""The state file with the process that on_ioerror=resume has resumed."""
+
+STOP_ORDER_FILE = "VirtualDomain-stop-order"
+"""The state file of a guest that was shut down from inside: ``at`` which moment the cluster was told to stop it."""
+
 LAST_BACKUP_LOCK = "last-backup"
 """The state file that is locked while a guest shuts down, and is paused, for its last backup at a site."""
 

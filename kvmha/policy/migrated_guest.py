@@ -19,7 +19,7 @@ CLOCK_STEP_S = 1.0
 """Seconds by which a guest's clock may be off after a migration: it stands still for less than that."""
 
 PROBE_FOLDER = "/etc/kvmha/probes"
-"""The commands that ask guests' services over the network, from any node, as ``kvmha cluster render`` writes them."""
+"""The commands that ask guests' services over the network, from any node. Earlier releases rendered them."""
 
 
 class GuestView(Record):

@@ -31,7 +31,8 @@ SAFE_FIELDS = (
     "boot_time", "shutdown_time", "dirty_rate", "service.probe", "service.interval", "service.timeout", "backup.every",
     "backup.freeze", "options.on_paused", "options.on_ioerror", "options.on_pmsuspended", "options.on_crashed",
     "options.on_agent_silent", "options.force_stop", "options.shutdown_mode", "options.migration_mode",
-    "options.migration_schedule", "options.migration_downtime", "options.backup_on_move",
+    "options.migration_schedule", "options.migration_downtime", "options.backup_on_move", "on_shutdown",
+    "options.on_shutdown",
 )  # fmt: skip
 """Those that name no program, path or URI of a host; a probe that is a command is left out by its value."""
 

@@ -55,7 +55,8 @@ WORK = "restore"
 RELATIONS = ("apart_from", "never_with")
 
 NOT_OF_A_COPY = (
-    "name", "priority", "prefers", "recovery_limit", "service", "options.monitor_scripts", "after", *RELATIONS,
+    "name", "priority", "prefers", "recovery_limit", "service", "options.service_probe", "options.monitor_scripts",
+    "after", *RELATIONS,
 )  # fmt: skip
 """The fields that are about the service which the guest itself gives."""
 
@@ -300,10 +301,7 @@ class _Restore:
                 guest.mark_filled()
             xml = guest.define(self._machine)
             planned = guest.plan_addition(xml)
-            for note in (
-                *arrival_files.install_firmware(self._host, planned, self._stored.files),
-                *arrival_files.install_probe(self._host, planned, guest.store.status),
-            ):
+            for note in arrival_files.install_firmware(self._host, planned, self._stored.files):
                 self._options.report(f"{guest.name}: {note}")
             also = () if guest.is_copy else (self._prepare_record(),)
             is_stopped = self._order.is_stopped or bool(self._why_stopped)

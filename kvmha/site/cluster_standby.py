@@ -247,10 +247,7 @@ class ClusterStandby(Standby):
 
         planned = planned.replace(also=(hand_over,))
         store.check(planned)
-        for note in (
-            *arrival_files.install_firmware(self.host, planned, stored.files),
-            *arrival_files.install_probe(self.host, planned, store.status),
-        ):
+        for note in arrival_files.install_firmware(self.host, planned, stored.files):
             self.report(f"{replica.guest}: {note}")
         cib.apply_edit(self.host, planned.apply)
 

@@ -55,7 +55,7 @@ class Site:
 
     def burn(self, description=DESCRIPTION + POOLS, *, keeps_key=False):
         self.stop_all()
-        self.sh(f"rm -rf one two *.qcow2 *.xml /etc/kvmha/probes; find {FIRMWARE} -type f -delete || :; mkdir one two")
+        self.sh(f"rm -rf one two *.qcow2 *.xml; find {FIRMWARE} -type f -delete || :; mkdir one two")
         self.node.pacemaker = Pacemaker()
         stored_description.write(self.node.pacemaker.root, description)
         if not keeps_key:
@@ -141,7 +141,7 @@ def test_a_new_cluster_gets_all_guests_back_and_goes_on_with_their_backups(site)
     assert {name: (site.identity(name), site.described(name)) for name in before} == before
     assert (site.running, site.has_data("books"), site.has_data("articles")) == (["books"], True, True)
     assert site.definition("books").findtext("memory") == "48"
-    assert "10.77.0.51" in site.sh("test -x /etc/kvmha/probes/books; cat /etc/kvmha/probes/books")
+    assert "10.77.0.51" in site.described("books").service.probe
     site.kvmha("backup run books")
     assert [row["is_protected"] for row in site.kvmha("backup list books --json")] == [True, False]
 

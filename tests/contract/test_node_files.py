@@ -2,12 +2,9 @@
 
 from __future__ import annotations
 
-import http.server
 import os
 import re
 import shutil
-import socket
-import threading
 from pathlib import Path
 
 import pytest
@@ -209,61 +206,14 @@ def test_the_certificates_are_good_for_both_roles_and_all_names(wanted, rendered
     assert (folder / wanted.nodes[0].name / "etc/pki/libvirt/servercert.pem").read_bytes() == before
 
 
-PROBED = """\
+SMALL = """\
 cluster: demo
 nodes:
-  - {{name: n1, addresses: [10.0.0.1], fencing: {{agent: fence_ipmilan}}}}
-  - {{name: n2, addresses: [10.0.0.2], fencing: {{agent: fence_ipmilan}}}}
+  - {name: n1, addresses: [10.0.0.1], fencing: {agent: fence_ipmilan}}
+  - {name: n2, addresses: [10.0.0.2], fencing: {agent: fence_ipmilan}}
 guests:
-  - {{name: web1, config: /x.xml, service: {{probe: "{scheme}://127.0.0.1:{port}{path}", timeout: 5, interval: 10}}}}
+  - {name: web1, config: /x.xml}
 """
-
-
-class Answering(http.server.BaseHTTPRequestHandler):
-    """Answers /well with 200, and all else with 500."""
-
-    def do_GET(self) -> None:
-        self.send_response(200 if self.path == "/well" else 500)
-        self.end_headers()
-
-    def log_message(self, format: str, *arguments: object) -> None:
-        """Say nothing."""
-
-
-@pytest.mark.parametrize(
-    ("scheme", "path", "listens", "code", "said"),
-    [
-        pytest.param("tcp", "", True, 0, "", id="a port that is open"),
-        pytest.param("tcp", "", False, 1, "Connection refused", id="a port that is closed"),
-        pytest.param("http", "/well", True, 0, "", id="a service that is well"),
-        pytest.param("http", "/ill", True, 1, "answers HTTP/1.0 500", id="a service that is ill"),
-        pytest.param("http", "/well", False, 1, "Connection refused", id="a service that is away"),
-    ],
-)
-def test_a_guests_service_is_asked(tmp_path, scheme, path, listens, code, said):
-    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Answering) as server:
-        serving = threading.Thread(target=server.serve_forever)
-        serving.start()
-        try:
-            port = server.server_address[1] if listens else unused_port()
-            text = PROBED.format(scheme=scheme, port=port, path=path)
-            files = render.render(cluster_yaml.parse(text, "cluster.yaml"))
-            probe = tmp_path / "web1"
-            probe.write_text(files["probes/web1"])
-            probe.chmod(0o755)
-            done = HOST.run(str(probe), timeout=60, ok=None)
-        finally:
-            server.shutdown()
-            serving.join()
-    assert (done.rc, said in done.err) == (code, True), done.err
-
-
-def unused_port() -> int:
-    """Return a port of this machine where nobody listens."""
-    with socket.socket() as there:
-        there.bind(("127.0.0.1", 0))
-        return int(there.getsockname()[1])
-
 
 CALLED = """#!/bin/sh
 echo "${0##*/} $*" >>"$CALLS"
@@ -382,7 +332,7 @@ def test_libvirt_is_left_alone_until_it_has_its_certificates(wanted, rendered, t
 @pytest.mark.parametrize("daemon", ["libvirtd", "virtproxyd"])
 def test_the_daemon_that_other_nodes_call_by_tcp_asks_for_no_login_until_that_is_over(daemon, tmp_path):
     def set_up(transport: str) -> tuple[Completed, list[str]]:
-        text = PROBED.format(scheme="tcp", port=80, path="") + f"migration: {{transport: {transport}}}\n"
+        text = SMALL + f"migration: {{transport: {transport}}}\n"
         output_folder.write(
             HOST, f"{tmp_path}/{transport}", render.render(cluster_yaml.parse(text, "")), render.file_mode
         )
@@ -410,7 +360,7 @@ def test_the_daemon_that_other_nodes_call_by_tcp_asks_for_no_login_until_that_is
     ("has", "also"), [("virtproxyd", "libvirtd"), ("virtproxyd", "nothing"), ("nothing", "nothing")]
 )
 def test_a_fresh_host_gets_the_listener_of_its_own_libvirt_or_the_script_fails(has, also, tmp_path):
-    text = PROBED.format(scheme="tcp", port=80, path="") + "migration: {transport: tcp}\n"
+    text = SMALL + "migration: {transport: tcp}\n"
     output_folder.write(HOST, f"{tmp_path}/out", render.render(cluster_yaml.parse(text, "")), render.file_mode)
     (tmp_path / "etc/libvirt").mkdir(parents=True)
     done, calls = set_libvirt_up(tmp_path / "out", tmp_path / "etc", tmp_path, has=has, also=also)
@@ -426,7 +376,7 @@ def run_node_sh(tmp_path, more, files, programs, host_name="n1"):
     """Run the node.sh of a description with more lines on a host with these files below /etc and these programs."""
     need("unshare", "mount", "hostname")
     need_root()
-    text = PROBED.format(scheme="tcp", port=80, path="") + more
+    text = SMALL + more
     shutil.rmtree(tmp_path / "out", ignore_errors=True)
     output_folder.write(HOST, f"{tmp_path}/out", render.render(cluster_yaml.parse(text, "")), render.file_mode)
     scripts = {name: CALLED + programs.get(name, "") for name in ("systemctl", "sysctl", "nft", "drbdadm", "modinfo")}
@@ -466,7 +416,7 @@ def test_node_sh_tells_sbd_the_name_of_the_node_if_the_host_has_another(tmp_path
 def test_node_sh_does_the_rest_after_a_command_that_failed_and_ends_with_1(tmp_path):
     done = run_node_sh(tmp_path, "", {}, {"nft": "exit 1"})
     assert (done.rc, "nft --file /etc/kvmha/kvmha.nft failed" in done.err) == (1, True)
-    assert (tmp_path / "etc/kvmha/probes/web1").exists()
+    assert (tmp_path / "etc/systemd/logind.conf.d/kvmha.conf").exists()
 
 
 def test_node_sh_refuses_another_version_of_drbd_than_the_kernel_has(tmp_path):

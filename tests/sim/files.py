@@ -16,6 +16,9 @@ def error(number, path):
 class Volume:
     """A file system: what its files have in common."""
 
+    refusal = 0
+    """The error that a guest meets in it: ENOSPC or EDQUOT where an image has to grow, or EIO for everything."""
+
     def __init__(self, number, size=500 * GIB):
         self.number, self.size, self.free, self._inodes = number, size, size, 0
 

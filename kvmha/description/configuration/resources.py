@@ -19,8 +19,8 @@ from kvmha.description.resource_ids import drbd_clone_id, drbd_device_id, drbd_p
 from kvmha.policy import timing
 from kvmha.policy.cluster_snapshot import UNCOUNTED
 from kvmha.policy.guest_state import WAIT_META
-from kvmha.policy.migrated_guest import PROBE_FOLDER
 from kvmha.policy.network_links import split_zone
+from kvmha.policy.service_check import MONITOR_SLACK_S
 from kvmha.policy.start_order import start_waves
 from kvmha.tools.pacemaker.cib import (
     Colocation,
@@ -181,7 +181,8 @@ def _guest_primitive(guest: Guest, description: ClusterDescription) -> Resource:
         # Pacemaker tells the monitors of a resource apart by their intervals.
         is_taken = f"{guest.service.interval}s" == MONITOR_INTERVAL
         interval = f"{guest.service.interval + is_taken}s"
-        operations.append(operation("monitor", guest.service.timeout + 10, interval, OCF_CHECK_LEVEL="20"))
+        # The agent takes the service's timeout from that of the monitor.
+        operations.append(operation("monitor", guest.service.timeout + MONITOR_SLACK_S, interval, OCF_CHECK_LEVEL="20"))
     # Fence devices have the priority 0: where things queue up, the guests of a lost node come before them.
     priority = PRIORITY if guest.priority is None else guest.priority
     return Resource(
@@ -230,18 +231,14 @@ def _guest_params(guest: Guest, description: ClusterDescription) -> dict[str, st
         params["migration_network_suffix"] = description.migration.suffix
     if guest.downtime_limit is not None:
         params["migration_downtime"] = str(guest.downtime_limit)
+    if guest.on_shutdown is not None:
+        params["on_shutdown"] = guest.on_shutdown
     if guest.service:
-        params["monitor_scripts"] = probe_command(guest)
+        # The agent of an earlier release would refuse to start a guest with an address among its scripts.
+        params["monitor_scripts" if guest.service.probe.startswith("/") else "service_probe"] = guest.service.probe
         if 2 * (guest.boot_time or 0) > AGENTS_BOOT_TIMEOUT_S:
             params["boot_timeout"] = str(2 * (guest.boot_time or 0))
     return {**params, **guest.options}
-
-
-def probe_command(guest: Guest) -> str:
-    """Return the path of the command that checks a guest's service."""
-    if guest.service is None or guest.service.probe.startswith("/"):
-        return guest.service.probe if guest.service else ""
-    return f"{PROBE_FOLDER}/{guest.name}"
 
 
 def utilization(memory: int | None, vcpu: int | None) -> dict[str, str]:

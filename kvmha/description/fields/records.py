@@ -203,6 +203,7 @@ class Guest(Record):
     ticket: str | None
     options: Mapping[str, str]
     backup: GuestBackup | None = None
+    on_shutdown: str | None = None
 
 
 class FloatingIP(Record):

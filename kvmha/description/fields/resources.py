@@ -110,8 +110,8 @@ SERVICE = (
           "status below 400), or the absolute path of a command that exits with 0.",
           expects="tcp://HOST:PORT, http://HOST:PORT/PATH or the absolute path of a command"),
     number_field("interval", "seconds", 5, 86_400, default=60, help="How often it is checked."),
-    number_field("timeout", "seconds", 1, 3600, default=20, help="Time without an answer after which the guest "
-                                                            "counts as failed."),
+    number_field("timeout", "seconds", 1, 3600, default=20, help="How long the service must fail, in two checks "
+                                                            "or more, before the guest is restarted."),
 )  # fmt: skip
 
 GUEST = (
@@ -158,7 +158,7 @@ GUEST = (
            "with it."),
     number_field("boot_time", "seconds", 1, 86_400,
            help="How long its service takes to answer once QEMU runs; predictions add it. A service that is "
-           "silent for twice that time after a start, and for 300 s at least, has the guest restarted."),
+           "silent for twice that time after a start or reboot, and for 300 s at least, has the guest restarted."),
     number_field("shutdown_time", "seconds", 1, 86_400, default=60,
            help="How long it takes to shut down by itself; its power is cut after that."),
     number_field("lock_time", "seconds", 0, 3600,
@@ -178,6 +178,10 @@ GUEST = (
     Field(name="backup", shape="fields", inner=GUEST_BACKUP, make=GuestBackup, optional=True,
           help="What is different in its backups.",
           expects="the fields every, freeze and without"),
+    Field(name="on_shutdown", parse=parsers.one_of("restart", "stop"),
+          help="What follows a shutdown from inside. stop: it is stopped on purpose, until kvmha guest start. Not set: "
+          "restart.",
+          expects="restart or stop"),
 )  # fmt: skip
 
 FLOATING_IP = (

@@ -88,12 +88,6 @@ class VirtualDomain(Agent):
         if started is None and not self.env.is_probe:
             # Somebody else started it. From here on its definition may go away, as after a start.
             self.record_running(guest)
-        if (status.state, status.reason) == ("paused", "ioerror"):
-            from kvmha.resources.virtual_domain import domain_jobs
-
-            code = domain_jobs.monitor_backup(self, guest)
-            if code is not None:
-                return code
         if (status.state, status.reason) == ("paused", "user"):
             from kvmha.resources.virtual_domain import site_departure
 
@@ -109,21 +103,29 @@ class VirtualDomain(Agent):
             code = disk_move.monitor_paused(self, guest)
             if code is not None:
                 return code
-        if self.param("on_ioerror") == guest_state.RESUME:
-            from kvmha.resources.virtual_domain import deep_monitor
+        if self.param("on_ioerror") == guest_state.RESUME and status.state in guest_state.AWAKE:
+            from kvmha.ocf import state_file
 
-            if (status.state, status.reason) == ("paused", "ioerror"):
-                return deep_monitor.resume_guest(self, guest, status)
-            if status.state in guest_state.AWAKE:
-                deep_monitor.forget_resume(self)
+            state_file.remove(self.host, guest_state.RESUMED_FILE, self.env.instance)
         if self.env.check_level >= 10 and status.state in guest_state.AWAKE:
             from kvmha.resources.virtual_domain import deep_monitor
 
-            return deep_monitor.monitor_deeply(self, guest)
+            return deep_monitor.monitor_deeply(self, guest, status.pid)
         code = self.report_state(guest, status)
         if code != codes.SUCCESS or self.env.is_probe:
             return code
+        process = self.host.process(status.pid)
+        if process is not None and process.state in "Tt":
+            return self.degraded(f"{guest.label} is frozen: its QEMU is stopped by a signal (kill -CONT {status.pid})")
         return self.monitor_surroundings(guest, started)
+
+    def find_outer_fault(self, guest: GuestIdentity) -> str:
+        """Return a fault outside of a guest that can make it fail, and that a restart does not end; or nothing."""
+        from kvmha.resources.virtual_domain import storage_watch
+
+        status_xml = qemu_process.read_status_xml(self.host, guest)
+        disks = qemu_process.parse_disks(status_xml)
+        return storage_watch.find_stall(self, status_xml, disks) if disks else ""
 
     def monitor_surroundings(self, guest: GuestIdentity, started: StartedDomain | None) -> int:
         """Return DEGRADED if a guest runs well, and its storage stands still or its next start would go wrong."""
@@ -180,6 +182,7 @@ class VirtualDomain(Agent):
 
                 firmware.copy_at_stop(self, guest.uuid)
         self.forget_started()
+        state_file.remove(self.host, guest_state.STOP_ORDER_FILE, self.env.instance)
         guest_name.forget_not_started(self)
         return codes.SUCCESS
 
@@ -319,7 +322,15 @@ class VirtualDomain(Agent):
 
     def report_state(self, guest: GuestIdentity, state: GuestState) -> int:
         """Return the exit code for a state, and write the exit reason unless all is well."""
+        if (state.state, state.reason) == guest_state.IO_ERROR:
+            from kvmha.resources.virtual_domain import domain_jobs, io_error
+
+            backup_code = domain_jobs.monitor_backup(self, guest)
+            return io_error.IoErrorMonitor(self, guest, state).run() if backup_code is None else backup_code
         code, reason = self.judge_state(guest, state)
+        if code == codes.ERR_GENERIC and self.env.interval and (fault := self.find_outer_fault(guest)):
+            # Its stop could hang, which fences the node, and its start would.
+            return self.degraded(f"{reason}, and {fault}")
         if reason:
             self.report.exit_reason(reason)
         return code
@@ -364,6 +375,10 @@ class VirtualDomain(Agent):
                 codes.ERR_GENERIC,
                 f"{guest.name}: may still start here: libvirt was asked to start it, and has not answered",
             )
+        if self.env.interval and self.read_started() is not None:
+            from kvmha.resources.virtual_domain import guest_end
+
+            return guest_end.monitor_ended(self, guest)
         return codes.NOT_RUNNING
 
     def monitor_own_definition(self, guest: GuestIdentity) -> int:

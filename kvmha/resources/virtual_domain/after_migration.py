@@ -14,6 +14,7 @@ from kvmha.ocf.report import Report
 from kvmha.policy import migrated_guest
 from kvmha.policy.guest import GuestIdentity
 from kvmha.policy.migrated_guest import GuestView
+from kvmha.policy.service_check import is_address, select_probes
 from kvmha.record import Record
 from kvmha.tools.qemu import qemu_process
 
@@ -64,7 +65,7 @@ class MigrationCheck(Record):
     agent_pid: int
     """The process that migrates the guest."""
     probes: tuple[str, ...] = ()
-    """Commands that ask its service over the network."""
+    """The address of its service, or commands that ask that over the network."""
 
 
 def start(agent: VirtualDomain, guest: GuestIdentity, target: str, target_uri: str) -> None:
@@ -73,12 +74,14 @@ def start(agent: VirtualDomain, guest: GuestIdentity, target: str, target_uri: s
         return
     # Other scripts may look at what only the guest's own node has.
     folder = f"{migrated_guest.PROBE_FOLDER}/"
-    probes = [script for script in agent.param("monitor_scripts").split() if script.startswith(folder)]
+    every = select_probes(agent.param("service_probe"), agent.param("monitor_scripts"))
+    probes = [probe for probe in every if is_address(probe) or probe.startswith(folder)]
     resource = agent.env.instance
     settings = (*SETTINGS, f"RuntimeMaxSec={agent.time_left() + LEAST_S + CHECK_S + ALERT_LIMIT:.0f}")
     own_words = (
         resource, guest.name, guest.uuid, agent.env.migrate_source or agent.env.node, target, agent.param("hypervisor"),
-        target_uri, str(posix.getpid()), *probes,
+        # systemd would replace $NAME in an address.
+        target_uri, str(posix.getpid()), *(probe.replace("$", "$$") for probe in probes),
     )  # fmt: skip
     try:
         agent.host.start(

@@ -6,8 +6,9 @@ from functools import partial
 
 from kvmha.ocf import codes
 from kvmha.policy.guest_state import AWAKE
+from kvmha.policy.service_check import is_address
 from kvmha.policy.start_order import WAIT_LIMIT_S
-from kvmha.resources.virtual_domain import deep_monitor, migration_parameters, peer_check
+from kvmha.resources.virtual_domain import migration_parameters, peer_check, service_probes
 from kvmha.tools import libvirt as libvirtd
 from kvmha.tools.libvirt import LibvirtError, LibvirtSilent
 from kvmha.tools.pacemaker import cib, crm_mon
@@ -25,16 +26,23 @@ CLUSTER_LIMIT = 5.0
 class AwaitedGuests:
     """Those guests as the cluster sees them at one moment, without the ones that are meant to be stopped.
 
-    Raises CommandError, UserError.
+    ``is_for_failure``: they may explain why the guest's own service fails. Then stopped ones count too, and those that
+    they need in turn, and one without a probe is silent for as long as it may boot. Raises CommandError, UserError.
     """
 
-    def __init__(self, agent: VirtualDomain) -> None:
-        self._agent, self.at = agent, agent.host.now()
+    def __init__(self, agent: VirtualDomain, *, is_for_failure: bool = False) -> None:
+        self._agent, self.at, self._is_for_failure = agent, agent.host.now(), is_for_failure
         self._document = cib.query_document(agent.host, timeout=min(CLUSTER_LIMIT, agent.time_left() / 4))
         self._status = crm_mon.query_again(agent.host, timeout=min(CLUSTER_LIMIT, agent.time_left() / 4))
         live = self._document.records
-        named = filter(None, map(live.resource, guest_order.read_after(live).get(agent.env.instance, ())))
-        self._guests = [live.effective(guest) for guest in named if not target_role.is_stopped(live, guest)]
+        after = guest_order.read_after(live)
+        names = list(after.get(agent.env.instance, ()))
+        for name in names if is_for_failure else ():
+            names += [other for other in after[name] if other not in (*names, agent.env.instance)]
+        named = filter(None, map(live.resource, names))
+        self._guests = [
+            live.effective(guest) for guest in named if is_for_failure or not target_role.is_stopped(live, guest)
+        ]
 
     def find_silent(self, seconds: float) -> tuple[str, ...]:
         """Ask all at the same time, and return those that have not answered within so long."""
@@ -49,9 +57,12 @@ class AwaitedGuests:
             return False
         env = self._agent.env.replace(instance=resource.id, params=dict(resource.params), timeout=seconds)
         other, node = type(self._agent)(env, host), seen.nodes[0]
-        scripts = [script for script in other.param("monitor_scripts").split() if host.exists(script)]
-        if scripts:
-            return all(deep_monitor.run_script(other, resource.id, s, seconds).code == codes.SUCCESS for s in scripts)
+        probes = [probe for probe in service_probes.list_probes(other) if is_address(probe) or host.exists(probe)]
+        if probes:
+            findings = (service_probes.run_probe(other, resource.id, probe, seconds) for probe in probes)
+            return all(finding.code == codes.SUCCESS for finding in findings)
+        if self._is_for_failure and self._is_new(resource.id, other.param("boot_timeout")):
+            return False
         is_here = node == peer_check.own_name(self._agent)
         uri = other.param("hypervisor") if is_here else migration_parameters.peer_uri(other, node)
         libvirt, guest = libvirtd.Libvirt(host, uri, other.time_left), other.guest_by_parameters()
@@ -63,10 +74,10 @@ class AwaitedGuests:
             # Where the nodes do not reach each other's libvirt, the cluster's word is all that there will be.
             return not isinstance(error, LibvirtSilent)
         # Many guests have the channel, and no agent behind it.
-        is_booting = qemu_process.parse_agent_channel(xml) == "disconnected" and self._is_new(resource.id)
+        is_booting = qemu_process.parse_agent_channel(xml) == "disconnected" and self._is_new(resource.id, WAIT_LIMIT_S)
         return domain is not None and domain.seen.state in AWAKE and not is_booting
 
-    def _is_new(self, name: str) -> bool:
-        since = self._agent.host.wall_clock() - WAIT_LIMIT_S
+    def _is_new(self, name: str, seconds: float) -> bool:
+        since = self._agent.host.wall_clock() - seconds
         results = node_status.operation_results(self._document.root)
         return any((result.resource, result.operation) == (name, "start") and result.at > since for result in results)

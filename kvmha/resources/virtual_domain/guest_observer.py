@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from kvmha.host import CommandError, CommandTimeout
 from kvmha.policy.migrated_guest import GuestView, NetworkView
+from kvmha.policy.service_check import is_address
 from kvmha.record import Record
-from kvmha.tools.network import link_frames, neighbour, rtnetlink
+from kvmha.tools.network import link_frames, neighbour, rtnetlink, service_probe
 from kvmha.tools.qemu import qemu_process
 
 TYPE_CHECKING = False
@@ -92,6 +93,8 @@ def query_services(host: Host, probes: tuple[str, ...], timeout: float = PROBE_L
     """Return for each probe why the service does not answer; empty if it does."""
 
     def query(probe: str) -> str:
+        if is_address(probe):
+            return service_probe.find_error(host, probe, timeout)
         try:
             done = host.run(probe, timeout=timeout, ok=None)
         except CommandTimeout:

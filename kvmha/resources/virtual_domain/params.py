@@ -129,10 +129,11 @@ PARAMS = (
     ),
     _judgement_param(
         "on_ioerror", "failed", "Result for a guest paused by an I/O error",
-        """Result of the monitor for a guest that QEMU paused because of a disk I/O error, such as full or lost
-        storage. With resume, the monitor waits within its own timeout until the storage is readable, and then
-        resumes the guest. It does this once, until the guest is seen running again. The guest counts as failed if
-        the storage stays away or the guest is paused again.""",
+        """Result of the monitor for a guest that QEMU paused because of a disk I/O error, such as lost
+        storage. It does not apply to a storage that is full, or that no node can read: the guest then stays paused,
+        and is resumed when that is over. With resume, the monitor waits within its own timeout until the storage is
+        readable, and then resumes the guest. It does this once, until the guest is seen running again. The guest
+        counts as failed if the storage stays away or the guest is paused again.""",
         "resume",
     ),
     _judgement_param(
@@ -150,17 +151,30 @@ PARAMS = (
         ping. The result is never worse than degraded while the host is short of memory or I/O.""",
     ),
     Param(
+        name="on_shutdown", default="restart", choices=("restart", "stop"),
+        shortdesc="What follows a shutdown from inside the guest",
+        longdesc="""What follows when the guest shuts itself down. restart: that is a failure, and the guest is
+        recovered. stop: the monitor sets target-role=Stopped, as kvmha guest stop does.""",
+    ),
+    Param(
+        name="service_probe",
+        shortdesc="Address of the service inside the guest",
+        longdesc="""tcp://HOST:PORT, which must accept a connection, or http://HOST:PORT/PATH, which must answer with a
+        status below 400. Monitors of depth 20 (op monitor OCF_CHECK_LEVEL=20) ask it. The guest is degraded while the
+        service fails, and failed when that has lasted for the monitor's timeout less 10 s.""",
+    ),
+    Param(
         name="monitor_scripts",
         shortdesc="Commands that check the service inside the guest",
-        longdesc="""Absolute paths of commands, separated by spaces. Monitors of depth 20 (op monitor
-        OCF_CHECK_LEVEL=20) run them one after the other. Each gets an equal share of the time that is left. The
-        first one that fails makes the guest failed, and its last output is the reason.""",
+        longdesc="""Absolute paths of commands, separated by spaces. Monitors of depth 20 run them one after the other,
+        after service_probe. Each gets an equal share of the time that is left. The first one that fails counts as a
+        failure of service_probe does, and its last output is the reason.""",
     ),
     Param(
         name="boot_timeout", kind="integer", minimum=0, default="300",
-        shortdesc="Time in which monitor_scripts may fail, s",
-        longdesc="""Seconds after the guest's start on a node, or its migration there, in which a failure of
-        monitor_scripts does not count: the guest may still be booting. For a guest that has waited for others, they
+        shortdesc="Time in which the service may fail, s",
+        longdesc="""Seconds after the guest's start on a node, its migration there, or its reboot, in which a failure
+        of its service does not count: the guest may still be booting. For a guest that has waited for others, they
         count from the end of its wait.""",
     ),
     Param(

@@ -22,10 +22,22 @@ LOOK_LIMIT = 5.0
 
 def parameter_errors(agent: VirtualDomain) -> list[str]:
     """Return error messages about the parameters."""
-    errors = [*_identity_errors(agent), *_save_errors(agent), *_image_errors(agent)]
+    errors = [*_identity_errors(agent), *_save_errors(agent), *_image_errors(agent), *_probe_errors(agent)]
     scripts = agent.param("monitor_scripts").split()
     errors += [f'monitor_scripts="{script}" is not an absolute path' for script in scripts if script[0] != "/"]
     return [*errors, *shutdown_mode_errors(agent.param("shutdown_mode")), *migration_parameters.parameter_errors(agent)]
+
+
+def _probe_errors(agent: VirtualDomain) -> list[str]:
+    probe = agent.param("service_probe")
+    if probe:
+        from kvmha.tools.network import service_probe
+
+        try:
+            service_probe.parse(probe)
+        except ValueError:
+            return [f'service_probe="{probe}" is not tcp://HOST:PORT or http://HOST:PORT/PATH']
+    return []
 
 
 def _identity_errors(agent: VirtualDomain) -> list[str]:

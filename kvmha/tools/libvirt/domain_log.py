@@ -6,6 +6,8 @@ conf/domain_conf.c); what QEMU says on its standard error stands between the two
 
 from __future__ import annotations
 
+import re
+
 FOLDER = "/var/log/libvirt/qemu"
 
 TAIL_BYTES = 64 * 1024
@@ -45,3 +47,12 @@ def parse_end_reason(tail: str) -> str:
     """Return how the last run ended, by the end of its log, such as shutdown or crashed; empty if it has not."""
     _output, ended, reason = tail.rpartition(START)[2].rpartition(END)
     return reason.split("\n", 1)[0].strip() if ended else ""
+
+
+def parse_signal_sender(tail: str) -> tuple[int, str] | None:
+    """Return the process and the program whose signal ended the last run's QEMU (qemu_kill_report); None without one.
+
+    libvirt itself ends QEMU so after the guest's shutdown, and calls the end by anybody's signal a shutdown.
+    """
+    match = re.search(r": terminating on signal \d+(?: from pid (\d+) \((.*)\))?", tail.rpartition(START)[2])
+    return None if match is None else (int(match[1] or 0), match[2] or "unknown")

@@ -35,22 +35,50 @@ def parse(text: str) -> Service:
     return Service(scheme=parts.scheme, host=parts.hostname, port=port, path=path)
 
 
-def probe_error(host: Host, service: Service, timeout: float, *, address: str = "") -> str | None:
+def probe_error(
+    host: Host, service: Service, timeout: float, *, address: str = "", most: float = ATTEMPT_LIMIT
+) -> str | None:
     """Return why a service does not answer, or None if it does; ``address`` is that of its host, if it is known."""
     from kvmha.host import CommandTimeout
 
-    limit = min(timeout, ATTEMPT_LIMIT)
     try:
-        # Its name may be one that has to be looked up, and no timeout of ours reaches into the resolver.
-        return host.call_with_timeout(
-            lambda: _probe(service, address or service.host, limit),
-            what=f"{service.host}:{service.port}",
-            timeout=limit,
-        )
+        return query(host, service, min(timeout, most), address=address)
     except CommandTimeout as error:
         return str(error)
     except OSError as error:
         return f"{service.host}:{service.port}: {error.strerror or error}"
+
+
+def find_error(host: Host, text: str, timeout: float) -> str:
+    """Return why the service at an address does not answer within so long; empty if it does."""
+    try:
+        return probe_error(host, parse(text), timeout, most=timeout) or ""
+    except ValueError:
+        return f"not the address of a service: {text}"
+
+
+def query(host: Host, service: Service, timeout: float, *, address: str = "") -> str | None:
+    """Return why the answer of a service is a failure, or None. Raises OSError and CommandTimeout without one."""
+    # Its name may be one that has to be looked up, and no timeout of ours reaches into the resolver.
+    return host.call_with_timeout(
+        lambda: _probe(service, address or service.host, timeout),
+        what=f"{service.host}:{service.port}",
+        timeout=timeout,
+    )
+
+
+def look_up(host: Host, service: Service, timeout: float) -> list[str]:
+    """Return the addresses of a service's host. Raises OSError, CommandTimeout, and ValueError for no valid name."""
+    if ":" in service.host or service.host.replace(".", "").isdecimal():
+        return [service.host]
+    import socket
+
+    entries = host.call_with_timeout(
+        lambda: socket.getaddrinfo(service.host, service.port, type=socket.SOCK_STREAM),
+        what=service.host,
+        timeout=timeout,
+    )
+    return list(dict.fromkeys(str(entry[4][0]) for entry in entries))
 
 
 def _probe(service: Service, address: str, timeout: float) -> str | None:
@@ -60,8 +88,9 @@ def _probe(service: Service, address: str, timeout: float) -> str | None:
         if service.scheme == "tcp":
             return None
         name = f"[{service.host}]" if ":" in service.host else service.host
-        request = f"GET {service.path} HTTP/1.0\r\nHost: {name}:{service.port}\r\nUser-Agent: kvmha\r\n\r\n"
-        connection.sendall(request.encode("ascii", "replace"))
+        port = "" if service.port == 80 else f":{service.port}"
+        request = f"GET {service.path} HTTP/1.0\r\nHost: {name}{port}\r\nUser-Agent: kvmha\r\n\r\n"
+        connection.sendall(request.encode("utf-8", "replace"))
         answer = b""
         while b"\n" not in answer and len(answer) < 1024:
             chunk = connection.recv(1024)

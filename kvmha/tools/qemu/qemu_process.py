@@ -161,6 +161,14 @@ def read_status_xml(host: Host, guest: GuestIdentity) -> str:
         return ""
 
 
+def read_status_time(host: Host, guest: GuestIdentity) -> float:
+    """Return when libvirt last wrote a guest's status file, by the wall clock; 0 where there is none."""
+    try:
+        return host.changed_at(f"{STATUS_FOLDER}/{guest.name}.xml")
+    except OSError:
+        return 0.0
+
+
 def may_have_firmware(text: str) -> bool:
     """Tell from a status file, without parsing it, whether the guest may have UEFI variables or a TPM."""
     return "<nvram" in text or "<tpm" in text

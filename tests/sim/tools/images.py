@@ -1,6 +1,6 @@
 """Disk images as QEMU's block layer opens them: raw and qcow2, with backing files, bitmaps, snapshots and locks.
 
-A write is on the storage at once; no cache is played, and no file system fills up.
+A write is on the storage at once; no cache is played, and only a guest meets a full file system.
 """
 
 from __future__ import annotations

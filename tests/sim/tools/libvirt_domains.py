@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import json
 from types import SimpleNamespace
 
@@ -41,7 +42,10 @@ answer(
     snapshotNum=lambda _domain, _flags: 0,
     snapshotListNames=lambda _domain, _flags: [],
     controlInfo=lambda domain: domain.running() and [0, 0, 0],
-    diskErrors=lambda domain: dict.fromkeys(domain.running().failed_disks, 1),
+    diskErrors=lambda domain: {
+        target: VIR.DOMAIN_DISK_ERROR_NO_SPACE if number == errno.ENOSPC else VIR.DOMAIN_DISK_ERROR_UNSPEC
+        for target, number in domain.running().failed_disks.items()
+    },
 )
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import functools
 import json
 import signal
@@ -64,7 +65,8 @@ class Qemu:
         self.run_state = "inmigrate" if is_incoming else "prelaunch"
         self.is_live = False
         """Whether it holds a guest's system that has begun."""
-        self.disks, self.failed_disks, self.events, self.is_frozen = {}, [], [], False
+        self.disks, self.failed_disks, self.events, self.is_frozen = {}, {}, [], False
+        self._failed_write, self.booted_at = None, self.world.clock
         self._job, self._last_index, self._next = None, 0, None
         self.end_reason = ""
         self.process = node.add_process(format_argv(definition), on_signal=self._on_signal)
@@ -148,17 +150,27 @@ class Qemu:
         disk = self.disks.get(target)
         if disk is None or not self.is_executing or not self.is_live or self.is_frozen or disk.is_waiting:
             return False
+        refusal = disk.image.entry.volume.refusal
+        if refusal == errno.EIO or (refusal and offset // images.CLUSTER not in disk.image.data_clusters):
+            return self._fail_write(refusal, target, offset, data)
         try:
             disk.image.write(offset, data)
         except images.ImageError:
-            if disk.element.find("driver").get("error_policy") == "stop":
-                self.failed_disks.append(target)
-                self.pause("io-error")
-                self.observer.qemu_met_error(self)
-            return False
+            return self._fail_write(errno.EIO, target, offset, data)
         if disk.mirror:
             disk.mirror.write(offset, data)
         return True
+
+    def _fail_write(self, number, target, offset, data):
+        """By default only ENOSPC pauses the guest. A write that the volume has refused is repeated at the resume."""
+        disk = self.disks[target]
+        policy = disk.element.find("driver").get("error_policy", "enospace")
+        if policy == "stop" or (policy, number) == ("enospace", errno.ENOSPC):
+            self.failed_disks[target] = number
+            self._failed_write = (target, offset, data) if disk.image.entry.volume.refusal else None
+            self.pause("io-error")
+            self.observer.qemu_met_error(self)
+        return False
 
     def _flush(self):
         for disk in self.disks.values():
@@ -182,8 +194,11 @@ class Qemu:
         for disk in self.disks.values():
             if disk.element.find("shareable") is None:
                 disk.image.lock()
-        before, self.run_state, self.failed_disks = self.run_state, "running", []
+        before, self.run_state, self.failed_disks = self.run_state, "running", {}
         self.world.changed()
+        request, self._failed_write = self._failed_write, None
+        if request:
+            self.world.after(0.01, self.write, *request)
         if before == "prelaunch":
             self._boot()
         elif self._next:
@@ -200,7 +215,7 @@ class Qemu:
             getattr(self, plan[1])()
 
     def _boot(self):
-        self.is_live = True
+        self.is_live, self.booted_at = True, self.world.clock
         self.world.guests.booted(self)
         self.observer.qemu_changed(self)
         boots_from_drive = self.definition.find("os/boot[@dev='cdrom']") is not None
@@ -211,6 +226,7 @@ class Qemu:
     def take_system(self, source):
         """Go on with the system of the source of a migration."""
         self.is_live, self.is_frozen, self._next = source.is_live, source.is_frozen, source._next
+        self.booted_at = source.booted_at
         self.run_state = "prelaunch" if source.run_state == "prelaunch" else "paused"
 
     def press_power_button(self):
@@ -232,6 +248,13 @@ class Qemu:
         self.events.append("RESET")
         self.run_state = "running"
         self._do_later(FIRMWARE_S, "_boot")
+
+    def reboot(self):
+        """Reboot from inside: QEMU stays, and tells libvirt of a reset."""
+        self.events.append("RESET")
+        self.booted_at = self.world.clock
+        self.observer.qemu_changed(self)
+        self.world.changed()
 
     def _end_system(self, reason):
         if self.is_live:

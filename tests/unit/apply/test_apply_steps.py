@@ -14,7 +14,7 @@ import pytest
 from kvmha import system_log
 from kvmha.apply import apply_plan, apply_steps, corosync_items, new_cluster, new_cluster_by_ssh
 from kvmha.cli.main import main
-from kvmha.description import cluster_yaml, render
+from kvmha.description import cluster_yaml, node_files, render
 from kvmha.errors import UserError
 from kvmha.host import HOSTNAME, CommandFailed, Completed
 from kvmha.tools.corosync import corosync_conf
@@ -442,11 +442,15 @@ def test_a_dry_run_changes_nothing_and_says_what_would_be_refused(made, capsys):
 
 def test_files_that_resources_need_are_named_where_the_node_has_others(made, capsys):
     made.describe("prefers: n2", 'prefers: n2, service: {probe: "tcp://10.0.0.8:80"}')
-    assert diff(made, capsys)["files"] == ["/etc/kvmha/probes/web2"]
+    assert diff(made, capsys)["files"] == []
+    made.describe("guests:", "drbd:\n  - {name: d1, disk: /dev/vg0/d1, minor: 1, port: 7789}\nguests:")
+    paths = diff(made, capsys)["files"]
+    assert "/etc/drbd.d/d1.res" in paths
     assert made.kvmha("diff") == 1
-    assert "files that differ on this node: /etc/kvmha/probes/web2 (kvmha cluster setup" in capsys.readouterr().out
-    files = render.render(cluster_yaml.parse(made.text, ""))
-    made.files["/etc/kvmha/probes/web2"] = files["probes/web2"].encode()
+    assert f"files that differ on this node: {', '.join(paths)} (kvmha cluster setup" in capsys.readouterr().out
+    description = cluster_yaml.parse(made.text, "")
+    files = render.render(description)
+    made.files.update({each.path: files[each.source].encode() for each in node_files.list_drbd_files(description)})
     assert diff(made, capsys)["files"] == []
 
 

@@ -289,15 +289,16 @@ def test_guests_move_over_the_network_that_is_theirs():
 
 
 @pytest.mark.parametrize(
-    ("probe", "command"),
+    ("probe", "parameter"),
     [
-        pytest.param("tcp://10.0.0.9:22", "/etc/kvmha/probes/web1", id="an address is asked by a command of ours"),
-        pytest.param("/usr/local/bin/ask", "/usr/local/bin/ask", id="a command is taken as it is"),
+        pytest.param("tcp://10.0.0.9:22", "service_probe", id="an address is asked by the agent"),
+        pytest.param("/usr/local/bin/ask", "monitor_scripts", id="a command is taken as it is"),
     ],
 )
-def test_a_guests_service_is_asked_by_its_deep_monitor(probe, command):
+def test_a_guests_service_is_asked_by_its_deep_monitor(probe, parameter):
     found = part(GUEST % f', service: {{probe: "{probe}", interval: 30, timeout: 5}}', "web1").primitive
-    assert found.params["monitor_scripts"] == command
+    assert found.params[parameter] == probe
+    assert len(found.params.keys() & {"service_probe", "monitor_scripts"}) == 1
     deep = [operation for operation in found.operations if operation.options]
     assert [(each.name, each.interval, each.timeout, each.options) for each in deep] == [
         ("monitor", "30s", "15s", {"OCF_CHECK_LEVEL": "20"})

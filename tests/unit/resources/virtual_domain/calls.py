@@ -34,6 +34,8 @@ WRONG_GUEST = {
     "on_pmsuspended": "asleep",
     "on_crashed": "dead",
     "on_agent_silent": "resume",
+    "on_shutdown": "stay",
+    "service_probe": "ftp://10.0.0.9",
     "monitor_scripts": "check.sh",
     "boot_timeout": "soon",
     "force_stop": "perhaps",

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.host import CommandMissing, CommandTimeout
+from kvmha.host import CommandMissing, CommandTimeout, Process
 from kvmha.ocf import codes
 from kvmha.ocf.agent import run_action
 from kvmha.ocf.env import OcfEnv
 from kvmha.resources.virtual_domain import VirtualDomain
+from kvmha.tools.pacemaker import cib
 from kvmha.tools.qemu.qemu_process import STATUS_FOLDER
 from tests.fakes import HANGS, REFUSES, SILENT, UNREACHABLE
 
@@ -129,6 +130,12 @@ def test_an_operation_that_ended_well_between_two_looks_is_no_failure(host, libv
     assert Monitor(host).code == codes.SUCCESS
 
 
+def test_a_qemu_that_a_signal_has_stopped_is_frozen(host, guest, reason):
+    host.states[guest.pid] = Process(state="T", threads=3)
+    assert Monitor(host).code == codes.DEGRADED
+    assert reason() == "web1 is frozen: its QEMU is stopped by a signal (kill -CONT 734)"
+
+
 # ---------------------------------------------------------------- after an I/O error
 
 
@@ -241,7 +248,8 @@ def test_a_guest_that_an_administrator_paused_meanwhile_is_left_alone(host, libv
 @pytest.mark.parametrize("word", ["running", "degraded", "failed"])
 def test_nobody_goes_on_unless_it_is_asked_for(host, libvirt, stopped, word):
     Monitor(host, on_ioerror=word)
-    assert (stopped.state, libvirt.calls, host.ran) == ("paused", [], [])
+    assert stopped.state == "paused"
+    assert "resume_after_io_error" not in libvirt.calls
 
 
 # -------------------------------------------------------------------------- depth 10
@@ -329,13 +337,27 @@ def test_a_qemu_that_does_not_answer_is_degraded_without_any_agent(host, libvirt
 
 ONE, TWO, THREE = "/usr/lib/check/one", "/usr/lib/check/two", "/usr/lib/check/three"
 ALL = f"{ONE} {TWO} {THREE}"
+ATTRIBUTE, NOW = ("attrd_updater", "--private", "--name", "kvmha-restarts-web1"), 1_800_000_000
 
 
 @pytest.fixture
 def scripts(host, guest):
-    """Have three scripts that are content."""
+    """Have three scripts that are content, on a node without a cluster."""
+    host.commands[cib.query_argv()] = (102, "", "")
+    host.commands.update({(*ATTRIBUTE, "--update", f"1 {count} {NOW}"): (102, "", "") for count in (1, 2)})
+    host.commands["attrd_updater", "--query", "--all", "--name", ATTRIBUTE[-1]] = (102, "", "")
+    host.wall_clock = lambda: float(NOW)
     host.commands.update({(path,): "all is well\n" for path in (ONE, TWO, THREE)})
     return lambda path, answer: host.commands.update({(path,): answer})
+
+
+def monitor_twice(host, reason, timeout=30.0, **params):
+    """Return the code of a monitor of depth 20 that comes after one with a failure, and after the service's timeout."""
+    assert Monitor(host, 20, timeout, **params).code == codes.DEGRADED
+    reason()
+    host.sleep(timeout)
+    host.ran.clear()
+    return Monitor(host, 20, timeout, **params).code
 
 
 def test_scripts_run_in_their_order_at_depth_20_alone(host, scripts, reason):
@@ -348,8 +370,8 @@ def test_scripts_run_in_their_order_at_depth_20_alone(host, scripts, reason):
 
 @pytest.mark.parametrize(
     ("age_s", "params", "code"),
-    [(4.0, {}, codes.SUCCESS), (301.0, {}, codes.ERR_GENERIC), (301.0, {"boot_timeout": "600"}, codes.SUCCESS),
-     (4.0, {"boot_timeout": "0"}, codes.ERR_GENERIC)],
+    [(4.0, {}, codes.SUCCESS), (301.0, {}, codes.DEGRADED), (301.0, {"boot_timeout": "600"}, codes.SUCCESS),
+     (4.0, {"boot_timeout": "0"}, codes.DEGRADED)],
 )  # fmt: skip
 def test_a_guest_has_time_to_boot_before_its_service_counts(host, scripts, mocker, age_s, params, code):
     mocker.patch("kvmha.tools.qemu.qemu_memory.process_age_s", return_value=age_s)
@@ -381,9 +403,9 @@ def test_a_script_that_says_no_is_a_failure_whatever_the_host(host, scripts, rea
     scripts(TWO, answer)
     if pressure:
         press(host)
-    assert Monitor(host, 20, monitor_scripts=ALL).code == codes.ERR_GENERIC
+    assert monitor_twice(host, reason, monitor_scripts=ALL) == codes.ERR_GENERIC
     assert reason() == message
-    assert host.ran == [(ONE,), (TWO,)]
+    assert (host.ran[:2], (THREE,) in host.ran) == ([(ONE,), (TWO,)], False)
 
 
 @pytest.mark.parametrize("timeout", [10.0, 60.0])
@@ -400,7 +422,7 @@ def test_a_script_that_hangs_takes_its_share_and_leaves_the_others_theirs(host, 
 @pytest.mark.parametrize("answer", [CommandTimeout, (-9, "", "")])
 def test_a_script_that_gave_no_answer_is_a_failure_unless_the_host_is_under_pressure(host, scripts, reason, answer):
     scripts(ONE, answer)
-    assert Monitor(host, 20, monitor_scripts=ALL).code == codes.ERR_GENERIC
+    assert monitor_twice(host, reason, monitor_scripts=ALL) == codes.ERR_GENERIC
     assert ONE in reason()
     press(host)
     assert Monitor(host, 20, monitor_scripts=ALL).code == codes.DEGRADED
@@ -425,7 +447,7 @@ def test_a_script_that_cannot_be_run_says_nothing_of_the_guest(host, scripts, re
 def test_a_failure_of_a_script_outweighs_a_silent_agent(host, libvirt, scripts, reason):
     libvirt.agent = SILENT
     scripts(ONE, (1, "", "no\n"))
-    assert Monitor(host, 20, monitor_scripts=ONE).code == codes.ERR_GENERIC
+    assert monitor_twice(host, reason, monitor_scripts=ONE) == codes.ERR_GENERIC
     assert ONE in reason()
 
 

@@ -216,7 +216,7 @@ def test_the_time_to_boot_counts_from_the_resume(world):
     world.host.after(250.0, world.answer)
     world.watch()
     world.host.commands[OWN_PROBE,] = (1, "", "refused")
-    for seconds, code in ((290.0, codes.SUCCESS), (20.0, codes.ERR_GENERIC)):
+    for seconds, code in ((290.0, codes.SUCCESS), (20.0, codes.DEGRADED)):
         world.host.sleep(seconds)
         assert world.monitor(level=20, monitor_scripts=OWN_PROBE) == code
 

@@ -1,0 +1,19 @@
+"""Send an alert from an action. Pacemaker's own alerts have an exit code, and not its reason."""
+
+from __future__ import annotations
+
+from kvmha import alert
+from kvmha.resources.virtual_domain import peer_check
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from kvmha.resources.virtual_domain import VirtualDomain
+
+LIMIT_S, RESERVE_S = 20.0, 1.0
+
+
+def send(agent: VirtualDomain, kind: str, sentence: str, **facts: str) -> None:
+    """Send an alert about the guest within the time of the action. Never raises."""
+    facts = {"node": peer_check.own_name(agent), **facts}
+    message = alert.Alert(kind=kind, subject=agent.env.instance, sentence=sentence, facts=facts)
+    alert.send(agent.host, message, seconds=max(min(LIMIT_S, agent.time_left(RESERVE_S)), 0.1))

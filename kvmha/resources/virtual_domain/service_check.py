@@ -1,0 +1,195 @@
+"""Judge a guest by its service, over several monitors of depth 20.
+
+Invariant: a guest counts as failed only if its service has failed in two monitors or more, for the whole timeout, with
+no other cause in sight, and if restarts have not proved useless. Until then it is degraded.
+"""
+
+from __future__ import annotations
+
+import contextlib
+
+from kvmha.errors import UserError
+from kvmha.host import CommandError, CommandTimeout
+from kvmha.ocf import codes, state_file
+from kvmha.policy import guest_state, service_check
+from kvmha.resources.virtual_domain import service_probes
+from kvmha.resources.virtual_domain.service_probes import Finding
+from kvmha.tools.qemu import qemu_memory, qemu_process
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from kvmha.policy.guest import GuestIdentity
+    from kvmha.resources.virtual_domain import VirtualDomain
+
+STATE_FILE = "VirtualDomain-service"
+"""Exists while the service fails. Of the process ``pid``: ``began``, the first failure, by the wall clock; ``since``,
+the first of those without another cause, by the node's own; ``status_at`` and ``status_changes``, of libvirt's status
+file; ``outcome``. ``restarts`` outlives the process, for a node without a cluster."""
+
+FAILED, GIVEN_UP = "failed", "given-up"
+
+RESERVE_S = 6.0
+"""Seconds of a monitor that the probes may not use: the storage, the cluster and other guests are asked after them."""
+
+CONFIRM_S, RETRY_S = 30.0, 1.0
+"""For how long at most, and how often, the monitor that decides repeats the probes."""
+
+MOST_REBOOTS = 5
+"""Changes of the status file that begin the time to boot again, in one run of failures."""
+
+ANSWER_S = 3.0
+"""Seconds for an answer of Pacemaker's attribute manager, and for those of other guests."""
+
+
+class ServiceCheck:
+    """One monitor's look at the service of a guest that runs as this process."""
+
+    def __init__(self, agent: VirtualDomain, guest: GuestIdentity, pid: int) -> None:
+        self._agent, self._host, self._guest, self._pid = agent, agent.host, guest, pid
+        self._stored = state_file.read(agent.host, STATE_FILE, agent.env.instance)
+        is_own = self._stored.get("pid") == str(pid)
+        self._run = dict(self._stored) if is_own else {"pid": str(pid), "restarts": self._stored.get("restarts", "")}
+        self._timeout_s = max((agent.env.timeout or agent.time_left()) - service_check.MONITOR_SLACK_S, 1.0)
+        self._boot_s = int(agent.param("boot_timeout"))
+        self._asked_at = agent.host.now()
+        self._is_due = self._asked_at - float(self._run.get("since", "inf")) >= self._timeout_s
+
+    def run(self) -> Finding:
+        """Ask the service, and return what follows for the guest."""
+        finding = self._ask()
+        if finding.code == codes.ERR_GENERIC and self._is_starting():
+            return Finding()
+        if finding.code == codes.ERR_GENERIC:
+            return self._judge_failure(finding)
+        if finding.code == codes.DEGRADED:
+            self._run.pop("since", None)
+        if self._stored:
+            self._store(is_over=finding.code == codes.SUCCESS)
+        return finding
+
+    def _ask(self) -> Finding:
+        """Make the probes; before a decision again and again, as two monitors may have met two short outages."""
+        agent = self._agent
+        reserve = min(RESERVE_S, agent.time_left() * 0.6)
+        is_deciding = self._is_due and "outcome" not in self._run
+        until = self._asked_at + (min(self._timeout_s, agent.env.interval, CONFIRM_S) if is_deciding else 0.0)
+        while True:
+            finding = service_probes.run_probes(agent, self._guest.label, reserve)
+            if finding.code != codes.ERR_GENERIC or self._host.now() >= until or agent.time_left(reserve) < 2 * RETRY_S:
+                return finding
+            self._host.sleep(RETRY_S)
+
+    def _judge_failure(self, failure: Finding) -> Finding:
+        run, label = self._run, self._guest.label
+        detail = failure.reason.removeprefix(f"{label}: ")
+        run.setdefault("began", f"{self._host.wall_clock():.0f}")
+        if run.get("outcome") == GIVEN_UP:
+            self._note_restarts(service_check.MOST_RESTARTS)
+        elif excuse := self._find_excuse():
+            run.pop("since", None)
+            return self._tolerate(f", but {excuse}: {detail}")
+        elif not self._is_due:
+            run.setdefault("since", f"{self._asked_at:.3f}")
+            return self._tolerate(f": {detail}")
+        elif "outcome" not in run:
+            self._decide(detail)
+        if run["outcome"] == GIVEN_UP:
+            return self._tolerate(f", and {service_check.MOST_RESTARTS} restarts have not helped: {detail}")
+        self._store()
+        return failure
+
+    def _tolerate(self, text: str) -> Finding:
+        self._store()
+        return Finding(code=codes.DEGRADED, reason=f"{self._guest.label}: service fails{text}")
+
+    def _store(self, *, is_over: bool = False) -> None:
+        """Write the state file if it has changed. A full /run is not the guest's fault."""
+        with contextlib.suppress(OSError):
+            if is_over:
+                state_file.remove(self._host, STATE_FILE, self._agent.env.instance)
+            elif {name: value for name, value in self._run.items() if value} != self._stored:
+                state_file.write(self._host, STATE_FILE, self._agent.env.instance, self._run)
+
+    # ------------------------------------------------------------- other causes
+
+    def _is_starting(self) -> bool:
+        """Tell whether the guest has run for less than boot_timeout. The first monitor follows its start at once."""
+        wait = state_file.read(self._host, guest_state.WAIT_FILE, self._agent.env.instance)
+        if wait.get("pid") == str(self._pid):
+            return self._host.now() - float(wait["until"]) < self._boot_s
+        return 0 < qemu_memory.process_age_s(self._host, self._pid) < self._boot_s
+
+    def _find_excuse(self) -> str:
+        """Return a cause of the failure that a restart would not end, or nothing."""
+        if self._may_have_rebooted():
+            return "the guest may be booting"
+        return self._agent.find_outer_fault(self._guest) or self._find_silent_guests()
+
+    def _may_have_rebooted(self) -> bool:
+        """Tell whether the guest may have been reset within boot_timeout.
+
+        Neither QEMU nor libvirt counts resets, but libvirt writes its status file at each (qemuProcessHandleReset). It
+        does so for other events too, such as a backup: those put off a restart, a few times at most.
+        """
+        run, status_at = self._run, qemu_process.read_status_time(self._host, self._guest)
+        changes = int(run.get("status_changes", "0"))
+        if repr(status_at) != run.get("status_at") and changes < MOST_REBOOTS:
+            # By the node's own clock, so that a step of the wall clock makes no endless boot.
+            reset_at = self._host.now() - max(self._host.wall_clock() - status_at, 0.0)
+            run.update(status_at=repr(status_at), status_changes=str(changes + 1), reset_at=f"{reset_at:.1f}")
+        return self._host.now() - float(run["reset_at"]) < self._boot_s
+
+    def _find_silent_guests(self) -> str:
+        from kvmha.tools.libvirt import import_binding
+
+        try:
+            import_binding()
+            # Only now, as libvirt's binding has made the libraries of this node known.
+            from kvmha.resources.virtual_domain.awaited_guests import AwaitedGuests
+
+            needed = AwaitedGuests(self._agent, is_for_failure=True)
+            silent = needed.find_silent(min(ANSWER_S, self._agent.time_left() / 3))
+        except CommandTimeout:
+            return "the cluster does not say which guests it needs"
+        except (CommandError, UserError):
+            # No cluster runs here.
+            return ""
+        return f"it needs {', '.join(silent)}" if silent else ""
+
+    # ----------------------------------------------------------------- restarts
+
+    def _decide(self, detail: str) -> None:
+        """Record whether the guest is restarted; if not, send an alert."""
+        from kvmha.resources.virtual_domain import guest_alert
+
+        agent, most = self._agent, service_check.MOST_RESTARTS
+        since = float(self._run["began"]) - self._boot_s - agent.env.interval - service_check.HELPED_S
+        count = service_check.count_restarts(self._read_restarts(), since)
+        self._run["outcome"] = FAILED if count < most else GIVEN_UP
+        self._note_restarts(min(count + 1, most))
+        if self._run["outcome"] == GIVEN_UP:
+            sentence = f"its service fails after {most} restarts, and the guest is not restarted again: {detail}"
+            guest_alert.send(agent, "service-down", f"{self._guest.label}: {sentence}")
+
+    def _read_restarts(self) -> list[str]:
+        from kvmha.tools.pacemaker import attrd_updater
+
+        notes = [self._run.get("restarts", "")]
+        with contextlib.suppress(CommandError):
+            notes += (attrd_updater.query_all(self._host, self._attribute, timeout=self._answer_s()) or {}).values()
+        return notes
+
+    def _note_restarts(self, count: int) -> None:
+        """Tell the node that runs the guest next."""
+        from kvmha.tools.pacemaker import attrd_updater
+
+        self._run["restarts"] = service_check.format_restarts(count, self._host.wall_clock())
+        with contextlib.suppress(CommandError):
+            attrd_updater.write(self._host, self._attribute, self._run["restarts"], timeout=self._answer_s())
+
+    @property
+    def _attribute(self) -> str:
+        return service_check.RESTARTS_ATTRIBUTE + self._agent.env.instance
+
+    def _answer_s(self) -> float:
+        return max(min(ANSWER_S, self._agent.time_left() / 3), 0.1)

@@ -1,0 +1,70 @@
+"""Find out whether the storage of a disk has room for its next write, and what that storage is called."""
+
+from __future__ import annotations
+
+import errno
+import os
+
+from kvmha.host import CommandError
+from kvmha.storage import guest_user
+from kvmha.tools.block import block_device, dmsetup
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from kvmha.host import Host
+    from kvmha.storage.disks import WrittenDisk
+
+TRY_WRITE = 'dd if=/dev/urandom of="$0" bs=1M count=1 iflag=fullblock conv=fsync status=none; rm -f -- "$0"'
+"""Writes a MiB that no file system can compress. Free space alone would miss quotas, and what is reserved for root."""
+
+
+def name_storage(written: WrittenDisk) -> str:
+    """Return the file system of an image, or else the device or the image itself."""
+    mount = written.mount
+    if mount is None or written.disk.path.startswith("/dev/"):
+        return written.disk.image.label
+    return f"{mount.point} ({mount.source})"
+
+
+def find_lack_of_room(host: Host, written: WrittenDisk, *, timeout: float) -> str:
+    """Return a sentence that names the storage if it is known to be full; else nothing."""
+    deadline = host.now() + timeout
+    try:
+        pool = _find_full_thin_pool(host, written, timeout / 2)
+        if pool:
+            return f"thin pool {pool} is full"
+        number = _try_write(host, written.disk.path, max(deadline - host.now(), 0.2))
+    except (CommandError, OSError):
+        return ""
+    problems = {errno.ENOSPC: "is full", errno.EDQUOT: "is over its quota"}
+    return f"{name_storage(written)} {problems[number]}" if number else ""
+
+
+def _find_full_thin_pool(host: Host, written: WrittenDisk, timeout: float) -> str:
+    path, mount = written.disk.path, written.mount
+    if mount is None:
+        return ""
+    number = host.device_number(path) if path.startswith("/dev/") else mount.device
+    below = block_device.walk_down(host, block_device.name_of_number(host, number))
+    mapped = [host.read(f"{block_device.BLOCK}/{name}/dm/name").strip() for name in below if name.startswith("dm-")]
+    if not mapped:
+        return ""
+    full = dmsetup.parse_full_thin_pools(host.run(*dmsetup.THIN_POOLS_ARGV, timeout=timeout).out)
+    return next((name.removesuffix("-tpool") for name in mapped if name in full), "")
+
+
+def _try_write(host: Host, path: str, timeout: float) -> int:
+    """Write beside an image as QEMU's user; return ENOSPC or EDQUOT if that is why it fails, else 0."""
+    if not path or path.startswith("/dev/"):
+        return 0
+    folder, name = os.path.split(host.call_with_timeout(lambda: _follow(host, path), what=path, timeout=timeout / 2))
+    user = guest_user.find_guest_user(host)
+    argv = (*(user.server_launcher if user.uid else ()), "sh", "-c", TRY_WRITE, f"{folder}/.kvmha-room-{name[:200]}")
+    errors = host.run(*argv, timeout=timeout / 2, ok=None).err
+    return next((number for number in (errno.ENOSPC, errno.EDQUOT) if os.strerror(number) in errors), 0)
+
+
+def _follow(host: Host, path: str) -> str:
+    """Return the path of an image that may be a link. Raises OSError if there is none."""
+    host.kind(path)
+    return os.path.join(os.path.dirname(path), host.link(path) or path)

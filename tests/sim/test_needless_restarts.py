@@ -1,0 +1,222 @@
+"""A restart needs a reason, and has to be able to help: the service check, full storage, a shutdown from inside.
+
+The invariants fail a test as soon as a guest's QEMU ends without an order.
+"""
+
+from __future__ import annotations
+
+import errno
+import json
+
+import pytest
+
+from tests.sim import clusters, invariants
+from tests.sim.guests import END, STOP
+from tests.sim.tools import images
+from tests.sim.tools.services import Services
+
+WEB, DB = "10.77.0.51", "10.77.0.52"
+NEW_BLOCK = 12 << 20
+
+
+@clusters.stored
+def served(has_probe=True):
+    """web1 has a page that needs db1, and both have booted long ago."""
+    world = clusters.three_nodes()
+    services = world.part(Services)
+    services.guests, services.needs = {WEB: "web1", DB: "db1"}, {"web1": "db1"}
+    if has_probe:
+        world.kvmha("n1", f"guest set db1 service.probe=tcp://{DB}:5432", rc=0)
+    world.kvmha("n1", f"guest set web1 service.probe=http://{WEB}/ service.interval=30 after=db1", rc=0)
+    world.skip_time(400)
+    return world
+
+
+def pass_time(world, seconds):
+    """Let time pass with all monitors at their intervals."""
+    for _ in range(int(seconds / 10)):
+        world.changed()
+        world.sleep(10)
+
+
+def find(world, name):
+    return next(each for each in invariants.find_qemus(world) if each.name == name)
+
+
+def alerts(world, kind):
+    entries = (entry for node in world.nodes.values() for entry in node.log)
+    return [text for _at, _identifier, text, fields in entries if fields.get("ALERT_KIND") == kind]
+
+
+def actions(world):
+    points = json.loads(world.run("n3", "kvmha", "status", "--json").out)["points"]
+    return next(point for point in points if point["name"] == "actions")
+
+
+def count_boots(world, name, since):
+    return sum(text.startswith(f"{name}: boots on") for at, text in world.events if at > since)
+
+
+# ------------------------------------------------------------------ the service
+
+
+def test_a_guest_that_reboots_keeps_its_qemu():
+    world = served()
+    find(world, "web1").reboot()
+    world.part(Services).down_until["web1"] = world.clock + 150
+    pass_time(world, 140)
+    assert "web1: service fails, but the guest may be booting" in actions(world)["said"]
+    pass_time(world, 50)
+    assert actions(world)["level"] == "well"
+
+
+def test_a_guest_whose_server_restarts_keeps_its_qemu():
+    """It does so again and again, so that monitors in a row find it down."""
+    world = served()
+    for _ in range(12):
+        world.part(Services).down_until["web1"] = world.clock + 14
+        world.changed()
+        world.sleep(16)
+    assert "190 web1: service fails: http://10.77.0.51/: Connection refused" in world.story()
+
+
+def test_a_guest_whose_database_fails_over_keeps_its_qemu():
+    world = served()
+    invariants.cut_power(world, world.nodes["n2"])
+    world.nodes["n2"].is_broken = True
+    pass_time(world, 120)
+    assert "190 web1: service fails, but it needs db1" in world.story()
+    pass_time(world, 100)
+    assert world.part(Services).is_listening("db1")
+
+
+@pytest.mark.parametrize("has_probe", [True, False])
+def test_a_guest_whose_database_is_stopped_and_started_keeps_its_qemu(has_probe):
+    world = served(has_probe)
+    world.part(Services).down_until["db1"] = world.clock + 220
+    world.guests.allow("db1", STOP)
+    world.kvmha("n1", "guest stop db1", rc=0)
+    pass_time(world, 90)
+    world.kvmha("n1", "guest start db1", rc=0)
+    pass_time(world, 120)
+    assert "190 web1: service fails, but it needs db1" in world.story()
+
+
+def test_a_dead_service_is_restarted_after_its_timeout():
+    world = served()
+    began, before = world.clock, find(world, "web1")
+    world.part(Services).dead.add(before)
+    pass_time(world, 40)
+    world.guests.allow("web1", END)
+    pass_time(world, 70)
+    assert (before.process.is_alive, count_boots(world, "web1", began)) == (False, 1), world.story()
+
+
+def test_restarts_that_do_not_help_end_also_across_nodes():
+    world = served()
+    pair = "<nvpair id='once' name='migration-threshold' value='1'/>"
+    block = f"<primitive id='web1'><meta_attributes id='web1-once'>{pair}</meta_attributes></primitive>"
+    assert world.run("n1", "cibadmin", "--modify", "--xml-text", block).rc == 0
+    world.kvmha("n1", "guest set web1 options.boot_timeout=10", rc=0)
+    began = world.clock
+    world.part(Services).down_until["web1"] = began + 1e6
+    world.guests.allow("web1", END)
+    pass_time(world, 450)
+    assert count_boots(world, "web1", began) == 2, world.story()
+    assert len({text for at, text in world.events if at > began and text.startswith("web1: ends on")}) == 2
+    (text,) = alerts(world, "service-down")
+    assert text.startswith("web1: its service fails after 2 restarts, and the guest is not restarted again: http://")
+
+
+def test_the_script_of_an_earlier_release_gives_way_to_the_address():
+    """It has an address that the guest no longer has."""
+    world = served()
+    for node in world.nodes.values():
+        node.files.put("/etc/kvmha/probes/web1", "#!/bin/sh\nexit 1\n", 0o755)
+    pair = "<nvpair id='old' name='monitor_scripts' value='/etc/kvmha/probes/web1'/>"
+    block = f"<primitive id='web1'><instance_attributes id='web1-old'>{pair}</instance_attributes></primitive>"
+    assert world.run("n1", "cibadmin", "--modify", "--xml-text", block).rc == 0
+    pass_time(world, 40)
+    assert actions(world)["level"] == "well"
+
+
+# ------------------------------------------------------------------ the storage
+
+
+def with_stop_policy():
+    world = served()
+    for disk in find(world, "web1").disks.values():
+        disk.element.find("driver").set("error_policy", "stop")
+    return world
+
+
+@pytest.mark.parametrize(
+    ("number", "seconds", "kind", "fault"),
+    [
+        (errno.ENOSPC, 300, "storage-full", "/srv/shared (nfs:/srv/shared) is full"),
+        (errno.EDQUOT, 30, "storage-full", "/srv/shared (nfs:/srv/shared) is over its quota"),
+        (errno.EIO, 30, "storage-lost", "is lost on all nodes: /srv/shared/web1-vda.qcow2 cannot be read"),
+    ],
+    ids=["full", "quota", "lost"],
+)
+def test_a_guest_waits_for_its_storage_and_goes_on_by_itself(number, seconds, kind, fault):
+    world = served() if number == errno.ENOSPC else with_stop_policy()
+    guest, volume = find(world, "web1"), world.nodes["n1"].files.get(clusters.SHARED).volume
+    volume.refusal = number
+    assert not guest.write("vda", NEW_BLOCK, b"new".ljust(512, b"\0"))
+    pass_time(world, seconds)
+    assert not guest.is_executing
+    assert f"web1 is paused: its storage {fault}" in actions(world)["said"]
+    assert [fault in text for text in alerts(world, kind)] == [True]
+    volume.refusal = 0
+    pass_time(world, 70)
+    assert guest.is_executing
+    assert NEW_BLOCK in images.read_records(guest.node, f"{clusters.SHARED}/web1-vda.qcow2", "qcow2")
+    assert actions(world)["level"] == "well"
+
+
+def test_a_probe_leaves_a_guest_on_a_full_storage_alone():
+    world = served()
+    guest = find(world, "web1")
+    world.nodes["n1"].files.get(clusters.SHARED).volume.refusal = errno.ENOSPC
+    guest.write("vda", NEW_BLOCK, b"new".ljust(512, b"\0"))
+    assert world.run("n1", "crm_resource", "--refresh", "--resource", "web1").rc == 0
+    pass_time(world, 20)
+    assert guest.process.is_alive
+
+
+# ------------------------------------------------------- a shutdown from inside
+
+
+def test_a_guest_that_may_shut_down_is_stopped_on_purpose_until_it_is_started():
+    world = clusters.three_nodes()
+    world.kvmha("n1", "guest set db1 on_shutdown=stop", rc=0)
+    for _ in range(2):
+        world.guests.allow("db1", STOP)
+        find(world, "db1").shut_down()
+        pass_time(world, 30)
+        world.settle()
+        assert "db1" not in invariants.find_places(world)
+        assert actions(world)["level"] == "well"
+        world.kvmha("n1", "guest start db1", rc=0)
+        assert "db1" in invariants.find_places(world)
+
+
+@pytest.mark.parametrize(
+    ("fields", "end", "reason"),
+    [
+        ("priority=2", lambda guest: guest.shut_down(), "db1 was shut down from inside"),
+        ("on_shutdown=stop", lambda guest: guest.process.end(), "db1 has ended: its kernel or its QEMU has crashed"),
+        ("on_shutdown=stop", lambda guest: guest.quit("destroyed"), "db1 has ended: its power was cut"),
+    ],
+    ids=["shutdown", "crash", "destroy"],
+)
+def test_any_other_guest_comes_back_and_the_reason_is_named(fields, end, reason):
+    world = clusters.three_nodes()
+    world.kvmha("n1", f"guest set db1 {fields}", rc=0)
+    world.guests.allow("db1", END)
+    end(find(world, "db1"))
+    pass_time(world, 30)
+    world.settle()
+    assert "db1" in invariants.find_places(world)
+    assert reason in actions(world)["said"]

@@ -1,0 +1,66 @@
+"""What the monitor asks outside of libvirt: the services of guests, and whether a storage can be read and written."""
+
+from __future__ import annotations
+
+import errno
+import os
+
+from kvmha.tools.network import service_probe
+from tests.sim.files import error
+from tests.sim.programs import Exit, NotPlayed, program, replace, script
+from tests.sim.system_calls import current
+from tests.sim.tools import qemu
+
+BOOT_S = 60.0
+
+
+class Services:
+    """The services of guests; a part of the world. One answers when its guest has booted, and executes."""
+
+    def __init__(self, world):
+        self.world, self.guests = world, {}
+        """The names of guests by their addresses."""
+        self.needs, self.down_until, self.dead = {}, {}, set()
+        """By name, the guest without which a service answers 503, and until when it refuses; the QEMUs in which it has
+        ended."""
+
+    def find_qemu(self, name):
+        found = (each for node in self.world.nodes.values() if node.is_up for each in qemu.running(node))
+        return next((each for each in found if each.name == name and each.is_executing and each.is_live), None)
+
+    def is_listening(self, name):
+        guest = self.find_qemu(name)
+        if guest is None or guest in self.dead:
+            return False
+        return self.world.clock >= max(guest.booted_at + BOOT_S, self.down_until.get(name, 0.0))
+
+
+def _probe(service, address, timeout):
+    services = current.process.world.part(Services)
+    name = services.guests.get(address)
+    if name is None or services.find_qemu(name) is None:
+        services.world.sleep(min(timeout, 3.0))
+        raise error(errno.EHOSTUNREACH, None)
+    if not services.is_listening(name):
+        raise error(errno.ECONNREFUSED, None)
+    is_whole = service.scheme == "tcp" or name not in services.needs or services.is_listening(services.needs[name])
+    return None if is_whole else service_probe.http_error(b"HTTP/1.0 503 Service Unavailable\r\n")
+
+
+replace(service_probe, "_probe", _probe)
+
+
+@script(r'^dd if=/dev/urandom of="\$0" bs=1M count=1 ')
+def try_write(process, path):
+    number = process.node.files.get(os.path.dirname(path)).volume.refusal
+    raise Exit(0, f"dd: error writing '{path}': {os.strerror(number)}" if number else "")
+
+
+@program("dd")
+def read_first_block(process):
+    words = dict(word.split("=", 1) for word in process.argv[1:])
+    if (words.get("of"), words.get("count")) != ("/dev/null", "1"):
+        raise NotPlayed(process.argv)
+    entry = process.node.files.find(words["if"])
+    if entry is None or entry.volume.refusal == errno.EIO:
+        raise Exit(1, f"dd: failed to open '{words['if']}': {os.strerror(errno.EIO if entry else errno.ENOENT)}")
