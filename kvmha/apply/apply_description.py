@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import functools
 
 from kvmha import check, decision_journal, facts
@@ -11,14 +12,18 @@ from kvmha.apply import apply_plan, apply_steps
 from kvmha.apply.described import read_definitions
 from kvmha.description import cluster_yaml, pool_resources
 from kvmha.errors import UserError
+from kvmha.facts.records import GUEST_AGENTS
 from kvmha.gather import stopped_resources
 from kvmha.host import CommandError
 from kvmha.nodes import own_name
+from kvmha.operations.frame import operate
+from kvmha.policy.claims import CHANGE, CONTROL
 from kvmha.record import Record
 from kvmha.tools import drbd
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import definition_changes, pool_disks
 from kvmha.tools.pacemaker.cib import guest_definitions as cib_definitions
+from kvmha.tools.pacemaker.cib.difference import CHANGE as CHANGED
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -101,7 +106,8 @@ def find_refusal(host: Host, wanted: WantedCluster, plan: ApplyPlan, options: Ap
     reason = _missing_definitions(wanted, plan) or apply_steps.why_refused(plan, allows_restart=options.allows_restart)
     reason = reason or ("" if options.overrides_check else _find_other_drbd(host, wanted))
     try:
-        reason = _admit(host, wanted, plan, options, reason)
+        with _claim_guests(host, plan, is_dry_run=True):
+            reason = _admit(host, wanted, plan, options, reason)
         if not reason and wanted.definitions and plan.is_there:
             safety.refuse_too_large(host, cib.parse(plan.before), plan.result)
     except UserError as error:
@@ -141,8 +147,19 @@ def carry_out(host: Host, wanted: WantedCluster, plan: ApplyPlan, options: Apply
         overrides_check=options.overrides_check,
         predict_stranded=functools.partial(stopped_resources.predict_stopped, host),
     )  # fmt: skip
-    manual_steps = run.run(plan)
+    with _claim_guests(host, plan):
+        manual_steps = run.run(plan)
     return Applied(manual_steps=manual_steps, stopped=_wait_for_start(host, wanted, options.progress))
+
+
+@contextlib.contextmanager
+def _claim_guests(host: Host, plan: ApplyPlan, *, is_dry_run: bool = False) -> Iterator[None]:
+    """Claim the guests that a plan changes, makes or removes. Raises UserError."""
+    own = [each for each in plan.comparison.to_do() if each.item.fields.get("agent") in GUEST_AGENTS]
+    changed, others = ([each.item.id for each in own if (each.act == CHANGED) == is_so] for is_so in (True, False))
+    claim = functools.partial(operate, host, "cluster apply", is_dry_run=is_dry_run)
+    with claim(*changed, kind=CONTROL), claim(*others, kind=CHANGE):
+        yield
 
 
 def _find_other_drbd(host: Host, wanted: WantedCluster) -> str:

@@ -7,6 +7,7 @@ import io
 import os
 import tarfile
 
+from kvmha import running_command
 from kvmha.apply import certificates, host_requirements, host_survey
 from kvmha.apply.apply_steps import ApplyError
 from kvmha.apply.corosync_nodes import find_nodes
@@ -134,6 +135,8 @@ class HostPreparation:
         if named:
             self.announce(f"remove the cluster of one host that Debian's package starts, on {', '.join(named)}")
         if not self.options.is_dry_run:
+            # The first step of each command that prepares hosts.
+            running_command.note_change()
             self.run_on(bare, REMOVE_PLACEHOLDER)
 
     def install_files(self, plan: certificates.CertificatePlan) -> None:

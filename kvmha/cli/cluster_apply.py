@@ -11,6 +11,7 @@ from kvmha.apply import apply_plan, apply_steps, difference_commands, new_cluste
 from kvmha.apply.apply_description import Applied, ApplyOptions, carry_out, find_refusal, plan_description
 from kvmha.cli.output import ChangeReport
 from kvmha.errors import UserError
+from kvmha.operations.frame import operate
 from kvmha.policy.secret_names import HIDDEN, hide_addresses
 from kvmha.record import plain
 from kvmha.tools.pacemaker import cib, crmsh, pcs
@@ -51,6 +52,11 @@ def chosen_options(args: argparse.Namespace, report: ChangeReport) -> ApplyOptio
 
 def apply_description(args: argparse.Namespace, host: Host) -> int:
     """Check the plan, and carry it out. Raises UserError if it is refused."""
+    with operate(host, "cluster apply", is_dry_run=args.dry_run) as operation:
+        return operation.end(_apply(args, host))
+
+
+def _apply(args: argparse.Namespace, host: Host) -> int:
     report = ChangeReport(is_json=args.json, is_dry_run=args.dry_run)
     options = chosen_options(args, report)
     wanted, plan = plan_description(host, args.description, args.overwrite)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import os
 import sys
 
@@ -10,6 +11,7 @@ from kvmha.apply.apply_steps import ApplyError
 from kvmha.apply.host_preparation import CertificateOptions
 from kvmha.cli import cluster_apply
 from kvmha.cli.output import ChangeReport
+from kvmha.operations.frame import operate
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -23,12 +25,15 @@ if TYPE_CHECKING:
 
 def set_up(args: argparse.Namespace, host: Host) -> int:
     """Set the cluster up, or bring it up to date. Raises UserError if that is refused."""
-    return _run(args, lambda *options: cluster_setup.set_up(host, args.description, *options))
+    with operate(host, "cluster setup", is_dry_run=args.dry_run) as operation:
+        return operation.end(_run(args, functools.partial(cluster_setup.set_up, host, args.description)))
 
 
 def join_node(args: argparse.Namespace, host: Host) -> int:
     """Add a node, or replace its host. Raises UserError if that is refused."""
-    return _run(args, lambda *options: node_join.join_node(host, args.join_as, args.node, args.description, *options))
+    work = functools.partial(node_join.join_node, host, args.join_as, args.node, args.description)
+    with operate(host, f"node {args.join_as}", details=args.node, is_dry_run=args.dry_run) as operation:
+        return operation.end(_run(args, work))
 
 
 def _run(args: argparse.Namespace, work: Callable[[ApplyOptions, CertificateOptions], SetupResult]) -> int:

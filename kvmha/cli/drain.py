@@ -9,21 +9,26 @@ import sys
 from kvmha.cli.migration_progress import TerminalReporter
 from kvmha.cli.output import ChangeReport
 from kvmha.errors import UserError
-from kvmha.migration.context import MigrationContext
-from kvmha.migration.drain import Drain, plan_drain
+from kvmha.migration.drain import Drain, claim_node, plan_drain
 from kvmha.policy.formats import format_count
 from kvmha.record import plain
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
+    from kvmha.migration.context import MigrationContext
     from kvmha.migration.drain import DrainResult, PlannedDrain
 
 
 def handler(args: argparse.Namespace, host: Host) -> int:
     """Plan, refuse, drain, and print how that ended."""
-    context = MigrationContext(host, is_dry_run=args.dry_run)
-    node = context.check_node(args.node)
+    say = TerminalReporter(host, is_quiet=args.json).progress
+    with claim_node(host, args.node, say, is_forced=args.override, is_dry_run=args.dry_run) as (context, operation):
+        return operation.end(_drain(args, context))
+
+
+def _drain(args: argparse.Namespace, context: MigrationContext) -> int:
+    host, node = context.host, context.check_node(args.node)
     planned = plan_drain(
         context,
         node,

@@ -56,6 +56,7 @@ VERBS = {
     "snapshot": "make, list and restore local snapshots of guests",
     "status": "show what runs where, and whether the cluster is protected",
     "survivor": "show which node of a pair survives a split, and set the fencing delay for it",
+    "tasks": "show who ran which command on the guests, and how it ended",
     "undrain": "let the cluster use a drained node again",
     "update": "update the packages of all nodes while the guests keep running",
     "whatif": "predict what a failure or a change does",
@@ -63,7 +64,7 @@ VERBS = {
 """The verbs, with what ``kvmha --help`` says of them: no verb has to be imported for that."""
 
 GROUPS = {
-    "every day": ("status", "guest", "disk", "pool", "migrate", "backup", "snapshot", "log"),
+    "every day": ("status", "guest", "disk", "pool", "migrate", "backup", "snapshot", "tasks", "log"),
     "hosts": ("drain", "undrain", "balance", "update", "host", "node"),
     "the cluster": ("cluster", "drbd", "site", "adopt", "install-agents", "export"),
     "what has happened": ("incidents", "alerts", "decisions", "replay", "metrics", "double-run"),

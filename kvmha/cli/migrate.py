@@ -17,7 +17,9 @@ from kvmha.migration.disk_copy import DiskCopyError, recover_disk_copy
 from kvmha.migration.migrate import plan_migration, predict_planned, run_migration
 from kvmha.migration.pacemaker_move import STAYED
 from kvmha.migration.preflight import VERDICTS
+from kvmha.operations.frame import operate
 from kvmha.policy import migration_devices
+from kvmha.policy.claims import MIGRATE
 from kvmha.policy.formats import format_bytes
 from kvmha.record import plain
 from kvmha.replication.storage_report import StorageCheck, check_report_path
@@ -26,6 +28,7 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.migration.migrate import MigrationResult, PlannedMigration
+    from kvmha.operations.frame import Operation
     from kvmha.policy.migration_prediction import MigrationPrediction
 
 
@@ -36,9 +39,18 @@ def handler(args: argparse.Namespace, host: Host) -> int:
         raise UserError("--report and --measure-disks are about copied disks (add --copy-disks)")
     if args.report is not None:
         check_report_path(args.report)
+    with operate(
+        host, "migrate", args.guest, kind=MIGRATE, details=target or "", is_dry_run=args.dry_run,
+        remedy="kvmha status shows where it runs; the same command continues",
+    ) as operation:  # fmt: skip
+        return operation.end(_migrate(args, host, target, operation))
+
+
+def _migrate(args: argparse.Namespace, host: Host, target: str | None, operation: Operation) -> int:
     reporter = TerminalReporter(host, is_quiet=args.json)
     context = MigrationContext(host, is_dry_run=args.dry_run)
     if recover_disk_copy(context, args.guest, may_change=not args.dry_run, report=reporter.progress):
+        operation.note_reverted()
         context = MigrationContext(host)
     context.measures_path = args.measure_path
     guest = context.guest(args.guest)
@@ -53,7 +65,7 @@ def handler(args: argparse.Namespace, host: Host) -> int:
     prediction = predict_planned(context, guest, plan, measures=not args.no_probe)
     if args.dry_run or not args.json:
         _print_plan(plan, prediction, as_json=args.json)
-    if args.dry_run:
+    if not operation.proceed(by_transaction=True):
         if not args.json:
             ChangeReport(is_json=False, is_dry_run=True).finish()
         return 0

@@ -19,9 +19,6 @@ if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.update.rolling_update import UpdateResult
 
-EXIT_CODES = {rolling_update.STOPPED: 1, rolling_update.REFUSED: 2, rolling_update.INTERRUPTED: 130}
-"""By ending; all others have 0."""
-
 
 def run_update(args: argparse.Namespace, host: Host) -> int:
     """Update the nodes, and print how that goes."""
@@ -42,11 +39,11 @@ def run_update(args: argparse.Namespace, host: Host) -> int:
         result=result.ending, said=result.message, update=result.run, successor=result.successor,
         differences=result.run.differences if result.run is not None else result.differences,
     )  # fmt: skip
-    return EXIT_CODES.get(result.ending, 0)
+    return rolling_update.EXIT_CODES.get(result.ending, 0)
 
 
 def _print_result(result: UpdateResult, now: float) -> None:
-    if result.ending in EXIT_CODES:
+    if result.ending in rolling_update.EXIT_CODES:
         print(f"kvmha: {result.message}", file=sys.stderr, flush=True)
     elif result.ending == rolling_update.FINISHED and result.run is not None:
         output.print_wrapped(status_lines(result.run, now))

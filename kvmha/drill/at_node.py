@@ -7,7 +7,9 @@ import json
 from kvmha.drill import faults
 from kvmha.errors import UserError
 from kvmha.nodes import lock
+from kvmha.operations import claims
 from kvmha.outages import drill_store
+from kvmha.policy.claims import READ
 from kvmha.stored_json import from_plain
 
 TYPE_CHECKING = False
@@ -18,10 +20,13 @@ if TYPE_CHECKING:
 
 
 def describe_readiness(host: Host) -> dict[str, object]:
-    """Return what this node's libvirt is busy with, and the drill or update that is run from here."""
+    """Return what this node's libvirt and commands are busy with, and the drill or update that is run from here."""
     from kvmha.drill import node_observer
 
     operations = node_observer.read_operations(host)
+    # What only reads may be ended, and a timer's snapshot of a second is not to stop an update.
+    held = (claim for claim in claims.read_own(host) if claim.kind != READ)
+    operations |= {guest: claim.verb for claim in held for guest in claim.guests}
     running = (drill_store.find_runner(host)[1] or "a drill") if lock.is_held(host) else ""
     return {"operations": operations, "drill": running}
 

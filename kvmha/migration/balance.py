@@ -18,8 +18,10 @@ from kvmha.migration.migrate import plan_migration, predict_planned, run_migrati
 from kvmha.nodes import lock
 from kvmha.nodes.parallel import run_parallel
 from kvmha.nodes.readiness import query_readiness
+from kvmha.operations.frame import operate
 from kvmha.policy import balance, update_run
 from kvmha.policy.balance import Move, NodeLoad, RunningGuest, Situation
+from kvmha.policy.claims import MIGRATE
 from kvmha.policy.cluster_snapshot import parse_score
 from kvmha.policy.formats import format_duration
 from kvmha.policy.guest_performance import measure_performance
@@ -65,10 +67,10 @@ class Balance:
 
     def run(self) -> None:
         """Move the guests that go home, or else one for lack of processors. Raises UserError, CommandError."""
-        context = self._query_free_cluster()
-        refusal = "another kvmha balance runs"
-        held = lock.hold_everywhere(context.access, _list_online(context), "balance", refusal)
-        with contextlib.nullcontext() if self.is_dry_run else held:
+        with operate(self.host, "balance", is_dry_run=self.is_dry_run) as operation:
+            context = self._query_free_cluster()
+            if not self.is_dry_run:
+                operation.hold_old_lock("balance", _list_online(context), "another kvmha balance runs")
             self._measure(context, GLANCE_S)
             for move, objection in balance.plan_home_moves(self._read_situation(), self.loads):
                 if objection:
@@ -77,6 +79,7 @@ class Balance:
                     break
             if not self.moves:
                 next((move for move in self._watch() if self._try(move)), None)
+            operation.end(int(self.has_failed))
 
     @property
     def has_failed(self) -> bool:
@@ -94,6 +97,14 @@ class Balance:
 
     def _try(self, move: Move) -> bool:
         """Make a move unless something speaks against it; return whether it was begun, or would be."""
+        try:
+            with operate(self.host, "balance", move.guest, kind=MIGRATE):
+                return self._move(move)
+        except lock.HeldError as error:
+            self._stay(move, str(error).removeprefix(f"{move.guest}: "))
+            return False
+
+    def _move(self, move: Move) -> bool:
         try:
             context = self._query_free_cluster()
             guest = context.guest(move.guest)

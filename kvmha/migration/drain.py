@@ -2,17 +2,22 @@
 
 from __future__ import annotations
 
-from kvmha import decision_journal
+import contextlib
+
+from kvmha import decision_journal, running_command
 from kvmha.errors import UserError
 from kvmha.gather import update_record
 from kvmha.host import CommandError
 from kvmha.interruption import Interruptible, Undisturbed
 from kvmha.migration import disks, placement_check
+from kvmha.migration.context import PRIMARY_AGENT, MigrationContext
 from kvmha.migration.pacemaker_move import MOVED, RESTARTED, PacemakerMove
 from kvmha.migration.prediction import predict_for_guest
 from kvmha.migration.preflight import gather_preflight
 from kvmha.migration.supervision import abort_moves, clean_up, wait_for_moves
+from kvmha.operations.frame import operate
 from kvmha.policy import drain_plan, migration_devices
+from kvmha.policy.claims import CONTROL, DRAIN
 from kvmha.policy.drain_plan import DrainGuest, DrainTarget
 from kvmha.policy.migration_preflight import judge_migration
 from kvmha.record import Record
@@ -21,12 +26,13 @@ from kvmha.tools.pacemaker import cib, crm_attribute, crm_resource
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
+    from collections.abc import Callable, Iterator, Mapping, Sequence
     from typing import Any
 
     from kvmha.host import Host
-    from kvmha.migration.context import GuestResource, MigrationContext
+    from kvmha.migration.context import GuestResource
     from kvmha.migration.supervision import Reporter
+    from kvmha.operations.frame import Operation
     from kvmha.policy.drain_plan import DrainPlan
     from kvmha.policy.migration_prediction import MigrationPrediction
     from kvmha.policy.migration_preflight import PreflightContext
@@ -38,6 +44,9 @@ EMPTY_TIMEOUT_S = 300.0
 """Seconds in which resources other than guests leave a node that is put into standby."""
 
 STANDBY_TIMEOUT_S = 30.0
+
+CLAIM_WAIT_S = 600.0
+"""Seconds that a drain which nobody would type again waits for another command."""
 
 GONE_STATES = (MOVED, RESTARTED)
 
@@ -64,6 +73,33 @@ class DrainResult(Record):
     def is_empty(self) -> bool:
         """Tell whether nothing runs on the node any more."""
         return not self.remaining and not self.was_interrupted
+
+
+@contextlib.contextmanager
+def claim_node(
+    host: Host, node: str, say: Callable[[str], None], *, is_forced: bool = False, waits: bool = False,
+    is_dry_run: bool = False,
+) -> Iterator[tuple[MigrationContext, Operation]]:  # fmt: skip
+    """Give the cluster to a drain, with no other migration under way and the node's guests claimed. Raises UserError.
+
+    A forced drain waits for other migrations, and claims no guest: its standby takes them away in any case.
+    """
+    wait_s = CLAIM_WAIT_S if (waits or is_forced) and not is_dry_run else 0.0
+    remedy = f"the same command continues it, or kvmha undrain {node} ends a standby"
+    with operate(
+        host, "drain", kind=DRAIN, details=node, remedy=remedy, is_dry_run=is_dry_run, wait_s=wait_s, say=say
+    ) as operation:
+        context = MigrationContext(host, is_dry_run=is_dry_run)
+        guests = () if is_forced else _list_users(context, context.check_node(node))
+        with operate(host, "drain", *guests, kind=CONTROL, wait_s=wait_s, say=say):
+            yield MigrationContext(host) if waits else context, operation
+
+
+def _list_users(context: MigrationContext, node: str) -> list[str]:
+    """Return the guests that run on a node, and the stopped ones whose disks are Primary there."""
+    here = {each.name for each in context.status.resources if node in each.nodes and each.agent == PRIMARY_AGENT}
+    users = {pair.resource for pair in context.cib.colocations if pair.with_resource in here}
+    return sorted(users | {guest.name for guest in context.guests_on(node)})
 
 
 def plan_drain(
@@ -286,6 +322,7 @@ class Drain:
 
     def _put_into_standby(self) -> None:
         self.is_in_standby = True
+        running_command.note_change()
         self.host.run(*crm_attribute.standby_argv(self.node, is_on=True), timeout=STANDBY_TIMEOUT_S)
         crm_resource.wait_idle(self.host, timeout=EMPTY_TIMEOUT_S)
 
@@ -310,9 +347,10 @@ def undrain(context: MigrationContext, node: str) -> tuple[str, ...]:
     status = context.status.node(node)
     if status is not None and not status.is_standby and not is_configured:
         raise UserError(f"{node}: not in standby, nothing to undo")
-    if not context.is_dry_run:
-        context.host.run(*crm_attribute.standby_argv(node, is_on=False), timeout=STANDBY_TIMEOUT_S)
-        crm_resource.wait_idle(context.host, timeout=EMPTY_TIMEOUT_S)
+    with operate(context.host, "undrain", details=node, is_dry_run=context.is_dry_run) as operation:
+        if operation.proceed():
+            context.host.run(*crm_attribute.standby_argv(node, is_on=False), timeout=STANDBY_TIMEOUT_S)
+            crm_resource.wait_idle(context.host, timeout=EMPTY_TIMEOUT_S)
     configuration = cib.query_document(context.host).records
     running = [resource.name for resource in context.refresh().resources if node in resource.nodes]
     return tuple(sorted(name for name in running if configuration.resource(name)))

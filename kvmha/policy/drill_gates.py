@@ -171,7 +171,7 @@ def _migration_gate(snapshot: ClusterSnapshot, around: DrillContext) -> Gate:
             name=MIGRATION,
             is_open=False,
             said=message,
-            remedy="wait for its end; virsh domjobinfo shows its progress",
+            remedy="wait for its end; see kvmha tasks, and virsh domjobinfo",
         )
     if silent:
         message = f"{', '.join(silent)}: not known whether a guest is migrating"

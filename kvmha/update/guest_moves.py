@@ -4,8 +4,13 @@ from __future__ import annotations
 
 from kvmha.errors import UserError
 from kvmha.migration.context import MigrationContext
-from kvmha.migration.drain import Drain, plan_drain, undrain
+from kvmha.migration.drain import CLAIM_WAIT_S, Drain, claim_node, plan_drain, undrain
 from kvmha.migration.migrate import plan_migration, run_migration
+from kvmha.nodes.access import NodeAccess
+from kvmha.nodes.lock import HeldError
+from kvmha.operations import claims
+from kvmha.operations.frame import operate
+from kvmha.policy.claims import MIGRATE, READ, describe
 from kvmha.policy.migration_preflight import RETURNS
 from kvmha.tools.pacemaker import cib, crm_resource
 from kvmha.tools.pacemaker.orphaned_moves import remove_orphaned_moves
@@ -19,6 +24,8 @@ if TYPE_CHECKING:
 
 IDLE_LIMIT_S = 600.0
 """Seconds for moves to end that an interrupted run has left under way."""
+
+CLAIM_INTERVAL_S = 5.0
 
 MAX_TRIALS = 3
 """So many guests are tried at most: some may run on certain nodes only."""
@@ -56,16 +63,24 @@ class GuestMoves:
             crm_resource.wait_idle(self.host, timeout=IDLE_LIMIT_S)
             remaining = self.names_on(node)
         else:
-            planned = plan_drain(context, node)
-            if planned.refusals:
-                raise UserError(f"{node}: cannot be drained: {'; '.join(planned.refusals)}")
-            work = Drain(context, node, planned.plan, self.reporter)
-            result = work.run()
+            with claim_node(self.host, node, self.reporter.progress, waits=True) as (context, _operation):
+                planned = plan_drain(context, node)
+                if planned.refusals:
+                    raise UserError(f"{node}: cannot be drained: {'; '.join(planned.refusals)}")
+                result = Drain(context, node, planned.plan, self.reporter).run()
             if result.was_interrupted:
                 raise KeyboardInterrupt
             remaining = result.remaining
         if remaining:
             raise UserError(f"{node}: not empty: {', '.join(remaining)} still runs there")
+
+    def wait_for_commands(self, node: str) -> None:
+        """Wait until no command runs on a node that its end would harm. Raises UserError, CommandError."""
+        for _ in self.host.poll(CLAIM_WAIT_S, CLAIM_INTERVAL_S):
+            held = [claim for claim in claims.query(NodeAccess(self.host)) if claim.node == node and claim.kind != READ]
+            if not held:
+                return
+        raise UserError(f"{node}: a command still runs there: {describe(held[0], self.host.wall_clock())}")
 
     def undrain(self, node: str) -> None:
         """Let the cluster use a node again, if it does not yet. Raises CommandError."""
@@ -76,6 +91,13 @@ class GuestMoves:
 
     def migrate(self, name: str, target: str) -> str:
         """Migrate a guest live; return why that was not possible, or nothing. Raises CommandError."""
+        try:
+            with operate(self.host, "update run", name, kind=MIGRATE, wait_s=CLAIM_WAIT_S, say=self.reporter.progress):
+                return self._migrate(name, target)
+        except HeldError as error:
+            return str(error).removeprefix(f"{name}: ")
+
+    def _migrate(self, name: str, target: str) -> str:
         context = MigrationContext(self.host)
         guest = context.guest(name)
         if guest.nodes == (target,):

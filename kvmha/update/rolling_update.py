@@ -11,6 +11,7 @@ from kvmha.host import CommandError
 from kvmha.interruption import Interruptible
 from kvmha.nodes import lock, own_name
 from kvmha.nodes.access import NodeAccess
+from kvmha.operations.frame import operate
 from kvmha.policy import update_run
 from kvmha.policy.update_run import NodeUpdate, UpdateRun
 from kvmha.record import Record
@@ -25,6 +26,7 @@ if TYPE_CHECKING:
 
     from kvmha.host import Host
     from kvmha.migration.supervision import Reporter
+    from kvmha.operations.frame import Operation
     from kvmha.policy.update_plan import NodeUpdatePlan
 
 UP_TO_DATE, PLANNED, FINISHED, PAUSED, HANDED_OVER = "up-to-date", "planned", "finished", "paused", "handed-over"
@@ -32,6 +34,9 @@ UP_TO_DATE, PLANNED, FINISHED, PAUSED, HANDED_OVER = "up-to-date", "planned", "f
 
 REFUSED, STOPPED, INTERRUPTED = "refused", "stopped", "interrupted"
 """How it ends otherwise: before any node was begun, after that, or by a signal."""
+
+EXIT_CODES = {STOPPED: 1, REFUSED: 2, INTERRUPTED: 130}
+"""By ending; all others have 0."""
 
 LOCK_IS_HELD = "a drill or another update is run from this node (wait for its end, or end it)"
 
@@ -88,7 +93,12 @@ class RollingUpdate:
     def run(self) -> UpdateResult:
         """Update the nodes; an unattended run sends an alert if it cannot continue. Raises UserError, CommandError."""
         try:
-            result = self._run_under_lock()
+            with operate(
+                self.host, "update run", details=self.request.node or "", is_dry_run=self.request.is_dry_run,
+                remedy="kvmha update run --continue goes on",
+            ) as operation:  # fmt: skip
+                result = self._run_under_lock(operation)
+                operation.end(EXIT_CODES.get(result.ending, 0))
             if result.ending == HANDED_OVER and result.run is not None:
                 return self._hand_over(result.run)
         except (UserError, CommandError) as error:
@@ -98,7 +108,7 @@ class RollingUpdate:
             self._send_alert(result.message)
         return result
 
-    def _run_under_lock(self) -> UpdateResult:
+    def _run_under_lock(self, operation: Operation) -> UpdateResult:
         request = self.request
         preconditions.check_gate_names(request.open_gates)
         watched = [service_clients.parse_target(text) for text in request.watched]
@@ -108,6 +118,7 @@ class RollingUpdate:
             )
             for line in lines:
                 self.reporter.progress(line)
+            operation.note_reverted()
             if request.continues:
                 run = self._find_stopped_run()
             else:

@@ -186,6 +186,9 @@ class UpdateRunner:
             problem = update_plan.find_quorum_problem(self.host, name)
             if problem:
                 raise UserError(f"{name}: {problem}")
+        if drill_gates.MIGRATION not in self.run.despite:
+            # One may have begun since the gates were passed.
+            self.moves.wait_for_commands(name)
         node_membership.leave_cluster(self.access, name)
 
     def _install(self, node: NodeUpdate) -> NodeUpdate:

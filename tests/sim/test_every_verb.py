@@ -13,7 +13,7 @@ CHANGE_NO_CLUSTER = {
     "drbd sync", "drill list", "drill plan", "drill report", "drill history", "export", "guest list", "guest show",
     "guest console", "guest load", "guest log", "host check", "incidents", "install-agents", "lab", "log", "metrics",
     "pool list", "preflight", "quorum", "replay", "rto", "site status", "status", "update plan", "update status",
-    "snapshot list", "whatif",
+    "snapshot list", "tasks", "whatif",
 }  # fmt: skip
 """They read, or write files for people on one machine."""
 

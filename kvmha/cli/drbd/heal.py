@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from kvmha.cli.drbd.terminal import ProgressLine, confirm_resource, warn
 from kvmha.cli.output import ChangeReport
+from kvmha.operations.frame import operate
 from kvmha.policy import split_brain
 from kvmha.replication import heal
 
@@ -39,10 +40,13 @@ def run(args: argparse.Namespace, host: Host) -> int:
         )
         question = f"\nEverything that {args.discard} has written to {args.resource} since the split will be lost."
         confirm_resource(args, question)
-        if args.dry_run:
-            discard.simulate()
-        else:
-            discard.run()
+        details = f"{args.resource} --discard {discard.victim}"
+        with operate(host, "drbd heal", details=details, is_dry_run=args.dry_run) as operation:
+            if operation.proceed():
+                discard.run()
+            else:
+                discard.simulate()
+            operation.end(1 if discard.missing_nodes else 0)
         result = {"discard": discard.victim, "whole": discard.is_whole, "open_commands": discard.open_commands}
         if discard.missing_nodes:
             return 1

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from kvmha.apply.host_survey import JOIN_MARK
 from tests.sim import clusters, invariants
-from tests.sim.driver import Case, Known
+from tests.sim.driver import Case
 from tests.sim.guests import STOP
 from tests.sim.violation import Violation
 from tests.sim.world import World
@@ -143,21 +143,16 @@ def has_published(world):
     return "kvmha-start-files" in invariants.find_partitions(world)[0].cib.attributes("n1")
 
 
-REFUSAL_AFTER_CHANGES = Known(
-    66, "a failed step ends the command with 2, whatever it has changed by then", "exit code 2 has changed nothing"
-)
-
 CASES = [
     Case(APPLY, matches_description, changed_description, orders={"db1": [STOP]}, points=16),
-    Case(f"cluster setup {DESCRIPTION}", is_set_up, bare_hosts, points=20, known=(REFUSAL_AFTER_CHANGES,)),
-    Case(f"node add n3 {DESCRIPTION}", is_set_up, third_host, points=15, known=(REFUSAL_AFTER_CHANGES,)),
+    Case(f"cluster setup {DESCRIPTION}", is_set_up, bare_hosts, points=20),
+    Case(f"node add n3 {DESCRIPTION}", is_set_up, third_host, points=15),
     Case(
         f"node replace n2 {DESCRIPTION}",
         is_set_up,
         new_host,
         spared=LAST_MEMBER,
         points=8,
-        known=(REFUSAL_AFTER_CHANGES,),
     ),
     Case("survivor --apply", exits_with_0("survivor"), wrong_survivor, points=8),
     Case("fence prove", exits_with_0("fence prove --show"), old_proofs, points=5),

@@ -10,7 +10,7 @@ from kvmha.policy.units import MIB
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import pool_disks
 from tests.sim import clusters, invariants
-from tests.sim.driver import Case, Known, finish, start
+from tests.sim.driver import Case, finish, start
 from tests.sim.guests import DROP, END, REWIND
 from tests.sim.pair import IMAGE, NODES, add_pools, edit_cib, pair, replica, snapshots
 from tests.sim.tools.drbd_replica import PRIMARY, UP_TO_DATE
@@ -181,12 +181,6 @@ def restore_where_primary(world, _done):
     return finish(world, start(world, RESTORE, node))
 
 
-REFUSAL_AFTER_CHANGES = Known(
-    66, "pool repair ends with 2 if it cannot hold the guest of a later disk",
-    r"^error .*flock.* => exit code 2 has changed nothing",
-)  # fmt: skip
-
-
 def _case(line, is_done, world=pair, **more):
     return Case(line, is_done, world, name="DRBD", **{"points": 25, **more})
 
@@ -209,7 +203,6 @@ CASES = [
     # Until the copy has ended, the data are on n1 only.
     _case(
         "pool repair n2", lambda world: is_replicated(world, VDA, VDB), with_replaced_host, spared="^power cut of n1 ",
-        known=(REFUSAL_AFTER_CHANGES,),
     ),
     _case(f"drbd verify {VDA}", is_verified, points=10),
     _case(

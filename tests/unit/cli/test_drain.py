@@ -10,6 +10,7 @@ from kvmha import decision_journal
 from kvmha.cli import drain as cli
 from kvmha.cli.main import main
 from kvmha.migration import disks, drain
+from kvmha.operations.frame import UNCHANGED
 from kvmha.policy import drain_plan
 from kvmha.tools import drbd
 from kvmha.tools.pacemaker.crm_mon import NodeStatus
@@ -24,14 +25,15 @@ def asked(mocker):
     logged, recorded, done = [], [], []
     status = SimpleNamespace(is_online=True, is_standby=False)
     context = SimpleNamespace(
-        host=FakeHost(), check_node=lambda name: name, status=SimpleNamespace(node=lambda _name: status), nodes=(),
-        guests_on=lambda _node: (), cib=SimpleNamespace(properties={}),
+        host=FakeHost(), check_node=lambda name: name, nodes=(), guests_on=lambda _node: (),
+        status=SimpleNamespace(node=lambda _name: status, resources=()),
+        cib=SimpleNamespace(properties={}, colocations=()),
     )  # fmt: skip
     plan = drain_plan.DrainPlan(
         items=(), refusals=(drain_plan.StuckGuest(guest="web2", reasons=("n2: short of 1.0 GiB for web2",)),),
         at_once=2, seconds=0.0,
     )  # fmt: skip
-    mocker.patch.object(cli, "MigrationContext", return_value=context)
+    mocker.patch.object(drain, "MigrationContext", return_value=context)
     mocker.patch.object(drain, "data_loss_errors", return_value=[])
     mocker.patch.object(drain.drain_plan, "plan_drain", return_value=plan)
     mocker.patch.object(drain.placement_check, "drain_refusals", return_value=())
@@ -119,7 +121,7 @@ def test_a_copy_on_a_node_that_is_off_is_none():
 
 def test_a_guest_that_has_nowhere_to_go_keeps_its_node(asked, capsys):
     assert asked() == (2, [False], [], [])
-    assert capsys.readouterr().err == f"kvmha: {REFUSAL}\nn1: not drained (--override drains it anyway)\n"
+    assert capsys.readouterr().err == f"kvmha: {REFUSAL}\nn1: not drained (--override drains it anyway)\n{UNCHANGED}\n"
 
 
 @pytest.mark.parametrize("option", ["--override", "--force"])

@@ -47,7 +47,7 @@ def asked(mocker):
 
 def test_a_move_that_takes_the_reserve_is_refused(asked, capsys):
     assert asked() == (2, [False], [], 0)
-    assert capsys.readouterr().err == f"kvmha: {REFUSAL} (--override migrates web1 anyway)\n"
+    assert capsys.readouterr().err == f"kvmha: {REFUSAL} (--override migrates web1 anyway); nothing was changed\n"
 
 
 @pytest.mark.parametrize("option", ["--override", "--force"])

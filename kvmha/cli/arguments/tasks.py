@@ -1,0 +1,24 @@
+"""The arguments of kvmha tasks."""
+
+from __future__ import annotations
+
+from kvmha.cli.arguments import run_late
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from typing import Any
+
+
+def add(subparsers: Any) -> None:
+    """Add the verb to the command line."""
+    parser = subparsers.add_parser(
+        "tasks",
+        description="Show who ran which command, on which node, when, and how it ended: the running ones first, and "
+        "then the newest. Other nodes are asked by ssh. Exit code 0: all nodes were asked; 1: one was not, and is "
+        "named; 2: bad input.",
+    )
+    parser.add_argument("--guest", metavar="GUEST", help="only those of this guest, also of one that was removed")
+    parser.add_argument("--limit", metavar="COUNT", type=int, default=30, help="so many that have ended (default 30)")
+    parser.add_argument("--here", action="store_true", help="only those of this node")
+    parser.add_argument("--json", action="store_true", help="as JSON")
+    parser.set_defaults(handler=run_late("tasks.run"))
