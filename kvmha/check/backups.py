@@ -18,7 +18,8 @@ AREA = "backup"
 
 
 def _check_password_files(facts: Facts) -> Iterator[RuleResult]:
-    if facts.nodes and not any(node.secret_files for node in facts.nodes):
+    reached = [node for node in facts.nodes if "secret_files" not in node.why_unknown]
+    if reached and not any(node.secret_files for node in reached):
         # No backups are set up.
         return
     files = [file for node in facts.nodes for file in node.secret_files or () if file.digest and not file.error]
@@ -78,6 +79,7 @@ RULES = (
          looks_at="The files with the password and the variables for restic, also those of `site`, on each node.",
          why="A guest is backed up by the node on which it runs, and any node may have to restore it."),
     Rule(id="backup-programs", severity=WARNING, area=AREA, needs=(NODES,), find=_check_programs,
+         reads=("backups_lack",),
          looks_at="restic, qemu-nbd, pyfuse3 and libnbd, on each node of a cluster with backups.",
          why="Without one of them the node's first backup fails, which may be after a failover."),
 )  # fmt: skip

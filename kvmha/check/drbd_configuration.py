@@ -281,6 +281,7 @@ def _check_drbd_verify(facts: Facts) -> Iterator[RuleResult]:
 
 
 def _check_drbd_max_peers(facts: Facts) -> Iterator[RuleResult]:
+    yield from (unknown for _, unknown in _used_resources(facts) if unknown)
     for resource in (each for each, _unknown in _used_resources(facts) if each and each.is_version_9):
         with_disk = set(resource.hosts) - set(resource.clients)
         for node, unknown in nodes_with(facts, "drbd"):

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from kvmha.check.rule import CIB, ERROR, NODES, NOTE, WARNING, Problem, Rule, Unknown, nodes_with
+from kvmha.check.remedies import set_meta
+from kvmha.check.rule import CIB, ERROR, NODES, NOTE, WARNING, Problem, Rule, Unknown, find_unknown_nodes, nodes_with
 from kvmha.policy import guest_claims
 from kvmha.policy.cluster_snapshot import parse_score
 from kvmha.tools.pacemaker.cib import is_true
@@ -20,7 +21,8 @@ LEFTOVERS = ("cli-ban-", "cli-prefer-", "cli-standby-")
 """Prefixes of the constraints that crm_resource --move and --ban leave behind."""
 
 
-def _check_guest_size(facts: Facts) -> Iterator[RuleResult]:
+def find_unknown_sizes(facts: Facts) -> Iterator[RuleResult]:
+    """Yield the Unknown for each guest whose memory is not known."""
     for guest in facts.guests:
         if guest.memory_mib is None:
             yield Unknown(
@@ -70,6 +72,18 @@ def _check_guest_unmanaged(facts: Facts) -> Iterator[RuleResult]:
             )
 
 
+def _check_guest_requires(facts: Facts) -> Iterator[RuleResult]:
+    for guest in facts.guests if facts.is_on("stonith-enabled", default=True) else ():
+        value = guest.resource.meta.get("requires", "")
+        if value.lower() in ("nothing", "quorum"):
+            yield Problem(
+                subject=guest.id,
+                message="starts on another node before its lost node is fenced, and may then run twice",
+                chain=f"requires={value}; expected fencing",
+                commands=set_meta(facts, guest.resource, {"requires": "fencing"}),
+            )
+
+
 def _check_same_guest(facts: Facts) -> Iterator[RuleResult]:
     by_identity: dict[str, str] = {}
     for guest in facts.guests:
@@ -101,6 +115,7 @@ def _check_same_uuid(facts: Facts) -> Iterator[RuleResult]:
 
 
 def _check_conflicts(facts: Facts, *codes: str) -> Iterator[RuleResult]:
+    yield from find_unknown_nodes(facts, "definitions")
     for conflict in facts.conflicts:
         if conflict.code in codes:
             yield Problem(
@@ -262,7 +277,7 @@ def _check_no_spare(facts: Facts) -> Iterator[RuleResult]:
 
 
 RULES = (
-    Rule(id="guest-size", severity=NOTE, area=AREA, needs=(CIB,), find=_check_guest_size,
+    Rule(id="guest-size", severity=NOTE, area=AREA, needs=(CIB,), find=find_unknown_sizes,
          looks_at="That the memory of each guest is known; reports only unknown sizes.",
          why="Timeouts are computed from the memory size."),
     Rule(id="guest-memory", severity=WARNING, area=AREA, needs=(CIB,), find=_check_guest_memory,
@@ -274,26 +289,29 @@ RULES = (
     Rule(id="guest-unmanaged", severity=WARNING, area=AREA, needs=(CIB,), find=_check_guest_unmanaged,
          looks_at="is-managed and maintenance of each guest.",
          why="These settings are easily forgotten after maintenance."),
+    Rule(id="guest-requires", severity=ERROR, area=AREA, needs=(CIB,), find=_check_guest_requires,
+         looks_at="requires of each guest.",
+         why="With nothing or quorum, Pacemaker does not wait for fencing."),
     Rule(id="same-guest", severity=ERROR, area=AREA, needs=(CIB,), find=_check_same_guest,
          looks_at="config and domain of all guests.",
          why="Two resources for one guest work against each other."),
     Rule(id="same-uuid", severity=ERROR, area=AREA, needs=(CIB, NODES), find=_check_same_uuid,
          looks_at="The UUIDs in the definitions.",
          why="libvirt and the agents identify a guest by its UUID."),
-    Rule(id="same-disk", severity=ERROR, area=AREA, needs=(CIB, NODES),
+    Rule(id="same-disk", severity=ERROR, area=AREA, needs=(CIB, NODES), reads=("claims",),
          find=lambda facts: _check_conflicts(facts, guest_claims.SAME_DISK, guest_claims.BELOW_DISK),
          looks_at="The disks of all guests, under each of their names, and the images and devices below them.",
          why="Two guests that write to one disk destroy the data; so does a guest that writes to the backing image or "
          "device of another disk."),
-    Rule(id="read-disk", severity=WARNING, area=AREA, needs=(CIB, NODES),
+    Rule(id="read-disk", severity=WARNING, area=AREA, needs=(CIB, NODES), reads=("claims",),
          find=lambda facts: _check_conflicts(facts, guest_claims.READ_DISK),
          looks_at="Disks that one guest reads while another one writes to them.",
          why="QEMU's locks keep the second guest from starting."),
-    Rule(id="same-mac", severity=ERROR, area=AREA, needs=(CIB, NODES),
+    Rule(id="same-mac", severity=ERROR, area=AREA, needs=(CIB, NODES), reads=("claims",),
          find=lambda facts: _check_conflicts(facts, guest_claims.SAME_ADDRESS),
          looks_at="The MAC addresses in the definitions.",
          why="Two cards with one MAC address in a network take each other's packets."),
-    Rule(id="same-port-or-device", severity=ERROR, area=AREA, needs=(CIB, NODES),
+    Rule(id="same-port-or-device", severity=ERROR, area=AREA, needs=(CIB, NODES), reads=("claims",),
          find=lambda facts: _check_conflicts(facts, guest_claims.SAME_ON_NODE),
          looks_at="Fixed ports, sockets, names of links, and devices of the host, of guests that may run on one node.",
          why="After a failover the second guest does not start."),
@@ -301,6 +319,7 @@ RULES = (
          looks_at="The definition of each guest on each node: present, readable, and the same.",
          why="A node without the definition cannot take the guest over."),
     Rule(id="start-files", severity=ERROR, area=AREA, needs=(CIB, NODES), find=_check_start_files,
+         reads=("is_judged",),
          looks_at="On each node: the files, bridges, pools, secrets and networks that each guest's definition names, "
          "and that libvirt accepts the definition.",
          why="A guest keeps running without these parts, but its next start fails."),

@@ -117,6 +117,20 @@ def _check_cluster_not_enabled(facts: Facts) -> Iterator[RuleResult]:
             )
 
 
+def _check_cold_start(facts: Facts) -> Iterator[RuleResult]:
+    results = list(_check_cluster_not_enabled(facts))
+    yield from (result for result in results if not isinstance(result, Problem))
+    lacking = [result.subject for result in results if isinstance(result, Problem)]
+    has_device = facts.ring is not None and facts.ring.quorum.device is not None
+    if lacking and 2 * len(lacking) >= len(facts.node_names) + has_device:
+        yield Problem(
+            subject=", ".join(lacking),
+            message="too few nodes start the cluster at boot for a quorum: after a blackout no guest starts",
+            chain=f"corosync or Pacemaker is not enabled on {len(lacking)} of {len(facts.node_names)} nodes",
+            by_hand=("pcs cluster enable --all",),
+        )
+
+
 def _check_two_libvirts(facts: Facts) -> Iterator[RuleResult]:
     for node, unknown in nodes_with(facts, "units"):
         if unknown:
@@ -187,6 +201,9 @@ RULES = (
     Rule(id="cluster-not-enabled", severity=NOTE, area=AREA, needs=(NODES,), find=_check_cluster_not_enabled,
          looks_at="That corosync and Pacemaker start at boot.",
          why="A node that rejoins is a spare."),
+    Rule(id="cold-start", severity=WARNING, area=AREA, needs=(NODES,), find=_check_cold_start,
+         looks_at="That corosync and Pacemaker start at boot on enough nodes for a quorum.",
+         why="Otherwise all guests wait for an administrator after a blackout."),
     Rule(id="two-libvirts", severity=ERROR, area=AREA, needs=(NODES,), find=_check_two_libvirts,
          looks_at="That libvirtd and the modular daemons are not both enabled.",
          why="The daemons share files but do not know of each other."),

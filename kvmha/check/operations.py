@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from kvmha.check.guests import find_unknown_sizes
 from kvmha.check.remedies import set_operation, set_timeout
 from kvmha.check.rule import CIB, ERROR, NOTE, WARNING, Problem, Rule
 from kvmha.policy import timing
@@ -55,6 +56,7 @@ def find_short_timeout(operation: str, guest: GuestFacts, facts: Facts) -> tuple
 
 
 def _check_stop_timeout(facts: Facts) -> Iterator[RuleResult]:
+    yield from find_unknown_sizes(facts)
     for guest in facts.guests:
         limits = find_short_timeout("stop", guest, facts)
         if limits:
@@ -76,6 +78,7 @@ def _format_slack(guest: GuestFacts) -> str:
 
 
 def _check_start_timeout(facts: Facts) -> Iterator[RuleResult]:
+    yield from find_unknown_sizes(facts)
     for guest in facts.guests:
         limits = find_short_timeout("start", guest.replace(lock_s=0.0), facts)
         if limits:
@@ -107,12 +110,14 @@ def _check_lock_timeout(facts: Facts) -> Iterator[RuleResult]:
 def _check_monitor_missing(facts: Facts) -> Iterator[RuleResult]:
     for guest in facts.guests:
         monitors = [op for op in guest.resource.operations if op.name == "monitor" and parse_interval_ms(op.interval)]
-        if not any(is_true(op.enabled or "true") for op in monitors):
+        if not any(is_true(op.enabled or "true") and op.role != "Stopped" for op in monitors):
             yield Problem(
                 subject=guest.id,
                 message="not monitored: the cluster does not detect a dead guest",
-                chain="no monitor operation with an interval",
-                commands=set_operation(facts, guest.resource, "monitor", MONITOR),
+                chain="no enabled monitor with an interval for the running guest",
+                commands=set_operation(facts, guest.resource, "monitor", MONITOR)
+                if all(op.role != "Stopped" for op in monitors)
+                else (f"pcs resource op add {guest.id} monitor interval=11s timeout={timing.MONITOR}s --force",),
             )
 
 
@@ -180,7 +185,7 @@ RULES = (
     Rule(id="start-timeout", severity=WARNING, area=AREA, needs=(CIB,), find=_check_start_timeout,
          looks_at="The timeout of start against the time that libvirt may take and the size of the guest.",
          why="Large memory is cleared before QEMU runs."),
-    Rule(id="lock-timeout", severity=ERROR, area=AREA, needs=(CIB,), find=_check_lock_timeout,
+    Rule(id="lock-timeout", severity=ERROR, area=AREA, needs=(CIB,), find=_check_lock_timeout, reads=("lock_s",),
          looks_at="The timeout of start against the time for which a server keeps the locks of a lost node.",
          why="Fencing does not end a node's lease; a guest whose starts have failed stays down."),
     Rule(id="monitor-missing", severity=ERROR, area=AREA, needs=(CIB,), find=_check_monitor_missing,

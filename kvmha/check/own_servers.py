@@ -10,6 +10,7 @@ from kvmha.policy.node_facts import (
     COROSYNC,
     FENCE_DEVICE,
     NAME_SERVER,
+    NOT_TOLD,
     QUORUM_DEVICE,
     STORAGE_SERVER,
     TIME_SERVER,
@@ -36,8 +37,6 @@ EFFECTS = {
 }
 
 NEEDED_BY_NAME = (COROSYNC, QUORUM_DEVICE, FENCE_DEVICE, STORAGE_SERVER, UPS_SERVER)
-
-NOT_TOLD = "its servers are not known (they need this version of kvmha there, and cluster facts --format 2)"
 
 
 def _check_configured(facts: Facts) -> Iterator[RuleResult]:

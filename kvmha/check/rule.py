@@ -60,6 +60,8 @@ class Rule(Record):
     find: Callable[[Facts], Iterable[RuleResult]]
     needs: tuple[str, ...] = ()
     """Which of RING, CIB and NODES it cannot do without."""
+    reads: tuple[str, ...] = ()
+    """The fields of definitions and disks that it judges, and that facts of an older format lack."""
 
 
 class Finding(Record):
@@ -124,7 +126,7 @@ def run_rules(facts: Facts, rules: tuple[Rule, ...]) -> tuple[list[Finding], lis
         if lacking:
             continue
         rule_count += 1
-        for result in rule.find(facts):
+        for result in (*_find_untold(facts, rule), *rule.find(facts)):
             if isinstance(result, Unknown):
                 unknown.setdefault((result.subject, result.message), []).append(rule.id)
             else:
@@ -137,6 +139,12 @@ def run_rules(facts: Facts, rules: tuple[Rule, ...]) -> tuple[list[Finding], lis
         for (subject, reason), ids in unknown.items()
     ]
     return findings, unchecked, elsewhere, rule_count
+
+
+def _find_untold(facts: Facts, rule: Rule) -> Iterator[Unknown]:
+    for node in facts.nodes:
+        for field in (field for field in rule.reads if field in node.why_unknown):
+            yield Unknown(subject=node.node, message=node.why_unknown[field])
 
 
 def _has_facts(facts: Facts, need: str) -> bool:
@@ -166,10 +174,16 @@ def nodes_with(facts: Facts, field: str) -> Iterator[tuple[NodeFacts | None, Unk
         node = facts.facts_of_node(name)
         if node is None:
             yield None, Unknown(subject=name, message="not asked (run this check there, or give --facts or --via)")
-        elif getattr(node, field) is None:
+        elif getattr(node, field) is None or (field in node.why_unknown and getattr(node, field) in ((), {}, name)):
+            # A field that is never None has its default where the node has not told it.
             yield None, Unknown(subject=name, message=node.why_unknown.get(field, f"{field} not known"))
         else:
             yield node, None
+
+
+def find_unknown_nodes(facts: Facts, field: str) -> Iterator[Unknown]:
+    """Yield the Unknown for each node that does not report this field."""
+    return (unknown for _, unknown in nodes_with(facts, field) if unknown)
 
 
 def required_ring(facts: Facts) -> Ring:

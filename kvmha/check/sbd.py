@@ -151,8 +151,10 @@ def _check_sbd_watchdog_reserve(facts: Facts) -> Iterator[RuleResult]:
 
 
 def _check_sbd_watchdog_unset(facts: Facts) -> Iterator[RuleResult]:
-    for sbd, _ in _used_sbd(facts):
-        if sbd and sbd.is_diskless and not facts.watchdog_wait_s:
+    for sbd, unknown in _used_sbd(facts):
+        if unknown:
+            yield unknown
+        elif sbd and sbd.is_diskless and not facts.watchdog_wait_s:
             yield Problem(
                 subject="stonith-watchdog-timeout",
                 message="not set: sbd resets a node that lost quorum, but Pacemaker does not count the node as fenced, "
@@ -235,7 +237,9 @@ def _check_sbd_delay_start(facts: Facts) -> Iterator[RuleResult]:
 
 
 def _check_sbd_start_limit(facts: Facts) -> Iterator[RuleResult]:
-    for sbd, _ in _used_sbd(facts):
+    for sbd, unknown_settings in _used_sbd(facts):
+        if unknown_settings:
+            yield unknown_settings
         if sbd is None or sbd.delay_start_s is None:
             continue
         for node, unknown in nodes_with(facts, "units"):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kvmha.check.guests import AREA
-from kvmha.check.rule import CIB, NODES, WARNING, Problem, Rule
+from kvmha.check.rule import CIB, NODES, WARNING, Problem, Rule, find_unknown_nodes
 from kvmha.facts.records import KEPT, definition_path
 from kvmha.tools.pacemaker import guest_definitions
 from kvmha.tools.pacemaker.cib import own_properties
@@ -17,6 +17,7 @@ if TYPE_CHECKING:
 
 
 def _check_open_screen(facts: Facts) -> Iterator[RuleResult]:
+    yield from find_unknown_nodes(facts, "definitions")
     for guest in facts.guests:
         path = definition_path(guest.resource.params)
         seen = [each for node in facts.nodes for each in node.definitions or () if each.path == path]
@@ -51,6 +52,7 @@ def _find_passwords(facts: Facts, path: str) -> Collection[str]:
 
 RULES = (
     Rule(id="open-screen", severity=WARNING, area=AREA, needs=(CIB, NODES), find=_check_open_screen,
+         reads=("open_screens",),
          looks_at="VNC and SPICE of each guest, in its definition and as it runs: a port without a password.",
          why="Screen and keyboard are root in most guests. `kvmha guest console` needs no port."),
 )  # fmt: skip

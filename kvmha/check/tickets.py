@@ -93,6 +93,7 @@ def _longest_stop(facts: Facts, constraint: Ticket) -> tuple[float, str]:
 
 
 def _check_ticket_retries(facts: Facts) -> Iterator[RuleResult]:
+    yield from (unknown for _, _, unknown in _ticket_constraints(facts) if unknown)
     for ticket in facts.booth.tickets if facts.booth is not None else ():
         total = ticket.timeout * (ticket.retries + 1)
         if total >= ticket.renewal:
@@ -108,6 +109,7 @@ def _check_ticket_retries(facts: Facts) -> Iterator[RuleResult]:
 
 
 def _check_ticket_voters(facts: Facts) -> Iterator[RuleResult]:
+    yield from (unknown for _, _, unknown in _ticket_constraints(facts) if unknown)
     booth = facts.booth
     if booth is not None and booth.sites and (len(booth.sites) + len(booth.arbitrators)) % 2 == 0:
         yield Problem(

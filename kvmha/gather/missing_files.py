@@ -15,7 +15,7 @@ from kvmha.storage.locks import guest_lock_s
 from kvmha.tools.domain import find_attribute, parse_nvram, parse_tree
 from kvmha.tools.domain.disks import Disk, Image
 from kvmha.tools.domain.start_needs import parse_start_needs
-from kvmha.tools.libvirt.connection import LibvirtError
+from kvmha.tools.libvirt.connection import LibvirtError, LibvirtUnreachable
 from kvmha.tools.libvirt.start_objects import StartObjects
 from kvmha.tools.pacemaker import cib as cib_reader
 from kvmha.tools.pacemaker.cib import is_true, node_status
@@ -102,8 +102,10 @@ def _check_objects(
     if judges and not missing:
         try:
             verdict = libvirt.judge_definition(xml)
-        except LibvirtError:
-            return definition
+        except LibvirtError as error:
+            # A daemon that dies of this question, or is slow at it, may still start the guest.
+            is_away = type(error) is LibvirtUnreachable
+            return definition.replace(missing=(f"an answer of libvirt ({error})",)) if is_away else definition
         missing = (f"{start_files.REFUSED} ({verdict.error})",) if verdict.is_certain else ()
     return definition.replace(missing=missing, is_judged=judges)
 

@@ -47,7 +47,9 @@ def publish_report(host: Host, node: NodeFacts) -> None:
     """Leave this node's facts in the cluster, without those that change by themselves. Raises CommandError."""
     # What a start lacks has a report of its own; claims and needs are those of the reader's definitions.
     definitions = tuple(each.replace(needs=None, claims=(), missing=()) for each in node.definitions or ())
-    node = node.replace(runtime=None, expected_votes=None, round_trips=(), servers=None, definitions=definitions)
+    node = node.replace(
+        runtime=None, expected_votes=None, round_trips=(), servers=None, secret_files=None, definitions=definitions
+    )
     text = _format_report(node, host.wall_clock())
     if len(text) > MAX_LENGTH:
         text = _format_report(node.replace(definitions=None, drbd=None), host.wall_clock())

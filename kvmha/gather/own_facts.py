@@ -6,10 +6,11 @@ import contextlib
 
 from kvmha import gather
 from kvmha.facts import add_description, facts_from_files
-from kvmha.gather.cluster import gather_definitions, params_by_definition
+from kvmha.gather.cluster import params_by_definition
 from kvmha.gather.cluster_source import list_secret_files, read_applied_description
 from kvmha.gather.host_facts import gather_host
 from kvmha.gather.missing_files import publish_missing_files
+from kvmha.gather.node_report import publish_report
 from kvmha.gather.servers import gather_servers
 from kvmha.host import CommandError
 from kvmha.nodes import own_name
@@ -53,22 +54,26 @@ def report_host(host: Host, name: str | None, *, version: int, measures: bool) -
 
 
 def publish(host: Host, name: str | None, *, is_dry_run: bool = False) -> None:
-    """Tell the cluster which files its guests need and this node lacks. Raises UserError, CommandError."""
+    """Tell the cluster this node's facts, and which files of guests it lacks. Raises UserError, CommandError."""
     try:
         cib = cib_reader.query(host)
     except CommandError as error:
         raise no_answer_error(error) from None
     configuration = read_configuration(host, None, cib)
     name = name or own_name(host, configuration.node_names)
-    nodes = tuple(node.replace(node=name) for node in gather_definitions(host, cib, judges=True))
+    node = gather.gather_node(host, name, params_by_definition(configuration))
     if not is_dry_run:
-        publish_missing_files(host, name, cib, facts_from_files(cib=cib, nodes=nodes))
+        # DRBD's configuration is for the report alone, and need not be valid here.
+        publish_missing_files(host, name, cib, facts_from_files(cib=cib, nodes=(node.replace(drbd=None),)))
+        publish_report(host, node)
 
 
 def try_publish(host: Host, name: str, cib: str, facts: Facts) -> None:
-    """Publish the missing files from facts that were gathered anyway; after a failure the timer does it later."""
+    """Publish the same from facts that were gathered anyway; after a failure the timer does it later."""
     with contextlib.suppress(CommandError):
         publish_missing_files(host, name, cib, facts)
+        for node in (each for each in facts.nodes if each.node == name):
+            publish_report(host, node)
 
 
 def read_configuration(host: Host, conf: str | None, cib: str | None) -> Facts:

@@ -184,12 +184,17 @@ ADDED_FIELDS = (
 )  # fmt: skip
 """What format 2 has more. A release that knows only format 1 takes facts with an unknown field for none at all."""
 
+OPTIONAL_FIELDS = ("backups_lack", "alert_mistakes", "drbd_max_peers", "round_trips")
+"""Those that format 2 leaves out if they are empty."""
+
+NOT_TOLD = "its facts are of an older format (run kvmha cluster facts --format 2 there, with this version of kvmha)"
+"""Why one of the ADDED_FIELDS is not known, also one of a definition or of a disk."""
+
 
 def format_node_facts(facts: NodeFacts, version: int) -> Any:
     """Return facts as the values of a JSON document in one of the FORMATS."""
     values = plain(facts) if version > 1 else _without_added_fields(plain(facts))
-    optional = ("backups_lack", "alert_mistakes", "drbd_max_peers", "round_trips")
-    return {name: value for name, value in values.items() if value or name not in optional}
+    return {name: value for name, value in values.items() if value or name not in OPTIONAL_FIELDS}
 
 
 def _without_added_fields(value: Any) -> Any:
@@ -206,4 +211,15 @@ def parse_node_facts(values: Mapping[str, Any]) -> NodeFacts:
     # Agents load these records, and never the decoder.
     from kvmha.stored_json import from_plain
 
-    return from_plain(NodeFacts, values)
+    facts = from_plain(NodeFacts, values)
+    return facts.replace(why_unknown={**dict.fromkeys(_find_untold(values), NOT_TOLD), **facts.why_unknown})
+
+
+def _find_untold(values: Mapping[str, Any]) -> list[str]:
+    """Return the fields that a node's kvmha has left out, whose defaults would pass for facts."""
+    definitions = values.get("definitions") or ()
+    if "servers" in values:
+        # Format 2, which has grown since its first release.
+        own = (field for field in ADDED_FIELDS if field in GuestDefinition._fields)
+        return [field for field in own if any(field not in definition for definition in definitions)]
+    return [field for field in ADDED_FIELDS if not any(field in told for told in (values, *definitions))]

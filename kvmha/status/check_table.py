@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from kvmha import check
 from kvmha.check.rule import ERROR, NODES, run_rules
-from kvmha.policy.formats import format_count
 from kvmha.policy.protection import BAD, NOT_PROTECTED, REDUCED, WELL, ProtectionPoint
 
 TYPE_CHECKING = False
@@ -40,7 +39,7 @@ SAID_BY = {
 }  # fmt: skip
 """Rules whose finding has no line of its own while that point is bad."""
 
-MOST_LINES, MOST_SUBJECTS = 5, 3
+MOST_LINES, MOST_SUBJECTS, MOST_STEPS = 5, 3, 3
 
 RULES = {rule.id: rule for rule in check.RULES if rule.severity == ERROR or rule.id in WARNINGS}
 
@@ -74,10 +73,10 @@ def _make_point(finding: Finding, rule: Rule) -> ProtectionPoint:
     if len(finding.subjects) > MOST_SUBJECTS:
         subjects += f" and {len(finding.subjects) - MOST_SUBJECTS} more"
     steps = [" ".join(step.split()) for step in finding.commands or finding.by_hand]
-    remedy = steps[0] if steps else f"in cluster.yaml, {finding.yaml}"
-    if len(steps) > 1:
-        remedy += f"; kvmha cluster check --live has {format_count(len(steps) - 1, 'more step')}"
-    if NODES in rule.needs or rule.area in ("drbd", "sbd", "tickets"):
+    remedy = "; ".join(steps) or f"in cluster.yaml, {finding.yaml}"
+    if len(steps) > MOST_STEPS:
+        remedy = f"kvmha cluster check --live lists {len(steps)} steps"
+    if (NODES in rule.needs or rule.area in ("drbd", "sbd", "tickets")) and "--publish" not in remedy:
         remedy += "; after a change on a node, kvmha cluster facts --publish there"
     level = BAD if finding.severity == ERROR else REDUCED
     return ProtectionPoint(name=POINT, level=level, said=f"{subjects}: {finding.message} [{rule.id}]", remedy=remedy)

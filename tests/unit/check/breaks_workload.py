@@ -517,6 +517,13 @@ BREAKS = {
         units(unit("corosync.service", is_enabled=True)),
         (),
     ),
+    "cold-start": (
+        "pair",
+        units(unit("corosync.service", is_enabled=False)),
+        units(unit("corosync.service", is_enabled=True)),
+        ("cluster-not-enabled",),
+    ),
+    "guest-requires": ("three", meta("web1", "requires", "nothing"), meta("web1", "requires", "unfencing"), ()),
     "two-libvirts": (
         "three",
         units(
