@@ -18,6 +18,7 @@ from kvmha.facts.records import DRBD_AGENTS, PRIMARY_AGENT
 from kvmha.guest_data.running_guest import RunningGuest
 from kvmha.host import SIGTERM, CommandError
 from kvmha.nodes.access import NodeAccess
+from kvmha.operations import claims
 from kvmha.policy.package_updates import INSTALL_UNIT
 from kvmha.policy.shutdown import ATTRIBUTE, cut_times, reserve_s
 from kvmha.power import shutdown
@@ -58,7 +59,7 @@ STALL_S = 30.0
 """Seconds for which the cluster may do nothing, as after a failed fencing, before a node calls the agents itself."""
 
 ENDED_VERBS = ("backup", "snapshot", "site", "migrate", "drain", "balance")
-"""Commands that hold disks open or move guests, and clean up at SIGTERM."""
+"""Commands that hold disks open or move guests, also without a claim, and clean up at SIGTERM."""
 
 PROMOTED = ("Promoted", "Master")
 
@@ -79,6 +80,7 @@ class NodeShutdown:
         """The guests that a drain has left on this node; None while they may still migrate."""
         self._is_marked, self._joining = False, JoiningNodes(self._access, request)
         self._other_work: list[int] = []
+        self._claimants: set[int] = set()
         self._abort = 0
         self._cut: set[str] = set()
         self._agents: dict[str, int] = {}
@@ -155,10 +157,11 @@ class NodeShutdown:
             self._is_marked = True
 
     def _end_other_work(self) -> None:
-        """End backups, moves, a drill and an update, and keep the timers from beginning more."""
+        """End the commands on guests, a drill and an update, and keep the timers from beginning more."""
         host = self._host
         host.run("systemctl", "stop", "--no-block", "kvmha-*.timer", timeout=QUERY_TIMEOUT_S, ok=None)
         self._abort = self._start("kvmha", "drill", "abort")
+        self._claimants = {claim.pid for claim in claims.read_own(host)}
         self._other_work = [pid for pid in host.pids() if self._is_other_work(pid)]
         for pid in self._other_work:
             self._say(f"ending kvmha {find_verb(host.cmdline(pid))}")
@@ -176,7 +179,8 @@ class NodeShutdown:
         return self._host.start("systemd-cat", "--identifier=kvmha", *argv, log="/dev/null")
 
     def _is_other_work(self, pid: int) -> bool:
-        return find_verb(self._host.cmdline(pid)) in ENDED_VERBS
+        verb = find_verb(self._host.cmdline(pid))
+        return verb in ENDED_VERBS or (bool(verb) and pid in self._claimants)
 
     def _read_cluster(self) -> None:
         for _ in self._poll(SHORT_LIMIT_S):

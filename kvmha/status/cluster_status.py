@@ -12,11 +12,14 @@ from kvmha.gather.cluster_source import ClusterFiles
 from kvmha.gather.node_domains import NodeDomains
 from kvmha.host import CommandError
 from kvmha.nodes import own_name
+from kvmha.nodes.access import NodeAccess
 from kvmha.nodes.parallel import run_parallel
+from kvmha.operations import claims
 from kvmha.policy import libvirt_point, protection, recovery_verdict, server_room_losses, stopped_resources, timing
+from kvmha.policy.claims import describe
 from kvmha.policy.formats import format_count
 from kvmha.policy.protection import BAD, NOT_ASKED, REDUCED, UNKNOWN, WELL, ProtectionPoint
-from kvmha.status import check_table, guest_waits
+from kvmha.status import check_table, guest_waits, power_status
 from kvmha.tools import alert_conf, drbd
 from kvmha.tools.pacemaker import crm_simulate
 from kvmha.tools.pacemaker.cib import guest_order, own_properties, pool_disks
@@ -79,10 +82,11 @@ def gather_status(
     with crm_simulate.temporary_folder() as folder:
         source = cluster_source.load(files, host, folder, remedy=remedy, crm_mon_xml=crm_mon_xml)
         scheduler = _Scheduler(host, source, folder)
-        _, of_libvirt, reports = run_parallel(
+        _, of_libvirt, reports, power = run_parallel(
             lambda: answers.update(host, source, folder),
             lambda: _query_libvirt(host, source, answers.domains),
             lambda: node_report.query_reports(host, _list_online(source)),
+            lambda: power_status.gather_points(host, source),
         )
         snapshot = source.read(source.text, answers.state).replace(at=host.wall_clock())
         snapshot = cluster_source.with_live_state(snapshot, source.status)
@@ -100,7 +104,7 @@ def gather_status(
     after = guest_order.read_after(source.document.records)
     status = guest_waits.with_predicted_waits(status, snapshot, after)
     status = _with_check(host, libvirt_point.with_answers(status, snapshot, of_libvirt), snapshot, source, reports)
-    status = status.replace(points=(*status.points, *server_room_losses.make_points(snapshot)))
+    status = status.replace(points=(*status.points, *server_room_losses.make_points(snapshot), *power))
     if source.site is not None:
         from kvmha.status.second_site import with_site
 
@@ -112,7 +116,8 @@ def gather_status(
             from kvmha.status.pool_status import with_pools
 
             status = with_pools(host, status, source.document.records, source.pools)
-        status = status.replace(points=(*status.points, *_local_drbd(host), *own, *_local_alerts(host)))
+        local = (*_local_drbd(host), *own, *_local_alerts(host))
+        status = status.replace(points=(*status.points, *local, *_commands(host)))
     return snapshot, status
 
 
@@ -200,6 +205,16 @@ def _starting_resources(scheduler: _Scheduler, snapshot: ClusterSnapshot) -> fro
     except CommandError:
         # What is not known to be starting is down.
         return frozenset()
+
+
+def _commands(host: Host) -> tuple[ProtectionPoint, ...]:
+    """Return the commands that have claimed guests, if any have. None of them hinders a failover."""
+    try:
+        held = claims.query(NodeAccess(host))
+    except CommandError:
+        return ()
+    lines = [f"{', '.join(claim.guests)}: {describe(claim, host.wall_clock())}" for claim in held if claim.guests]
+    return (ProtectionPoint(name="commands", level=WELL, said="; ".join(lines)),) if lines else ()
 
 
 def _local_alerts(host: Host) -> tuple[ProtectionPoint, ...]:

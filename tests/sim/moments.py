@@ -6,6 +6,7 @@ import contextlib
 import re
 import shlex
 
+from kvmha.operations import frame, tasks
 from tests.sim import driver
 
 
@@ -16,6 +17,12 @@ class Held:
         self.world, self.steps, self.is_released, self.done = world, list(steps), False, None
         world.note(f"{node}# kvmha {line}")
         world.on_step, self.command = self._on_step, world.start(node, "kvmha", *shlex.split(line))
+
+    def unrefused(self, node, line):
+        """Run a command that knows nothing of this one's claim, as that of an older release."""
+        (task,) = self.command.node.files.names(tasks.LOCKS)
+        done = self.world.run(node, "env", f"{frame.CALLER}={task}", "kvmha", *shlex.split(line))
+        assert done.rc == 0, done.err
 
     def _on_step(self, process, name):
         if process.origin is self.command and re.search(self.steps[0], name):

@@ -49,7 +49,7 @@ def test_a_failover_between_the_new_definition_and_the_pivot_finds_all_writes():
 def test_a_guest_that_has_run_since_its_copy_stays_on_its_disk():
     world = stopped_guest()
     with held(world, "disk move web1 vda one", "qemu-img convert", "crm_simulate") as move:
-        world.kvmha("n2", "guest start web1", rc=0)
+        move.unrefused("n2", "guest start web1")
         invariants.write_records(world, 3)
         world.kvmha("n2", "guest stop web1", rc=0)
     assert (move.done.rc, find_disks(world, "web1")["vda"].path) == (1, DISK_OF_WEB1)
@@ -82,8 +82,8 @@ def test_a_disk_that_has_taken_the_place_of_the_copied_one_stays():
     files = world.nodes["n1"].files
     with held(world, "disk move web1 vda one", "qemu-img convert", "cibadmin --query") as move:
         assert world.run("n1", "qemu-img", "convert", "-f", "qcow2", "-O", "qcow2", DISK_OF_WEB1, other).rc == 0
-        files.put("/root/web1.xml", files.read("/root/web1.xml").decode().replace(DISK_OF_WEB1, other))
-        world.kvmha("n1", "guest edit web1 /root/web1.xml", rc=0)
+        files.put(f"{clusters.SHARED}/web1.xml", files.read("/root/web1.xml").decode().replace(DISK_OF_WEB1, other))
+        move.unrefused("n2", f"guest edit web1 {clusters.SHARED}/web1.xml")
     assert (move.done.rc, find_disks(world, "web1")["vda"].path) == (1, other)
     assert "was changed in its definition during the copy" in move.done.err
 

@@ -8,7 +8,6 @@ import shlex
 
 from kvmha.tools.domain.disks import parse_lasting_disks
 from tests.sim import clusters, driver, faults, invariants
-from tests.sim.driver import Known
 from tests.sim.faults import CUT, ERROR, KILL, POWER, QUORUM
 from tests.sim.guests import DROP, END, REWIND, STOP
 from tests.sim.verbs.migration import MOVE_STAYS
@@ -48,15 +47,7 @@ FOR_STOPPED = (
 
 FAULTS = (None, None, None, KILL, KILL, ERROR, ERROR, POWER, POWER, CUT, QUORUM, driver.COMMAND)
 
-KNOWN = (
-    MOVE_STAYS,
-    Known(66, "a restore during a move leaves a disk that is part backup", r"disk move.*backup restore.*mixture of"),
-    Known(
-        66,
-        "a drain does not wait for the migration of another command, and the guest is restarted",
-        r"kvmha (drain|migrate|balance)[^\n]*\n[^\n]*: command\n[^\n]*kvmha drain[^\n]*\n=> no restart without",
-    ),
-)
+KNOWN = (MOVE_STAYS,)
 """Their patterns are sought in the walk's lines, followed by "=> VIOLATION"."""
 
 

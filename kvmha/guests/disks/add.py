@@ -87,7 +87,10 @@ def _plan(guest: GuestDisks, wish: Wish) -> tuple[PoolDisk, str, list[str]]:
     for xml, disks in ((guest.xml, guest.defined), (guest.running_xml, guest.running)):
         for target, own in disks.items():
             if disk is not None and name_source(own) == disk.source:
-                return disk.replace(target=target, work=ADD), disk_elements.find_bus(xml, target), []
+                bus = disk_elements.find_bus(xml, target)
+                if wish.bus not in ("", bus):
+                    raise guest.refusal(target, f"has an unfinished add with bus={bus}", "finish that, or remove it")
+                return disk.replace(target=target, work=ADD), bus, []
     usual = disk_elements.find_bus(guest.xml, disk_elements.find_boot_disk(guest.xml))
     bus = wish.bus or (usual if usual in PREFIXES else "virtio")
     unfinished = (each for each in guest.pools.disks.values() if each.guest == guest.name and each.work)
