@@ -143,10 +143,14 @@ def _choose_uris(host: Host, guests: list[Resource], nodes: list[str]) -> dict[s
     here = own_name(host, nodes)
     params = max(guests, key=lambda guest: is_true(guest.meta.get("allow-migrate", ""))).params
     uris = {node: URI if node == here else libvirt_uri(params, node) for node in nodes}
-    is_root = os.geteuid() == 0
+    is_root = _is_root()
     return {
         node: uri for node, uri in uris.items() if is_root or uri == URI or migration_uri.transport_of(uri) == "tcp"
     }
+
+
+def _is_root() -> bool:
+    return os.geteuid() == 0
 
 
 def _read_identity(host: Host, guest: Resource, known: Mapping[str, GuestDefinition]) -> GuestIdentity:
