@@ -96,7 +96,7 @@ def paused_by_io_error(trial: Trial) -> Finding:
     trial.start(guest)
     trial.stage.wait_booted(guest)
     _type_until(trial, guest, "dd if=/dev/zero of=/dev/vda bs=1M count=32", "paused")
-    return trial.finding(trial.monitor(guest).rc not in (*ALIVE, NOT_RUNNING))
+    return trial.finding(trial.monitor(guest).rc not in (0, NOT_RUNNING))
 
 
 def suspended_by_itself(trial: Trial) -> Finding:
@@ -152,7 +152,7 @@ CASES = (
     ),
     Case(
         number=5, name="paused by an I/O error: its storage is full",
-        wanted="the monitor fails, and does not say that it is absent", attempt=paused_by_io_error,
+        wanted="the monitor says neither that it is well nor that it is absent", attempt=paused_by_io_error,
     ),
     Case(
         number=5, name="suspended by the guest itself (S3)",

@@ -96,6 +96,92 @@ stop-after-hand-over:
   tests:
     - unit/resources/virtual_domain/test_stop.py::test_a_guest_that_stands_still_to_be_handed_over_is_ended_and_never_told_to_go_on
 
+service-run-of-failures:
+  harm: one refused connection restarts a guest
+  file: resources/virtual_domain/service_check.py
+  text: 'elif not self._is_due:'
+  instead: 'elif False:'
+  tests:
+    - sim/test_needless_restarts.py::test_a_guest_whose_server_restarts_keeps_its_qemu
+
+service-confirmed:
+  harm: two short outages that meet two monitors restart a guest
+  file: resources/virtual_domain/service_check.py
+  text: 'is_deciding = self._is_due and "outcome" not in self._run'
+  instead: 'is_deciding = False'
+  tests:
+    - unit/resources/virtual_domain/test_service_check.py::test_two_short_outages_are_no_run_of_failures
+
+service-reboot:
+  harm: a guest loses its power while it reboots
+  file: resources/virtual_domain/service_check.py
+  text: 'if self._may_have_rebooted():'
+  instead: 'if False:'
+  tests:
+    - sim/test_needless_restarts.py::test_a_guest_that_reboots_keeps_its_qemu
+
+service-after:
+  harm: the failover of a database restarts the guests in front of it
+  file: resources/virtual_domain/service_check.py
+  text: ' or self._find_silent_guests()'
+  tests:
+    - sim/test_needless_restarts.py::test_a_guest_whose_database_fails_over_keeps_its_qemu
+
+service-storage-stall:
+  harm: a guest is restarted because its storage stands still
+  file: resources/virtual_domain/service_check.py
+  text: 'self._agent.find_outer_fault(self._guest) or '
+  tests:
+    - unit/resources/virtual_domain/test_service_check.py::test_nothing_is_restarted_while_the_storage_stands_still
+
+service-not-asked:
+  harm: guests are restarted because their node has no route or no name server
+  file: resources/virtual_domain/service_probes.py
+  text: 'if error.errno in OWN_ERRORS or error.errno < 0:'
+  instead: 'if False:'
+  tests:
+    - unit/resources/virtual_domain/test_service_check.py::test_a_service_that_this_node_cannot_ask_never_fails
+
+service-restarts-end:
+  harm: a guest whose service no restart mends is restarted for ever
+  file: resources/virtual_domain/service_check.py
+  text: 'FAILED if count < most else GIVEN_UP'
+  instead: 'FAILED'
+  tests:
+    - sim/test_needless_restarts.py::test_restarts_that_do_not_help_end_also_across_nodes
+
+storage-full:
+  harm: guests lose their power because their storage is full
+  file: resources/virtual_domain/io_error.py
+  text: 'errors = self._libvirt.disk_errors(self._guest)'
+  instead: 'errors: dict[str, bool] = {}'
+  tests:
+    - sim/test_needless_restarts.py::test_a_guest_waits_for_its_storage_and_goes_on_by_itself
+
+storage-lost-everywhere:
+  harm: a guest loses its power for a storage that no node can read
+  file: resources/virtual_domain/io_error.py
+  text: 'if error and self._is_lost_everywhere(path, error):'
+  instead: 'if False:'
+  tests:
+    - sim/test_needless_restarts.py::test_a_guest_waits_for_its_storage_and_goes_on_by_itself
+
+shutdown-not-a-signal:
+  harm: a guest whose QEMU somebody has killed stays stopped
+  file: resources/virtual_domain/guest_end.py
+  text: 'if sender is not None and not _is_libvirt(agent, *sender):'
+  instead: 'if False:'
+  tests:
+    - unit/resources/virtual_domain/test_guest_end.py::test_a_guest_is_recovered_unless_it_has_certainly_shut_itself_down
+
+shutdown-not-a-crash:
+  harm: a guest that has crashed stays stopped
+  file: resources/virtual_domain/guest_end.py
+  text: 'if ending != "shutdown":'
+  instead: 'if False:'
+  tests:
+    - sim/test_needless_restarts.py::test_any_other_guest_comes_back_and_the_reason_is_named
+
 # ----------------------------------------------------------------------------------------------------- migration
 
 migrate-target-has-copy:

@@ -60,27 +60,17 @@ def in_guest(cluster, *argv):
 
 
 @pytest.mark.slow(rare="a storage that is full")
-def test_a_full_storage_is_a_failure_and_a_guest_that_may_goes_on_once(guest):
+def test_a_guest_on_a_full_storage_stays_paused_until_there_is_room(guest):
     in_guest(guest, "dd", "if=/dev/zero", "of=/dev/vda", "bs=1M", "count=16")
     become(guest, "paused")
-    failed = call(guest, "monitor")
-    assert (failed.rc, "I/O error" in failed.err) == (1, True)
-    assert call(guest, "monitor", on_ioerror="resume").rc == DEGRADED
-    become(guest, "paused")
-    again = call(guest, "monitor", on_ioerror="resume")
-    assert (again.rc, "again" in again.err) == (1, True)
-    # A new incident, after there is room.
+    for mode in ("failed", "resume"):
+        held = call(guest, "monitor", on_ioerror=mode)
+        assert (held.rc, f"its storage {HOME} (tmpfs) is full" in held.err) == (DEGRADED, True)
+        assert "<domstatus state='paused'" in status(guest)
     guest.run(NODE, "mount", "-o", "remount,size=64M", HOME)
-    guest.run(NODE, "virsh", "resume", GUEST)
+    assert call(guest, "monitor").rc == DEGRADED
     become(guest, "running")
-    assert call(guest, "monitor", on_ioerror="resume").rc == 0
-    guest.run(NODE, "mount", "-o", "remount,size=16M", HOME)
-    in_guest(guest, "dd", "if=/dev/zero", "of=/dev/vda", "bs=1M", "seek=16", "count=12")
-    become(guest, "paused")
-    guest.run(NODE, "mount", "-o", "remount,size=64M", HOME)
-    assert call(guest, "monitor", on_ioerror="resume").rc == DEGRADED
-    become(guest, "running")
-    assert call(guest, "monitor", on_ioerror="resume").rc == 0
+    assert call(guest, "monitor").rc == 0
 
 
 @pytest.mark.slow(rare="a guest that sleeps, hangs or panics")
@@ -96,7 +86,8 @@ def test_a_monitor_that_looks_deeper_tells_asleep_stopped_stuck_and_crashed_from
     (qemu,) = guest.qemu_pids(NODE, GUEST)
     guest.run(NODE, "kill", "-STOP", qemu)
     try:
-        assert call(guest, "monitor").rc == 0
+        frozen = call(guest, "monitor")
+        assert (frozen.rc, "is frozen" in frozen.err) == (DEGRADED, True)
         silent = call(guest, "monitor", 10)
         assert (silent.rc, "does not answer" in silent.err) == (DEGRADED, True)
     finally:
@@ -106,7 +97,7 @@ def test_a_monitor_that_looks_deeper_tells_asleep_stopped_stuck_and_crashed_from
     guest.run(NODE, "sh", "-c", "printf '#!/bin/sh\\necho no page; exit 3\\n' > /run/check && chmod +x /run/check")
     assert call(guest, "monitor", 20, monitor_scripts="/run/check", boot_timeout="86400").rc == 0
     refused = call(guest, "monitor", 20, monitor_scripts="/run/check", boot_timeout="1")
-    assert (refused.rc, "/run/check exited with 3: no page" in refused.err) == (1, True)
+    assert (refused.rc, "/run/check exited with 3: no page" in refused.err) == (DEGRADED, True)
 
     # The port of the panic device (QEMU's docs/specs/pvpanic), written to by QEMU itself in the guest's place.
     guest.run(NODE, "virsh", "qemu-monitor-command", GUEST, "--hmp", "o /b 0x505 1")

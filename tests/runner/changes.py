@@ -45,7 +45,7 @@ TESTS = {
     "kvmha/resources/drbd/": "lab/drbd/agent lab/drbd/faults lab/drbd/power_cuts lab/drbd/story lab/drbd/tie_breaker",
     "kvmha/resources/floating_ip/": "contract/floating_ip_drills lab/floating_ip*",
     "kvmha/resources/virtual_domain/": "zoo/* contract/stalled_ceph lab/virtual_domain lab/stop lab/start_checks "
-    "lab/identity lab/health lab/migration* lab/modular_libvirt lab/zoo lab/drbd/stock_*",
+    "lab/identity lab/health lab/needless_restarts lab/migration* lab/modular_libvirt lab/zoo lab/drbd/stock_*",
     "kvmha/site/": "site/* contract/nsupdate_hook backups/last_backup lab/*site* lab/drbd/second_site",
     "kvmha/snapshots/": "backups/image_snapshots backups/ceph_pool zoo/* lab/image_snapshots lab/drbd/snapshot*",
     "kvmha/status/": "contract/status_generated unit/status/*browser lab/remedies lab/log_and_page",
