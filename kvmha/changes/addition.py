@@ -10,6 +10,7 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.changes.change import GuestChange
     from kvmha.changes.guest_store import GuestStore
+    from kvmha.operations.frame import Operation
     from kvmha.tools.libvirt.definitions import KeptDomain
 
 
@@ -28,30 +29,36 @@ class Addition(Record):
 
 
 def add_planned(
-    store: GuestStore, planned: GuestChange, domain: KeptDomain | None = None, *, is_stopped: bool = False
-) -> Addition:
-    """Add a guest, and wait until it runs. Raises UserError if nothing was changed.
+    operation: Operation, store: GuestStore, planned: GuestChange, domain: KeptDomain | None = None, *,
+    is_stopped: bool = False, is_admitted: bool = False,
+) -> Addition:  # fmt: skip
+    """Check a guest, add it, and wait until it runs. Raises UserError, CommandError.
 
     ``domain`` is what libvirt on this node is to give up. With ``is_stopped`` a new guest is not started.
     """
     planned = planned.replace(is_stopped=is_stopped or planned.is_stopped)
     host, options, name = store.host, store.options, planned.name
     forgotten = libvirt_domains.snapshots_error(domain, own_name(host)) if domain is not None else ""
-    is_changed = store.apply(planned, objections=filter(None, (forgotten,)))
+    is_changed = store.check(planned, objections=filter(None, (forgotten,)), is_admitted=is_admitted)
+    if is_changed:
+        store.report_definition(planned)
     if planned.previous is None and name != planned.definition.name:
         options.report(f"{name}: the cluster's name for {planned.definition.name} (name= chooses another)")
     result = "unchanged" if not is_changed else "added" if planned.previous is None else "changed"
     addition = Addition(guest=name, result=result, completed=planned.notes if result == "added" else ())
-    if options.is_dry_run:
+    if not operation.proceed(by_transaction=True):
         if domain is not None and domain.is_persistent:
             options.report(f"{name}: libvirt on {own_name(host)} would be told to give up its own definition")
         return addition
     if is_changed:
+        store.write(planned)
         options.report(f"{name}: {result}; waiting for the cluster")
     if domain is not None:
         # Before the first monitor, which reports a definition that the cluster does not use.
         kept = libvirt_domains.release_domain(host, domain)
         if kept:
             options.warn(f"{name}: libvirt on {own_name(host)} keeps its own definition: {kept}")
+    operation.remedy = f"the cluster has it; kvmha status shows whether {name} runs"
     node, reason = store.wait_for_start(name)
+    operation.end(bool(reason))
     return addition.replace(node=node, error=reason)

@@ -96,7 +96,7 @@ class ChangedMeanwhile(UserError):
 
     def __init__(self, name: str, now: StoredDefinition | None) -> None:
         how = "removed" if now is None else f"changed on {now.changed_on} by {now.changed_by}"
-        super().__init__(f"{name}: {how} in the meantime (see kvmha guest log {name}; nothing was changed)")
+        super().__init__(f"{name}: {how} in the meantime (see kvmha guest log {name})")
 
 
 def read_definitions(root: Element) -> dict[str, StoredDefinition]:
@@ -118,13 +118,13 @@ def plan_addition(
     live, stored = document.records, read_definitions(document.root)
     new = definitions.parse(xml, source)
     previous = stored.get(new.name)
-    name, assignments = _choose_name(live, new.name, assignments)
+    name, assignments = choose_name(live, new.name, assignments)
     _refuse_taken_name(live, name, new.name, source)
     # Other tools remove a resource, and leave its definition.
     has_resource = live.resource(name) is not None
     if has_resource and previous is not None and not definitions.is_same(host, new.xml, previous):
         remedy = f"kvmha guest edit {name} and kvmha guest set {name} change it"
-        raise UserError(f"{name}: is there already, with another definition ({remedy}; nothing was changed)")
+        raise UserError(f"{name}: is there already, with another definition ({remedy})")
     complete = _describe(host, live, described, name, assignments)
     own = _find_guest(complete, name) or Guest(**{**defaults(GUEST), "name": name})
     if not has_resource:
@@ -134,7 +134,7 @@ def plan_addition(
     return change if has_resource else change.replace(before=resource_change.without_guest(complete, name))
 
 
-def _choose_name(live: Cib, domain: str, assignments: Collection[str]) -> tuple[str, list[str]]:
+def choose_name(live: Cib, domain: str, assignments: Collection[str]) -> tuple[str, list[str]]:
     """Return the name of a domain's resource, and the arguments without ``name=``. Raises UserError."""
     given = [text.removeprefix("name=") for text in assignments if text.startswith("name=")]
     known = [

@@ -2,15 +2,21 @@
 
 from __future__ import annotations
 
+import contextlib
+
 from kvmha import decision_journal
 from kvmha.admission import conflicts, definition, limits, node_objections, room_check, safety
 from kvmha.changes import old_configurations
+from kvmha.changes.change import read_definitions
 from kvmha.changes.old_configurations import History
 from kvmha.description import description_text
 from kvmha.errors import UserError
+from kvmha.facts.records import GUEST_AGENTS
 from kvmha.gather import cluster_source
 from kvmha.host import CommandError
 from kvmha.operations import guest_watch
+from kvmha.operations.frame import SAME_COMMAND, UNCHANGED, operate
+from kvmha.policy.claims import CHANGE
 from kvmha.record import Record
 from kvmha.tools.pacemaker import cib, crm_resource
 from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
@@ -24,6 +30,7 @@ if TYPE_CHECKING:
     from kvmha.changes.change import GuestChange
     from kvmha.description.fields import ClusterDescription
     from kvmha.host import Host
+    from kvmha.operations.frame import Operation
     from kvmha.tools.pacemaker.cib import Document
     from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 
@@ -31,10 +38,6 @@ START_TIMEOUT_S = 600.0
 """Seconds for the cluster to start a guest: its own timeout may be long."""
 
 REFRESH_TIMEOUT_S = 60.0
-
-
-class GuestError(Exception):
-    """A command has failed after it began to change things; the message says why, and what the state is."""
 
 
 class ChangeOptions(Record):
@@ -54,30 +57,43 @@ class GuestStore:
     """The cluster as one command has found it. Raises UserError if it cannot be changed now."""
 
     def __init__(self, host: Host, live: Document, options: ChangeOptions) -> None:
-        self.host, self.live, self.options = host, live, options
-        self.status = safety.query_status(host)
-        safety.refuse_without_majority(host, self.status)
-        self.described, unread = read_description(host, live)
-        for message in unread:
+        self.host, self.options = host, options
+        for message in self.read(live):
             options.report(message)
 
+    def read(self, live: Document | None = None) -> tuple[str, ...]:
+        """Ask the cluster again; return what of its description cannot be used."""
+        self.live, self.status = live or query_cluster(self.host), safety.query_status(self.host)
+        safety.refuse_without_majority(self.host, self.status)
+        self.described, unread = read_description(self.host, self.live)
+        return unread
+
+    def describe_load(self) -> object:
+        """Return a value that is another one once a node or a guest has changed, or a guest has moved."""
+        live = self.live.records
+        guests = [(each, self.status.resource(each.id)) for each in live.primitives() if each.agent in GUEST_AGENTS]
+        nodes = [node.replace(attributes={}) for node in self.status.nodes]
+        return guests, nodes, live.nodes, read_definitions(self.live.root)
+
     def check(
-        self, planned: GuestChange, *, objections: Iterable[str] = (), future_files: Collection[str] = ()
-    ) -> bool:
+        self, planned: GuestChange, *, objections: Iterable[str] = (), future_files: Collection[str] = (),
+        is_admitted: bool = False,
+    ) -> bool:  # fmt: skip
         """Tell whether there is anything to change. Raises UserError if something is against it.
 
         ``objections`` are those that the command has found itself; ``future_files`` are those that it would make.
+        The nodes and the room are not asked again for a guest that ``is_admitted``.
         """
         root = self.live.copy_tree()
         unstored = planned.apply(root)
         if unstored and planned.previous is not None:
-            raise UserError(f"{unstored}; nothing was changed")
+            raise UserError(f"{unstored}")
         text = cib.format_tree(root)
         if text == cib.format_tree(self.live.root):
             return False
         after = cib.Document(text, root)
         safety.refuse_too_large(self.host, self.live.records, after.text)
-        self.refuse((*objections, *self._find_objections(planned, after, future_files)))
+        self.refuse((*objections, *self._find_objections(planned, after, future_files, is_admitted)))
         if unstored:
             self.options.report(unstored)
         return True
@@ -85,25 +101,25 @@ class GuestStore:
     def refuse(self, objections: Sequence[str]) -> None:
         """Raise UserError for objections; with --override they go to the log, and in a dry run to the user."""
         if objections and not self.options.is_overridden:
-            raise UserError("\n".join((*objections, "nothing was changed (--override continues)")))
+            raise UserError("\n".join((*objections, f"{UNCHANGED} (--override continues)")))
         for objection in objections:
             if self.options.is_dry_run:
                 self.options.report(f"would be overridden: {objection}")
             else:
                 decision_journal.log_warning(f"{self.options.command} --override, despite: {objection}")
 
-    def apply(self, planned: GuestChange, *, objections: Iterable[str] = ()) -> bool:
-        """Make a change, except in a dry run, and tell whether there was any. Raises UserError if it is refused."""
-        if not self.check(planned, objections=objections):
-            return False
-        self.report_definition(planned)
-        if self.options.is_dry_run:
-            return True
+    def apply(self, planned: GuestChange) -> None:
+        """Check a change, and make it. Raises UserError if it is refused."""
+        if self.check(planned):
+            self.report_definition(planned)
+            self.write(planned)
+
+    def write(self, planned: GuestChange) -> None:
+        """Make a change that is checked. Raises UserError if the guest has changed since."""
         cib.apply_edit(self.host, planned.apply)
         if self.described is not None and (planned.fields or planned.previous is None):
             entry = description_text.format_guest(planned.name, planned.fields)
             self.options.report(f"for guests in your cluster.yaml: {entry}")
-        return True
 
     def report_definition(self, planned: GuestChange) -> None:
         """Report what a new definition has got, exposes and loses, as far as the earlier one has not."""
@@ -147,7 +163,9 @@ class GuestStore:
         """Return the earlier definitions of a guest, from all nodes."""
         return open_history(self.host, self.live, self.status, name, self.options.warn)
 
-    def _find_objections(self, planned: GuestChange, after: Document, future_files: Collection[str]) -> Iterator[str]:
+    def _find_objections(
+        self, planned: GuestChange, after: Document, future_files: Collection[str], is_admitted: bool
+    ) -> Iterator[str]:
         """Yield what speaks against a change and can be overridden. Raises UserError for anything else."""
         name, before, options = planned.name, self.live, self.options
         # A move names a new copy, whose device may have the number of a disk that was left and deleted.
@@ -160,6 +178,17 @@ class GuestStore:
             )
         yield from conflicts.find_objections(self.host, before.text, after.text, warn=options.report, name=name)
         yield from safety.find_refused_options(self.host, (planned.guest,), before.records, after.records)
+        if not is_admitted:
+            yield from self.find_node_objections(planned, after, future_files)
+        if planned.resource.differences and not is_admitted:
+            yield from self.find_lacks_of_room(planned, after, future_files)
+        yield from safety.find_disturbed(self.host, name, before.text, after.text)
+
+    def find_node_objections(
+        self, planned: GuestChange, after: Document, future_files: Collection[str] = ()
+    ) -> Iterator[str]:
+        """Yield what the nodes have against a changed guest. Raises UserError for what cannot be overridden."""
+        name, before, options = planned.name, self.live, self.options
         resource = after.records.resource(name)
         yield from node_objections.find_objections(
             self.host, name, planned.definition, resource.params if resource is not None else {},
@@ -167,9 +196,6 @@ class GuestStore:
             unreachable=set(), warn=options.warn, future_files=future_files,
             is_changed=planned.stored != planned.previous or before.records.resource(name) is None,
         )  # fmt: skip
-        if planned.resource.differences:
-            yield from self.find_lacks_of_room(planned, after, future_files)
-        yield from safety.find_disturbed(self.host, name, before.text, after.text)
 
     def find_lacks_of_room(self, planned: GuestChange, after: Document, future_files: Collection[str]) -> Iterable[str]:
         """Return where a change would leave a guest without a node, now or after the loss of one."""
@@ -179,6 +205,17 @@ class GuestStore:
             future_files=tuple(future_files),
         )  # fmt: skip
         return room_check.find_objections(self.host, change)
+
+
+@contextlib.contextmanager
+def claim_guests(
+    host: Host, options: ChangeOptions, *names: str, kind: str = CHANGE, details: str = "", remedy: str = SAME_COMMAND
+) -> Iterator[tuple[Operation, GuestStore]]:
+    """Be the frame of a command on these guests, and give the cluster as it is once they are claimed."""
+    with operate(
+        host, options.command, *names, kind=kind, details=details, remedy=remedy, is_dry_run=options.is_dry_run
+    ) as operation:
+        yield operation, GuestStore(host, query_cluster(host), options)
 
 
 def query_cluster(host: Host) -> Document:

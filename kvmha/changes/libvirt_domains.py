@@ -25,7 +25,7 @@ def read_domain(host: Host, name: str) -> KeptDomain:
         raise UserError(f"{name}: no such file, and no such domain in libvirt on {own_name(host)} (domains: {names})")
     if domain.is_saved:
         remedy = f"virsh start {name} continues from it, virsh managedsave-remove {name} drops it"
-        raise UserError(f"{name}: libvirt keeps a saved state of its memory ({remedy}; nothing was changed)")
+        raise UserError(f"{name}: libvirt keeps a saved state of its memory ({remedy})")
     return domain
 
 

@@ -7,7 +7,6 @@ that a guest from last week's source is not taken for the one that is asked for 
 
 from __future__ import annotations
 
-import contextlib
 import functools
 import hashlib
 import time
@@ -16,24 +15,23 @@ import uuid
 from kvmha.admission import conflicts, definition, libvirt_access
 from kvmha.changes import change, guest_fields
 from kvmha.changes.addition import Addition, add_planned
-from kvmha.changes.guest_store import GuestError, GuestStore
 from kvmha.errors import UserError
-from kvmha.host import CommandError
-from kvmha.interruption import Interruptible
 from kvmha.policy.formats import format_bytes
 from kvmha.policy.pool_users import is_named
 from kvmha.policy.pools import DELETING, MADE, MAKING
-from kvmha.pools.cluster_pools import ClusterPools
+from kvmha.pools.cluster_pools import ClusterPools, list_members
 from kvmha.record import Record
 from kvmha.tools.domain import new_machine
 from kvmha.tools.pacemaker import cib
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator, Sequence
+    from collections.abc import Callable, Iterable, Sequence
 
     from kvmha.changes.change import GuestChange
+    from kvmha.changes.guest_store import GuestStore
     from kvmha.host import Host
+    from kvmha.operations.frame import Operation
     from kvmha.policy.pools import PoolDisk
     from kvmha.tools.pacemaker.cib import Element
 
@@ -68,33 +66,41 @@ def _digest(words: Iterable[str]) -> str:
 
 
 class PoolGuest:
-    """One run of such a command. Its methods are called in their order here, within ``hold``."""
+    """One run of such a command. Its methods are called in their order here, within the guest's claim."""
 
-    def __init__(self, store: GuestStore, name: str, work: str, arguments: Iterable[str], fields: Sequence[str]):
+    def __init__(
+        self, operation: Operation, store: GuestStore, name: str, work: str, arguments: Iterable[str],
+        fields: Sequence[str],
+    ) -> None:  # fmt: skip
         """``arguments`` tell this command from others; ``fields`` are those of them that cluster.yaml has."""
-        self.host, self.options, self.name = store.host, store.options, name
+        self.operation, self.store, self.host, self.options, self.name = (
+            operation,
+            store,
+            store.host,
+            store.options,
+            name,
+        )
         self._work, self._arguments, self._fields = work, sorted(arguments), fields
         self._orders: Sequence[DiskOrder] = ()
         self._filled = FILLED + _digest(self._arguments)
         self._source = self._order = ""
+        self._admitted: object = None
         self.disks: tuple[PoolDisk, ...] = ()
-        self._use(store)
+        self._open_pools()
 
-    def _use(self, store: GuestStore) -> None:
-        self.store = store
+    def _open_pools(self) -> None:
+        store = self.store
         self.pools = ClusterPools(self.host, store.live.records, store.described, store.status, self.options.report)
 
     def _read_cluster(self) -> None:
-        self._use(GuestStore(self.host, cib.query_document(self.host), self.options))
+        self.store.read()
+        self._open_pools()
 
-    @contextlib.contextmanager
-    def hold(self, *others: str) -> Iterator[Callable[[], None]]:
-        """Be the only command at work on the disks of the new guest, and of others until the function is called."""
-        with self.pools.hold(self.name, is_dry_run=self.options.is_dry_run), contextlib.ExitStack() as stack:
-            for name in others:
-                stack.enter_context(self.pools.hold(name, is_dry_run=self.options.is_dry_run))
-            self._read_cluster()
-            yield stack.close
+    def hold_disks(self) -> None:
+        """Keep the commands of older releases from the guest's disks, and read the cluster again."""
+        self.operation.hold_disks_lock(self.name, list_members(self.store.status))
+        self.operation.remedy = "the same command continues it; kvmha pool list shows its disks"
+        self._read_cluster()
 
     def _uuid(self, disk: PoolDisk) -> str:
         return str(uuid.uuid5(uuid.NAMESPACE_URL, "\0".join(("kvmha:guest", disk.id, *self._arguments))))
@@ -140,7 +146,12 @@ class PoolGuest:
             return None
         self.refuse_other_order(trusts_unknown=trusts_unknown)
         self.options.report(f"{self.name}: is there already, made by the same command")
-        node, reason = ("", "") if self.options.is_dry_run else self.store.wait_for_start(self.name)
+        return self.wait_for_added()
+
+    def wait_for_added(self) -> Addition:
+        """Return a guest that an earlier run has added, once it runs if it should."""
+        node, reason = self.store.wait_for_start(self.name) if self.operation.proceed(by_transaction=True) else ("", "")
+        self.operation.end(bool(reason))
         return Addition(guest=self.name, result="unchanged", node=node, error=reason)
 
     def plan(self, orders: Sequence[DiskOrder]) -> None:
@@ -173,7 +184,7 @@ class PoolGuest:
 
     def check(self, machine: str) -> GuestChange:
         """Make the checks of an addition, with the nodes of the pools in the place of disks. Raises UserError."""
-        xml = new_machine.with_storage(self.define(machine), dict.fromkeys(disk.target for disk in self.disks))
+        xml = self._without_disks(self.define(machine))
         planned = self._plan_addition(xml, self._fields)
         allowed = planned.guest.nodes or tuple(node.name for node in planned.after.nodes)
         nodes = allowed
@@ -187,11 +198,15 @@ class PoolGuest:
             others = [field for field in self._fields if guest_fields.assigned_places([field]) != [("nodes",)]]
             planned = self._plan_addition(xml, (*others, f"nodes={','.join(nodes)}"))
         self.store.check(planned)
+        self._admitted = (xml, self._fields, self.store.describe_load())
         for disk in self.pools.find_unfinished(self.name, self._work):
             for user in conflicts.find_users(self.host, self.store.live.text, disk.source):
                 problem = f"{disk.source}, which an interrupted command has left, is a disk of {user} now"
-                raise UserError(f"{self.name}: {problem} (choose another name; nothing was changed)")
+                raise UserError(f"{self.name}: {problem} (choose another name)")
         return planned
+
+    def _without_disks(self, xml: str) -> str:
+        return new_machine.with_storage(xml, dict.fromkeys(disk.target for disk in self.disks))
 
     def _plan_addition(self, xml: str, fields: Sequence[str]) -> GuestChange:
         store = self.store
@@ -207,19 +222,6 @@ class PoolGuest:
             self.options.report(
                 f"{self.name}: {verb}disk {disk.target}, {format_bytes(disk.size)} in {disk.pool}{where}"
             )
-
-    @contextlib.contextmanager
-    def changing(self) -> Iterator[None]:
-        """Turn whatever fails from here on into a GuestError, which says how to continue."""
-        remedy = "the same command continues; kvmha pool list shows its disks"
-        try:
-            with Interruptible():
-                yield
-        except (CommandError, OSError, UserError) as error:
-            raise GuestError(f"{self.name}: not finished: {error} ({remedy})") from None
-        except KeyboardInterrupt:
-            self.options.warn(f"kvmha: {self.name}: not finished: interrupted ({remedy})")
-            raise
 
     def reserve(self) -> None:
         """Clear away what earlier runs have left and is of no use, and reserve the disks."""
@@ -269,4 +271,5 @@ class PoolGuest:
                 self.pools.edit(root, disk, origin=order.origin, order=self._order)
 
         planned = self._plan_addition(xml, self._fields).replace(also=(hand_over, *also))
-        return add_planned(self.store, planned, is_stopped=is_stopped)
+        is_admitted = self._admitted == (self._without_disks(xml), self._fields, self.store.describe_load())
+        return add_planned(self.operation, self.store, planned, is_stopped=is_stopped, is_admitted=is_admitted)

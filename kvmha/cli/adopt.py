@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import argparse
 import functools
-import sys
 
 from kvmha.adopt import adopt_plan, adopt_steps, live_plan
 from kvmha.cli.output import ChangeReport
 from kvmha.errors import UserError
 from kvmha.gather import stopped_resources
+from kvmha.operations.frame import UnfinishedError, operate
+from kvmha.policy.claims import CONTROL
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -30,18 +31,20 @@ def handler(args: argparse.Namespace, host: Host) -> int:
         return 0
     if not args.json:
         _print_plan(plan)
-    if args.dry_run or plan.refusals:
-        report.finish(direction=plan.direction, resources=[_swap_as_json(swap) for swap in plan.swaps])
-    if plan.refusals:
-        raise UserError("\n".join((*plan.refusals, "nothing was changed")))
-    if args.dry_run:
-        return 0
-    predict = functools.partial(stopped_resources.predict_stopped, host)
-    try:
-        proofs = adopt_steps.Adoption(host, plan, report.step, predict).run()
-    except adopt_steps.AdoptError as error:
-        print(f"kvmha: {error}", file=sys.stderr)
-        return 1
+    names, details = [swap.resource for swap in plan.swaps], "--back" * args.back
+    with operate(host, "adopt", *names, kind=CONTROL, details=details, is_dry_run=args.dry_run) as operation:
+        if args.dry_run or plan.refusals:
+            report.finish(direction=plan.direction, resources=[_swap_as_json(swap) for swap in plan.swaps])
+        if plan.refusals:
+            raise UserError("\n".join(plan.refusals))
+        if not operation.proceed(by_transaction=True):
+            return 0
+        predict = functools.partial(stopped_resources.predict_stopped, host)
+        try:
+            proofs = adopt_steps.Adoption(host, plan, report.step, predict).run()
+        except adopt_steps.AdoptError as error:
+            # It says itself what is reverted.
+            raise UnfinishedError(str(error)) from None
     _print_proofs(proofs, plan, report)
     return 0
 

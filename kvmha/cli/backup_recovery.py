@@ -7,7 +7,7 @@ import math
 import sys
 
 from kvmha.admission.author import find_author
-from kvmha.changes.guest_store import ChangeOptions, GuestError
+from kvmha.changes.guest_store import ChangeOptions
 from kvmha.cli import output
 from kvmha.cli.backup_choice import (
     confirm_loss,
@@ -21,6 +21,7 @@ from kvmha.cli.backup_choice import (
     start_report,
 )
 from kvmha.errors import UserError
+from kvmha.operations.frame import UnfinishedError
 from kvmha.record import plain
 from kvmha.repositories import repository
 from kvmha.restore import cluster_restore, guest_restore, old_description
@@ -97,7 +98,7 @@ def restore_one(args: argparse.Namespace, host: Host, restic: Restic, backup: Ba
         restored = guest_restore.restore_guest(
             stored, stored.read(backup), order, _make_options(args, host, report), confirm=confirm, say=print_progress
         )
-    except GuestError as error:
+    except UnfinishedError as error:
         print_progress(f"kvmha: {error}")
         return FAILED
     outcome = cluster_restore.describe_outcome(backup, restored)

@@ -6,7 +6,7 @@ import sys
 
 from kvmha.admission.author import find_author
 from kvmha.adopt import adopt_steps
-from kvmha.changes.guest_store import ChangeOptions, GuestError, query_cluster
+from kvmha.changes.guest_store import ChangeOptions
 from kvmha.cli.output import ChangeReport
 from kvmha.errors import UserError
 from kvmha.guest_data import running_guest
@@ -19,7 +19,6 @@ if TYPE_CHECKING:
 
     from kvmha.changes.addition import Addition
     from kvmha.host import Host
-    from kvmha.tools.pacemaker.cib import Document
 
 FAILED = 1
 
@@ -34,25 +33,21 @@ ENDINGS = {
 
 def run_verb(args: argparse.Namespace, host: Host) -> int:
     """Run the verb that the arguments name. Raises UserError if nothing was changed."""
-    live, report = query_cluster(host), ChangeReport(is_json=args.json, is_dry_run=args.dry_run)
+    report = ChangeReport(is_json=args.json, is_dry_run=args.dry_run)
     options = ChangeOptions(
         command=f"guest {args.verb}", author=find_author(host), report=report.step, warn=_warn,
         is_overridden=args.override, is_dry_run=args.dry_run,
     )  # fmt: skip
     verbs = {"add": _add, "remove": _remove, "undo": _undo, "rename": _rename}
     verb = _switch if args.verb in ("start", "stop", "restart") else verbs.get(args.verb, _update)
-    try:
-        return verb(args, host, live, options, report)
-    except GuestError as error:
-        _warn(f"kvmha: {error}")
-        return FAILED
+    return verb(args, host, options, report)
 
 
-def _add(args: argparse.Namespace, host: Host, live: Document, options: ChangeOptions, report: ChangeReport) -> int:
+def _add(args: argparse.Namespace, host: Host, options: ChangeOptions, report: ChangeReport) -> int:
     if args.config:
-        outcome = add.AddOutcome(move=add.return_definition(host, live, args.definition, args.config, options))
+        outcome = add.AddOutcome(move=add.return_definition(host, args.definition, args.config, options))
     else:
-        outcome = add.add_guest(host, live, args.definition, args.fields, options, is_stopped=args.stopped)
+        outcome = add.add_guest(host, args.definition, args.fields, options, is_stopped=args.stopped)
     return _print_outcome(outcome, report)
 
 
@@ -80,12 +75,8 @@ def _format_addition(addition: Addition, *, is_dry_run: bool) -> str:
     return f"unchanged, {state}" if addition.result == "unchanged" else state
 
 
-def _switch(args: argparse.Namespace, host: Host, live: Document, options: ChangeOptions, report: ChangeReport) -> int:
-    guest = power.GuestPower(host, live, args.guest, options)
-    if args.verb == "start":
-        change = guest.start()
-    else:
-        change = (guest.stop if args.verb == "stop" else guest.restart)(is_forced=args.force)
+def _switch(args: argparse.Namespace, host: Host, options: ChangeOptions, report: ChangeReport) -> int:
+    change = power.switch_guest(host, args.guest, args.verb, options, is_forced=args.verb != "start" and args.force)
     if change.ended:
         is_asked_for = args.force and change.ended == running_guest.POWER_CUT
         _print_text(report, f"{change.guest}: {'its power was cut' if is_asked_for else ENDINGS[change.ended]}")
@@ -103,11 +94,11 @@ def _switch(args: argparse.Namespace, host: Host, live: Document, options: Chang
     return _print_error(change.guest, change.error)
 
 
-def _rename(args: argparse.Namespace, host: Host, live: Document, options: ChangeOptions, report: ChangeReport) -> int:
+def _rename(args: argparse.Namespace, host: Host, options: ChangeOptions, report: ChangeReport) -> int:
     from kvmha.backup.renamed_guest import StoredCopies
     from kvmha.guests import rename
 
-    renaming = rename.rename_guest(host, live, args.guest, args.name, options, StoredCopies(host))
+    renaming = rename.rename_guest(host, args.guest, args.name, options, StoredCopies(host))
     _print_text(report, f"{args.guest}: {'would be ' if args.dry_run else ''}renamed to {args.name}")
     for note in renaming.notes:
         _print_text(report, f"{args.name}: {note}")
@@ -115,15 +106,15 @@ def _rename(args: argparse.Namespace, host: Host, live: Document, options: Chang
     return 0
 
 
-def _update(args: argparse.Namespace, host: Host, live: Document, options: ChangeOptions, report: ChangeReport) -> int:
+def _update(args: argparse.Namespace, host: Host, options: ChangeOptions, report: ChangeReport) -> int:
     if args.verb == "set":
-        update = update_definition.set_values(host, live, args.guest, args.changes, options)
+        update = update_definition.set_values(host, args.guest, args.changes, options)
     elif args.verb == "take":
-        update = take.take_definition(host, live, args.guest, options)
+        update = take.take_definition(host, args.guest, options)
     elif args.file:
-        update = update_definition.store_file(host, live, args.guest, args.file, options)
+        update = update_definition.store_file(host, args.guest, args.file, options)
     else:
-        update = update_definition.edit_definition(host, live, args.guest, options)
+        update = update_definition.edit_definition(host, args.guest, options)
     return _print_update(update, report)
 
 
@@ -138,12 +129,12 @@ def _print_update(update: update_definition.Update, report: ChangeReport) -> int
     return _print_error(name, update.error)
 
 
-def _undo(args: argparse.Namespace, host: Host, live: Document, options: ChangeOptions, report: ChangeReport) -> int:
+def _undo(args: argparse.Namespace, host: Host, options: ChangeOptions, report: ChangeReport) -> int:
     if bool(args.guest) == args.all:
         raise UserError("no guest given, or a guest and --all (name the guest, or give --all)")
     if not args.all:
-        return _print_update(undo.undo_change(host, live, args.guest, args.revision, options), report)
-    restoration = undo.restore_all(host, live, options)
+        return _print_update(undo.undo_change(host, args.guest, args.revision, options), report)
+    restoration = undo.restore_all(host, options)
     _print_text(report, f"{'would be ' if args.dry_run else ''}taken back: {', '.join(restoration.guests)}")
     report.finish(**plain(restoration))
     for name, error in restoration.errors.items():
@@ -151,14 +142,14 @@ def _undo(args: argparse.Namespace, host: Host, live: Document, options: ChangeO
     return FAILED if restoration.errors else 0
 
 
-def _remove(args: argparse.Namespace, host: Host, live: Document, options: ChangeOptions, report: ChangeReport) -> int:
+def _remove(args: argparse.Namespace, host: Host, options: ChangeOptions, report: ChangeReport) -> int:
     name, is_dry_run = args.guest, args.dry_run
     tense = "would be" if is_dry_run else "is"
-    if remove.forget_unfinished(host, live, name, is_dry_run=is_dry_run):
+    if remove.forget_unfinished(host, name, options):
         removal = remove.Removal(name=name, definition="", constraints=())
         report.step(f"{name}: never finished its first boot, and {tense} forgotten; its disk stays")
     else:
-        removal = remove.remove_guest(host, live, name, options)
+        removal = remove.remove_guest(host, name, options)
         for constraint in () if report.is_json else removal.constraints:
             _warn(f"constraint {'would be ' if is_dry_run else ''}removed: {constraint}")
         where = f"; its definition {tense} in {removal.definition}" if removal.definition else ""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 
 from kvmha.admission.author import find_author
-from kvmha.changes.guest_store import ChangeOptions, GuestError, query_cluster
+from kvmha.changes.guest_store import ChangeOptions
 from kvmha.cli.output import ChangeReport
 from kvmha.guests import clone, create
 from kvmha.record import plain
@@ -22,26 +22,22 @@ FAILED = 1
 
 def run_verb(args: argparse.Namespace, host: Host) -> int:
     """Run the verb that the arguments name. Raises UserError if nothing was changed."""
-    live, report = query_cluster(host), ChangeReport(is_json=args.json, is_dry_run=args.dry_run)
+    report = ChangeReport(is_json=args.json, is_dry_run=args.dry_run)
     options = ChangeOptions(
         command=f"guest {args.verb}", author=find_author(host), report=report.step, warn=_warn,
         is_overridden=args.override, is_dry_run=args.dry_run,
     )  # fmt: skip
-    try:
-        if args.verb == "clone":
-            order = clone.CloneOrder(
-                origin=args.origin, name=args.guest, arguments=tuple(args.fields), is_stopped=args.stopped,
-                keeps_identity=args.keep_identity, timeout_s=args.timeout * 60.0,
-            )  # fmt: skip
-            made = clone.clone_guest(host, live, order, options)
-            return _print_addition(made.addition, report, origin=args.origin, not_renewed=made.not_renewed)
-        addition = create.create_guest(
-            host, live, args.guest, args.fields, options, is_overwritten=args.overwrite, is_stopped=args.stopped,
-            timeout_s=args.timeout * 60.0,
+    if args.verb == "clone":
+        order = clone.CloneOrder(
+            origin=args.origin, name=args.guest, arguments=tuple(args.fields), is_stopped=args.stopped,
+            keeps_identity=args.keep_identity, timeout_s=args.timeout * 60.0,
         )  # fmt: skip
-    except GuestError as error:
-        _warn(f"kvmha: {error}")
-        return FAILED
+        made = clone.clone_guest(host, order, options)
+        return _print_addition(made.addition, report, origin=args.origin, not_renewed=made.not_renewed)
+    addition = create.create_guest(
+        host, args.guest, args.fields, options, is_overwritten=args.overwrite, is_stopped=args.stopped,
+        timeout_s=args.timeout * 60.0,
+    )  # fmt: skip
     return _print_addition(addition, report)
 
 

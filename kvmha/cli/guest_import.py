@@ -6,7 +6,7 @@ import functools
 import sys
 
 from kvmha.admission.author import find_author
-from kvmha.changes.guest_store import ChangeOptions, GuestError, query_cluster
+from kvmha.changes.guest_store import ChangeOptions
 from kvmha.cli.output import ChangeReport
 from kvmha.imports.guest_import import ImportOrder, import_guest
 from kvmha.record import plain
@@ -22,7 +22,7 @@ FAILED = 1
 
 def run(args: argparse.Namespace, host: Host) -> int:
     """Import the guest. Raises UserError if nothing was changed."""
-    live, report = query_cluster(host), ChangeReport(is_json=args.json, is_dry_run=args.dry_run)
+    report = ChangeReport(is_json=args.json, is_dry_run=args.dry_run)
     warn = functools.partial(print, file=sys.stderr)
     options = ChangeOptions(
         command="guest import", author=find_author(host), report=report.step, warn=warn, is_overridden=args.override,
@@ -32,11 +32,7 @@ def run(args: argparse.Namespace, host: Host) -> int:
         source=args.source, arguments=tuple(args.fields), is_as_is=args.as_is, is_tried=args.is_tried,
         timeout_s=args.timeout * 60.0,
     )  # fmt: skip
-    try:
-        outcome = import_guest(host, live, order, options)
-    except GuestError as error:
-        warn(f"kvmha: {error}")
-        return FAILED
+    outcome = import_guest(host, order, options)
     name = outcome.addition.guest
     if outcome.addition.result == "added" and not args.json:
         remedy = f"keep the old one off for good, then kvmha guest start {name}"

@@ -9,16 +9,17 @@ from kvmha.adopt.adopt_parameters import KVMHA_AGENTS as SHELL_AGENTS
 from kvmha.adopt.adopt_steps import AdoptError
 from kvmha.changes import change, libvirt_domains
 from kvmha.changes.addition import Addition, add_planned
-from kvmha.changes.guest_store import GuestError, GuestStore
+from kvmha.changes.guest_store import claim_guests, query_cluster
 from kvmha.errors import UserError
 from kvmha.gather import stopped_resources
 from kvmha.guests import overview, takeover
 from kvmha.nodes import own_name
+from kvmha.operations.frame import UnfinishedError
+from kvmha.policy.claims import CONTROL
 from kvmha.policy.guest import GuestIdentity
 from kvmha.record import Record
 from kvmha.tools.domain import graphics_passwords
 from kvmha.tools.libvirt import libvirt_autostart
-from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import target_role
 from kvmha.tools.qemu import qemu_process
 
@@ -28,9 +29,10 @@ if TYPE_CHECKING:
 
     from kvmha.adopt.adopt_steps import Proof
     from kvmha.changes.change import GuestChange
-    from kvmha.changes.guest_store import ChangeOptions
+    from kvmha.changes.guest_store import ChangeOptions, GuestStore
     from kvmha.guests.takeover import Takeover
     from kvmha.host import Host
+    from kvmha.operations.frame import Operation
     from kvmha.tools.libvirt.definitions import KeptDomain
     from kvmha.tools.pacemaker.cib import Document, Resource
 
@@ -55,28 +57,37 @@ class AddOutcome(Record):
 
 
 def add_guest(
-    host: Host, live: Document, source: str, fields: Sequence[str], options: ChangeOptions, *, is_stopped: bool = False
+    host: Host, source: str, fields: Sequence[str], options: ChangeOptions, *, is_stopped: bool = False
 ) -> AddOutcome:
-    """Add the guest of a file, a domain or a resource. Raises UserError if nothing was changed, and GuestError."""
-    store = GuestStore(host, live, options)
-    resource, move = _find_resource(live, source), None
-    if is_stopped and resource is not None:
-        _refuse_wanted(live, resource)
-    if resource is not None and takeover.is_needed(resource):
-        taken = takeover.plan_takeover(host, live.root, resource, store.status, options.author)
-        move = _take_over(store, resource, taken)
-        if not fields:
-            return AddOutcome(move=move)
-        live = takeover.predict_takeover(live, taken) if options.is_dry_run else cib.query_document(host)
-        store = GuestStore(host, live, options)
-    xml, domain = _read_source(source, host, live, resource)
-    planned = change.plan_addition(host, live, store.described, xml, fields, source=source, author=options.author)
-    if domain is None and planned.definition.name in libvirt_autostart.autostarted_guests(host):
-        raise UserError(definition.autostart_error(planned.definition.name, own_name(host)))
-    runs = _find_processes(host, domain)
-    if is_stopped:
-        _refuse_running(store, planned)
-    addition = add_planned(store, planned, domain, is_stopped=is_stopped)
+    """Add the guest of a file, a domain or a resource. Raises UserError, CommandError."""
+    live = query_cluster(host)
+    is_file = "/" in source or source.endswith(".xml") or host.exists(source)
+    text = definition.read_file(host, source) if is_file else ""
+    name = source
+    if live.records.resource(source) is None:
+        name, _others = change.choose_name(
+            live.records, definition.parse(text, source).name if is_file else source, fields
+        )
+    with claim_guests(host, options, name, kind=CONTROL, details=source) as (operation, store):
+        resource, move = _find_resource(store.live, source), None
+        if is_stopped and resource is not None:
+            _refuse_wanted(store.live, resource)
+        if resource is not None and takeover.is_needed(resource):
+            taken = takeover.plan_takeover(host, store.live.root, resource, store.status, options.author)
+            move = _take_over(operation, store, resource, taken)
+            if not fields:
+                return AddOutcome(move=move)
+            store.read(takeover.predict_takeover(store.live, taken) if operation.is_dry_run else None)
+        xml, domain = (text, None) if is_file else _read_domain(source, host, store.live, resource)
+        planned = change.plan_addition(
+            host, store.live, store.described, xml, fields, source=source, author=options.author
+        )
+        if domain is None and planned.definition.name in libvirt_autostart.autostarted_guests(host):
+            raise UserError(definition.autostart_error(planned.definition.name, own_name(host)))
+        runs = _find_processes(host, domain)
+        if is_stopped:
+            _refuse_running(store, planned)
+        addition = add_planned(operation, store, planned, domain, is_stopped=is_stopped)
     was_restarted = bool(runs) and not addition.error and _find_processes(host, domain) != runs
     return AddOutcome(move=move, addition=addition, was_restarted=was_restarted)
 
@@ -103,7 +114,7 @@ def _refuse_running(store: GuestStore, planned: GuestChange) -> None:
         raise UserError(f"--stopped: {new.name} runs on {own_name(store.host)} ({remedy})")
 
 
-def _take_over(store: GuestStore, resource: Resource, planned: Takeover) -> Move:
+def _take_over(operation: Operation, store: GuestStore, resource: Resource, planned: Takeover) -> Move:
     """Have the cluster keep the definition of a guest that it runs already."""
     host, online = store.host, safety.list_online(store.status)
     if not resource.params.get("definition") and planned.stored is not None:
@@ -113,79 +124,81 @@ def _take_over(store: GuestStore, resource: Resource, planned: Takeover) -> Move
         store.report_limits(resource.id, new.xml)
     if planned.notes:
         store.report_notes(resource.id, planned.notes)
+    if not operation.proceed(by_transaction=True):
+        return _describe_move(store, planned)
     move = _move_definition(store, planned)
-    if not resource.params.get("config") and not store.options.is_dry_run:
+    if not resource.params.get("config"):
         for message in takeover.release_domains(host, resource, planned.domain, online):
             store.options.warn(f"{resource.id}: {message}")
     return move
 
 
-def return_definition(host: Host, live: Document, name: str, path: str, options: ChangeOptions) -> Move:
-    """Have a guest start from a file on every node again. Raises UserError, and GuestError."""
-    store = GuestStore(host, live, options)
-    resource = _find_resource(live, name)
-    if resource is None or (resource.params.get("definition") != "cluster" and resource.params.get("config") != path):
-        raise UserError(f"--config: the cluster does not keep the definition of {name} (see kvmha guest list)")
-    planned = takeover.plan_return(host, resource, path)
-    if takeover.is_returned(live.root, resource, planned):
-        return Move(guest=resource.id, result="unchanged")
-    if resource.params.get("definition"):
-        _write_files(store, resource, path)
-    return _move_definition(store, planned)
+def return_definition(host: Host, name: str, path: str, options: ChangeOptions) -> Move:
+    """Have a guest start from a file on every node again. Raises UserError, CommandError."""
+    with claim_guests(host, options, name, kind=CONTROL, details=f"--config {path}") as (operation, store):
+        resource = _find_resource(store.live, name)
+        if resource is None or (
+            resource.params.get("definition") != "cluster" and resource.params.get("config") != path
+        ):
+            raise UserError(f"--config: the cluster does not keep the definition of {name} (see kvmha guest list)")
+        planned = takeover.plan_return(host, resource, path)
+        if takeover.is_returned(store.live.root, resource, planned):
+            return Move(guest=resource.id, result="unchanged")
+        here, is_kept = safety.own_node(host, store.status), bool(resource.params.get("definition"))
+        others = tuple(node.name for node in store.status.nodes if node.name != here and node.is_online)
+        if is_kept:
+            _require_all_nodes(
+                store, path, takeover.find_silent_nodes(host, resource, others), warns=operation.is_dry_run
+            )
+        if not operation.proceed(by_transaction=True):
+            if is_kept:
+                options.report(f"{path}: would be written on {', '.join((here, *others))}")
+            return _describe_move(store, planned)
+        if is_kept:
+            failures = takeover.write_files(host, store.live.root, resource, path, others)
+            operation.note_change()
+            _require_all_nodes(store, path, failures, warns=True)
+        return _move_definition(store, planned)
 
 
-def _write_files(store: GuestStore, resource: Resource, path: str) -> None:
-    """Write a guest's definition to a file on every node.
+def _require_all_nodes(store: GuestStore, path: str, failures: Sequence[str], *, warns: bool) -> None:
+    """Raise UserError for nodes that do not get a definition: the guest would start from whatever their file says."""
+    offline = (f"{node.name}: offline" for node in store.status.nodes if not node.is_online)
+    errors = [f"{path}: not written on {failure}" for failure in (*failures, *offline)]
+    if errors and not store.options.is_overridden:
+        raise UserError("\n".join((*errors, "the cluster keeps the definition (--override continues)")))
+    for error in errors if warns else ():
+        store.options.warn(f"{error} (copy it there)")
 
-    Raises UserError if a node cannot be reached, and GuestError if one does not get it after all.
-    """
-    host, options = store.host, store.options
-    here = safety.own_node(host, store.status)
-    others = [node for node in store.status.nodes if node.name != here]
-    online = tuple(node.name for node in others if node.is_online)
-    offline = tuple(f"{node.name}: offline" for node in others if not node.is_online)
 
-    def require_all(failures: tuple[str, ...], kind: type[Exception]) -> list[str]:
-        errors = [f"{path}: not written on {failure}" for failure in (*failures, *offline)]
-        if errors and not options.is_overridden:
-            # The guest would start there from whatever that file says.
-            raise kind("\n".join((*errors, "the cluster keeps the definition (--override continues)")))
-        return errors
+def _name_place(planned: Takeover) -> str:
+    return "the cluster" if planned.stored is not None else planned.swap.new_params["config"]
 
-    errors = require_all(takeover.find_silent_nodes(host, resource, online), UserError)
-    if options.is_dry_run:
-        options.report(f"{path}: would be written on {', '.join((here, *online))}")
-    else:
-        root = cib.query_document(host).root
-        errors = require_all(takeover.write_files(host, root, resource, path, online), GuestError)
-    for error in errors:
-        options.warn(f"{error} (copy it there)")
+
+def _describe_move(store: GuestStore, planned: Takeover) -> Move:
+    store.options.report(f"{planned.swap.resource}: its definition would be in {_name_place(planned)}")
+    return Move(guest=planned.swap.resource, result="changed")
 
 
 def _move_definition(store: GuestStore, planned: Takeover) -> Move:
     name, report = planned.swap.resource, store.options.report
-    where = "the cluster" if planned.stored is not None else planned.swap.new_params["config"]
-    if store.options.is_dry_run:
-        report(f"{name}: its definition would be in {where}")
-        return Move(guest=name, result="changed")
     predict = functools.partial(stopped_resources.predict_stopped, store.host)
     try:
         proof = takeover.run_takeover(store.host, planned, report, predict)
     except AdoptError as error:
-        raise GuestError(f"{name}: {error}") from None
-    report(f"{name}: its definition is now in {where}")
+        # It says itself what is reverted.
+        raise UnfinishedError(f"{name}: {error}") from None
+    report(f"{name}: its definition is now in {_name_place(planned)}")
     for _before, run in proof.runs:
         report(f"{name}: {run if not run.is_known else f'the same {run}'}")
     return Move(guest=name, result="changed", proof=proof)
 
 
-def _read_source(text: str, host: Host, live: Document, resource: Resource | None) -> tuple[str, KeptDomain | None]:
-    """Return the definition in a file or of a domain of this node, and the domain that libvirt is to give up.
+def _read_domain(text: str, host: Host, live: Document, resource: Resource | None) -> tuple[str, KeptDomain | None]:
+    """Return the definition of a domain of this node, and the domain that libvirt is to give up.
 
     For a guest that the cluster has already it is the cluster's own definition.
     """
-    if "/" in text or text.endswith(".xml") or host.exists(text):
-        return definition.read_file(host, text), None
     text = text if resource is None else overview.domain_name(resource)
     known = change.read_definitions(live.root).get(text)
     if known is None:

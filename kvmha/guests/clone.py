@@ -7,7 +7,7 @@ import contextlib
 from kvmha.admission import definition
 from kvmha.changes import change, guest_fields, guest_networks, machine_fields
 from kvmha.changes.addition import Addition
-from kvmha.changes.guest_store import GuestStore
+from kvmha.changes.guest_store import claim_guests
 from kvmha.changes.pool_guest import DiskOrder, PoolGuest
 from kvmha.errors import UserError
 from kvmha.firmware import paths
@@ -15,6 +15,7 @@ from kvmha.guests import clone_copy, first_boot
 from kvmha.guests.clone_origin import Origin, query_stamp
 from kvmha.guests.update_definition import set_sizes
 from kvmha.host import CommandError, CommandMissing
+from kvmha.policy.claims import READ
 from kvmha.record import Record
 from kvmha.storage import layers
 from kvmha.tools.domain import new_machine, parse_identity
@@ -31,7 +32,6 @@ if TYPE_CHECKING:
     from kvmha.changes.guest_store import ChangeOptions
     from kvmha.host import Host
     from kvmha.policy.pools import PoolDisk
-    from kvmha.tools.pacemaker.cib import Document
 
 ADDRESSES = "fixed addresses"
 
@@ -71,10 +71,9 @@ class Clone(Record):
     """What its system has as its origin has it."""
 
 
-def clone_guest(host: Host, live: Document, order: CloneOrder, options: ChangeOptions) -> Clone:
-    """Make a clone, or continue with that. Raises UserError if nothing was changed, and GuestError."""
+def clone_guest(host: Host, order: CloneOrder, options: ChangeOptions) -> Clone:
+    """Make a clone, or continue with that. Raises UserError, CommandError."""
     values, fields = guest_fields.split_arguments(order.name, order.arguments, machine_fields.OF_CLONE)
-    change.read_kept_definition(live, order.origin)
     if order.name == order.origin:
         raise UserError(f"{order.name}: the name of its origin (expected a new name)")
     seed = first_boot.read_seed(host, values.get("user-data", ""), values.get("network-config", ""), NEW_MACHINE_ID)
@@ -83,14 +82,18 @@ def clone_guest(host: Host, live: Document, order: CloneOrder, options: ChangeOp
     if seed and host.which(xorriso.PROGRAM) is None:
         raise UserError(f"not installed: {xorriso.PROGRAM} (apt install xorriso)")
     arguments = (f"origin={order.origin}", *order.arguments)
-    guest = PoolGuest(GuestStore(host, live, options), order.name, "clone", arguments, fields)
-    guest.pools.storage(values.get("pool", ""))
-    with guest.hold(order.origin) as release_origin:
-        guest.set_source(
-            order.origin, query_stamp(guest.store, order.origin), ["--keep-identity"] * order.keeps_identity
-        )
+    with (
+        claim_guests(host, options, order.name, details=f"of {order.origin}") as (operation, store),
+        contextlib.ExitStack() as origin,
+    ):
+        change.read_kept_definition(store.live, order.origin)
+        guest = PoolGuest(operation, store, order.name, "clone", arguments, fields)
+        guest.pools.storage(values.get("pool", ""))
+        origin.enter_context(guest.pools.hold(order.origin, kind=READ))
+        guest.hold_disks()
+        guest.set_source(order.origin, query_stamp(store, order.origin), ["--keep-identity"] * order.keeps_identity)
         added = guest.find_added()
-        return Clone(addition=added) if added else _Cloning(guest, order, values, seed).run(release_origin)
+        return Clone(addition=added) if added else _Cloning(guest, order, values, seed).run(origin.close)
 
 
 class _Cloning:
@@ -147,25 +150,24 @@ class _Cloning:
         guest = self._guest
         for path in new_machine.list_shared_folders(self._machine):
             self._options.warn(f"{self._name}: shares the folder {path} with {self._origin.name}")
-        if self._options.is_dry_run:
+        if not guest.operation.proceed():
             return self._report_plan()
-        with guest.changing():
-            guest.reserve()
-            self._fill()
-            release_origin()
-            xml = guest.define(self._machine)
-            system = self._renew_files(xml)
-            if self._variables:
-                self._give_variables(xml)
-            seed = self._choose_seed(system)
-            if seed:
-                self._boot_once(xml, seed, system)
-            not_renewed = self._report_identity(system, is_seeded=bool(seed))
-            reason = self._find_reason_to_stay_stopped() if not_renewed else ""
-            if reason:
-                self._options.report(f"{self._name}: {reason}")
-            addition = guest.add(xml, is_stopped=self._order.is_stopped or bool(reason))
-            return Clone(addition=addition, not_renewed=not_renewed)
+        guest.reserve()
+        self._fill()
+        release_origin()
+        xml = guest.define(self._machine)
+        system = self._renew_files(xml)
+        if self._variables:
+            self._give_variables(xml)
+        seed = self._choose_seed(system)
+        if seed:
+            self._boot_once(xml, seed, system)
+        not_renewed = self._report_identity(system, is_seeded=bool(seed))
+        reason = self._find_reason_to_stay_stopped() if not_renewed else ""
+        if reason:
+            self._options.report(f"{self._name}: {reason}")
+        addition = guest.add(xml, is_stopped=self._order.is_stopped or bool(reason))
+        return Clone(addition=addition, not_renewed=not_renewed)
 
     def _find_reason_to_stay_stopped(self) -> str:
         origin = self._origin

@@ -58,7 +58,7 @@ def measure_disks(origin: Origin) -> dict[str, tuple[int, int]]:
         try:
             _BackupJob(origin).check()
         except CommandError as error:
-            raise UserError(f"{error} (nothing was changed)") from None
+            raise UserError(str(error)) from None
     return sizes
 
 

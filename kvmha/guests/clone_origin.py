@@ -61,7 +61,7 @@ class Origin:
             self.node = self._query_node()
             self._check_running()
         except CommandError as error:
-            raise UserError(f"{error} (nothing was changed)") from None
+            raise UserError(str(error)) from None
 
     def error(self, problem: str) -> CommandError:
         """Return an error about this guest."""

@@ -7,7 +7,7 @@ import functools
 from kvmha.admission import definition
 from kvmha.changes import change, live_description
 from kvmha.changes.addition import Addition, add_planned
-from kvmha.changes.guest_store import GuestError, GuestStore
+from kvmha.changes.guest_store import claim_guests
 from kvmha.changes.pool_guest import DiskOrder, PoolGuest, refuse_known_guest
 from kvmha.description import render
 from kvmha.errors import UserError
@@ -16,7 +16,6 @@ from kvmha.firmware.state import GuestFirmware
 from kvmha.gather.guest_processes import libvirt_uri
 from kvmha.guests import FOLDER, first_boot, new_disk, new_guest
 from kvmha.host import CommandError
-from kvmha.interruption import Interruptible
 from kvmha.operations.progress import Progress
 from kvmha.storage.copier import DiskImage, copy_disk
 from kvmha.tools.domain import parse_identity, sizes
@@ -30,7 +29,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
     from kvmha.changes.change import GuestChange
-    from kvmha.changes.guest_store import ChangeOptions
+    from kvmha.changes.guest_store import ChangeOptions, GuestStore
     from kvmha.guests.new_disk import NewDisk
     from kvmha.guests.new_guest import NewGuest
     from kvmha.host import Host
@@ -45,49 +44,56 @@ WOULD_BOOT = "would boot once outside the cluster, until it powers itself off"
 
 
 def create_guest(
-    host: Host, live: cib.Document, name: str, fields: Sequence[str], options: ChangeOptions, *, is_overwritten: bool,
-    timeout_s: float, is_stopped: bool = False,
+    host: Host, name: str, fields: Sequence[str], options: ChangeOptions, *, is_overwritten: bool, timeout_s: float,
+    is_stopped: bool = False,
 ) -> Addition:  # fmt: skip
-    """Make a guest; ``timeout_s`` is for its first boot. Raises UserError if nothing was changed, and GuestError."""
+    """Make a guest; ``timeout_s`` is for its first boot. Raises UserError, CommandError."""
     new = new_guest.parse(name, fields)
     _refuse_missing_programs(host, new)
     seed = first_boot.read_seed(host, new.user_data, new.network_config)
-    store = GuestStore(host, live, options)
-    if new.pool_size:
-        guest = PoolGuest(store, new.name, "create", fields, new.fields)
-        guest.pools.storage(new.pool)
-        guest.set_source("its image or a file for cloud-init", _query_stamp(host, new, seed))
-        with guest.hold():
-            added = guest.find_added(trusts_unknown=True)
-            return added or _create_in_pool(guest, new, seed, timeout_s, is_stopped=is_stopped)
-    refuse_known_guest(host, live, new.name)
-    _refuse_unusable_node(host, new)
-    described = store.described or live_description.describe(host, live.records)
-    described = live_description.with_live_guests(described, live.records)
-    disk = new_disk.find_disk(host, new, described, store.status, live.text, is_overwritten=is_overwritten)
-    machine = _make_machine(host, new, disk.path, disk.image_format, is_file=disk.is_file)
-    xml = virt_install.without_drive(machine)
-    planned = change.plan_addition(host, live, store.described, xml, new.fields, source=new.name, author=options.author)
-    if options.is_dry_run:
-        return _check_only(store, planned, disk, boots=bool(new.iso or seed))
-    with new_disk.reserve(host, disk):
-        store.check(planned)
-        command = first_boot.write_note(host, new.name, fields)
-    try:
-        with Interruptible():
+    with claim_guests(host, options, new.name, details=new.image or new.iso) as (operation, store):
+        if new.pool_size:
+            guest = PoolGuest(operation, store, new.name, "create", fields, new.fields)
+            return _create_in_pool(guest, new, seed, timeout_s, is_stopped=is_stopped)
+        refuse_known_guest(host, store.live, new.name)
+        _refuse_unusable_node(host, new)
+        described = store.described or live_description.describe(host, store.live.records)
+        described = live_description.with_live_guests(described, store.live.records)
+        disk = new_disk.find_disk(host, new, described, store.status, store.live.text, is_overwritten=is_overwritten)
+        machine = _make_machine(host, new, disk.path, disk.image_format, is_file=disk.is_file)
+        planned = _plan_addition(store, new, machine)
+        store.check(planned, future_files=() if disk.is_there else (disk.path,))
+        if not operation.proceed(by_transaction=True):
+            return _report_plan(store, planned, disk, boots=bool(new.iso or seed))
+        if not disk.is_there:
+            with new_disk.reserve(host, disk):
+                store.refuse(list(store.find_node_objections(planned, store.live.edited(planned.apply))))
+        operation.note_change()
+        operation.remedy, load = first_boot.write_note(host, new.name, fields), store.describe_load()
+        try:
             options.report(f"{new.name}: writing {disk.path}")
             new_disk.fill(host, disk, new.image, Progress(host, options.report, f"{new.name}: writing").update)
             if new.iso or seed:
                 _boot_once(store, new, machine, seed, timeout_s)
                 _copy_firmware(store, planned, machine)
-    except (CommandError, OSError) as error:
-        first_boot.remove_note(host, new.name)
-        raise GuestError(f"{new.name}: never finished its first boot: {error} ({command})") from None
-    except KeyboardInterrupt:
-        first_boot.remove_note(host, new.name)
-        options.warn(f"kvmha: {new.name}: never finished its first boot: interrupted ({command})")
-        raise
-    return _add_to_cluster(host, new, xml, options.replace(command="guest add"), is_stopped=is_stopped)
+            # Until it is in the cluster its definition is in a file.
+            path = f"{FOLDER}/{new.name}.new.xml"
+            host.write(path, virt_install.without_drive(machine), mode=0o600)
+            operation.remedy = f"it is made, and kvmha guest add {path} adds it"
+        finally:
+            first_boot.remove_note(host, new.name)
+        store.read()
+        planned, is_admitted = _plan_addition(store, new, machine), store.describe_load() == load
+        addition = add_planned(operation, store, planned, is_stopped=is_stopped, is_admitted=is_admitted)
+        host.remove(path)
+        return addition
+
+
+def _plan_addition(store: GuestStore, new: NewGuest, machine: str) -> GuestChange:
+    xml, author = virt_install.without_drive(machine), store.options.author
+    return change.plan_addition(
+        store.host, store.live, store.described, xml, new.fields, source=new.name, author=author
+    )
 
 
 def _query_stamp(host: Host, new: NewGuest, seed: Mapping[str, str]) -> str:
@@ -103,6 +109,11 @@ def _create_in_pool(
 ) -> Addition:
     """Make a guest on a new disk of a pool, or continue with that."""
     host, options = guest.host, guest.options
+    guest.pools.storage(new.pool)
+    guest.hold_disks()
+    guest.set_source("its image or a file for cloud-init", _query_stamp(host, new, seed))
+    if added := guest.find_added(trusts_unknown=True):
+        return added
     _refuse_unusable_node(host, new)
     image_format, image_size = new_disk.read_image(host, new)
     new_disk.refuse_larger_image(new, image_size, new.pool_size)
@@ -111,37 +122,34 @@ def _create_in_pool(
     (target,) = parse_hard_disks(machine)
     guest.plan([DiskOrder(target=target, size=new.pool_size, pool=new.pool, needed=needed)])
     planned = guest.check(virt_install.without_drive(machine))
-    if options.is_dry_run:
+    if not guest.operation.proceed():
         guest.store.report_definition(planned)
         guest.report_disks()
         if (new.iso or seed) and not guest.is_filled:
             options.report(f"{new.name}: {WOULD_BOOT}")
         return Addition(guest=new.name, result="added")
-    with guest.changing():
-        guest.reserve()
-        guest.make()
-        machine, (disk,) = guest.define(machine), guest.disks
-        if not guest.is_filled:
-            if new.image:
-                options.report(f"{new.name}: writing {disk.source}")
-                progress = Progress(host, options.report, f"{new.name}: writing")
-                copy_disk(
-                    host, DiskImage(path=new.image, image_format=image_format),
-                    guest.pools.storage(disk.pool).image(disk), image_size, on_progress=progress.update,
-                )  # fmt: skip
-            if new.iso or seed:
-                _boot_once(guest.store, new, machine, seed, timeout_s)
-                _copy_firmware(guest.store, planned, machine)
-            if new.iso:
-                guest.mark_filled()
-        return guest.add(virt_install.without_drive(machine), is_stopped=is_stopped)
+    guest.reserve()
+    guest.make()
+    machine, (disk,) = guest.define(machine), guest.disks
+    if not guest.is_filled:
+        if new.image:
+            options.report(f"{new.name}: writing {disk.source}")
+            progress = Progress(host, options.report, f"{new.name}: writing")
+            copy_disk(
+                host, DiskImage(path=new.image, image_format=image_format),
+                guest.pools.storage(disk.pool).image(disk), image_size, on_progress=progress.update,
+            )  # fmt: skip
+        if new.iso or seed:
+            _boot_once(guest.store, new, machine, seed, timeout_s)
+            _copy_firmware(guest.store, planned, machine)
+        if new.iso:
+            guest.mark_filled()
+    return guest.add(virt_install.without_drive(machine), is_stopped=is_stopped)
 
 
-def _check_only(store: GuestStore, planned: GuestChange, disk: NewDisk, *, boots: bool) -> Addition:
-    """Make the checks without making the disk, and report what would be done. Raises UserError."""
+def _report_plan(store: GuestStore, planned: GuestChange, disk: NewDisk, *, boots: bool) -> Addition:
+    """Report what would be done."""
     name, report = planned.name, store.options.report
-    store.check(planned, future_files=() if disk.is_there else (disk.path,))
-    first_boot.refuse_busy(store.host, name)
     store.report_definition(planned)
     if disk.is_there:
         report(f"{name}: {disk.path} would be overwritten")
@@ -177,7 +185,7 @@ def _make_machine(host: Host, new: NewGuest, path: str, image_format: str, *, is
     try:
         xml = virt_install.make_definition(host, argv, path, disk_format=image_format, is_file=is_file)
     except CommandError as error:
-        raise UserError(f"{new.name}: {error} (nothing was changed)") from None
+        raise UserError(f"{new.name}: {error}") from None
     if new.firmware == "bios" and NVRAM in parse_paths(xml):
         raise UserError(f"{new.name}: firmware: {new.os} needs UEFI (leave firmware out)")
     return definition.complete(host, sizes.with_room(xml))[0]
@@ -212,20 +220,3 @@ def _copy_firmware(store: GuestStore, planned: GuestChange, machine: str) -> Non
         lacking = {"the other nodes": str(error)}
     for node, reason in lacking.items():
         store.options.warn(f"{name}: no copy of its {firmware.what} on {node}: {reason}")
-
-
-def _add_to_cluster(host: Host, new: NewGuest, xml: str, options: ChangeOptions, *, is_stopped: bool) -> Addition:
-    """Add the finished guest as kvmha guest add does; until it is in the cluster its definition is in a file."""
-    path = f"{FOLDER}/{new.name}.new.xml"
-    host.write(path, xml, mode=0o600)
-    first_boot.remove_note(host, new.name)
-    try:
-        store = GuestStore(host, cib.query_document(host), options)
-        planned = change.plan_addition(
-            host, store.live, store.described, xml, new.fields, source=new.name, author=options.author
-        )
-        addition = add_planned(store, planned, is_stopped=is_stopped)
-    except (UserError, CommandError) as error:
-        raise GuestError(f"{new.name}: made, and not added: {error} (kvmha guest add {path} adds it)") from None
-    host.remove(path)
-    return addition

@@ -19,6 +19,7 @@ from kvmha.description.yaml_reader import MERGE
 from kvmha.errors import UserError, cannot_read
 from kvmha.guests import FOLDER as NOTES
 from kvmha.host import CommandError
+from kvmha.operations import claims
 from kvmha.policy.guest import GuestIdentity
 from kvmha.tools.guest_images import xorriso
 from kvmha.tools.libvirt import Libvirt, LibvirtUnreachable, domain_log
@@ -239,22 +240,10 @@ def _is_running(libvirt: Libvirt, identity: GuestIdentity) -> bool:
 
 
 def write_note(host: Host, name: str, fields: Iterable[str]) -> str:
-    """Note that a guest is being made, by this process; return the command that makes it again. Raises UserError."""
-    if host.lock(f"{SEEDS}/{name}.lock", timeout=0.0) is None:
-        raise _busy_error(host, name)
+    """Note that a claimed guest is being made; return the command that makes it again."""
     command = shlex.join(("kvmha", "guest", "create", name, "--overwrite", *fields))
     host.write(f"{NOTES}/{name}{NOTE_SUFFIX}", command, mode=0o600)
     return command
-
-
-def refuse_busy(host: Host, name: str) -> None:
-    """Raise UserError where ``write_note`` would, without writing a note."""
-    if host.exists(f"{NOTES}/{name}{NOTE_SUFFIX}") and name not in read_notes(host):
-        raise _busy_error(host, name)
-
-
-def _busy_error(host: Host, name: str) -> UserError:
-    return UserError(f"{name}: another kvmha guest create is making it on {host.name()}")
 
 
 def remove_note(host: Host, name: str) -> bool:
@@ -267,14 +256,6 @@ def remove_note(host: Host, name: str) -> bool:
 
 def read_notes(host: Host) -> dict[str, str]:
     """Return the guests that never finished their first boot on this node, with the command that makes each again."""
-    unfinished = {}
-    for file in host.list_names(NOTES):
-        name = file[: -len(NOTE_SUFFIX)]
-        if not file.endswith(NOTE_SUFFIX):
-            continue
-        # The end of a process, and of the node, releases its lock.
-        lock = host.lock(f"{SEEDS}/{name}.lock", timeout=0.0)
-        if lock is not None:
-            host.unlock(lock)
-            unfinished[name] = host.read(f"{NOTES}/{file}")
-    return unfinished
+    names = [file.removesuffix(NOTE_SUFFIX) for file in host.list_names(NOTES) if file.endswith(NOTE_SUFFIX)]
+    busy = {name for claim in claims.read_own(host) if claim.verb == "guest create" for name in claim.guests}
+    return {name: host.read(f"{NOTES}/{name}{NOTE_SUFFIX}") for name in names if name not in busy}

@@ -11,13 +11,15 @@ import contextlib
 from kvmha.admission import room_check, safety
 from kvmha.changes import failures
 from kvmha.changes.change import find_guest
-from kvmha.changes.guest_store import START_TIMEOUT_S, GuestError, GuestStore
+from kvmha.changes.guest_store import START_TIMEOUT_S, claim_guests
 from kvmha.errors import UserError
 from kvmha.facts.records import GUEST_AGENTS
-from kvmha.gather import stopped_resources
 from kvmha.guest_data.running_guest import RunningGuest
 from kvmha.host import CommandError
-from kvmha.interruption import Interruptible, Undisturbed
+from kvmha.interruption import Undisturbed
+from kvmha.operations import guest_watch
+from kvmha.operations.frame import UnfinishedError
+from kvmha.policy.claims import CONTROL, STOP
 from kvmha.record import Record
 from kvmha.tools.pacemaker import cib, crm_resource, crm_simulate
 from kvmha.tools.pacemaker.cib import kept_stopped, move_constraint, target_role
@@ -26,14 +28,20 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-    from kvmha.changes.guest_store import ChangeOptions
+    from kvmha.changes.guest_store import ChangeOptions, GuestStore
     from kvmha.host import Host
+    from kvmha.operations.frame import Operation
+    from kvmha.policy.cluster_snapshot import Resource
     from kvmha.tools.pacemaker.cib import Document, Element
     from kvmha.tools.pacemaker.crm_mon import ResourceStatus
 
 STOPPING, MIGRATING = "Stopping", "Migrating"
 
-POLL_S = 0.5
+REMEDIES = {
+    "start": "the cluster goes on starting it; kvmha guest stop {} stops it",
+    "stop": "the cluster goes on stopping it; kvmha guest start {} starts it again",
+    "restart": "the cluster starts it again once it has stopped; see kvmha guest list",
+}
 
 BAN_S = 60
 """Seconds for which a restart bans its guest at a time: so long it stays stopped at most if the command is killed."""
@@ -57,13 +65,28 @@ class PowerChange(Record):
     """Why it does not run although it should."""
 
 
-class GuestPower:
-    """One guest, as a command has found it. Methods raise UserError if nothing was changed, and GuestError."""
+def switch_guest(host: Host, name: str, verb: str, options: ChangeOptions, *, is_forced: bool = False) -> PowerChange:
+    """Start, stop or restart a guest. Raises UserError, CommandError."""
+    kind, remedy = STOP if verb == "stop" else CONTROL, REMEDIES[verb].format(name)
+    with claim_guests(host, options, name, kind=kind, details="--force" * is_forced, remedy=remedy) as (
+        operation,
+        store,
+    ):
+        guest = GuestPower(operation, store, name)
+        change = (
+            guest.start() if verb == "start" else (guest.stop if verb == "stop" else guest.restart)(is_forced=is_forced)
+        )
+        operation.end(bool(change.error))
+        return change
 
-    def __init__(self, host: Host, live: Document, name: str, options: ChangeOptions) -> None:
-        self._host, self._live, self._name, self._options = host, live, name, options
+
+class GuestPower:
+    """One guest, as a command has found it. Methods raise UserError, CommandError."""
+
+    def __init__(self, operation: Operation, store: GuestStore, name: str) -> None:
+        self._operation, self._store, self._name, live = operation, store, name, store.live
+        self._host, self._live, self._options = store.host, live, store.options
         self._resource = find_guest(live.records, name)
-        self._store = GuestStore(host, live, options)
         self._seen = self._store.status.resource(name)
         self._nodes = self._seen.nodes if self._seen is not None else ()
         self._node = failures.find_node(live.root, self._seen)
@@ -73,7 +96,7 @@ class GuestPower:
         for other in self._store.status.resources:
             is_migrating = other.pending == MIGRATING or (bool(other.pending) and len(other.nodes) > 1)
             if is_migrating and other.name in (name, *failures.list_required(live.records, name)):
-                raise UserError(f"{name}: is migrating (wait for the end of that; nothing was changed)")
+                raise UserError(f"{name}: is migrating (wait for the end of that)")
 
     # ------------------------------------------------------------------- verbs
 
@@ -94,7 +117,7 @@ class GuestPower:
         failed = failures.list_failed(self._live, self._store.status, name)
         is_running = self._seen is not None and bool(self._nodes) and self._is_wanted and not self._seen.pending
         result = "started" if not is_running else "cleared" if failed else "unchanged"
-        if self._options.is_dry_run:
+        if not self._operation.proceed(by_transaction=True):
             return PowerChange(guest=name, result=result, node=self._node)
         # First: a guest that may run would be kept from the nodes on which it has failed.
         self._clear_failures(failed)
@@ -115,7 +138,7 @@ class GuestPower:
         has_failed = name in failures.list_failed(self._live, self._store.status, name)
         result = "stopped" if is_changed else "cleared" if has_failed else "unchanged"
         change = PowerChange(guest=name, result=result, stopped_on=self._node)
-        if self._options.is_dry_run or result == "unchanged":
+        if result == "unchanged" or not self._operation.proceed(by_transaction=True):
             return change
         running = self._prepare_stop(is_forced=is_forced)
         cib.apply_edit(self._host, self._keep_stopped)
@@ -144,18 +167,18 @@ class GuestPower:
         self._refuse_unmanaged()
         if source := move_constraint.held_node(self._live.root, name):
             # A restart's constraints would replace that which keeps it from the half of a copy on another node.
-            remedy = f"kvmha migrate {name} on {source} reverts it; nothing was changed"
+            remedy = f"kvmha migrate {name} on {source} reverts it"
             raise UserError(f"{name}: a migration with its disks was cut short ({remedy})")
         if self._live.records.effective(self._resource).params.get("snapshot"):
             raise UserError(f"{name}: its memory is saved at each stop, so it would not boot (reboot it from inside)")
         self._store.refuse(failures.find_start_errors(self._live.root, name))
         self._check_others(self._live.edited(self._keep_stopped), "restarts")
         change = PowerChange(guest=name, result="restarted", stopped_on=self._node)
-        if self._options.is_dry_run:
+        if not self._operation.proceed(by_transaction=True):
             return change.replace(node=self._node)
         running = self._prepare_stop(is_forced=is_forced)
         assert running is not None, "it has a node"
-        with Interruptible(), self._restart_constraints():
+        with self._restart_constraints():
             self._pin(is_banned=True)
             self._wait_until_stopping(running, is_forced=is_forced, renew=lambda: self._pin(is_banned=True))
             # Nothing calls off a stop that has begun: from here on the cluster ends the restart by itself.
@@ -169,7 +192,7 @@ class GuestPower:
         until = move_constraint.moving_until(root, self._name)
         if until > self._host.wall_clock():
             minutes = -(-int(until - self._host.wall_clock()) // 60)
-            remedy = f"wait for the end of that, {minutes} min at most; nothing was changed"
+            remedy = f"wait for the end of that, {minutes} min at most"
             raise UserError(f"{self._name}: is being moved by kvmha migrate or drain ({remedy})")
 
     def _refuse_other_site(self) -> None:
@@ -182,7 +205,7 @@ class GuestPower:
         if described is not None and described.site is not None and described.site.standby:
             # Only that command knows of half written disks, and ends what the nodes have heard from the standby.
             if_lost = f"if {described.site.standby} is gone for good: kvmha site back {name} --lost, here"
-            raise UserError(f"{problem} ({way_back}; {if_lost}; nothing was changed)")
+            raise UserError(f"{problem} ({way_back}; {if_lost})")
         risk = "started here, it lacks all that it has written there, and runs twice unless that site is gone for good"
         self._store.refuse([f"{problem} ({way_back}); {risk}"])
 
@@ -191,7 +214,7 @@ class GuestPower:
         note = kept_stopped.read_stop_note(root, self._name)
         if note not in ("", kept_stopped.REMOVAL):
             remedy = "let kvmha backup restore or kvmha snapshot restore finish, or run it again"
-            raise UserError(f"{self._name}: {note} may be half written by a restore ({remedy}; nothing was changed)")
+            raise UserError(f"{self._name}: {note} may be half written by a restore ({remedy})")
 
     def _refuse_unmanaged(self) -> None:
         """Raise UserError if the cluster would do nothing now, and all of it whenever the maintenance ends."""
@@ -204,7 +227,7 @@ class GuestPower:
             "it has is-managed=false": not cib.is_true(meta.get("is-managed", ""), default=True),
         }
         for cause in filter(causes.get, causes):
-            raise UserError(f"{self._name}: not managed by the cluster: {cause} (end that first; nothing was changed)")
+            raise UserError(f"{self._name}: not managed by the cluster: {cause} (end that first)")
 
     def _check_others(self, after: Document, verb: str) -> None:
         """Report what cannot run without the guest; another guest is an objection."""
@@ -292,21 +315,23 @@ class GuestPower:
     ) -> None:
         """Wait until the agent stops the guest, or has; ``renew`` is called before a ban would end."""
         host, renewed_at = self._host, self._host.now()
-        for _ in host.poll(self._timeout_s, POLL_S):
-            seen = self._query()
-            if seen is None or not seen.nodes:
-                return
+
+        def is_stopping(seen: Resource | ResourceStatus) -> bool:
             # On two nodes it is the stop that ends a migration.
-            if seen.pending == STOPPING and len(seen.nodes) == 1:
-                if is_forced:
-                    self._cut_power(running)
-                return
-            if seen.is_blocked or not seen.is_managed:
-                break
-            if host.now() - renewed_at > BAN_S / 2:
+            return seen.pending == STOPPING and len(seen.nodes) == 1
+
+        def on_look(seen: Resource | ResourceStatus) -> None:
+            nonlocal renewed_at
+            if is_stopping(seen) and is_forced:
+                self._cut_power(running)
+            elif host.now() - renewed_at > BAN_S / 2:
                 renewed_at = host.now()
                 renew()
-        raise self._still_running_error()
+
+        if guest_watch.wait_until_stopped(
+            host, self._name, timeout=self._timeout_s, on_look=on_look, until=is_stopping
+        ):
+            raise self._still_running_error()
 
     def _cut_power(self, running: RunningGuest) -> None:
         self._host.sleep(SAVE_S)
@@ -316,20 +341,17 @@ class GuestPower:
             self._options.warn(f"{self._name}: cannot cut its power: {error} (its agent does, by the stop's timeout)")
 
     def _wait_while_stopping(self) -> None:
-        for _ in self._host.poll(self._timeout_s, POLL_S):
-            seen = self._query()
-            if seen is not None and seen.is_blocked:
-                break
-            if seen is None or seen.pending != STOPPING:
-                return
-        raise self._still_running_error()
+        def has_ended(seen: Resource | ResourceStatus) -> bool:
+            return seen.pending != STOPPING and not seen.is_blocked
+
+        if guest_watch.wait_until_stopped(self._host, self._name, timeout=self._timeout_s, until=has_ended):
+            raise self._still_running_error()
 
     def _wait_for_start(self, change: PowerChange) -> PowerChange:
-        reason = stopped_resources.wait_for_resource(self._host, self._name, timeout=self._timeout_s)
-        seen = self._query()
-        if seen is not None and seen.nodes and not seen.is_failed:
-            return change.replace(node=seen.nodes[0])
-        return change.replace(error=reason or f"it has failed (kvmha log --guest {self._name} shows why)")
+        start = guest_watch.wait_for_start(self._host, self._name, timeout=self._timeout_s)
+        return change.replace(node=start.node, error=start.error)
 
-    def _still_running_error(self) -> GuestError:
-        return GuestError(f"{self._name}: the cluster has not stopped it (kvmha log --guest {self._name} shows why)")
+    def _still_running_error(self) -> UnfinishedError:
+        return UnfinishedError(
+            f"{self._name}: the cluster has not stopped it (kvmha log --guest {self._name} shows why)"
+        )

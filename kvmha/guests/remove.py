@@ -8,12 +8,11 @@ from __future__ import annotations
 from kvmha.admission import safety
 from kvmha.changes import live_description, resource_change
 from kvmha.changes.change import find_guest, read_definitions
-from kvmha.changes.guest_store import read_description
+from kvmha.changes.guest_store import claim_guests, query_cluster
 from kvmha.description import stored_description
 from kvmha.errors import UserError
 from kvmha.guests import FOLDER, first_boot, overview
-from kvmha.host import CommandError
-from kvmha.interruption import Interruptible
+from kvmha.operations.frame import UnfinishedError, operate
 from kvmha.policy import firmware_copies
 from kvmha.policy.pool_users import is_named
 from kvmha.pools.cluster_pools import ClusterPools
@@ -28,6 +27,7 @@ if TYPE_CHECKING:
     from kvmha.changes.guest_store import ChangeOptions
     from kvmha.description.fields import ClusterDescription
     from kvmha.host import Host
+    from kvmha.operations.frame import Operation
     from kvmha.policy.pools import PoolDisk
     from kvmha.tools.pacemaker.cib import Element
 
@@ -47,52 +47,48 @@ class Removal(Record):
     """The disks of pools that have no guest any more."""
 
 
-def forget_unfinished(host: Host, live: cib.Document, name: str, *, is_dry_run: bool) -> bool:
-    """Forget a guest that never finished its first boot, and tell whether it is one."""
-    if live.records.resource(name) is not None or name not in first_boot.read_notes(host):
-        return False
-    if not is_dry_run:
-        first_boot.remove_note(host, name)
-    return True
-
-
-def remove_guest(host: Host, live: cib.Document, name: str, options: ChangeOptions) -> Removal:
+def remove_guest(host: Host, name: str, options: ChangeOptions) -> Removal:
     """Stop a guest, keep its definition in a file, and remove it from the cluster. Raises UserError, CommandError."""
-    status = safety.query_status(host)
-    safety.refuse_without_majority(host, status)
-    described, _unread = read_description(host, live)
-    resource, stored = find_guest(live.records, name), read_definitions(live.root)
-    domain, path = overview.domain_name(resource), resource.params.get("config", "")
-    # A run that was interrupted may have left a definition that the guest does not start from.
-    is_kept = bool(resource.params.get("definition"))
-    if is_kept and domain in stored:
-        path = _definition_path(domain)
-    removed: list[str] = []
-    pools = ClusterPools(host, live.records, described, status, options.report)
-    unused = _find_own_pool_disks(live, name)
-    removal = Removal(name=name, definition=path, constraints=(), pool_disks=tuple(disk.name for disk in unused))
-
-    def edit(root: Element) -> None:
-        if is_kept:
-            # Its stop may have taken over disks that had moved.
-            _write_definition(host, root, domain)
-        removed[:] = _remove_from_configuration(host, root, name, domain, described)
-        for disk in unused:
-            pools.give_up(root, disk)
-
-    if options.is_dry_run:
-        seen = status.resource(name)
+    with claim_guests(host, options, name) as (operation, store):
+        live, described, seen = store.live, store.described, store.status.resource(name)
+        resource, stored = find_guest(live.records, name), read_definitions(live.root)
         if seen is not None and seen.nodes and not seen.is_managed:
             raise _still_running_error(name, seen.nodes, "not managed")
-        constraints = _remove_from_configuration(host, live.copy_tree(), name, domain, described)
-        return removal.replace(constraints=constraints)
-    options.report(f"{name}: stopping it")
-    with Interruptible():
-        if is_kept:
-            _write_definition(host, live.root, domain)
-        _stop_guest(host, name)
-        cib.apply_edit(host, edit)
-    return removal.replace(constraints=tuple(removed))
+        domain, path = overview.domain_name(resource), resource.params.get("config", "")
+        # A run that was interrupted may have left a definition that the guest does not start from.
+        is_kept = bool(resource.params.get("definition"))
+        if is_kept and domain in stored:
+            path = _definition_path(domain)
+        pools = ClusterPools(host, live.records, described, store.status, options.report)
+        unused = _find_own_pool_disks(live, name)
+        removed = list(_remove_from_configuration(host, live.copy_tree(), name, domain, described))
+
+        def edit(root: Element) -> None:
+            if is_kept:
+                # Its stop may have taken over disks that had moved.
+                _write_definition(host, root, domain)
+            removed[:] = _remove_from_configuration(host, root, name, domain, described)
+            for disk in unused:
+                pools.give_up(root, disk)
+
+        if operation.proceed(by_transaction=True):
+            options.report(f"{name}: stopping it")
+            if is_kept:
+                _write_definition(host, live.root, domain)
+            _stop_guest(operation, host, name)
+            cib.apply_edit(host, edit)
+    disks = tuple(disk.name for disk in unused)
+    return Removal(name=name, definition=path, constraints=tuple(removed), pool_disks=disks)
+
+
+def forget_unfinished(host: Host, name: str, options: ChangeOptions) -> bool:
+    """Forget a guest that never finished its first boot, and tell whether it is one."""
+    if name not in first_boot.read_notes(host) or query_cluster(host).records.resource(name) is not None:
+        return False
+    with operate(host, options.command, name, is_dry_run=options.is_dry_run) as operation:
+        if operation.proceed():
+            first_boot.remove_note(host, name)
+    return True
 
 
 def _find_own_pool_disks(live: cib.Document, name: str) -> tuple[PoolDisk, ...]:
@@ -139,7 +135,7 @@ def _still_running_error(name: str, nodes: tuple[str, ...], state: str) -> UserE
     return UserError(f"{name}: {state}, on {', '.join(nodes)} (see kvmha status; it was not removed)")
 
 
-def _stop_guest(host: Host, name: str) -> None:
+def _stop_guest(operation: Operation, host: Host, name: str) -> None:
     """Stop a guest. Raises UserError if it runs on; after that and any interruption the cluster runs it again.
 
     Raises CommandError if quorum is lost: the other nodes may go on with the stop.
@@ -152,9 +148,12 @@ def _stop_guest(host: Host, name: str) -> None:
         if status is not None and status.nodes:
             if not cluster.is_quorate:
                 remedy = f"with quorum, run the command again, or kvmha guest start {name}"
-                raise CommandError((f"{name}:",), f"not removed, and may be stopped: quorum is lost ({remedy})")
+                raise UnfinishedError(f"{name}: not removed, and may be stopped: quorum is lost ({remedy})")
             state = "not managed" if not status.is_managed else "still running after its stop"
             raise _still_running_error(name, status.nodes, state)
-    except BaseException:
+    except BaseException as error:
         cib.apply_edit(host, lambda root: kept_stopped.cancel_removal(root, [name]))
+        operation.remedy = "it is not removed, and runs again if it did before; the same command removes it"
+        if isinstance(error, UserError):
+            operation.note_reverted()
         raise

@@ -12,14 +12,13 @@ from typing import Protocol
 
 from kvmha.admission import definition, node_objections, safety
 from kvmha.changes.change import find_guest, read_definitions
-from kvmha.changes.guest_store import GuestError, GuestStore
+from kvmha.changes.guest_store import claim_guests
 from kvmha.description import stored_description
 from kvmha.errors import UserError
 from kvmha.firmware.paths import NVRAM, find_local_paths, parse_paths
 from kvmha.firmware.state import GuestFirmware
 from kvmha.gather.guest_processes import libvirt_uri
 from kvmha.guests import renamed_definition
-from kvmha.host import CommandError
 from kvmha.policy import backup_records, firmware_copies
 from kvmha.record import Record
 from kvmha.tools.pacemaker import cib
@@ -37,9 +36,9 @@ from kvmha.tools.pacemaker.cib import guest_definitions as cib_definitions
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Callable, Iterator
 
-    from kvmha.changes.guest_store import ChangeOptions
+    from kvmha.changes.guest_store import ChangeOptions, GuestStore
     from kvmha.host import Host
     from kvmha.tools.pacemaker.cib import Document, Element
 
@@ -69,28 +68,40 @@ class Renaming(Record):
     """What keeps the old name."""
 
 
-def rename_guest(host: Host, live: Document, old: str, new: str, options: ChangeOptions, copies: Copies) -> Renaming:
-    """Rename a guest. Raises UserError if nothing was changed, and GuestError."""
-    store = GuestStore(host, live, options)
-    previous, _, at_text = own_properties.read(live.records, BLOCK).get(f"{BLOCK}-{new}", "").partition(" ")
-    # That guest may have been removed since, and its old name given to another.
-    is_continued = previous == old and live.records.resource(new) is not None
-    if is_continued:
-        renaming, at = Renaming(guest=new, previous=old), float(at_text)
-    else:
-        at = host.wall_clock()
-        renaming = _rename_in_cluster(store, old, new, at, copies)
-    if options.is_dry_run:
-        return renaming
-    try:
+def rename_guest(host: Host, old: str, new: str, options: ChangeOptions, copies: Copies) -> Renaming:
+    """Rename a guest. Raises UserError, CommandError."""
+    with claim_guests(host, options, old, new) as (operation, store):
+        live = store.live
+        previous, _, at_text = own_properties.read(live.records, BLOCK).get(f"{BLOCK}-{new}", "").partition(" ")
+        # That guest may have been removed since, and its old name given to another.
+        is_continued = previous == old and live.records.resource(new) is not None
+        at = float(at_text) if is_continued else host.wall_clock()
+        edit = functools.partial(_edit, store=store, old=old, new=new, at=at)
+        after = live if is_continued else _check(store, old, new, edit, copies)
+        renaming = Renaming(
+            guest=new, previous=old, notes=() if is_continued else tuple(_list_notes(store, after, old, new))
+        )
+        if not operation.proceed(by_transaction=not is_continued):
+            return renaming
+        if not is_continued:
+            if _is_domain_renamed(live, after, old, new):
+                _copy_firmware(store, old, read_definitions(after.root)[new].xml)
+            cib.apply_edit(host, edit)
+        operation.remedy = (
+            f"renamed, but not yet all its backups and snapshots: kvmha guest rename {old} {new} continues"
+        )
         copies.follow(old, new, at)
-    except (UserError, CommandError) as error:
-        remedy = f"kvmha guest rename {old} {new} continues"
-        raise GuestError(f"{new}: renamed, but not yet all its backups and snapshots: {error} ({remedy})") from None
-    cib.apply_edit(host, lambda root: _note_unfinished(root, new, ""))
-    if is_continued and live.records.resource(old) is not None:
-        raise GuestError(f"{old}: not renamed: {new} is an earlier guest of that name, whose renaming is finished now")
+        cib.apply_edit(host, lambda root: _note_unfinished(root, new, ""))
+        if is_continued and live.records.resource(old) is not None:
+            operation.remedy = "choose another name"
+            raise UserError(
+                f"{old}: not renamed: {new} is an earlier guest of that name, whose renaming is finished now"
+            )
     return renaming
+
+
+def _is_domain_renamed(live: Document, after: Document, old: str, new: str) -> bool:
+    return find_guest(after.records, new).params.get("domain") != find_guest(live.records, old).params.get("domain")
 
 
 def _note_unfinished(root: Element, name: str, note: str) -> None:
@@ -98,18 +109,18 @@ def _note_unfinished(root: Element, name: str, note: str) -> None:
     own_properties.write(root, BLOCK, {key: text for key, text in notes.items() if text})
 
 
-def _rename_in_cluster(store: GuestStore, old: str, new: str, at: float, copies: Copies) -> Renaming:
+def _check(store: GuestStore, old: str, new: str, edit: Callable[[Element], None], copies: Copies) -> Document:
+    """Return the configuration after the renaming. Raises UserError."""
     host, live, options = store.host, store.live, store.options
     params, seen = find_guest(live.records, old).params, store.status.resource(old)
     if new != definition.resource_name(new) or len(new) > LONGEST_NAME:
         raise UserError(f'not a name: "{new}" (expected a letter or _, then letters, digits, dots, _ and -)')
     if seen is not None and (seen.nodes or seen.pending):
-        remedy = f"kvmha guest stop {old} comes first; nothing was changed"
+        remedy = f"kvmha guest stop {old} comes first"
         raise UserError(f"{old}: runs on {', '.join(seen.nodes)} ({remedy})")
-    edit = functools.partial(_edit, store=store, old=old, new=new, at=at)
     after = live.edited(edit)
     safety.refuse_too_large(host, live.records, after.text)
-    is_domain_renamed = find_guest(after.records, new).params.get("domain") != params.get("domain")
+    is_domain_renamed = _is_domain_renamed(live, after, old, new)
     if is_domain_renamed and params.get("snapshot") and host.exists(f"{params['snapshot']}/{old}.state"):
         raise UserError(f"{old}: its saved memory has the old name (remove {params['snapshot']}/{old}.state first)")
     objections = [*copies.find_objections(old, new), *_find_patterns(live, old, new)]
@@ -120,11 +131,7 @@ def _rename_in_cluster(store: GuestStore, old: str, new: str, at: float, copies:
             warn=options.warn,
         )  # fmt: skip
     store.refuse([*objections, *safety.find_disturbed(host, new, live.text, after.text)])
-    if not options.is_dry_run:
-        if is_domain_renamed:
-            _copy_firmware(store, old, read_definitions(after.root)[new].xml)
-        cib.apply_edit(host, edit)
-    return Renaming(guest=new, previous=old, notes=tuple(_list_notes(store, after, old, new)))
+    return after
 
 
 def _find_patterns(live: Document, old: str, new: str) -> Iterator[str]:
@@ -183,7 +190,7 @@ def _refuse_busy(root: Element, old: str, new: str) -> None:
         "has a constraint of kvmha migrate (start it, and migrate it again": move_constraint.held_node(root, old),
     }
     for problem in filter(problems.get, problems):
-        raise UserError(f"{old}: {problem}; nothing was changed)")
+        raise UserError(f"{old}: {problem})")
 
 
 def _edit(root: Element, *, store: GuestStore, old: str, new: str, at: float) -> None:
@@ -195,7 +202,7 @@ def _edit(root: Element, *, store: GuestStore, old: str, new: str, at: float) ->
     resource_name.rename(root, old, new)
     if params.get("definition") and params.get("domain") == old and old in stored:
         if new in stored or any(other.params.get("domain") == new for other in live.primitives()):
-            raise UserError(f"{old}: the cluster has a domain {new} already (choose another name; nothing was changed)")
+            raise UserError(f"{old}: the cluster has a domain {new} already (choose another name)")
         kept = stored.pop(old)
         stored[new] = kept.replace(
             xml=renamed_definition.rename(store.host, kept.xml, new), revision=kept.revision + 1,

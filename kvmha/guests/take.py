@@ -4,29 +4,36 @@ from __future__ import annotations
 
 from kvmha.admission import libvirt_access, safety
 from kvmha.changes import change, libvirt_domains
+from kvmha.changes.guest_store import claim_guests
 from kvmha.errors import UserError
 from kvmha.guests.undo import list_revisions
 from kvmha.guests.update_definition import store_definition
+from kvmha.policy.claims import CONTROL
 from kvmha.tools.domain import differences
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from kvmha.changes.guest_store import ChangeOptions
+    from kvmha.changes.guest_store import ChangeOptions, GuestStore
     from kvmha.guests.update_definition import Update
     from kvmha.host import Host
+    from kvmha.operations.frame import Operation
     from kvmha.tools.libvirt.definitions import KeptDomain
-    from kvmha.tools.pacemaker.cib import Document
 
 
-def take_definition(host: Host, live: Document, name: str, options: ChangeOptions) -> Update:
+def take_definition(host: Host, name: str, options: ChangeOptions) -> Update:
     """Make what libvirt has the cluster's definition: what virsh edit left, or else what the guest runs with.
 
     The node where it runs comes first: on others an old domain may be left.
     """
+    with claim_guests(host, options, name, kind=CONTROL) as (operation, store):
+        return _take(operation, store, name)
+
+
+def _take(operation: Operation, store: GuestStore, name: str) -> Update:
+    host, live, status, options = store.host, store.live, store.status, store.options
     kept, params = change.read_kept_definition(live, name), change.find_guest(live.records, name).params
-    status = safety.query_status(host)
     seen = status.resource(name)
     nodes = dict.fromkeys((*(seen.nodes if seen is not None else ()), safety.own_node(host, status)))
     domains = [(node, domain) for node in nodes if (domain := _find_domain(host, params, node)) is not None]
@@ -37,7 +44,7 @@ def take_definition(host: Host, live: Document, name: str, options: ChangeOption
     lines = differences.describe_differences(kept.xml, domain.xml)
     if not domain.is_persistent and not lines:
         # libvirt's own text of a definition is longer, and says the same.
-        return store_definition(host, live, name, change.read_kept_text(live, name), options, source=source)
+        return store_definition(operation, store, name, change.read_kept_text(live, name), source=source)
     # A dry run reports the differences with the change.
     for line in () if options.is_dry_run else lines:
         options.report(f"    {line}")
@@ -48,8 +55,8 @@ def take_definition(host: Host, live: Document, name: str, options: ChangeOption
         for part in differences.find_dropped(kept.xml, earlier, domain.xml)
     ]
     objections += [libvirt_domains.snapshots_error(domain, node)] if domain.is_persistent and domain.snapshots else []
-    update = store_definition(host, live, name, domain.xml, options, source=source, objections=objections)
-    if options.is_dry_run:
+    update = store_definition(operation, store, name, domain.xml, source=source, objections=objections)
+    if not operation.proceed():
         return update
     rest = libvirt_domains.release_domain(host, domain, libvirt_access.node_uri(host, params, node))
     if rest:

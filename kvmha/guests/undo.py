@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from kvmha.admission import conflicts, safety
 from kvmha.changes import change, old_configurations
-from kvmha.changes.guest_store import GuestStore, open_history
+from kvmha.changes.guest_store import claim_guests, open_history, query_cluster
 from kvmha.errors import UserError
 from kvmha.facts.records import GUEST_AGENTS
 from kvmha.guests import overview, renamed_definition
 from kvmha.guests.update_definition import store_definition
+from kvmha.policy.claims import CONTROL
 from kvmha.record import Record
 from kvmha.tools.domain import graphics_passwords
 from kvmha.tools.pacemaker import cib, guest_definitions
@@ -44,23 +45,26 @@ def list_revisions(host: Host, live: Document, name: str, warn: Callable[[str], 
     return revisions
 
 
-def undo_change(host: Host, live: Document, name: str, revision: int | None, options: ChangeOptions) -> Update:
-    """Give a guest an earlier definition again, by default the one before. Raises UserError."""
-    current = change.read_kept_definition(live, name)
-    revisions = list_revisions(host, live, name, options.warn)
-    followed = [each.replace(xml=old_configurations.follow_disks(revisions, each)) for each in revisions]
-    followed = [each.replace(xml=renamed_definition.follow_rename(each.xml, current.xml)) for each in followed]
-    others = [each for each in followed if each.xml != current.xml and revision in (None, each.revision)]
-    if not others:
-        which = "earlier definition" if revision is None else f"revision {revision}"
-        raise UserError(f"{name}: no {which} on any node (kvmha guest log lists them)")
-    xml = graphics_passwords.put_back(others[0].xml, others[0].passwords)
-    return store_definition(host, live, name, xml, options, source=f"revision {others[0].revision}")
+def undo_change(host: Host, name: str, revision: int | None, options: ChangeOptions) -> Update:
+    """Give a guest an earlier definition again, by default the one before. Raises UserError, CommandError."""
+    details = "" if revision is None else f"--revision {revision}"
+    with claim_guests(host, options, name, kind=CONTROL, details=details) as (operation, store):
+        current = change.read_kept_definition(store.live, name)
+        revisions = list_revisions(host, store.live, name, options.warn)
+        followed = [each.replace(xml=old_configurations.follow_disks(revisions, each)) for each in revisions]
+        followed = [each.replace(xml=renamed_definition.follow_rename(each.xml, current.xml)) for each in followed]
+        others = [each for each in followed if each.xml != current.xml and revision in (None, each.revision)]
+        if not others:
+            which = "earlier definition" if revision is None else f"revision {revision}"
+            raise UserError(f"{name}: no {which} on any node (kvmha guest log lists them)")
+        xml = graphics_passwords.put_back(others[0].xml, others[0].passwords)
+        return store_definition(operation, store, name, xml, source=f"revision {others[0].revision}")
 
 
-def restore_all(host: Host, live: Document, options: ChangeOptions) -> Restoration:
+def restore_all(host: Host, options: ChangeOptions) -> Restoration:
     """Take back the definitions that guests need and the cluster has no more, and start the guests that are down."""
-    store, stored = GuestStore(host, live, options), _readable_definitions(live.root)
+    live = query_cluster(host)
+    stored = _readable_definitions(live.root)
     guests = {
         guest.id: overview.domain_name(guest)
         for guest in live.records.primitives()
@@ -68,28 +72,34 @@ def restore_all(host: Host, live: Document, options: ChangeOptions) -> Restorati
     }
     if not guests:
         raise UserError("the guests' definitions can be read (kvmha guest undo GUEST goes back for one guest)")
-    known = {
-        name: kept
-        for old in reversed(store.history(next(iter(guests))).configurations())
-        for name, kept in old.definitions.items()
-    }
-    restored = {domain: known[domain] for domain in guests.values() if domain in known}
-    if not restored:
-        raise UserError("no node has readable definitions")
+    remedy = "the definitions are back; kvmha guest start starts a guest that is down"
+    with claim_guests(host, options, *guests, kind=CONTROL, details="--all", remedy=remedy) as (operation, store):
+        known = {
+            name: kept
+            for old in reversed(store.history(next(iter(guests))).configurations())
+            for name, kept in old.definitions.items()
+        }
+        restored = {domain: known[domain] for domain in guests.values() if domain in known}
+        if not restored:
+            raise UserError("no node has readable definitions")
 
-    def edit(new: Element) -> None:
-        definitions = guest_definitions.to_properties({**restored, **_readable_definitions(new)})
-        own_properties.write(new, guest_definitions.PROPERTY, definitions)
+        def edit(new: Element) -> None:
+            definitions = guest_definitions.to_properties({**restored, **_readable_definitions(new)})
+            own_properties.write(new, guest_definitions.PROPERTY, definitions)
 
-    store.refuse(conflicts.find_objections(host, live.text, live.edited(edit).text, warn=options.report))
-    errors = {name: "no earlier definition on any node" for name, domain in guests.items() if domain not in restored}
-    if not options.is_dry_run:
-        cib.apply_edit(host, edit)
-        for name in sorted(guests.keys() - errors.keys()):
-            seen = store.status.resource(name)
-            reason = "" if seen is not None and seen.nodes else store.wait_for_start(name)[1]
-            errors |= {name: f"not running: {reason}"} if reason else {}
-    return Restoration(guests=tuple(sorted(restored)), errors=errors)
+        live = store.live
+        store.refuse(conflicts.find_objections(host, live.text, live.edited(edit).text, warn=options.report))
+        errors = {
+            name: "no earlier definition on any node" for name, domain in guests.items() if domain not in restored
+        }
+        if operation.proceed(by_transaction=True):
+            cib.apply_edit(host, edit)
+            for name in sorted(guests.keys() - errors.keys()):
+                seen = store.status.resource(name)
+                reason = "" if seen is not None and seen.nodes else store.wait_for_start(name)[1]
+                errors |= {name: f"not running: {reason}"} if reason else {}
+        operation.end(bool(errors))
+        return Restoration(guests=tuple(sorted(restored)), errors=errors)
 
 
 def _readable_definitions(root: Element) -> dict[str, StoredDefinition]:

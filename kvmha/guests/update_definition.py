@@ -8,10 +8,12 @@ import shlex
 
 from kvmha.admission import definition, safety
 from kvmha.changes import change
-from kvmha.changes.guest_store import GuestStore
+from kvmha.changes.guest_store import claim_guests, query_cluster
 from kvmha.changes.machine_fields import join_units, parse_memory, parse_vcpus
 from kvmha.errors import UserError
 from kvmha.guests import FOLDER, overview, resize
+from kvmha.operations.frame import SAME_COMMAND
+from kvmha.policy.claims import CONTROL
 from kvmha.record import Record
 from kvmha.tools.domain import differences, sizes
 from kvmha.tools.guest_images import virt_xml
@@ -22,10 +24,10 @@ if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
     from kvmha.changes.change import GuestChange
-    from kvmha.changes.guest_store import ChangeOptions
+    from kvmha.changes.guest_store import ChangeOptions, GuestStore
     from kvmha.guests.overview import GuestOverview
     from kvmha.host import Host
-    from kvmha.tools.pacemaker.cib import Document
+    from kvmha.operations.frame import Operation
 
 SIZES = {"memory": (parse_memory, sizes.set_memory), "vcpu": (parse_vcpus, sizes.set_vcpus)}
 """Fields of a guest that are in its definition: how each is read, and how it is written there."""
@@ -43,18 +45,25 @@ class Update(Record):
 
 
 def store_definition(
-    host: Host, live: Document, name: str, xml: str, options: ChangeOptions, *, source: str,
-    assignments: Sequence[str] = (), objections: Sequence[str] = (),
+    operation: Operation, store: GuestStore, name: str, xml: str, *, source: str, assignments: Sequence[str] = (),
+    objections: Sequence[str] = (),
 ) -> Update:  # fmt: skip
-    """Give a guest this definition; messages call it ``source``. Raises UserError if nothing was changed."""
-    store = GuestStore(host, live, options)
+    """Give a claimed guest this definition; messages call it ``source``. Raises UserError, CommandError."""
+    host, reason = store.host, ""
     planned = change.plan_update(
-        host, live, store.described, name, xml, source=source, author=options.author, assignments=assignments
-    )
-    is_changed = store.apply(planned, objections=objections)
-    if is_changed and options.is_dry_run:
-        _report_changes(planned, options)
-    _node, reason = store.wait_for_start(name) if is_changed and not options.is_dry_run else ("", "")
+        host, store.live, store.described, name, xml, source=source, author=store.options.author,
+        assignments=assignments,
+    )  # fmt: skip
+    is_changed = store.check(planned, objections=objections)
+    if is_changed:
+        store.report_definition(planned)
+        if operation.proceed(by_transaction=True):
+            store.write(planned)
+            operation.remedy = f"the change is stored; kvmha guest undo {name} takes a new definition back"
+            _node, reason = store.wait_for_start(name)
+            operation.end(bool(reason))
+        else:
+            _report_changes(planned, store.options)
     return _query_update(host, name, is_changed=is_changed).replace(error=reason)
 
 
@@ -71,7 +80,7 @@ def _query_update(host: Host, name: str, *, is_changed: bool) -> Update:
     return Update(guest=next(guest for guest in guests if guest.name == name), is_changed=is_changed)
 
 
-def set_values(host: Host, live: Document, name: str, changes: Sequence[str], options: ChangeOptions) -> Update:
+def set_values(host: Host, name: str, changes: Sequence[str], options: ChangeOptions) -> Update:
     """Change sizes, fields, and what virt-xml can change."""
     start = next((number for number, text in enumerate(changes) if text.startswith("-")), len(changes))
     assignments, virt_options = changes[:start], changes[start:]
@@ -80,25 +89,28 @@ def set_values(host: Host, live: Document, name: str, changes: Sequence[str], op
     pairs = [(assignment, *assignment.partition("=")[::2]) for assignment in join_units(assignments)]
     values = {field: value for _assignment, field, value in pairs if field in SIZES}
     fields = [assignment for assignment, field, _value in pairs if field not in SIZES]
-    xml = set_sizes(name, change.read_kept_text(live, name), values)
-    if virt_options:
-        foreign = [option for option in virt_options if option.partition("=")[0] in virt_xml.DOMAIN_OPTIONS]
-        if foreign or not virt_options[0].startswith("--"):
-            raise UserError(
-                f"{(foreign or virt_options)[0]}: not possible here (expected options that change the definition)"
-            )
-        xml = virt_xml.change(host, xml, virt_options)
-    update = store_definition(host, live, name, xml, options, source=name, assignments=fields)
-    if not values or not update.guest.node:
-        return update
-    if not options.is_dry_run:
-        # What the cluster counts now, whoever has changed it last.
-        live = cib.query_document(host)
-        xml = change.read_kept_text(live, name)
-    params = change.find_guest(live.records, name).params
-    if not resize.grow_running(host, name, params, update.guest.node, xml, values, options):
-        return update
-    return _query_update(host, name, is_changed=True).replace(error=update.error)
+    foreign = [option for option in virt_options if option.partition("=")[0] in virt_xml.DOMAIN_OPTIONS]
+    if foreign or (virt_options and not virt_options[0].startswith("--")):
+        raise UserError(
+            f"{(foreign or virt_options)[0]}: not possible here (expected options that change the definition)"
+        )
+    # Values may be passwords.
+    details = " ".join((*(field for _assignment, field, _value in pairs), *virt_options[:1])).partition("=")[0]
+    with claim_guests(host, options, name, kind=CONTROL, details=details) as (operation, store):
+        xml = set_sizes(name, change.read_kept_text(store.live, name), values)
+        xml = virt_xml.change(host, xml, virt_options) if virt_options else xml
+        update = store_definition(operation, store, name, xml, source=name, assignments=fields)
+        if not values or not update.guest.node:
+            return update
+        operation.remedy, live = SAME_COMMAND, store.live
+        if operation.proceed():
+            # What the cluster counts now: an older node may have changed it since.
+            live = cib.query_document(host)
+            xml = change.read_kept_text(live, name)
+        params = change.find_guest(live.records, name).params
+        if not resize.grow_running(host, name, params, update.guest.node, xml, values, options):
+            return update
+        return _query_update(host, name, is_changed=True).replace(error=update.error)
 
 
 def set_sizes(name: str, xml: str, values: Mapping[str, str]) -> str:
@@ -111,14 +123,16 @@ def set_sizes(name: str, xml: str, values: Mapping[str, str]) -> str:
     return xml
 
 
-def store_file(host: Host, live: Document, name: str, path: str, options: ChangeOptions) -> Update:
-    """Give a guest the definition in a file. Raises UserError if nothing was changed."""
-    return store_definition(host, live, name, definition.read_file(host, path), options, source=path)
+def store_file(host: Host, name: str, path: str, options: ChangeOptions) -> Update:
+    """Give a guest the definition in a file. Raises UserError, CommandError."""
+    with claim_guests(host, options, name, kind=CONTROL, details=path) as (operation, store):
+        return store_definition(operation, store, name, definition.read_file(host, path), source=path)
 
 
-def edit_definition(host: Host, live: Document, name: str, options: ChangeOptions) -> Update:
-    """Have a person edit the definition; the text is kept in a file if it cannot be stored."""
-    before = change.read_kept_text(live, name)
+def edit_definition(host: Host, name: str, options: ChangeOptions) -> Update:
+    """Have a person edit the definition, without a claim; the text is kept in a file if it cannot be stored."""
+    live = query_cluster(host)
+    kept, before = change.read_kept_definition(live, name), change.read_kept_text(live, name)
     if options.is_dry_run:
         remedy = f"kvmha guest show {name} --xml > FILE, edit FILE, and give it"
         raise UserError(f"--dry-run: needs FILE, since the editor's text would be lost ({remedy})")
@@ -137,7 +151,11 @@ def edit_definition(host: Host, live: Document, name: str, options: ChangeOption
         return _query_update(host, name, is_changed=False)
     problem = f"your text is in {path} (kvmha guest edit {name} {path} stores it)"
     try:
-        update = store_definition(host, live, name, text, options, source=name)
+        with claim_guests(host, options, name, kind=CONTROL) as (operation, store):
+            now = change.read_definitions(store.live.root).get(definition.parse(before, name).name)
+            if now != kept:
+                raise change.ChangedMeanwhile(name, now)
+            update = store_definition(operation, store, name, text, source=name)
     except UserError as error:
         raise UserError(f"{error}\n{problem}") from None
     except Exception:

@@ -8,7 +8,7 @@ from kvmha.admission import definition
 from kvmha.changes import arrival_files, change, guest_fields
 from kvmha.changes.addition import Addition
 from kvmha.changes.guest_networks import parse_networks
-from kvmha.changes.guest_store import GuestStore
+from kvmha.changes.guest_store import GuestStore, query_cluster
 from kvmha.changes.pool_guest import refuse_known_guest
 from kvmha.copies import copy_group
 from kvmha.copies.copy_lines import format_consoles, format_proof
@@ -17,7 +17,7 @@ from kvmha.firmware.paths import NVRAM
 from kvmha.host import CommandError
 from kvmha.imports import node_fit, source_disks, sources, trial_boot
 from kvmha.imports.imported_disks import ImportedGuest
-from kvmha.interruption import Interruptible
+from kvmha.operations.frame import operate
 from kvmha.policy import vmware_devices
 from kvmha.policy.backup_records import ProofRecord
 from kvmha.policy.foreign_machine import SourceError, printable
@@ -35,8 +35,8 @@ if TYPE_CHECKING:
     from kvmha.changes.guest_store import ChangeOptions
     from kvmha.host import Host
     from kvmha.imports.sources import Source
+    from kvmha.operations.frame import Operation
     from kvmha.policy.foreign_machine import Machine
-    from kvmha.tools.pacemaker.cib import Document
 
 
 class ImportOrder(Record):
@@ -59,22 +59,29 @@ class ImportOutcome(Record):
     has_failed_trial: bool = False
 
 
-def import_guest(host: Host, live: Document, order: ImportOrder, options: ChangeOptions) -> ImportOutcome:
-    """Import a guest, or continue with that. Raises UserError if nothing was changed, and GuestError."""
+def import_guest(host: Host, order: ImportOrder, options: ChangeOptions) -> ImportOutcome:
+    """Import a guest, or continue with that. Raises UserError, CommandError."""
     if host.which(qemu_img.PROGRAM) is None:
         raise UserError(f"not installed: {qemu_img.PROGRAM} (apt install qemu-utils)")
-    store = GuestStore(host, live, options)
-    with Interruptible(), contextlib.ExitStack() as stack:
+    with contextlib.ExitStack() as stack:
+        operation = stack.enter_context(
+            operate(host, options.command, details=order.source, is_dry_run=options.is_dry_run)
+        )
+        store = GuestStore(host, query_cluster(host), options)
         with _refusing(order.source):
             source = sources.open_source(
                 host, order.source, stack, lambda line: options.report(printable(f"{order.source}: {line}"))
             )
-            run = _Import(store, source, order)
-            stack.enter_context(run.guest.hold())
+            run = _Import(operation, store, source, order)
+            # Only the source tells the guest's name.
+            stack.enter_context(operate(host, options.command, run.guest.name))
+            run.guest.hold_disks()
             if run.is_added():
                 return ImportOutcome(addition=Addition(guest=run.guest.name, result="unchanged"))
             run.check()
-        return run.describe() if options.is_dry_run else run.carry_out()
+        outcome = run.carry_out() if operation.proceed() else run.describe()
+        operation.end(outcome.has_failed_trial)
+        return outcome
 
 
 @contextlib.contextmanager
@@ -90,7 +97,7 @@ def _refusing(subject: str) -> Iterator[None]:
 class _Import:
     """Its methods are called in their order here."""
 
-    def __init__(self, store: GuestStore, source: Source, order: ImportOrder) -> None:
+    def __init__(self, operation: Operation, store: GuestStore, source: Source, order: ImportOrder) -> None:
         self._host, self._options, self._source, self._order = store.host, store.options, source, order
         names = [word.partition("=")[2] for word in order.arguments if word.startswith("name=")]
         self._name = names[0] if names else definition.resource_name(source.machine.name)
@@ -98,7 +105,7 @@ class _Import:
         guest_fields.split_arguments(self._name, order.arguments, ("pool", "network", "name"))
         values, fields = guest_fields.split_arguments(self._name, words, ("pool", "network"))
         self._pool, self._networks = values.get("pool", ""), parse_networks(self._name, values.get("network", ""))
-        self.guest = ImportedGuest(store, self._name, fields)
+        self.guest = ImportedGuest(operation, store, self._name, fields)
         self._converts = False
         self._files: Mapping[str, bytes] = {}
         self._stamp = self._xml = ""
@@ -142,13 +149,11 @@ class _Import:
         self._define(devices)
         disks = {drive.target: source.disks[drive.key] for drive in self._machine.disks}
         guest.plan_copies(disks, self._stamp, self._pool, converts=self._converts)
-        planned = guest.check(self._xml)
+        self._planned = planned = guest.check(self._xml)
         if self._order.is_tried:
             copy = trial_boot.plan_copy(guest, planned, self._xml, self._files)
             copy_group.refuse_no_room(self._host, [copy])
         self._report_machine()
-        if self._options.is_dry_run:
-            guest.store.report_definition(planned)
 
     def _choose_devices(self) -> str:
         """Return the devices that a guest of VMware gets, if its conversion goes well."""
@@ -227,6 +232,7 @@ class _Import:
 
     def describe(self) -> ImportOutcome:
         """Return the outcome of a dry run."""
+        self.guest.store.report_definition(self._planned)
         self.guest.report_disks()
         if self._order.is_tried:
             self._say("a copy would be started without an uplink")
@@ -237,31 +243,30 @@ class _Import:
         return ImportOutcome(addition=addition, left_out=left_out, changed=self._list_changes())
 
     def carry_out(self) -> ImportOutcome:
-        """Copy, convert, try and add the guest. Raises GuestError."""
+        """Copy, convert, try and add the guest. Raises UserError, CommandError."""
         guest, trial, has_failed = self.guest, None, False
-        with guest.changing():
-            guest.reserve()
-            guest.make()
-            guest.copy()
-            self._refuse_changed_source()
-            if self._converts:
-                guest.convert()
-                self._define(guest.conversion)
-                self._report_notes()
-            xml = guest.define(self._xml)
-            planned = guest.plan_addition(xml)
-            if self._order.is_tried:
-                copy = trial_boot.plan_copy(guest, planned, planned.stored.xml, self._files)
-                self._options.report(format_consoles(copy))
-                trial = trial_boot.boot_copy(guest, copy, self._order.timeout_s)
-                self._options.report(format_proof(self._name, trial, "its new disks"))
-                has_failed = not trial.has_passed or bool(copy.probe and not trial.service)
-            notes = arrival_files.install_firmware(self._host, planned, self._files)
-            notes = [note for note in notes if " not copied to " in note]
-            for note in notes:
-                self._options.warn(f"{self._name}: {note}")
-            self._note_order(self._stamp, has_passed=self._order.is_tried and not has_failed)
-            return self._finish(guest.add_stopped(xml)).replace(trial=trial, has_failed_trial=has_failed)
+        guest.reserve()
+        guest.make()
+        guest.copy()
+        self._refuse_changed_source()
+        if self._converts:
+            guest.convert()
+            self._define(guest.conversion)
+            self._report_notes()
+        xml = guest.define(self._xml)
+        planned = guest.plan_addition(xml)
+        if self._order.is_tried:
+            copy = trial_boot.plan_copy(guest, planned, planned.stored.xml, self._files)
+            self._options.report(format_consoles(copy))
+            trial = trial_boot.boot_copy(guest, copy, self._order.timeout_s)
+            self._options.report(format_proof(self._name, trial, "its new disks"))
+            has_failed = not trial.has_passed or bool(copy.probe and not trial.service)
+        notes = arrival_files.install_firmware(self._host, planned, self._files)
+        notes = [note for note in notes if " not copied to " in note]
+        for note in notes:
+            self._options.warn(f"{self._name}: {note}")
+        self._note_order(self._stamp, has_passed=self._order.is_tried and not has_failed)
+        return self._finish(guest.add_stopped(xml)).replace(trial=trial, has_failed_trial=has_failed)
 
     def _refuse_changed_source(self) -> None:
         with _refusing(self._order.source):

@@ -34,6 +34,7 @@ if TYPE_CHECKING:
     from kvmha.changes.guest_store import GuestStore
     from kvmha.host import Host
     from kvmha.imports.source_disks import SourceDisk
+    from kvmha.operations.frame import Operation
     from kvmha.policy.pools import PoolDisk
     from kvmha.tools.pacemaker.cib import Element
     from kvmha.tools.qemu.qemu_block import BlockAccess
@@ -47,8 +48,8 @@ FIRST_RECORD_S, RECORD_INTERVAL_S = 5.0, 30.0
 class ImportedGuest(PoolGuest):
     """One run of an import."""
 
-    def __init__(self, store: GuestStore, name: str, fields: Sequence[str]) -> None:
-        super().__init__(store, name, WORK, (), fields)
+    def __init__(self, operation: Operation, store: GuestStore, name: str, fields: Sequence[str]) -> None:
+        super().__init__(operation, store, name, WORK, (), fields)
         self._sources: Mapping[str, SourceDisk] = {}
         self._prefix = ""
 

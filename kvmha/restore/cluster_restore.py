@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kvmha.changes import guest_fields
-from kvmha.changes.guest_store import GuestError, GuestStore, query_cluster
+from kvmha.changes.guest_store import GuestStore, query_cluster
 from kvmha.description.configuration.settings import PRIORITY
 from kvmha.description.fields import Guest
 from kvmha.description.fields.resources import GUEST
@@ -112,7 +112,7 @@ class ClusterRestore:
                 restored = guest_restore.restore_guest(
                     self._repository, stored, order, self._options, others=self._guests, say=say
                 )
-            except (UserError, GuestError, CommandError) as error:
+            except (UserError, CommandError) as error:
                 yield _fail(backup, error)
             else:
                 yield describe_outcome(backup, restored)

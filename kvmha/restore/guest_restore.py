@@ -13,7 +13,7 @@ from xml.etree import ElementTree
 from kvmha.admission import definition
 from kvmha.changes import arrival_files, change, guest_fields, guest_networks
 from kvmha.changes.addition import Addition
-from kvmha.changes.guest_store import GuestStore, query_cluster
+from kvmha.changes.guest_store import claim_guests
 from kvmha.changes.pool_guest import DiskOrder, PoolGuest, refuse_known_guest
 from kvmha.errors import UserError
 from kvmha.facts.records import GUEST_AGENTS
@@ -42,7 +42,8 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping, Sequence
 
-    from kvmha.changes.guest_store import ChangeOptions
+    from kvmha.changes.guest_store import ChangeOptions, GuestStore
+    from kvmha.operations.frame import Operation
     from kvmha.operations.progress import Say
     from kvmha.policy.stored_backups import Backup
     from kvmha.repositories.new_home import AdaptedGuest
@@ -99,12 +100,12 @@ def restore_guest(
 ) -> RestoredGuest:  # fmt: skip
     """Restore a guest, or continue with that; ``others`` are all that are restored with it.
 
-    ``confirm`` is called after all checks. Raises UserError if nothing was changed, GuestError, CommandError.
+    ``confirm`` is called after all checks. Raises UserError if nothing was changed, CommandError.
     """
-    host = repository.host
-    guest = _NewGuest(GuestStore(host, query_cluster(host), options), stored, order)
-    guest.pools.storage(order.pool)
-    with guest.hold():
+    with claim_guests(repository.host, options, order.new_name or stored.backup.guest) as (operation, store):
+        guest = _NewGuest(operation, store, stored, order)
+        guest.pools.storage(order.pool)
+        guest.hold_disks()
         added = guest.find_restored(is_one_of_all=bool(others))
         return RestoredGuest(addition=added) if added else _Restore(guest, repository, order, others, say).run(confirm)
 
@@ -112,13 +113,13 @@ def restore_guest(
 class _NewGuest(PoolGuest):
     """A guest on new disks that keeps its identity, unless it gets a new name."""
 
-    def __init__(self, store: GuestStore, stored: StoredGuest, order: RestoreOrder) -> None:
+    def __init__(self, operation: Operation, store: GuestStore, stored: StoredGuest, order: RestoreOrder) -> None:
         self.stored, self.is_copy = stored, bool(order.new_name)
         # What a second guest is told decides about its UUID.
         own = (*order.fields, *map(":".join, order.networks.items())) if self.is_copy else ()
         backup = stored.backup
         arguments = (f"origin={backup.guest}", f"at={backup.at:.3f}", f"pool={order.pool}", *own)
-        super().__init__(store, order.new_name or backup.guest, WORK, arguments, ())
+        super().__init__(operation, store, order.new_name or backup.guest, WORK, arguments, ())
         self.set_source(f"the backup of {backup.guest}", f"{backup.at:.3f}")
 
     def use_fields(self, fields: Sequence[str]) -> None:
@@ -161,8 +162,7 @@ class _NewGuest(PoolGuest):
             raise UserError(f"{name}: the cluster has it, and not from its backup ({remedy})")
         if not is_one_of_all:
             self.refuse_other_order(trusts_unknown=True)
-        node, reason = ("", "") if self.options.is_dry_run else self.store.wait_for_start(name)
-        return Addition(guest=name, result="unchanged", node=node, error=reason)
+        return self.wait_for_added()
 
 
 class _Restore:
@@ -289,23 +289,22 @@ class _Restore:
         for note in self._notes:
             self._options.report(f"{guest.name}: {note}")
         confirm()
-        if self._options.is_dry_run:
+        if not guest.operation.proceed():
             guest.report_disks()
             return self._describe(Addition(guest=guest.name, result="added"))
-        with guest.changing():
-            guest.reserve()
-            is_filled = guest.is_filled
-            guest.make()
-            if not is_filled:
-                self._write_disks()
-                guest.mark_filled()
-            xml = guest.define(self._machine)
-            planned = guest.plan_addition(xml)
-            for note in arrival_files.install_firmware(self._host, planned, self._stored.files):
-                self._options.report(f"{guest.name}: {note}")
-            also = () if guest.is_copy else (self._prepare_record(),)
-            is_stopped = self._order.is_stopped or bool(self._why_stopped)
-            return self._describe(guest.add(xml, is_stopped=is_stopped, also=also))
+        guest.reserve()
+        is_filled = guest.is_filled
+        guest.make()
+        if not is_filled:
+            self._write_disks()
+            guest.mark_filled()
+        xml = guest.define(self._machine)
+        planned = guest.plan_addition(xml)
+        for note in arrival_files.install_firmware(self._host, planned, self._stored.files):
+            self._options.report(f"{guest.name}: {note}")
+        also = () if guest.is_copy else (self._prepare_record(),)
+        is_stopped = self._order.is_stopped or bool(self._why_stopped)
+        return self._describe(guest.add(xml, is_stopped=is_stopped, also=also))
 
     def _describe(self, addition: Addition) -> RestoredGuest:
         disks = {disk.target: disk.source for disk in self._guest.disks}

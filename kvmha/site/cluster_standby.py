@@ -270,7 +270,7 @@ class ClusterStandby(Standby):
                      for target, disk in parse_hard_disks(xml).items()}  # fmt: skip
             if any(getattr(found.get(target), "name", "") != disk.name for target, disk in replica.disks.items()):
                 self.update(replica.guest, disks={}, backup="", at=0.0)
-            remove.remove_guest(self.host, live, replica.guest, self._options())
+            remove.remove_guest(self.host, replica.guest, self._options())
         cib.apply_edit(self.host, functools.partial(_mark_disks, guest=replica.guest))
 
 

@@ -33,11 +33,11 @@ def test_a_guest_that_cannot_migrate_live_is_not_shut_down_unasked():
 
 def test_a_guest_that_the_cluster_does_not_stop_is_not_removed():
     world = clusters.three_nodes()
-    unmanage(world, "db1")
-    done = world.kvmha("n1", "guest remove db1")
-    world.settle()
+    with held(world, "guest remove db1", "cibadmin --patch") as command:
+        unmanage(world, "db1")
+    done = command.done
     assert list_guests(world) == {"web1": True, "db1": True}
-    assert done.rc != 0
+    assert done.rc == 2
     assert "not managed" in done.err
 
 

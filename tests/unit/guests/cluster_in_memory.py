@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from kvmha.cli.main import main
 from kvmha.host import CommandFailed, Completed
+from kvmha.operations import tasks
 from kvmha.policy.guest import GuestIdentity
 from kvmha.tools.libvirt.definitions import KeptDomain
 from kvmha.tools.pacemaker import cib, crm_mon
@@ -138,7 +139,12 @@ def kept_domain(xml=XML, name="web1", **more):
     return KeptDomain(identity=GuestIdentity(name=name, uuid=UUID), xml=xml, **values)
 
 
+def files_of(cluster):
+    """Return the files but for the tasks, which also a refused command writes."""
+    return {path: content for path, content in cluster.files.items() if not path.startswith(tasks.FOLDER)}
+
+
 def state_of(cluster):
     """Return all that a dry run has to leave as it is; the journal of decisions is among the files."""
     commands = [argv for argv in cluster.ran if "--patch" in argv or "--refresh" in argv]
-    return cib.format_tree(cluster.root), dict(cluster.files), commands
+    return cib.format_tree(cluster.root), files_of(cluster), commands

@@ -10,7 +10,7 @@ from kvmha.guests import first_boot
 from kvmha.tools.libvirt import domain_log
 from kvmha.tools.pacemaker import cib
 from tests.fakes import FakeLibvirt
-from tests.unit.guests.cluster_in_memory import run, state_of, stored
+from tests.unit.guests.cluster_in_memory import files_of, run, state_of, stored
 
 MACHINE = """\
 <domain type="kvm">
@@ -142,7 +142,7 @@ def test_a_first_boot_that_did_not_end_by_itself_makes_no_guest(cluster, capsys,
     cluster.files[domain_log.log_path("web4")] = f"{LOG}{reason}\n".encode()
     assert run(cluster, *FROM_IMAGE, "user-data=/root/web4.yaml") == 1
     error = capsys.readouterr().err
-    assert f"web4: never finished its first boot: the guest did not power itself off: {reason}" in error
+    assert f"the guest did not power itself off: {reason}" in error
     assert "(kvmha guest create web4 --overwrite memory=1024 " in error
     assert cluster.configuration.resource("web4") is None
     assert stored(cluster) == {}
@@ -170,8 +170,8 @@ def test_a_guest_that_cannot_be_added_at_the_end_is_not_lost(cluster, capsys):
     cluster.after(60, lose_quorum)
     assert run(cluster, *FROM_IMAGE, "user-data=/root/web4.yaml") == 1
     error = capsys.readouterr().err
-    assert "web4: made, and not added: no quorum" in error
-    assert "(kvmha guest add /var/lib/kvmha/guests/web4.new.xml adds it)" in error
+    assert "no quorum\nweb4: guest create is unfinished (it is made, and kvmha guest add " in error
+    assert "kvmha guest add /var/lib/kvmha/guests/web4.new.xml adds it)" in error
     cluster.is_quorate = True
     assert run(cluster, "add", "/var/lib/kvmha/guests/web4.new.xml") == 0
 
@@ -216,11 +216,11 @@ def test_bad_sizes_touch_nothing(cluster, capsys, fields, message):
 
 def refused(cluster, capsys, argv, message):
     """Assert that a command is refused with this message, and nothing is changed or written."""
-    before, files = cib.format_tree(cluster.root), dict(cluster.files)
+    before, files = cib.format_tree(cluster.root), files_of(cluster)
     assert run(cluster, *argv) == 2
     assert message in capsys.readouterr().err
     assert cib.format_tree(cluster.root) == before
-    assert cluster.files == files
+    assert files_of(cluster) == files
 
 
 def test_a_known_name_is_refused(cluster, capsys):

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from types import SimpleNamespace
+
 import pytest
 
 from kvmha.guests import remove
@@ -20,5 +22,5 @@ def test_only_its_own_stop_is_lifted(monkeypatch, note, is_kept):
         kept_stopped.stop_resources(cluster.root, ["db1"], note=note)
     monkeypatch.setattr(remove.crm_resource, "wait_idle", fail)
     with pytest.raises(CommandError, match="no answer"):
-        remove._stop_guest(cluster, "db1")
+        remove._stop_guest(SimpleNamespace(), cluster, "db1")
     assert kept_stopped.is_kept_stopped(cluster.root, "db1") == is_kept

@@ -55,14 +55,6 @@ def test_what_is_no_network_configuration_is_refused(text):
         first_boot.read_network_config(host, "net.yaml")
 
 
-def test_a_guest_that_is_being_made_is_not_called_unfinished():
-    host = FakeHost()
-    first_boot.write_note(host, "web4", ["disk=/srv/my disk"])
-    assert first_boot.read_notes(host) == {"web4": "kvmha guest create web4 --overwrite 'disk=/srv/my disk'"}
-    host.lock = lambda path, *, timeout: None
-    assert first_boot.read_notes(host) == {}
-
-
 def write_file(content):
     host = FakeHost()
     host.files["/root/file"] = content if isinstance(content, bytes) else content.encode()
