@@ -9,7 +9,7 @@ from tests.sim.driver import Case
 from tests.sim.guests import END, STOP
 from tests.sim.tools.nut import Ups, UpsServers
 from tests.sim.tools.qemu import Habits
-from tests.sim.verbs.cluster import REFUSAL_AFTER_CHANGES, edit_description
+from tests.sim.verbs.cluster import edit_description
 from tests.sim.verbs.migration import MOVE_STAYS
 
 GUESTS = ("web1", "db1")
@@ -136,9 +136,6 @@ CASES = [
     ),
     UPS_OF_ONE_NODE,
     NO_TIME_TO_MIGRATE,
-    Case("cluster start", is_whole, one_node_left, points=12, known=(REFUSAL_AFTER_CHANGES,)),
-    Case(
-        "cluster start --without n2 --without n3", has_all_guests, waiting_for_dead_nodes, points=20,
-        known=(REFUSAL_AFTER_CHANGES,),
-    ),
+    Case("cluster start", is_whole, one_node_left, points=12),
+    Case("cluster start --without n2 --without n3", has_all_guests, waiting_for_dead_nodes, points=20),
 ]  # fmt: skip
