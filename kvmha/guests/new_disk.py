@@ -183,6 +183,9 @@ def read_image(host: Host, new: NewGuest) -> tuple[str, int]:
 @contextlib.contextmanager
 def reserve(host: Host, disk: NewDisk) -> Iterator[None]:
     """Make a new file while its guest is checked, so that other nodes can have it; remove it after an error."""
+    if disk.is_there:
+        yield
+        return
     _create(host, disk)
     try:
         yield
