@@ -133,8 +133,8 @@ class FakeHost(Host):
     # -------------------------------------------------------------- commands
 
     def which(self, program: str) -> str | None:
-        # Its claims stay on this machine; the simulation has those of a cluster.
-        return None if program == "attrd_updater" else f"/usr/bin/{program}"
+        # Its claims stay on this machine, and it has no controller to ask; the simulation has the claims of a cluster.
+        return None if program in ("attrd_updater", "crmadmin") else f"/usr/bin/{program}"
 
     def run(
         self,

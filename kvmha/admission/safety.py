@@ -90,11 +90,16 @@ def find_disturbed(host: Host, name: str, before: str, after: str) -> tuple[str,
     """
     ties = (each for each in cib.parse(after).colocations if (each.resource, each.score) == (name, "INFINITY"))
     own = {name, *(each.with_resource for each in ties if each.with_resource.startswith(drbd_primary_id("")))}
-    expected = {(change.action, change.subject) for change in crm_simulate.simulate(host, before).disruptions()}
-    return tuple(
-        f"{change.subject}: the cluster would {change.action} it ({change.reason})"
+    disturbed = [
+        change
         for change in crm_simulate.simulate(host, after).disruptions()
         if change.action not in ("start", "promote")
         and not (change.action == "migrate" and change.subject.partition(":")[0] in own)
-        and (change.action, change.subject) not in expected
+    ]
+    anyway = crm_simulate.simulate(host, before).disruptions() if disturbed else ()
+    expected = {(change.action, change.subject) for change in anyway}
+    return tuple(
+        f"{change.subject}: the cluster would {change.action} it ({change.reason})"
+        for change in disturbed
+        if (change.action, change.subject) not in expected
     )

@@ -7,6 +7,7 @@ of two that start at the same time, at least one sees the other.
 from __future__ import annotations
 
 import contextlib
+import functools
 import os
 
 from kvmha.errors import UserError
@@ -75,11 +76,15 @@ def hold_everywhere(access: NodeAccess, nodes: Iterable[str], name: str, refusal
     if held is None:
         raise HeldError(f"{refusal}, on {access.here} (wait for its end; nothing was changed)")
     try:
-        for node in sorted(set(nodes) - {access.here}):
-            try:
-                is_held_there = is_held_on(access, node, path)
-            except CommandError as error:
-                raise UserError(f"{node}: {error} (expected root's ssh to it; nothing was changed)") from None
+        # At the same time, as these are the command's logins.
+        others = sorted(set(nodes) - {access.here})
+        calls = [functools.partial(is_held_on, access, node, path) for node in others]
+        answers = access.host.call_in_parallel(calls, what="ssh", timeout=ASK_TIMEOUT_S + 2.0)
+        for node, is_held_there in zip(others, answers):
+            if isinstance(is_held_there, CommandError):
+                raise UserError(f"{node}: {is_held_there} (expected root's ssh to it; nothing was changed)")
+            if isinstance(is_held_there, BaseException):
+                raise is_held_there
             if is_held_there:
                 raise HeldError(f"{refusal}, on {node} (wait for its end; nothing was changed)")
         yield

@@ -176,6 +176,10 @@ class OneNode(Host):
                 if os.readlink(f"/proc/{pid}/ns/net") == self._network:
                     yield pid
 
+    def which(self, program):
+        """Have no crmadmin: there is no controller to ask."""
+        return None if program == "crmadmin" else super().which(program)
+
     def lower_priority(self, niceness):
         """Leave the tests that follow as fast as they were."""
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from kvmha.host import CommandFailed
+from kvmha.tools.pacemaker import crmadmin
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -54,6 +55,8 @@ def wait_idle(host: Host, *, timeout: float) -> None:
     reduced service (190) it would wait in vain, with no action in its list; earlier versions look at that list alone.
     """
     until = host.now() + timeout
+    # crm_resource sleeps two seconds between its looks, and most transitions are shorter.
+    crmadmin.wait_while_at_work(host, timeout=min(timeout, WAIT_STEP_S))
     while True:
         step = max(min(until - host.now(), WAIT_STEP_S), 1.0)
         done = host.run(PROGRAM, "--wait", f"--timeout={int(step)}s", timeout=step + 10.0, ok=(0, TIMED_OUT))
