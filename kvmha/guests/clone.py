@@ -91,7 +91,8 @@ def clone_guest(host: Host, order: CloneOrder, options: ChangeOptions) -> Clone:
         guest.pools.storage(values.get("pool", ""))
         origin.enter_context(guest.pools.hold(order.origin, kind=READ))
         guest.hold_disks()
-        guest.set_source(order.origin, query_stamp(store, order.origin), ["--keep-identity"] * order.keeps_identity)
+        wishes = (*seed.values(), *["--keep-identity"] * order.keeps_identity)
+        guest.set_source(order.origin, query_stamp(store, order.origin), wishes)
         added = guest.find_added()
         return Clone(addition=added) if added else _Cloning(guest, order, values, seed).run(origin.close)
 

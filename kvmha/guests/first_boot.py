@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import email.mime.multipart
 import email.mime.text
+import hashlib
 import re
 import shlex
 
@@ -178,7 +179,8 @@ def _parse_yaml(path: str, text: str) -> yaml.Node | None:
 
 def combine_user_data(*texts: str) -> str:
     """Return the data for cloud-init that make the first boot end."""
-    parts = email.mime.multipart.MIMEMultipart()
+    # Not at random: the same files give the same seed, by which a command is known as a repetition.
+    parts = email.mime.multipart.MIMEMultipart(boundary=hashlib.sha256(repr(texts).encode()).hexdigest())
     for part in (*texts, LAST_STEP):
         is_archive = _is_archive(part)
         parts.attach(

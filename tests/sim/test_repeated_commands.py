@@ -6,10 +6,21 @@ import pytest
 
 from kvmha.tools.pacemaker.cib import own_properties
 from tests.sim import clusters, pair
-from tests.sim.guests import REWIND, STOP
+from tests.sim.guests import END, REWIND, STOP
 from tests.sim.tools import images
 from tests.sim.verbs import backups
-from tests.sim.verbs.guests import IMAGE, IMPORT, NEW, SOURCE, created, find_defined, find_qemu, stopped_db1, to_import
+from tests.sim.verbs.guests import (
+    IMAGE,
+    IMPORT,
+    NEW,
+    SOURCE,
+    created,
+    find_defined,
+    find_qemu,
+    stopped_db1,
+    to_import,
+    with_files,
+)
 
 CARD = "<interface type='bridge'><source bridge='br0'/></interface>"
 
@@ -37,6 +48,15 @@ def test_a_guest_of_last_weeks_image_is_not_the_one_that_is_asked_for():
     assert "new1: unchanged" in world.kvmha("n1", line, rc=0).out
     world.sleep(60)
     images.create(world.nodes["n1"], IMAGE, "qcow2", 8 << 20).write(0, b"a newer system")
+    assert "cloud-init has changed since" in world.kvmha("n1", line, rc=2).err
+
+
+def test_nor_is_one_of_other_user_data():
+    world, line = with_files(), f"guest create new1 {NEW} disk=16M pool=one image={IMAGE} user-data=/root/user-data"
+    world.guests.allow("new1", END)
+    for _ in range(2):
+        world.kvmha("n1", line, rc=0)
+    world.nodes["n1"].files.put("/root/user-data", "#cloud-config\nhostname: other\n")
     assert "cloud-init has changed since" in world.kvmha("n1", line, rc=2).err
 
 
