@@ -10,8 +10,10 @@ from pathlib import Path
 import pytest
 from lxml import etree
 
+from kvmha import check
 from kvmha.cli.main import main
 from kvmha.errors import UserError
+from kvmha.facts import facts_from_files
 from kvmha.gather import cluster_source
 from kvmha.gather.cluster_source import ClusterFiles
 from kvmha.metrics import protection_collector
@@ -28,6 +30,21 @@ RECORDED = Path(__file__).parent / "recorded/pacemaker-2.1.5/cluster"
 NODES, GUESTS = ("n1", "n2", "n3"), ("web1", "web2", "web3")
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="the scheduler is that of a lab's image, which needs root")
+
+MISTAKES = {
+    "fencing-timeout": (lambda cluster, _guest: cluster.property("stonith-timeout", "1s"), GUESTS),
+    "startup-fencing": (lambda cluster, _guest: cluster.property("startup-fencing", "false"), GUESTS),
+    "no-quorum-ignore": (lambda cluster, _guest: cluster.property("no-quorum-policy", "ignore"), GUESTS),
+    "no-probes": (lambda cluster, _guest: cluster.property("enable-startup-probes", "false"), GUESTS),
+    "dc-deadtime": (lambda cluster, _guest: cluster.property("dc-deadtime", "1s"), GUESTS),
+    "guest-requires": (lambda cluster, guest: cluster.meta(guest, "requires", "nothing"), ("web1",)),
+    "monitor-missing": (lambda cluster, guest: cluster.operation(guest, "monitor", enabled="false"), ("web1",)),
+    "start-timeout": (lambda cluster, guest: cluster.operation(guest, "start", timeout="1s"), ("web1",)),
+    "on-fail-idle": (lambda cluster, guest: cluster.operation(guest, "monitor", on_fail="ignore"), ("web1",)),
+    "stop-on-fail": (lambda cluster, guest: cluster.operation(guest, "stop", on_fail="ignore"), ("web1",)),
+    "stop-timeout": (lambda cluster, guest: cluster.operation(guest, "stop", timeout="5s"), ()),
+}
+"""By the rule that finds it, what the scheduler overlooks, and who is unprotected if it is done to web1."""
 
 
 class Cluster:
@@ -78,6 +95,15 @@ class Cluster:
         for name, value in (("fail-count", "INFINITY"), ("last-failure", str(int(self.host.wall_clock())))):
             simulated_events.set_transient_attribute(self.root, node, f"{name}-{resource}#start_0", value)
 
+    def operation(self, guest, name, **values):
+        for op in self.root.iterfind(f".//primitive[@id='{guest}']//op[@name='{name}']"):
+            op.attrib.update({key.replace("_", "-"): value for key, value in values.items()})
+
+    def check_errors(self):
+        """Return the rules of kvmha cluster check that have an error."""
+        facts = facts_from_files(conf=(RECORDED / "corosync.conf").read_text(), cib=cib.format_tree(self.root))
+        return {finding.rule for finding in check.check(facts).errors}
+
     def forget(self, draw):
         """Set one thing."""
         node, guest, other = draw.choice(NODES), *draw.sample(GUESTS, 2)
@@ -100,6 +126,7 @@ class Cluster:
             lambda: self.fail_count(guest, node),
             lambda: [self.fail_count(guest, name) for name in others],
             lambda: self.root.set("have-quorum", "0"),
+            *[lambda: draw.choice(list(MISTAKES.values()))[0](self, guest)] * 4,
         ))()  # fmt: skip
 
     def simulate(self, text, *options):
@@ -143,6 +170,16 @@ def test_the_cluster_from_which_all_begin_is_well(cluster):
     assert (status.level, [guest.usual_s is not None for guest in status.guests]) == ("well", [True] * 3)
 
 
+@pytest.mark.parametrize("rule", MISTAKES)
+def test_what_the_check_finds_is_not_well_and_takes_the_time_from_those_it_concerns(cluster, rule):
+    mistake, exposed = MISTAKES[rule]
+    mistake(cluster, "web1")
+    status = cluster.status()[1]
+    (point,) = (point for point in status.points if point.level != "well")
+    assert (point.name, status.failed_rules, bool(point.remedy)) == ("check", (rule,), True)
+    assert tuple(guest.name for guest in status.guests if guest.usual_s is None) == exposed
+
+
 def seeds(quick, more):
     slow = pytest.mark.slow(rare="more drawn clusters, for combinations that the first ones lack")
     return [*range(quick), *(pytest.param(seed, marks=slow) for seed in range(quick, more))]
@@ -169,7 +206,11 @@ def test_a_guest_has_a_time_and_the_cluster_is_well_only_if_the_scheduler_would_
     # The scheduler does not ask whether a node is left that may fence; and a node in maintenance recovers no guest that
     # dies alone.
     doubted = {guest.name for guest in running if "fenced" in guest.said or "unmanaged" in guest.state}
+    doubted |= {guest.name for guest in running if any(rule in guest.said for rule in status.failed_rules)}
     assert protected - doubted <= predicted
+    errors = cluster.check_errors()
+    assert errors <= set(status.failed_rules)
+    assert status.level == "bad" or not errors
     if len(protected) < len(running):
         assert status.level != "well"
         shown = status_page.format_page(

@@ -437,6 +437,118 @@ status-unmanaged:
   tests:
     - unit/policy/test_protection.py::test_a_guest_that_pacemaker_would_not_recover_has_no_time
 
+status-check-errors:
+  harm: status calls a cluster well in which the check finds an error
+  file: status/check_table.py
+  text: 'rule.severity == ERROR or rule.id in WARNINGS'
+  instead: 'rule.id in WARNINGS'
+  tests:
+    - sim/test_status.py::test_an_error_of_the_check_is_in_status_rto_and_the_metrics
+
+status-check-time:
+  harm: a recovery time is predicted that an error of the check makes void
+  file: status/check_table.py
+  text: 'if each.rule not in KEEPS_TIME'
+  instead: 'if False'
+  tests:
+    - sim/test_status.py::test_an_error_of_the_check_is_in_status_rto_and_the_metrics
+
+status-node-reports:
+  harm: status overlooks what is wrong with another node, and a cluster that does not start after a blackout
+  file: status/cluster_status.py
+  text: 'facts = node_report.with_reports(host, facts, reports)'
+  instead: 'pass'
+  tests:
+    - sim/test_status.py::test_what_another_node_reports_of_itself_counts_until_it_reports_again
+
+status-second-copy:
+  harm: status calls a cluster well in which a guest runs twice
+  file: policy/run_state.py
+  text: 'if len(nodes) > 1:'
+  instead: 'if False:'
+  tests:
+    - sim/test_status.py::test_a_second_copy_is_a_double_run_and_the_guest_is_left_alone
+
+status-second-look:
+  harm: status has somebody destroy a guest that has only moved
+  file: gather/node_domains.py
+  text: 'del copies[name]'
+  instead: 'pass'
+  tests:
+    - sim/test_status.py::test_a_guest_that_moves_between_the_cluster_s_answer_and_libvirt_s_is_no_double_run
+
+status-blocked-once:
+  harm: a guest that a failed migration has blocked is reported as running twice
+  file: policy/run_state.py
+  text: 'if guest.pending or guest.has_failed_migration:'
+  instead: 'if guest.pending:'
+  tests:
+    - unit/policy/test_run_state.py
+
+status-silent-libvirt:
+  harm: a recovery is predicted on a node whose libvirt does not answer
+  file: policy/libvirt_point.py
+  text: '    if answers.silent:'
+  instead: '    if False:'
+  tests:
+    - sim/test_status.py::test_a_spare_node_without_libvirt_promises_nothing_and_is_not_fenced
+
+status-dead-guest:
+  harm: a guest without a process is shown as running
+  file: policy/run_state.py
+  text: 'return GONE, f'
+  instead: 'return RUNNING, f'
+  tests:
+    - sim/test_status.py::test_a_guest_that_has_died_is_gone_before_its_monitor_says_so
+
+status-frozen-guest:
+  harm: a guest whose QEMU is frozen is shown as running
+  file: policy/run_state.py
+  text: 'by_monitor == FROZEN or '
+  instead: ''
+  tests:
+    - sim/test_status.py::test_a_frozen_qemu_is_not_running
+
+report-silent-libvirt:
+  harm: a node whose libvirt is away goes on reporting that it can start all guests
+  file: gather/missing_files.py
+  text: 'is_away = type(error) is LibvirtUnreachable'
+  instead: 'is_away = False'
+  tests:
+    - sim/test_status.py::test_a_node_without_libvirt_does_not_leave_its_good_report
+
+check-lacking-facts:
+  harm: the check passes two guests on one disk, as the facts are of an older format
+  file: check/rule.py
+  text: '*_find_untold(facts, rule), '
+  instead: ''
+  tests:
+    - unit/check/test_lacking_facts.py
+
+pause-restarts:
+  harm: a pause makes the cluster restart the guest
+  file: guests/pause.py
+  text: 'if guest.params.get("on_paused") == guest_state.FAILED:'
+  instead: 'if False:'
+  tests:
+    - sim/test_status.py::test_a_pause_that_would_restart_the_guest_is_refused
+
+resume-in-switch:
+  harm: a guest writes to a disk that its definition no longer names
+  file: guests/pause.py
+  text: 'if SWITCH_URI in (libvirt.live_definition(guest.identity) or ""):'
+  instead: 'if False:'
+  tests:
+    - sim/test_status.py::test_a_guest_is_not_resumed_in_the_switch_to_a_disk_s_copy
+
+resume-second-copy:
+  harm: a paused guest is resumed while a second copy runs
+  file: guests/pause.py
+  text: '= gather_run_states(host, live, status).get'
+  instead: '= gather_run_states(host, live, status, only=name).get'
+  tests:
+    - sim/test_status.py::test_a_guest_is_not_resumed_beside_a_second_copy
+
 status-old-fence-trial:
   harm: a fence device counts as proven by a trial with other options
   file: policy/fencing_proof.py
@@ -556,7 +668,7 @@ move-resumes-with-majority:
 restore-note-reaches-all:
   harm: a restore writes although only its own part of a split cluster keeps the guest stopped
   file: guest_data/guest_disks.py
-  text: '            _confirm_note(host, guest, note)'
+  text: '            _confirm_note(host, guest)'
   instead: '            pass'
   tests:
     - sim/test_backups.py::test_a_restore_writes_nothing_if_only_its_own_node_may_have_the_note_that_keeps_the_guest_stopped
@@ -709,7 +821,7 @@ backup-keeps-protected:
 backup-remove-last:
   harm: backup remove takes a guest's last good backup
   file: backup/manual_removal.py
-  text: 'if ids and catalog.newest(guest) in self.chosen and all(catalog.objection(backup) for backup in left):'
+  text: 'if ids and catalog.newest(guest) in chosen and all(catalog.objection(backup) for backup in left):'
   instead: 'if False:'
   tests:
     - sim/test_guards_of_backups.py::test_the_last_backup_is_not_removed_by_its_id
@@ -733,7 +845,7 @@ restore-runs-by-hand:
 restore-peer-unknown:
   harm: a restore overwrites disks although a node cannot say whether it runs the guest
   file: guest_data/guest_disks.py
-  text: 'raise UserError(f"{guest}: cannot tell whether it runs on {node}: {answer}; nothing was changed")'
+  text: 'raise UserError(f"{guest}: cannot tell whether it runs on {node}: {answer}")'
   instead: 'continue'
   tests:
     - sim/test_guards_of_backups.py::test_no_restore_while_a_node_cannot_say_whether_it_runs_the_guest
@@ -913,6 +1025,22 @@ timer-in-doubt-works:
   instead: '        return list(TIMED_SECTIONS)'
   tests:
     - contract/test_has_work.py::test_a_description_that_cannot_be_read_here_is_known_to_lack_nothing
+
+apply-compares-meaning:
+  harm: cluster apply restarts a guest or an address for another spelling of a value
+  file: apply/apply_plan.py
+  text: 'is_same_parameter=is_same_parameter'
+  instead: 'is_same_parameter=lambda *_values: None'
+  tests:
+    - unit/apply/test_parameter_meaning.py::test_apply_leaves_another_spelling_and_follows_a_later_change
+
+ups-on-battery-is-not-well:
+  harm: status says well while the nodes run on their batteries
+  file: status/power_status.py
+  text: 'if not state.is_on_battery:'
+  instead: 'if True:'
+  tests:
+    - sim/test_power_status.py::test_a_ups_on_battery_and_a_silent_one_are_not_well
 
 cold-start-accepts-loss:
   harm: cluster start --without promotes a stale replica without --accept-loss

@@ -34,6 +34,7 @@ STORIES = {
     "lab/test_migrate_and_drain.py::test_what_was_decided": "preflight, decisions, replay",
     "lab/test_pool_upkeep.py::test_a_pool_that_fills_up": "pool list, metrics",
     "lab/test_pool_upkeep.py::test_only_a_disk": "pool prune",
+    "lab/test_remedies.py::test_a_paused_guest": "guest pause, guest resume",
     "lab/test_remedies.py::test_what_was_set_and_forgotten": "status",
     "lab/test_short_stories.py::test_a_change_of_the_description": "cluster apply, cluster diff, cluster show",
     "lab/test_short_stories.py::test_a_definition_is_edited": (

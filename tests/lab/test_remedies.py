@@ -8,6 +8,9 @@ import re
 import pytest
 
 from kvmha.policy import fencing_proof
+from tests.lab import small_guests
+from tests.lab.new_guests import QUICK, kvmha, remove_guests
+from tests.lab.test_guest_commands import pids
 
 
 def points(cluster, node="n1"):
@@ -44,6 +47,7 @@ def type_remedy(cluster, point, answer="y"):
                 ("pcs resource meta web2 maintenance=true", "management", "web2: not managed"),
                 ("pcs node maintenance n2", "management", "web2: not managed"),
                 ("pcs property set stonith-enabled=false", "fencing", "off: "),
+                ("pcs property set startup-fencing=false", "check", "startup-fencing"),
                 ("pcs node standby n2", "nodes", "n2 is in standby"),
                 ("pcs property set stop-all-resources=true", "management", "stop-all-resources is set"),
             )
@@ -55,6 +59,68 @@ def test_what_was_set_and_forgotten_is_named_and_its_remedy_ends_it(cluster, set
     type_remedy(cluster, wait_for_point(cluster, name, words))
     cluster.settled("n1")
     assert not [point for point in points(cluster).values() if words in point["said"] or point["level"] == "bad"]
+
+
+def find_guest(cluster, name, node="n1"):
+    status = json.loads(cluster.run(node, "kvmha", "status", "--json", ok=None, timeout=120).out)
+    return next(guest for guest in status["guests"] if guest["name"] == name)
+
+
+def test_a_paused_guest_is_called_so_and_the_remedy_resumes_it(cluster):
+    (node,) = cluster.settled("n1")["web2"]
+    before = pids(cluster, "web2")
+    assert kvmha(cluster, "n3", "guest", "pause", "web2").out == f"web2: paused on {node}\n"
+    try:
+        assert f"paused on {node}" in kvmha(cluster, "n1", "guest", "list").out
+        point = wait_for_point(cluster, "actions", "web2 is paused by an administrator")
+        assert (find_guest(cluster, "web2")["state"], find_guest(cluster, "web2")["run_state"]) == ("running", "paused")
+        assert point["remedy"].endswith("kvmha guest resume web2")
+        assert kvmha(cluster, "n1", "guest", "resume", "web2").out == f"web2: running on {node}\n"
+    finally:
+        cluster.run(node, "virsh", "resume", "web2", ok=None)
+        kvmha(cluster, "n1", "guest", "start", "web2")
+    assert (find_guest(cluster, "web2")["run_state"], pids(cluster, "web2")) == ("running", before)
+
+
+@pytest.mark.slow(guards=("status-second-copy", "status-silent-libvirt", "status-frozen-guest", "status-node-reports"))
+def test_the_spare_nodes_and_the_guest_are_asked(cluster):
+    definition = small_guests.diskless_definition("twin")
+    cluster.lab.write_file("n1", "/root/twin.xml", definition)
+    kvmha(cluster, "n1", "guest", "add", "/root/twin.xml", "prefers=n1", QUICK)
+    try:
+        (node,) = cluster.settled("n1")["twin"]
+        spare, asker = (name for name in cluster.nodes if name != node)
+        before = pids(cluster, "twin")
+        assert points(cluster)["libvirt"]["said"] == "answers on n1, n2, n3"
+        try:
+            cluster.run(spare, "virsh", "create", "/dev/stdin", given=definition)
+            assert f"on {spare}: virsh destroy twin" in points(cluster, asker)["actions"]["remedy"]
+            assert 'kvmha_double_run{guest="twin"} 1.0' in cluster.run(spare, "kvmha", "metrics").out
+        finally:
+            cluster.run(spare, "virsh", "destroy", "twin", ok=None)
+        try:
+            cluster.run(spare, "systemctl", "kill", "--kill-who=main", "--signal=STOP", "libvirtd")
+            assert points(cluster, node)["libvirt"]["said"].startswith(f"{spare}: libvirt")
+            assert find_guest(cluster, "twin", node)["usual_s"] is None
+        finally:
+            cluster.run(spare, "systemctl", "kill", "--kill-who=main", "--signal=CONT", "libvirtd")
+        pid = cluster.run(node, "cat", "/run/libvirt/qemu/twin.pid").out.strip()
+        try:
+            cluster.run(node, "kill", "-STOP", pid)
+            cluster.wait("it is frozen", lambda: find_guest(cluster, "twin", asker)["run_state"] == "frozen")
+        finally:
+            cluster.run(node, "kill", "-CONT", pid)
+        try:
+            cluster.run(spare, "systemctl", "--quiet", "enable", "libvirt-guests.service")
+            kvmha(cluster, spare, "cluster", "facts", "--publish")
+            wait_for_point(cluster, "check", f"{spare}: libvirt-guests.service")
+        finally:
+            cluster.run(spare, "systemctl", "--quiet", "disable", "libvirt-guests.service")
+            kvmha(cluster, spare, "cluster", "facts", "--publish")
+        cluster.wait("the check has no error", lambda: points(cluster)["check"]["level"] == "well")
+        assert pids(cluster, "twin") == before
+    finally:
+        remove_guests(cluster, "twin")
 
 
 @pytest.mark.slow
