@@ -24,7 +24,7 @@ from kvmha.tools.pacemaker.pacemaker_errors import no_answer_error
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Mapping
 
     from kvmha.description.fields import ClusterDescription, Pool
     from kvmha.facts import Facts
@@ -73,6 +73,8 @@ class Source(Record):
     """The status by crm_mon of the running cluster; None for a file."""
     pools: tuple[Pool, ...] = ()
     site: SiteSettings | None = None
+    upses: Mapping[str, str] = {}
+    """By node, its UPS."""
     definitions: tuple[GuestDefinition, ...] = ()
     """Those that this node has read."""
     read_facts: Callable[[], Facts] | None = None
@@ -116,6 +118,7 @@ def load(files: ClusterFiles, host: Host, folder: str, *, remedy: str = REMEDY, 
     pools, site = (wanted.pools, (applied or wanted).site) if wanted is not None else ((), None)
     return Source(
         document=document, read=read, bandwidth=_bandwidth(wanted), status=status, pools=pools, site=site,
+        upses=(applied or wanted).ups_by_node if wanted is not None else {},
         definitions=tuple(definition for node in nodes for definition in node.definitions or ()),
         read_facts=lambda: configured.facts(document.root, read_own),
     )  # fmt: skip

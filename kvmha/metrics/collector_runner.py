@@ -13,7 +13,7 @@ import kvmha
 from kvmha.description import site_yaml
 from kvmha.errors import UserError
 from kvmha.host import CommandError
-from kvmha.metrics import cluster_collectors, site_collector
+from kvmha.metrics import cluster_collectors, site_collector, ups_collector
 from kvmha.metrics.cluster_collectors import PacemakerCollector
 from kvmha.metrics.guest_collectors import HistoryCollector, LibvirtCollector
 from kvmha.metrics.protection_collector import ProtectionCollector
@@ -56,6 +56,7 @@ def make_collectors(host: Host, libvirt: str = "auto") -> dict[str, Collector]:
         "corosync": cluster_collectors.collect_corosync,
         "sbd": cluster_collectors.collect_sbd,
         "drbd": cluster_collectors.collect_drbd,
+        "ups": ups_collector.collect,
         "libvirt": by_choice[libvirt],
         "protection": ProtectionCollector(pacemaker, history.outages).collect,
         "history": history.collect,

@@ -26,6 +26,7 @@ COLLECTORS = {
     "corosync": "`corosync-quorumtool` and `corosync-cfgtool`, as this node sees it",
     "sbd": "the headers of sbd's disks, which only root may read: with `kvmha metrics`, not from the service",
     "drbd": "`drbdsetup events2` on this node, DRBD 8.4 and 9",
+    "ups": "`upsc`, for the UPS in this node's `upsmon.conf`",
     "libvirt": "libvirt on this node, by its read-only socket; no guest's lock is waited for",
     "protection": "the CIB, and what `kvmha status` says of the cluster; on a single machine that stands by, its "
     "records alone",
@@ -93,6 +94,12 @@ DRBD = _metrics("drbd", "ha_cluster_drbd_", {
     "connections_pending": ("resource peer_node_id volume", "Requests that the peer has not answered"),
     "connections_unacked": ("resource peer_node_id volume", "Requests of the peer that this node has not answered"),
     "split_brain": ("resource volume", "1 if both replicas were written apart; else there is no such line"),
+})  # fmt: skip
+
+UPS = _metrics("ups", "kvmha_ups_", {
+    "up": ("ups", "1 if the UPS answers"),
+    "on_battery": ("ups", "1 if it has no mains"),
+    "runtime_seconds": ("ups", "How long its battery would last, if it tells"),
 })  # fmt: skip
 
 _DISK, _INTERFACE, _GUEST = "domain uuid target_device", "domain uuid target_device", "domain uuid"
@@ -232,7 +239,7 @@ SCRAPE = (
     }),
 )  # fmt: skip
 
-METRICS = (*PACEMAKER, *COROSYNC, *SBD, *DRBD, *LIBVIRT, *PROTECTION, *HISTORY, *SCRAPE)
+METRICS = (*PACEMAKER, *COROSYNC, *SBD, *DRBD, *UPS, *LIBVIRT, *PROTECTION, *HISTORY, *SCRAPE)
 BY_NAME = {metric.name: metric for metric in METRICS}
 
 

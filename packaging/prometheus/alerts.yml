@@ -35,6 +35,21 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: no quorum, so no guest is started (run kvmha quorum on a node)"
 
+      - alert: KvmhaUpsOnBattery
+        # A UPS tests itself for some seconds.
+        expr: max by (job, ups) (kvmha_ups_on_battery) == 1
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.ups }}: on battery, and its nodes shut down when that is low (run kvmha status)"
+
+      - alert: KvmhaUpsSilent
+        expr: min by (job, ups) (kvmha_ups_up) == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.ups }}: does not answer, so its nodes would not shut down in time (run kvmha status)"
+
       - alert: KvmhaFencingOff
         expr: max by (job) (ha_cluster_pacemaker_stonith_enabled) == 0
         for: 5m

@@ -36,10 +36,10 @@ def _parse_seconds(text: str | None) -> float | None:
     return float(text) if text and text.replace(".", "", 1).isdecimal() else None
 
 
-def query_state(host: Host, ups: str) -> UpsState | None:
+def query_state(host: Host, ups: str, timeout: float = TIMEOUT_S) -> UpsState | None:
     """Return what a UPS says, by its name such as ups@nas; None if it does not answer."""
     try:
-        return parse_state(host.run("upsc", ups, timeout=TIMEOUT_S).out)
+        return parse_state(host.run("upsc", ups, timeout=timeout).out)
     except CommandError:
         return None
 
