@@ -6,6 +6,7 @@ import functools
 
 from kvmha.apply import corosync_items
 from kvmha.apply.backup_difference import find_difference
+from kvmha.apply.parameter_meaning import is_same_parameter
 from kvmha.description import node_files, render
 from kvmha.errors import UserError
 from kvmha.host import CommandError
@@ -141,7 +142,14 @@ def differing_files(host: Host, wanted: WantedCluster) -> tuple[str, ...]:
 def compare(host: Host, wanted: WantedCluster, live: cib.Cib, overwrite: Collection[str]) -> Comparison:
     """Return the differences between the wanted and a live configuration, including corosync.conf."""
     both = (corosync_items.items(wanted.corosync), corosync_items.items(read_live_corosync(host)))
-    return differences.compare(wanted.cib(), live, overwrite, corosync=both, definitions=wanted.definitions)
+    return differences.compare(
+        wanted.cib(),
+        live,
+        overwrite,
+        corosync=both,
+        definitions=wanted.definitions,
+        is_same_parameter=is_same_parameter,
+    )
 
 
 def make_plan(

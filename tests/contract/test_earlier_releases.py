@@ -8,13 +8,14 @@ import sys
 
 import pytest
 
+from kvmha.apply.parameter_meaning import TABLES, is_same_parameter
 from kvmha.description import cluster_yaml, render
 from kvmha.host import Host
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import difference
 from kvmha.tools.pacemaker.cib.configuration_items import RESOURCE
 
-RELEASES = ("d10af15", "064374f5")
+RELEASES = ("d10af15", "064374f5", "29fb8672")
 
 UNUSUAL = """\
 cluster: demo
@@ -29,6 +30,8 @@ floating_ips:
 
 VALUES = (("yes", "5"), ("On", "'5'"), ("NO", "10"), ("off", "0"), ("True", "1"), ("'yes'", "100"), ("1", "3"))
 VALUES += (("true", "010"), ("true", "1_000"), ("true", "0x1F"), ("true", "1.50"))
+
+TAKEN = ("config", "domain")
 
 
 @pytest.fixture(scope="module", params=RELEASES)
@@ -48,22 +51,26 @@ def find_restarts(release, path, folder):
     argv = (sys.executable, "-m", "kvmha", "cluster", "render", str(path), "--out", str(folder))
     Host().run("env", f"--chdir={release}", *argv, timeout=120)
     wanted = cib.parse(render.render_cib(cluster_yaml.read(Host(), str(path))))
-    changes = difference.compare(wanted, cib.parse((folder / "cib.xml").read_text()), ("all",)).to_do()
+    live = cib.parse((folder / "cib.xml").read_text())
+    changes = difference.compare(wanted, live, ("all",), is_same_parameter=is_same_parameter).to_do()
     return [
         (each.item.id, each.act, change)
         for each in changes
         if each.item.kind == RESOURCE
         for change in (each.fields if each.act == difference.CHANGE else (None,))
-        if change is None or change.field == "agent" or change.field.startswith("params.")
-        if change is None or change.field not in list_reloadable(release, wanted.resource(each.item.id).agent)
+        if change is None or change.field in list_restarting(release, wanted.resource(each.item.id).agent)
     ]
 
 
 @functools.cache
-def list_reloadable(release, agent):
-    """Return the parameters that Pacemaker changes without a restart: it goes by the agent that did the start."""
+def list_restarting(release, agent):
+    """Return the fields whose change is a restart: Pacemaker goes by the metadata of the agent that did the start."""
+    if not agent.startswith("ocf:kvmha:"):
+        return {"agent", "params.config"}
     text = Host().run(str(release / "agents" / agent.rpartition(":")[2]), "meta-data", timeout=60).out
-    return {f"params.{name}" for name in re.findall(r'<parameter name="(\w+)"[^>]* reloadable="1"', text)}
+    names = re.findall(r'<parameter name="(\w+)"[^>]* reloadable="0"', text)
+    assert names
+    return {"agent", *(f"params.{name}" for name in names)}
 
 
 @pytest.mark.parametrize("template", cluster_yaml.TEMPLATES)
@@ -74,4 +81,16 @@ def test_a_template_restarts_nothing(release, template, tmp_path):
 @pytest.mark.parametrize("values", VALUES, ids="-".join)
 def test_unusual_values_restart_nothing(release, values, tmp_path):
     (tmp_path / "cluster.yaml").write_text(UNUSUAL.format(*values))
+    assert find_restarts(release, tmp_path / "cluster.yaml", tmp_path / "out") == []
+
+
+@pytest.mark.parametrize("word", ["on", "No", "TRUE"])
+def test_no_parameter_restarts_for_a_word_that_yaml_takes_for_a_boolean(release, word, tmp_path):
+    def format_options(agent, *taken):
+        params = TABLES[f"ocf:kvmha:{agent}"].values()
+        return ", ".join(f"{each.name}: {word}" for each in params if not each.choices and each.name not in taken)
+
+    text = UNUSUAL.replace("force_stop: {0}, migration_speed: {1}", format_options("VirtualDomain", *TAKEN))
+    text = text.replace("noprefixroute: {0}, arp_count: {1}", format_options("FloatingIP", "ip", "cidr_netmask", "nic"))
+    (tmp_path / "cluster.yaml").write_text(text.format(word, 5))
     assert find_restarts(release, tmp_path / "cluster.yaml", tmp_path / "out") == []

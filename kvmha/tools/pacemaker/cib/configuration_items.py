@@ -6,6 +6,8 @@ of times and scores, and properties that the cluster sets by itself make no diff
 
 from __future__ import annotations
 
+import re
+
 from kvmha.policy.cluster_snapshot import INFINITY
 from kvmha.policy.network_links import normalize_address
 from kvmha.policy.placement import node_attributes
@@ -87,17 +89,21 @@ def is_same_value(field: str, first: str, second: str) -> bool:
     if first == second:
         return True
     name = field.rpartition(".")[2]
-    if name in TIMEOUT_FIELDS:
+    if name in TIMEOUT_FIELDS or re.fullmatch(r"pcmk_\w+_timeout", name):
         return words.parse_timeout_ms(first) == words.parse_timeout_ms(second) is not None
     if name in TIME_FIELDS:
-        return words.parse_interval_ms(first) == words.parse_interval_ms(second) is not None
-    if name == "score":
+        return _parse_times(first) == _parse_times(second) is not None
+    if name in SCORE_FIELDS:
         return _normalise_score(first) == _normalise_score(second)
     if name in BOOLEAN_FIELDS:
         return words.is_true(first) == words.is_true(second)
-    if not name.endswith(TEXT_FIELDS) and not is_secret(name):
+    if name == "pcmk_host_list":
+        return set(re.findall(r"[^\s,;]+", first)) == set(re.findall(r"[^\s,;]+", second))
+    if name.endswith(NUMBER_FIELDS) and all(re.fullmatch(r"[0-9]+(\.[0-9]*)?", text) for text in (first, second)):
+        return float(first) == float(second)
+    if not name.removesuffix("support").endswith(TEXT_FIELDS) and not is_secret(name):
         spellings = {first.lower(), second.lower()}
-        if spellings <= {"true", "yes", "on"} or spellings <= {"false", "no", "off"}:
+        if spellings <= {"true", "yes", "on", "1"} or spellings <= {"false", "no", "off", "0"}:
             return True
     if name == "ip":
         return normalize_address(first) == normalize_address(second)
@@ -107,6 +113,11 @@ def is_same_value(field: str, first: str, second: str) -> bool:
 
 TEXT_FIELDS = ("action", "name", "login", "user", "plug", "port", "domain", "nic", "description")
 """How the names of fields end in which "off" or "no" is a word, and no way to say false."""
+
+NUMBER_FIELDS = ("_timeout", "_wait", "delay", "_limit", "_retries", "retry_on", "ipport")
+"""How the names of the numbers of fence agents end."""
+
+SCORE_FIELDS = ("score", "priority", "resource-stickiness", "migration-threshold")
 
 TIMEOUT_FIELDS = ("timeout", "start-delay", "stonith-watchdog-timeout")
 TIME_FIELDS = (
@@ -118,6 +129,13 @@ BOOLEAN_FIELDS = (
     "interleave",
     "notify", "promotable", "is-managed", "maintenance", "enabled", "symmetrical", "require-all", "sequential",
 )  # fmt: skip
+
+
+def _parse_times(text: str) -> dict[str, int | None] | None:
+    """Return milliseconds by node, as pcmk_delay_base may have them; None if Pacemaker cannot read one."""
+    entries = re.split(r"[\s;]+", text.strip()) if ":" in text else [text]
+    times = {node: words.parse_interval_ms(time) for node, _, time in (entry.rpartition(":") for entry in entries)}
+    return None if None in times.values() else times
 
 
 def _normalise_score(text: str) -> str:

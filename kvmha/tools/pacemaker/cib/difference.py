@@ -17,11 +17,14 @@ from kvmha.tools.pacemaker.cib.configuration_items import CONSTRAINT, LEVEL, TAG
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Collection, Mapping
+    from collections.abc import Callable, Collection, Mapping
 
     from kvmha.tools.pacemaker import cib
     from kvmha.tools.pacemaker.cib.configuration_items import Item
     from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
+
+    IsSameParameter = Callable[[str, str, "str | None", "str | None"], "bool | None"]
+    """Tells of an agent's parameter whether the wanted and the live value mean the same; None if it does not know."""
 
 ALL = "all"
 
@@ -70,7 +73,7 @@ class Comparison(Record):
     was_applied: bool
     """Whether anything was ever applied."""
     wanted: tuple[Item, ...]
-    """All items that are described."""
+    """All items that are described, with the live spelling of each value that means the same."""
 
     def to_do(self) -> tuple[Difference, ...]:
         """Return what applying would change."""
@@ -84,7 +87,7 @@ class Comparison(Record):
 def compare(
     wanted: cib.Cib, live: cib.Cib, overwrite: Collection[str] = (),
     corosync: tuple[Mapping[str, Item], Mapping[str, Item]] = ({}, {}),
-    definitions: Mapping[str, StoredDefinition] = {},
+    definitions: Mapping[str, StoredDefinition] = {}, is_same_parameter: IsSameParameter = lambda *_values: None,
 ) -> Comparison:  # fmt: skip
     """Return the differences; ``overwrite`` names items whose changes by hand are overwritten, or is all.
 
@@ -95,6 +98,8 @@ def compare(
     wanted_items, live_items = {**corosync[0], **items(wanted)}, {**corosync[1], **items(live)}
     definition_changes.add_fields(wanted_items, live_items, definitions, live)
     names = _match_ids(wanted_items, live_items)
+    for name, live_name in names.items():
+        wanted_items[name] = _in_live_words(wanted_items[name], live_items[live_name], is_same_parameter)
     differences = []
     for item in wanted_items.values():
         old = live_items.get(names.get(item.id, ""))
@@ -148,7 +153,7 @@ def _compare_existing(
     fields, kept = [], []
     for name in dict.fromkeys((*item.fields, *live_item.fields)):
         wanted, live = item.fields.get(name), live_item.fields.get(name)
-        if wanted == live or (wanted is not None and live is not None and is_same_value(name, wanted, live)):
+        if wanted == live:
             continue
         change = FieldChange(field=name, live=live, wanted=wanted)
         if is_overwritten or _is_as_applied(before, name, live):
@@ -221,9 +226,7 @@ def digests_after(comparison: Comparison, live: cib.Cib, done: Collection[str]) 
     before = applied_digests.read(live)
     differences = {difference.item.id: difference for difference in comparison.differences}
     after: applied_digests.Digests = {}
-    live_items = items(live)
-    for described in comparison.wanted:
-        item = _in_live_words(described, live_items.get(described.id))
+    for item in comparison.wanted:
         difference = differences.get(item.id)
         old = before.get(item.id, {})
         if difference is None:
@@ -245,10 +248,19 @@ def digests_after(comparison: Comparison, live: cib.Cib, done: Collection[str]) 
     return after
 
 
-def _in_live_words(item: Item, live_item: Item | None) -> Item:
+def _in_live_words(item: Item, live_item: Item, is_same_parameter: IsSameParameter) -> Item:
     """Return an item with the live spelling of each value that means the same, as that one stays."""
-    live = live_item.fields if live_item is not None else {}
-    same = {
-        name: live[name] for name in item.fields if name in live and is_same_value(name, item.fields[name], live[name])
-    }
-    return item.replace(fields={**item.fields, **same})
+    fields, agent = dict(item.fields), item.fields.get("agent", "")
+    for name in dict.fromkeys((*item.fields, *live_item.fields)):
+        wanted, live = item.fields.get(name), live_item.fields.get(name)
+        if wanted == live:
+            continue
+        is_parameter = name.startswith("params.") and agent == live_item.fields.get("agent")
+        is_same = is_same_parameter(agent, name.partition(".")[2], wanted, live) if is_parameter else None
+        if is_same is None:
+            is_same = wanted is not None and live is not None and is_same_value(name, wanted, live)
+        if is_same and live is None:
+            del fields[name]
+        elif is_same and live is not None:
+            fields[name] = live
+    return item.replace(fields=fields)
