@@ -10,6 +10,7 @@ import json
 
 import pytest
 
+from kvmha.description.configuration import resources
 from tests.sim import clusters, invariants
 from tests.sim.guests import END, STOP
 from tests.sim.tools import images
@@ -137,6 +138,32 @@ def test_the_script_of_an_earlier_release_gives_way_to_the_address():
     block = f"<primitive id='web1'><instance_attributes id='web1-old'>{pair}</instance_attributes></primitive>"
     assert world.run("n1", "cibadmin", "--modify", "--xml-text", block).rc == 0
     pass_time(world, 40)
+    assert actions(world)["level"] == "well"
+
+
+@pytest.mark.parametrize("before", ["", "kvmha migrate web1 n3", "crm_resource --refresh --resource web1"])
+def test_the_first_apply_after_an_upgrade_changes_the_probe_and_restarts_nothing(monkeypatch, before):
+    def render_as_before(guest, description):
+        params = render_params(guest, description)
+        is_asked = params.pop("service_probe", None)
+        return {**params, "monitor_scripts": f"/etc/kvmha/probes/{guest.name}"} if is_asked else params
+
+    world, render_params = clusters.three_nodes(), resources._guest_params
+    world.part(Services).guests = {WEB: "web1"}
+    for node in world.nodes.values():
+        node.files.put("/etc/kvmha/probes/web1", "#!/bin/sh\nexit 0\n", 0o755)
+    files = world.nodes["n1"].files
+    guests = f"guests:\n  - {{name: web1, prefers: n1, service: {{probe: 'tcp://{WEB}:80'}}}}\n  - {{name: db1}}\n"
+    files.put("/root/cluster.yaml", files.read("/root/cluster.yaml").decode() + guests)
+    with monkeypatch.context() as earlier:
+        earlier.setattr(resources, "_guest_params", render_as_before)
+        world.kvmha("n1", "cluster apply /root/cluster.yaml --overwrite all", rc=0)
+    assert not before or world.run("n1", *before.split()).rc == 0
+    world.settle()
+    world.kvmha("n1", "cluster apply /root/cluster.yaml", rc=0)
+    pass_time(world, 70)
+    configuration = world.run("n1", "cibadmin", "--query", "--scope", "resources").out
+    assert ("service_probe" in configuration, "monitor_scripts" in configuration) == (True, False)
     assert actions(world)["level"] == "well"
 
 

@@ -169,7 +169,7 @@ def paused(host, libvirt, guest, alerts):  # noqa: F811
     """An error of its thin volume has paused the guest."""
     libvirt.put_state(guest, "paused", "ioerror")
     libvirt.failed_disks = ("vdb",)
-    host.files[mountinfo.MOUNTINFO] = b"20 1 0:5 / /dev rw - devtmpfs udev rw\n"
+    host.files[mountinfo.PATH] = b"20 1 0:5 / /dev rw - devtmpfs udev rw\n"
     host.devices[OTHER_DISK], host.links["/sys/dev/block/253:4"] = (253, 4), "../../block/dm-4"
     names = {"dm-4/dm/name": b"vg-data\n", "dm-4/slaves/dm-2": b"", "dm-2/dm/name": b"vg-pool-tpool\n"}
     host.files.update({f"/sys/class/block/{path}": text for path, text in names.items()})
