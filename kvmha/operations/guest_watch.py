@@ -15,7 +15,7 @@ from kvmha.tools.pacemaker.cib import node_status
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterator
 
     from kvmha.host import Host
     from kvmha.policy.cluster_snapshot import ClusterSnapshot, Resource
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from kvmha.tools.pacemaker.cib.node_status import OperationResult
     from kvmha.tools.pacemaker.crm_mon import ResourceStatus
 
-POLL_S = 0.2
+POLL_S, LONGEST_PAUSE_S = 0.2, 1.0
 
 CALM_S = 10.0
 """Seconds without any action of the cluster after which it is asked why a guest does not run."""
@@ -61,10 +61,18 @@ def _describe_failure(guest: str) -> str:
     return f"it has failed (kvmha log --guest {guest} shows why)"
 
 
+def _poll(host: Host, timeout: float) -> Iterator[None]:
+    """Yield once for each look; a slow node keeps half of its time for the guest."""
+    for _ in host.poll(timeout, POLL_S):
+        began = host.now()
+        yield
+        host.sleep(min(host.now() - began, LONGEST_PAUSE_S))
+
+
 def wait_until_running(host: Host, guest: str, *, timeout: float) -> Start:
     """Return a guest's node as soon as it runs, without waiting for what else the cluster does."""
     calm_since = host.now()
-    for _ in host.poll(timeout, POLL_S):
+    for _ in _poll(host, timeout):
         status = query_status(host)
         seen = status.resource(guest)
         if seen is not None and len(seen.nodes) == 1 and not seen.pending and not seen.is_failed:
@@ -90,7 +98,7 @@ def wait_until_stopped(
     and as if the guest were stopped once ``until`` holds.
     """
     reason = ""
-    for _ in host.poll(timeout, POLL_S):
+    for _ in _poll(host, timeout):
         seen: Resource | ResourceStatus | None
         if for_disks:
             snapshot = gather_snapshot(host, guest)

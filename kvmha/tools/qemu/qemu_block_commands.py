@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.tools.qemu.qemu_img import COPY, PROGRAM
+from kvmha.tools.qemu.qemu_img import PROGRAM
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -27,12 +27,3 @@ def parse_broken_bitmap(errors: str) -> str:
 def remove_bitmap_argv(disk: BlockAccess, name: str) -> tuple[str, ...]:
     """Return the command that removes a bitmap; it fails if a guest has the disk open."""
     return (PROGRAM, "bitmap", "--remove", *disk.arguments(), "--", name)
-
-
-def copy_argv(disk: BlockAccess, path: str, image_format: str, bandwidth_mib_s: int) -> tuple[str, ...]:
-    """Return the command that copies a disk, but for its zeros, into an empty image; a guest can start meanwhile."""
-    # What another node has written may not be in this one's cache.
-    cache = ("-T", "none") if disk.is_device or disk.launcher else ()
-    limit = ("-r", f"{bandwidth_mib_s}M") if bandwidth_mib_s else ()
-    options = ("-U", "--target-is-zero", *cache, *limit, "-O", image_format)
-    return (*COPY, *options, *disk.arguments(), path)

@@ -189,15 +189,6 @@ def parse_progress(output: bytes) -> float:
     return float(percents[-1]) / 100 if percents else 0.0
 
 
-def copy_argv(image: str, image_format: str, path: str, disk_format: str, *, is_empty: bool) -> tuple[str, ...]:
-    """Return the command that copies an image into a disk that is there, and is as large or larger.
-
-    A disk that is not empty gets zeros where the image has nothing. The copy is on the disk when the command ends.
-    """
-    zeros = ("--target-is-zero",) if is_empty else ()
-    return (*COPY, *zeros, "-f", image_format, "-O", disk_format, image, path)
-
-
 MAGIC = b"QFI\xfb"
 
 HEADER = 4096

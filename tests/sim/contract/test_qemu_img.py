@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 
 import pytest
 
@@ -39,6 +40,13 @@ class Images:
         path, image_format = self.named(name)
         with layers.reach(self.host, Disk(image=Image(path=path, image_format=image_format)), write=True) as access:
             return access
+
+    def image(self, name):
+        path, image_format = self.named(name)
+        return copier.DiskImage(path=path, image_format=image_format)
+
+    def copy(self, source, name, **how):
+        return attempt(lambda: copier.copy_disk(self.host, source, self.image(name), 4 * MIB, **how))
 
     def create(self, name, mib, **records):
         answer = self.run(*qemu_img.create_argv(*self.named(name), mib * MIB))
@@ -109,14 +117,14 @@ def copy(host, folder):
     images = Images(host, folder)
     images.create("a.qcow2", 4, zero=0, two=2, three=3)
     for name in ("to.qcow2", "to.raw"):
-        argv = qemu_block_commands.copy_argv(images.access("a.qcow2"), *images.named(name), 100)
-        yield "missing", images.run(*argv)
+        move = functools.partial(images.copy, images.access("a.qcow2"), name, bandwidth_mib_s=100, is_shared=True)
+        yield "missing", move()
         images.create(name, 3)
-        yield "too small", images.run(*argv)
+        yield "too small", move()
         images.create(name, 6, old=1, older=2, beyond=5)
-        yield "taken for zeros", images.run(*argv), images.read(name)
+        yield "taken for zeros", move(), images.read(name)
         with qemu_nbd.serve_image(host, images.access("a.qcow2")) as (uri, _size):
-            yield "from NBD", images.run(*qemu_img.copy_argv(uri, "raw", *images.named(name), is_empty=False))
+            yield "from NBD", images.copy(copier.DiskImage(path=uri, image_format="raw"), name, is_empty=False)
             yield "measure NBD", qemu_img.parse_required(images.ask(*qemu_img.measure_argv("raw", uri)))
         yield "with its zeros", images.read(name)
     with qemu_nbd.open_image(host, images.access("a.qcow2")) as image:
@@ -128,10 +136,8 @@ def copy(host, folder):
 def copy_with_progress(host, folder):
     images, seen = Images(host, folder), []
     images.create("a.qcow2", 4, zero=0, two=2, three=3)
-    path, image_format = images.named("to.raw")
-    target = copier.DiskImage(path=path, image_format=image_format)
     images.create("to.raw", 4)
-    copier.copy_disk(host, images.access("a.qcow2"), target, 4 * MIB, on_progress=lambda *done: seen.append(done))
+    images.copy(images.access("a.qcow2"), "to.raw", on_progress=lambda *done: seen.append(done))
     yield "copied", images.read("to.raw")
     yield "progress", seen[-1], seen == sorted(seen)
     images.create("sliced.qcow2", 5)
@@ -140,7 +146,7 @@ def copy_with_progress(host, folder):
         "one slice",
         (list(copier.copy_slices(host, pieces, images.access("sliced.qcow2"), 0)), images.read("sliced.qcow2")),
     )
-    yield "no source", attempt(copier.copy_disk, host, target.replace(path=f"{folder}/none"), target, MIB)
+    yield "no source", images.copy(images.image("none.raw"), "to.raw")
 
 
 def lock(host, folder):
@@ -157,11 +163,9 @@ def lock(host, folder):
                 yield "map", images.run(*qemu_img.map_argv(path, image_format))
                 yield "resize", images.run(*qemu_img.resize_argv(path, image_format, 4 * MIB))
                 yield "test", images.run(*qemu_io.try_lock_argv(path))
-                argv = qemu_img.copy_argv(f"{folder}/empty.raw", "raw", path, image_format, is_empty=True)
-                yield "copy to it", images.run(*argv)
+                yield "copy to it", images.copy(images.image("empty.raw"), name)
                 yield "second server", attempt(images.write, name)
-                argv = qemu_img.copy_argv(path, image_format, f"{folder}/empty.raw", "raw", is_empty=True)
-                yield "copy from it", images.run(*argv)
+                yield "copy from it", images.copy(images.image(name), "empty.raw")
                 if serve is qemu_nbd.open_image:
                     yield "create", images.create(name, 4)
 

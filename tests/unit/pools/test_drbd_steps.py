@@ -18,8 +18,6 @@ from kvmha.pools.drbd_storage import DrbdStorage
 from kvmha.tools import drbd
 from kvmha.tools.pacemaker import cib, crm_mon
 from kvmha.tools.pacemaker.cib import pool_disks
-from kvmha.tools.qemu import qemu_block_commands
-from kvmha.tools.qemu.qemu_block import BlockAccess
 from tests.unit.description.test_pools import DISK, FAST, YAML, parse
 from tests.unit.guests.cluster_in_memory import XML, ClusterInMemory
 from tests.unit.guests.libvirt_in_memory import libvirts  # noqa: F401
@@ -119,9 +117,3 @@ def test_a_new_disk_waits_for_a_while_until_its_peer_could_take_over(monkeypatch
     monkeypatch.setattr(crm_mon, "query_again", query_with_scores)
     drbd_resources.start_on(host, storage().describe(X), "n1", "db1")
     assert waits_s <= host.now() - began <= waits_s + 2 * drbd_resources.POLL_S
-
-
-def test_the_copy_of_a_stopped_guest_is_not_written_to_the_hosts_cache():
-    """qemu-img 7.2 exits with 0 if that cache cannot be written back."""
-    argv = qemu_block_commands.copy_argv(BlockAccess(options={}), "/dev/drbd100", "raw", 0)
-    assert argv[argv.index("-t") + 1] == "none"
