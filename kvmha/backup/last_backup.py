@@ -24,6 +24,7 @@ from kvmha.ocf import state_file
 from kvmha.operations import guest_watch
 from kvmha.policy import backup_plan
 from kvmha.policy.backup_records import BackupRecord
+from kvmha.policy.claims import CHANGE, READ
 from kvmha.policy.guest_state import LAST_BACKUP_LOCK
 from kvmha.repositories import cluster_records
 from kvmha.repositories.catalog import find_backups
@@ -85,7 +86,7 @@ def give_back(host: Host, guest: str) -> None:
     access = NodeAccess(host)
     nodes = _find_resource(cluster_source.gather_live_snapshot(host), guest).nodes
     if nodes and nodes[0] != access.here:
-        access.run(nodes[0], "kvmha", "backup", "run", guest, "--give-back", timeout=WAIT_LIMIT_S + 60.0)
+        access.run(nodes[0], *manual_run.format_command(guest, "--give-back"), timeout=WAIT_LIMIT_S + 60.0)
     else:
         give_back_here(host, guest)
 
@@ -106,7 +107,7 @@ def check_last(host: Host, guest: str) -> str:
         ),
     }
     for obstacle in filter(obstacles.get, obstacles):
-        raise UserError(f"{guest}: {obstacle}; nothing was changed)")
+        raise UserError(f"{guest}: {obstacle})")
     return resource.nodes[0] if is_left and resource.nodes else _choose_node(host, snapshot, guest)
 
 
@@ -151,7 +152,7 @@ def _choose_node(host: Host, snapshot: ClusterSnapshot, guest: str) -> str:
         nodes += [each.node for each in results if (each.resource, each.operation, each.rc) == (guest, "stop", 0)]
         node = next((name for name in nodes if not backup_plan.node_obstacle(snapshot, name)), own_name(host))
     if obstacle:
-        raise UserError(f"{guest}: cannot be backed up now: {obstacle} (nothing was changed)")
+        raise UserError(f"{guest}: cannot be backed up now: {obstacle}")
     return node
 
 
@@ -170,7 +171,7 @@ def _find_backup(host: Host, settings: BackupSettings, outcome: BackupOutcome) -
 
 def back_up_when_idle(host: Host, guest: str, say: Say) -> BackupOutcome:
     """Back up a guest on this node, after the backup that the node is making. Raises UserError, CommandError."""
-    return _make_when_idle(host, guest, functools.partial(run.back_up_guest, request=BY_HAND, say=say), say)
+    return _make_when_idle(host, guest, functools.partial(run.back_up_guest, request=BY_HAND, say=say), READ, say)
 
 
 def back_up_last_here(host: Host, guest: str, note: str, say: Say) -> BackupOutcome:
@@ -188,7 +189,7 @@ def back_up_last_here(host: Host, guest: str, note: str, say: Say) -> BackupOutc
     leaving = _find_leaving(host, document, guest)
     if leaving is not None and not kept_stopped.is_kept_stopped(document.root, guest):
         leaving.refuse_asleep()
-    return _make_when_idle(host, guest, functools.partial(_make_last, note=note, say=say), say)
+    return _make_when_idle(host, guest, functools.partial(_make_last, note=note, say=say), CHANGE, say)
 
 
 def give_back_here(host: Host, guest: str) -> None:
@@ -205,10 +206,10 @@ def give_back_here(host: Host, guest: str) -> None:
             leaving.resume()
 
 
-def _make_when_idle(host: Host, guest: str, make: MakeBackup, say: Say) -> BackupOutcome:
-    if not node_work.is_idle(host, is_dry_run=True):
+def _make_when_idle(host: Host, guest: str, make: MakeBackup, kind: str, say: Say) -> BackupOutcome:
+    if not node_work.is_idle(host):
         say(f"{guest}: waiting for the end of another backup on {own_name(host)}")
-    return schedule.make_backup(host, guest, make, wait_s=WAIT_LIMIT_S)
+    return schedule.make_backup(host, guest, schedule.RunOrder(make=make, kind=kind, wait_s=WAIT_LIMIT_S), say)
 
 
 @contextlib.contextmanager
@@ -216,7 +217,7 @@ def _hold(host: Host, guest: str) -> Iterator[None]:
     """Hold the lock by which the guest's monitor knows that its silence and its pause are no failures."""
     held = host.lock(state_file.path(LAST_BACKUP_LOCK, guest), timeout=WAIT_LIMIT_S)
     if held is None:
-        raise UserError(f"{guest}: its last backup is being made (wait for its end; nothing was changed)")
+        raise UserError(f"{guest}: its last backup is being made (wait for its end)")
     try:
         yield
     finally:

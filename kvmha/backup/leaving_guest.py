@@ -45,8 +45,7 @@ class LeavingGuest:
         if state is not None and state.state not in AWAKE and not self._read_note():
             remedy = f"virsh {'dompmwakeup' if state.state == 'pmsuspended' else 'resume'} {self._identity.name}"
             raise UserError(
-                f"{self._name}: is {state.state} ({state.reason}), so it cannot shut down (first: {remedy}; "
-                "nothing was changed)"
+                f"{self._name}: is {state.state} ({state.reason}), so it cannot shut down (first: {remedy})"
             )
 
     @contextlib.contextmanager

@@ -125,7 +125,7 @@ class _DomainBackup:
         """Shut the guest down, store its disks, and end its QEMU."""
         host, name, identity = self._host, self._name, self._identity
         if self._domain.is_saved:
-            remedy = f"first: virsh start {identity.name}; nothing was changed"
+            remedy = f"first: virsh start {identity.name}"
             raise UserError(f"{name}: its memory is saved, and no backup has that ({remedy})")
         if not self._is_active():
             backup = self._find_unchanged() or self.make()

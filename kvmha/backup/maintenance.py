@@ -9,6 +9,7 @@ from kvmha.errors import UserError
 from kvmha.gather import cluster_source
 from kvmha.host import CommandError
 from kvmha.nodes import own_name
+from kvmha.operations.frame import operate
 from kvmha.policy import backup_upkeep
 from kvmha.policy.backup_upkeep import COPY, PARTS, PRUNE, PRUNE_OFFSITE, VERIFY, VERIFY_OFFSITE
 from kvmha.record import Record
@@ -148,7 +149,8 @@ class Maintenance:
             catalog = Catalog(self.host, restic)
             # After the catalog: a backup that replaces a replica's is then the newest, or named.
             guests, pulled = list_own_guests(self.host, catalog, known), (self.read() or known).pulled
-            removal.remove_old(self.host, restic, catalog, known.settings, guests, pulled)
+            old = removal.choose_all_old(self.host, catalog, known.settings, guests, pulled)
+            removal.remove_old(restic, catalog, old)
 
     def _copy_offsite(self, known: ClusterBackups, watch: Callable[[], object]) -> None:
         """Copy what the second repository lacks; it is made for the first copy, and never again."""
@@ -204,21 +206,23 @@ def _every(host: Host, interval_s: float, call: Callable[[], object]) -> Callabl
     return watch
 
 
-def verify_whole(host: Host, say: Say, *, is_dry_run: bool) -> Iterator[tuple[str, str]]:
-    """Read all data of each repository; yield its address and its damage. A dry run only opens it.
+def verify_whole(host: Host, say: Say, on_result: Callable[[str, str], None], *, is_dry_run: bool) -> None:
+    """Read all data of each repository; ``on_result`` gets its address and its damage. A dry run only opens it.
 
     Raises UserError, CommandError.
     """
-    known = cluster_records.read_known(host)
-    for is_offsite in (False, True) if known.settings.offsite and known.upkeep.copied_at else (False,):
-        address = known.settings.offsite if is_offsite else known.settings.repository
-        if is_dry_run:
-            open_repository(host, known.settings, is_offsite=is_offsite).snapshots()
-            yield address, ""
-        else:
-            say(f"{address}: reading all data")
-            problems = Maintenance(host).verify(known, is_offsite=is_offsite, is_whole=True)
-            yield address, "".join(each.message for each in problems)
+    with operate(host, "backup verify", remedy="the same command reads all again", is_dry_run=is_dry_run) as operation:
+        known = cluster_records.read_known(host)
+        for is_offsite in (False, True) if known.settings.offsite and known.upkeep.copied_at else (False,):
+            restic, damage = open_repository(host, known.settings, is_offsite=is_offsite), ""
+            if operation.proceed(by_transaction=True):
+                say(f"{restic.repository}: reading all data")
+                for problem in Maintenance(host).verify(known, is_offsite=is_offsite, is_whole=True):
+                    damage = problem.message
+                    operation.end(1)
+            else:
+                restic.snapshots()
+            on_result(restic.repository, damage)
 
 
 def prune(host: Host, settings: BackupSettings, known: ClusterBackups | None, *, is_dry_run: bool) -> Sequence[Backup]:
@@ -226,14 +230,16 @@ def prune(host: Host, settings: BackupSettings, known: ClusterBackups | None, *,
 
     Raises UserError, CommandError.
     """
-    restic = open_repository(host, settings)
-    catalog = Catalog(host, restic)
-    guests = list_own_guests(host, catalog, known) if known else sorted({backup.guest for backup in catalog.backups})
-    pulled = removal.read_pulled(host, has_cluster=known is not None)
-    if not is_dry_run:
-        return removal.remove_old(host, restic, catalog, settings, guests, pulled)
-    repository.refuse_unwritable(restic)
-    return removal.choose_all_old(host, catalog, settings, guests, pulled)
+    with operate(host, "backup prune", is_dry_run=is_dry_run) as operation:
+        restic = open_repository(host, settings)
+        catalog = Catalog(host, restic)
+        guests = list_own_guests(host, catalog, known) if known else sorted({each.guest for each in catalog.backups})
+        pulled = removal.read_pulled(host, has_cluster=known is not None)
+        old = removal.choose_all_old(host, catalog, settings, guests, pulled)
+        repository.refuse_unwritable(restic)
+        if operation.proceed():
+            removal.remove_old(restic, catalog, old)
+        return old
 
 
 def list_own_guests(host: Host, catalog: Catalog, known: ClusterBackups) -> list[str]:

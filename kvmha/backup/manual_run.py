@@ -5,6 +5,7 @@ from __future__ import annotations
 import functools
 import json
 
+from kvmha import running_command
 from kvmha.backup import alerts, run, schedule
 from kvmha.backup.schedule import BackupOutcome
 from kvmha.errors import UserError, no_such
@@ -44,6 +45,7 @@ def back_up_guests(
     chosen, access = names or [name for name in all_names if settings.of_guest(name).every_s], NodeAccess(host)
     options = [*["--full"] * is_full, *["--override"] * override, *["--dry-run"] * is_dry_run]
     make = functools.partial(run.back_up_guest, request=BackupRequest(is_full=is_full, is_by_hand=True), say=say)
+    order = schedule.RunOrder(make=make, check=run.check_guest, override=override, is_dry_run=is_dry_run)
     for guest in [guest for guest in snapshot.guests if guest.name in chosen]:
         node, obstacle = backup_plan.choose_node(snapshot, guest) if guest.nodes else (access.here, "")
         if obstacle:
@@ -51,10 +53,8 @@ def back_up_guests(
         elif node != access.here:
             say(f"{guest.name}: runs on {node}, which makes the backup")
             yield back_up_on_node(access, guest.name, node, options, say)
-        elif is_dry_run:
-            yield schedule.check_backup(host, guest.name, run.check_guest, override=override)
         else:
-            outcome = schedule.make_backup(host, guest.name, make, override=override)
+            outcome = schedule.make_backup(host, guest.name, order)
             yield outcome
             # A failure needs no alert: the person who asked for the backup reads it.
             if outcome.record is not None:
@@ -65,7 +65,7 @@ def back_up_on_node(access: NodeAccess, guest: str, node: str, options: Sequence
     """Have another node back up a guest. That node also sends the alert, if one is due."""
     output = _NodeOutput(say)
     try:
-        code = access.follow(node, "kvmha", "backup", "run", guest, "--json", *options, on_line=output.add_line)
+        code = access.follow(node, *format_command(guest, "--json", *options), on_line=output.add_line)
     except CommandError as error:
         return BackupOutcome(guest=guest, failure=f"{node}: {error}")
     try:
@@ -76,11 +76,17 @@ def back_up_on_node(access: NodeAccess, guest: str, node: str, options: Sequence
     return outcome.replace(failure=outcome.failure and f"{node}: {outcome.failure}", is_alert_due=False)
 
 
+def format_command(guest: str, *options: str) -> tuple[str, ...]:
+    """Return kvmha backup run for another node, as a step of this command if that is in a frame."""
+    operation = running_command.operation.get()
+    return (*(operation.step_prefix if operation else ()), "kvmha", "backup", "run", guest, *options)
+
+
 class _NodeOutput:
     """The two streams of ``backup run --json`` on another node, which arrive as one."""
 
     def __init__(self, say: Say) -> None:
-        self._say = say
+        self._say, self._has_error = say, False
         self.json_lines: list[str] = []
         self.last_message = ""
         """The reason if the command ends without JSON."""
@@ -89,7 +95,9 @@ class _NodeOutput:
         """Keep a line of the indented JSON list, or an error; pass any other line on, such as progress."""
         if line == "[" or (self.json_lines and line.startswith((" ", "]"))):
             self.json_lines.append(line)
+        elif line.startswith(ERROR_PREFIX):
+            self.last_message, self._has_error = line.strip().removeprefix(ERROR_PREFIX), True
         elif line.strip():
-            self.last_message = line.strip().removeprefix(ERROR_PREFIX)
-            if not line.startswith(ERROR_PREFIX):
-                self._say(line)
+            # An error may have more lines, of which the first has the reason.
+            self.last_message = self.last_message if self._has_error else line.strip()
+            self._say(line)

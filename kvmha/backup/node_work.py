@@ -26,22 +26,21 @@ LOCK = "/run/kvmha/backup.lock"
 
 
 @contextlib.contextmanager
-def running_backup(host: Host, guest: str, *, wait_s: float = 0.0) -> Iterator[None]:
-    """Mark that this node backs up a guest, for as long as the context lasts. The mark vanishes with the node.
+def marked_backup(host: Host, guest: str) -> Iterator[None]:
+    """Within ``only_work``, mark that this node backs up a guest. The mark vanishes with the node. Raises CommandError.
 
-    Raises UserError if this node makes another backup, CommandError if the cluster does not answer.
+    The status reads it, also on older nodes.
     """
     mark = Attribute.named(RUNNING + guest)
-    with only_work(host, guest, wait_s=wait_s):
-        _remove_old_marks(host)
-        mark.write(host, str(int(host.wall_clock())), timeout=CLUSTER_TIMEOUT_S)
-        try:
-            yield
-        finally:
-            # Only a mark has the timer look for a job that libvirt did not end. It removes one that stays, too.
-            with contextlib.suppress(CommandError):
-                backup_job.end_dead_jobs(host)
-                mark.write(host, "", timeout=CLUSTER_TIMEOUT_S)
+    _remove_old_marks(host)
+    mark.write(host, str(int(host.wall_clock())), timeout=CLUSTER_TIMEOUT_S)
+    try:
+        yield
+    finally:
+        # Only a mark has the timer look for a job that libvirt did not end. It removes one that stays, too.
+        with contextlib.suppress(CommandError):
+            backup_job.end_dead_jobs(host)
+            mark.write(host, "", timeout=CLUSTER_TIMEOUT_S)
 
 
 @contextlib.contextmanager
@@ -56,17 +55,22 @@ def only_work(host: Host, subject: str, *, wait_s: float = 0.0) -> Iterator[None
         host.unlock(lock)
 
 
-def is_idle(host: Host, *, is_dry_run: bool = False) -> bool:
-    """Tell whether this node makes no backup, and end those whose processes died. Raises CommandError."""
+def is_idle(host: Host) -> bool:
+    """Tell whether this node makes no backup."""
     lock = host.lock(LOCK, timeout=0.0)
-    if lock is None:
-        return False
+    host.unlock(lock)
+    return lock is not None
+
+
+def end_dead_work(host: Host) -> bool:
+    """Tell the same, and if so end the backups whose processes died. Raises CommandError."""
+    lock = host.lock(LOCK, timeout=0.0)
     try:
-        if not is_dry_run:
+        if lock is not None:
             _remove_old_marks(host)
     finally:
         host.unlock(lock)
-    return True
+    return lock is not None
 
 
 def _remove_old_marks(host: Host) -> None:

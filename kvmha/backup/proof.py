@@ -6,12 +6,14 @@ own. libvirt ends it with this process, and with that end the programs that show
 
 from __future__ import annotations
 
+import functools
+
 from kvmha.backup import node_work
 from kvmha.copies.copy_group import BOOT_LIMIT, PROOF, CopyGroup, name_copy, plan_copy, room_error
-from kvmha.copies.copy_watch import ProofInterruptedError, ProofWatch, node_obstacle
-from kvmha.gather import cluster_source
+from kvmha.copies.copy_watch import ProofInterruptedError, ProofWatch
 from kvmha.guest_data.guest_files import find_firmware_error
 from kvmha.host import CommandError
+from kvmha.operations.frame import operate
 from kvmha.policy.backup_records import FAILED, UNKNOWN, ProofRecord
 from kvmha.repositories import cluster_records
 from kvmha.repositories.catalog import Catalog, is_whole
@@ -22,7 +24,7 @@ from kvmha.repositories.stored_pieces import read_files
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Callable, Mapping
 
     from kvmha.copies.copy_group import GuestCopy
     from kvmha.copies.copy_watch import CopyWatch
@@ -36,66 +38,61 @@ class _UnusableBackupError(Exception):
     """No guest can be started from a backup; the message is the reason."""
 
 
-def prove_guest(host: Host, guest: str, probe: str = "") -> ProofRecord:
+def prove_guest(
+    host: Host, guest: str, probe: str = "", *, is_by_timer: bool = False, is_dry_run: bool = False
+) -> ProofRecord:
     """Start a guest from its last backup on this node, and have the cluster keep what came of it.
 
-    ``probe`` is how its service is asked; by default as the cluster's description says.
-    Raises UserError; ProofInterruptedError if the cluster needs the node for something else; CommandError.
+    ``probe`` is how its service is asked; by default as the cluster's description says. A dry run's result is failed,
+    or else unknown. Raises UserError; ProofInterruptedError if the cluster needs the node for something else;
+    CommandError.
     """
-    settings = cluster_records.read_known(host).settings
-    with node_work.only_work(host, guest):
-        proof = prove_backup(host, settings, guest, probe or settings.probes.get(guest, ""))
-    cluster_records.record_proof(host, guest, proof)
-    return proof
+    remedy = "nothing of the copy stays"
+    with operate(host, "backup prove", remedy=remedy, is_dry_run=is_dry_run, is_background=is_by_timer) as operation:
+        operation.name_guests(guest)
+        settings = cluster_records.read_known(host).settings
+        proceed = functools.partial(operation.proceed, by_transaction=True)
+        with node_work.only_work(host, guest):
+            proof = prove_backup(host, settings, guest, probe or settings.probes.get(guest, ""), proceed)
+        if proceed():
+            cluster_records.record_proof(host, guest, proof)
+        operation.end(int(not proof.has_passed))
+        return proof
 
 
-def check_proof(host: Host, guest: str) -> ProofRecord:
-    """Return the result of a dry run of ``prove_guest``: failed, or else unknown. Raises as ``prove_guest``."""
-    settings = cluster_records.read_known(host).settings
-    with node_work.only_work(host, guest):
-        obstacle = node_obstacle(host, cluster_source.gather_live_snapshot(host))
-        if obstacle:
-            raise ProofInterruptedError(guest, obstacle)
+def prove_backup(
+    host: Host, settings: BackupSettings, guest: str, probe: str = "", proceed: Callable[[], bool] = lambda: True, *,
+    limit_s: float = BOOT_LIMIT,
+) -> ProofRecord:  # fmt: skip
+    """Start a guest from its last backup if ``proceed`` says so; return what came of it. Raises as ``prove_guest``."""
+    with ProofWatch(host, guest, name_copy(guest, PROOF)) as watch:
         restic = open_repository(host, settings)
         backup = choose_backup(Catalog(host, restic, guest), guest)
         record = ProofRecord(at=host.wall_clock(), id=backup.id, state=UNKNOWN)
         try:
-            _prepare(host, restic, backup, "")
+            stored, copy = _prepare(host, restic, backup, probe)
+            proof = _boot(host, restic, backup, stored, copy, watch, limit_s) if proceed() else record
         except _UnusableBackupError as error:
-            return record.replace(state=FAILED, said=str(error))
-    return record
-
-
-def prove_backup(
-    host: Host, settings: BackupSettings, guest: str, probe: str = "", *, limit_s: float = BOOT_LIMIT
-) -> ProofRecord:
-    """Start a guest from its last backup, and return what came of it. Raises as ``prove_guest``."""
-    with ProofWatch(host, guest, name_copy(guest, PROOF)) as watch:
-        restic = open_repository(host, settings)
-        backup = choose_backup(Catalog(host, restic, guest), guest)
-        try:
-            proof = _prove(host, restic, backup, watch, probe, limit_s)
+            proof = record.replace(state=FAILED, said=str(error))
         except CommandError:
             # It may have been ended meanwhile.
             watch.check()
             raise
         if not proof.has_passed:
             watch.check()
-        return proof
+        return proof.replace(at=record.at)
 
 
-def _prove(host: Host, restic: Restic, backup: Backup, watch: CopyWatch, probe: str, limit_s: float) -> ProofRecord:
-    begun_at = host.wall_clock()
-    try:
-        stored, copy = _prepare(host, restic, backup, probe)
-    except _UnusableBackupError as error:
-        return ProofRecord(at=begun_at, id=backup.id, state=FAILED, said=str(error))
+def _boot(
+    host: Host, restic: Restic, backup: Backup, stored: Mapping[str, StoredFile], copy: GuestCopy, watch: CopyWatch,
+    limit_s: float,
+) -> ProofRecord:  # fmt: skip
     watch.check()
     with CopyGroup(host, [copy], watch.check) as group:
         group.keep(
             served_disks(host, restic, backup, stored, copy.sockets, owner=group.owner, has_labels=group.has_labels)
         )
-        return dict(group.boot(limit_s))[copy.guest].replace(at=begun_at)
+        return dict(group.boot(limit_s))[copy.guest]
 
 
 def _prepare(host: Host, restic: Restic, backup: Backup, probe: str) -> tuple[Mapping[str, StoredFile], GuestCopy]:

@@ -43,7 +43,7 @@ def prove_due_backup(host: Host) -> ProofOutcome | None:
         return None
     before = cluster_records.read_known(host).proofs.get(guest)
     try:
-        found = proof.prove_guest(host, guest)
+        found = proof.prove_guest(host, guest, is_by_timer=True)
     except ProofInterruptedError:
         # The note stays: a change of the configuration just now has the cluster plan again, and can turn the move of a
         # guest on DRBD into a restart.
@@ -57,7 +57,7 @@ def prove_due_backup(host: Host) -> ProofOutcome | None:
     )
 
 
-def choose_due_guest(host: Host, *, is_dry_run: bool = False) -> str | None:
+def choose_due_guest(host: Host) -> str | None:
     """Return the guest that this node starts from its backup now, unless another node starts one."""
     known, now = cluster_records.read(host), host.wall_clock()
     if known is None or any(host.which(program) is None for program in (nbdkit.PROGRAM, restic.FUSE_PROGRAM)):
@@ -65,7 +65,7 @@ def choose_due_guest(host: Host, *, is_dry_run: bool = False) -> str | None:
     offset_s = schedule.local_offset_s(now)
     due = backup_plan.choose_proofs(known, schedule.read_guests(host), now=now, utc_offset_s=offset_s)
     is_claimed = abs(now - known.upkeep.proving_at) <= PROOF_LIMIT_S
-    if not due or is_claimed or not node_work.is_idle(host, is_dry_run=is_dry_run):
+    if not due or is_claimed or not node_work.is_idle(host):
         return None
     # A guest that is always ended, as by what it writes, does not keep the others from their turn.
     turn = int(now // PROOF_LIMIT_S) % len(due)

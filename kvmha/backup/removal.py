@@ -74,7 +74,7 @@ def _read_pulled_of_node(host: Host) -> Mapping[str, Sequence[str]]:
     except OSError as error:
         raise cannot_read(CIB_FILE, error) from None
     except ValueError as error:
-        raise UserError(f"cannot tell which backups the replicas need: {error} (nothing was changed)") from None
+        raise UserError(f"cannot tell which backups the replicas need: {error}") from None
 
 
 def choose_all_old(
@@ -106,15 +106,10 @@ def remove_backups(restic: Restic, backups: Sequence[Backup], why: str, notes: S
         system_log.write("kvmha", text, fields={"EVENT": "backup", "GUEST": backup.guest})
 
 
-def remove_old(
-    host: Host, restic: Restic, catalog: Catalog, settings: BackupSettings, guests: Sequence[str],
-    pulled: Mapping[str, Sequence[str]] | None = None,
-) -> tuple[Backup, ...]:  # fmt: skip
-    """Remove what is not to be kept of these guests, and all data that no backup needs. Raises ResticError.
+def remove_old(restic: Restic, catalog: Catalog, old: Sequence[Backup]) -> None:
+    """Remove what ``choose_all_old`` has chosen, and all data that no backup needs. Raises ResticError.
 
-    restic locks the repository for both, also against backups of other nodes. ``pulled`` is as of ``choose_all_old``.
+    restic locks the repository for both, also against backups of other nodes.
     """
-    old = choose_all_old(host, catalog, settings, guests, pulled or {})
     remove_backups(restic, old, "backup.keep does not keep it", catalog.stray_notes)
     restic.prune()
-    return old

@@ -39,7 +39,7 @@ class StoredCopies:
                         f"{new}: an earlier guest has backups under that name, which would become {old}'s"
                     )
         except CommandError as error:
-            raise UserError(f"{old}: its backups could not follow: {error} (nothing was changed)") from None
+            raise UserError(f"{old}: its backups could not follow: {error}") from None
         by_node, silent = self._find_snapshots()
         guests = {stored.snapshot.guest for _node, snapshots in by_node for stored in snapshots}
         if new in guests:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import time
 
 from kvmha.backup import node_work
@@ -11,10 +12,15 @@ from kvmha.gather import cluster_source
 from kvmha.guest_data import live_cluster
 from kvmha.host import CommandError
 from kvmha.nodes import own_name
+from kvmha.nodes.lock import HeldError
+from kvmha.operations.frame import operate
+from kvmha.operations.progress import say_nothing
 from kvmha.policy import backup_plan
 from kvmha.policy.backup_records import BackupRecord
+from kvmha.policy.claims import READ
 from kvmha.record import Record
 from kvmha.repositories import cluster_records, repository
+from kvmha.repositories.catalog import protect_backup
 from kvmha.tools.pacemaker import cib
 
 TYPE_CHECKING = False
@@ -22,7 +28,9 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
     from kvmha.host import Host
-    from kvmha.policy.backup_plan import BackupSettings
+    from kvmha.operations.frame import Operation
+    from kvmha.operations.progress import Say
+    from kvmha.policy.backup_plan import BackupSettings, ClusterBackups
 
     MakeBackup = Callable[[Host, BackupSettings, str], BackupRecord]
 
@@ -39,9 +47,25 @@ class BackupOutcome(Record):
     failure: str = ""
     """Why there is none."""
     is_interrupted: bool = False
-    """The cluster ended the backup, which does not count as a failure."""
+    """The cluster ended the backup, or another command has the guest, which does not count as a failure."""
     is_alert_due: bool = False
     """The guest has no backup, or an overdue one, and nobody has heard of that yet; or this one looks wrong."""
+
+
+class RunOrder(Record):
+    """How a backup is asked for."""
+
+    make: MakeBackup
+    check: Callable[[Host, BackupSettings, str], None] | None = None
+    """For a dry run: the checks with which ``make`` begins."""
+    kind: str = READ
+    """Of its claim."""
+    override: bool = False
+    """It goes on from backups that this cluster did not make."""
+    wait_s: float = 0.0
+    """For another command on the guest, and for another backup of this node, to end."""
+    is_by_timer: bool = False
+    is_dry_run: bool = False
 
 
 def local_offset_s(now: float) -> int:
@@ -49,25 +73,17 @@ def local_offset_s(now: float) -> int:
     return time.localtime(now).tm_gmtoff
 
 
-def make_due_backups(host: Host, make: MakeBackup) -> Iterator[BackupOutcome]:
+def make_due_backups(host: Host, order: RunOrder) -> Iterator[BackupOutcome]:
     """Make each backup that is due on this node, and yield what came of it. Raises UserError, CommandError."""
     # What a killed process left is ended also if nothing is due. The cluster is gathered only if something is: most
     # clusters have no backups set up, and are looked at every few minutes.
-    if not node_work.is_idle(host) or not _may_be_due(host):
+    if not (node_work.is_idle(host) if order.is_dry_run else node_work.end_dead_work(host)) or not _may_be_due(host):
         return
     tried: set[str] = set()
-    while True:
-        # A backup may take hours: the next guest may have moved meanwhile, or its node be drained.
-        guest = next((name for name in _find_due(host) if name not in tried), None)
-        if guest is None:
-            return
+    # A backup may take hours: the next guest may have moved meanwhile, or its node be drained.
+    while guest := next((name for name in _find_due(host) if name not in tried), ""):
         tried.add(guest)
-        yield make_backup(host, guest, make)
-
-
-def list_due_guests(host: Host) -> tuple[str, ...]:
-    """Return the guests that ``make_due_backups`` would back up now; change nothing. Raises as that."""
-    return _find_due(host) if node_work.is_idle(host, is_dry_run=True) and _may_be_due(host) else ()
+        yield make_backup(host, guest, order)
 
 
 def read_guests(host: Host) -> tuple[str, ...]:
@@ -94,44 +110,48 @@ def _find_due(host: Host) -> tuple[str, ...]:
     return backup_plan.choose_due(snapshot, own_name(host), now=now, utc_offset_s=local_offset_s(now))
 
 
-def make_backup(
-    host: Host, guest: str, make: MakeBackup, *, override: bool = False, wait_s: float = 0.0
-) -> BackupOutcome:
-    """Make a backup of a guest on this node now, mark it while it is made, and have the cluster keep what came of it.
+def make_backup(host: Host, guest: str, order: RunOrder, say: Say = say_nothing) -> BackupOutcome:
+    """Make a backup of a guest on this node now, and have the cluster keep what came of it; ``say`` hears of a wait.
 
-    ``override`` has it go on from backups that this cluster did not make; ``wait_s`` is for another backup to end.
-    Raises UserError if none are set up, or another one is being made here; CommandError if the cluster does not answer.
+    A dry run has a failure, or neither that nor a record. A guest that another command has claimed counts as
+    interrupted. Raises UserError if no backups are set up, or another one is being made here; CommandError if the
+    cluster does not answer.
     """
-    known = cluster_records.read_known(host)
-    with node_work.running_backup(host, guest, wait_s=wait_s):
-        # The backup that was waited for may have been of this guest.
-        known = cluster_records.read_known(host) if wait_s else known
-        settings, before = known.settings, known.backups.get(guest, BackupRecord())
-        limit_s = backup_plan.overdue_after_s(settings.of_guest(guest).every_s, settings.window)
+    try:
+        with operate(
+            host, "backup run", guest, kind=order.kind, remedy="the same command makes a new backup",
+            is_dry_run=order.is_dry_run, is_background=order.is_by_timer, wait_s=order.wait_s, say=say,
+        ) as operation, node_work.only_work(host, guest, wait_s=order.wait_s):  # fmt: skip
+            outcome = _back_up(host, operation, cluster_records.read_known(host), guest, order)
+            operation.end(int(bool(outcome.failure)))
+            return outcome
+    except HeldError as error:
+        return BackupOutcome(guest=guest, failure=str(error), is_interrupted=True)
+
+
+def _back_up(host: Host, operation: Operation, known: ClusterBackups, guest: str, order: RunOrder) -> BackupOutcome:
+    settings, before = known.settings, known.backups.get(guest, BackupRecord())
+    with contextlib.ExitStack() as stack:
         try:
+            foreign = repository.refuse_foreign(host, known, guest, override=order.override)
+            if not operation.proceed():
+                if order.check is not None:
+                    order.check(host, settings, guest)
+                return BackupOutcome(guest=guest)
+            stack.enter_context(node_work.marked_backup(host, guest))
             if repository.is_first_backup(known):
                 repository.create_missing(host, settings)
-            repository.claim_guest(host, known, guest, override=override)
-            record = make(host, settings, guest)
+            for restic, backup in foreign:
+                protect_backup(restic, backup)
+            record = order.make(host, settings, guest)
         except InterruptedBackup as error:
             return BackupOutcome(guest=guest, failure=str(error), is_interrupted=True)
         except (CommandError, UserError) as error:
+            if not operation.proceed():
+                return BackupOutcome(guest=guest, failure=str(error))
             cluster_records.record_failure(host, guest, str(error))
+            limit_s = backup_plan.overdue_after_s(settings.of_guest(guest).every_s, settings.window)
             is_alert_due = backup_plan.is_alert_due(before, limit_s, now=host.wall_clock())
             return BackupOutcome(guest=guest, failure=str(error), is_alert_due=is_alert_due)
         cluster_records.record_backup(host, guest, record)
         return BackupOutcome(guest=guest, record=record, is_alert_due=bool(record.warning))
-
-
-def check_backup(
-    host: Host, guest: str, check: Callable[[Host, BackupSettings, str], None], *, override: bool = False
-) -> BackupOutcome:
-    """Return the outcome of a dry run of ``make_backup``: a failure, or neither that nor a record. Raises as that."""
-    known = cluster_records.read_known(host)
-    with node_work.only_work(host, guest):
-        try:
-            repository.claim_guest(host, known, guest, override=override, is_dry_run=True)
-            check(host, known.settings, guest)
-        except (InterruptedBackup, CommandError, UserError) as error:
-            return BackupOutcome(guest=guest, failure=str(error), is_interrupted=isinstance(error, InterruptedBackup))
-    return BackupOutcome(guest=guest)

@@ -14,6 +14,9 @@ if TYPE_CHECKING:
     from kvmha.host import Host
 
 
+ORDER = schedule.RunOrder(make=run.back_up_guest, check=run.check_guest, is_by_timer=True)
+
+
 def run_due_work(
     host: Host, on_backup: Callable[[BackupOutcome], object], on_problem: Callable[[MaintenanceProblem], object]
 ) -> ProofOutcome | None:
@@ -23,7 +26,7 @@ def run_due_work(
     """
 
     def make_backups() -> None:
-        for outcome in schedule.make_due_backups(host, run.back_up_guest):
+        for outcome in schedule.make_due_backups(host, ORDER):
             on_backup(outcome)
             alerts.send_for_backup(host, outcome)
 
@@ -39,8 +42,8 @@ def run_due_work(
 
 def plan_due_work(host: Host, on_backup: Callable[[BackupOutcome], object]) -> list[str]:
     """Check the due backups, and return a line for each other task that is due already; change nothing."""
-    for guest in schedule.list_due_guests(host):
-        on_backup(schedule.check_backup(host, guest, run.check_guest))
-    unproven = proof_schedule.choose_due_guest(host, is_dry_run=True)
+    for outcome in schedule.make_due_backups(host, ORDER.replace(is_dry_run=True)):
+        on_backup(outcome)
+    unproven = proof_schedule.choose_due_guest(host)
     proofs = [f"{unproven}: would be started from its backup"] if unproven else []
     return [*maintenance.describe_due_tasks(host), *proofs]

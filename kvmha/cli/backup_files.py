@@ -35,7 +35,7 @@ def get_files(args: argparse.Namespace, host: Host) -> int:
         if not found:
             raise UserError(f"{args.guest}: no such file or folder in this backup: {path}")
         if destination:
-            _copy(args, files, found, destination)
+            _copy(args, host, files, found, destination)
         else:
             _list(args, files.list_folder(found) if files.is_folder(found) else [files.describe(found)])
     return 0
@@ -49,14 +49,12 @@ def parse_path(text: str) -> str:
     return "/" + os.path.normpath(path).lstrip("/")
 
 
-def _copy(args: argparse.Namespace, files: GuestFiles, path: str, destination: str) -> None:
+def _copy(args: argparse.Namespace, host: Host, files: GuestFiles, path: str, destination: str) -> None:
     report = start_report(args)
-    if args.dry_run:
-        copied, text = single_files.check_copy(files, path, destination), f"would copy {_show(path)} to {destination}"
-    else:
-        copied = single_files.copy_out(files, path, destination)
-        left_out = f"; {format_count(copied.left_out, 'special file')} left out" if copied.left_out else ""
-        text = f"{format_count(copied.files, 'file')}, {format_bytes(copied.size)}, written to {copied.path}{left_out}"
+    copied = single_files.copy_files(host, args.guest, files, path, destination, is_dry_run=args.dry_run)
+    left_out = f"; {format_count(copied.left_out, 'special file')} left out" if copied.left_out else ""
+    text = f"{format_count(copied.files, 'file')}, {format_bytes(copied.size)}, written to {copied.path}{left_out}"
+    text = f"would copy {_show(path)} to {destination}" if args.dry_run else text
     if not args.json:
         report.step(f"{args.guest}: {text}")
     report.finish(**plain(copied))

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kvmha.backup import maintenance
-from kvmha.backup.manual_removal import ManualRemoval
+from kvmha.backup.manual_removal import remove_backups
 from kvmha.cli.backup_choice import (
     confirm_loss,
     format_made_at,
@@ -14,7 +14,6 @@ from kvmha.cli.backup_choice import (
 )
 from kvmha.description import backup_settings, cluster_yaml
 from kvmha.errors import UserError
-from kvmha.interruption import Interruptible
 from kvmha.repositories import cluster_records
 
 TYPE_CHECKING = False
@@ -33,12 +32,14 @@ REPAIR = "see backup.md, Repair a repository"
 def verify(args: argparse.Namespace, host: Host) -> int:
     """Read all data of the repositories, and print what is damaged."""
     report, results = start_report(args), []
-    with Interruptible():
-        for address, damage in maintenance.verify_whole(host, print_progress, is_dry_run=args.dry_run):
-            results.append({"address": address, "damage": damage})
-            if not args.json:
-                state = f"damaged: {damage} ({REPAIR})" if damage else "whole"
-                report.step(f"{address}: {'would be verified' if args.dry_run else state}")
+
+    def print_result(address: str, damage: str) -> None:
+        results.append({"address": address, "damage": damage})
+        if not args.json:
+            state = f"damaged: {damage} ({REPAIR})" if damage else "whole"
+            report.step(f"{address}: {'would be verified' if args.dry_run else state}")
+
+    maintenance.verify_whole(host, print_progress, print_result, is_dry_run=args.dry_run)
     print_json_list(report, results)
     return DAMAGED if any(result["damage"] for result in results) else 0
 
@@ -51,8 +52,7 @@ def prune(args: argparse.Namespace, host: Host) -> int:
     )
     if described is None:
         raise UserError(f"{args.file}: no section backup (expected the description of a cluster with backups)")
-    with Interruptible():
-        old = maintenance.prune(host, read_settings(args, host, described), known, is_dry_run=args.dry_run)
+    old = maintenance.prune(host, read_settings(args, host, described), known, is_dry_run=args.dry_run)
     _print_removed(args, old)
     return 0
 
@@ -61,11 +61,15 @@ def remove(args: argparse.Namespace, host: Host) -> int:
     """Remove some backups of a guest, or all, from both repositories."""
     if bool(args.ids) == args.all:
         raise UserError("expected ID or --all, and only one of them")
-    guest = args.guest
-    removal = ManualRemoval(host, read_settings(args, host), guest, args.ids, has_cluster=not args.repository)
-    confirm_loss(args, f"This removes {len(removal.chosen)} of the {removal.total} backups of {guest}.")
-    removal.remove(is_dry_run=args.dry_run)
-    _print_removed(args, removal.chosen)
+
+    def confirm(count: int, total: int) -> None:
+        confirm_loss(args, f"This removes {count} of the {total} backups of {args.guest}.")
+
+    settings, has_cluster = read_settings(args, host), not args.repository
+    old = remove_backups(
+        host, settings, args.guest, args.ids, confirm, has_cluster=has_cluster, is_dry_run=args.dry_run
+    )
+    _print_removed(args, old)
     return 0
 
 

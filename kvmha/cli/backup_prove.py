@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from kvmha.backup.proof import check_proof, prove_guest
+from kvmha.backup.proof import prove_guest
 from kvmha.cli.backup_choice import start_report
 from kvmha.copies.copy_lines import format_proof
 from kvmha.errors import UserError
-from kvmha.interruption import Interruptible
 from kvmha.record import plain
 from kvmha.tools.network import service_probe
 
@@ -28,8 +27,7 @@ def prove(args: argparse.Namespace, host: Host) -> int:
         expected = "tcp://HOST:PORT or http://HOST:PORT/PATH"
         raise UserError(f"--service: invalid service: {args.service} (expected {expected})") from None
     report = start_report(args)
-    with Interruptible():
-        proof = check_proof(host, args.guest) if args.dry_run else prove_guest(host, args.guest, args.service or "")
+    proof = prove_guest(host, args.guest, args.service or "", is_dry_run=args.dry_run)
     would_start = args.dry_run and not proof.has_failed
     if not args.json:
         line = f"{args.guest}: would be started from backup {proof.id}"

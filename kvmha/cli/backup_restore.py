@@ -6,12 +6,11 @@ import shlex
 
 from kvmha.cli.backup_choice import choose, confirm_loss, format_backup, print_progress, start_report
 from kvmha.errors import UserError
-from kvmha.host import CommandError
-from kvmha.interruption import Interruptible
 from kvmha.policy.formats import format_bytes
+from kvmha.policy.secret_names import hide_logins
 from kvmha.repositories import stored_disks
-from kvmha.restore import restore_folder
-from kvmha.restore.restore_in_place import InPlaceRestore
+from kvmha.restore.restore_folder import restore_to_folder
+from kvmha.restore.restore_in_place import InPlaceOrder, RestoredDisks, restore_in_place
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -36,8 +35,7 @@ def restore_guest(args: argparse.Namespace, host: Host) -> int:
 
         return backup_recovery.restore_one(args, host, restic, backup)
     report = start_report(args)
-    with Interruptible():
-        result = (_overwrite if args.folder is None else _write_folder)(args, host, restic, backup, report)
+    result = (_overwrite if args.folder is None else _write_folder)(args, host, restic, backup, report)
     report.finish(guest=args.guest, backup=backup, **result)
     return 0
 
@@ -71,11 +69,10 @@ def _write_folder(
     sizes = ", ".join(f"{target} {format_bytes(backup.disks[target])}" for target in targets)
     verb = "would restore" if args.dry_run else "restoring"
     report.step(f"{args.guest}: {verb} {sizes} from {format_backup(backup, host.wall_clock())}")
+    images = restore_to_folder(host, restic, backup, targets, folder, print_progress, is_dry_run=args.dry_run)
     if args.dry_run:
-        images = restore_folder.check_folder(host, restic, backup, targets, folder)
         report.step(f"{args.guest}: would write {', '.join(images)}")
     else:
-        images = restore_folder.restore_to_folder(host, restic, backup, targets, folder, print_progress)
         report.step(f"{args.guest}: restored to {', '.join(images)}")
         report.step(
             "domain.xml there has the guest's own name, UUID and disks: change them before you start a guest from it"
@@ -89,33 +86,26 @@ def _overwrite(
 ) -> dict[str, object]:
     """Overwrite the guest's own disks, once a person has confirmed it."""
     guest, verb = args.guest, "would overwrite" if args.dry_run else "overwrites"
-    plan = InPlaceRestore(host, restic, backup, args.disks, override=args.override, is_dry_run=args.dry_run)
-    for line in (*plan.objections, f"{guest}: {format_backup(backup, host.wall_clock())}"):
-        report.step(line)
-    for disk in plan.disks:
-        report.step(f"  {verb} {disk.target}: {disk.path} on {host.name()}, {format_bytes(disk.size)}")
-    confirm_loss(args, f"What {guest} has written there since is lost.")
-    plan.check_again(print_progress, verify=args.verify)
-    result = {"folder": None, "disks": {disk.target: disk.path for disk in plan.disks}, "objections": plan.objections}
-    if args.dry_run:
-        return {**result, "notes": []}
-    try:
-        notes = plan.overwrite(print_progress)
-    except (CommandError, KeyboardInterrupt):
-        print_progress(
-            f"kvmha: {guest}: its disks may be half written, and the cluster keeps it stopped until they are restored: "
-            f"{_format_command(args, backup)}"
-        )
-        raise
-    for note in (*notes, f"restored (kvmha guest start {guest} starts it)"):
+
+    def confirm(plan: RestoredDisks) -> None:
+        for line in (*plan.objections, f"{guest}: {format_backup(backup, host.wall_clock())}"):
+            report.step(line)
+        for disk in plan.disks:
+            report.step(f"  {verb} {disk.target}: {disk.path} on {host.name()}, {format_bytes(disk.size)}")
+        confirm_loss(args, f"What {guest} has written there since is lost.")
+
+    command = _format_command(args, backup)
+    order = InPlaceOrder(disks=tuple(args.disks), verify=args.verify, override=args.override, command=command)
+    restored = restore_in_place(host, restic, backup, order, confirm, print_progress, is_dry_run=args.dry_run)
+    for note in () if args.dry_run else (*restored.notes, f"restored (kvmha guest start {guest} starts it)"):
         report.step(f"{guest}: {note}")
-    plan.record()
-    return {**result, "notes": notes}
+    paths = {disk.target: disk.path for disk in restored.disks}
+    return {"folder": None, "disks": paths, "objections": restored.objections, "notes": restored.notes}
 
 
 def _format_command(args: argparse.Namespace, backup: Backup) -> str:
     """Return the command that restores the same backup, also once there is a newer one of half written disks."""
     words = ["--id", backup.id, *(word for target in args.disks for word in ("--disk", target))]
     for name in ("repository", "password_file", "environment_file"):
-        words += [f"--{name.replace('_', '-')}", getattr(args, name)] if getattr(args, name) else []
+        words += [f"--{name.replace('_', '-')}", hide_logins(getattr(args, name))] if getattr(args, name) else []
     return shlex.join(["kvmha", "backup", "restore", args.guest, *words, *["--override"] * args.override])

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from kvmha.cli import backup_choice
 from kvmha.errors import UserError
-from kvmha.interruption import Interruptible
+from kvmha.operations.frame import operate
 from kvmha.policy import units
 from kvmha.record import plain
 from kvmha.repositories import repository, stored_disks
@@ -28,24 +28,24 @@ def run(args: argparse.Namespace, host: Host) -> int:
         raise UserError(f"--for: not a time: {args.stay or 'nothing'} (expected one such as 30m or 8h)") from None
     until = backup_choice.parse_until(args.at) if args.at is not None else ()
     settings, report = backup_choice.read_settings(args, host), backup_choice.start_report(args)
-    restic = repository.open_repository(host, settings)
-    backups = [
-        stored_disks.choose_backup(Catalog(host, restic, name), name, until) for name in dict.fromkeys(args.guests)
-    ]
-    guests = plan_trial(host, restic, backups, settings.probes)
-    for guest in guests:
-        verb, backup = "would start" if args.dry_run else "starts", guest.backup
-        source = backup_choice.format_backup(backup, host.wall_clock())
-        report.step(f"{backup.guest}: its copy {guest.copy.identity.name} {verb} from {source}")
-    trial = Trial(host, restic, guests, report.step)
-    if not args.dry_run:
-        with Interruptible():
+    with operate(host, "guest try", remedy="nothing of the copies stays", is_dry_run=args.dry_run) as operation:
+        operation.name_guests(*args.guests)
+        restic, names = repository.open_repository(host, settings), dict.fromkeys(args.guests)
+        backups = [stored_disks.choose_backup(Catalog(host, restic, name), name, until) for name in names]
+        guests = plan_trial(host, restic, backups, settings.probes)
+        for guest in guests:
+            verb, backup = "would start" if args.dry_run else "starts", guest.backup
+            source = backup_choice.format_backup(backup, host.wall_clock())
+            report.step(f"{backup.guest}: its copy {guest.copy.identity.name} {verb} from {source}")
+        trial = Trial(host, restic, guests, report.step)
+        if operation.proceed(by_transaction=True):
             trial.run(stay_s)
-        report.step("the copies are thrown away")
+            report.step("the copies are thrown away")
+        code = operation.end(FAILED if any(result.has_failed for result in trial.results.values()) else 0)
     rows = [
         {"guest": copy.guest, "copy": copy.identity.name, "backup": copy.backup,
          "start": plain(trial.results.get(copy.guest))}
         for copy in (guest.copy for guest in guests)
     ]  # fmt: skip
     report.finish(copies=rows)
-    return FAILED if any(result.has_failed for result in trial.results.values()) else 0
+    return code

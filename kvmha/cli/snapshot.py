@@ -9,7 +9,6 @@ import time
 from kvmha.cli import output
 from kvmha.cli.backup_choice import confirm_loss, start_report
 from kvmha.gather import cluster_source
-from kvmha.interruption import Interruptible
 from kvmha.nodes import own_name
 from kvmha.policy.disk_snapshots import MANUAL
 from kvmha.policy.formats import format_bytes
@@ -35,16 +34,15 @@ COLUMNS = ("guest", "made at", "id", "kind", "on", "file systems")
 
 def create(args: argparse.Namespace, host: Host) -> int:
     """Make a snapshot of a guest, or those that are due."""
-    with Interruptible():
-        if args.due:
-            timer = SnapshotTimer(host, is_dry_run=args.dry_run)
-            timer.run()
-            return _print_created(args, timer.created, timer.removed, timer.problems)
-        cluster = cluster_source.gather_live_snapshot(host)
-        node = find_node(host, cluster, args.guest)
-        if node != own_name(host):
-            return _run_on_node(args, host, node, "create", args.guest)
-        new, problems = new_snapshot.snapshot_guest(host, cluster, args.guest, MANUAL, is_dry_run=args.dry_run)
+    if args.due:
+        timer = SnapshotTimer(host, is_dry_run=args.dry_run)
+        timer.run()
+        return _print_created(args, timer.created, timer.removed, timer.problems)
+    cluster = cluster_source.gather_live_snapshot(host)
+    node = find_node(host, cluster, args.guest)
+    if node != own_name(host):
+        return _run_on_node(args, host, node, "create", args.guest)
+    new, problems = new_snapshot.snapshot_guest(host, cluster, args.guest, MANUAL, is_dry_run=args.dry_run)
     return _print_created(args, [new], [], [f"{args.guest}: no snapshot on {problem}" for problem in problems])
 
 
@@ -108,8 +106,11 @@ def remove(args: argparse.Namespace, host: Host) -> int:
             return _run_on_node(args, host, node, "remove", args.guest, args.id)
     report, code = start_report(args), _report(listed.problems)
     chosen, verb = listed.choose(args.id), "would be removed" if args.dry_run else "removed"
-    for nodes in listed.remove(chosen, is_dry_run=args.dry_run):
+
+    def print_removed(nodes: Sequence[str]) -> None:
         report.step(f"{args.guest}: snapshot {args.id} {verb} {new_snapshot.format_place(nodes)}")
+
+    listed.remove(chosen, print_removed, is_dry_run=args.dry_run)
     report.finish(snapshot=chosen.snapshot, nodes=chosen.nodes, problems=listed.problems)
     return code
 
@@ -125,14 +126,7 @@ def restore(args: argparse.Namespace, host: Host) -> int:
     _report(listed.problems)
     snapshot = snapshot_restore.choose_snapshot(host, cluster, listed, guest, args.id)
     confirm_loss(args, f"{guest} is stopped, and what it has written since {_made_at(snapshot)} is lost.")
-    try:
-        with Interruptible():
-            sizes = snapshot_restore.restore_snapshot(host, cluster, snapshot, report.step, is_dry_run=args.dry_run)
-    except BaseException:
-        if snapshot_restore.is_half_written(host, guest):
-            remedy = f"on {node}: kvmha snapshot restore {guest} {snapshot.id}"
-            _report([f"{guest}: its disks may be half written, and the cluster keeps it stopped ({remedy})"])
-        raise
+    sizes = snapshot_restore.restore_snapshot(host, snapshot, report.step, is_dry_run=args.dry_run)
     if args.dry_run:
         amounts = ", ".join(f"{format_bytes(size)} of {target}" for target, size in sizes.items())
         report.step(f"{guest}: would be stopped, and restored to {_made_at(snapshot)}: {amounts}")

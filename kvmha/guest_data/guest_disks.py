@@ -10,6 +10,7 @@ import contextlib
 import functools
 import os
 
+from kvmha.admission import safety
 from kvmha.errors import UserError, no_such
 from kvmha.gather.guest_processes import libvirt_uri
 from kvmha.guest_data import stopped_disks
@@ -23,7 +24,7 @@ from kvmha.tools import libvirt
 from kvmha.tools.domain import parse_identity
 from kvmha.tools.domain.disks import Disk, parse_hard_disks
 from kvmha.tools.pacemaker import cib
-from kvmha.tools.pacemaker.cib import kept_stopped
+from kvmha.tools.pacemaker.cib import kept_stopped, pool_disks
 from kvmha.tools.qemu import qemu_nbd, qemu_process
 
 TYPE_CHECKING = False
@@ -31,10 +32,10 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
 
     from kvmha.host import Host
+    from kvmha.operations.frame import Operation
     from kvmha.policy.cluster_snapshot import ClusterSnapshot
     from kvmha.policy.guest import GuestIdentity
     from kvmha.tools.pacemaker.cib import Element
-    from kvmha.tools.qemu.qemu_block import BlockAccess
 
 LIBVIRT_TIMEOUT_S = 15.0
 
@@ -54,9 +55,9 @@ class GuestDisk(Record):
 
 
 def find_guest_disks(
-    host: Host, guest: str, targets: Mapping[str, int], *, without_layers: bool = False, is_dry_run: bool = False
+    host: Host, guest: str, targets: Mapping[str, int], *, without_layers: bool = False
 ) -> tuple[GuestDisk, ...]:
-    """Return the disks with these targets and at least these sizes.
+    """Return the disks with these targets and at least these sizes; change nothing.
 
     ``without_layers`` is for what was read from a raw disk's storage itself, below encryption and slices.
     Raises UserError if a disk is in use, or the guest may run.
@@ -64,7 +65,7 @@ def find_guest_disks(
     images = _check_guest(host, guest_watch.gather_snapshot(host, guest), guest, targets, runs_here=False)
     if without_layers:
         images = {target: _strip_layers(host, disk) for target, disk in images.items()}
-    return tuple(_open_disk(host, target, images[target], size, is_dry_run) for target, size in targets.items())
+    return tuple(_open_disk(host, target, images[target], size) for target, size in targets.items())
 
 
 def check_before_stop(host: Host, guest: str, targets: Mapping[str, int]) -> None:
@@ -79,7 +80,7 @@ def check_before_stop(host: Host, guest: str, targets: Mapping[str, int]) -> Non
         runs_here = bool(resource.nodes or resource.pending)
     images = _check_guest(host, snapshot, guest, targets, runs_here=runs_here)
     for target, size in () if runs_here else targets.items():
-        _open_disk(host, target, _strip_layers(host, images[target]), size, is_dry_run=True)
+        _open_disk(host, target, _strip_layers(host, images[target]), size)
 
 
 def _strip_layers(host: Host, disk: Disk) -> Disk:
@@ -99,11 +100,9 @@ def _refuse_running(
 ) -> None:  # fmt: skip
     reason = stop_error(snapshot, guest)
     if reason:
-        raise UserError(f"{guest}: {reason}; nothing was changed")
+        raise UserError(f"{guest}: {reason}")
     if not runs_here and qemu_process.find_processes(host, identity):
-        raise UserError(
-            f"{guest}: runs on this node, and the cluster does not know it (virsh list); nothing was changed"
-        )
+        raise UserError(f"{guest}: runs on this node, and the cluster does not know it (virsh list)")
     _refuse_running_elsewhere(host, snapshot, guest, params, identity)
 
 
@@ -120,8 +119,7 @@ def _check_guest(
     for target in kept_stopped.read_stop_note(document.root, guest).split(","):
         if target in images and target not in targets:
             raise UserError(
-                f"{guest}: {target} may be half written by a restore before (restore it too: --disk {target}); "
-                "nothing was changed"
+                f"{guest}: {target} may be half written by a restore before (restore it too: --disk {target})"
             )
     for target in targets:
         if target not in images:
@@ -150,11 +148,9 @@ def _refuse_running_elsewhere(
     answers = host.call_in_parallel(calls, what="libvirt", timeout=LIBVIRT_TIMEOUT_S + 1.0)
     for node, answer in zip(nodes, answers):
         if isinstance(answer, BaseException):
-            raise UserError(f"{guest}: cannot tell whether it runs on {node}: {answer}; nothing was changed")
+            raise UserError(f"{guest}: cannot tell whether it runs on {node}: {answer}")
         if answer:
-            raise UserError(
-                f"{guest}: runs on {node}, and the cluster does not know it (virsh list); nothing was changed"
-            )
+            raise UserError(f"{guest}: runs on {node}, and the cluster does not know it (virsh list)")
 
 
 def _refuse_saved_memory(host: Host, guest: str, folder: str, name: str) -> None:
@@ -162,8 +158,7 @@ def _refuse_saved_memory(host: Host, guest: str, folder: str, name: str) -> None
     for path in (f"{folder}/{name}.state", f"{folder}/{name}.state.new") if folder else ():
         if host.exists(path):
             raise UserError(
-                f"{guest}: its memory was saved when it stopped, and does not fit a restored disk (remove {path} "
-                "first); nothing was changed"
+                f"{guest}: its memory was saved when it stopped, and does not fit a restored disk (remove {path} first)"
             )
 
 
@@ -189,7 +184,7 @@ def _find_writer(host: Host, path: str) -> str:
     return ""
 
 
-def _open_disk(host: Host, target: str, disk: Disk, size: int, is_dry_run: bool) -> GuestDisk:
+def _open_disk(host: Host, target: str, disk: Disk, size: int) -> GuestDisk:
     """Return a disk that can be written here, and is large enough; nobody else has it open. Raises UserError."""
     path = disk.image.label
     try:
@@ -197,12 +192,16 @@ def _open_disk(host: Host, target: str, disk: Disk, size: int, is_dry_run: bool)
         path = disk.image.label
         writer = _find_writer(host, os.path.realpath(disk.path)) if disk.path else ""
         if writer:
-            raise UserError(f"{target}: {path} is in use on this node by {writer}; nothing was changed")
+            raise UserError(f"{target}: {path} is in use on this node by {writer}")
         with layers.reach(host, disk, write=True) as access:
             if disk.path and not access.launcher and host.kind(path) == "block device":
                 # Refused for what is mounted or part of another device, and by DRBD where it is not primary.
                 host.try_open(path, write=True, is_exclusive=True)
-            found = _read_size(host, disk, access, is_dry_run)
+            elif disk.path and not access.launcher:
+                host.try_open(disk.path, write=True)
+            # Only for reading: QEMU rewrites the bitmaps of a qcow2 image that it opens for writing.
+            with qemu_nbd.serve_image(host, access) as (_uri, found):
+                pass
     except layers.LayerError as error:
         raise UserError(f"{target}: cannot write {path}: {error} (--as FOLDER restores it to a file)") from None
     except OSError as error:
@@ -217,61 +216,69 @@ def _open_disk(host: Host, target: str, disk: Disk, size: int, is_dry_run: bool)
     return GuestDisk(target=target, disk=disk, size=found)
 
 
-def _read_size(host: Host, disk: Disk, access: BlockAccess, is_dry_run: bool) -> int:
-    """Return the bytes of a disk that can be opened for writing. Raises OSError, CommandError."""
-    if not is_dry_run:
-        with qemu_nbd.open_image(host, access) as image:
-            return image.size
-    # QEMU rewrites the bitmaps of a qcow2 image that it opens for writing.
-    if disk.path and not access.launcher:
-        host.try_open(disk.path, write=True)
-    with qemu_nbd.serve_image(host, access) as (_uri, size):
-        return size
+def claim_disks(host: Host, operation: Operation, guest: str) -> None:
+    """Take the lock by which an older node knows that a guest's disks are overwritten. Raises UserError.
+
+    That needs no ssh, unless the record of a disk says that a command of another node may be at work on it.
+    """
+    disks = pool_disks.read(cib.query_document(host).records).values()
+    is_begun = any(disk.guest == guest and disk.work for disk in disks)
+    operation.hold_disks_lock(guest, safety.list_online(safety.query_status(host)) if is_begun else ())
+
+
+def refuse_locked(host: Host, disks: Sequence[GuestDisk]) -> None:
+    """Open each disk for writing, which QEMU refuses while one of any node has it open. Raises UserError."""
+    for disk in disks:
+        try:
+            with layers.reach(host, disk.disk, write=True) as access, qemu_nbd.open_image(host, access):
+                pass
+        except (CommandError, OSError) as error:
+            raise UserError(f"{disk.target}: cannot write {disk.path} on this node: {error}") from None
 
 
 def write_disks(
-    host: Host, guest: str, disks: Sequence[GuestDisk], write: Callable[[GuestDisk, Callable[[], None]], None]
-) -> None:
+    host: Host, operation: Operation, guest: str, disks: Sequence[GuestDisk],
+    write: Callable[[GuestDisk, Callable[[], None]], None],
+) -> None:  # fmt: skip
     """Call ``write`` for each disk, with a function that raises if the guest is started.
 
     Until they are whole the cluster does not start the guest, whoever enables it, and also if this process dies.
-    Raises UserError before anything is written; whatever else it raises may leave the disks half written.
+    ``write`` raises UserError only before it writes to its disk. Raises UserError, CommandError.
     """
+    refuse_locked(host, disks)
+    had_changed, watch = operation.has_changed, stopped_disks.StartWatch(host, guest, is_restore=True)
+    note = kept_stopped.read_stop_note(cib.query_document(host).root, guest)
     try:
-        watch = stopped_disks.StartWatch(host, guest, is_restore=True)
-        note = kept_stopped.read_stop_note(cib.query_document(host).root, guest)
         keep_stopped(host, guest, ",".join(disk.target for disk in disks))
-        if any(disk.target not in note.split(",") for disk in disks):
-            _confirm_note(host, guest, note)
     except CommandError as error:
-        # The change may have been made although its command failed: the next restore lifts that stop.
-        raise UserError(
-            f"{guest}: cannot have the cluster keep it stopped: {error}; nothing was written (try again)"
-        ) from None
-    for disk in disks:
-        try:
-            write(disk, watch.check)
-        except UserError:
-            if disk == disks[0]:
-                # Nothing was written.
-                keep_stopped(host, guest, note)
-            raise
+        raise UserError(f"{guest}: cannot have the cluster keep it stopped: {error} (try again)") from None
+    operation.note_change()
+    try:
+        if any(disk.target not in note.split(",") for disk in disks):
+            _confirm_note(host, guest)
+        write(disks[0], watch.check)
+    except UserError:
+        keep_stopped(host, guest, note)
+        if not had_changed:
+            operation.note_reverted()
+        raise
+    for disk in disks[1:]:
+        write(disk, watch.check)
     watch.check(is_last=True)
     keep_stopped(host, guest, "")
 
 
-def _confirm_note(host: Host, guest: str, before: str) -> None:
-    """Put the earlier note back and raise UserError, unless the new one has reached each node that may start the guest.
+def _confirm_note(host: Host, guest: str) -> None:
+    """Raise UserError unless the note has reached each node that may start the guest.
 
     A split shows only some seconds after the links have failed. A change waits for that, and is then made in one part.
     """
     try:
         reason = guest_watch.obstacle(guest_watch.gather_snapshot(host, guest), guest)
-    except (CommandError, UserError) as error:
+    except CommandError as error:
         reason = str(error)
     if reason:
-        keep_stopped(host, guest, before)
-        raise UserError(f"{guest}: {reason}; nothing was written")
+        raise UserError(f"{guest}: {reason}")
 
 
 def keep_stopped(host: Host, guest: str, note: str) -> None:

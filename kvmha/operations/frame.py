@@ -96,6 +96,16 @@ class Operation:
         self._task = self._task.replace(result=RESULTS.get(code, tasks.FAILED))
         return code
 
+    def name_guests(self, *guests: str) -> None:
+        """Have the task name guests that the command does not claim, as it only reads their backups."""
+        self._top._write_task(guests)
+
+    def drop_task(self) -> None:
+        """Leave no task, for a timer that has found nothing to do."""
+        if self._may_write:
+            self._may_write = False
+            tasks.remove(self._access.host, self._task)
+
     def hold_old_lock(self, name: str, nodes: Iterable[str], refusal: str) -> None:
         """Hold a lock of older releases until the frame ends; that needs ssh to these nodes. Raises UserError."""
         if name not in self._locks:

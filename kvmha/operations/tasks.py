@@ -114,6 +114,12 @@ def write(host: Host, task: Task) -> None:
                 host.remove(lock_path(old))
 
 
+def remove(host: Host, task: Task) -> None:
+    """Remove a task if that is possible."""
+    with contextlib.suppress(OSError):
+        host.remove(_path(task.id, task.user))
+
+
 def read_own(host: Host) -> Iterator[Task]:
     """Yield the tasks of this node that can be read."""
     for folder in (f"{FOLDER}/{name}" for name in host.list_names(FOLDER)):

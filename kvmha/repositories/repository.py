@@ -92,28 +92,25 @@ def format_foreign(backup: Backup) -> str:
     return f"this cluster did not make its backup {backup.id} ({remedy})"
 
 
-def claim_guest(host: Host, known: ClusterBackups, guest: str, *, override: bool, is_dry_run: bool = False) -> None:
+def refuse_foreign(host: Host, known: ClusterBackups, guest: str, *, override: bool) -> list[tuple[Restic, Backup]]:
     """Raise UserError if a guest has backups that this cluster did not make, unless it is told to go on.
 
-    The last of those is protected then. Raises CommandError.
+    Returns the last of those in each repository, which are to be protected then. Raises CommandError.
     """
-    is_first = not known.backups.get(guest, BackupRecord()).at
+    is_first, found = not known.backups.get(guest, BackupRecord()).at, []
     for is_offsite in (False, True) if is_first and known.settings.offsite else (False,):
         restic = open_repository(host, known.settings, is_offsite=is_offsite)
         try:
             foreign = find_foreign(host, Catalog(host, restic, guest), known, guest)
         except CommandError as error:
-            if is_dry_run and isinstance(error, RepositoryMissingError) and is_first_backup(known):
-                # The real run has made it by now.
-                continue
-            if is_offsite:
-                # It may not be there yet; and no guest goes without a backup because of the second repository.
+            # The first backup makes the repository; and no guest goes without one because of the second repository.
+            if is_offsite or (isinstance(error, RepositoryMissingError) and is_first_backup(known)):
                 continue
             raise
         if foreign is not None and not override:
             raise UserError(format_foreign(foreign) + (f", in {restic.repository}" if is_offsite else ""))
-        if foreign is not None and not is_dry_run:
-            protect_backup(restic, foreign)
+        found += [(restic, foreign)] if foreign is not None else []
+    return found
 
 
 def is_first_backup(known: ClusterBackups) -> bool:

@@ -84,5 +84,5 @@ def refuse_encrypted_bytes(restic: Restic, backup: Backup, targets: Sequence[str
         if restic.read_file(backup.id, f"/{piece_path(target, 0)}").startswith(LUKS_MAGIC):
             raise UserError(
                 f"{backup.guest}: backup {backup.id} has the encrypted bytes of {target}, and may lack their end "
-                "(choose one of the running guest; --as FOLDER writes them to a file); nothing was changed"
+                "(choose one of the running guest; --as FOLDER writes them to a file)"
             )

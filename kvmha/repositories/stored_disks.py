@@ -132,8 +132,11 @@ def restore_firmware(host: Host, guest: str, files: Mapping[str, bytes] | None) 
     if files is None:
         return []
     document = cib.query_document(host)
-    params, definition = find_params(document, guest), read_definition(host, document, guest)
     try:
+        params, definition = find_params(document, guest), read_definition(host, document, guest)
         return guest_files.restore_firmware(host, guest, params, definition, files)
+    except UserError as error:
+        # The disks are written by now.
+        raise CommandError((f"{guest}:",), f"its firmware is not restored: {error}") from None
     except OSError as error:
         raise CommandError((f"{error.filename}:",), f"cannot be written: {error.strerror}") from None

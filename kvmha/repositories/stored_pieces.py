@@ -52,6 +52,16 @@ def _read_small_files(folder: Path) -> dict[str, bytes]:
     return {path.name: path.read_bytes() for path in folder.iterdir() if stat.S_ISREG(path.lstat().st_mode)}
 
 
+def refuse_unreadable(
+    host: Host, restic: Restic, backup: Backup, targets: Collection[str], secret: Collection[str] = ()
+) -> None:
+    """Raise the UserError that a ``PieceReader`` of one of these disks would, without reading it; ResticError."""
+    for target in targets:
+        PieceReader(host, restic, backup, target, is_secret=target in secret).count_batch()
+    if not is_whole(backup, restic.list_files(backup.id)):
+        raise UserError(f"{backup.guest}: backup {backup.id} {NOT_WHOLE} (choose another one)")
+
+
 class PieceReader:
     """Reads one disk of a backup."""
 
@@ -85,18 +95,17 @@ class PieceReader:
                 self._waiting = self._fetch(batch, Path(folder), drain)
             drain()
 
-    def check(self) -> None:
-        """Raise the UserError that ``read`` would raise, without reading the disk; ResticError."""
-        self._plan_batches()
-        if not is_whole(self._backup, self._restic.list_files(self._backup.id)):
-            raise UserError(f"{self._backup.guest}: backup {self._backup.id} {NOT_WHOLE} (choose another one)")
-
-    def _plan_batches(self) -> tuple[list[list[int]], int]:
-        """Return the pieces of each batch, and the bytes of all; no batches if one has room for the whole disk."""
-        backup, free = self._backup, shutil.disk_usage(self._place).free
+    def count_batch(self) -> int:
+        """Return the pieces that a batch has room for. Raises UserError if there is room for none."""
+        free = shutil.disk_usage(self._place).free
         count = min(LARGEST.get(self._place, LARGEST[ON_DISK]), free // 4) // self._size
         if not count:
             raise UserError(f"{self._place}: {free >> 20} MiB are free (a restore needs {4 * self._size >> 20})")
+        return count
+
+    def _plan_batches(self) -> tuple[list[list[int]], int]:
+        """Return the pieces of each batch, and the bytes of all; no batches if one has room for the whole disk."""
+        backup, free, count = self._backup, shutil.disk_usage(self._place).free, self.count_batch()
         if self._only is not None:
             # Such a backup may be another site's, with files of any size.
             pieces, self._least_free = sorted(self._only), min(free // 8, LARGEST[IN_MEMORY])

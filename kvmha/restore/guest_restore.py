@@ -29,7 +29,7 @@ from kvmha.repositories import restore_checks
 from kvmha.repositories.catalog import find_pieces, protect_backup
 from kvmha.repositories.new_home import adapt_guest
 from kvmha.repositories.store import name_cluster
-from kvmha.repositories.stored_pieces import PieceReader
+from kvmha.repositories.stored_pieces import PieceReader, refuse_unreadable
 from kvmha.storage import layers
 from kvmha.tools.domain import new_machine, parse_identity
 from kvmha.tools.domain.disks import parse_disks, read_disk
@@ -204,8 +204,7 @@ class _Restore:
         if encrypted and not self._order.allows_plain:
             problem = "libvirt encrypted it, and a pool would have it in plain"
             raise UserError(f"{name}: {', '.join(encrypted)}: {problem} (--unencrypted permits that)")
-        for target in backup.disks if self._options.is_dry_run else ():
-            PieceReader(self._host, self._restic, backup, target).check()
+        refuse_unreadable(self._host, self._restic, backup, backup.disks)
         # While old backups are removed, this is refused before a disk is made.
         self._restic.can_lock()
 

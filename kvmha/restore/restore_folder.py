@@ -10,12 +10,12 @@ import shutil
 from kvmha.errors import UserError, cannot_write
 from kvmha.host import CommandError
 from kvmha.interruption import Undisturbed
-from kvmha.operations.progress import say_nothing
-from kvmha.repositories.stored_pieces import PieceReader, read_files
+from kvmha.operations.frame import operate
+from kvmha.repositories.stored_pieces import PieceReader, read_files, refuse_unreadable
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Mapping, Sequence
     from typing import BinaryIO
 
     from kvmha.host import Host
@@ -33,12 +33,28 @@ RESERVE = 1 << 30
 
 
 def restore_to_folder(
-    host: Host, restic: Restic, backup: Backup, targets: Sequence[str], folder: str, say: Say = say_nothing
+    host: Host, restic: Restic, backup: Backup, targets: Sequence[str], folder: str, say: Say, *, is_dry_run: bool
 ) -> tuple[str, ...]:
     """Write disks of a backup, and its files, to a folder that is made for them; return the paths of the images.
 
     Whatever ends it before, the folder is removed. Raises UserError, CommandError.
     """
+    images, parent = tuple(f"{folder}/{target}.img" for target in targets), os.path.dirname(folder) or "."
+    details, remedy = f"{backup.id} to a folder", "remove its folder, and run it again"
+    with operate(host, "backup restore", details=details, remedy=remedy, is_dry_run=is_dry_run) as operation:
+        operation.name_guests(backup.guest)
+        if os.path.lexists(folder):
+            raise _exists_error(folder)
+        refuse_unwritable_folder(parent, folder)
+        refuse_unreadable(host, restic, backup, targets)
+        _check_room(backup.guest, parent, folder)
+        # A failure leaves nothing, so the frame need not know of the folder.
+        if operation.proceed(by_transaction=True):
+            _write_folder(host, restic, backup, dict(zip(targets, images)), folder, say)
+    return images
+
+
+def _write_folder(host: Host, restic: Restic, backup: Backup, images: Mapping[str, str], folder: str, say: Say) -> None:
     try:
         os.mkdir(folder)
     except FileExistsError:
@@ -46,10 +62,9 @@ def restore_to_folder(
     except OSError as error:
         raise cannot_write(folder, error) from None
     written: list[str] = []
-    images = _image_paths(folder, targets)
     try:
-        files, check = None, functools.partial(_check_room, backup.guest, folder)
-        for target, path in zip(targets, images):
+        files, check = None, functools.partial(_check_room, backup.guest, folder, folder)
+        for target, path in images.items():
             reader = PieceReader(host, restic, backup, target, watch=check, say=say)
             with _create(path + UNFINISHED, written) as file:
                 file.truncate(backup.disks[target])
@@ -70,19 +85,6 @@ def restore_to_folder(
         if isinstance(error, OSError):
             raise cannot_write(folder, error) from None
         raise
-    return images
-
-
-def check_folder(host: Host, restic: Restic, backup: Backup, targets: Sequence[str], folder: str) -> tuple[str, ...]:
-    """Return the paths that ``restore_to_folder`` would write; raise what it raises before it reads the disks."""
-    if os.path.lexists(folder):
-        raise _exists_error(folder)
-    parent = os.path.dirname(folder) or "."
-    refuse_unwritable_folder(parent, folder)
-    for target in targets:
-        PieceReader(host, restic, backup, target).check()
-    _check_room(backup.guest, parent)
-    return _image_paths(folder, targets)
 
 
 def refuse_unwritable_folder(folder: str, subject: str) -> None:
@@ -100,10 +102,6 @@ def _exists_error(folder: str) -> UserError:
     return UserError(f"{folder}: exists already (name a folder that is to be made)")
 
 
-def _image_paths(folder: str, targets: Sequence[str]) -> tuple[str, ...]:
-    return tuple(f"{folder}/{target}.img" for target in targets)
-
-
 def _write_sparse(file: BinaryIO, data: bytes, offset: int) -> None:
     """Write to a new file; zeros stay holes."""
     for at in range(0, len(data), len(HOLE)):
@@ -114,9 +112,9 @@ def _write_sparse(file: BinaryIO, data: bytes, offset: int) -> None:
     os.posix_fadvise(file.fileno(), offset, len(data), os.POSIX_FADV_DONTNEED)
 
 
-def _check_room(guest: str, folder: str) -> None:
-    """Raise CommandError before the file system of a folder is full."""
-    usage = shutil.disk_usage(folder)
+def _check_room(guest: str, place: str, folder: str) -> None:
+    """Raise CommandError before the file system of a folder, which ``place`` is in, is full."""
+    usage = shutil.disk_usage(place)
     if usage.free < min(RESERVE, usage.total // 20):
         raise CommandError((f"{guest}:",), f"not restored: {usage.free >> 20} MiB are left in {folder}")
 

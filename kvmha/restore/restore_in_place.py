@@ -5,8 +5,10 @@ from __future__ import annotations
 from kvmha.errors import UserError
 from kvmha.guest_data import guest_disks
 from kvmha.guest_data.live_cluster import read_definition
+from kvmha.operations.frame import operate
+from kvmha.record import Record
 from kvmha.repositories import repository, restore_checks, stored_disks
-from kvmha.repositories.stored_pieces import PieceReader
+from kvmha.repositories.stored_pieces import PieceReader, refuse_unreadable
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import kept_stopped
 
@@ -21,68 +23,80 @@ if TYPE_CHECKING:
     from kvmha.tools.restic import Restic
 
 
-class InPlaceRestore:
-    """One restore, before and after a person has confirmed it."""
+class InPlaceOrder(Record):
+    """What such a restore is told."""
 
-    def __init__(
-        self, host: Host, restic: Restic, backup: Backup, named: Sequence[str], *, override: bool, is_dry_run: bool
-    ) -> None:
-        """Check the restore of the named disks, or without names of all. Raises UserError, CommandError."""
-        self._host, self._restic, self._backup, self._named, self._is_dry_run = host, restic, backup, named, is_dry_run
-        self._targets = stored_disks.choose_targets(backup, named)
-        kept_stopped.refuse_at_other_site(cib.query_document(host).root, backup.guest)
-        self.objections = [f"{backup.guest}: {text}" for text in _find_objections(host, restic, backup, self._targets)]
-        self.disks = self._find_disks()
-        if self.objections and not override:
-            remedy = "--as FOLDER writes the disks to files; --override continues"
-            raise UserError("\n".join((*self.objections, f"nothing was changed ({remedy})")))
-        self._firmware = (
-            stored_disks.read_firmware(host, restic, backup) if len(self.disks) == len(backup.disks) else None
-        )
+    disks: tuple[str, ...] = ()
+    """The targets of those to restore; none for all."""
+    verify: bool = False
+    override: bool = False
+    command: str = ""
+    """The command that restores the same backup again, without secrets."""
 
-    def _find_disks(self) -> tuple[GuestDisk, ...]:
-        guest, sizes = self._backup.guest, {target: self._backup.disks[target] for target in self._targets}
-        disks = guest_disks.find_guest_disks(self._host, guest, sizes, is_dry_run=self._is_dry_run)
-        for disk in disks:
-            if disk.disk.is_shareable and disk.target not in self._named:
-                remedy = "stop those, and name each disk that is to be restored by --disk"
-                raise UserError(f"{guest}: other guests may write to {disk.target} too ({remedy}); nothing was changed")
-        return disks
 
-    def check_again(self, say: Say, *, verify: bool) -> None:
-        """Make the last checks; ``verify`` reads the whole backup first. Raises UserError, CommandError."""
-        for disk in self.disks:
-            is_secret = bool(disk.disk.image.encryption)
-            reader = PieceReader(self._host, self._restic, self._backup, disk.target, is_secret=is_secret, say=say)
-            if verify:
-                reader.read(lambda _data, _offset: None, "verifying")
-            elif self._is_dry_run:
-                reader.check()
-        # The question may have stood there for an hour.
-        if self._find_disks() != self.disks:
-            raise UserError(f"{self._backup.guest}: its disks have changed in the meantime; nothing was changed")
+class RestoredDisks(Record):
+    """The disks that were overwritten; in a dry run, that would be."""
+
+    disks: tuple[GuestDisk, ...]
+    objections: tuple[str, ...]
+    """Those that were overridden."""
+    notes: tuple[str, ...] = ()
+    """What to know of the guest's firmware."""
+
+
+def restore_in_place(
+    host: Host, restic: Restic, backup: Backup, order: InPlaceOrder, confirm: Callable[[RestoredDisks], None], say: Say,
+    *, is_dry_run: bool,
+) -> RestoredDisks:  # fmt: skip
+    """Overwrite a guest's disks, once ``confirm`` has returned. Raises UserError, CommandError.
+
+    With all disks of the backup go its UEFI variables and its TPM, which may hold the keys of those disks.
+    """
+    guest, targets = backup.guest, stored_disks.choose_targets(backup, order.disks)
+    remedy = f"its disks may be half written, and the cluster keeps it stopped until they are restored: {order.command}"
+    with operate(host, "backup restore", guest, details=backup.id, remedy=remedy, is_dry_run=is_dry_run) as operation:
+        guest_disks.claim_disks(host, operation, guest)
+        kept_stopped.refuse_at_other_site(cib.query_document(host).root, guest)
+        objections = tuple(f"{guest}: {text}" for text in _find_objections(host, restic, backup, targets))
+        disks, is_whole = _find_disks(host, backup, targets, order), len(targets) == len(backup.disks)
+        if objections and not order.override:
+            raise UserError("\n".join((*objections, "--as FOLDER writes the disks to files; --override continues")))
+        firmware = stored_disks.read_firmware(host, restic, backup) if is_whole else None
+        plan = RestoredDisks(disks=disks, objections=objections)
+        secret = [each.target for each in disks if each.disk.image.encryption]
+        refuse_unreadable(host, restic, backup, targets, secret)
+        confirm(plan)
+        for target in targets if order.verify else ():
+            reader = PieceReader(host, restic, backup, target, is_secret=target in secret, say=say)
+            reader.read(lambda _data, _offset: None, "verifying")
+        # The question may have stood there for an hour, and virsh and older nodes know of no claim.
+        if _find_disks(host, backup, targets, order) != disks:
+            raise UserError(f"{guest}: its disks have changed in the meantime")
         # While old backups are removed, this is refused before anything is written.
-        self._restic.can_lock()
-
-    def overwrite(self, say: Say) -> list[str]:
-        """Write the disks; return what to know of the guest's firmware. Raises what ``write_disks`` raises.
-
-        With all disks of the backup go its UEFI variables and its TPM, which may hold the keys of those disks.
-        """
-        host, restic, backup, notes = self._host, self._restic, self._backup, []
+        restic.can_lock()
+        if not operation.proceed(by_transaction=True):
+            return plan
+        notes: list[str] = []
 
         def write(disk: GuestDisk, watch: Callable[[], None]) -> None:
             stored_disks.restore_disk(host, restic, backup, disk.target, disk.disk, watch=watch, say=say)
-            if disk == self.disks[-1]:
-                notes.extend(stored_disks.restore_firmware(host, backup.guest, self._firmware))
+            if disk == disks[-1]:
+                notes.extend(stored_disks.restore_firmware(host, guest, firmware))
 
-        guest_disks.write_disks(host, backup.guest, self.disks, write)
-        return notes
+        guest_disks.write_disks(host, operation, guest, disks, write)
+        if is_whole:
+            operation.remedy = f"its disks are restored; if it is not backed up any more: {order.command}"
+            repository.record_restore(host, restic, guest)
+        return plan.replace(notes=tuple(notes))
 
-    def record(self) -> None:
-        """Have the cluster go on from the backups of a guest whose disks were all restored. Raises CommandError."""
-        if len(self.disks) == len(self._backup.disks):
-            repository.record_restore(self._host, self._restic, self._backup.guest)
+
+def _find_disks(host: Host, backup: Backup, targets: Sequence[str], order: InPlaceOrder) -> tuple[GuestDisk, ...]:
+    disks = guest_disks.find_guest_disks(host, backup.guest, {target: backup.disks[target] for target in targets})
+    for disk in disks:
+        if disk.disk.is_shareable and disk.target not in order.disks:
+            remedy = "stop those, and name each disk that is to be restored by --disk"
+            raise UserError(f"{backup.guest}: other guests may write to {disk.target} too ({remedy})")
+    return disks
 
 
 def _find_objections(host: Host, restic: Restic, backup: Backup, targets: Sequence[str]) -> list[str]:

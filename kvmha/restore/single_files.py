@@ -13,6 +13,7 @@ import tarfile
 import tempfile
 
 from kvmha.errors import UserError, cannot_write, no_such
+from kvmha.operations.frame import operate
 from kvmha.record import Record
 from kvmha.repositories.catalog import NOT_WHOLE, is_whole
 from kvmha.repositories.served_disks import served_disks
@@ -79,15 +80,19 @@ def choose_destination(folder: str, guest: str, path: str) -> str:
     return destination
 
 
-def check_copy(files: GuestFiles, path: str, destination: str) -> Copied:
-    """Return the result of a dry run of ``copy_out``, which copies no file. Raises UserError as ``copy_out``."""
-    parent = os.path.dirname(os.path.abspath(destination))
-    while not os.path.lexists(parent):
-        parent = os.path.dirname(parent)
-    refuse_unwritable_folder(parent, destination)
-    if not files.is_folder(path):
-        _describe_file(files, path)
-    return Copied(path=destination, files=0, size=0)
+def copy_files(host: Host, guest: str, files: GuestFiles, path: str, destination: str, *, is_dry_run: bool) -> Copied:
+    """Be the command that does ``copy_out``; a dry run copies no file. Raises UserError, CommandError."""
+    with operate(host, "backup files", remedy="run it again", is_dry_run=is_dry_run) as operation:
+        operation.name_guests(guest)
+        parent = os.path.dirname(os.path.abspath(destination))
+        while not os.path.lexists(parent):
+            parent = os.path.dirname(parent)
+        refuse_unwritable_folder(parent, destination)
+        if not files.is_folder(path):
+            _describe_file(files, path)
+        if not operation.proceed(by_transaction=True):
+            return Copied(path=destination, files=0, size=0)
+        return copy_out(files, path, destination)
 
 
 def _describe_file(files: GuestFiles, path: str) -> Entry:

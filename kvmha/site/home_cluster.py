@@ -210,7 +210,7 @@ class HomeCluster:
             raise UserError(error)
         self._list_others(name)
         if guest.is_held and not (seen.nodes or seen.pending):
-            self._find_disks(name, sizes, is_dry_run=True)
+            self._find_disks(name, sizes)
         else:
             self._refuse_other_disks(name, sizes)
 
@@ -235,11 +235,9 @@ class HomeCluster:
                 remedy = f"at {self.standby}, take it from the guest, or out of its backups"
                 raise UserError(f"{guest}: other guests may write to {target} at {self.name} ({remedy})")
 
-    def _find_disks(
-        self, guest: str, sizes: Mapping[str, int], *, is_dry_run: bool
-    ) -> tuple[guest_disks.GuestDisk, ...]:
+    def _find_disks(self, guest: str, sizes: Mapping[str, int]) -> tuple[guest_disks.GuestDisk, ...]:
         self._refuse_other_disks(guest, sizes)
-        disks = guest_disks.find_guest_disks(self.host, guest, dict.fromkeys(sizes, 0), is_dry_run=is_dry_run)
+        disks = guest_disks.find_guest_disks(self.host, guest, dict.fromkeys(sizes, 0))
         for disk in (disk for disk in disks if disk.size < sizes[disk.target]):
             amounts = f"{disk.size} bytes at {self.name}, and {sizes[disk.target]} at {self.standby}"
             raise UserError(
@@ -255,7 +253,8 @@ class HomeCluster:
         wanted = new or _find_at(self._list_others(guest), new_at)
         if wanted is None:
             return None
-        disks = self._find_disks(guest, wanted.disks, is_dry_run=False)
+        disks = self._find_disks(guest, wanted.disks)
+        guest_disks.refuse_locked(host, disks)
         backup = new or differences.copy_backup(host, pull.open_other(host, self.settings), own, wanted, say=self.say)
         firmware = stored_disks.read_firmware(host, own, backup)
 

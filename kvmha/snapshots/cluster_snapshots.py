@@ -6,6 +6,8 @@ from kvmha.errors import UserError, no_such
 from kvmha.guest_data import snapshot_volumes, thin_replicas
 from kvmha.host import CommandError, CommandMissing
 from kvmha.nodes import own_name
+from kvmha.operations.frame import operate
+from kvmha.policy.claims import READ
 from kvmha.policy.disk_snapshots import BACKUP, DiskSnapshot, join_parts
 from kvmha.record import Record
 from kvmha.snapshots.snapshot_images import GuestImages
@@ -13,7 +15,7 @@ from kvmha.tools.pacemaker import cib
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Callable
 
     from kvmha.host import Host
     from kvmha.policy.cluster_snapshot import ClusterSnapshot, Resource
@@ -95,23 +97,26 @@ class ClusterSnapshots:
             raise no_such("snapshot", str(snapshot_id), [listed.snapshot.id for listed in self.snapshots])
         return chosen[-1]
 
-    def remove(self, listed: ListedSnapshot, *, is_dry_run: bool) -> Iterator[tuple[str, ...]]:
-        """Remove a snapshot, and yield each node on which that is done; none for the images.
+    def remove(
+        self, listed: ListedSnapshot, on_removed: Callable[[tuple[str, ...]], None], *, is_dry_run: bool
+    ) -> None:
+        """Remove a snapshot; ``on_removed`` gets each node on which that is done, and none for the images.
 
         Only the guest's node can remove it from images. Raises UserError, CommandError.
         """
-        snapshot = listed.snapshot
-        if listed.is_in_images:
-            images = GuestImages(self._host, cib.query_document(self._host), snapshot.guest)
-            with images.hold(self._cluster):
-                stored = images.find_snapshots().get(snapshot.id)
-                if stored is not None and not is_dry_run:
+        host, guest, name = self._host, listed.snapshot.guest, listed.snapshot.id
+        with operate(host, "snapshot remove", guest, kind=READ, details=name, is_dry_run=is_dry_run) as operation:
+            if listed.is_in_images:
+                images = GuestImages(host, cib.query_document(host), guest)
+                images.refuse_busy(operation, self._cluster)
+                stored = images.find_snapshots().get(name)
+                if stored is not None and operation.proceed():
                     images.remove(stored)
-            yield ()
-        for name in listed.nodes:
-            if not is_dry_run:
-                snapshot_volumes.remove_by_id(self.hosts[name], snapshot.id)
-            yield (name,)
+                on_removed(())
+            for node in listed.nodes:
+                if operation.proceed():
+                    snapshot_volumes.remove_by_id(self.hosts[node], name)
+                on_removed((node,))
 
 
 def find_node(host: Host, cluster: ClusterSnapshot, name: str) -> str:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import secrets
 
 from kvmha import system_log
@@ -14,7 +15,10 @@ from kvmha.host import CommandError
 from kvmha.interruption import Undisturbed
 from kvmha.nodes import own_name
 from kvmha.nodes.access import UNREACHED, NodeAccess
+from kvmha.nodes.lock import HeldError
+from kvmha.operations.frame import operate
 from kvmha.policy import disk_snapshots
+from kvmha.policy.claims import READ
 from kvmha.policy.disk_snapshots import DiskSnapshot
 from kvmha.repositories import cluster_records
 from kvmha.snapshots import snapshot_images
@@ -42,25 +46,36 @@ def snapshot_guest(
 ) -> tuple[NewSnapshot, list[str]]:
     """Make a snapshot of a guest that runs here, or is stopped; return it, and why nodes were left out.
 
-    Raises NotThinError if a disk can have none, BusyError, UserError, CommandError.
+    Raises NotThinError if a disk can have none, HeldError, UserError, CommandError.
     """
-    document = cib.query_document(host)
-    kept_stopped.refuse_at_other_site(document.root, guest)
-    if kept_stopped.is_kept_stopped(document.root, guest):
-        raise UserError(f"{guest}: a restore of its disks is under way, or has failed (restore them first)")
-    images, frozen = GuestImages(host, document, guest), None
-    if images.identity is not None and _may_freeze(host, guest) and has_agent(images.libvirt, images.identity):
-        frozen = FrozenGuest(host, images.libvirt, images.identity, images.uri)
-    maker = _prepare_volumes(host, cluster, images, kind)
-    if maker is not None and not images.disks:
-        new = maker.plan(guest, kind) if is_dry_run else maker.create(guest, kind, frozen)
-    else:
-        with images.hold(cluster):
-            with_images = _ImageMaker(host, images, maker, frozen)
-            new = with_images.plan(kind) if is_dry_run else with_images.create(kind)
-    if not is_dry_run:
-        log_snapshot(host, guest, f"snapshot {new.snapshot.id} made {format_place(new.nodes)}")
-    return new, maker.problems if maker is not None else []
+    with operate(
+        host, "snapshot create", guest, kind=READ, remedy="the same command makes a new snapshot",
+        is_dry_run=is_dry_run, is_background=kind == disk_snapshots.TIMER,
+    ) as operation:  # fmt: skip
+        document = cib.query_document(host)
+        kept_stopped.refuse_at_other_site(document.root, guest)
+        if kept_stopped.is_kept_stopped(document.root, guest):
+            raise UserError(f"{guest}: a restore of its disks is under way, or has failed (restore them first)")
+        images, frozen = GuestImages(host, document, guest), None
+        if images.identity is not None and _may_freeze(host, guest) and has_agent(images.libvirt, images.identity):
+            frozen = FrozenGuest(host, images.libvirt, images.identity, images.uri)
+        try:
+            volumes = _prepare_volumes(host, cluster, images, kind)
+            if images.disks:
+                images.refuse_busy(operation, cluster)
+            maker = _ImageMaker(host, images, volumes) if images.disks or volumes is None else volumes
+            new = maker.plan(guest, kind)
+        except (thin_replicas.NotThinError, HeldError):
+            if kind == disk_snapshots.TIMER:
+                # It comes back every minute.
+                operation.drop_task()
+            raise
+        if operation.proceed():
+            new = maker.create(guest, kind, frozen)
+            log_snapshot(host, guest, f"snapshot {new.snapshot.id} made {format_place(new.nodes)}")
+        problems = volumes.problems if volumes is not None else []
+        operation.end(int(bool(problems)))
+        return new, problems
 
 
 def format_place(nodes: Sequence[str]) -> str:
@@ -86,28 +101,27 @@ def _prepare_volumes(host: Host, cluster: ClusterSnapshot, images: GuestImages, 
 class _ImageMaker:
     """Makes one snapshot of a guest that has images, and maybe thin volumes too."""
 
-    def __init__(
-        self, host: Host, images: GuestImages, volumes: SnapshotMaker | None, frozen: FrozenGuest | None
-    ) -> None:
-        self._host, self._images, self._volumes, self._frozen = host, images, volumes, frozen
+    def __init__(self, host: Host, images: GuestImages, volumes: SnapshotMaker | None) -> None:
+        self._host, self._images, self._volumes = host, images, volumes
         self._mark, sizes = f"{BEGUN}/{images.guest}", images.prepare()
         self._part = DiskSnapshot(id="", guest=images.guest, at=int(host.wall_clock()), kind="", disks=sizes)
 
-    def plan(self, kind: str) -> NewSnapshot:
+    def plan(self, guest: str, kind: str) -> NewSnapshot:
         """Return the snapshot that ``create`` would make, without an id."""
         if self._volumes is None:
             return NewSnapshot(snapshot=self._part.replace(kind=kind), nodes=(), is_identical=False)
-        return self._join(self._volumes.plan(self._part.guest, kind))
+        return self._join(self._volumes.plan(guest, kind))
 
-    def create(self, kind: str) -> NewSnapshot:
+    def create(self, guest: str, kind: str, frozen: FrozenGuest | None) -> NewSnapshot:
         """Make it, and remove what an interrupted command has left."""
         self._remove_unfinished()
+        create_images = functools.partial(self._create_images, frozen)
         try:
             if self._volumes is not None:
-                new = self._volumes.create(self._part.guest, kind, self._frozen, self._create_images)
+                new = self._volumes.create(guest, kind, frozen, create_images)
             else:
-                with self._frozen or contextlib.nullcontext():
-                    self._create_images(self._part.replace(id=secrets.token_hex(4), kind=kind))
+                with frozen or contextlib.nullcontext():
+                    create_images(self._part.replace(id=secrets.token_hex(4), kind=kind))
                 new = NewSnapshot(snapshot=self._part, nodes=(), is_identical=False)
         except BaseException:
             with Undisturbed(), contextlib.suppress(CommandError):
@@ -119,10 +133,10 @@ class _ImageMaker:
     def _join(self, new: NewSnapshot) -> NewSnapshot:
         return new.replace(snapshot=disk_snapshots.join_parts(new.snapshot, self._part))
 
-    def _create_images(self, snapshot: DiskSnapshot) -> str:
+    def _create_images(self, frozen: FrozenGuest | None, snapshot: DiskSnapshot) -> str:
         self._host.write(self._mark, snapshot.id)
         # Once QEMU has begun, it lets no write through until it has ended: a later thaw does not matter.
-        is_frozen = self._frozen is not None and self._frozen.is_held
+        is_frozen = frozen is not None and frozen.is_held
         self._part = snapshot.replace(disks=self._part.disks, is_frozen=is_frozen, is_complete=True)
         first_volume = self._volumes.disks[0].target if self._volumes is not None else ""
         self._images.create(disk_snapshots.format_image_names(self._part, first_volume))

@@ -11,8 +11,7 @@ import os
 from kvmha.errors import UserError
 from kvmha.guest_data import guest_disks, live_cluster
 from kvmha.host import CommandError
-from kvmha.nodes import lock
-from kvmha.nodes.access import NodeAccess
+from kvmha.nodes.lock import HeldError
 from kvmha.operations import guest_watch
 from kvmha.policy import disk_snapshots
 from kvmha.policy.disk_snapshots import CREATE_LIMIT_PERCENT
@@ -29,6 +28,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
     from kvmha.host import Host
+    from kvmha.operations.frame import Operation
     from kvmha.policy.cluster_snapshot import ClusterSnapshot
     from kvmha.policy.disk_snapshots import ImageSnapshot
     from kvmha.tools.domain.disks import Disk
@@ -36,10 +36,6 @@ if TYPE_CHECKING:
     from kvmha.tools.qemu.internal_snapshots import ImageInfo
 
 URI, LIBVIRT_TIMEOUT_S = "qemu:///system", 30.0
-
-
-class BusyError(UserError):
-    """Something else works on the guest's images, and will end."""
 
 
 def choose_images(definition: str) -> dict[str, Disk]:
@@ -95,19 +91,17 @@ class GuestImages:
         names = {target: self.query(target, node).snapshots for target in self.disks}
         return disk_snapshots.parse_image_names(self.guest, names)
 
-    @contextlib.contextmanager
-    def hold(self, cluster: ClusterSnapshot) -> Iterator[None]:
-        """Be allowed to make and remove snapshots. Raises UserError, BusyError."""
+    def refuse_busy(self, operation: Operation, cluster: ClusterSnapshot) -> None:
+        """Refuse unless snapshots may be made and removed now. Raises HeldError for what will end, and UserError."""
         host, guest = self._host, self.guest
         # QEMU itself keeps other nodes from the images of a guest that runs here.
-        with hold_disks(host, cluster if self.identity is None else None, guest):
-            if self.identity is None:
-                guest_disks.refuse_running(host, guest_watch.gather_snapshot(host, guest), guest)
-            elif self.libvirt.backup_socket(self.identity) is not None:
-                raise BusyError(f"{guest}: a backup is under way (wait for its end); nothing was changed")
-            elif parse_tree(self.definition).find("devices/disk/mirror") is not None:
-                raise BusyError(f"{guest}: a disk is being copied (wait for its end); nothing was changed")
-            yield
+        hold_disks(operation, cluster if self.identity is None else None, guest)
+        if self.identity is None:
+            guest_disks.refuse_running(host, guest_watch.gather_snapshot(host, guest), guest)
+        elif self.libvirt.backup_socket(self.identity) is not None:
+            raise HeldError(f"{guest}: a backup is under way (wait for its end)")
+        elif parse_tree(self.definition).find("devices/disk/mirror") is not None:
+            raise HeldError(f"{guest}: a disk is being copied (wait for its end)")
 
     def prepare(self) -> dict[str, int]:
         """Return the bytes of each image, and do what would keep a frozen guest waiting. Raises UserError."""
@@ -153,17 +147,9 @@ class GuestImages:
             image.apply(stored.names[target], size)
 
 
-@contextlib.contextmanager
-def hold_disks(host: Host, cluster: ClusterSnapshot | None, guest: str) -> Iterator[None]:
-    """Be the only command that works on a guest's disks: in the cluster, or without one on this node."""
-    nodes = [node.name for node in cluster.members if node.is_online] if cluster is not None else []
-    with contextlib.ExitStack() as stack:
-        refusal = f"{guest}: another command works on its disks"
-        try:
-            stack.enter_context(lock.hold_everywhere(NodeAccess(host), nodes, f"disks-{guest}", refusal))
-        except UserError as error:
-            raise BusyError(str(error)) from None
-        yield
+def hold_disks(operation: Operation, cluster: ClusterSnapshot | None, guest: str) -> None:
+    """Keep other snapshots and older commands from a guest's disks: in the cluster, or without one on this node."""
+    operation.hold_disks_lock(guest, [node.name for node in cluster.members if node.is_online] if cluster else ())
 
 
 def _query_percent(host: Host, path: str) -> float:

@@ -11,12 +11,15 @@ import contextlib
 import os
 
 from kvmha.errors import UserError
+from kvmha.gather import cluster_source
 from kvmha.guest_data import guest_disks, snapshot_volumes, thin_replicas
 from kvmha.guest_data.live_cluster import find_params
 from kvmha.host import CommandError, CommandMissing
 from kvmha.interruption import Undisturbed
+from kvmha.nodes import own_name
 from kvmha.nodes.access import UNREACHED, NodeAccess
 from kvmha.operations import guest_watch
+from kvmha.operations.frame import operate
 from kvmha.policy.disk_snapshots import KEEP_LIMIT_PERCENT, join_parts
 from kvmha.policy.units import MIB
 from kvmha.record import Record
@@ -39,6 +42,7 @@ if TYPE_CHECKING:
     from kvmha.guest_data.guest_disks import GuestDisk
     from kvmha.guest_data.thin_replicas import ReplicatedDisk
     from kvmha.host import Host
+    from kvmha.operations.frame import Operation
     from kvmha.operations.progress import Say
     from kvmha.policy.cluster_snapshot import ClusterSnapshot
     from kvmha.policy.disk_snapshots import DiskSnapshot
@@ -47,8 +51,6 @@ if TYPE_CHECKING:
     from kvmha.tools.block.lvm import ThinPool
 
 STOP_LIMIT_S = 1800.0
-
-LOCKS = "/run/kvmha/snapshot-restore"
 
 
 def choose_snapshot(
@@ -79,50 +81,38 @@ def restore_on_node(host: Host, node: str, guest: str, words: Sequence[str]) -> 
     return code
 
 
-def restore_snapshot(
-    host: Host, cluster: ClusterSnapshot, snapshot: DiskSnapshot, say: Say, *, is_dry_run: bool = False
-) -> dict[str, int]:
+def restore_snapshot(host: Host, snapshot: DiskSnapshot, say: Say, *, is_dry_run: bool = False) -> dict[str, int]:
     """Have the cluster stop the guest, restore its disks on this node, and let the cluster start it again.
 
-    Returns by target the bytes that may differ. Raises UserError before anything is written. After any other error the
-    cluster keeps the guest stopped if it has to.
+    Returns by target the bytes that may differ. Raises UserError, CommandError.
     """
     guest = snapshot.guest
-    lock = host.lock(f"{LOCKS}/{guest}", timeout=0.0)
-    if lock is None:
-        raise UserError(f"{guest}: another restore is under way (wait for its end)")
-    try:
-        restore = _Restore(host, cluster, snapshot)
-        # Any node can write to a shared image.
-        with snapshot_images.hold_disks(host, cluster if restore.has_images else None, guest):
-            if is_dry_run:
-                return restore.plan()
+    again = f"on {own_name(host)}: kvmha snapshot restore {guest} {snapshot.id}"
+    remedy = f"its disks may be half written, and the cluster keeps it stopped; {again}"
+    with operate(
+        host, "snapshot restore", guest, details=snapshot.id, remedy=remedy, is_dry_run=is_dry_run
+    ) as operation:
+        restore = _Restore(host, operation, snapshot)
+        sizes = restore.plan()
+        if operation.proceed(by_transaction=True):
             sizes = restore.run(say)
-    finally:
-        host.unlock(lock)
-    log_snapshot(host, guest, f"restored to snapshot {snapshot.id}")
-    return sizes
-
-
-def is_half_written(host: Host, guest: str) -> bool:
-    """Tell whether the cluster keeps a guest stopped after a failed restore; False if the cluster does not answer."""
-    try:
-        root = cib.query_document(host).root
-    except CommandError:
-        return False
-    return kept_stopped.is_kept_stopped(root, guest) and not kept_stopped.is_at_other_site(root, guest)
+            log_snapshot(host, guest, f"restored to snapshot {snapshot.id}")
+        return sizes
 
 
 class _Restore:
     """The restore of one snapshot of this node."""
 
-    def __init__(self, host: Host, cluster: ClusterSnapshot, snapshot: DiskSnapshot) -> None:
+    def __init__(self, host: Host, operation: Operation, snapshot: DiskSnapshot) -> None:
         """Raise UserError for all that is known before the guest is stopped, except a lack of room."""
-        self._host, self._cluster = host, cluster
+        self._host, self._operation = host, operation
+        self._cluster = cluster = cluster_source.gather_live_snapshot(host)
         self._guest = guest = snapshot.guest
         document = cib.query_document(host)
         kept_stopped.refuse_at_other_site(document.root, guest)
         self._images = images = GuestImages(host, document, guest, as_defined=True)
+        # Any node can write to a shared image.
+        snapshot_images.hold_disks(operation, cluster if images.disks else None, guest)
         without = snapshot_images.list_not_replicated(images.definition)
         replicated = parse_hard_disks(images.definition).keys() - set(without)
         disks = thin_replicas.find_disks(host, guest, images.definition, without) if replicated else ()
@@ -132,7 +122,7 @@ class _Restore:
             with contextlib.suppress(CommandMissing):
                 stored = snapshot_volumes.find_snapshots(host, guest).get(snapshot.id)
         if stored is None and self._in_images is None:
-            raise UserError(f"{guest}: snapshot {snapshot.id} was removed meanwhile; nothing was changed")
+            raise UserError(f"{guest}: snapshot {snapshot.id} was removed meanwhile")
         self._volumes = stored.volumes if stored is not None else {}
         self._snapshot = snapshot = join_parts(stored.snapshot, snapshot) if stored is not None else snapshot
         self._replicated = {disk.target: disk for disk in disks}
@@ -145,11 +135,6 @@ class _Restore:
         guest_disks.check_before_stop(host, guest, self._least_sizes)
         self._note = kept_stopped.read_stop_note(document.root, guest)
         """The disks that an earlier restore has left half written."""
-
-    @property
-    def has_images(self) -> bool:
-        """Whether a disk is an image."""
-        return bool(self._images.disks)
 
     def _refuse_other_disks(self) -> None:
         """Raise UserError unless the snapshot is of exactly the disks that the guest has."""
@@ -189,7 +174,6 @@ class _Restore:
         """Restore the disks, and return by target the bytes that were compared."""
         host, guest, sizes = self._host, self._guest, dict(self._image_sizes)
         with self._open_sources() as sources:
-            self._measure(sources)
             say(f"{guest}: waiting until the cluster has stopped it")
             disks = self._stop_guest()
 
@@ -204,7 +188,7 @@ class _Restore:
                 say(f"{guest}: restoring {-(-sizes[disk.target] // MIB)} MiB of {disk.target}")
                 _copy_parts(host, sources[disk.target], disk, parts, watch)
 
-            guest_disks.write_disks(host, guest, disks, write)
+            guest_disks.write_disks(host, self._operation, guest, disks, write)
         return sizes
 
     @contextlib.contextmanager
@@ -248,11 +232,17 @@ class _Restore:
             guest_watch.wait_until_stopped(host, guest, timeout=STOP_LIMIT_S, for_disks=True)
             # The agent writes it into the definition if the guest has come to other images.
             if GuestImages(host, cib.query_document(host), guest, as_defined=True).disks != self._images.disks:
-                raise UserError(f"{guest}: its disks have changed in the meantime; nothing was written")
+                raise UserError(f"{guest}: its disks have changed in the meantime")
             return guest_disks.find_guest_disks(host, guest, self._least_sizes, without_layers=True)
         except BaseException:
             with Undisturbed():
                 guest_disks.keep_stopped(host, guest, self._note)
+            if not self._note:
+                self._operation.remedy = (
+                    "its disks are as they were; the cluster starts it again, unless it is disabled"
+                )
+            if not guest_disks.stop_error(self._cluster, guest):
+                self._operation.note_reverted()
             raise
 
 
@@ -281,7 +271,7 @@ def _check_room(host: Host, cluster: ClusterSnapshot, sizes: Mapping[ReplicatedD
             if pool.data_percent + 100 * size / pool.size > KEEP_LIMIT_PERCENT:
                 raise UserError(
                     f"{name}: thin pool {pool.name} is {pool.data_percent:.0f} % full, and the restore writes up to "
-                    f"{size // MIB} MiB (extend it with lvextend); nothing was changed"
+                    f"{size // MIB} MiB (extend it with lvextend)"
                 )
 
 

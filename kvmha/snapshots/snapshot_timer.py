@@ -11,22 +11,27 @@ from kvmha.guest_data import live_cluster, snapshot_volumes
 from kvmha.guest_data.thin_replicas import NotThinError
 from kvmha.host import CommandError, CommandMissing
 from kvmha.nodes import own_name
+from kvmha.nodes.lock import HeldError
+from kvmha.operations.frame import operate
 from kvmha.policy import backup_plan, disk_snapshots
+from kvmha.policy.claims import READ
 from kvmha.policy.disk_snapshots import KEEP_LIMIT_PERCENT, TIMER
 from kvmha.policy.units import parse_duration
 from kvmha.repositories import cluster_records
 from kvmha.snapshots import new_snapshot
-from kvmha.snapshots.snapshot_images import BusyError, GuestImages
+from kvmha.snapshots.snapshot_images import GuestImages
 from kvmha.tools import drbd
 from kvmha.tools.pacemaker import cib, pacemaker_errors
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
+    from contextlib import AbstractContextManager
 
     from kvmha.guest_data.snapshot_create import NewSnapshot
     from kvmha.guest_data.snapshot_volumes import StoredSnapshot
     from kvmha.host import Host
+    from kvmha.operations.frame import Operation
     from kvmha.policy.cluster_snapshot import ClusterSnapshot
     from kvmha.policy.disk_snapshots import DiskSnapshot
 
@@ -67,14 +72,11 @@ class SnapshotTimer:
             pool = next((volume.pool for volume in volumes if volume.pool.used_percent > KEEP_LIMIT_PERCENT), None)
             if pool is None or pool.name in named_pools:
                 continue
-            if self._is_dry_run:
-                named_pools.add(pool.name)
-                self.removed.append(snapshot)
-                continue
             # One that is being read cannot be removed.
             with contextlib.suppress(CommandError):
-                snapshot_volumes.remove_snapshots(host, [by_id[snapshot.id]])
-                self.removed.append(snapshot)
+                if not self._remove_volumes(by_id[snapshot.id]):
+                    named_pools.add(pool.name)
+                    continue
                 reason = f"thin pool {pool.name} is {pool.used_percent:.0f} % full (extend it with lvextend)"
                 sentences.append((snapshot.guest, f"snapshot {snapshot.id} removed on {own_name(host)}: {reason}"))
             by_id = _find_volumes(host)
@@ -102,17 +104,33 @@ class SnapshotTimer:
                         present.append(self._create(cluster, guest))
                 expired = disk_snapshots.choose_expired(present, keep, now=host.wall_clock())
                 for snapshot in (snapshot for snapshot in expired if snapshot.id in in_images):
-                    with images.hold(cluster):
-                        if not self._is_dry_run:
+                    with self._removing(snapshot, guest) as operation:
+                        images.refuse_busy(operation, cluster)
+                        if operation.proceed():
                             images.remove(in_images[snapshot.id])
                     self.removed.append(snapshot)
+
+    def _removing(self, snapshot: DiskSnapshot, *claimed: str) -> AbstractContextManager[Operation]:
+        return operate(
+            self._host, "snapshot remove", *claimed, kind=READ, details=snapshot.id, remedy="the timer tries again",
+            is_dry_run=self._is_dry_run, is_background=True,
+        )  # fmt: skip
+
+    def _remove_volumes(self, stored: StoredSnapshot) -> bool:
+        """Tell whether a snapshot was removed. No claim keeps a pool full: LVM refuses a volume that is being read."""
+        with self._removing(stored.snapshot) as operation:
+            operation.name_guests(stored.snapshot.guest)
+            if is_removed := operation.proceed():
+                snapshot_volumes.remove_snapshots(self._host, [stored])
+        self.removed.append(stored.snapshot)
+        return is_removed
 
     @contextlib.contextmanager
     def _noting_problems(self) -> Iterator[None]:
         """Note an error, and go on. A guest that can have no snapshot, or none just now, is no problem."""
         try:
             yield
-        except (NotThinError, BusyError):
+        except (NotThinError, HeldError):
             pass
         except (CommandError, UserError) as error:
             self.problems.append(str(error))
@@ -128,9 +146,9 @@ class SnapshotTimer:
         present = [stored.snapshot for stored in by_id.values() if stored.snapshot not in self.removed]
         planned = [new.snapshot.replace(is_complete=True) for new in self.created if self._is_dry_run and new.nodes]
         expired = disk_snapshots.choose_expired([*present, *planned], keep, now=self._host.wall_clock())
-        if not self._is_dry_run:
-            snapshot_volumes.remove_snapshots(self._host, (by_id[snapshot.id] for snapshot in expired))
-        self.removed += expired
+        for snapshot in (snapshot for snapshot in expired if snapshot.id in by_id):
+            with self._noting_problems():
+                self._remove_volumes(by_id[snapshot.id])
 
 
 def _find_volumes(host: Host) -> dict[str, StoredSnapshot]:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from kvmha.tools.pacemaker import cib
+from kvmha.tools.pacemaker.cib import guest_definitions
 from tests.sim import clusters, invariants
 from tests.sim.guests import END, REWIND
 from tests.sim.moments import held
@@ -48,11 +50,17 @@ def test_no_restore_while_a_node_cannot_say_whether_it_runs_the_guest():
 def test_a_snapshot_is_not_restored_to_disks_that_the_guest_has_left_meanwhile():
     world = stopped_with_backup()
     old, other = find_disks(world, "db1")["vdb"].path, f"{clusters.SHARED}/repaired.qcow2"
-    files = world.nodes["n2"].files
+
+    def use_other(root):
+        """As a node does that knows of no claim."""
+        stored = guest_definitions.read(root)
+        guest_definitions.write(
+            root, {**stored, "db1": stored["db1"].replace(xml=stored["db1"].xml.replace(old, other))}
+        )
+
     world.guests.allow("db1", END, REWIND)
     with held(world, "snapshot restore db1 --confirm db1", "cibadmin --patch") as restore:
         assert world.run("n2", "qemu-img", "convert", "-f", "qcow2", "-O", "qcow2", old, other).rc == 0
-        files.put("/root/db1.xml", files.read("/root/db1.xml").decode().replace(old, other))
-        world.kvmha("n2", "guest edit db1 /root/db1.xml", rc=0)
+        world.finish(world.nodes["n2"].spawn(["kvmha"], play=lambda it: cib.apply_edit(it.node.host, use_other) or 0))
     assert has_mark(read_disks(world, "db1"), LATE)
     assert "its disks have changed in the meantime" in restore.done.err

@@ -212,7 +212,7 @@ def lose_quorum(world):
 
 def hold_lock(world):
     def lock(process):
-        process.node.host.lock(f"{snapshot_restore.LOCKS}/web1", timeout=0)
+        process.node.host.lock("/run/kvmha/locks/disks-web1", timeout=0)
         world.sleep(600)
 
     world.nodes["n1"].spawn(["kvmha"], play=lock)
@@ -221,7 +221,7 @@ def hold_lock(world):
 REFUSALS = {
     "web1: no snapshot (kvmha snapshot create web1": lambda world: remove_snapshots(world, *NODES),
     "snapshot aa11 is not on n1 (first: kvmha migrate web1 n2)": lambda world: remove_snapshots(world, "n1"),
-    "another restore is under way": hold_lock,
+    "another command works on its disks": hold_lock,
     "vda is not a raw disk on DRBD": change_format,
     "vda is not primary on this node": demote,
     "web1-vda is primary on two nodes": promote_both,
@@ -291,14 +291,14 @@ def test_a_guest_that_does_not_stop_is_not_written_and_may_run_on(world, monkeyp
     world.part(Habits).ignore_power_button.add("web1")
     world.part(Habits).lack_agent.add("web1")
     writes, began = watch_writes(world), world.clock
-    assert world.kvmha("n1", RESTORE, rc=2).err.endswith("; nothing was changed\n")
+    assert world.kvmha("n1", RESTORE, rc=1).err.count("is unfinished (its disks are as they were; the cluster starts")
     assert (writes, invariants.find_leftovers(world), round(world.clock - began)) == ([], [], 10)
 
 
 def test_after_a_failed_write_the_guest_stays_stopped_until_the_restore_is_repeated(world):
     watch_writes(world, failing="/dev/drbd101")
     err = world.kvmha("n1", RESTORE, rc=1).err
-    assert "half written, and the cluster keeps it stopped (on n1: kvmha snapshot restore web1 aa11)" in err
+    assert "half written, and the cluster keeps it stopped; on n1: kvmha snapshot restore web1 aa11)" in err
     world.settle()
     assert (invariants.find_leftovers(world), invariants.find_qemus(world)) == (["web1 is kept stopped"], [])
     # The block that was written needs no room again.

@@ -12,7 +12,7 @@ from kvmha.tools import restic
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import own_properties
 from tests.sim import clusters, invariants, pair
-from tests.sim.driver import Case, Known
+from tests.sim.driver import Case
 from tests.sim.guests import END, MIB, REWIND, STOP, own_records
 from tests.sim.tools import images, qemu
 from tests.sim.verbs.disks import DAY_S, find_disks
@@ -274,10 +274,6 @@ def restore_on_primary(world, _done):
     return world.kvmha(node, RESTORE.line)
 
 
-STOPS_AND_REFUSES = Known(
-    66, "snapshot restore ends with 2 after it has had the guest stopped", "exit code 2 .* changed: the disks of db1$"
-)
-
 FreezingCase = functools.partial(Case, then=check_guests_are_free)
 
 RESTORE = Case(
@@ -324,7 +320,7 @@ CASES = [
     Case("snapshot remove db1 ID", has_no_snapshot, with_backup, find_id=find_snapshot, points=20),
     Case(
         "snapshot restore db1 --confirm db1", has_state(EARLY, db1=2), with_backup, orders={"db1": [END, REWIND]},
-        points=35, known=(STOPS_AND_REFUSES,),
+        points=35,
     ),
     FreezingCase("backup run web1", is_backed_up("web1"), pair_with_backup, name="DRBD", points=25),
     Case(

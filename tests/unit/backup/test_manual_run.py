@@ -54,9 +54,7 @@ def host(monkeypatch):
         backups=ClusterBackups(settings=BackupSettings(repository="/srv/backup", password_file="/key")),
     )  # fmt: skip
     monkeypatch.setattr(cluster_source, "gather_live_snapshot", lambda _host: snapshot)
-    monkeypatch.setattr(
-        schedule, "make_backup", lambda _host, name, _make, override: BackupOutcome(guest=name, record=DONE)
-    )
+    monkeypatch.setattr(schedule, "make_backup", lambda _host, name, _order: BackupOutcome(guest=name, record=DONE))
     return FirstNode()
 
 

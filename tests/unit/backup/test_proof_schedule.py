@@ -33,7 +33,7 @@ def prove(monkeypatch, host, answer):
     """Have one guest started from its backup; ``answer`` is what came of it."""
     proven = []
 
-    def prove_guest(_host, guest):
+    def prove_guest(_host, guest, is_by_timer):
         proven.append(guest)
         if isinstance(answer, Exception):
             raise answer
@@ -61,7 +61,7 @@ def test_people_hear_once_that_it_does_not_start(monkeypatch, cluster):
 def test_what_the_cluster_has_ended_is_tried_again_later_and_its_configuration_left_alone(monkeypatch, cluster):
     ended, epochs = ProofInterruptedError("db1", "guests are being moved"), []
 
-    def end(_host, _guest):
+    def end(_host, _guest, is_by_timer):
         epochs.append(cluster.root.get("epoch"))
         raise ended
 

@@ -13,6 +13,8 @@ from kvmha.cli import backup_choice
 from kvmha.cli.main import main
 from kvmha.gather import cluster_source
 from kvmha.host import CommandError
+from kvmha.nodes import lock
+from kvmha.operations import claims, tasks
 from kvmha.policy.cluster_snapshot import GUEST, ClusterSnapshot, Node, Resource
 from kvmha.repositories import stored_disks as restore_module
 from kvmha.repositories.catalog import find_backups
@@ -29,6 +31,10 @@ from tests.backup_workplace import MIB
 def restore(workplace, monkeypatch, capsys):
     """Return what the command prints of web1's backups in the workplace, and its exit code."""
     monkeypatch.setattr(restic.Restic.__init__, "__defaults__", (None, str(workplace.folder / "cache")))
+
+    # The commands of other tests have a web1 too.
+    for module, name in ((tasks, "FOLDER"), (tasks, "LOCKS"), (claims, "FILE"), (lock, "FOLDER")):
+        monkeypatch.setattr(module, name, str(workplace.folder / f"{module.__name__}.{name}"))
 
     def run(*options, guest="web1"):
         where = ("--repository", str(workplace.folder / "repository"))
@@ -200,7 +206,7 @@ def test_nothing_is_written_unless_the_cluster_keeps_the_guest_stopped(workplace
     monkeypatch.setattr(cib, "apply_edit", fail)
     code, output = restore("--confirm", "web1")
     expected = (
-        "web1: cannot have the cluster keep it stopped: cibadmin exited with 62: Timer expired; nothing was written"
+        "web1: cannot have the cluster keep it stopped: cibadmin exited with 62: Timer expired (try again); nothing was"
     )
     assert (code, expected in output, "half written" in output) == (2, True, False), output
     assert workplace.digest(guest_disk.disk) == before
@@ -229,7 +235,7 @@ def test_a_half_written_disk_is_named_with_the_command_that_repeats_the_restore(
     monkeypatch.setattr(restore_module, "restore_disk", fail)
     code, output = restore("--confirm", "web1", "--disk", "vda")
     assert code == 1
-    assert "web1: its disks may be half written, and the cluster keeps it stopped" in output
+    assert "web1: backup restore is unfinished (its disks may be half written, and the cluster keeps it" in output
     assert f"until they are restored: kvmha backup restore web1 --id {backup.id} --disk vda --repository " in output
     # Whoever enables the guest now, it does not start from such a disk.
     assert 'name="target-role" value="Stopped"' in cib.format_tree(guest_disk.tree)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kvmha.backup import schedule
+from kvmha.backup.schedule import RunOrder
 from kvmha.gather import cluster_source
 from kvmha.policy.backup_records import BackupRecord
 from kvmha.policy.cluster_snapshot import GUEST, ClusterSnapshot, LocationScore, Node, Resource
@@ -28,7 +29,7 @@ def cluster(monkeypatch):
 
     monkeypatch.setattr(cluster_source, "gather_live_snapshot", gather)
     monkeypatch.setattr(repository, "create_missing", lambda _host, _settings: None)
-    monkeypatch.setattr(repository, "claim_guest", lambda *_args, **_how: None)
+    monkeypatch.setattr(repository, "refuse_foreign", lambda *_args, **_how: [])
     return host
 
 
@@ -37,9 +38,9 @@ def make(host, _settings, _guest):
 
 
 def test_each_due_backup_is_made_once(cluster):
-    assert [outcome.guest for outcome in schedule.make_due_backups(cluster, make)] == ["db1"]
+    assert [outcome.guest for outcome in schedule.make_due_backups(cluster, RunOrder(make=make))] == ["db1"]
     cluster.gathered = 0
-    assert list(schedule.make_due_backups(cluster, make)) == []
+    assert list(schedule.make_due_backups(cluster, RunOrder(make=make))) == []
     assert cluster.gathered == 0, "the records alone tell that nothing is due"
 
 
@@ -47,14 +48,18 @@ def test_a_backup_that_the_cluster_ends_is_not_begun_again_at_once(cluster):
     def interrupted(*_args):
         raise schedule.InterruptedBackup("db1 migrates")
 
-    assert [outcome.is_interrupted for outcome in schedule.make_due_backups(cluster, interrupted)] == [True]
-    assert [outcome.failure for outcome in schedule.make_due_backups(cluster, make)] == [""], "but by the next run"
+    assert [outcome.is_interrupted for outcome in schedule.make_due_backups(cluster, RunOrder(make=interrupted))] == [
+        True
+    ]
+    assert [outcome.failure for outcome in schedule.make_due_backups(cluster, RunOrder(make=make))] == [""], (
+        "but by the next run"
+    )
 
 
 def test_no_backup_begins_while_a_guest_is_moved_or_another_backup_is_made(cluster):
     moved = LocationScore(id="kvmha-move-web1", resource="web1", node="n2", score=1_000_000)
     cluster.snapshot = cluster.snapshot.replace(preferences=(moved,))
-    assert list(schedule.make_due_backups(cluster, make)) == []
+    assert list(schedule.make_due_backups(cluster, RunOrder(make=make))) == []
     cluster.snapshot = cluster.snapshot.replace(preferences=())
     cluster.is_locked = True
-    assert list(schedule.make_due_backups(cluster, make)) == []
+    assert list(schedule.make_due_backups(cluster, RunOrder(make=make))) == []

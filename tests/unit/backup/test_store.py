@@ -66,7 +66,9 @@ def remove_old(workplace):
     """Keep one backup, and return the ids of the removed ones."""
     settings = BackupSettings(repository="", password_file="", keep={"yearly": 1}, keep_within_s=0)
     catalog = Catalog(workplace.host, workplace.restic)
-    return [backup.id for backup in removal.remove_old(workplace.host, workplace.restic, catalog, settings, ["web1"])]
+    old = removal.choose_all_old(workplace.host, catalog, settings, ["web1"], {})
+    removal.remove_old(workplace.restic, catalog, old)
+    return [backup.id for backup in old]
 
 
 def test_a_snapshot_that_was_not_confirmed_displaces_no_backup(workplace):
