@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import time
 
 import pytest
 
@@ -10,6 +11,7 @@ from kvmha.changes.resource_change import ResourceChange
 from kvmha.description import cluster_yaml, render
 from kvmha.host import Host
 from kvmha.tools.pacemaker import cib
+from kvmha.tools.pacemaker.cib import difference, editor, guest_order, merge, shutdown_hold
 
 HOST = Host()
 
@@ -23,6 +25,7 @@ guests:
   - {name: db1, memory: 512, prefers: n1}
 """
 PLAIN = DESCRIPTION.replace(", after: [db1]", "")
+BOTH_LOCKED = DESCRIPTION.replace(" lock_time: 0,", "")
 UP = ("--node-up", "n1", "--node-up", "n2", "--quorum", "true")
 
 
@@ -48,9 +51,36 @@ def configure(text):
     return render.render_cib(cluster_yaml.parse(text, "cluster.yaml"))
 
 
-def test_the_guests_start_in_order_and_the_agent_is_told(simulate):
-    actions, _, graph = simulate(configure(DESCRIPTION), *UP)
-    assert (actions, graph.count('CRM_meta_description="kvmha-after"')) == (["db1 start", "web1 start"], 1)
+def test_a_start_that_fails_holds_up_no_other_and_the_agent_is_told(simulate):
+    actions, _, graph = simulate(configure(BOTH_LOCKED), *UP)
+    assert (sorted(actions), graph.count('CRM_meta_description="kvmha-after"')) == (["db1 start", "web1 start"], 1)
+    (start,) = (each for each in graph.split("<synapse ") if '"web1_start_0"' in each.partition("<inputs")[0])
+    assert "db1_start_0" not in start
+
+
+def test_the_guests_stop_in_the_reverse_order(simulate):
+    running = simulate(configure(DESCRIPTION), *UP)[1]
+    held = cib.load(running).edited(lambda root: shutdown_hold.hold(root, {"db1": "", "web1": ""}, now=time.time()))
+    actions, _, graph = simulate(held.text)
+    (stop,) = (each for each in graph.split("<synapse ") if '"db1_stop_0"' in each.partition("<inputs")[0])
+    assert (actions, "web1_stop_0" in stop) == (["web1 stop", "db1 stop"], True)
+
+
+def test_the_order_of_an_earlier_version_is_replaced_without_a_restart(simulate):
+    wanted = cib.load(configure(DESCRIPTION))
+
+    def write_earlier(root):
+        editor.remove(editor.require_element(root, "web1-stops-before-db1"))
+        order = editor.require_element(root, "web1-after-db1")
+        order.set("first-action", "start")
+        del order.attrib["symmetrical"]
+
+    earlier = cib.load(simulate(wanted.edited(write_earlier).text, *UP)[1])
+    changes = difference.compare(wanted.records, earlier.records, ("all",)).to_do()
+    assert {each.item.id for each in changes} == {"web1-after-db1", "web1-stops-before-db1"}
+    later = earlier.edited(lambda root: merge.merge_differences(root, wanted.copy_tree(), changes))
+    assert guest_order.read_after(earlier.records) == guest_order.read_after(later.records)
+    assert simulate(later.text)[0] == []
 
 
 def test_a_guest_is_touched_neither_by_the_field_nor_by_the_other_s_failure_and_migrates_live(simulate):
@@ -60,4 +90,4 @@ def test_a_guest_is_touched_neither_by_the_field_nor_by_the_other_s_failure_and_
     assert simulate(running)[0] == []
     assert simulate(running, "--op-inject", "db1_monitor_10000@n1=7")[0] == ["db1 stop", "db1 start"]
     moved = simulate(running.replace('node="n1" score="100"', 'node="n1" score="-INFINITY"'))[0]
-    assert [action for action in moved if "stop" not in action] == ["db1 migrate_to", "web1 migrate_to"]
+    assert sorted(action for action in moved if "stop" not in action) == ["db1 migrate_to", "web1 migrate_to"]

@@ -1042,6 +1042,14 @@ ups-on-battery-is-not-well:
   tests:
     - sim/test_power_status.py::test_a_ups_on_battery_and_a_silent_one_are_not_well
 
+after-orders-no-starts:
+  harm: a guest waits for every failing start of the one that it comes after, and not for five minutes
+  file: description/configuration/resources.py
+  text: 'order = Order(id="", first_action="stop"'
+  instead: 'order = Order(id="", first_action="start"'
+  tests:
+    - contract/test_guest_order.py::test_a_start_that_fails_holds_up_no_other_and_the_agent_is_told
+
 cold-start-accepts-loss:
   harm: cluster start --without promotes a stale replica without --accept-loss
   file: power/lone_replicas.py

@@ -134,7 +134,7 @@ def guest_parts(description: ClusterDescription) -> Iterator[Part]:
     for guest in description.guests:
         declared.add(guest.name)
         waiting += [(colocation.with_resource, colocation) for colocation in _apart_constraints(guest)]
-        waiting += [(order.first, order) for order in _after_constraints(guest)]
+        waiting += [(other, order) for other in guest.after for order in _after_constraints(guest.name, other)]
         ready = [constraint for other, constraint in waiting if other in declared]
         waiting = [(other, constraint) for other, constraint in waiting if other not in declared]
         constraints = (*_node_constraints(guest, description), *_base_score(guest, avoided), *_disk_constraints(guest),
@@ -297,10 +297,16 @@ def _apart_constraints(guest: Guest) -> Iterator[Colocation]:
             )
 
 
-def _after_constraints(guest: Guest) -> Iterator[Order]:
-    """Yield optional orders: a mandatory one would restart the guest whenever the other one fails."""
-    for other in guest.after:
-        yield _start_order(order_id(guest.name, other), first=other, then=guest.name).replace(kind="Optional")
+def _after_constraints(guest: str, other: str) -> tuple[Order, Order]:
+    """Return optional orders: a mandatory one would restart the guest whenever the other one fails.
+
+    The starts have no order. The agent waits, for a limited time; Pacemaker would wait for every attempt that fails.
+    """
+    order = Order(id="", first_action="stop", kind="Optional", symmetrical="false")
+    return (
+        order.replace(id=order_id(guest, other), first=other, then=guest, then_action="start"),
+        order.replace(id=f"{guest}-stops-before-{other}", first=guest, then=other, then_action="stop"),
+    )
 
 
 def floating_ip_parts(description: ClusterDescription) -> Iterator[Part]:

@@ -147,7 +147,7 @@ def test_what_a_cluster_by_hand_has_beyond_the_description_is_named(capsys):
 
 def test_a_guest_that_the_description_would_restart_is_left_out(capsys):
     host = RunningCluster(CONF_OF_PCS, BY_HAND)
-    host.simulated = lambda given: RESTART if "migration_tls" in given else NOTHING
+    host.simulated = lambda given: RESTART if 'value="tls"' in given else NOTHING
     result = describe(host, capsys, PATH)
     assert "primitive web1 (apply would restart it: resource definition change)" in result["not_described"]
     assert ([guest.name for guest in host.read_described().guests], result["errors"]) == (["web2"], [])

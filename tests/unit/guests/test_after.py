@@ -79,7 +79,8 @@ def test_nothing_is_left_of_it_in_a_cluster_without_a_description(guest_cluster,
     assert guest_order.read_after(guest_cluster.configuration)["web1"] == ("db1",)
     assert guest_cluster.root.xpath("//op[@name='start']/@description") == ["kvmha-after"]
     assert run(guest_cluster, *argv) == 0
-    assert "-after" not in cib.format_tree(guest_cluster.root.find("configuration"))
+    left = cib.format_tree(guest_cluster.root.find("configuration"))
+    assert ("-after" in left, "-stops-before" in left) == (False, False)
 
 
 def predict(**changes):

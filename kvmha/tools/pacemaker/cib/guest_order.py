@@ -24,9 +24,10 @@ def list_named(live: Cib, guest: str) -> tuple[str, ...]:
 def read_after(live: Cib) -> dict[str, tuple[str, ...]]:
     """Return, for every guest of kvmha's agent, the guests that it starts after; an empty tuple for most.
 
-    Each is stored as ``<rsc_order id="web1-after-db1" first="db1" then="web1" kind="Optional"/>``, which also stops
-    web1 before db1 when both stop in one transition. An order with another id is not of this field. The
-    description kvmha-after of its start operation only tells the agent to look for them.
+    Each is the optional order ``web1-after-db1``, with db1 as first and web1 as then: web1 does not start, and ask
+    db1, while that is about to stop. ``web1-stops-before-db1`` orders their stops. Earlier versions wrote only the
+    former, as a symmetrical order of starts. An order with another id is not of this field. The description
+    kvmha-after of its start operation only tells the agent to look for them.
     """
     after: dict[str, tuple[str, ...]] = {
         resource.id: () for resource in live.primitives() if live.effective(resource).agent == GUEST_AGENT
