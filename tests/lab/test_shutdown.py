@@ -262,3 +262,48 @@ def test_nodes_boot_again_if_the_mains_return_and_nobody_switches_the_ups_off(cl
         wait_until_released(cluster)
         cluster.wait("all guests are back", cluster.is_well)
         assert_undisturbed(read_journals(cluster, began_at))
+
+
+def read_power(cluster, node="n1"):
+    points = json.loads(cluster.run(node, "kvmha", "status", "--json", ok=(0, 1)).out)["points"]
+    return "; ".join(point["said"] for point in points if point["name"] == "power")
+
+
+def test_the_guest_of_a_node_whose_battery_ends_in_its_drain_starts_after_the_fencing(cluster):
+    with with_ups(cluster, {"ups": "a@n1", "nodes": {"n3": "b@n1"}}):
+        ignore_power_button(cluster, "web3", "n3")
+        began_at = begin(cluster)
+        set_ups(cluster, "b", "OB", 600)
+        cluster.wait("status shows the battery", lambda: "b@n1 feeds n3 from its battery" in read_power(cluster))
+        assert 'kvmha_ups_on_battery{ups="b@n1"} 1.0' in cluster.run("n3", "kvmha", "metrics").out
+        # A paused guest is not migrated by the drain.
+        cluster.run("n3", "virsh", "suspend", "web3")
+        set_ups(cluster, "b", "OB LB", 60)
+        cluster.wait("the guest moves cold", lambda: "kvmha-cold-web3" in cluster.run("n1", "cibadmin", "--query").out)
+        cluster.lab.power("n3", "dead")
+        cluster.wait("web3 runs elsewhere", lambda: cluster.guest_nodes("n1").get("web3") in (("n1",), ("n2",)))
+        assert not is_held(cluster)
+        cluster.run("n2", "systemctl", "start", "kvmha-power.service", timeout=120)
+        assert "kvmha-cold-web3" not in cluster.run("n1", "cibadmin", "--query").out
+        set_ups(cluster, "b", "OL", 900)
+        switch_on(cluster)
+        read_journals(cluster, began_at)
+        cluster.wait("n3 is in use", cluster.is_well)
+
+
+def test_a_node_that_boots_during_the_shutdown_goes_off_too(cluster):
+    ignore_power_button(cluster, "web2", "n2")
+    cluster.run("n3", "systemctl", "poweroff", ok=None)
+    wait_until_off(cluster, ("n3",))
+    began_at = begin(cluster)
+    cluster.run("n1", "kvmha", "cluster", "shutdown", "--confirm", cluster.plan.name)
+    cluster.wait("the hold is there", lambda: is_held(cluster))
+    cluster.host.sleep(10)
+    cluster.lab.power("n3", "on")
+    cluster.wait("n3 is on", lambda: cluster.lab.leader("n3"))
+    wait_until_off(cluster)
+    off_at = cluster.host.wall_clock()
+    switch_on(cluster)
+    cluster.wait("all guests are back", cluster.is_well)
+    starts = re.findall(r"(?m)^([\d.]+) .*Result of start operation for web", read_journals(cluster, began_at))
+    assert min(map(float, starts)) > off_at
