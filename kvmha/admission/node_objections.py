@@ -64,7 +64,7 @@ def find_objections(
         if node.domain is not None and node.domain.is_active and not is_waiting_for_memory(node.domain.seen)
     ]
     if len(running) > 1:
-        raise UserError(f"{name}: runs on {' and on '.join(running)} (stop one of them; nothing was changed)")
+        raise UserError(f"{name}: runs on {' and on '.join(running)} (stop one of them)")
     for node in answers:
         if node.silence:
             unreachable.update({node.node} - {here})
@@ -84,7 +84,7 @@ def refuse_mistake(host: Host, name: str, new: Definition, here: str) -> None:
     with contextlib.suppress(CommandError):
         verdict = libvirt_access.domains_at(host).judge_definition(new.xml)
         if verdict.is_mistake:
-            raise UserError(f"{name}: libvirt on {here} refuses its definition: {verdict.error} (nothing was changed)")
+            raise UserError(f"{name}: libvirt on {here} refuses its definition: {verdict.error}")
 
 
 def _runs_here(host: Host, guest: GuestIdentity) -> bool:
@@ -111,7 +111,7 @@ def _query_here(host: Host, new: Definition, params: Mapping[str, str], here: st
 def _judge(name: str, new: Definition, nodes: Sequence[OtherNode]) -> Iterator[str]:
     """Yield what the libvirt of each node says against a definition. Raises UserError if none would take it."""
     if nodes and all(node.verdict.is_mistake for node in nodes):
-        raise UserError(f"{name}: libvirt refuses its definition: {nodes[0].verdict.error} (nothing was changed)")
+        raise UserError(f"{name}: libvirt refuses its definition: {nodes[0].verdict.error}")
     for node in nodes:
         if node.verdict.error and not node.missing:
             yield f"{name}: libvirt on {node.node} would not start it: {node.verdict.error}"

@@ -66,7 +66,7 @@ def refuse_outdated(nodes: Iterable[OtherNode]) -> None:
     outdated = [node.node for node in nodes if node.is_outdated]
     if outdated:
         problem = "its kvmha does not know definitions that the cluster keeps"
-        raise UserError(f"{', '.join(outdated)}: {problem} (upgrade kvmha on every node first; nothing was changed)")
+        raise UserError(f"{', '.join(outdated)}: {problem} (upgrade kvmha on every node first)")
 
 
 def _query_node(host: Host, node: str, params: Mapping[str, str], xml: str) -> OtherNode:

@@ -75,7 +75,7 @@ def admit(host: Host, wanted: WantedCluster, options: ApplyOptions) -> ApplyPlan
     plan = apply_description.plan_wanted(host, wanted, options.overwrite)
     reason = apply_description.find_refusal(host, wanted, plan, options.replace(is_dry_run=True))
     if reason:
-        raise UserError(f"{reason}; nothing was changed")
+        raise UserError(reason)
     return plan
 
 

@@ -77,7 +77,7 @@ class HostSurvey(Record):
         try:
             return corosync_conf.parse(self.conf)
         except corosync_conf.CorosyncConfError as error:
-            raise UserError(f"{self.node}: {corosync_conf.PATH}: {error} (nothing was changed)") from None
+            raise UserError(f"{self.node}: {corosync_conf.PATH}: {error}") from None
 
     @property
     def cluster(self) -> str:
@@ -106,7 +106,7 @@ def survey_hosts(shell: RootShell, programs: Iterable[str]) -> dict[str, HostSur
     try:
         return shell.on_each(shell.names, lambda node: parse_survey(node, shell.run(node, SURVEY, *names)))
     except ApplyError as error:
-        raise UserError(f"{error}; nothing was changed") from None
+        raise UserError(str(error)) from None
 
 
 def parse_survey(node: str, output: str) -> HostSurvey:
@@ -114,7 +114,7 @@ def parse_survey(node: str, output: str) -> HostSurvey:
     rows = (line.split(" ") for line in output.splitlines())
     raw = {row[1]: base64.b64decode(row[2]) for row in rows if len(row) == 3 and row[0] == "survey"}
     if "certificate" not in raw or raw["user"].strip() != b"0":
-        raise UserError(f"{node}: commands do not run as root there (run this as root; nothing was changed)")
+        raise UserError(f"{node}: commands do not run as root there (run this as root)")
     text = {name: content.decode(errors="replace") for name, content in raw.items()}
     digest = hashlib.md5(raw["conf"], usedforsecurity=False).hexdigest()
     addresses = (line.split() for line in text["addresses"].splitlines())

@@ -72,7 +72,7 @@ def join_node(
     if node not in names:
         raise UserError(f"{path}: {no_such('node', node, names)}")
     if node == own_name(host, names):
-        raise UserError(f"{node}: is this host (run this on a member of the cluster; nothing was changed)")
+        raise UserError(f"{node}: is this host (run this on a member of the cluster)")
     apply_plan.refuse_foreign(host, wanted)
     apply_description.refuse_check_errors(wanted, options)
     status = crm_mon.require(host, timeout=wanted.query_timeout_s, remedy="run this on a member of the cluster")

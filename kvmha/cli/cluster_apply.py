@@ -72,7 +72,7 @@ def _apply(args: argparse.Namespace, host: Host) -> int:
             report.finish()
         return DIFFERENT if plan.to_do() else 0
     if reason:
-        raise UserError(f"{reason}; nothing was changed")
+        raise UserError(reason)
     try:
         applied = carry_out(host, wanted, plan, options)
     except apply_steps.ApplyError as error:

@@ -74,7 +74,7 @@ def hold_everywhere(access: NodeAccess, nodes: Iterable[str], name: str, refusal
     path = f"{FOLDER}/{name}"
     held = access.host.lock(path, timeout=WAIT_S)
     if held is None:
-        raise HeldError(f"{refusal}, on {access.here} (wait for its end; nothing was changed)")
+        raise HeldError(f"{refusal}, on {access.here} (wait for its end)")
     try:
         # At the same time, as these are the command's logins.
         others = sorted(set(nodes) - {access.here})
@@ -82,11 +82,11 @@ def hold_everywhere(access: NodeAccess, nodes: Iterable[str], name: str, refusal
         answers = access.host.call_in_parallel(calls, what="ssh", timeout=ASK_TIMEOUT_S + 2.0)
         for node, is_held_there in zip(others, answers):
             if isinstance(is_held_there, CommandError):
-                raise UserError(f"{node}: {is_held_there} (expected root's ssh to it; nothing was changed)")
+                raise UserError(f"{node}: {is_held_there} (expected root's ssh to it)")
             if isinstance(is_held_there, BaseException):
                 raise is_held_there
             if is_held_there:
-                raise HeldError(f"{refusal}, on {node} (wait for its end; nothing was changed)")
+                raise HeldError(f"{refusal}, on {node} (wait for its end)")
         yield
     finally:
         access.host.unlock(held)

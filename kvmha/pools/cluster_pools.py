@@ -100,14 +100,14 @@ class ClusterPools:
         try:
             uses = storage.query_use()
         except CommandError as error:
-            raise UserError(f"pool {storage.pool.name}: {error} (nothing was changed)") from None
+            raise UserError(f"pool {storage.pool.name}: {error}") from None
         for use in uses:
             after = use.replace(used=use.used + needed).percent
             if after > pools.FULL_PERCENT:
                 more = f", and {after:.0f} % with {format_bytes(needed)} more" if needed else ""
                 raise UserError(
                     f"pool {storage.pool.name}: {use.percent:.0f} % full{f' on {use.node}' if use.node else ''}{more} "
-                    f"(expected {pools.FULL_PERCENT:.0f} % at most: see kvmha pool list; nothing was changed)"
+                    f"(expected {pools.FULL_PERCENT:.0f} % at most: see kvmha pool list)"
                 )
 
     def plan(
@@ -143,7 +143,7 @@ class ClusterPools:
             live = cib.read_records(root)
             known = [disk for disk in pool_disks.read(live).values() if disk.id == planned.id]
             if any(disk.state == pools.DELETING for disk in known) or (planned.state != MAKING and not known):
-                raise UserError(f"{planned.name}: deleted in the meantime (nothing was changed)")
+                raise UserError(f"{planned.name}: deleted in the meantime")
             reserved[0] = known[0].replace(unused_since=0.0) if known else self._locate(planned, live)
             pool_disks.write(root, reserved[0])
 

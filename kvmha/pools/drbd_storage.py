@@ -93,7 +93,7 @@ class DrbdStorage(PoolStorage):
         if not problems and self._is_in_maintenance:
             problems = ["the cluster is in maintenance mode, and would not start a new replica (end it first)"]
         if problems:
-            raise UserError(f"pool {self.pool.name}: {problems[0]}; nothing was changed")
+            raise UserError(f"pool {self.pool.name}: {problems[0]}")
 
     @functools.cached_property
     def _is_in_maintenance(self) -> bool:
@@ -259,7 +259,7 @@ class DrbdStorage(PoolStorage):
         try:
             self._require_in_step(disk, must_be_equal=is_captured)
         except CommandError as error:
-            raise UserError(f"{error}; nothing was changed") from None
+            raise UserError(str(error)) from None
 
     def capture(self, origin: PoolDisk, disk: PoolDisk) -> None:
         """Give each node a volume that shares the blocks of its replica of the origin."""

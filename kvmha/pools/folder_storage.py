@@ -123,7 +123,7 @@ class FolderStorage(PoolStorage):
                 launcher = guest_user.launcher_for_new_file(self.host, folder, f"pool {self.pool.name}")
                 self._refuse_unshared(folder, launcher)
             except CommandError as error:
-                raise UserError(f"pool {self.pool.name}: {folder}: {error} (nothing was changed)") from None
+                raise UserError(f"pool {self.pool.name}: {folder}: {error}") from None
             self._launchers[folder] = launcher
         return self._launchers[folder]
 
@@ -152,4 +152,4 @@ class FolderStorage(PoolStorage):
 
     def _not_shared(self, problem: str) -> UserError:
         return UserError(f"pool {self.pool.name}: {problem} (expected a folder that all nodes have mounted from one "
-                         "server or device; nothing was changed)")  # fmt: skip
+                         "server or device)")  # fmt: skip

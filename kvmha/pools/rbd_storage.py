@@ -66,7 +66,7 @@ class RbdStorage(PoolStorage):
             subject = ""
             self.query_names()
         except CommandError as error:
-            raise UserError(f"pool {self.pool.name}: {subject}{error}; nothing was changed") from None
+            raise UserError(f"pool {self.pool.name}: {subject}{error}") from None
 
     def prepare_node(self, node: str) -> None:
         """Give a node's libvirt the user's key, from that node's own keyring. Raises CommandError."""
@@ -88,7 +88,7 @@ class RbdStorage(PoolStorage):
         if away and not any((other.pool, other.state) == (disk.pool, READY) for other in others):
             raise UserError(
                 f"pool {self.pool.name}: {', '.join(away)} is not online (with the first disk, libvirt gets Ceph's key "
-                "on all nodes); nothing was changed"
+                "on all nodes)"
             )
         return disk.replace(place=str(self.pool.rbd), source=f"{self.pool.rbd}/{disk.name}")
 

@@ -728,6 +728,48 @@ remove-disk-still-open:
   tests:
     - sim/test_guards_of_disks.py::test_a_disk_that_the_guest_does_not_release_is_not_given_up
 
+# -------------------------------------------------------------------------------------------------------- claims
+
+claim-of-other-node:
+  harm: a restore on one node writes a disk that a move on another one copies
+  file: operations/claims.py
+  text: 'return next(filter(self._may_run, rivals), None)'
+  instead: 'return None'
+  tests:
+    - sim/test_claims.py::test_a_second_command_is_refused_with_the_name_of_the_first
+
+claim-confirmed:
+  harm: two commands that begin at the same moment both work on one guest
+  file: operations/claims.py
+  text: 'if is_cluster and claim.kind != STOP:'
+  instead: 'if False:'
+  tests:
+    - sim/test_claims.py::test_of_two_commands_that_claim_at_the_same_moment_one_goes_on
+
+claim-of-silent-node:
+  harm: the command of a node that cannot be asked is taken for dead
+  file: operations/claims.py
+  text: 'self._silent.add(held.node)'
+  instead: 'return False'
+  tests:
+    - sim/test_claims.py::test_without_ssh_the_timer_ends_the_claim_of_a_killed_command
+
+claim-drain-alone:
+  harm: the standby of a drain restarts a guest that another command migrates to its node
+  file: policy/claims.py
+  text: 'if {held.kind, wanted.kind} in ({DRAIN}, {DRAIN, MIGRATE}):'
+  instead: 'if False:'
+  tests:
+    - sim/test_claims.py::test_a_drain_is_refused_during_any_other_migration
+
+update-waits-for-commands:
+  harm: an update reboots a node under an import or a move
+  file: update/runner.py
+  text: 'self.moves.wait_for_commands(name)'
+  instead: 'pass'
+  tests:
+    - sim/test_claims.py::test_an_update_waits_for_a_command_that_has_begun_on_its_node_since_the_gates
+
 # --------------------------------------------------------------------------------------------------------- pools
 
 prune-unknown-users:

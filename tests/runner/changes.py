@@ -32,6 +32,7 @@ TESTS = {
     "kvmha/migration/": "lab/*migrat* lab/balance",
     "kvmha/nodes/": "lab/apply_by_ssh lab/log_and_page lab/logins",
     "kvmha/ocf/": "lab/acceptance",
+    "kvmha/operations/": "sim/meetings disks/* lab/claims",
     "kvmha/outages/": "lab/incidents lab/drill",
     "kvmha/pages/": "unit/*browser unit/update/report_page lab/log_and_page",
     "kvmha/partitions/": "contract/quorum lab/survivor",

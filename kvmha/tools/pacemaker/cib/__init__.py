@@ -249,7 +249,7 @@ def _refuse_truncated_text(root: Element) -> None:
         if any(map(escaping.is_truncated, editor.read_attributes(element).values())):
             version = root.find("configuration/crm_config//nvpair[@name='dc-version']")
             if version is None or not escaping.escapes_fully(version.get("value", "")):
-                raise UserError(f"{element.get('id')}: its value {escaping.REASON} (nothing was changed)")
+                raise UserError(f"{element.get('id')}: its value {escaping.REASON}")
 
 
 VERSION_ATTRIBUTES = ("admin_epoch", "epoch", "num_updates")
