@@ -6,7 +6,7 @@ import contextlib
 import functools
 
 from kvmha import check, decision_journal, facts
-from kvmha.admission import conflicts, definition, limits, node_objections, room_check, safety
+from kvmha.admission import conflicts, definition, limits, node_objections, room_check, safety, same_things
 from kvmha.admission.author import find_author
 from kvmha.apply import apply_plan, apply_steps
 from kvmha.apply.described import read_definitions
@@ -228,6 +228,8 @@ def _find_node_objections(
         yield from node_objections.find_objections(
             host, guest.id, new, params, here=here, nodes=nodes, unreachable=unreachable, warn=warn
         )
+        result = plan.result or _first_cib(wanted)
+        yield from same_things.find_objections(host, guest.id, new.xml, result, here=here, online=online)
         for limit in limits.find_limits(host, new.xml):
             warn(f"{guest.id}: {limit}")
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 
 from kvmha import decision_journal
-from kvmha.admission import conflicts, definition, limits, node_objections, room_check, safety
+from kvmha.admission import conflicts, definition, limits, node_objections, room_check, safety, same_things
 from kvmha.changes import old_configurations
 from kvmha.changes.change import read_definitions
 from kvmha.changes.old_configurations import History
@@ -195,6 +195,12 @@ class GuestStore:
             here=safety.own_node(self.host, self.status), nodes=safety.list_online(self.status, planned.guest.nodes),
             unreachable=set(), warn=options.warn, future_files=future_files,
             is_changed=planned.stored != planned.previous or before.records.resource(name) is None,
+        )  # fmt: skip
+        earlier = next((guest for guest in planned.before.guests if guest.name == name), planned.guest)
+        yield from same_things.find_objections(
+            self.host, name, planned.stored.xml, after.text,
+            here=safety.own_node(self.host, self.status), online=safety.list_online(self.status),
+            previous=planned.previous.xml if planned.previous and earlier.nodes == planned.guest.nodes else "",
         )  # fmt: skip
 
     def find_lacks_of_room(self, planned: GuestChange, after: Document, future_files: Collection[str]) -> Iterable[str]:

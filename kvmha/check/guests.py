@@ -6,6 +6,7 @@ from kvmha.check.remedies import set_meta
 from kvmha.check.rule import CIB, ERROR, NODES, NOTE, WARNING, Problem, Rule, Unknown, find_unknown_nodes, nodes_with
 from kvmha.policy import guest_claims
 from kvmha.policy.cluster_snapshot import parse_score
+from kvmha.policy.disk_places import OTHER_DISK
 from kvmha.tools.pacemaker.cib import is_true
 
 TYPE_CHECKING = False
@@ -162,7 +163,9 @@ def _check_start_files(facts: Facts) -> Iterator[RuleResult]:
     locations = facts.cib.locations if facts.cib is not None else ()
     bans = {(location.resource, location.node) for location in locations if location.score == "-INFINITY"}
     for guest in facts.guests:
-        for node, missing in sorted(guest.missing.items()):
+        for node, lacking in sorted(guest.missing.items()):
+            # The rule local-disk has those.
+            missing = tuple(name for name in lacking if not name.startswith(OTHER_DISK))
             # Of a node that was asked itself, the rule definition says that there is none.
             is_reported = (
                 missing == (guest.resource.params.get("config", ""),) and facts.facts_of_node(node) is not None
@@ -173,7 +176,8 @@ def _check_start_files(facts: Facts) -> Iterator[RuleResult]:
                     message=f"cannot start on {node}: missing {', '.join(missing)}",
                     chain=f"config {guest.identity}",
                     by_hand=(
-                        f"provide the missing parts on {node}, or remove them from the definition on every node",
+                        f"provide the missing parts on {node} (share a disk that the guest writes, never copy it), or "
+                        "remove them from the definition on every node",
                         f"kvmha cluster facts --publish   # on {node}: tells the other nodes at once",
                     ),
                 )

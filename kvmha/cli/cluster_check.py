@@ -33,7 +33,11 @@ def print_facts(args: argparse.Namespace, host: Host) -> int:
     """Print the facts of this node, or only publish the part that concerns the other nodes."""
     if args.measure and not args.about_host:
         raise UserError("--measure: needs --host")
-    if args.publish:
+    if args.of_definition:
+        from kvmha.admission import definition, same_things
+
+        print(same_things.format_answer(host, definition.parse(sys.stdin.read(), "standard input").xml))
+    elif args.publish:
         own_facts.publish(host, args.node, is_dry_run=args.dry_run)
     elif args.about_host:
         print(json.dumps(own_facts.report_host(host, args.node, version=args.format, measures=args.measure)))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from kvmha.facts.guest_conflicts import find_conflicts
+from kvmha.facts.guest_disks import with_other_disks
 from kvmha.facts.records import (
     ADDRESS_AGENTS,
     DRBD_AGENTS,
@@ -15,13 +16,13 @@ from kvmha.facts.records import (
     definition_path,
 )
 from kvmha.facts.ring import Device, Quorum, Ring, RingNode
-from kvmha.policy import firmware_copies, start_files, timing
+from kvmha.policy import cut_networks, firmware_copies, start_files, timing
 from kvmha.policy.network_links import normalize_address
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.drbd import drbd_conf
-from kvmha.tools.pacemaker import booth_conf
+from kvmha.tools.pacemaker import booth_conf, cluster_mounts
 from kvmha.tools.pacemaker import cib as cib_reader
-from kvmha.tools.pacemaker.cib import is_true, node_status, own_properties, parse_timeout_ms
+from kvmha.tools.pacemaker.cib import disk_records, is_true, node_status, own_properties, parse_timeout_ms
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -146,7 +147,9 @@ def guest_facts(facts: Facts) -> tuple[GuestFacts, ...]:
             is_on_drbd=resource.id in followers,
             needs=needs.get(definition_path(resource.params)),
             missing=_with_missing_firmware(
-                facts, resource, {} if resource.id in mounted else _missing_files(facts, resource)
+                facts,
+                resource,
+                with_other_disks(facts, resource, {} if resource.id in mounted else _missing_files(facts, resource)),
             ),
             lock_s=max(locks.get(definition_path(resource.params), 0), facts.reported_locks.get(resource.id, 0)),
             firmware=_firmware_record(facts, resource),
@@ -264,6 +267,12 @@ def facts_from_files(
         reported_locks={} if root is None else start_files.parse_lock_times(node_status.transient_attributes(root)),
         remarks=() if root is None else _degraded_monitors(root),
     )
+    if root is not None:
+        facts = facts.replace(
+            disk_records=disk_records.read(root),
+            mounts=cluster_mounts.read(root.find("configuration")),
+            cut_networks=cut_networks.parse_node_reports(node_status.transient_attributes(root)),
+        )
     facts = with_node_settings(facts, nodes)
     return facts.replace(guests=guest_facts(facts), conflicts=find_conflicts(facts))
 

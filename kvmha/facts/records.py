@@ -7,6 +7,7 @@ from functools import cached_property
 
 from kvmha.policy import timing
 from kvmha.policy.cluster_snapshot import add_scores, parse_score
+from kvmha.policy.disk_places import ClusterMounts, DiskRecord
 from kvmha.policy.firmware_copies import FirmwareRecord
 from kvmha.policy.server_rooms import ServerRooms, parse_rooms
 from kvmha.record import Record
@@ -20,9 +21,10 @@ if TYPE_CHECKING:
     from typing import Any
 
     from kvmha.facts.ring import Ring
+    from kvmha.policy.cut_networks import CutNetworks
     from kvmha.policy.guest_claims import Conflict
     from kvmha.policy.guest_needs import GuestNeeds
-    from kvmha.policy.node_facts import NodeFacts, Server
+    from kvmha.policy.node_facts import GuestDefinition, NodeFacts, Server
     from kvmha.tools.drbd.drbd_conf import DrbdResource
     from kvmha.tools.pacemaker.booth_conf import BoothConf
     from kvmha.tools.pacemaker.cib import Cib, Resource
@@ -179,6 +181,11 @@ class Facts(Record):
     """By node that reports it in the cluster, and by guest, what a start needs and the node does not have."""
     reported_locks: Mapping[str, int] = {}
     """By guest, the longest time for its locks that a node reports in the cluster."""
+    disk_records: Mapping[str, DiskRecord] = {}
+    """Where the guests' disks are, by the names of the cluster's properties."""
+    mounts: ClusterMounts = ClusterMounts()
+    cut_networks: Mapping[str, CutNetworks] = {}
+    """By node that reports any, the guests' networks that do not lead out of it."""
     remarks: tuple[FailedOperation, ...] = ()
     """Monitors that report something degraded (190)."""
     conflicts: tuple[Conflict, ...] = ()
@@ -335,6 +342,27 @@ class Facts(Record):
             "at_once": self.migrations_at_once,
             "lock_s": guest.lock_s,
         }
+
+    def allowed_nodes(self, guest: str) -> tuple[str, ...]:
+        """Return the nodes that no plain constraint bans a resource from."""
+        return tuple(node for node in self.node_names if (guest, node) not in self._bans)
+
+    @cached_property
+    def _bans(self) -> set[tuple[str, str]]:
+        locations = self.cib.locations if self.cib is not None else ()
+        return {(location.resource, location.node) for location in locations if location.score == "-INFINITY"}
+
+    def definitions_of(self, guest: Resource) -> Mapping[str, GuestDefinition]:
+        """Return a guest's definition as each node has read it, by node."""
+        return self._definitions.get(definition_path(guest.params), {})
+
+    @cached_property
+    def _definitions(self) -> dict[str, dict[str, GuestDefinition]]:
+        by_path: dict[str, dict[str, GuestDefinition]] = {}
+        for node in self.nodes:
+            for definition in (each for each in node.definitions or () if not each.error):
+                by_path.setdefault(definition.path, {})[node.node] = definition
+        return by_path
 
     def facts_of_node(self, name: str) -> NodeFacts | None:
         """Return what a node reports about itself."""

@@ -6,12 +6,14 @@ import functools
 
 from kvmha.facts.records import definition_path
 from kvmha.firmware.paths import parse_paths
+from kvmha.gather.secret_files import read_guest_secrets
 from kvmha.host import CommandTimeout
 from kvmha.policy import firmware_copies, start_files
 from kvmha.storage.claims import read_claims
 from kvmha.storage.disks import POOL_FOLDERS, find_disks
 from kvmha.storage.image_files import read_named_files
 from kvmha.storage.locks import guest_lock_s
+from kvmha.storage.places import find_places
 from kvmha.tools.domain import find_attribute, parse_nvram, parse_tree
 from kvmha.tools.domain.disks import Disk, Image
 from kvmha.tools.domain.start_needs import parse_start_needs
@@ -86,6 +88,8 @@ def _check_files(
         missing=find_missing_files(host, xml, base, *others, made=made),
         lock_s=guest_lock_s(host, xml, parse_paths(xml).values()),
         claims=read_claims(host, xml),
+        places=find_places(host, xml),
+        secrets=read_guest_secrets(host, xml),
     ), xml
 
 

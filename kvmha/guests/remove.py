@@ -17,10 +17,10 @@ from kvmha.policy import firmware_copies
 from kvmha.policy.pool_users import is_named
 from kvmha.pools.cluster_pools import ClusterPools
 from kvmha.record import Record
-from kvmha.tools.domain import graphics_passwords
+from kvmha.tools.domain import graphics_passwords, parse_identity
 from kvmha.tools.pacemaker import cib, crm_resource
+from kvmha.tools.pacemaker.cib import disk_records, kept_stopped, own_properties, pool_disks
 from kvmha.tools.pacemaker.cib import guest_definitions as cib_definitions
-from kvmha.tools.pacemaker.cib import kept_stopped, own_properties, pool_disks
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -109,6 +109,7 @@ def _remove_from_configuration(
     """Remove all that a configuration has about a guest; return the ids of the constraints made by hand that go too."""
     definitions = read_definitions(root)
     if domain in definitions:
+        disk_records.remove(root, parse_identity(definitions[domain].xml.encode()).uuid)
         cib_definitions.write(root, {other: kept for other, kept in definitions.items() if other != domain})
     live = cib.read_records(root)
     base = live_description.describe(host, live) if described is None else described

@@ -108,7 +108,7 @@ class Balance:
         try:
             context = self._query_free_cluster()
             guest = context.guest(move.guest)
-            plan, seconds = _plan_live_migration(context, guest, move)
+            plan, seconds = plan_live_migration(context, guest, move.source, move.target)
         except UserError as error:
             self._stay(move, str(error).removeprefix(f"{move.guest}: "))
             return False
@@ -225,11 +225,13 @@ def _find_preferred(context: MigrationContext, guest: str, node: str) -> str:
     return max((rank for rank in ranks if rank[0] > 0), default=(0, False, ""))[2]
 
 
-def _plan_live_migration(context: MigrationContext, guest: GuestResource, move: Move) -> tuple[PlannedMigration, float]:
+def plan_live_migration(
+    context: MigrationContext, guest: GuestResource, source: str, target: str
+) -> tuple[PlannedMigration, float]:
     """Return a migration that harms nobody, and its seconds. Raises UserError with what speaks against it."""
-    if guest.nodes != (move.source,):
-        raise UserError(f"no longer runs on {move.source}")
-    plan = plan_migration(context, guest, move.target)
+    if guest.nodes != (source,):
+        raise UserError(f"no longer runs on {source}")
+    plan = plan_migration(context, guest, target)
     others = {other.name for node in context.nodes for other in context.guests_on(node)}
     errors = [*plan.refusals, *(reason.said for reason in plan.preflight.reasons if reason.code == BACKUP)]
     errors += [f"the cluster would also {act}" for act in plan.view.placing.also if act.split()[-1] in others]
@@ -239,7 +241,7 @@ def _plan_live_migration(context: MigrationContext, guest: GuestResource, move: 
         raise UserError("; ".join(errors))
     prediction = predict_planned(context, guest, plan, measures=True)
     if prediction is None or not prediction.is_converging or prediction.probability < LEAST_PROBABILITY:
-        raise UserError(f"its migration might fail (kvmha preflight {guest.name} {move.target} has the prediction)")
+        raise UserError(f"its migration might fail (kvmha preflight {guest.name} {target} has the prediction)")
     return plan, prediction.seconds
 
 

@@ -200,6 +200,8 @@ class MigrationContext:
         self.status = crm_mon.require(host, timeout=QUERY_TIMEOUT_S)
         self.measures_path = False
         """Measure the speed of the path by sending data."""
+        self.copies_disks = False
+        """The guest's disks are to be copied to the target."""
         self._steal_percents: dict[str, float | None] = {}
 
     def refresh(self) -> ClusterStatus:

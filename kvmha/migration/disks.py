@@ -8,18 +8,20 @@ from kvmha import DRBD_MAJOR, PROMOTION_SCORE_PREFIX, decision_journal
 from kvmha.errors import UserError
 from kvmha.facts.records import DRBD_AGENTS, PRIMARY_AGENT
 from kvmha.host import CommandError
-from kvmha.policy import disk_copy_plan
+from kvmha.policy import disk_copy_plan, disk_places
 from kvmha.policy.cluster_snapshot import parse_score
 from kvmha.policy.disk_copy_plan import DiskCopyContext, DiskFile
 from kvmha.policy.failover import UP_TO_DATE_SCORE
 from kvmha.policy.migration_preflight import DrbdDisk
 from kvmha.storage.disks import find_disks
+from kvmha.storage.places import find_places
 from kvmha.tools import drbd
 from kvmha.tools.domain import DomainXmlError
 from kvmha.tools.domain.disks import parse_disks
 from kvmha.tools.domain.start_needs import parse_start_needs
 from kvmha.tools.libvirt import LibvirtError
 from kvmha.tools.linux import stat
+from kvmha.tools.pacemaker.cib import disk_records
 from kvmha.tools.qemu import qemu_img
 
 TYPE_CHECKING = False
@@ -149,6 +151,17 @@ def missing_files(context: MigrationContext, xml: str, target: str, *, except_fo
     except CommandError:
         return ()
     return tuple(path for path in paths if path in completed.out.splitlines()) if completed.rc == 0 else ()
+
+
+def find_own_disks(context: MigrationContext, guest: GuestResource, xml: str, target: str) -> tuple[str, ...]:
+    """Return the disks of a guest that a target's agent would not start it from, by the cluster's record."""
+    records = disk_records.read(context.document.root)
+    names = map(disk_places.property_name, (guest.identity.uuid, guest.identity.name))
+    record = next(filter(None, map(records.get, names)), None)
+    if record is None or not xml or "--copy-storage" in guest.param("migrate_options"):
+        return ()
+    places = find_places(context.host, xml)
+    return disk_places.find_other_disks(record, target, places if target == context.here else dict.fromkeys(places, ""))
 
 
 def disks_on_local_file_systems(context: MigrationContext, xml: str) -> dict[str, str]:

@@ -59,6 +59,7 @@ def plan_migration(
 
     ``is_forced`` notes in the journal and the system's log that the plan is carried out in spite of its refusals.
     """
+    context.copies_disks = copies_disks
     view, preflight = choose_target(context, guest, target)
     may_be_cold = may_be_cold or copies_disks
     refuse_impossible(preflight, may_be_cold=may_be_cold or guest.param("migration_mode") == "cold")

@@ -11,7 +11,7 @@ from kvmha.record import Record
 from kvmha.resources.virtual_domain import migration_history
 from kvmha.tools.libvirt import LibvirtError
 from kvmha.tools.pacemaker import cib, crm_resource
-from kvmha.tools.pacemaker.cib import move_constraint
+from kvmha.tools.pacemaker.cib import disk_records, move_constraint, stale_history
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -74,6 +74,8 @@ def add_move_constraint(
     expires_at = int(context.host.wall_clock() + timeout_s)
     leaves = guest.source if guest.is_pinned else ""
     move_constraint.add(root, guest.name, target, until=expires_at, settings=settings, source=leaves)
+    if not is_cold and not guest.has_primary_role:
+        move_constraint.hide_pending_stop(root, guest.name)
 
 
 def _keeps_running_on_failure(guest: GuestResource, *, is_cold: bool) -> bool:
@@ -132,11 +134,13 @@ class PacemakerMove:
             self._clear_failure()
         self._started_at = self.host.now()
         self._earlier_failures = frozenset((failure.node, failure.call) for failure in self._failures())
-        cib.apply_edit(
-            self.host,
-            lambda root: add_move_constraint(root, self.context, self.guest, self.target, is_cold=self.is_cold),
-        )
+        cib.apply_edit(self.host, self._order_move)
         self.state = MOVING
+
+    def _order_move(self, root: Element) -> None:
+        add_move_constraint(root, self.context, self.guest, self.target, is_cold=self.is_cold)
+        for key in (self.guest.identity.uuid, self.guest.identity.name) if self._stopped_s is not None else ():
+            disk_records.add_node(root, key, self.target)
 
     @property
     def keeps_running_on_failure(self) -> bool:
@@ -209,7 +213,8 @@ class PacemakerMove:
         if is_busy:
             return False
         if nodes == (self.target,):
-            return self._is_running(self._target_libvirt) and self._set_final_state(self._arrival_state())
+            has_arrived = not self._is_stop_due() and self._is_running(self._target_libvirt)
+            return has_arrived and self._set_final_state(self._arrival_state())
         if failures and self.source in nodes and self._is_running(self._source_libvirt):
             # A cluster that does not leave it alone stops it in a moment, and starts it again.
             if self.keeps_running_on_failure and self._is_libvirt_idle():
@@ -220,6 +225,16 @@ class PacemakerMove:
             self.reason = self.reason or f"{ABORTED} before it began"
             return self._set_final_state(STAYED)
         return False
+
+    def _is_stop_due(self) -> bool:
+        """Tell whether the source is still to end a live migration by its stop, which the status does not show."""
+        source = self.context.status.node(self.source)
+        if self.is_cold or source is None or not source.is_online:
+            return False
+        try:
+            return stale_history.is_stop_due(cib.query_document(self.host).root, self.guest.name, self.source)
+        except CommandError:
+            return True
 
     def _was_never_started(self) -> bool:
         """Tell whether an aborted move never started; a guest that was shut down for it runs again then."""
@@ -342,7 +357,11 @@ class PacemakerMove:
         if self.reason and self.is_over:
             cib.apply_edit(self.host, lambda root: move_constraint.zero_scores(root, self.guest.name))
             self._clear_failure()
-        cib.apply_edit(self.host, lambda root: move_constraint.remove(root, self.guest.name))
+        cib.apply_edit(self.host, self._remove_traces)
+
+    def _remove_traces(self, root: Element) -> None:
+        move_constraint.remove(root, self.guest.name)
+        stale_history.remove_all(root)
 
     def _clear_failure(self) -> None:
         runs_on = self.target if self.state in (MOVED, RESTARTED) else self.source

@@ -68,6 +68,12 @@ def move_refusals(context: MigrationContext, guest: str, target: str, *, is_forc
     plan = _gather_placement(context)
     if plan is None:
         return ()
+    if context.copies_disks:
+        # The preflight has looked for what the target lacks beside the disks.
+        guests = (
+            each.replace(missing={**each.missing, target: ()}) if each.name == guest else each for each in plan.guests
+        )
+        plan = plan.replace(guests=tuple(guests))
     after = admission.move_guest(plan, guest, target)
     answer = admission.judge_admission(plan, after)
     refusals = () if answer.is_admitted else tuple(reason.said for reason in answer.reasons)

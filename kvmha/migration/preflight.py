@@ -8,7 +8,7 @@ from kvmha import decision_journal
 from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.migration import disks, path_check, placement_check
-from kvmha.policy import migration_devices
+from kvmha.policy import cut_networks, migration_devices
 from kvmha.policy.guest_claims import ON_NODE, REMEDIES, SAME_ON_NODE
 from kvmha.policy.migration_preflight import (
     ClusterNode,
@@ -21,6 +21,7 @@ from kvmha.policy.migration_preflight import (
 from kvmha.resources.virtual_domain import migration_parameters, target_definition
 from kvmha.tools.domain import DomainXmlError
 from kvmha.tools.domain import devices as domain_devices
+from kvmha.tools.domain import needs as domain_needs
 from kvmha.tools.domain.claims import other_claims
 from kvmha.tools.domain.disks import parse_disks
 from kvmha.tools.domain.memory import GuestMemory, parse_memory
@@ -107,6 +108,8 @@ def gather_preflight(context: MigrationContext, guest: GuestResource, target: st
         there=LibvirtNode(silence="offline"),
         drbd=disks.gather_drbd_disks(context, guest.name, _block_devices(xml), source=source, target=target),
         local_files=local_files,
+        own_disks=() if context.copies_disks else disks.find_own_disks(context, guest, xml, target),
+        cut_nodes=_find_cut_nodes(context, xml),
     )
     node = context.status.node(target)
     if node is None or not node.is_online:
@@ -155,6 +158,11 @@ def _gather_guest(context: MigrationContext, guest: GuestResource, source: str, 
         transport=guest.param("migration_transport"),
         limit_s=max(guest.timeout_s - migration_parameters.RESERVE_S, 1.0),
     )
+
+
+def _find_cut_nodes(context: MigrationContext, xml: str) -> dict[str, str]:
+    reports = cut_networks.parse_node_reports(node_status.transient_attributes(context.document.root))
+    return cut_networks.find_cut_nodes(reports, domain_needs.parse(xml).networks) if reports and xml else {}
 
 
 def _monitor_remark(context: MigrationContext, guest: GuestResource, source: str) -> str:

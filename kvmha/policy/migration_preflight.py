@@ -61,6 +61,7 @@ def judge_migration(view: PreflightContext) -> Preflight:
         *_capacity_reasons(view),
         *_device_reasons(view),
         *_disk_reasons(view),
+        *_network_reasons(view),
         *_path_reasons(view),
     ]
     # What rules a move out has the scheduler plan none, and says why.
@@ -292,7 +293,11 @@ def _disk_reasons(view: PreflightContext) -> list[MigrationReason]:
             "--copy-disks)",
         )
         for path, kind in sorted(view.local_files.items())
+        if path not in view.own_disks
     ]
+    for path in view.own_disks:
+        message = f"{path}: {view.target} has another disk there, or none (--copy-disks takes a file along)"
+        reasons.append(_make_refusal("disk-local", message))
     for path in view.absent_files:
         message = f"{view.target}: no {path} (put it there, or remove it from {view.guest.name}; eject a CD)"
         reasons.append(_make_refusal("disk-absent", message))
@@ -306,6 +311,15 @@ def _disk_reasons(view: PreflightContext) -> list[MigrationReason]:
         else:
             reasons.append(_reason("drbd-ready", ALLOWS, f"{disk.name}: connected, and UpToDate on {view.target}"))
     return reasons
+
+
+def _network_reasons(view: PreflightContext) -> list[MigrationReason]:
+    if view.target not in view.cut_nodes:
+        return []
+    usable = (node.name for node in view.places if node.is_online and not (node.is_standby or node.is_banned))
+    has_other = bool({*usable, *view.guest.nodes} - view.cut_nodes.keys())
+    message = f"{view.target}: {view.guest.name} could not be reached there: {view.cut_nodes[view.target]}"
+    return [_reason("network-cut", RULES_OUT if has_other else DEPENDS, message)]
 
 
 def _path_reasons(view: PreflightContext) -> list[MigrationReason]:

@@ -71,6 +71,10 @@ class GuestDefinition(Record):
     """What no other guest may have, by the names that it has on this node."""
     is_judged: bool = False
     """The node's libvirt was asked whether it takes the definition; if it does not, ``missing`` says so."""
+    places: Mapping[str, str] = {}
+    """By the path of each written disk, what it lies on (policy/disk_places)."""
+    secrets: Mapping[str, str] = {}
+    """By libvirt's secret that it names, a digest of the value, as that of a SecretFile."""
     open_screens: tuple[str, ...] = ()
     """The types of its screens that listen on a port, and have no password in its text."""
     runs_with_open_screen: bool = False
@@ -180,7 +184,7 @@ FORMATS = (1, 2)
 ADDED_FIELDS = (
     "lock_s", "claims", "is_judged", "has_endless_locks", "missing_boolean", "is_refused_to_root", "backups_lack",
     "unattended_upgrades", "alert_mistakes", "drbd_max_peers", "round_trips", "servers", "has_cockpit_machines",
-    "open_screens", "runs_with_open_screen",
+    "places", "secrets", "open_screens", "runs_with_open_screen",
 )  # fmt: skip
 """What format 2 has more. A release that knows only format 1 takes facts with an unknown field for none at all."""
 

@@ -130,6 +130,10 @@ class PreflightContext(Record):
     """Files and devices of the guest's disks that the target does not have, as far as somebody could look."""
     obstacles: tuple[str, ...] = ()
     """What else keeps the guest from the target, in words that follow its name: a secret it lacks, a port in use."""
+    own_disks: tuple[str, ...] = ()
+    """The written disks that the target does not have, by the cluster's record; none if they are to be copied."""
+    cut_nodes: dict[str, str] = {}  # noqa: RUF012 (as above)
+    """The nodes on which a network of the guest does not lead out, each with the reason."""
     path: MigrationPath = MigrationPath()
     placing: SchedulerPlacement = SchedulerPlacement()
 

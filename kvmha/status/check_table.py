@@ -30,7 +30,7 @@ KEEPS_TIME = frozenset((
     "same-port-or-device", "guest-too-large",
     # They do their harm at another time than after the loss of a node.
     "stop-timeout", "migrate-timeout", "arrive-timeout", "shutdown-order", "cold-start", "conf-differs", "alert-conf",
-    "same-address", "address-of-node",
+    "same-address", "address-of-node", "network-cut",
 ))  # fmt: skip
 
 SAID_BY = {

@@ -14,6 +14,7 @@ import pytest
 from kvmha.host import Host
 from kvmha.lab.lab import Lab
 from kvmha.lab.plan import make_plan
+from kvmha.policy import disk_places
 from kvmha.tools.pacemaker import crm_mon
 from tests.lab import lab_state, stories
 from tests.lab.guest_migration import census, unmanaged
@@ -236,6 +237,10 @@ def compare_and_put_back(request, lab, first):
         cluster.bring_nodes_back()
     cluster.clear_moves()
     state = lab_state.read_state(lab)
+    if f'id="{disk_places.BLOCK}"' in state.configuration:
+        # The next test has other disks at the same paths.
+        block = f'<cluster_property_set id="{disk_places.BLOCK}"/>'
+        cluster.run(cluster.nodes[0], "cibadmin", "--delete", "--xml-text", block)
     left = lab_state.find_differences(first, state)
     if not left:
         return

@@ -10,7 +10,6 @@ from kvmha.tools.domain.disks import parse_lasting_disks
 from tests.sim import clusters, driver, faults, invariants
 from tests.sim.faults import CUT, ERROR, KILL, POWER, QUORUM
 from tests.sim.guests import DROP, END, REWIND, STOP
-from tests.sim.verbs.migration import MOVE_STAYS
 from tests.sim.violation import Violation
 
 FOR_ANY = (
@@ -47,7 +46,7 @@ FOR_STOPPED = (
 
 FAULTS = (None, None, None, KILL, KILL, ERROR, ERROR, POWER, POWER, CUT, QUORUM, driver.COMMAND)
 
-KNOWN = (MOVE_STAYS,)
+KNOWN = ()
 """Their patterns are sought in the walk's lines, followed by "=> VIOLATION"."""
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import io
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -17,6 +18,7 @@ from kvmha.description import cluster_yaml, render, stored_description
 from kvmha.host import Completed, Host
 from kvmha.policy.cluster_snapshot import GUEST, ClusterSnapshot, Node, Resource
 from kvmha.repositories import cluster_records
+from kvmha.tools.linux import mountinfo
 from kvmha.tools.pacemaker import cib, crm_mon
 from kvmha.tools.pacemaker.cib import editor, move_constraint, own_properties
 from tests.conftest import CHECKOUT
@@ -168,6 +170,11 @@ class OneNode(Host):
 
     def name(self):
         return "n1"
+
+    def read(self, path):
+        """Its file systems stand for storage that the second node has too, so none has the type of a local one."""
+        text = super().read(path)
+        return re.sub(f" - ({'|'.join(mountinfo.LOCAL)}) ", " - played ", text) if path == mountinfo.PATH else text
 
     def pids(self):
         """Yield the processes without the guests of others, which a lab may have on this machine."""

@@ -161,7 +161,17 @@ def _add_check(verbs: Any) -> None:
         "--format", type=int, choices=(1, 2), default=1,
         help="1 is read by every release (default); 2 also has the locks of storage, root_squash and SELinux",
     )  # fmt: skip
+    facts_parser.add_argument("--of-definition", action="store_true", help=argparse.SUPPRESS)
     facts_parser.set_defaults(handler=run_late("cluster_check.print_facts"))
+    upkeep = verbs.add_parser(
+        "upkeep",
+        help="what kvmha-upkeep.timer does after a change of the configuration or of a carrier",
+        description="Tell the cluster which networks of guests are cut on this node, and migrate its guests to a node "
+        "that has them; record where the guests' disks are; remove what a killed migration has left, and entries of "
+        "Pacemaker's history that would restart a guest. Exit code 0: done, or left for the next run; 1: it failed.",
+    )
+    upkeep.add_argument("--history", action="store_true", help="only remove those entries, as after each migration")
+    upkeep.set_defaults(handler=run_late("cluster_upkeep.handler"))
 
 
 def _add_apply(verbs: Any) -> None:

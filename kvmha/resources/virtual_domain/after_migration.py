@@ -1,11 +1,13 @@
 """Check whether clients still reach a guest that was migrated, from the node that it has left.
 
 migrate_to starts the check as a service of its own, with low priority, and does not wait for it. The check looks at the
-guest while it still runs here, waits until it has left, and looks again for CHECK_S seconds. It changes nothing.
+guest while it still runs here, waits until it has left, and looks again for CHECK_S seconds. It changes nothing of the
+guest. At its end it has Pacemaker forget the migration (tools/pacemaker/cib/stale_history).
 """
 
 from __future__ import annotations
 
+import contextlib
 import posix
 import sys
 
@@ -101,7 +103,15 @@ def main() -> NoReturn:
         target_uri=target_uri, agent_pid=int(pid), probes=tuple(probes),
     )  # fmt: skip
     run(check, Host())
+    _remove_history(Host())
     posix._exit(0)
+
+
+def _remove_history(host: Host) -> None:
+    """Have the migration removed from Pacemaker's history, once the stop here has ended; else the timer does it."""
+    host.sleep(LEARN_S)
+    with contextlib.suppress(CommandError):
+        host.run("kvmha", "cluster", "upkeep", "--history", timeout=ALERT_LIMIT / 2)
 
 
 def run(check: MigrationCheck, host: Host) -> None:

@@ -25,7 +25,7 @@ def take_over_guest(agent: VirtualDomain) -> int:
 
     migrate_to succeeds only when the guest runs here, so that a guest which is not here at all will not come any more.
     """
-    from kvmha.resources.virtual_domain import firmware, utilization
+    from kvmha.resources.virtual_domain import disk_record, firmware, utilization
 
     guest = _find_arrived_guest(agent)
     status = _wait_until_running(agent, guest)
@@ -33,6 +33,8 @@ def take_over_guest(agent: VirtualDomain) -> int:
     # Without the definition's digest: the file of this node may be older than a change made on the source.
     agent.record_started(guest)
     firmware.trust(agent, guest)
+    if running := qemu_process.parse_definition(qemu_process.read_status_xml(agent.host, guest)):
+        disk_record.record_arrival(agent, running)
     started = agent.read_started()
     errors = agent.record_restart_errors(started) if started is not None else ""
     if errors:

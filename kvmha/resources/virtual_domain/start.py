@@ -12,6 +12,7 @@ from kvmha.ocf.agent import OcfError
 from kvmha.policy.guest_state import WAIT_META
 from kvmha.resources.virtual_domain import (
     disk_copy_state,
+    disk_record,
     firmware,
     guest_name,
     overlay,
@@ -88,6 +89,7 @@ class GuestStart:
         pools_and_networks.prepare_resources(agent, self.libvirt, definition.xml)
         disk_copy_state.restore_before_start(agent)
         start_checks.check_start(agent, definition, cluster_answer)
+        disk_record.claim_disks(agent, definition)
         if not guest.uuid:
             agent.report.log(
                 f"{guest.name}: no <uuid> in {agent.source}: libvirt makes another at every start, and only the "

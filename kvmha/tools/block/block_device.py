@@ -67,6 +67,12 @@ def multipath_wwid(host: Host, name: str) -> str:
     return uuid[len(MULTIPATH_ID) :] if uuid.startswith(MULTIPATH_ID) else ""
 
 
+def read_volume_group(host: Host, name: str) -> str:
+    """Return the UUID of a logical volume's group, without dashes; empty for any other device."""
+    uuid = _read(host, f"{BLOCK}/{name}/dm/uuid")
+    return uuid[len("LVM-") :][:32] if uuid.startswith("LVM-") else ""
+
+
 def read_wwid(host: Host, name: str) -> str:
     """Return what identifies a SCSI disk on every host, as the kernel read it when it found the disk."""
     return _read(host, f"{BLOCK}/{name}/device/wwid")

@@ -42,6 +42,9 @@ NETWORK = (
 CLUSTERED = ("gfs2", "ocfs2", "gpfs")
 """File systems that several nodes mount from one device."""
 
+LOCAL = ("ext2", "ext3", "ext4", "xfs", "btrfs", "zfs", "bcachefs", "f2fs", "jfs", "vfat", "exfat", "tmpfs", "overlay")
+"""File systems that one kernel at a time can mount."""
+
 AUTOMOUNT = "autofs"
 """What is mounted here appears only when somebody looks, which may take for ever as well."""
 

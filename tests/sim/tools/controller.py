@@ -154,7 +154,7 @@ class Controller:
 
     def _execute(self, synapse, member):
         action = synapse.action
-        if action.task != "notify":
+        if action.task != "notify" and action.meta.get("record_pending") != "false":
             record(self.partition, action, Result(-1, self.world.wall_clock()))
         member.executor.submit(action, member.take_result)
         member.orders[action] = (self, synapse)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from tests.sim import clusters, invariants
-from tests.sim.driver import Case, Known
+from tests.sim.driver import Case
 from tests.sim.guests import END, STOP
 from tests.sim.tools import images
 
@@ -67,31 +67,16 @@ def balance_next_day(world, _done):
     return world.kvmha("n1", "balance")
 
 
-MOVE_STAYS = Known(
-    65,
-    "the constraint of a move whose process is dead expires, but stays, with what it has changed of the guest",
-    r"no hold is left: (kvmha-move-[\w-]+(, )?)+$",
-)
-
-SOURCE_DIES_LAST = Known(
-    65,
-    "a guest that has arrived is restarted if its source is lost in the stop there: the scheduler takes it for two",
-    r"^(?:power|links) cut of (\w+) at step \d+ \(\1: (libvirt on \1: open|remove /run/kvmha/VirtualDomain/\w+)\)"
-    r" => no restart without an order: \w+ ends on \w+ \(shutdown\)",
-)
-
-LIVE = (MOVE_STAYS, SOURCE_DIES_LAST)
-
 CASES = [
-    Case("migrate web1 n3", runs_on("web1", "n3"), name="from its node", known=LIVE),
-    Case("migrate db1 n3", runs_on("db1", "n3"), name="from a third node", points=45, known=LIVE),
-    Case("migrate db1 n3 --cold", runs_on("db1", "n3"), orders={"db1": [END]}, points=20, known=(MOVE_STAYS,)),
+    Case("migrate web1 n3", runs_on("web1", "n3"), name="from its node"),
+    Case("migrate db1 n3", runs_on("db1", "n3"), name="from a third node", points=45),
+    Case("migrate db1 n3 --cold", runs_on("db1", "n3"), orders={"db1": [END]}, points=20),
     # It is down while the node with its disk is.
     Case("migrate old1 n3 --copy-disks", has_moved_with_disk, local_disk, orders={"old1": [STOP]}, again=copy_again,
-         points=30, known=(MOVE_STAYS,)),
-    Case("drain n2", is_drained, leaves=("standby of n2",), points=40, known=LIVE),
+         points=30),
+    Case("drain n2", is_drained, leaves=("standby of n2",), points=40),
     Case("undrain n2", lambda world: not is_in_standby(world, "n2"), _after("drain n2"), points=10),
     # In doubt it leaves a guest where it is, and ends with 0.
-    Case("balance", runs_on("db1", "n2"), _after("migrate db1 n3"), again=balance_next_day, is_detached=True, points=15,
-         known=LIVE),
+    Case("balance", runs_on("db1", "n2"), _after("migrate db1 n3"), again=balance_next_day, is_detached=True,
+         points=15),
 ]  # fmt: skip

@@ -15,7 +15,6 @@ from tests.sim.guests import DROP, END, REWIND
 from tests.sim.pair import IMAGE, NODES, add_pools, edit_cib, pair, replica, snapshots
 from tests.sim.tools.drbd_replica import PRIMARY, UP_TO_DATE
 from tests.sim.tools.lvm import Lvm
-from tests.sim.verbs.migration import MOVE_STAYS, SOURCE_DIES_LAST
 
 VDA, VDB = "web1-vda", "web1-vdb"
 
@@ -198,7 +197,7 @@ CASES = [
     _case("disk add web1 12M", lambda world: has_disks(world, "web1", vda=16, vdb=8, vdc=12)),
     _case("disk grow web1 vda 24M", lambda world: has_disks(world, "web1", vda=24, vdb=8)),
     _case("disk remove web1 vdb", lambda world: has_disks(world, "web1", vda=16), orders={"web1": [DROP]}),
-    _case("migrate web1 n2", has_moved, points=50, known=(MOVE_STAYS, SOURCE_DIES_LAST)),
+    _case("migrate web1 n2", has_moved, points=50),
     _case("pool prune", is_pruned, with_old_disk),
     # Until the copy has ended, the data are on n1 only.
     _case(

@@ -10,7 +10,6 @@ from tests.sim.guests import END, STOP
 from tests.sim.tools.nut import Ups, UpsServers
 from tests.sim.tools.qemu import Habits
 from tests.sim.verbs.cluster import edit_description
-from tests.sim.verbs.migration import MOVE_STAYS
 
 GUESTS = ("web1", "db1")
 
@@ -122,7 +121,6 @@ def has_left_alone(world):
 UPS_OF_ONE_NODE = Case(
     "cluster shutdown --ups", has_left_alone, low_battery(), "n2", "time to migrate", orders={"db1": [END]},
     again=call_as_upsmon, is_detached=True, then=switch_all_on, spared=SILENT_UPS, points=12,
-    known=(MOVE_STAYS,),
 )  # fmt: skip
 
 NO_TIME_TO_MIGRATE = dataclasses.replace(

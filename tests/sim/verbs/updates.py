@@ -12,7 +12,6 @@ from tests.sim.tools import qemu
 from tests.sim.tools.pacemaker import Pacemaker
 from tests.sim.tools.packages import KERNEL, Archive, Packages
 from tests.sim.tools.systemd import Systemd
-from tests.sim.verbs.migration import SOURCE_DIES_LAST
 from tests.sim.violation import Violation
 
 
@@ -61,7 +60,6 @@ def update_of(node, package, **more):
         lambda world: is_updated(world, node),
         lambda: outdated(package),
         again=go_on,
-        known=(SOURCE_DIES_LAST,),
         **more,
     )
 

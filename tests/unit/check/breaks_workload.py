@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from kvmha.policy.cut_networks import CutNetworks
+from kvmha.policy.disk_places import OWN, SHARED
 from kvmha.policy.guest_claims import ADDRESS, ON_NODE, READS, SHARES, WRITES, Claim
 from kvmha.policy.node_facts import REFUSED, STORAGE_SERVER, GuestDefinition, SecretFile, Server, SystemdUnit
 from tests.unit.check.breaks_fencing import location, prop
@@ -70,6 +72,23 @@ def definitions(**first):
     second = GuestDefinition(path="/etc/kvmha/guests/web2.xml", name="web2", memory_mib=2048, digest="web2-digest",
                         uuid="00000000-0000-0000-0000-000000000002")  # fmt: skip
     return fields(definitions=(GuestDefinition(**{**known, **first}), second))
+
+
+def cut_network(reason):
+    report = CutNetworks(reasons={"br0": reason}, since=0)
+    return Change(facts=lambda found: found.replace(cut_networks={"n2": report}))
+
+
+def secrets(first, others):
+    """Have the first node, and the others, tell a digest of a secret of each guest."""
+
+    def tell(node, digest):
+        return node.replace(definitions=tuple(each.replace(secrets={"key": digest}) for each in node.definitions))
+
+    def changed(found):
+        return found.replace(nodes=(tell(found.nodes[0], first), *(tell(node, others) for node in found.nodes[1:])))
+
+    return Change(facts=changed)
 
 
 def claims(*uses):
@@ -308,6 +327,9 @@ BREAKS = {
     "same-port-or-device": ("three", claims(ON_NODE, ON_NODE), claims(ON_NODE), ()),
     "definition": ("three", definitions(digest="another"), definitions(), ()),
     "start-files": ("three", definitions(missing=("/srv/iso/web1.iso",)), definitions(), ()),
+    "local-disk": ("three", definitions(places={"/srv/a": OWN}), definitions(places={"/srv/a": SHARED}), ()),
+    "network-cut": ("three", cut_network("eth1 has no carrier"), None, ()),
+    "secret-differs": ("three", secrets("one", "another"), secrets("one", "one"), ()),
     "open-screen": ("three", definitions(open_screens=("vnc",)), definitions(), ()),
     "autostart": ("three", fields(autostarted=("web1",)), fields(autostarted=("router",)), ()),
     "migration-network": (

@@ -6,7 +6,7 @@ import copy
 
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import configuration_items as kinds
-from kvmha.tools.pacemaker.cib import editor, merge_alert
+from kvmha.tools.pacemaker.cib import editor, merge_alert, stale_history
 from kvmha.tools.pacemaker.cib.difference import CHANGE, MAKE, REMOVE
 from kvmha.tools.pacemaker.cib.properties import RENAMED
 
@@ -141,6 +141,8 @@ def _find_node(root: Element, name: str) -> Element | None:
 
 def _change_resource(root: Element, old: Element, new: Element, fields: tuple[FieldChange, ...]) -> None:
     operations: dict[str, dict[str, str | None]] = {}
+    if any(change.field.startswith("params.") for change in fields):
+        stale_history.remove_probe_copy(root, old.get("id", ""))
     for change in fields:
         prefix, _, field = change.field.partition(".")
         if prefix in BLOCKS and field:

@@ -54,6 +54,30 @@ def add(root: Element, resource: str, node: str, *, until: int, settings: Migrat
     _apply_settings(root, resource, settings)
 
 
+def hide_pending_stop(root: Element, resource: str) -> None:
+    """Have the stop that ends a live migration recorded only with its result, until ``remove``.
+
+    If the source is lost while its stop is recorded as pending, the scheduler takes the guest for active on both nodes,
+    and restarts it on the target (seen with Pacemaker 2.1.5).
+    """
+    element = find_element(root, resource)
+    stop = element.find("operations/op[@name='stop']") if element is not None else None
+    if stop is not None and stop.get("record-pending") is None and not _find_hidden_stops(root, resource):
+        name = unused_id(root, f"{resource}{HIDDEN_STOP_MARK}")
+        block = root.makeelement("meta_attributes", {"id": name})
+        block.append(root.makeelement("nvpair", {"id": f"{name}-pending", "name": "record-pending", "value": "false"}))
+        stop.append(block)
+
+
+HIDDEN_STOP_MARK = "-stop-of-kvmha-move"
+
+
+def _find_hidden_stops(root: Element, resource: str) -> list[Element]:
+    element = find_element(root, resource)
+    blocks = element.iterfind("operations/op/meta_attributes") if element is not None else ()
+    return [block for block in blocks if HIDDEN_STOP_MARK in block.get("id", "")]
+
+
 def hold(root: Element, resource: str, source: str, *, until: int) -> None:
     """Have a resource stopped until a moment, and from then on, until ``withdraw``, run on no other node than this.
 
@@ -100,6 +124,14 @@ def moving_until(root: Element, resource: str) -> float:
 
     rules = [] if has_restart(root, resource) else _rules_of(root, resource)
     ends = (date.get("end", "") for rule in rules if rule.get("score") != "0" for date in rule.iter("date_expression"))
+    return max((parse_time(end) or 0.0 for end in ends), default=0.0)
+
+
+def find_end(root: Element, resource: str) -> float:
+    """Return the last end date in a resource's constraints, in seconds since 1970; 0 if there is none."""
+    from kvmha.tools.pacemaker.crm_mon import parse_time
+
+    ends = (date.get("end", "") for rule in _rules_of(root, resource) for date in rule.iter("date_expression"))
     return max((parse_time(end) or 0.0 for end in ends), default=0.0)
 
 
@@ -173,6 +205,8 @@ def zero_scores(root: Element, resource: str) -> None:
 
 def remove(root: Element, resource: str) -> None:
     """Remove those constraints, and put the settings back as they were; none is fine."""
+    for block in _find_hidden_stops(root, resource):
+        editor.remove(block)
     for location in _constraints_of(root, resource):
         editor.remove(location)
         for rule in location.iterchildren("rule"):

@@ -1,0 +1,91 @@
+"""Rules about things that each node has by name, and that are not the same: disks, networks and secrets."""
+
+from __future__ import annotations
+
+from kvmha.check.guests import AREA
+from kvmha.check.rule import CIB, ERROR, NODES, Problem, Rule, nodes_with
+from kvmha.facts import guest_disks
+from kvmha.policy import disk_places
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from kvmha.check.rule import RuleResult
+    from kvmha.facts import Facts
+    from kvmha.facts.records import GuestFacts
+
+
+def _check_local_disk(facts: Facts) -> Iterator[RuleResult]:
+    yield from (unknown for _, unknown in nodes_with(facts, "definitions") if unknown)
+    for guest in facts.guests:
+        allowed, places = facts.allowed_nodes(guest.id), guest_disks.find_places(facts, guest.resource)
+        record = guest_disks.find_record(facts, guest.resource)
+        for path in places[allowed[0]] if allowed else ():
+            by_node = {node: places[node][path] for node in allowed}
+            chain = disk_places.describe_unshared(by_node) if len(allowed) > 1 else ""
+            others = [node for node in allowed if disk_places.find_other_disks(record, node, {path: by_node[node]})]
+            if record is not None and others:
+                where = disk_places.describe_place(record.places[path], record.nodes[0])
+                chain = "; ".join(filter(None, (f"last written on {where}", chain)))
+            if chain:
+                yield _describe_local_disk(facts, guest, path, others).replace(chain=chain)
+
+
+def _describe_local_disk(facts: Facts, guest: GuestFacts, path: str, others: list[str]) -> Problem:
+    harm = f"it does not start on {', '.join(others)}" if others else "a failover would not find what it has written"
+    forget = disk_places.forget_command(guest_disks.find_key(facts, guest.resource))
+    return Problem(
+        subject=guest.id,
+        message=f"{path} is not one disk for all of its nodes: {harm}",
+        by_hand=(
+            "mount the shared storage where it is missing; or move the disk into a pool (kvmha disk move); or keep the "
+            f"guest on one node, unprotected (kvmha guest set {guest.id} nodes=NODE)",
+            *([f"{forget}   # only if you have put its current disk on another node yourself"] * bool(others)),
+        ),
+    )
+
+
+def _check_network_cut(facts: Facts) -> Iterator[RuleResult]:
+    for node, report in sorted(facts.cut_networks.items()):
+        for name, reason in sorted(report.reasons.items()):
+            yield Problem(
+                subject=node,
+                message=f"guests on {name} cannot be reached there: {reason}",
+                chain=f"the network {name}",
+                by_hand=("repair the cable, or the port of the switch (ip link on the node shows the state)",),
+            )
+
+
+def _check_secret_differs(facts: Facts) -> Iterator[RuleResult]:
+    yield from (unknown for _, unknown in nodes_with(facts, "definitions") if unknown)
+    for guest in facts.guests:
+        seen = facts.definitions_of(guest.resource)
+        nodes: dict[str, dict[str, list[str]]] = {}
+        for node in (node for node in facts.allowed_nodes(guest.id) if node in seen):
+            for label, digest in seen[node].secrets.items():
+                nodes.setdefault(label, {}).setdefault(digest, []).append(node)
+        for label, by_digest in sorted(nodes.items()):
+            if len(by_digest) > 1:
+                groups = ", another on ".join(" and ".join(each) for each in by_digest.values())
+                yield Problem(
+                    subject=guest.id,
+                    message=f"its secret {label} has one value on {groups}: with a wrong one it does not start",
+                    chain="digests of the values in /etc/libvirt/secrets",
+                    by_hand=("virsh secret-set-value --interactive UUID   # on each node that has a wrong value",),
+                )
+
+
+RULES = (
+    Rule(id="local-disk", severity=ERROR, area=AREA, needs=(CIB, NODES), find=_check_local_disk, reads=("places",),
+         looks_at="What each written disk lies on, on each node that may run its guest: shared storage, a file system "
+         "of the node, a volume group or a disk.",
+         why="A file or volume of the same name on another node is an old copy."),
+    Rule(id="network-cut", severity=ERROR, area=AREA, needs=(CIB,), find=_check_network_cut,
+         looks_at="The carrier of the uplinks of the guests' bridges, as each node reports it.",
+         why="A guest keeps running on such a bridge, and only its own node reaches it."),
+    Rule(id="secret-differs", severity=ERROR, area=AREA, needs=(CIB, NODES), find=_check_secret_differs,
+         reads=("secrets",),
+         looks_at="The values of libvirt's secrets that guests name, by digests that are keyed with corosync's key.",
+         why="A mistyped passphrase shows only at the failover."),
+)  # fmt: skip

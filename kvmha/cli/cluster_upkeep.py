@@ -1,0 +1,24 @@
+"""kvmha cluster upkeep: what a node does by itself after a change of the configuration or of a carrier."""
+
+from __future__ import annotations
+
+import sys
+
+from kvmha.upkeep import run
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    import argparse
+
+    from kvmha.host import Host
+
+
+def handler(args: argparse.Namespace, host: Host) -> int:
+    """Do what is due, and print what was changed."""
+    if args.history:
+        run.remove_history_soon(host)
+        return 0
+    errors = run.run_upkeep(host, lambda line: print(line, flush=True))
+    for error in errors:
+        print(f"kvmha: {error}", file=sys.stderr)
+    return 1 if errors else 0

@@ -1,0 +1,79 @@
+"""Start a guest only from the disks that it has last written, and record those that not every node has.
+
+Invariant: before a guest runs on storage that is not shared, the cluster has that recorded.
+"""
+
+from __future__ import annotations
+
+from xml.etree import ElementTree
+
+from kvmha.host import CommandError
+from kvmha.ocf import codes
+from kvmha.ocf.agent import OcfError
+from kvmha.policy import disk_places
+from kvmha.policy.disk_places import OWN, SHARED, DiskRecord
+from kvmha.storage.places import find_places
+from kvmha.tools.pacemaker import cluster_mounts, crm_attribute
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from kvmha.resources.virtual_domain import VirtualDomain
+    from kvmha.resources.virtual_domain.definition import Definition
+
+LIMIT_S = 20.0
+
+
+def claim_disks(agent: VirtualDomain, definition: Definition) -> None:
+    """Record the disks of a guest that is about to start. Raises OcfError if they are not the recorded ones."""
+    places, key = _find_places(agent, definition.xml), definition.guest.uuid or definition.guest.name
+    if not any(places.values()):
+        return
+    name = agent.env.instance
+    try:
+        places, record = _query_cluster(agent, key, places)
+        for path in disk_places.find_other_disks(record, agent.env.node, places):
+            assert record is not None, "without one nothing is another disk"
+            where = disk_places.describe_place(record.places[path], record.nodes[0])
+            raise OcfError(codes.ERR_GENERIC, f"{name}: last wrote {path} on {where}, and this is another disk")
+        _write(agent, key, places, record)
+    except (CommandError, ElementTree.ParseError) as error:
+        if set(places.values()) - {"", SHARED}:
+            raise OcfError(codes.ERR_GENERIC, f"{name}: cannot tell whether its disks are here: {error}") from None
+
+
+def record_arrival(agent: VirtualDomain, xml: str) -> None:
+    """Record the disks of a guest that has brought them along in its migration. A failure is only logged."""
+    try:
+        places = _find_places(agent, xml)
+        if OWN in places.values():
+            guest = agent.read_definition().guest
+            key = guest.uuid or guest.name
+            _write(agent, key, *_query_cluster(agent, key, places))
+    except (CommandError, ElementTree.ParseError, OcfError, ValueError) as error:
+        agent.report.log(f"{agent.env.instance}: the place of its disks is not recorded: {error}", warning=True)
+
+
+def _find_places(agent: VirtualDomain, xml: str) -> dict[str, str]:
+    """Return none for a guest that is started by hand, past the cluster; only its scheduler names the node's id."""
+    return find_places(agent.host, xml) if "on_node_uuid" in agent.env.meta else {}
+
+
+def _query_cluster(agent: VirtualDomain, key: str, places: dict[str, str]) -> tuple[dict[str, str], DiskRecord | None]:
+    """Return the known places without those that the cluster mounts, and the record."""
+    host, limit = agent.host, min(LIMIT_S, agent.time_left() / 4)
+    if set(places.values()) - {"", SHARED}:
+        text = host.run("cibadmin", "--query", "--scope", "configuration", timeout=limit).out
+        mounts = cluster_mounts.read(ElementTree.fromstring(text))
+        places = mounts.leave_out(agent.env.instance.partition(":")[0], places)
+    text = crm_attribute.read_property(host, disk_places.property_name(key), timeout=limit)
+    return {path: place for path, place in places.items() if place}, disk_places.parse_record(text)
+
+
+def _write(agent: VirtualDomain, key: str, places: dict[str, str], record: DiskRecord | None) -> None:
+    """Write a record that says something new. That aborts a transition, so shared disks are left to the upkeep."""
+    new = DiskRecord(nodes=(agent.env.node,), places=places)
+    recorded = record.places if record is not None else {}
+    is_new = any(place != recorded.get(path, SHARED) for path, place in places.items())
+    if is_new or (OWN in places.values() and new != record):
+        name, limit = disk_places.property_name(key), min(LIMIT_S, agent.time_left() / 4)
+        crm_attribute.write_property(agent.host, disk_places.BLOCK, name, disk_places.format_record(new), timeout=limit)

@@ -1,0 +1,38 @@
+"""The constraints that rank a node lower for a guest while the guest's network is cut there.
+
+They give a score to all other nodes. A negative one would keep the guest stopped where that node is the last.
+"""
+
+from __future__ import annotations
+
+from kvmha.policy.cut_networks import SCORE
+from kvmha.tools.pacemaker.cib import editor
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from kvmha.tools.pacemaker.cib import Element
+
+PREFIX = "kvmha-network-"
+
+
+def write(root: Element, avoided: Mapping[str, tuple[str, ...]]) -> None:
+    """Have a configuration avoid exactly these nodes, by guest."""
+    wanted = {guest: nodes for guest, nodes in avoided.items() if nodes}
+    for location in root.findall("configuration/constraints/rsc_location"):
+        if location.get("id", "").startswith(PREFIX):
+            guest, nodes = location.get("rsc", ""), tuple(each.get("value", "") for each in location.iter("expression"))
+            if wanted.get(guest) == nodes:
+                del wanted[guest]
+            else:
+                editor.remove(location)
+    for guest, nodes in wanted.items():
+        name = editor.unused_id(root, f"{PREFIX}{guest}")
+        location = root.makeelement("rsc_location", {"id": name, "rsc": guest})
+        rule = root.makeelement("rule", {"id": f"{name}.rule", "score": str(SCORE), "boolean-op": "and"})
+        for number, node in enumerate(nodes):
+            test = {"attribute": "#uname", "operation": "ne", "value": node, "type": "string"}
+            rule.append(root.makeelement("expression", {"id": f"{name}.node{number}", **test}))
+        location.append(rule)
+        editor.find_or_add_section(root, "constraints").append(location)

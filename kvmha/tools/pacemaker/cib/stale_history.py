@@ -1,0 +1,100 @@
+"""Two entries of a resource's history that Pacemaker keeps after their time, and restarts a healthy guest for.
+
+The source of a migration keeps its migrate_to. Once the target's history is written anew, as after the loss of a
+daemon, the scheduler takes it for a migration that has not ended (unpack_migrate_to_success in lib/pengine/unpack.c).
+
+A probe that finds a resource running is kept a second time, as its last failure, and that copy lacks the list of
+parameters that need a restart: so each change does (pcmk__check_action_config). The controller writes the copy again
+at each election. Both were seen with 2.1.5 and 3.0.0.
+
+Invariant: an entry is removed only if a later one says all that it does. The removal aborts a transition, so it is part
+of a change that does so anyway, or waits until nothing migrates.
+"""
+
+from __future__ import annotations
+
+from kvmha.tools.pacemaker.cib import editor
+from kvmha.tools.pacemaker.cib.node_status import LAST_FAILURE_SUFFIX, PENDING
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from kvmha.tools.pacemaker.cib import Element
+
+FOUND_RUNNING = ("0", "190")
+
+
+def remove_all(root: Element) -> None:
+    """Remove both kinds of entries from a CIB, for all resources of kvmha's agents."""
+    for entry in [*_find_ended_migrations(root), *_find_probe_copies(root)]:
+        editor.remove(entry)
+
+
+def remove_probe_copy(root: Element, resource: str) -> None:
+    """Remove the entry that would turn the reload of a resource into a restart."""
+    for entry in list(_find_probe_copies(root)):
+        if editor.find_parent(entry).get("id") == resource:
+            editor.remove(entry)
+
+
+def is_stop_due(root: Element, resource: str, node: str) -> bool:
+    """Tell whether a resource has migrated away from a node, whose stop of it has no result yet."""
+    return any(
+        not _has_later_action(history, entry)
+        for name, history in _list_histories(root)
+        if (name, history.get("id")) == (node, resource)
+        for entry in history.iterfind("lrm_rsc_op[@operation='migrate_to'][@rc-code='0']")
+    )
+
+
+def _list_histories(root: Element) -> Iterator[tuple[str, Element]]:
+    for state in root.iterfind("status/node_state"):
+        for history in state.iterfind("lrm/lrm_resources/lrm_resource[@provider='kvmha']"):
+            yield state.get("uname", ""), history
+
+
+def _find_ended_migrations(root: Element) -> Iterator[Element]:
+    histories = {(node, history.get("id")): history for node, history in _list_histories(root)}
+    for (node, resource), history in histories.items():
+        for entry in history.iterfind("lrm_rsc_op[@operation='migrate_to'][@rc-code='0']"):
+            there = histories.get((entry.get("migrate_target", ""), resource))
+            if there is not None and _has_later_action(history, entry) and _has_arrived(there, entry, node):
+                yield entry
+
+
+def _has_later_action(history: Element, migration: Element) -> bool:
+    """Tell whether the source has ended another action than a monitor since a migration."""
+    return any(
+        _read_number(entry, "call-id") > _read_number(migration, "call-id")
+        for entry in history
+        if entry.get("operation") in ("stop", "start", "migrate_from") and entry.get("rc-code") != str(PENDING)
+    )
+
+
+def _has_arrived(history: Element, migration: Element, source: str) -> bool:
+    """Tell whether the target has taken a resource over, or has found it running in a later probe."""
+    arrivals = [entry for entry in history if entry.get("operation") == "migrate_from"]
+    if any(entry.get("migrate_source") == source for entry in arrivals):
+        return all(entry.get("rc-code") == "0" for entry in arrivals)
+    began_at = _read_number(migration, "last-rc-change")
+    return any(_is_running_probe(entry) and _read_number(entry, "last-rc-change") > began_at for entry in history)
+
+
+def _find_probe_copies(root: Element) -> Iterator[Element]:
+    for _, history in _list_histories(root):
+        last = history.find(f"lrm_rsc_op[@id='{history.get('id')}_last_0']")
+        for entry in history if last is not None else ():
+            is_copy = entry.get("id", "").endswith(LAST_FAILURE_SUFFIX) and _is_running_probe(entry)
+            if is_copy and last is not None and _read_number(last, "call-id") >= _read_number(entry, "call-id"):
+                yield entry
+
+
+def _is_running_probe(entry: Element) -> bool:
+    is_probe = (entry.get("operation"), entry.get("interval"), entry.get("op-status")) == ("monitor", "0", "0")
+    return is_probe and entry.get("rc-code") in FOUND_RUNNING
+
+
+def _read_number(entry: Element, name: str) -> int:
+    text = entry.get(name, "")
+    return int(text) if text.isdecimal() else -1

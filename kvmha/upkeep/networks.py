@@ -1,0 +1,147 @@
+"""Report the guests' networks that are cut on this node, keep guests from such nodes, and migrate this node's away.
+
+Invariant: a guest leaves only live, by a migration that kvmha balance would also make. Any other stays, and runs on.
+"""
+
+from __future__ import annotations
+
+import functools
+
+from kvmha import decision_journal
+from kvmha.errors import UserError
+from kvmha.facts.records import GUEST_AGENT, PRIMARY_AGENT
+from kvmha.migration import balance
+from kvmha.migration.context import MigrationContext
+from kvmha.migration.migrate import run_migration
+from kvmha.migration.supervision import Reporter
+from kvmha.operations.frame import operate
+from kvmha.policy import cut_networks
+from kvmha.policy.claims import MIGRATE
+from kvmha.tools.libvirt import network_bridges
+from kvmha.tools.network import rtnetlink
+from kvmha.tools.pacemaker.cib import editor, network_constraint, node_status
+from kvmha.tools.pacemaker.crm_attribute import Attribute
+from kvmha.upkeep.quiet_edit import apply_when_quiet, is_quiet
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from kvmha.facts import Facts
+    from kvmha.facts.records import GuestFacts
+    from kvmha.host import Host
+    from kvmha.tools.pacemaker.cib import Element
+
+TIMEOUT_S = 20.0
+
+NOT_BEFORE = "/run/kvmha/upkeep-stays"
+"""A folder with a file for each guest that could not leave: the time before which it is not tried again."""
+
+REFUSED_S, FAILED_S = 120.0, 3600.0
+"""Seconds until then, after a refusal and after a migration that was begun."""
+
+
+def publish_and_rank(context: MigrationContext, facts: Facts, say: Callable[[str], None]) -> bool:
+    """Write this node's report, and the constraints; tell whether no network is cut anywhere. Raises CommandError."""
+    host, here = context.host, context.here
+    before = node_status.transient_attributes(context.document.root).get(here, {}).get(cut_networks.ATTRIBUTE, "")
+    reasons = _find_cut_networks(context, facts)
+    text = cut_networks.renew_report(before, reasons, now=host.wall_clock())
+    if text != before:
+        if facts.resources((PRIMARY_AGENT,)) and not is_quiet(host, context.document):
+            return False
+        Attribute.named(cut_networks.ATTRIBUTE).write(host, text, timeout=TIMEOUT_S)
+        say("; ".join(reasons.values()) or "all networks of the guests lead out of this node again")
+    is_ranked = apply_when_quiet(host, functools.partial(_rank_nodes, context, facts))
+    return is_ranked and not (text or facts.cut_networks)
+
+
+def _find_cut_networks(context: MigrationContext, facts: Facts) -> dict[str, str]:
+    guests = [guest for guest in facts.guests if context.here in facts.allowed_nodes(guest.id)]
+    names = sorted({name for guest in guests for name in _list_networks(guest)})
+    links = rtnetlink.links() if names else ()
+    bridges = {name: network_bridges.read_bridge(context.host, name) or name for name in names}
+    return {name: reason for name in names if (reason := cut_networks.why_network_cut(bridges[name], links))}
+
+
+def _list_networks(guest: GuestFacts) -> tuple[str, ...]:
+    return guest.needs.networks if guest.needs is not None else ()
+
+
+def _list_usable(context: MigrationContext, facts: Facts, guest: str) -> list[str]:
+    usable = {node.name for node in context.status.nodes if node.is_online and not node.is_standby}
+    return [node for node in facts.allowed_nodes(guest) if node in usable]
+
+
+def _rank_nodes(context: MigrationContext, facts: Facts, root: Element) -> None:
+    reports = cut_networks.parse_node_reports(node_status.transient_attributes(root))
+    status, avoided = context.refresh() if reports else context.status, {}
+    for guest in facts.guests if reports else ():
+        seen = status.resource(guest.id)
+        if seen is not None and editor.find_element(root, guest.id) is not None:
+            cut = cut_networks.find_cut_nodes(reports, _list_networks(guest))
+            avoided[guest.id] = cut_networks.find_avoided(cut, _list_usable(context, facts, guest.id), seen.nodes)
+    network_constraint.write(root, avoided)
+
+
+def move_guest_away(context: MigrationContext, facts: Facts, say: Callable[[str], None]) -> bool:
+    """Migrate one guest whose network has been cut here for a while; the next run looks again. Tell if none is cut.
+
+    Raises CommandError.
+    """
+    host, report = context.host, facts.cut_networks.get(context.here)
+    if report is None or host.wall_clock() - report.since < cut_networks.PATIENCE_S or balance.cluster_errors(context):
+        return report is None
+    still_cut = _find_cut_networks(context, facts).keys() & report.reasons.keys()
+    for guest in facts.guests:
+        seen, names = context.status.resource(guest.id), _list_networks(guest)
+        cut = cut_networks.find_cut_nodes(facts.cut_networks, names)
+        targets = [node for node in _list_usable(context, facts, guest.id) if node not in cut]
+        is_here = seen is not None and seen.nodes == (context.here,) and guest.resource.agent == GUEST_AGENT
+        if not (is_here and targets and still_cut.intersection(names) and _is_due(host, guest.id)):
+            continue
+        if not is_quiet(host, context.document):
+            break
+        try:
+            _migrate(host, guest.id, targets, cut[context.here], say)
+        except UserError as error:
+            _postpone(host, guest.id, REFUSED_S)
+            say(f"{guest.id}: stays without its network: {str(error).removeprefix(f'{guest.id}: ')}")
+        else:
+            apply_when_quiet(host, functools.partial(_rank_nodes, context, facts))
+            break
+    return False
+
+
+def _migrate(host: Host, name: str, targets: list[str], reason: str, say: Callable[[str], None]) -> None:
+    """Migrate a guest to the first of these nodes that can take it live. Raises UserError if none can."""
+    with operate(host, "cluster upkeep", name, kind=MIGRATE, details=reason, is_background=True) as operation:
+        context, refusals = MigrationContext(host), []
+        guest = context.guest(name)
+        for target in targets:
+            try:
+                plan, _seconds = balance.plan_live_migration(context, guest, context.here, target)
+                break
+            except UserError as error:
+                refusals.append(f"to {target}: {error}")
+        else:
+            raise UserError("; ".join(refusals))
+        operation.proceed()
+        _postpone(host, name, FAILED_S)
+        decision_journal.log_warning(f"{name}: migrates to {target}: {reason}", guests=(name,), target=target)
+        result = run_migration(context, guest, plan, Reporter(), compares_performance=False)
+        if result.is_well:
+            host.remove(f"{NOT_BEFORE}/{name}")
+        say(f"{name}: {result.move.state} ({result.move.reason or f'now on {target}, which has its network'})")
+        operation.end(0 if result.is_well else 1)
+
+
+def _is_due(host: Host, name: str) -> bool:
+    try:
+        return float(host.read(f"{NOT_BEFORE}/{name}")) <= host.wall_clock()
+    except (OSError, ValueError):
+        return True
+
+
+def _postpone(host: Host, name: str, seconds: float) -> None:
+    host.write(f"{NOT_BEFORE}/{name}", f"{host.wall_clock() + seconds:.0f}")

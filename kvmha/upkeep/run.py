@@ -1,0 +1,115 @@
+"""One run of the upkeep on this node.
+
+handlers/has-work writes what it sees of the configuration and the carriers to SEEN, and no Python is started while that
+is the same as DONE. A run that leaves something to do, fails or is killed leaves no DONE.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+
+from kvmha.errors import UserError
+from kvmha.facts import facts_from_files, guest_disks
+from kvmha.gather.cluster import gather_definitions
+from kvmha.gather.missing_files import publish_missing_files
+from kvmha.host import CommandError
+from kvmha.migration.context import MigrationContext
+from kvmha.policy import disk_places
+from kvmha.policy.disk_places import DiskRecord
+from kvmha.tools.pacemaker.cib import disk_records, node_status, stale_history
+from kvmha.upkeep import dead_moves, networks
+from kvmha.upkeep.quiet_edit import apply_when_quiet, is_quiet
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from kvmha.facts import Facts
+    from kvmha.host import Host
+    from kvmha.tools.pacemaker.cib import Element
+
+SEEN, DONE, LOCK = "/run/kvmha/upkeep.seen", "/run/kvmha/upkeep.done", "/run/kvmha/upkeep.lock"
+
+HISTORY_WAIT_S, HISTORY_INTERVAL_S = 6.0, 3.0
+
+
+def remove_history_soon(host: Host) -> None:
+    """Remove the stale entries of the history, or leave that to the timer if more migrates. Raises CommandError."""
+    host.remove(DONE)
+    any(apply_when_quiet(host, stale_history.remove_all) for _ in host.poll(HISTORY_WAIT_S, HISTORY_INTERVAL_S))
+
+
+def run_upkeep(host: Host, say: Callable[[str], None]) -> list[str]:
+    """Do all that is due on this node, and return the errors. Raises CommandError if no cluster answers."""
+    lock = host.lock(LOCK, timeout=0.0)
+    if lock is None:
+        return []
+    try:
+        host.remove(DONE)
+        return _run_steps(host, say)
+    finally:
+        host.unlock(lock)
+
+
+def _run_steps(host: Host, say: Callable[[str], None]) -> list[str]:
+    context = MigrationContext(host)
+    if not context.status.has_majority:
+        return []
+    text = context.document.text
+    nodes = tuple(node.replace(node=context.here) for node in gather_definitions(host, text))
+    facts = facts_from_files(cib=text, nodes=nodes, now=host.wall_clock())
+    steps: tuple[Callable[[], bool], ...] = (
+        functools.partial(apply_when_quiet, host, functools.partial(_tidy_up, context, facts)),
+        functools.partial(networks.publish_and_rank, context, facts, say),
+        functools.partial(_publish_files, context, facts),
+        functools.partial(dead_moves.remove_dead_moves, context, say),
+        functools.partial(networks.move_guest_away, context, facts, say),
+    )
+    errors, is_done = [], not _is_under_way(context)
+    for step in steps:
+        try:
+            is_done = step() and is_done
+        except (CommandError, UserError, OSError) as error:
+            errors.append(str(error))
+    if is_done and not errors:
+        with contextlib.suppress(FileNotFoundError):
+            host.rename(SEEN, DONE)
+    return errors
+
+
+def _is_under_way(context: MigrationContext) -> bool:
+    """Tell whether an action runs, after which there may be more to do."""
+    results = node_status.operation_results(context.document.root)
+    return any(each.rc == node_status.PENDING and not each.interval_ms for each in results)
+
+
+def _publish_files(context: MigrationContext, facts: Facts) -> bool:
+    if not is_quiet(context.host, context.document):
+        return False
+    publish_missing_files(context.host, context.here, context.document.text, facts)
+    return True
+
+
+def _tidy_up(context: MigrationContext, facts: Facts, root: Element) -> None:
+    stale_history.remove_all(root)
+    # What was read of the guests may not fit another configuration; the change of that starts the next run.
+    if root.get("epoch") == context.document.root.get("epoch"):
+        _record_disks(context, facts, root)
+
+
+def _record_disks(context: MigrationContext, facts: Facts, root: Element) -> None:
+    """Record the disks of the guests that run here. A recorded place stays: the share may have been unmounted since."""
+    for guest in facts.guests:
+        seen, own = context.status.resource(guest.id), facts.definitions_of(guest.resource).get(context.here)
+        if own is None or own.missing or seen is None or seen.nodes != (context.here,) or seen.pending:
+            continue
+        key, record = guest_disks.find_key(facts, guest.resource), guest_disks.find_record(facts, guest.resource)
+        recorded = record.places if record is not None else {}
+        places = facts.mounts.leave_out(guest.id, own.places)
+        places = {path: recorded.get(path, place) for path, place in places.items() if place or path in recorded}
+        is_handed_over = record is not None and disk_places.OWN in places.values() and record.nodes != (context.here,)
+        if not places:
+            disk_records.remove(root, key)
+        elif places != recorded or is_handed_over:
+            disk_records.write(root, key, DiskRecord(nodes=(context.here,), places=places))

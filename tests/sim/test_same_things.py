@@ -1,0 +1,242 @@
+"""A name is not the thing: disks that each node has for itself, bridges without a carrier, secrets of other values.
+
+The invariants fail a test as soon as a guest's QEMU ends without an order.
+"""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+
+from kvmha.policy import disk_places
+from tests.sim import clusters, invariants
+from tests.sim.driver import run_upkeep
+from tests.sim.files import Folder
+from tests.sim.tools import images
+from tests.sim.tools.links import Links
+
+LOCAL, UUID = "/var/lib/libvirt/images/ledger.raw", "00000000-0000-4000-8000-0000000000cc"
+
+CARD = "<interface type='bridge'><source bridge='{}'/></interface>"
+
+
+def status(world, node="n3"):
+    return json.loads(world.run(node, "kvmha", "status", "--json").out)
+
+
+def find_bad(world, node="n3"):
+    return " ".join(point["said"] for point in status(world, node)["points"] if point["level"] == "bad")
+
+
+def describe_guest(world, name):
+    return next(guest for guest in status(world)["guests"] if guest["name"] == name)
+
+
+def find_rules(world):
+    findings = json.loads(world.kvmha("n1", "cluster check --live --json").out)["findings"]
+    return {finding["rule"] for finding in findings if finding["severity"] == "error"}
+
+
+def lose(world, name):
+    invariants.cut_power(world, world.nodes[name])
+    world.nodes[name].is_broken = True
+    world.settle()
+
+
+# ----------------------------------------------------------------------- disks
+
+
+def with_copies(path=LOCAL, nodes=("n1", "n2", "n3")):
+    """Return a cluster whose nodes each have a file of that name, and n1 the definition of ledger."""
+    world = clusters.empty_nodes()
+    for name in nodes:
+        images.create(world.nodes[name], path, "raw", 8 << 20)
+    disk = clusters.DISK.format(image_format="raw", path=path, target="vda")
+    world.nodes["n1"].files.put("/root/ledger.xml", clusters.DOMAIN.format(name="ledger", uuid=UUID, disks=disk))
+    return world
+
+
+@clusters.stored
+def overridden():
+    world = with_copies()
+    world.kvmha("n1", "guest add /root/ledger.xml prefers=n2 --override", rc=0)
+    world.settle()
+    return world
+
+
+def unmount(world, name):
+    """Leave a node with the empty folder that was below its share."""
+    node = world.nodes[name]
+    node.mounts = [mount for mount in node.mounts if mount[0] != clusters.SHARED]
+    node.files.put(clusters.SHARED, Folder(node.files.get("/").volume))
+
+
+def test_a_disk_that_each_node_has_for_itself_is_an_objection_unless_the_guest_stays_on_one():
+    world = with_copies()
+    assert f"{LOCAL} is no shared disk" in world.kvmha("n1", "guest add /root/ledger.xml", rc=2).err
+    assert "shared disk" not in world.kvmha("n1", "guest add /root/ledger.xml nodes=n1 --dry-run").err
+    world.kvmha("n1", "guest add /root/ledger.xml nodes=n1 --override", rc=0)
+    assert "local-disk" not in find_rules(world)
+    assert describe_guest(world, "ledger")["usual_s"] is None
+    assert f"{LOCAL} is no shared disk" in world.kvmha("n1", "guest set ledger nodes=n1,n2", rc=2).err
+
+
+def test_a_guest_on_a_local_disk_is_an_error_has_no_recovery_and_is_not_moved():
+    world = overridden()
+    assert "local-disk" in find_rules(world)
+    assert "[local-disk]" in find_bad(world)
+    assert "it would not come back" in describe_guest(world, "ledger")["said"]
+    for line in ("migrate ledger n1 --cold", "drain n2 --cold"):
+        world.kvmha("n3", line, rc=2)
+    assert invariants.find_places(world) == {"ledger": "n2"}
+
+
+def test_a_failover_does_not_start_an_old_copy_until_somebody_says_so():
+    world = overridden()
+    lose(world, "n2")
+    assert invariants.find_places(world) == {}
+    assert f"last wrote {LOCAL} on storage of n2 alone" in world.story()
+    assert world.run("n1", *disk_places.forget_command(UUID).split()).rc == 0
+    world.kvmha("n1", "guest start ledger", rc=0)
+
+
+def test_the_guest_comes_back_with_its_node():
+    world = overridden()
+    invariants.cut_power(world, world.nodes["n2"])
+    world.settle()
+    world.sleep(120)
+    world.settle()
+    assert invariants.find_places(world) == {"ledger": "n2"}
+
+
+def test_after_a_copy_of_its_disks_only_the_target_starts_it():
+    world = overridden()
+    world.nodes["n3"].files.remove(LOCAL)
+    world.kvmha("n2", "migrate ledger n3 --copy-disks", rc=0)
+    images.create(world.nodes["n2"], LOCAL, "raw", 8 << 20)
+    lose(world, "n3")
+    assert invariants.find_places(world) == {}
+
+
+def test_a_share_that_is_not_mounted_is_no_shared_disk():
+    path = f"{clusters.SHARED}/ledger.raw"
+    world = with_copies(path, ("n1",))
+    unmount(world, "n2")
+    images.create(world.nodes["n2"], path, "raw", 8 << 20)
+    assert "n2 has it on storage of n2 alone" in world.kvmha("n1", "guest add /root/ledger.xml", rc=2).err
+    world.kvmha("n1", "guest add /root/ledger.xml prefers=n1 --override", rc=0)
+    run_upkeep(world)
+    assert "[local-disk]" in find_bad(world, "n2")
+    world.kvmha("n1", "drain n3", rc=0)
+    lose(world, "n1")
+    assert invariants.find_places(world) == {}
+
+
+def test_a_file_system_that_the_cluster_mounts_moves_with_its_guest():
+    world = with_copies()
+    resource = (
+        "<primitive id='images' class='ocf' provider='heartbeat' type='Filesystem'><instance_attributes id='images-i'>"
+        "<nvpair id='images-d' name='directory' value='/var/lib/libvirt/images/'/></instance_attributes>"
+        "<meta_attributes id='images-m'><nvpair id='images-r' name='target-role' value='Stopped'/></meta_attributes>"
+        "</primitive>"
+    )
+    # The agent is not played, so nothing may ask it.
+    never = (
+        "<rsc_location id='images-never' rsc='images' resource-discovery='never'><rule id='images-rule' "
+        "score='-INFINITY'><expression id='images-any' attribute='#uname' operation='defined'/></rule></rsc_location>"
+    )
+    both = f"<configuration><resources>{resource}</resources><constraints>{never}</constraints></configuration>"
+    assert world.run("n1", "cibadmin", "--modify", "--scope", "configuration", "--xml-text", both).rc == 0
+    world.kvmha("n1", "guest add /root/ledger.xml prefers=n2", rc=0)
+    run_upkeep(world)
+    assert "local-disk" not in find_rules(world)
+    lose(world, "n2")
+    assert "ledger" in invariants.find_places(world)
+
+
+# -------------------------------------------------------------------- networks
+
+
+@clusters.stored
+def bridged():
+    """Return a cluster with shop on n2, whose bridge has an uplink, and inner on n2, whose bridge has none."""
+    world = clusters.empty_nodes()
+    invariants.watch(world)
+    for node in world.nodes.values():
+        node.part(Links).add_bridge("br1")
+        node.part(Links).add_bridge("br2", has_uplink=False)
+    for name, bridge in (("shop", "br1"), ("inner", "br2")):
+        clusters.add_guest(world, "n1", name, "raw", fields="prefers=n2", devices=CARD.format(bridge))
+    run_upkeep(world)
+    return world
+
+
+def set_carrier(world, *nodes, is_on=False, wait_s=30):
+    for name in nodes:
+        world.nodes[name].part(Links).carriers["br1"] = is_on
+    run_upkeep(world)
+    if wait_s:
+        world.sleep(wait_s)
+        run_upkeep(world)
+
+
+def test_a_guest_leaves_a_bridge_without_a_carrier_live_and_is_not_sent_back():
+    world = bridged()
+    set_carrier(world, "n2", "n1", wait_s=0)
+    assert "guests on br1 cannot be reached there: nothing leads out of br1: eth1 has no carrier" in find_bad(world)
+    assert invariants.find_places(world) == {"shop": "n2", "inner": "n2"}
+    set_carrier(world)
+    assert invariants.find_places(world) == {"shop": "n3", "inner": "n2"}
+    assert "shop could not be reached there" in world.kvmha("n1", "migrate shop n2", rc=2).err
+    assert "shop could not be reached there" in world.kvmha("n1", "drain n3", rc=2).err
+    world.kvmha("n1", "balance", rc=0)
+    assert invariants.find_places(world)["shop"] == "n3"
+    set_carrier(world, "n1", "n2", is_on=True, wait_s=0)
+    assert (find_bad(world), invariants.find_leftovers(world)) == ("", [])
+
+
+@pytest.mark.parametrize(("cut", "node"), [(("n1",), "n3"), (("n3",), "n1"), (("n1", "n3"), "n1")])
+def test_a_failover_takes_a_node_with_the_network_and_else_any(cut, node):
+    world = bridged()
+    set_carrier(world, *cut, wait_s=0)
+    lose(world, "n2")
+    assert invariants.find_places(world)["shop"] in ((node,) if len(cut) == 1 else cut)
+
+
+def test_nothing_moves_when_all_nodes_lose_the_network():
+    world = bridged()
+    set_carrier(world, "n2", "n1", "n3")
+    assert "[network-cut]" in find_bad(world)
+    assert (invariants.find_places(world)["shop"], invariants.find_leftovers(world)) == ("n2", [])
+    world.kvmha("n1", "migrate shop n1", rc=0)
+
+
+def test_a_guest_that_cannot_migrate_live_stays_and_runs_on():
+    world = bridged()
+    world.kvmha("n1", "guest set shop migrate=no", rc=0)
+    set_carrier(world, "n2")
+    assert invariants.find_places(world)["shop"] == "n2"
+    assert "shop: stays without its network" in world.story()
+
+
+# --------------------------------------------------------------------- secrets
+
+
+def test_a_secret_with_another_value_is_named_and_nothing_of_its_value_is_told(mocker):
+    mocker.patch("kvmha.tools.libvirt.start_objects._find_secret")
+    world = clusters.empty_nodes()
+    tpm = (
+        f"<rng model='virtio'><backend model='builtin'><encryption><secret uuid='{UUID}'/></encryption></backend></rng>"
+    )
+    for name, value in (("n1", "c2VjcmV0"), ("n2", "c2VjcmVU"), ("n3", "c2VjcmV0")):
+        world.nodes[name].files.put(f"/etc/libvirt/secrets/{UUID}.base64", value, 0o600)
+    world.nodes["n1"].files.put("/root/safe.xml", clusters.DOMAIN.format(name="safe", uuid=UUID, disks=tpm))
+    assert "has another value on n2 than on n1" in world.kvmha("n1", "guest add /root/safe.xml", rc=2).err
+    world.kvmha("n1", "guest add /root/safe.xml --override", rc=0)
+    world.kvmha("n2", "cluster facts --publish", rc=0)
+    assert "has one value on n2, another on n3" in find_bad(world)
+    told = [json.loads(world.kvmha("n2", "cluster facts --format 2", rc=0).out)["definitions"][0]["secrets"]]
+    world.nodes["n2"].files.put("/etc/corosync/authkey", "another key" * 32)
+    told += [json.loads(world.kvmha("n2", "cluster facts --format 2", rc=0).out)["definitions"][0]["secrets"]]
+    assert told[0][UUID] != told[1][UUID], "who lacks the cluster's key cannot try a passphrase"

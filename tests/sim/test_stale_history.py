@@ -1,0 +1,102 @@
+"""What Pacemaker remembers of a migration or a probe restarts no guest, and what a dead command leaves is removed.
+
+The invariants fail a test as soon as a guest's QEMU ends without an order.
+"""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.sim import clusters, invariants
+from tests.sim.driver import PATIENCE_S, run_upkeep
+from tests.sim.moments import held
+from tests.sim.verbs.guests import find_root
+
+
+def probe_again(world, guest, node):
+    """Have a node write its history of a guest anew, as it does after the loss of a daemon."""
+    assert world.run("n1", "crm_resource", "--refresh", "--resource", guest, "--node", node).rc == 0
+    world.settle()
+
+
+def test_a_guest_of_kvmha_migrate_outlives_a_new_history_of_its_node():
+    world = clusters.three_nodes()
+    world.kvmha("n1", "migrate db1 n3", rc=0)
+    probe_again(world, "db1", "n3")
+    assert invariants.find_places(world)["db1"] == "n3"
+
+
+def test_so_does_one_that_pacemaker_has_migrated():
+    world = clusters.three_nodes()
+    assert world.run("n1", "crm_attribute", "--node", "n2", "--name", "standby", "--update", "on").rc == 0
+    world.settle()
+    node = invariants.find_places(world)["db1"]
+    world.kvmha("n2", "cluster upkeep --history", rc=0)
+    probe_again(world, "db1", node)
+    assert invariants.find_places(world)["db1"] == node
+
+
+def test_a_migration_that_is_under_way_keeps_its_entry():
+    world, seen = clusters.three_nodes(), []
+
+    def run_at_arrival(process, _name):
+        if process.argv[-1] == "migrate_from" and not seen:
+            world.on_step = None
+            seen.append(world.run("n1", "kvmha", "cluster", "upkeep", "--history").rc)
+            seen.append(len(find_root(world).findall(".//lrm_rsc_op[@operation='migrate_to']")))
+        return False
+
+    world.on_step = run_at_arrival
+    world.kvmha("n1", "migrate db1 n3", rc=0)
+    assert seen == [0, 1]
+
+
+def test_a_guest_that_a_probe_has_found_running_is_reloaded():
+    world = clusters.three_nodes()
+    probe_again(world, "db1", "n2")
+    world.kvmha("n1", "guest set db1 downtime_limit=500", rc=0)
+    world.settle()
+
+
+def test_also_for_a_change_by_hand_after_the_upkeep():
+    world = clusters.three_nodes()
+    probe_again(world, "db1", "n2")
+    run_upkeep(world)
+    pair = "<nvpair id='db1-by-hand' name='migration_downtime' value='500'/>"
+    block = find_root(world).find(".//primitive[@id='db1']/instance_attributes").get("id")
+    change = f"<instance_attributes id='{block}'>{pair}</instance_attributes>"
+    assert world.run("n1", "cibadmin", "--modify", "--xml-text", change).rc == 0
+    world.settle()
+    assert "n2: reload-agent db1" in world.story()
+
+
+def test_a_guest_that_has_arrived_outlives_the_loss_of_its_source_in_the_stop():
+    world = clusters.three_nodes()
+
+    def lose_source(process, _name):
+        if process.argv[-1] == "stop":
+            world.on_step = None
+            world.after(0, invariants.cut_power, world, world.nodes["n2"])
+            world.sleep(1)
+        return False
+
+    world.on_step = lose_source
+    assert "db1: migrated from n2 to n3" in world.kvmha("n1", "migrate db1 n3").out
+    world.settle()
+    assert (world.guests.failed_nodes, invariants.find_places(world)["db1"]) == ({"n2"}, "n3")
+
+
+@pytest.mark.parametrize("line", ["migrate db1 n3", "migrate db1 n3 --cold"])
+def test_the_constraint_of_a_dead_move_goes_after_its_end_with_all_its_settings(line):
+    world = clusters.three_nodes()
+    before = find_root(world).find(".//primitive[@id='db1']")
+    settings = [dict(each.attrib) for each in before.iter()]
+    world.guests.allow("db1", *[invariants.END] * ("cold" in line))
+    with held(world, line, "cibadmin --patch", "crm_mon") as command:
+        command.command.end()
+    run_upkeep(world)
+    assert invariants.find_leftovers(world) == ["kvmha-move-db1"]
+    world.skip_time(PATIENCE_S)
+    run_upkeep(world)
+    assert invariants.find_leftovers(world) == []
+    assert [dict(each.attrib) for each in find_root(world).find(".//primitive[@id='db1']").iter()] == settings
