@@ -21,7 +21,6 @@ from kvmha.cli.backup_choice import (
     start_report,
 )
 from kvmha.errors import UserError
-from kvmha.operations.frame import UnfinishedError
 from kvmha.record import plain
 from kvmha.repositories import repository
 from kvmha.restore import cluster_restore, guest_restore, old_description
@@ -94,13 +93,9 @@ def restore_one(args: argparse.Namespace, host: Host, restic: Restic, backup: Ba
         if args.new is None:
             confirm_loss(args, f"{name} is added to this cluster with its old addresses, and must run nowhere else.")
 
-    try:
-        restored = guest_restore.restore_guest(
-            stored, stored.read(backup), order, _make_options(args, host, report), confirm=confirm, say=print_progress
-        )
-    except UnfinishedError as error:
-        print_progress(f"kvmha: {error}")
-        return FAILED
+    restored = guest_restore.restore_guest(
+        stored, stored.read(backup), order, _make_options(args, host, report), confirm=confirm, say=print_progress
+    )
     outcome = cluster_restore.describe_outcome(backup, restored)
     _print_outcome(outcome, report)
     report.finish(**plain(outcome), folder=None, objections=[])

@@ -7,7 +7,8 @@ import sys
 from kvmha.cli.messages import check_confirmation, confirm
 from kvmha.cli.output import ChangeReport
 from kvmha.errors import UserError
-from kvmha.interruption import Interruptible
+from kvmha.operations.frame import operate
+from kvmha.policy.claims import CHANGE, CONTROL
 from kvmha.policy.site import format_slow_line, list_disks
 from kvmha.site import pull_round, pull_timer, switch, this_site
 from kvmha.site.link import link_to_home
@@ -33,11 +34,11 @@ def pull_guests(args: argparse.Namespace, host: Host) -> int:
         return 0
     background.yield_to_guests(host)
     outcomes = []
-    with Interruptible():
+    with operate(host, "site pull", is_dry_run=args.dry_run, is_background=args.due) as operation:
         if args.due:
-            work = pull_timer.run_due_work(standby, is_dry_run=args.dry_run)
+            work = pull_timer.run_due_work(standby, operation)
         else:
-            work = PullRound(standby, is_dry_run=args.dry_run).run(args.guests)
+            work = PullRound(standby).run(operation, args.guests)
         for outcome in work:
             outcomes.append(outcome)
             if outcome.result == FAILED:
@@ -46,13 +47,16 @@ def pull_guests(args: argparse.Namespace, host: Host) -> int:
                 report.step(f"{outcome.guest}: {outcome.message}")
             if outcome.obstacle and (outcome.result == UPDATED or not args.due):
                 _warn(f"{outcome.guest}: cannot be started here: {outcome.obstacle}")
+        code = operation.end(int(any(it.result == FAILED or (it.obstacle and not args.due) for it in outcomes)))
+        if args.due and not any(outcome.result in (UPDATED, FAILED) for outcome in outcomes):
+            operation.drop_task()
     slow_line = format_slow_line(standby.read_state())
     if slow_line:
         _warn(slow_line)
     if not outcomes and not args.due:
         report.step(f"{standby.settings.of}: no backups yet")
     report.finish(guests=outcomes, slow_line=slow_line)
-    return int(any(outcome.result == FAILED or (outcome.obstacle and not args.due) for outcome in outcomes))
+    return code
 
 
 def _warn(text: str) -> None:
@@ -64,9 +68,9 @@ def _keep_guest(args: argparse.Namespace, report: ChangeReport, standby: Standby
     guest = args.guest
     if args.confirm is not None:
         check_confirmation(guest, args.confirm)
-    with standby.hold(guest):
+    with operate(standby.host, "site forget", is_dry_run=args.dry_run) as operation, standby.hold(guest, CONTROL):
         switch.refuse_still_at_home(link_to_home(standby), standby.find(guest))
-        if not args.dry_run:
+        if operation.proceed(by_transaction=True):
             standby.forget(guest)
     report.step(f"{guest}: {'would be' if args.dry_run else 'is'} an ordinary guest of {standby.name}; its disks stay")
     report.finish(guest=guest, disks=[])
@@ -87,8 +91,8 @@ def forget_guest(args: argparse.Namespace, host: Host) -> int:
         confirm(guest, args.confirm, f"{guest} can then not be started at {standby.name}; its backups stay.")
     elif args.confirm is not None:
         check_confirmation(guest, args.confirm)
-    with standby.hold(guest):
-        if not args.dry_run:
+    with operate(host, "site forget", is_dry_run=args.dry_run) as operation, standby.hold(guest, CHANGE):
+        if operation.proceed(by_transaction=True):
             pull_round.forget_replica(standby, guest)
             report.step(f"{guest}: its replica is deleted; its backups stay in {standby.backup.repository}")
     if not replica.removed_at and guest in (standby.settings.guests or (guest,)):

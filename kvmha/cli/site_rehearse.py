@@ -6,7 +6,6 @@ import os
 
 from kvmha.cli.output import ChangeReport
 from kvmha.errors import UserError
-from kvmha.interruption import Interruptible
 from kvmha.pages.report_file import write_report
 from kvmha.site import rehearsal_page
 from kvmha.site.rehearsal_run import rehearse
@@ -28,8 +27,7 @@ def run(args: argparse.Namespace, host: Host) -> int:
     report, begun_at = ChangeReport(is_json=args.json, is_dry_run=args.dry_run), host.wall_clock()
     standby = open_standby(host, report.step)
     try:
-        with Interruptible():
-            guests = rehearse(standby, args.guests, is_dry_run=args.dry_run)
+        guests = rehearse(standby, args.guests, is_dry_run=args.dry_run)
     except KeyboardInterrupt:
         report.step("the rehearsal was ended by a signal, or by a switch; it has no result")
         raise

@@ -18,9 +18,10 @@ from kvmha.policy.site_messages import Arrival, Reply, format_message
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
-    from collections.abc import Callable, Sequence
+    from collections.abc import Callable, Iterator, Sequence
 
     from kvmha.host import Host
+    from kvmha.operations.frame import Operation
     from kvmha.site.lost import LostSwitch
 
 LONGEST_WAIT_S = 86_400
@@ -46,14 +47,26 @@ def switch_guests(args: argparse.Namespace, host: Host) -> int:
     report = _start(args)
     standby = open_standby(host, report.step)
     link = link_to_home(standby)
-    with Interruptible():
+    with _operate(args, host, "site switch") as operation:
         if args.lost:
             from kvmha.site.lost import LostSwitch
 
-            return _switch_lost(args, report, standby.name, link.other, LostSwitch(standby, link, args.guests))
+            plan = LostSwitch(standby, link, args.guests)
+            return operation.end(_switch_lost(args, operation, report, standby.name, link.other, plan))
         guests = switch.check_switch(standby, link, args.guests)
         move = functools.partial(switch.switch_guest, standby, link, wait_s=args.wait)
-        return _move_each(report, guests, move, standby.name, lambda guest: switch.format_ways_on(guest, link.other))
+        ways_on = functools.partial(switch.format_ways_on, home=link.other)
+        return operation.end(_move_each(operation, report, guests, move, standby.name, ways_on))
+
+
+@contextlib.contextmanager
+def _operate(args: argparse.Namespace, host: Host, verb: str) -> Iterator[Operation]:
+    """Be the frame; each guest is claimed for the time of its own move."""
+    from kvmha.operations.frame import operate
+
+    with operate(host, verb, details="--lost" * args.lost, is_dry_run=args.dry_run) as operation:
+        operation.name_guests(*args.guests)
+        yield operation
 
 
 def return_guests(args: argparse.Namespace, host: Host) -> int:
@@ -63,33 +76,35 @@ def return_guests(args: argparse.Namespace, host: Host) -> int:
     from kvmha.site.this_site import open_standby
 
     report = _start(args)
-    with Interruptible():
+    with _operate(args, host, "site back") as operation:
         if args.lost:
-            return _reclaim(args, host, report)
+            return operation.end(_reclaim(args, host, operation, report))
         standby = open_standby(host, report.step)
         link = link_to_home(standby)
         guests = way_back.check_back(standby, link, args.guests)
         move = functools.partial(way_back.return_guest, standby, link, wait_s=args.wait)
-        return _move_each(report, guests, move, link.other, lambda guest: f"kvmha site switch {guest} has it run here")
+        way_on = "kvmha site switch {} has it run here".format
+        return operation.end(_move_each(operation, report, guests, move, link.other, way_on))
 
 
 def _move_each(
-    report: ChangeReport, guests: Sequence[str], move: Callable[[str], Arrival], site: str, remedy: Callable[[str], str]
-) -> int:
+    operation: Operation, report: ChangeReport, guests: Sequence[str], move: Callable[[str], Arrival], site: str,
+    remedy: Callable[[str], str],
+) -> int:  # fmt: skip
     """Move guests one after the other, until one does not answer."""
+    from kvmha.site.arrival import describe_failure
+
     results: list[Arrival] = []
     for guest in guests:
-        if report.is_dry_run:
+        operation.remedy = f"{guest} may be down; the same command continues"
+        if not operation.proceed():
             report.step(f"{guest}: would be moved to {site}")
             results.append(Arrival(guest=guest))
             continue
         try:
             results.append(move(guest))
-        except KeyboardInterrupt:
-            _warn(f"{guest}: interrupted, and may be down (the same command continues)")
-            raise
         except (UserError, CommandError) as error:
-            results.append(Arrival(guest=guest, error=str(error)))
+            results.append(describe_failure(guest, error))
             _print_result(report, results[-1], site)
             break
         _print_result(report, results[-1], site)
@@ -102,11 +117,13 @@ def _move_each(
     return _finish(report, results, site=site, left=left)
 
 
-def _switch_lost(args: argparse.Namespace, report: ChangeReport, site: str, home: str, plan: LostSwitch) -> int:
+def _switch_lost(
+    args: argparse.Namespace, operation: Operation, report: ChangeReport, site: str, home: str, plan: LostSwitch
+) -> int:
     if args.confirm is not None:
         check_confirmation(home, args.confirm)
-    with contextlib.nullcontext() if args.dry_run else plan.prepare():
-        quotes = plan.quote(is_dry_run=args.dry_run)
+    with plan.prepare() if operation.proceed(by_transaction=True) else contextlib.nullcontext():
+        quotes = plan.quote()
         for quote in quotes:
             loss = f"up to {format_loss(quote.loss_s)}" if quote.loss_s else "nothing"
             report.step(
@@ -115,7 +132,7 @@ def _switch_lost(args: argparse.Namespace, report: ChangeReport, site: str, home
         if quotes and all(quote.error for quote in quotes):
             raise UserError("no guest can be started")
         results = [Arrival(guest=quote.guest, error=quote.error) for quote in quotes]
-        if quotes and not args.dry_run:
+        if quotes and operation.proceed(by_transaction=True):
             _confirm(args, home, f"If {home} is only cut off, these guests run at both sites until the line is back.")
             if args.confirm is None:
                 # The question may have stood there for an hour.
@@ -126,7 +143,7 @@ def _switch_lost(args: argparse.Namespace, report: ChangeReport, site: str, home
     return _finish(report, results, site=site, left=[], losses={quote.guest: quote.loss_s for quote in quotes})
 
 
-def _reclaim(args: argparse.Namespace, host: Host, report: ChangeReport) -> int:
+def _reclaim(args: argparse.Namespace, host: Host, operation: Operation, report: ChangeReport) -> int:
     from kvmha.site import reclaim
     from kvmha.site.home_cluster import open_home
 
@@ -137,7 +154,7 @@ def _reclaim(args: argparse.Namespace, host: Host, report: ChangeReport) -> int:
     for guest in guests:
         report.step(f"{guest.guest} loses what it has written at {cluster.standby}, and goes on from its disks here")
     results = [Arrival(guest=guest.guest) for guest in guests]
-    if guests and not args.dry_run:
+    if guests and operation.proceed(by_transaction=True):
         text = f"If {cluster.standby} still runs these guests, they run at both sites until kvmha site back there."
         _confirm(args, cluster.standby, text)
         results = [reclaim.reclaim_guest(cluster, guest, wait_s=args.wait) for guest in guests]

@@ -9,6 +9,7 @@ from kvmha.changes.guest_store import START_TIMEOUT_S
 from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.operations import guest_watch
+from kvmha.operations.frame import TYPED
 from kvmha.policy.site_messages import Arrival
 from kvmha.site.link import SiteError
 from kvmha.tools.network import service_probe
@@ -31,6 +32,11 @@ POLL_S, PROBE_TIMEOUT_S = 0.5, 10.0
 def log(guest: str, text: str) -> None:
     """Write a step of a switch to the system's log."""
     system_log.write("kvmha", text, fields={"EVENT": "site", "GUEST": guest})
+
+
+def describe_failure(guest: str, error: Exception) -> Arrival:
+    """Return the result of a move that has begun and failed. Another node knows only what it has changed itself."""
+    return Arrival(guest=guest, error=TYPED.sub("", str(error)))
 
 
 def find_hook_error(host: Host, settings: SiteSettings) -> str:

@@ -7,6 +7,7 @@ import functools
 
 from kvmha.nodes import lock
 from kvmha.nodes.access import LOGIN_TIMEOUT_S, NodeAccess
+from kvmha.policy.claims import CONTROL
 from kvmha.site import rehearsal
 
 TYPE_CHECKING = False
@@ -35,8 +36,8 @@ def seize(standby: Standby, guests: Sequence[str]) -> Iterator[None]:
     rehearsal.end_rehearsal(standby)
     with contextlib.ExitStack() as stack:
         for guest in guests:
-            hold, end = functools.partial(standby.hold, guest), functools.partial(_end_pull, standby, guest)
-            stack.enter_context(lock.hold_when_free(standby.host, hold, WAIT_S, standby.report, meanwhile=end))
+            end = functools.partial(_end_pull, standby, guest)
+            stack.enter_context(standby.hold(guest, CONTROL, wait_s=WAIT_S, meanwhile=end))
         yield
 
 

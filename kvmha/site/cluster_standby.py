@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import functools
 
 from kvmha.admission import definition, safety
@@ -14,7 +13,6 @@ from kvmha.errors import UserError
 from kvmha.facts.records import GUEST_AGENTS
 from kvmha.guests import remove
 from kvmha.host import CommandError
-from kvmha.nodes import lock
 from kvmha.operations.progress import say_nothing
 from kvmha.policy.pool_users import is_named
 from kvmha.policy.pools import DELETING, MADE, REPLICA_WORK
@@ -31,7 +29,7 @@ from kvmha.tools.pacemaker.cib import pool_disks, site_records
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+    from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
     from xml.etree import ElementTree
 
     from kvmha.changes.change import GuestChange
@@ -75,16 +73,6 @@ class ClusterStandby(Standby):
 
         cib.apply_edit(self.host, edit)
         safety.confirm_majority(self.host)
-
-    @contextlib.contextmanager
-    def hold(self, guest: str) -> Iterator[None]:
-        """Hold a replica against the commands of all nodes."""
-        pools = self._open_pools()
-        nodes = [node.name for node in pools.status.nodes if node.is_online and node.kind in ("", "member")]
-        with lock.hold_everywhere(
-            pools.access, nodes, f"site-{guest}", f"{guest}: another command works on its replica"
-        ):
-            yield
 
     def list_nodes(self) -> tuple[str, tuple[str, ...]]:
         """Return them as the cluster calls them."""
@@ -305,7 +293,7 @@ def _find_disk(pools: ClusterPools, disk: ReplicaDisk) -> PoolDisk:
 def _refuse_used(live: Document, disk: PoolDisk) -> None:
     for name, stored in change.read_definitions(live.root).items():
         if is_named(disk, stored.xml):
-            raise UserError(f"{disk.name}: is a disk of the guest {name} (nothing was changed)")
+            raise UserError(f"{disk.name}: is a disk of the guest {name}")
 
 
 def _find_definition(live: Document, replica: Replica) -> str:

@@ -10,6 +10,7 @@ import contextlib
 
 from kvmha.errors import UserError
 from kvmha.policy import site_switch
+from kvmha.policy.claims import CHANGE, CONTROL
 from kvmha.policy.site_switch import TurnError, is_over, is_same_time
 
 TYPE_CHECKING = False
@@ -41,8 +42,8 @@ def find_guest(home: HomeCluster, taken: Taken) -> HomeGuest:
 
 
 @contextlib.contextmanager
-def _step(home: HomeCluster, taken: Taken) -> Iterator[None]:
-    with home.hold(taken.guest, wait_s=HOLD_WAIT_S):
+def _step(home: HomeCluster, verb: str, taken: Taken, kind: str = CHANGE) -> Iterator[None]:
+    with home.hold(verb, taken.guest, kind, wait_s=HOLD_WAIT_S):
         try:
             yield
         except TurnError as error:
@@ -62,7 +63,7 @@ def _update(home: HomeCluster, taken: Taken, **changes: object) -> Absence:
 
 def leave(home: HomeCluster, taken: Taken) -> float:
     """Give a guest up; return the time of its last backup."""
-    with _step(home, taken):
+    with _step(home, "site switch", taken):
         find_guest(home, taken)
         absence = home.change(taken, lambda old, is_held: site_switch.open_absence(old, taken.turn, is_held=is_held))
         return absence.at or _update(home, taken, at=home.back_up_last(taken.guest)).at
@@ -111,7 +112,7 @@ def check_return(home: HomeCluster, taken: Taken, sizes: Mapping[str, int]) -> H
 
 def write(home: HomeCluster, taken: Taken, at: float) -> float:
     """Make a guest's disks and firmware those of the standby's backup of that time; return 0 if it is home already."""
-    with _step(home, taken):
+    with _step(home, "site back", taken):
         find_guest(home, taken)
         absence = keep_aside(home, taken)
         if is_over(absence, taken.turn):
@@ -137,7 +138,7 @@ def resume(home: HomeCluster, taken: Taken, at: float, wait_s: float) -> Arrival
 
     Returns None for a guest that is stopped on purpose, or was removed, and has not run at the standby.
     """
-    with _step(home, taken):
+    with _step(home, "site back", taken, CONTROL):
         home.change(taken, lambda old, is_held: site_switch.end_absence(old, taken.turn, at, is_held=is_held))
         guest = find_guest(home, taken) if at else home.find(taken)
         if guest is None:

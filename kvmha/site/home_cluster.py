@@ -15,8 +15,7 @@ from kvmha.facts.records import GUEST_AGENTS
 from kvmha.guest_data import guest_disks
 from kvmha.guest_data.live_cluster import read_definition
 from kvmha.host import CommandError
-from kvmha.nodes import lock, own_name
-from kvmha.nodes.access import NodeAccess
+from kvmha.nodes import own_name
 from kvmha.policy.backup_records import BackupRecord
 from kvmha.policy.formats import format_bytes
 from kvmha.policy.site_messages import HomeGuest
@@ -25,6 +24,7 @@ from kvmha.policy.site_switch import Absence, Watch, is_meant, is_over, is_same_
 from kvmha.repositories import catalog, cluster_records, differences, stored_disks
 from kvmha.repositories.repository import open_repository
 from kvmha.site import arrival, pull
+from kvmha.site.guest_claim import claim_guest
 from kvmha.tools.domain import DomainXmlError, parse_identity
 from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.pacemaker import absences, cib
@@ -161,12 +161,15 @@ class HomeCluster:
             remedy = f"kvmha site back {taken.guest} at {self.standby} returns it"
             self.alert(stopped, f"{stopped}: {self.standby} has taken it{why}; it is stopped here ({remedy})")
 
-    def hold(self, guest: str, *, wait_s: float) -> AbstractContextManager[None]:
+    def hold(
+        self, verb: str, guest: str, kind: str, *, wait_s: float = 0.0, is_background: bool = False
+    ) -> AbstractContextManager[None]:
         """Be the only step of a switch that works on a guest. Raises HeldError after that many seconds."""
-        nodes, refusal = safety.list_online(safety.query_status(self.host)), f"{guest}: an earlier step is under way"
-        access = NodeAccess(self.host, self.here)
-        hold = functools.partial(lock.hold_everywhere, access, nodes, f"home-{guest}", refusal)
-        return lock.hold_when_free(self.host, hold, wait_s, self.say)
+        nodes = safety.list_online(safety.query_status(self.host))
+        return claim_guest(
+            self.host, verb, guest, kind, side="home", nodes=nodes, wait_s=wait_s, say=self.say,
+            is_background=is_background,
+        )  # fmt: skip
 
     def alert(self, guest: str, text: str) -> None:
         """Tell the people of this site, and whoever waits."""

@@ -86,7 +86,7 @@ class Link:
                 return contact.reply, contact.ahead_s
         if not contacts:
             raise UserError(f"{self.other}: none of its hosts is known (name them in site.hosts)")
-        raise UserError("\n".join((f"{self.other}: no host answers (nothing was changed)", *format_contacts(contacts))))
+        raise UserError("\n".join((f"{self.other}: no host answers", *format_contacts(contacts))))
 
     def request(self, question: str, **fields: Any) -> Reply:
         """Have the chosen host do something, for as long as that takes, and pass on its progress."""

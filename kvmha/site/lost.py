@@ -52,6 +52,7 @@ class LostSwitch:
         """Choose these guests, or without names all, if the home is silent."""
         self._standby, self._link = standby, link
         self._stored: dict[str, StoredGuest] = {}
+        self._errors: dict[str, str] = {}
         self._guests = []
         replicas = switch.choose_replicas(standby, names)
         self.refuse_alive()
@@ -87,7 +88,17 @@ class LostSwitch:
                     standby.report(f"{guest}: its last pull has failed: {error}")
                     if standby.host.now() < deadline and not self._has_repository():
                         break
+            for guest in self._guests:
+                with self._noting_error(guest):
+                    pull.finish_update(standby, standby.find(guest))
             yield
+
+    @contextlib.contextmanager
+    def _noting_error(self, guest: str) -> Iterator[None]:
+        try:
+            yield
+        except (UserError, CommandError) as error:
+            self._errors[guest] = str(error)
 
     def _has_repository(self) -> bool:
         try:
@@ -96,16 +107,14 @@ class LostSwitch:
             return False
         return True
 
-    def quote(self, *, is_dry_run: bool) -> list[Quote]:
-        """Complete what is half written, and return what each guest loses, in the order of their start."""
-        standby, errors = self._standby, {}
+    def quote(self) -> list[Quote]:
+        """Return what each guest loses, in the order of their start; change nothing."""
+        standby, errors = self._standby, self._errors
         if hook_error := arrival.find_hook_error(standby.host, standby.settings):
             standby.report(hook_error)
-        for guest in self._guests:
-            try:
-                self._check(standby.find(guest), is_dry_run)
-            except (UserError, CommandError) as error:
-                errors[guest] = str(error)
+        for guest in [guest for guest in self._guests if guest not in errors]:
+            with self._noting_error(guest):
+                self._check(standby.find(guest))
         state, now = standby.read_state(), standby.host.wall_clock()
         quotes = []
         by_priority = sorted(self._stored.items(), key=lambda item: -switch.read_priority(item[1]))
@@ -119,10 +128,8 @@ class LostSwitch:
         """Tell whether the home may have run a guest since the backup that its replica has."""
         return replica.stage in GIVEN_UP or switch.is_at_home(self._standby, replica)
 
-    def _check(self, replica: Replica, is_dry_run: bool) -> None:
+    def _check(self, replica: Replica) -> None:
         standby = self._standby
-        if replica.next_backup and not is_dry_run:
-            replica = pull.finish_update(standby, replica)
         stored = switch.read_whole(standby, replica.replace(backup=replica.next_backup or replica.backup))
         for note in standby.check_start(replica, stored):
             standby.report(f"{replica.guest}: {note.removeprefix(f'{replica.guest}: ')}")
@@ -137,7 +144,7 @@ class LostSwitch:
                     raise UserError(quote.error)
                 started.append(self._start_guest(standby.find(quote.guest)))
             except (UserError, CommandError) as error:
-                failed.append(Arrival(guest=quote.guest, error=str(error)))
+                failed.append(arrival.describe_failure(quote.guest, error))
         results: list[Arrival] = parallel.run_parallel(
             *(functools.partial(switch.welcome, standby, each, self._stored[each.guest], wait_s) for each in started)
         )

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import contextlib
 import itertools
 import json
 import os
 import shutil
 
+from kvmha import running_command
 from kvmha.admission import definition, libvirt_access
 from kvmha.backup import machine_backup
 from kvmha.errors import UserError, cannot_write
@@ -16,6 +16,7 @@ from kvmha.gather import site_state
 from kvmha.gather.missing_files import find_missing_files, find_missing_objects
 from kvmha.host import CommandError
 from kvmha.nodes import lock
+from kvmha.nodes.access import NodeAccess
 from kvmha.policy import site_records
 from kvmha.policy.formats import format_bytes
 from kvmha.policy.guest import GuestIdentity
@@ -31,7 +32,7 @@ from kvmha.tools.restic import RepositoryMissingError
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Callable
     from xml.etree import ElementTree
 
     from kvmha.policy.site import Replica, SiteState
@@ -65,20 +66,8 @@ class MachineStandby(Standby):
             raise CommandError((f"{site_state.PATH}:",), f"another command has held it for {TIMEOUT_S:.0f} s")
         try:
             records = site_records.format_state(change(self.read_state()))
+            running_command.note_change()
             self.host.write(site_state.PATH, json.dumps(records, indent=2) + "\n")
-        finally:
-            self.host.unlock(held)
-
-    @contextlib.contextmanager
-    def hold(self, guest: str) -> Iterator[None]:
-        """Hold a replica against the other commands of this machine."""
-        held = self.host.lock(f"{lock.FOLDER}/site-{guest}", timeout=lock.WAIT_S)
-        if held is None:
-            raise lock.HeldError(
-                f"{guest}: another command works on its replica (wait for its end; nothing was changed)"
-            )
-        try:
-            yield
         finally:
             self.host.unlock(held)
 
@@ -92,7 +81,7 @@ class MachineStandby(Standby):
 
     def create_repository(self, restic: Restic, like: Restic) -> None:
         """Make it, one command at a time: nobody can read one that two have made."""
-        with self.hold("@repository"):
+        with lock.hold_everywhere(NodeAccess(self.host), (), "site-@repository", f"{restic.repository}: is being made"):
             try:
                 restic.snapshots()
             except RepositoryMissingError:
@@ -118,14 +107,14 @@ class MachineStandby(Standby):
         if after > FULL_PERCENT:
             raise UserError(
                 f"{self._folder}: {after:.0f} % full with {format_bytes(needed)} more "
-                f"(expected {FULL_PERCENT:.0f} % at most; nothing was changed)"
+                f"(expected {FULL_PERCENT:.0f} % at most)"
             )
 
     def make_disk(self, guest: str, target: str, size: int) -> ReplicaDisk:
         """Return a new file. One that is there is taken only if no record names it, and it has no data."""
         folder, recorded = self._folder, list_disk_names(self.read_state())
         if not os.path.isdir(folder) and any(os.path.dirname(path) == folder for path in recorded):
-            raise UserError(f"{folder}: no such folder, though replicas are in it (mount it; nothing was changed)")
+            raise UserError(f"{folder}: no such folder, though replicas are in it (mount it)")
         try:
             # QEMU's user has to pass through it.
             os.makedirs(folder, mode=0o711, exist_ok=True)
@@ -241,7 +230,7 @@ class MachineStandby(Standby):
         if domain is None:
             return
         if domain.live_xml:
-            raise UserError(f"{replica.guest}: runs on {self.name} (virsh shutdown ends it; nothing was changed)")
+            raise UserError(f"{replica.guest}: runs on {self.name} (virsh shutdown ends it)")
         found = {target: disk.path for target, disk in parse_hard_disks(domain.xml).items()}
         if any(found.get(target) != disk.name for target, disk in replica.disks.items()):
             self.update(replica.guest, disks={}, backup="", at=0.0)

@@ -53,7 +53,7 @@ def pull_guest(standby: Standby, guest: str, *, at: float | None = None, deadlin
     """
     replica = standby.find(guest)
     if replica.state not in (REPLICA, TAKING):
-        raise UserError(f"{guest}: is a guest of {standby.name}, and no replica (nothing was changed)")
+        raise UserError(f"{guest}: is a guest of {standby.name}, and no replica")
     puller = Puller(standby)
     puller.other.deadline = deadline
     puller.refresh()

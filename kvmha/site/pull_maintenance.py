@@ -18,11 +18,12 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
+    from kvmha.operations.frame import Operation
     from kvmha.site.standby import Standby
     from kvmha.tools.restic import Restic
 
 
-def back_up_guests(standby: Standby, *, is_dry_run: bool) -> Iterator[PullOutcome]:
+def back_up_guests(standby: Standby, operation: Operation) -> Iterator[PullOutcome]:
     """Back up the guests that run here after a switch, and are due. Raises UserError, CommandError."""
     for guest, replica in standby.read_state().replicas.items():
         if replica.state != TAKEN or not standby.backup.of_guest(guest).every_s:
@@ -32,12 +33,12 @@ def back_up_guests(standby: Standby, *, is_dry_run: bool) -> Iterator[PullOutcom
             with standby.hold(guest):
                 if standby.find(guest).state != TAKEN or not _is_due(standby, guest):
                     continue
-                message = "would be backed up" if is_dry_run else f"backed up as {standby.back_up(guest).id}"
+                message = f"backed up as {standby.back_up(guest).id}" if operation.proceed() else "would be backed up"
         except HeldError:
             continue
         except FAILURES as error:
             message = failure = NOT_BACKED_UP + str(error).removeprefix(f"{guest}: ")
-        if not is_dry_run:
+        if operation.proceed():
             standby.update(guest, **site_pull.note_failure(replica, failure, standby.host.wall_clock()))
         yield PullOutcome(guest=guest, result=FAILED if failure else UPDATED, message=message)
 
@@ -50,10 +51,10 @@ def _is_due(standby: Standby, guest: str) -> bool:
     return machine_backup.is_due(standby.host, standby.backup, guest)
 
 
-def maintain_repository(standby: Standby, *, is_dry_run: bool) -> Iterator[PullOutcome]:
+def maintain_repository(standby: Standby, operation: Operation) -> Iterator[PullOutcome]:
     """Do the tasks that are due, as a cluster would. Raises UserError, CommandError."""
     maintenance = _MachineMaintenance(standby)
-    if is_dry_run:
+    if not operation.proceed(by_transaction=True):
         yield from (PullOutcome(guest=address, result=UPDATED, message=words) for address, words in maintenance.plan())
         return
     for problem in maintenance.run():

@@ -23,9 +23,10 @@ from kvmha.tools.restic import RepositoryMissingError
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Callable, Iterator, Sequence
 
     from kvmha.description.fields import ClusterDescription
+    from kvmha.operations.frame import Operation
     from kvmha.policy.site import SiteState
     from kvmha.repositories.stored_guest import StoredGuest
     from kvmha.site.standby import Standby
@@ -54,8 +55,8 @@ class PullOutcome(Record):
 class PullRound:
     """One run of ``kvmha site pull``."""
 
-    def __init__(self, standby: Standby, *, is_due: bool = False, is_dry_run: bool = False) -> None:
-        self._standby, self._host, self._is_due, self._is_dry_run = standby, standby.host, is_due, is_dry_run
+    def __init__(self, standby: Standby, *, is_due: bool = False) -> None:
+        self._standby, self._host, self._is_due = standby, standby.host, is_due
         self._latest: StoredGuest | None = None
         """The other site's last backup of any guest, which tells what that site has now."""
         self._described: ClusterDescription | None = None
@@ -65,28 +66,35 @@ class PullRound:
         refuse_missing_programs(self._host)
         return pull.Puller(self._standby)
 
-    def run(self, guests: Sequence[str] = ()) -> Iterator[PullOutcome]:
+    def run(self, operation: Operation, guests: Sequence[str] = ()) -> Iterator[PullOutcome]:
         """Pull these guests, or all. Raises UserError for a name, and CommandError if a repository fails."""
         for guest in guests:
             if not NAME.fullmatch(guest):
                 raise UserError(f"not the name of a guest: {guest!r}")
+        standby, is_real = self._standby, operation.proceed(by_transaction=True)
         try:
             self._read_other()
             self._refuse_unknown(guests)
-            self._open_own()
+            if not self._has_own():
+                if is_real:
+                    standby.create_repository(self._puller.own, self._puller.other)
+                standby.report(f"{self._puller.own.repository}: the repository {'is' if is_real else 'would be'} made")
         except FAILURES as error:
-            if not isinstance(error, _UnknownGuestError) and not self._is_dry_run:
+            if is_real and not isinstance(error, _UnknownGuestError):
                 self._record_answer(str(error))
-                self._finish_updates()
+                if not self._finish_updates():
+                    # The note of why a pull has failed is no change of a replica.
+                    operation.note_reverted()
             raise
-        renamed = self._follow_renames()
-        if not self._is_dry_run:
+        renamed = self._follow_renames(self._rename if is_real else self._plan_rename)
+        if is_real:
             self._record_answer("")
-        state = self._standby.read_state()
+        state = standby.read_state()
         for guest in dict.fromkeys(guests) or self._list_guests(state):
-            # A dry run has renamed nothing.
-            if not (self._is_dry_run and guest in {*renamed, *renamed.values()}):
-                yield self._try(guest)
+            if is_real:
+                yield self._try(guest, self._pull, on_failure=self._note_failure)
+            elif guest not in {*renamed, *renamed.values()}:
+                yield self._try(guest, self._plan)
         if not guests:
             yield from self._list_refused(state)
 
@@ -118,20 +126,17 @@ class PullRound:
             if wanted and guest not in wanted:
                 raise _UnknownGuestError(f"{guest}: site.guests does not name it (guests: {', '.join(wanted)})")
 
-    def _open_own(self) -> None:
-        """Make this site's repository for the first pull. Later, one that is missing is not mounted."""
-        standby, own = self._standby, self._puller.own
+    def _has_own(self) -> bool:
+        """Tell whether this site has its repository. One that is missing after the first pull is not mounted."""
+        own = self._puller.own
         try:
             own.snapshots(tags=(catalog.RENAMED,))
         except RepositoryMissingError:
-            state = standby.read_state()
+            state = self._standby.read_state()
             if state.pull.has_repository or any(replica.backup for replica in state.replicas.values()):
                 raise CommandError((f"{own.repository}:",), "the repository is gone (mount its storage)") from None
-            if self._is_dry_run:
-                standby.report(f"{own.repository}: the repository would be made")
-                return
-            standby.create_repository(own, self._puller.other)
-            standby.report(f"{own.repository}: the repository is made")
+            return False
+        return True
 
     def _record_answer(self, failure: str) -> None:
         now, wanted = self._host.wall_clock(), self._standby.settings.guests
@@ -147,16 +152,18 @@ class PullRound:
 
         self._standby.change_state(change)
 
-    def _finish_updates(self) -> None:
-        """Make the replicas whole that an earlier pull has left half written: that needs no other site."""
-        for guest, replica in self._standby.read_state().replicas.items():
-            if replica.next_backup and replica.state == REPLICA:
-                with contextlib.suppress(*FAILURES), self._standby.hold(guest):
-                    pull.finish_update(self._standby, self._standby.find(guest))
+    def _finish_updates(self) -> bool:
+        """Complete the replicas that are half written, which needs no other site; tell whether there are any."""
+        replicas = self._standby.read_state().replicas
+        begun = [guest for guest, replica in replicas.items() if replica.next_backup and replica.state == REPLICA]
+        for guest in begun:
+            with contextlib.suppress(*FAILURES), self._standby.hold(guest):
+                pull.finish_update(self._standby, self._standby.find(guest))
+        return bool(begun)
 
     # ------------------------------------------------------------------ guests
 
-    def _follow_renames(self) -> dict[str, str]:
+    def _follow_renames(self, rename: Callable[[str, str], None]) -> dict[str, str]:
         """Give replicas the names that their guests have now, as far as those are free; return them by the old ones."""
         names = {site_pull.format_uuid(own[-1]): guest for guest, own in self._puller.guests.items() if own[-1].uuid}
         replicas, renamed = dict(self._standby.read_state().replicas), dict[str, str]()
@@ -165,18 +172,18 @@ class PullRound:
             new = waiting.pop(old)
             try:
                 if replicas[old].state == REPLICA:
-                    self._rename(old, new)
+                    self._puller.refuse_name(old, new)
+                    rename(old, new)
                     replicas[new], renamed[old] = replicas.pop(old), new
             except FAILURES as error:
                 self._standby.report(f"{old}: not renamed to {new}: {error}")
         return renamed
 
+    def _plan_rename(self, old: str, new: str) -> None:
+        self._standby.report(f"{old}: would be renamed to {new}")
+
     def _rename(self, old: str, new: str) -> None:
         standby, own = self._standby, self._puller.own
-        self._puller.refuse_name(old, new)
-        if self._is_dry_run:
-            standby.report(f"{old}: would be renamed to {new}")
-            return
         with standby.hold(old), standby.hold(new):
             if standby.find(old).state != REPLICA:
                 raise UserError("a switch has begun")
@@ -220,48 +227,56 @@ class PullRound:
         # A backup of the way back was made by this site.
         return latest.knows_removed(last.replace(cluster=latest.backup.cluster) if last.pulled_at else last)
 
-    def _try(self, guest: str) -> PullOutcome:
-        standby = self._standby
+    def _try(
+        self, guest: str, work: Callable[[Replica, bool], PullOutcome],
+        on_failure: Callable[[str, str], None] = lambda _guest, _reason: None,
+    ) -> PullOutcome:  # fmt: skip
+        """Hold and check a replica; ``work`` gets its record, and whether that is new."""
+        standby, puller = self._standby, self._puller
         replica = standby.read_state().replicas.get(guest)
         if replica is not None and replica.state != REPLICA:
             return PullOutcome(guest=guest, result=LEFT, message=f"left alone: it is at {standby.name}, or on its way")
         try:
             with standby.hold(guest):
-                return self._pull(guest)
+                if self._host.now() - puller.refreshed_at > STALE_S:
+                    puller.refresh()
+                known = standby.read_state().replicas.get(guest)
+                if known is not None and known.state != REPLICA:
+                    return PullOutcome(guest=guest, result=LEFT, message="left alone: a switch has begun")
+                if standby.settings.guests and guest not in standby.settings.guests:
+                    raise UserError(f"site.guests does not name it (add it, or run kvmha site forget {guest})")
+                return work(known or self._plan_replica(guest), known is None)
         except FAILURES as error:
-            reason = str(error).removeprefix(f"{guest}: ")
-            if isinstance(error, HeldError):
-                return PullOutcome(guest=guest, result=LEFT if self._is_due else FAILED, message=reason)
-            replica = standby.read_state().replicas.get(guest)
-            if replica is not None and replica.state == REPLICA:
-                self._update(replica, **site_pull.note_failure(replica, reason, self._host.wall_clock()))
-            return PullOutcome(guest=guest, result=FAILED, message=reason)
+            reason, is_held = str(error).removeprefix(f"{guest}: "), isinstance(error, HeldError)
+            if not is_held:
+                on_failure(guest, reason)
+            return PullOutcome(guest=guest, result=LEFT if is_held and self._is_due else FAILED, message=reason)
+
+    def _note_failure(self, guest: str, reason: str) -> None:
+        replica = self._standby.read_state().replicas.get(guest)
+        if replica is not None and replica.state == REPLICA:
+            self._update(replica, **site_pull.note_failure(replica, reason, self._host.wall_clock()))
 
     def _update(self, replica: Replica, **changes: object) -> None:
         """Change a record, unless it is so already: a cluster decides anew after each change."""
-        if not self._is_dry_run and replica.replace(**changes) != replica:
+        if replica.replace(**changes) != replica:
             self._standby.update(replica.guest, **changes)
 
-    def _pull(self, guest: str) -> PullOutcome:
-        standby, puller, now = self._standby, self._puller, self._host.wall_clock()
-        if self._host.now() - puller.refreshed_at > STALE_S:
-            puller.refresh()
-        before = standby.read_state().replicas.get(guest) or self._add(guest)
-        if before.state != REPLICA:
-            return PullOutcome(guest=guest, result=LEFT, message="left alone: a switch has begun")
-        if standby.settings.guests and guest not in standby.settings.guests:
-            raise UserError(f"site.guests does not name it (add it, or run kvmha site forget {guest})")
+    def _describe_removed(self, guest: str) -> PullOutcome:
+        message = f"removed at {self._standby.settings.of}; its replica stays (kvmha site forget {guest} deletes it)"
+        return PullOutcome(guest=guest, result=LEFT, message=message)
+
+    def _pull(self, before: Replica, is_new: bool) -> PullOutcome:
+        standby, puller, guest, now = self._standby, self._puller, before.guest, self._host.wall_clock()
+        if is_new:
+            standby.add(before)
         if self._is_removed(guest) and before.backup:
-            if not self._is_dry_run:
-                # Its last backup may have come since the last pull.
-                with contextlib.suppress(UserError):
-                    puller.pull(before)
+            # Its last backup may have come since the last pull.
+            with contextlib.suppress(UserError):
+                puller.pull(before)
             self._update(before, removed_at=before.removed_at or now, **site_pull.note_failure(before, "", now))
-            message = f"removed at {standby.settings.of}; its replica stays (kvmha site forget {guest} deletes it)"
-            return PullOutcome(guest=guest, result=LEFT, message=message)
+            return self._describe_removed(guest)
         self._update(before, removed_at=now if self._is_removed(guest) else 0.0, **self._describe(guest))
-        if self._is_dry_run:
-            return self._plan(before)
         replica = puller.pull(standby.find(guest))
         is_updated, obstacle = replica.backup != before.backup, replica.obstacle
         if is_updated or obstacle or before.failure or not self._is_due:
@@ -272,7 +287,7 @@ class PullRound:
         result = FAILED if warning else UPDATED if is_updated else CURRENT
         return PullOutcome(guest=guest, result=result, message=warning or message, obstacle=obstacle)
 
-    def _add(self, guest: str) -> Replica:
+    def _plan_replica(self, guest: str) -> Replica:
         """Return a new record, which also keeps why the first pull fails."""
         replicas, backups = self._standby.read_state().replicas, self._puller.guests.get(guest)
         if len(replicas) >= site_pull.MOST_REPLICAS:
@@ -280,10 +295,7 @@ class PullRound:
         uuid = site_pull.format_uuid(backups[-1]) if backups else ""
         if same := next((each.guest for each in replicas.values() if uuid and each.uuid == uuid), ""):
             raise UserError(f"the replica {same} has its UUID, and is not renamed")
-        replica = Replica(guest=guest, uuid=uuid, first_at=self._host.wall_clock())
-        if not self._is_dry_run:
-            self._standby.add(replica)
-        return replica
+        return Replica(guest=guest, uuid=uuid, first_at=self._host.wall_clock())
 
     def _describe(self, guest: str) -> dict[str, object]:
         """Return the fields of a replica that tell how its home backs it up."""
@@ -297,8 +309,10 @@ class PullRound:
             fields.update(every_s=settings.of_guest(guest).every_s, window=settings.window)
         return fields
 
-    def _plan(self, replica: Replica) -> PullOutcome:
+    def _plan(self, replica: Replica, _is_new: bool) -> PullOutcome:
         puller, guest = self._puller, replica.guest
+        if self._is_removed(guest) and replica.backup:
+            return self._describe_removed(guest)
         backup = puller.choose(replica)
         if replica.backup and not replica.next_backup and backup.at == replica.at:
             warning = puller.find_warning(replica)
@@ -356,6 +370,6 @@ def forget_replica(standby: Standby, guest: str) -> None:
     unused = (*replica.old_disks, *replica.disks.values())
     replica = standby.update(guest, backup="", at=0.0, next_backup="", disks={}, old_disks=unused)
     if pull_disks.give_up(standby, replica).old_disks:
-        raise CommandError((f"{guest}:",), "not all of its disks are deleted (the same command continues)")
+        raise CommandError((f"{guest}:",), "not all of its disks are deleted")
     standby.forget(guest)
     pull.log(guest, "its replica is deleted by kvmha site forget")

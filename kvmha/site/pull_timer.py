@@ -12,6 +12,7 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
+    from kvmha.operations.frame import Operation
     from kvmha.site.standby import Standby
 
 
@@ -23,17 +24,17 @@ def has_turn(standby: Standby) -> bool:
         return False
 
 
-def run_due_work(standby: Standby, *, is_dry_run: bool) -> Iterator[PullOutcome]:
+def run_due_work(standby: Standby, operation: Operation) -> Iterator[PullOutcome]:
     """Yield what comes of each step; the others go on if the other site is lost. Raises UserError, CommandError."""
     is_machine = standby.host.exists(site_yaml.PATH)
     if is_machine:
-        yield from pull_maintenance.back_up_guests(standby, is_dry_run=is_dry_run)
+        yield from pull_maintenance.back_up_guests(standby, operation)
     try:
-        yield from PullRound(standby, is_due=True, is_dry_run=is_dry_run).run()
+        yield from PullRound(standby, is_due=True).run(operation)
     except FAILURES as error:
         yield PullOutcome(guest=standby.settings.of or "", result=FAILED, message=f"not pulled: {error}")
-    if not is_dry_run:
+    if operation.proceed(by_transaction=True):
         link.record_clock(standby)
         pull_round.send_alerts(standby)
     if is_machine:
-        yield from pull_maintenance.maintain_repository(standby, is_dry_run=is_dry_run)
+        yield from pull_maintenance.maintain_repository(standby, operation)

@@ -6,7 +6,7 @@ from kvmha.errors import UserError, no_such
 from kvmha.host import CommandError
 from kvmha.policy.site_messages import WRITE, Arrival
 from kvmha.policy.site_switch import Taken
-from kvmha.site import home
+from kvmha.site import arrival, home
 from kvmha.site.link import Link, refuse_alive
 
 TYPE_CHECKING = False
@@ -45,4 +45,4 @@ def reclaim_guest(cluster: HomeCluster, guest: HomeGuest, *, wait_s: float) -> A
                 writer.request(WRITE, taken=(taken,), at=guest.absence.next_at)
         return home.resume(cluster, taken, 0.0, wait_s) or Arrival(guest=guest.guest)
     except (UserError, CommandError) as error:
-        return Arrival(guest=guest.guest, error=str(error))
+        return arrival.describe_failure(guest.guest, error)

@@ -13,7 +13,7 @@ from kvmha.copies.copy_group import REHEARSAL, CopyGroup, GuestCopy
 from kvmha.copies.copy_lines import format_proof
 from kvmha.copies.copy_watch import CopyWatch
 from kvmha.errors import UserError, no_such
-from kvmha.nodes import lock
+from kvmha.operations.frame import operate
 from kvmha.policy.backup_records import FAILED, ProofRecord
 from kvmha.policy.site import REPLICA, Rehearsal, Replica, age_s
 from kvmha.pools.disk_element import make_disk_element
@@ -66,24 +66,26 @@ def rehearse(standby: Standby, names: Sequence[str], *, is_dry_run: bool = False
 
     Raises UserError before anything is started; CommandError if the rehearsal says nothing about the replicas.
     """
-    chosen = _choose(standby, names)
-    with marked_rehearsal(standby.host), contextlib.ExitStack() as stack:
-        for guest in chosen:
-            hold = functools.partial(standby.hold, guest)
-            stack.enter_context(lock.hold_when_free(standby.host, hold, 0.0 if is_dry_run else WAIT_S, standby.report))
-        # A switch may have ended meanwhile.
-        chosen = _choose(standby, chosen)
-        run = _Run(standby, is_dry_run=is_dry_run)
-        members = sorted(filter(None, map(run.plan, chosen)), key=lambda member: -member.priority)
-        if members:
-            copy_group.refuse_no_room(standby.host, [member.copy for member in members])
-        if members and not is_dry_run:
-            run.boot(members)
-        order = dict.fromkeys([*(member.replica.guest for member in members), *chosen])
-        guests = [run.guests[guest] for guest in order]
-        if not is_dry_run:
-            standby.change_state(functools.partial(_with_results, guests))
-        return guests
+    remedy = "it has no result; the replicas are whole"
+    with operate(standby.host, "site rehearse", remedy=remedy, is_dry_run=is_dry_run) as operation:
+        chosen, is_real = _choose(standby, names), operation.proceed(by_transaction=True)
+        with marked_rehearsal(standby.host), contextlib.ExitStack() as stack:
+            for guest in chosen:
+                stack.enter_context(standby.hold(guest, wait_s=WAIT_S if is_real else 0.0))
+            # A switch may have ended meanwhile.
+            chosen, run = _choose(standby, chosen), _Run(standby)
+            for guest in chosen if is_real else ():
+                pull.finish_update(standby, standby.find(guest))
+            members = sorted(filter(None, map(run.plan, chosen)), key=lambda member: -member.priority)
+            if members:
+                copy_group.refuse_no_room(standby.host, [member.copy for member in members])
+            order = dict.fromkeys([*(member.replica.guest for member in members), *chosen])
+            if is_real:
+                if members:
+                    run.boot(members)
+                standby.change_state(functools.partial(_with_results, list(run.guests.values())))
+            operation.end(int(any(each.result and not each.result.has_passed for each in run.guests.values())))
+            return [run.guests[guest] for guest in order]
 
 
 def _choose(standby: Standby, names: Sequence[str]) -> list[str]:
@@ -124,15 +126,13 @@ def _with_results(guests: Sequence[RehearsedGuest], state: SiteState) -> SiteSta
 class _Run:
     """One rehearsal of replicas that are held."""
 
-    def __init__(self, standby: Standby, *, is_dry_run: bool) -> None:
-        self._standby, self._host, self._is_dry_run = standby, standby.host, is_dry_run
+    def __init__(self, standby: Standby) -> None:
+        self._standby, self._host = standby, standby.host
         self.guests: dict[str, RehearsedGuest] = {}
 
     def plan(self, guest: str) -> _Member | None:
         """Return a guest's copy; None if the guest could not be started after a switch."""
         standby, replica = self._standby, self._standby.find(guest)
-        if replica.next_backup and not self._is_dry_run:
-            replica = pull.finish_update(standby, replica)
         now = self._host.wall_clock()
         age = age_s(replica, standby.read_state().pull, now)
         self.guests[guest] = RehearsedGuest(guest=guest, backup=replica.next_backup or replica.backup, age_s=age)

@@ -8,6 +8,8 @@ from __future__ import annotations
 import abc
 
 from kvmha.errors import no_such
+from kvmha.policy.claims import READ
+from kvmha.site.guest_claim import claim_guest
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -71,9 +73,18 @@ class Standby(abc.ABC):
 
         self.change_state(change)
 
-    @abc.abstractmethod
-    def hold(self, guest: str) -> AbstractContextManager[None]:
-        """Be the only command of this site that works on a replica. Raises UserError at once if there is another."""
+    def hold(
+        self, guest: str, kind: str = READ, *, wait_s: float = 0.0, meanwhile: Callable[[], None] = lambda: None
+    ) -> AbstractContextManager[None]:
+        """Be the only command of this site that works on a replica. Raises HeldError after that many seconds.
+
+        A pull or a rehearsal claims it as a backup does a guest: it can be ended at any time, and holds up no update.
+        """
+        here, nodes = self.list_nodes()
+        return claim_guest(
+            self.host, "site", guest, kind, side="site", nodes=[node for node in nodes if node != here], wait_s=wait_s,
+            say=self.report, meanwhile=meanwhile,
+        )  # fmt: skip
 
     @abc.abstractmethod
     def list_nodes(self) -> tuple[str, tuple[str, ...]]:

@@ -9,8 +9,8 @@ import contextlib
 
 from kvmha.errors import UserError, no_such
 from kvmha.host import CommandError
-from kvmha.nodes import lock
 from kvmha.policy import site_switch
+from kvmha.policy.claims import CONTROL
 from kvmha.policy.fencing_proof import CLOCK_AHEAD_S
 from kvmha.policy.site import REPLICA, RETURNING, TAKEN, TAKING
 from kvmha.policy.site_messages import BACK_UP, CHECK_LEAVE, GUESTS, LEAVE
@@ -142,8 +142,8 @@ def _why_left_out(link: Link, guests: Sequence[HomeGuest], replica: Replica) -> 
 
 
 def hold(standby: Standby, guest: str) -> contextlib.AbstractContextManager[None]:
-    """Hold a replica, once another command has let go of it."""
-    return lock.hold_when_free(standby.host, lambda: standby.hold(guest), HOLD_WAIT_S, standby.report)
+    """Hold a replica, once another command has let go of it. A backup of its guest may go on."""
+    return standby.hold(guest, CONTROL, wait_s=HOLD_WAIT_S)
 
 
 def switch_guest(standby: Standby, link: Link, guest: str, *, wait_s: float) -> Arrival:
@@ -199,9 +199,8 @@ def tell_ways_on(guest: str, home: str) -> Iterator[None]:
     try:
         yield
     except (UserError, CommandError) as error:
-        problem = str(error).replace("; nothing was changed", "").replace(" (nothing was changed)", "")
         raise SiteError(
-            f"{problem}\n{guest}: its switch is not complete, and it may be down ({format_ways_on(guest, home)})"
+            f"{error}\n{guest}: its switch is not complete, and it may be down ({format_ways_on(guest, home)})"
         ) from None
 
 

@@ -8,6 +8,7 @@ from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.nodes.lock import HeldError
 from kvmha.policy import site_switch
+from kvmha.policy.claims import CHANGE
 from kvmha.policy.site_messages import TAKEN_GUESTS, TELL
 from kvmha.policy.site_records import format_record, parse_record
 from kvmha.policy.site_switch import WATCH, Watch
@@ -143,8 +144,8 @@ def follow_answer(cluster: HomeCluster, answer: Sequence[Taken], *, is_fresh: bo
             cluster.clear_failures(*stopped)
     for taken in unkept:
         try:
-            # Another node is at it.
-            with contextlib.suppress(HeldError), cluster.hold(taken.guest, wait_s=0.0):
+            # Another node is at it, or another command; the stop above waits for no claim.
+            with contextlib.suppress(HeldError), cluster.hold("site watch", taken.guest, CHANGE, is_background=True):
                 home.keep_aside(cluster, taken)
                 cluster.clear_failures(taken.guest)
         except (UserError, CommandError, site_switch.TurnError) as error:

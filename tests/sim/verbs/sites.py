@@ -7,7 +7,7 @@ import functools
 from kvmha.policy.site import REPLICA, TAKEN
 from kvmha.policy.site_switch import SERVED
 from tests.sim import clusters, invariants, sites
-from tests.sim.driver import Case, Known
+from tests.sim.driver import Case
 from tests.sim.guests import END, REWIND
 from tests.sim.sites import HOME, STANDBY, expect
 from tests.sim.verbs.backups import AGENT
@@ -160,12 +160,7 @@ def home_returned():
     return world
 
 
-REFUSAL_AFTER_CHANGES = Known(
-    66, "a change that is refused while a node waits for its fencing ends the command with 2, whatever it has changed",
-    r"^(links cut|power cut) of b. .* => exit code 2 has changed nothing",
-)  # fmt: skip
-
-StandbyCase = functools.partial(Case, node="b1", known=(REFUSAL_AFTER_CHANGES,))
+StandbyCase = functools.partial(Case, node="b1")
 
 CASES = [
     StandbyCase("site pull", is_pulled, backed_up, name="first", points=10),
