@@ -107,7 +107,7 @@ def test_healthy_guests_keep_their_qemu(cluster):
     # However fast it boots, its service is away for longer than the timeout.
     cluster.wait("site1 is back", lambda: answers(cluster, SITE))
     type_in(cluster, SITE, "ip link set eth0 down", "sleep 30", "ip link set eth0 up")
-    wait_for_remark(cluster, SITE, "but the guest may be booting")
+    wait_for_remark(cluster, SITE, "perhaps since a reboot")
 
     cluster.lab.power("n2", "off")
     wait_for_remark(cluster, FRONT, f"but it needs {DATABASE}")

@@ -66,7 +66,7 @@ def test_a_guest_that_reboots_keeps_its_qemu():
     find(world, "web1").reboot()
     world.part(Services).down_until["web1"] = world.clock + 150
     pass_time(world, 140)
-    assert "web1: service fails, but the guest may be booting" in actions(world)["said"]
+    assert "web1: service fails, perhaps since a reboot" in actions(world)["said"]
     pass_time(world, 50)
     assert actions(world)["level"] == "well"
 
@@ -200,6 +200,19 @@ def test_a_guest_waits_for_its_storage_and_goes_on_by_itself(number, seconds, ki
     assert guest.is_executing
     assert NEW_BLOCK in images.read_records(guest.node, f"{clusters.SHARED}/web1-vda.qcow2", "qcow2")
     assert actions(world)["level"] == "well"
+
+
+def test_a_service_that_fails_on_a_full_storage_is_not_restarted_until_there_is_room():
+    """By default QEMU passes the error of a quota on to the guest."""
+    world = served()
+    guest, volume = find(world, "web1"), world.nodes["n1"].files.get(clusters.SHARED).volume
+    volume.refusal = errno.EDQUOT
+    world.part(Services).dead.add(guest)
+    pass_time(world, 120)
+    volume.refusal = 0
+    world.guests.allow("web1", END)
+    pass_time(world, 120)
+    assert not guest.process.is_alive
 
 
 def test_a_probe_leaves_a_guest_on_a_full_storage_alone():

@@ -38,7 +38,7 @@ MOST_REBOOTS = 5
 """Changes of the status file that begin the time to boot again, in one run of failures."""
 
 ANSWER_S = 3.0
-"""Seconds for an answer of Pacemaker's attribute manager, and for those of other guests."""
+"""Seconds for an answer of Pacemaker's attribute manager, of a storage, and for those of other guests."""
 
 
 class ServiceCheck:
@@ -87,7 +87,7 @@ class ServiceCheck:
             self._note_restarts(service_check.MOST_RESTARTS)
         elif excuse := self._find_excuse():
             run.pop("since", None)
-            return self._tolerate(f", but {excuse}: {detail}")
+            return self._tolerate(f", {excuse}: {detail}")
         elif not self._is_due:
             run.setdefault("since", f"{self._asked_at:.3f}")
             return self._tolerate(f": {detail}")
@@ -120,10 +120,28 @@ class ServiceCheck:
         return 0 < qemu_memory.process_age_s(self._host, self._pid) < self._boot_s
 
     def _find_excuse(self) -> str:
-        """Return a cause of the failure that a restart would not end, or nothing."""
+        """Return a cause of the failure that a restart would not end, or nothing.
+
+        The cluster keeps the first reason for as long as the exit code stays, so the words have to stay true.
+        """
         if self._may_have_rebooted():
-            return "the guest may be booting"
-        return self._agent.find_outer_fault(self._guest) or self._find_silent_guests()
+            return "perhaps since a reboot"
+        fault = self._agent.find_outer_fault(self._guest) or self._find_silent_guests()
+        if not fault and self._is_due:
+            fault = self._find_full_storage()
+        return f"but {fault}" if fault else ""
+
+    def _find_full_storage(self) -> str:
+        """Return which storage is full; by its error_policy the guest may get the errors, and not be paused."""
+        from kvmha.storage import disks, full_storage
+        from kvmha.tools.domain import DomainXmlError
+
+        with contextlib.suppress(DomainXmlError):
+            for disk in disks.find_written_disks(self._host, qemu_process.read_status_xml(self._host, self._guest)):
+                lack = full_storage.find_lack_of_room(self._host, disk, timeout=self._answer_s())
+                if lack:
+                    return f"its storage {lack}"
+        return ""
 
     def _may_have_rebooted(self) -> bool:
         """Tell whether the guest may have been reset within boot_timeout.
