@@ -49,16 +49,8 @@ class Drills:
 
     def run(self, name, *more):
         """Run a drill and return its outcome, whatever it is."""
-        if name.startswith(("pacemaker-execd", "pacemaker-controld", "pacemaker-based")):
-            self.forget_migrations()
         done = self("run", name, *self.target_words(name), *self.watched, *GATES, "--json", *more, ok=(0, 1))
         return json.loads(done.out)
-
-    def forget_migrations(self):
-        """Do what docs/drills.md advises: Pacemaker 2.1.5 would restart a guest that has migrated to the target."""
-        for node in sorted(set(self.cluster.nodes) - {TARGET}):
-            self.cluster.run(RUNNER, "crm_resource", "--refresh", "--resource", self.guest, "--node", node)
-        self.cluster.settled(RUNNER)
 
     @property
     def guest(self):
