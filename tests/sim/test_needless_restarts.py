@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import errno
 import json
+from xml.etree import ElementTree
 
 import pytest
 
@@ -14,6 +15,7 @@ from kvmha.description.configuration import resources
 from tests.sim import clusters, invariants
 from tests.sim.guests import END, STOP
 from tests.sim.tools import images
+from tests.sim.tools.links import Links
 from tests.sim.tools.services import Services
 
 WEB, DB = "10.77.0.51", "10.77.0.52"
@@ -101,6 +103,20 @@ def test_a_guest_whose_database_is_stopped_and_started_keeps_its_qemu(has_probe)
     world.kvmha("n1", "guest start db1", rc=0)
     pass_time(world, 120)
     assert "190 web1: service fails, but it needs db1" in world.story()
+
+
+def test_a_guest_whose_bridge_has_no_carrier_keeps_its_qemu():
+    world = served()
+    guest = find(world, "web1")
+    card = ElementTree.fromstring("<interface type='bridge'><source bridge='br1'/></interface>")
+    guest.definition.find("devices").append(card)
+    guest.observer.qemu_changed(guest)
+    world.skip_time(400)
+    guest.node.part(Links).carriers["br1"] = False
+    world.part(Services).dead.add(guest)
+    pass_time(world, 120)
+    assert "190 web1: service fails, but " in world.story()
+    assert "eth1" in world.story()
 
 
 def test_a_dead_service_is_restarted_after_its_timeout():

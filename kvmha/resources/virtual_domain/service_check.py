@@ -126,10 +126,22 @@ class ServiceCheck:
         """
         if self._may_have_rebooted():
             return "perhaps since a reboot"
-        fault = self._agent.find_outer_fault(self._guest) or self._find_silent_guests()
+        fault = self._agent.find_outer_fault(self._guest) or self._find_cut_network() or self._find_silent_guests()
         if not fault and self._is_due:
             fault = self._find_full_storage()
         return f"but {fault}" if fault else ""
+
+    def _find_cut_network(self) -> str:
+        """Return why a network of the guest does not lead out of this node; it then leaves by a migration."""
+        from kvmha.policy.cut_networks import why_network_cut
+        from kvmha.tools.network import rtnetlink
+
+        names = qemu_process.parse_links(qemu_process.read_status_xml(self._host, self._guest))
+        try:
+            links = rtnetlink.links() if names else ()
+        except OSError:
+            return ""
+        return next(filter(None, (why_network_cut(name, links) for name in names)), "")
 
     def _find_full_storage(self) -> str:
         """Return which storage is full; by its error_policy the guest may get the errors, and not be paused."""
