@@ -665,6 +665,22 @@ move-resumes-with-majority:
   tests:
     - sim/test_guards_of_disks.py::test_a_guest_whose_node_is_cut_off_in_the_switch_stays_paused_until_that_is_fenced
 
+restore-claim:
+  harm: a restore overwrites a disk while its backup is removed, or another command changes it
+  file: restore/restore_in_place.py
+  text: '"backup restore", guest, details'
+  instead: '"backup restore", details'
+  tests:
+    - sim/test_claims_of_backups.py::test_a_backup_is_not_removed_under_its_restore
+
+restore-older-move:
+  harm: a restore during the disk move of an older node leaves a disk that is part backup
+  file: restore/restore_in_place.py
+  text: 'guest_disks.claim_disks(host, operation, guest)'
+  instead: 'pass'
+  tests:
+    - sim/test_claims_of_backups.py::test_no_restore_during_the_move_of_a_disk
+
 restore-note-reaches-all:
   harm: a restore writes although only its own part of a split cluster keeps the guest stopped
   file: guest_data/guest_disks.py

@@ -1,0 +1,75 @@
+"""What backups, snapshots, restores and sites do when another command has their guest, and what they let pass."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+
+from kvmha.operations import claims
+from tests.sim import invariants, sites
+from tests.sim.guests import REWIND, STOP
+from tests.sim.moments import held
+from tests.sim.test_claims import COPY, MOVE, list_tasks
+from tests.sim.verbs import backups
+from tests.sim.verbs.backups import LATE, RESTORE, has_mark, read_backups, read_disks
+from tests.sim.verbs.sites import replicated
+
+READING = "FUSE: read"
+
+
+def list_alerts(world):
+    return [text for node in world.nodes.values() for _at, _name, text, fields in node.log if "ALERT_KIND" in fields]
+
+
+@pytest.mark.parametrize("is_older", [False, True], ids=["claimed", "by an older release"])
+def test_no_restore_during_the_move_of_a_disk(is_older):
+    world = backups.stopped_with_backup()
+    world.guests.allow("web1", REWIND)
+    with held(world, MOVE, COPY, node="n2") as move:
+        if is_older:
+            world.nodes["n2"].files.remove(claims.FILE)
+            assert world.run("n2", "attrd_updater", "--delete", "--private", "--name", claims.ATTRIBUTE).rc == 0
+        err = world.kvmha("n1", RESTORE.line, rc=2).err
+    assert ("works on its disks, on n2" if is_older else "disk move by root on n2") in err
+    assert (move.done.rc, has_mark(read_disks(world, "web1"), LATE)) == (0, True)
+
+
+def test_a_backup_is_not_removed_under_its_restore():
+    world = backups.stopped_with_backup()
+    world.guests.allow("web1", REWIND)
+    with held(world, RESTORE.line, "NBD: write") as restore:
+        assert "backup restore by root on n1" in world.kvmha("n2", "backup remove web1 --all --confirm web1", rc=2).err
+    assert (restore.done.rc, RESTORE.is_done(world)) == (0, True)
+
+
+def test_the_timers_come_back_to_a_claimed_guest_without_an_alert_or_a_task():
+    world = backups.with_backup()
+    world.skip_time(3 * backups.DAY_S)
+    before, alerts = read_backups(world, "db1"), list_alerts(world)
+    with held(world, "disk grow db1 vda 32M", "libvirt on n2"):
+        tasks = list_tasks(world, options="--guest db1")
+        assert "disk grow by root on n1" in world.kvmha("n2", "backup run --due", rc=0).err
+        assert world.kvmha("n2", "snapshot create --due", rc=0).err == ""
+        assert (read_backups(world, "db1"), list_tasks(world, options="--guest db1")) == (before, tasks)
+        assert "disk grow by root on n1" in world.kvmha("n2", "backup run db1", rc=1).err
+    world.kvmha("n2", "backup run --due", rc=0)
+    assert (len(read_backups(world, "db1")), list_alerts(world)) == (len(before) + 1, alerts)
+
+
+@pytest.mark.parametrize("line", ["guest stop web1", "drain n1"])
+def test_a_backup_keeps_nobody_from_stopping_or_moving_its_guest(line):
+    world = backups.with_backup()
+    world.guests.allow("web1", STOP)
+    with held(world, "backup run web1", READING):
+        world.kvmha("n2", line, rc=0)
+        assert "web1" not in [each.name for each in invariants.find_qemus(world) if each.node.name == "n1"]
+
+
+def test_a_pull_of_the_timer_leaves_a_task_only_if_it_had_work():
+    world = replicated()
+    before = list_tasks(world, "b1")
+    for _ in range(2):
+        sites.expect(world, "b1", "site pull --due")
+    (task, *earlier) = json.loads(world.kvmha("b1", "tasks --json", rc=0).out)["tasks"]
+    assert (task["verb"], task["user"], task["guests"], len(earlier)) == ("site pull", "timer", ["web1"], len(before))
