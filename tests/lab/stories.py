@@ -9,6 +9,7 @@ STORIES = {
     "lab/test_short_stories.py::test_a_guest_of_the_shell_agent": "adopt",
     "lab/test_backup_schedule.py::test_the_service_backs_up": "backup status, backup list",
     "lab/test_balance.py::test_a_guest_goes_home": "balance",
+    "lab/test_claims.py::test_a_claim_is_seen": "tasks",
     "lab/test_cluster_check.py::test_what_is_broken_by_hand": "cluster check, cluster facts",
     "lab/test_cold_start.py::test_a_blackout": "cluster shutdown, cluster start",
     "lab/test_disks.py::test_disks_are_added": "disk add, disk list, disk move, disk remove",

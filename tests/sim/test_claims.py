@@ -195,7 +195,7 @@ def test_an_update_waits_for_a_command_that_has_begun_on_its_node_since_the_gate
     world = updates.outdated("pacemaker")
     update = Held(world, "n1", "update run --node n3", ["--name standby"])
     world.wait_until(lambda: not update.steps, 600)
-    with held(world, "disk grow db1 vda 32M", "blockResize", node="n3") as grow:
+    with held(world, "disk grow db1 vda 32M", "cibadmin --query", node="n3") as grow:
         update.is_released = True
         world.sleep(200)
         assert world.nodes["n3"].part(Pacemaker).is_running

@@ -45,7 +45,8 @@ def stopped_guest():
 
 
 ALWAYS = {
-    "disk add db1 16M pool=one": (),
+    # The simulation would take a new vdb for the removed one.
+    "disk add db1 16M pool=one bus=scsi": (),
     "disk grow db1 vda 32M": (),
     "disk move db1 vda one --override": (),
     "disk remove db1 vdb": (DROP,),

@@ -116,8 +116,8 @@ def test_a_node_that_would_start_another_definition_is_named_and_nothing_is_chan
     made.files["/root/guests/web2.xml"] = XML.replace("web1", "web2").encode()
     assert made.kvmha("apply", "--allow-restart") == 2
     assert capsys.readouterr().err.endswith(
-        "n2: its kvmha does not know definitions that the cluster keeps (upgrade kvmha on every node first; "
-        "nothing was changed)\n"
+        "n2: its kvmha does not know definitions that the cluster keeps (upgrade kvmha on every node first); "
+        "nothing was changed\n"
     )
     assert (asked, made.changes) == ([(("n2",), "web2")], 0)
     assert made.kvmha("apply", "--allow-restart", "--dry-run") == 1
@@ -135,7 +135,7 @@ def test_a_definition_whose_files_or_secrets_a_node_lacks_need_override(made, ca
     secret = "web2: n2 has no secret 6f1c (virsh secret-define and secret-set-value there)"
     message = f"web2: n1 has no file /srv/web2.qcow2\n{secret}\n--override applies it anyway"
     assert made.kvmha("apply", "--allow-restart") == 2
-    assert f"{message}; nothing was changed" in capsys.readouterr().err
+    assert f"{message}\nnothing was changed" in capsys.readouterr().err
     assert made.kvmha("apply", "--allow-restart", "--dry-run") == 1
     assert f"would be refused: {message}" in capsys.readouterr().out
     assert made.changes == 0

@@ -158,7 +158,7 @@ def test_missing_files_and_room_need_override(cluster, capsys, monkeypatch):
 def test_an_older_node_is_upgraded_first(cluster, capsys, libvirts):
     libvirts["n2"].is_outdated = True
     assert run(cluster, "add", "/root/web1.xml", "--force") == 2
-    assert "(upgrade kvmha on every node first; nothing was changed)" in capsys.readouterr().err
+    assert "(upgrade kvmha on every node first); nothing was changed" in capsys.readouterr().err
     assert stored(cluster) == {}
 
 
@@ -289,7 +289,7 @@ def test_a_guest_that_runs_on_two_other_nodes_is_refused(cluster, capsys, libvir
     libvirts["n3"].keep(kept_domain())
     cluster.states["n3"] = (True, False)
     assert run(cluster, "add", "/root/web1.xml", "--force") == 2
-    assert "web1: runs on n2 and on n3 (stop one of them; nothing was changed)" in capsys.readouterr().err
+    assert "web1: runs on n2 and on n3 (stop one of them); nothing was changed" in capsys.readouterr().err
     assert stored(cluster) == {}
 
 
@@ -391,5 +391,5 @@ def test_a_domain_that_cannot_be_taken_over_changes_nothing(cluster, take, capsy
     assert "web9: no such file, and no such domain in libvirt on n1 (domains: web1)" in capsys.readouterr().err
     libvirts["n2"].keep(kept_domain())
     assert take(kept_domain(), "--force") == (2, [])
-    assert "web1: runs on n1 and on n2 (stop one of them; nothing was changed)" in capsys.readouterr().err
+    assert "web1: runs on n1 and on n2 (stop one of them); nothing was changed" in capsys.readouterr().err
     assert cib.format_tree(cluster.root) == before

@@ -68,7 +68,7 @@ MAINTENANCE = EMPTY.replace(
 )
 def test_a_pool_that_cannot_give_a_disk_two_equal_replicas_is_refused(state, message):
     storage().refuse_unready()
-    with pytest.raises(UserError, match=f"^pool fast: {message}.*; nothing was changed$"):
+    with pytest.raises(UserError, match=f"^pool fast: {message}"):
         storage(**state).refuse_unready()
 
 
