@@ -12,7 +12,9 @@ from kvmha.errors import UserError, no_such
 from kvmha.gather import cluster_source
 from kvmha.host import CommandError
 from kvmha.nodes.access import NodeAccess
+from kvmha.operations.frame import operate
 from kvmha.policy import backup_plan
+from kvmha.policy.claims import READ
 from kvmha.repositories import cluster_records
 from kvmha.repositories.store import BackupRequest
 from kvmha.stored_json import from_plain
@@ -33,7 +35,7 @@ def back_up_guests(
 ) -> Iterator[BackupOutcome]:
     """Back up these guests, or without names all that have backups; yield each outcome.
 
-    Raises UserError, CommandError.
+    Raises UserError, also if a guest that is named alone has a claim on it; CommandError.
     """
     snapshot = cluster_source.gather_live_snapshot(host)
     if snapshot.backups is None:
@@ -51,10 +53,14 @@ def back_up_guests(
         if obstacle:
             yield BackupOutcome(guest=guest.name, failure=obstacle)
         elif node != access.here:
+            if len(names) == 1:
+                # Of the other node's refusal only the words would come back, and not its exit code.
+                with operate(host, "backup run", guest.name, kind=READ, is_dry_run=True):
+                    pass
             say(f"{guest.name}: runs on {node}, which makes the backup")
             yield back_up_on_node(access, guest.name, node, options, say)
         else:
-            outcome = schedule.make_backup(host, guest.name, order)
+            outcome = (schedule.make_backup if len(names) == 1 else schedule.try_backup)(host, guest.name, order)
             yield outcome
             # A failure needs no alert: the person who asked for the backup reads it.
             if outcome.record is not None:

@@ -83,7 +83,7 @@ def make_due_backups(host: Host, order: RunOrder) -> Iterator[BackupOutcome]:
     # A backup may take hours: the next guest may have moved meanwhile, or its node be drained.
     while guest := next((name for name in _find_due(host) if name not in tried), ""):
         tried.add(guest)
-        yield make_backup(host, guest, order)
+        yield try_backup(host, guest, order)
 
 
 def read_guests(host: Host) -> tuple[str, ...]:
@@ -113,18 +113,22 @@ def _find_due(host: Host) -> tuple[str, ...]:
 def make_backup(host: Host, guest: str, order: RunOrder, say: Say = say_nothing) -> BackupOutcome:
     """Make a backup of a guest on this node now, and have the cluster keep what came of it; ``say`` hears of a wait.
 
-    A dry run has a failure, or neither that nor a record. A guest that another command has claimed counts as
-    interrupted. Raises UserError if no backups are set up, or another one is being made here; CommandError if the
-    cluster does not answer.
+    A dry run has a failure, or neither that nor a record. Raises HeldError if another command has the guest; UserError
+    if no backups are set up, or another one is being made here; CommandError if the cluster does not answer.
     """
+    with operate(
+        host, "backup run", guest, kind=order.kind, remedy="the same command makes a new backup",
+        is_dry_run=order.is_dry_run, is_background=order.is_by_timer, wait_s=order.wait_s, say=say,
+    ) as operation, node_work.only_work(host, guest, wait_s=order.wait_s):  # fmt: skip
+        outcome = _back_up(host, operation, cluster_records.read_known(host), guest, order)
+        operation.end(int(bool(outcome.failure)))
+        return outcome
+
+
+def try_backup(host: Host, guest: str, order: RunOrder) -> BackupOutcome:
+    """Do the same for one guest of several: one that another command has counts as interrupted."""
     try:
-        with operate(
-            host, "backup run", guest, kind=order.kind, remedy="the same command makes a new backup",
-            is_dry_run=order.is_dry_run, is_background=order.is_by_timer, wait_s=order.wait_s, say=say,
-        ) as operation, node_work.only_work(host, guest, wait_s=order.wait_s):  # fmt: skip
-            outcome = _back_up(host, operation, cluster_records.read_known(host), guest, order)
-            operation.end(int(bool(outcome.failure)))
-            return outcome
+        return make_backup(host, guest, order)
     except HeldError as error:
         return BackupOutcome(guest=guest, failure=str(error), is_interrupted=True)
 

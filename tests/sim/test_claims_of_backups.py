@@ -52,7 +52,8 @@ def test_the_timers_come_back_to_a_claimed_guest_without_an_alert_or_a_task():
         assert "disk grow by root on n1" in world.kvmha("n2", "backup run --due", rc=0).err
         assert world.kvmha("n2", "snapshot create --due", rc=0).err == ""
         assert (read_backups(world, "db1"), list_tasks(world, options="--guest db1")) == (before, tasks)
-        assert "disk grow by root on n1" in world.kvmha("n2", "backup run db1", rc=1).err
+        for node, line, code in (("n1", "db1", 2), ("n2", "db1", 2), ("n1", "--all", 1), ("n2", "--all", 1)):
+            assert "disk grow by root on n1" in world.kvmha(node, f"backup run {line} --dry-run", rc=code).err
     world.kvmha("n2", "backup run --due", rc=0)
     assert (len(read_backups(world, "db1")), list_alerts(world)) == (len(before) + 1, alerts)
 
