@@ -858,7 +858,7 @@ backup-half-restored:
   text: 'if is_kept and not self._is_restore and not kept_stopped.is_at_other_site(root, self._guest):'
   instead: 'if False:'
   tests:
-    - unit/backup/test_stopped_disks.py::test_disks_that_are_being_restored_are_not_backed_up
+    - unit/guest_data/test_stopped_disks.py::test_disks_that_are_being_restored_are_not_backed_up
 
 backup-job-lasted:
   harm: a backup counts as whole although libvirt's job ended before it
@@ -1246,3 +1246,99 @@ returning-node-wins:
   instead: '        pass'
   tests:
     - sim/test_returning_node.py::test_changes_of_a_node_that_was_cut_off_do_not_return_with_it
+
+# ----------------------------------------------------------------- a name is not the thing, and the history
+
+screen-of-copy:
+  harm: every user of a node can type into the screen of a clone
+  file: tools/domain/new_machine.py
+  text: 'without_listeners(text.text)'
+  instead: 'text.text'
+  tests:
+    - unit/tools/domain/test_screens.py
+
+screen-of-new-guest:
+  harm: every user of a node can type into the screen of a created guest
+  file: tools/guest_images/virt_install.py
+  text: ',listen=none'
+  tests:
+    - sim/test_screens.py
+
+start-other-disk:
+  harm: a failover starts a guest from another node's old copy of its disk
+  file: resources/virtual_domain/disk_record.py
+  text: 'in disk_places.find_other_disks(record, agent.env.node, places):'
+  instead: 'in ():'
+  tests:
+    - sim/test_same_things.py::test_a_failover_does_not_start_an_old_copy_until_somebody_says_so
+
+add-local-disk:
+  harm: a disk that each node has for itself is taken for shared
+  file: admission/same_things.py
+  text: 'if len(allowed) < 2:'
+  instead: 'if True:'
+  tests:
+    - sim/test_same_things.py::test_a_disk_that_each_node_has_for_itself_is_an_objection_unless_the_guest_stays_on_one
+
+move-local-disk:
+  harm: a guest is shut down for a move to a node that cannot start it
+  file: policy/migration_preflight.py
+  text: 'for path in view.own_disks:'
+  instead: 'for path in ():'
+  tests:
+    - sim/test_same_things.py::test_a_guest_on_a_local_disk_is_an_error_has_no_recovery_and_is_not_moved
+
+network-cut-target:
+  harm: a guest is migrated to a node on which nobody can reach it
+  file: policy/migration_preflight.py
+  text: 'RULES_OUT if has_other else DEPENDS'
+  instead: 'DEPENDS'
+  tests:
+    - sim/test_same_things.py::test_a_guest_leaves_a_bridge_without_a_carrier_live_and_is_not_sent_back
+
+network-cut-own-node:
+  harm: the scheduler restarts a guest to take it from a cut network
+  file: policy/cut_networks.py
+  text: '{*cut} - {*runs_on}'
+  instead: 'cut'
+  tests:
+    - sim/test_same_things.py::test_a_guest_that_cannot_migrate_live_stays_and_runs_on
+
+secret-differs:
+  harm: a guest is added although one node has a wrong passphrase
+  file: admission/same_things.py
+  text: 'if digest != digests[first]'
+  instead: 'if False'
+  tests:
+    - sim/test_same_things.py::test_a_secret_with_another_value_is_named_and_nothing_of_its_value_is_told
+
+history-after-migration:
+  harm: Pacemaker restarts a migrated guest when its node writes its history anew
+  file: tools/pacemaker/cib/stale_history.py
+  text: '*_find_ended_migrations(root), '
+  tests:
+    - sim/test_stale_history.py::test_a_guest_of_kvmha_migrate_outlives_a_new_history_of_its_node
+
+history-before-change:
+  harm: Pacemaker restarts a guest for a parameter that it could reload
+  file: tools/pacemaker/cib/merge.py
+  text: 'stale_history.remove_probe_copy(root, old.get("id", ""))'
+  instead: 'pass'
+  tests:
+    - sim/test_stale_history.py::test_a_guest_that_a_probe_has_found_running_is_reloaded
+
+stop-after-migration-hidden:
+  harm: a guest that has arrived is restarted if its source is lost in the stop there
+  file: migration/pacemaker_move.py
+  text: 'move_constraint.hide_pending_stops(root, guest.name, guest.primary_roles)'
+  instead: 'pass'
+  tests:
+    - sim/test_stale_history.py::test_a_guest_that_has_arrived_outlives_the_loss_of_its_source_in_the_stop
+
+upkeep-waits-for-migration:
+  harm: the upkeep aborts a transition in which a guest on DRBD is half moved, which restarts it
+  file: upkeep/quiet_edit.py
+  text: 'and not is_quiet(host, cib.load(before))'
+  instead: 'and False'
+  tests:
+    - sim/test_stale_history.py::test_the_upkeep_changes_nothing_while_a_guest_is_half_moved
