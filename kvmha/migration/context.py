@@ -79,13 +79,16 @@ class GuestResource:
     @property
     def has_primary_role(self) -> bool:
         """Tell whether the right to write its disk is a resource of its own, which moves before the guest."""
+        return bool(self.primary_roles)
+
+    @property
+    def primary_roles(self) -> tuple[str, ...]:
+        """The resources that are the Primary roles of its disks."""
         agents = {
             primitive.id: self._context.cib.effective(primitive).agent for primitive in self._context.cib.primitives()
         }
-        return any(
-            pair.resource == self.name and agents.get(pair.with_resource) == PRIMARY_AGENT
-            for pair in self._context.cib.colocations
-        )
+        required = (pair.with_resource for pair in self._context.cib.colocations if pair.resource == self.name)
+        return tuple(name for name in required if agents.get(name) == PRIMARY_AGENT)
 
     @property
     def required_resources(self) -> tuple[str, ...]:

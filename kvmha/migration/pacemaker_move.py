@@ -74,8 +74,8 @@ def add_move_constraint(
     expires_at = int(context.host.wall_clock() + timeout_s)
     leaves = guest.source if guest.is_pinned else ""
     move_constraint.add(root, guest.name, target, until=expires_at, settings=settings, source=leaves)
-    if not is_cold and not guest.has_primary_role:
-        move_constraint.hide_pending_stop(root, guest.name)
+    if not is_cold:
+        move_constraint.hide_pending_stops(root, guest.name, guest.primary_roles)
 
 
 def _keeps_running_on_failure(guest: GuestResource, *, is_cold: bool) -> bool:
@@ -232,9 +232,11 @@ class PacemakerMove:
         if self.is_cold or source is None or not source.is_online:
             return False
         try:
-            return stale_history.is_stop_due(cib.query_document(self.host).root, self.guest.name, self.source)
+            root = cib.query_document(self.host).root
         except CommandError:
             return True
+        names = (self.guest.name, *self.guest.primary_roles)
+        return any(stale_history.is_stop_due(root, name, self.source) for name in names)
 
     def _was_never_started(self) -> bool:
         """Tell whether an aborted move never started; a guest that was shut down for it runs again then."""

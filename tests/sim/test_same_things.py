@@ -87,8 +87,8 @@ def test_a_guest_on_a_local_disk_is_an_error_has_no_recovery_and_is_not_moved():
     assert "local-disk" in find_rules(world)
     assert "[local-disk]" in find_bad(world)
     assert "it would not come back" in describe_guest(world, "ledger")["said"]
-    for line in ("migrate ledger n1 --cold", "drain n2 --cold"):
-        world.kvmha("n3", line, rc=2)
+    for line in ("migrate ledger n1 --cold --override", "drain n2 --cold"):
+        assert "has another disk there" in world.kvmha("n3", line, rc=2).err
     assert invariants.find_places(world) == {"ledger": "n2"}
 
 

@@ -11,6 +11,7 @@ from tests.sim import clusters, invariants
 from tests.sim.driver import PATIENCE_S, run_upkeep
 from tests.sim.moments import held
 from tests.sim.verbs.guests import find_root
+from tests.sim.verbs.pair import pair
 
 
 def probe_again(world, guest, node):
@@ -51,6 +52,21 @@ def test_a_migration_that_is_under_way_keeps_its_entry():
     assert seen == [0, 1]
 
 
+def test_the_upkeep_changes_nothing_while_a_guest_is_half_moved():
+    world, codes = pair(), []
+    probe_again(world, "drbd-web1-vda", "n2")
+
+    def run_in_between(process, _name):
+        if process.argv[-1] == "migrate_from" and process.argv[0].endswith("DRBDPrimary"):
+            world.on_step = None
+            codes.append(world.run("n2", "kvmha", "cluster", "upkeep", "--history").rc)
+        return False
+
+    world.on_step = run_in_between
+    world.kvmha("n1", "migrate web1 n2", rc=0)
+    assert codes == [0]
+
+
 def test_a_guest_that_a_probe_has_found_running_is_reloaded():
     world = clusters.three_nodes()
     probe_again(world, "db1", "n2")
@@ -70,20 +86,21 @@ def test_also_for_a_change_by_hand_after_the_upkeep():
     assert "n2: reload-agent db1" in world.story()
 
 
-def test_a_guest_that_has_arrived_outlives_the_loss_of_its_source_in_the_stop():
-    world = clusters.three_nodes()
+@pytest.mark.parametrize(("build", "stopped"), [(clusters.three_nodes, "VirtualDomain"), (pair, "DRBDPrimary")])
+def test_a_guest_that_has_arrived_outlives_the_loss_of_its_source_in_the_stop(build, stopped):
+    world = build()
 
     def lose_source(process, _name):
-        if process.argv[-1] == "stop":
+        if process.argv[-1] == "stop" and process.argv[0].endswith(stopped):
             world.on_step = None
-            world.after(0, invariants.cut_power, world, world.nodes["n2"])
+            world.after(0, invariants.cut_power, world, world.nodes["n1"])
             world.sleep(1)
         return False
 
     world.on_step = lose_source
-    assert "db1: migrated from n2 to n3" in world.kvmha("n1", "migrate db1 n3").out
+    assert "web1: migrated from n1 to n2" in world.kvmha("n2", "migrate web1 n2").out
     world.settle()
-    assert (world.guests.failed_nodes, invariants.find_places(world)["db1"]) == ({"n2"}, "n3")
+    assert (world.guests.failed_nodes, invariants.find_places(world)["web1"]) == ({"n1"}, "n2")
 
 
 @pytest.mark.parametrize("line", ["migrate db1 n3", "migrate db1 n3 --cold"])

@@ -12,6 +12,8 @@ from kvmha.tools.pacemaker.cib.editor import add_operation, find_element, find_o
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from collections.abc import Iterable
+
     from kvmha.tools.pacemaker.cib import Element
 
 PREFIX = "kvmha-move-"
@@ -54,28 +56,23 @@ def add(root: Element, resource: str, node: str, *, until: int, settings: Migrat
     _apply_settings(root, resource, settings)
 
 
-def hide_pending_stop(root: Element, resource: str) -> None:
-    """Have the stop that ends a live migration recorded only with its result, until ``remove``.
+def hide_pending_stops(root: Element, resource: str, along: Iterable[str]) -> None:
+    """Have the stops that end a live migration recorded only with their results, until ``remove``.
 
-    If the source is lost while its stop is recorded as pending, the scheduler takes the guest for active on both nodes,
-    and restarts it on the target (seen with Pacemaker 2.1.5).
+    If the source is lost while such a stop is recorded as pending, the scheduler takes the resource for active on both
+    nodes, and restarts it on the target (seen with Pacemaker 2.1.5). ``along`` are those that migrate with this one.
     """
-    element = find_element(root, resource)
-    stop = element.find("operations/op[@name='stop']") if element is not None else None
-    if stop is not None and stop.get("record-pending") is None and not _find_hidden_stops(root, resource):
-        name = unused_id(root, f"{resource}{HIDDEN_STOP_MARK}")
-        block = root.makeelement("meta_attributes", {"id": name})
-        block.append(root.makeelement("nvpair", {"id": f"{name}-pending", "name": "record-pending", "value": "false"}))
-        stop.append(block)
+    for name in (resource, *along):
+        element, block_id = find_element(root, name), f"{name}{HIDDEN_STOP_MARK}{resource}"
+        stop = element.find("operations/op[@name='stop']") if element is not None else None
+        if stop is not None and stop.get("record-pending") is None and find_element(root, block_id) is None:
+            block = root.makeelement("meta_attributes", {"id": block_id})
+            pair = {"id": f"{block_id}.pending", "name": "record-pending", "value": "false"}
+            block.append(root.makeelement("nvpair", pair))
+            stop.append(block)
 
 
-HIDDEN_STOP_MARK = "-stop-of-kvmha-move"
-
-
-def _find_hidden_stops(root: Element, resource: str) -> list[Element]:
-    element = find_element(root, resource)
-    blocks = element.iterfind("operations/op/meta_attributes") if element is not None else ()
-    return [block for block in blocks if HIDDEN_STOP_MARK in block.get("id", "")]
+HIDDEN_STOP_MARK = "-stop-in-move-of-"
 
 
 def hold(root: Element, resource: str, source: str, *, until: int) -> None:
@@ -205,8 +202,9 @@ def zero_scores(root: Element, resource: str) -> None:
 
 def remove(root: Element, resource: str) -> None:
     """Remove those constraints, and put the settings back as they were; none is fine."""
-    for block in _find_hidden_stops(root, resource):
-        editor.remove(block)
+    for block in root.findall("configuration/resources//op/meta_attributes"):
+        if block.get("id", "").endswith(f"{HIDDEN_STOP_MARK}{resource}"):
+            editor.remove(block)
     for location in _constraints_of(root, resource):
         editor.remove(location)
         for rule in location.iterchildren("rule"):
