@@ -43,7 +43,7 @@ def test_a_restore_during_the_move_of_a_stopped_guest(vm7):
     stopped_with_backup(vm7)
     assert "convert" in refused_during(vm7, MOVE, RESTORE)
     assert read_disk(vm7) == b"\2" * 8 * MIB
-    vm7.kvmha(RESTORE)
+    vm7.kvmha(f"{RESTORE} --override")
     assert read_disk(vm7) == b"\1" * 8 * MIB
 
 
