@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import argparse
 
-from kvmha.cli.arguments import add_change_options, run_late
+from kvmha.cli.arguments import add_change_options, run_late, seconds
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -250,7 +250,11 @@ def _add_start(verbs: Any) -> None:
         "--accept-loss", action="store_true", help="promote DRBD although the dead node may have newer data"
     )
     verb.add_argument(
-        "--wait", type=int, default=600, metavar="SECONDS", help="how long to wait at each step (default: %(default)s)"
+        "--wait",
+        type=seconds,
+        default=600,
+        metavar="SECONDS",
+        help="how long to wait at each step (default: %(default)s)",
     )
     verb.add_argument(
         "--boot", action="store_true",
