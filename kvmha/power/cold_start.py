@@ -16,6 +16,7 @@ from kvmha.gather.cluster_source import QUERY_TIMEOUT_S, gather_live_snapshot
 from kvmha.host import CommandError, CommandFailed
 from kvmha.nodes import lock
 from kvmha.nodes.access import LOGIN_TIMEOUT_S, NodeAccess
+from kvmha.operations.frame import UnfinishedError
 from kvmha.policy import cold_start, stopped_resources
 from kvmha.policy.cluster_snapshot import FENCING
 from kvmha.policy.fencing_proof import OFF, ON
@@ -30,7 +31,7 @@ from kvmha.tools.systemd import systemctl
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Callable, Collection, Iterator, Sequence
 
     from kvmha.host import Host
     from kvmha.tools.pacemaker.crm_mon import ClusterStatus
@@ -76,6 +77,18 @@ class ColdStart:
 
     def start_all(self) -> StartResult:
         """Switch the missing nodes on, start their cluster services, and wait for the guests."""
+        with self._changing():
+            return self._start_all()
+
+    @contextlib.contextmanager
+    def _changing(self) -> Iterator[None]:
+        """Report an error of the block as a failure, and no refusal: nodes may have been switched or started."""
+        try:
+            yield
+        except UserError as error:
+            raise error if self._is_dry_run else UnfinishedError(str(error)) from None
+
+    def _start_all(self) -> StartResult:
         self._start_corosync()
         self._end_hold()
         coming = [node for node in self._list_missing() if node != self._nodes.here and self._wake(node)]
@@ -114,6 +127,10 @@ class ColdStart:
         equal = lone_replicas.find_left_equal(self._host) if boot_wait.follows_shutdown(self._host) else set()
         for node in named:
             self._ensure_off(node, confirm)
+        with self._changing():
+            return self._go_on_without(named, equal, accepts_loss=accepts_loss)
+
+    def _go_on_without(self, named: Sequence[str], equal: Collection[str], *, accepts_loss: bool) -> StartResult:
         if self._is_dry_run:
             self._report(f"would tell the cluster to go on without {', '.join(named)}")
             self._end_hold()

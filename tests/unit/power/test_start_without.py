@@ -9,6 +9,7 @@ import pytest
 from kvmha.errors import UserError
 from kvmha.gather.cluster_source import BOOT_WAIT_FILE
 from kvmha.nodes.access import NodeAccess
+from kvmha.operations.frame import UnfinishedError
 from kvmha.policy.cluster_snapshot import REPLICA, ClusterSnapshot, Node, ReplicaScore, Resource
 from kvmha.policy.cold_start import WAIT_S
 from kvmha.power import boot_wait, lone_replicas, shutdown
@@ -101,7 +102,7 @@ def test_a_node_that_joins_while_the_question_is_open_is_not_declared_off(host, 
     for node in ("n2", "n3"):
         host.commands[ssh.argv(node, "env", "LC_ALL=C", *MOUNTS)] = (255, "", "")
     host.commands["systemctl", "start", "--no-block", "pacemaker.service"] = ""
-    with pytest.raises(UserError, match="n3: is a member"):
+    with pytest.raises(UnfinishedError, match="n3: is a member"):
         start_without_n3(host, confirm)
     assert stonith_admin.confirm_argv("n3") not in host.ran
 
