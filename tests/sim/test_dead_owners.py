@@ -6,9 +6,10 @@ import pytest
 
 from kvmha.alert import power_on
 from kvmha.tools.pacemaker.cib import shutdown_hold
-from tests.sim import clusters, invariants
+from tests.sim import clusters, invariants, pair
 from tests.sim.guests import END
 from tests.sim.test_shutdown import allow_stops
+from tests.sim.tools.nut import Ups, UpsServers
 from tests.sim.tools.pacemaker import Pacemaker
 from tests.sim.tools.qemu import Habits
 from tests.sim.verbs import power
@@ -98,6 +99,37 @@ def test_a_node_that_joins_a_shutdown_goes_off_too():
     world.nodes["n3"].power_on()
     assert world.wait_until(lambda: not power.list_powered(world), 120), world.story()
     assert "n3: start" not in world.story()
+
+
+def test_a_node_that_joins_when_the_others_have_stopped_pacemaker_starts_no_guest():
+    """Its configuration has no hold, and the others still give it quorum."""
+    world = shutdown_without_n3(0)
+    world.on_step = lambda _process, name: "corosync-cpgtool" in name and world.sleep(3)
+    assert world.wait_until(lambda: not any(each.part(Pacemaker).is_running for each in world.nodes.values()), 60)
+    world.events.clear()
+    world.nodes["n3"].power_on(0.1)
+    world.sleep(0.5)
+    world.on_step = None
+    assert world.wait_until(lambda: not power.list_powered(world), 120), world.story()
+    assert "boots on" not in world.story()
+
+
+def test_a_guest_on_drbd_that_has_no_time_to_migrate_starts_on_the_other_node():
+    world = pair.pair()
+    for name, node in world.nodes.items():
+        world.part(UpsServers)[f"ups@{name}"] = Ups()
+        node.files.put("/etc/nut/upsmon.conf", f"MONITOR ups@{name} 1 none none primary\n")
+    pair.apply(world, "power: {nodes: {n1: ups@n1, n2: ups@n2}}\n")
+    world.part(UpsServers).lose_mains("ups@n1", 80)
+    world.part(Habits).migrate_slowly.add("web1")
+    world.guests.allow("web1", END)
+    world.kvmha("n1", "cluster shutdown --ups", rc=0)
+    assert world.wait_until(lambda: power.list_powered(world) == ["n2"], 80), world.story()
+    world.settle()
+    assert (invariants.find_places(world), "fences n1" in world.story().rpartition("--ups")[2]) == (
+        {"web1": "n2"},
+        False,
+    )
 
 
 def test_a_node_whose_own_ups_fails_while_its_pacemaker_is_stopped_takes_no_other_along():
