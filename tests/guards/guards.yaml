@@ -1335,10 +1335,10 @@ stop-after-migration-hidden:
   tests:
     - sim/test_stale_history.py::test_a_guest_that_has_arrived_outlives_the_loss_of_its_source_in_the_stop
 
-upkeep-waits-for-migration:
-  harm: the upkeep aborts a transition in which a guest on DRBD is half moved, which restarts it
-  file: upkeep/quiet_edit.py
+watch-waits-for-migration:
+  harm: the watch aborts a transition in which a guest on DRBD is half moved, which restarts it
+  file: watch/quiet_edit.py
   text: 'and not is_quiet(host, cib.load(before))'
   instead: 'and False'
   tests:
-    - sim/test_stale_history.py::test_the_upkeep_changes_nothing_while_a_guest_is_half_moved
+    - sim/test_stale_history.py::test_the_watch_changes_nothing_while_a_guest_is_half_moved

@@ -18,7 +18,7 @@ LONG_TOKEN_MS = 5000
 TIMERS = (
     "kvmha-alerts.timer", "kvmha-backup.timer", "kvmha-fence-prove.timer", "kvmha-incidents.path",
     "kvmha-site-pull.timer", "kvmha-site-watch.timer", "kvmha-snapshot.timer", "kvmha-start-files.timer",
-    "kvmha-power.timer", "kvmha-upkeep.timer",
+    "kvmha-power.timer", "kvmha-watch.timer",
 )  # fmt: skip
 """What the package enables to start work by itself: its timers, and the unit that follows each transition."""
 

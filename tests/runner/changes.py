@@ -55,7 +55,7 @@ TESTS = {
     "kvmha/tools/drbd/": "lab/drbd/agent lab/drbd/commands",
     "kvmha/tools/restic/": "backups/* unit/backup/store",
     "kvmha/update/": "unit/update/report_page lab/update",
-    "kvmha/upkeep/": "lab/upkeep lab/balance",
+    "kvmha/watch/": "lab/cluster_watch lab/balance",
     "kvmha/whatif/": "lab/whatif lab/scheduler/*",
     "agents/": "lab/acceptance",
     "cluster-templates/": "contract/templates lab/contract_in_node lab/failover",

@@ -120,11 +120,11 @@ def _wait_for_round_time(world):
     world.sleep(math.ceil((world.clock + 1) / 60) * 60 - world.clock)
 
 
-def run_upkeep(world):
-    """Do once on each node of a cluster what kvmha-upkeep.timer does; no timer of the calendar fires here."""
+def run_watch(world):
+    """Do once on each node of a cluster what kvmha-watch.timer does; no timer of the calendar fires here."""
     for member in [member for partition in invariants.find_partitions(world) for member in partition.members]:
         if member.is_running:
-            world.kvmha(member.node.name, "cluster upkeep", rc=0)
+            world.kvmha(member.node.name, "cluster watch", rc=0)
             world.settle()
 
 
@@ -136,7 +136,7 @@ def check_end(world, leaves=()):
     except Violation:
         world.sleep(PATIENCE_S)
         world.settle()
-        run_upkeep(world)
+        run_watch(world)
         invariants.check_guests_run(world)
         invariants.check_nothing_left(world, leaves)
     invariants.check_status(world)

@@ -17,7 +17,7 @@ CHANGE_NO_CLUSTER = {
 }  # fmt: skip
 """They read, or write files for people on one machine."""
 
-STEPS_OF_OTHERS = {"cluster upkeep", "pool at-node", "site answer", "fence power-on"}
+STEPS_OF_OTHERS = {"cluster watch", "pool at-node", "site answer", "fence power-on"}
 """Other verbs and services call them, and they run in the cases of those."""
 
 NOT_SIMULATED = {

@@ -11,7 +11,7 @@ import pytest
 
 from kvmha.policy import disk_places
 from tests.sim import clusters, invariants
-from tests.sim.driver import run_upkeep
+from tests.sim.driver import run_watch
 from tests.sim.files import Folder
 from tests.sim.tools import images
 from tests.sim.tools.links import Links
@@ -126,7 +126,7 @@ def test_a_share_that_is_not_mounted_is_no_shared_disk():
     images.create(world.nodes["n2"], path, "raw", 8 << 20)
     assert "n2 has it on storage of n2 alone" in world.kvmha("n1", "guest add /root/ledger.xml", rc=2).err
     world.kvmha("n1", "guest add /root/ledger.xml prefers=n1 --override", rc=0)
-    run_upkeep(world)
+    run_watch(world)
     assert "[local-disk]" in find_bad(world, "n2")
     world.kvmha("n1", "drain n3", rc=0)
     lose(world, "n1")
@@ -149,7 +149,7 @@ def test_a_file_system_that_the_cluster_mounts_moves_with_its_guest():
     both = f"<configuration><resources>{resource}</resources><constraints>{never}</constraints></configuration>"
     assert world.run("n1", "cibadmin", "--modify", "--scope", "configuration", "--xml-text", both).rc == 0
     world.kvmha("n1", "guest add /root/ledger.xml prefers=n2", rc=0)
-    run_upkeep(world)
+    run_watch(world)
     assert "local-disk" not in find_rules(world)
     lose(world, "n2")
     assert "ledger" in invariants.find_places(world)
@@ -168,17 +168,17 @@ def bridged():
         node.part(Links).add_bridge("br2", has_uplink=False)
     for name, bridge in (("shop", "br1"), ("inner", "br2")):
         clusters.add_guest(world, "n1", name, "raw", fields="prefers=n2", devices=CARD.format(bridge))
-    run_upkeep(world)
+    run_watch(world)
     return world
 
 
 def set_carrier(world, *nodes, is_on=False, wait_s=30):
     for name in nodes:
         world.nodes[name].part(Links).carriers["br1"] = is_on
-    run_upkeep(world)
+    run_watch(world)
     if wait_s:
         world.sleep(wait_s)
-        run_upkeep(world)
+        run_watch(world)
 
 
 def test_a_guest_leaves_a_bridge_without_a_carrier_live_and_is_not_sent_back():

@@ -8,7 +8,7 @@ from __future__ import annotations
 import pytest
 
 from tests.sim import clusters, invariants
-from tests.sim.driver import PATIENCE_S, run_upkeep
+from tests.sim.driver import PATIENCE_S, run_watch
 from tests.sim.moments import held
 from tests.sim.verbs.guests import find_root
 from tests.sim.verbs.pair import pair
@@ -32,7 +32,7 @@ def test_so_does_one_that_pacemaker_has_migrated():
     assert world.run("n1", "crm_attribute", "--node", "n2", "--name", "standby", "--update", "on").rc == 0
     world.settle()
     node = invariants.find_places(world)["db1"]
-    world.kvmha("n2", "cluster upkeep --history", rc=0)
+    world.kvmha("n2", "cluster watch --history", rc=0)
     probe_again(world, "db1", node)
     assert invariants.find_places(world)["db1"] == node
 
@@ -43,7 +43,7 @@ def test_a_migration_that_is_under_way_keeps_its_entry():
     def run_at_arrival(process, _name):
         if process.argv[-1] == "migrate_from" and not seen:
             world.on_step = None
-            seen.append(world.run("n1", "kvmha", "cluster", "upkeep", "--history").rc)
+            seen.append(world.run("n1", "kvmha", "cluster", "watch", "--history").rc)
             seen.append(len(find_root(world).findall(".//lrm_rsc_op[@operation='migrate_to']")))
         return False
 
@@ -52,14 +52,14 @@ def test_a_migration_that_is_under_way_keeps_its_entry():
     assert seen == [0, 1]
 
 
-def test_the_upkeep_changes_nothing_while_a_guest_is_half_moved():
+def test_the_watch_changes_nothing_while_a_guest_is_half_moved():
     world, codes = pair(), []
     probe_again(world, "drbd-web1-vda", "n2")
 
     def run_in_between(process, _name):
         if process.argv[-1] == "migrate_from" and process.argv[0].endswith("DRBDPrimary"):
             world.on_step = None
-            codes.append(world.run("n2", "kvmha", "cluster", "upkeep", "--history").rc)
+            codes.append(world.run("n2", "kvmha", "cluster", "watch", "--history").rc)
         return False
 
     world.on_step = run_in_between
@@ -74,10 +74,10 @@ def test_a_guest_that_a_probe_has_found_running_is_reloaded():
     world.settle()
 
 
-def test_also_for_a_change_by_hand_after_the_upkeep():
+def test_also_for_a_change_by_hand_after_the_watch():
     world = clusters.three_nodes()
     probe_again(world, "db1", "n2")
-    run_upkeep(world)
+    run_watch(world)
     pair = "<nvpair id='db1-by-hand' name='migration_downtime' value='500'/>"
     block = find_root(world).find(".//primitive[@id='db1']/instance_attributes").get("id")
     change = f"<instance_attributes id='{block}'>{pair}</instance_attributes>"
@@ -111,9 +111,9 @@ def test_the_constraint_of_a_dead_move_goes_after_its_end_with_all_its_settings(
     world.guests.allow("db1", *[invariants.END] * ("cold" in line))
     with held(world, line, "cibadmin --patch", "crm_mon") as command:
         command.command.end()
-    run_upkeep(world)
+    run_watch(world)
     assert invariants.find_leftovers(world) == ["kvmha-move-db1"]
     world.skip_time(PATIENCE_S)
-    run_upkeep(world)
+    run_watch(world)
     assert invariants.find_leftovers(world) == []
     assert [dict(each.attrib) for each in find_root(world).find(".//primitive[@id='db1']").iter()] == settings

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 # A room is a folder of kvmha/ or a module beside them. It may import from itself and from the floors below its own.
 FEATURES = {
     "apply", "adopt", "guests", "migration", "backup", "snapshots", "restore", "site", "power", "imports", "drill",
-    "update", "upkeep", "incidents", "metrics", "lab",
+    "update", "watch", "incidents", "metrics", "lab",
 }  # fmt: skip
 FLOORS = (
     {"record", "errors", "interruption", "module_finder", "running_command", "system_calls", "system_log"},
@@ -47,7 +47,7 @@ MAY_IMPORT["resources"] -= {"description", "facts", "gather", "check", "whatif",
 USES_VERBS = {
     "guests": {"adopt.adopt_plan", "adopt.adopt_steps", "adopt.adopt_parameters", "adopt.adopt_utilization"},
     "update": {"migration.drain", "migration.migrate", "migration.context", "migration.supervision", "drill.orphaned"},
-    "upkeep": {
+    "watch": {
         "migration.balance",
         "migration.context",
         "migration.disk_copy",

@@ -105,7 +105,7 @@ def test_every_timer_has_its_service_and_only_what_harms_nobody_is_on_from_the_i
         "kvmha-fence-prove.timer", "kvmha-alerts.timer", "kvmha-start-files.timer", "kvmha-backup.timer",
         "kvmha-snapshot.timer", "kvmha-site-pull.timer", "kvmha-site-watch.timer", "kvmha-site-boot.service",
         "kvmha-lost-drill.path", "kvmha-incidents.path", "kvmha-after-fencing.path",
-        "kvmha-power-on.service", "kvmha-power.timer", "kvmha-upkeep.timer", "kvmha-shutdown-boot.service",
+        "kvmha-power-on.service", "kvmha-power.timer", "kvmha-watch.timer", "kvmha-shutdown-boot.service",
         "kvmha-cold-start.service",
     )  # fmt: skip
     for script in ("postinst", "postrm"):

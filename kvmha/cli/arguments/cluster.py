@@ -147,7 +147,7 @@ def _add_check(verbs: Any) -> None:
     facts_parser.add_argument("--dry-run", action="store_true", help="do not tell the cluster which files are missing")
     facts_parser.add_argument(
         "--publish", action="store_true",
-        help="only look for the files that guests need, tell the cluster which are missing here, and print nothing "
+        help="only tell the cluster these facts, and which files of guests are missing here, for kvmha status "
         "(kvmha-start-files.timer does so every hour)",
     )  # fmt: skip
     facts_parser.add_argument(
@@ -159,19 +159,19 @@ def _add_check(verbs: Any) -> None:
     )
     facts_parser.add_argument(
         "--format", type=int, choices=(1, 2), default=1,
-        help="1 is read by every release (default); 2 also has the locks of storage, root_squash and SELinux",
+        help="1 is read by every release (default); 2 has what all rules need, such as the guests' disks",
     )  # fmt: skip
     facts_parser.add_argument("--of-definition", action="store_true", help=argparse.SUPPRESS)
     facts_parser.set_defaults(handler=run_late("cluster_check.print_facts"))
-    upkeep = verbs.add_parser(
-        "upkeep",
-        help="what kvmha-upkeep.timer does after a change of the configuration or of a carrier",
+    watch = verbs.add_parser(
+        "watch",
+        help="what kvmha-watch.timer does after a change of the configuration or of a carrier",
         description="Tell the cluster which networks of guests are cut on this node, and migrate its guests to a node "
         "that has them; record where the guests' disks are; remove what a killed migration has left, and entries of "
         "Pacemaker's history that would restart a guest. Exit code 0: done, or left for the next run; 1: it failed.",
     )
-    upkeep.add_argument("--history", action="store_true", help="only remove those entries, as after each migration")
-    upkeep.set_defaults(handler=run_late("cluster_upkeep.handler"))
+    watch.add_argument("--history", action="store_true", help="only remove those entries, as after each migration")
+    watch.set_defaults(handler=run_late("cluster_watch.handler"))
 
 
 def _add_apply(verbs: Any) -> None:

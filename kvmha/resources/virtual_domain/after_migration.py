@@ -111,7 +111,7 @@ def _remove_history(host: Host) -> None:
     """Have the migration removed from Pacemaker's history, once the stop here has ended; else the timer does it."""
     host.sleep(LEARN_S)
     with contextlib.suppress(CommandError):
-        host.run("kvmha", "cluster", "upkeep", "--history", timeout=ALERT_LIMIT / 2)
+        host.run("kvmha", "cluster", "watch", "--history", timeout=ALERT_LIMIT / 2)
 
 
 def run(check: MigrationCheck, host: Host) -> None:

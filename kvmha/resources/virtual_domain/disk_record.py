@@ -70,7 +70,7 @@ def _query_cluster(agent: VirtualDomain, key: str, places: dict[str, str]) -> tu
 
 
 def _write(agent: VirtualDomain, key: str, places: dict[str, str], record: DiskRecord | None) -> None:
-    """Write a record that says something new. That aborts a transition, so shared disks are left to the upkeep."""
+    """Write a record that says something new. That aborts a transition, so shared disks are left to the timer."""
     new = DiskRecord(nodes=(agent.env.node,), places=places)
     recorded = record.places if record is not None else {}
     is_new = any(place != recorded.get(path, SHARED) for path, place in places.items())

@@ -1,10 +1,10 @@
-"""kvmha cluster upkeep: what a node does by itself after a change of the configuration or of a carrier."""
+"""kvmha cluster watch: what a node does by itself after a change of the configuration or of a carrier."""
 
 from __future__ import annotations
 
 import sys
 
-from kvmha.upkeep import run
+from kvmha.watch import run
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -18,7 +18,7 @@ def handler(args: argparse.Namespace, host: Host) -> int:
     if args.history:
         run.remove_history_soon(host)
         return 0
-    errors = run.run_upkeep(host, lambda line: print(line, flush=True))
+    errors = run.run_watch(host, lambda line: print(line, flush=True))
     for error in errors:
         print(f"kvmha: {error}", file=sys.stderr)
     return 1 if errors else 0

@@ -14,7 +14,7 @@ from tests.lab.new_guests import QUICK, kvmha, remove_guests
 NAME, FILE = "new1", "/root/new1.xml"
 DISK = "/var/lib/libvirt/images/new1.qcow2"
 
-TIMER = "kvmha-upkeep.timer"
+TIMER = "kvmha-watch.timer"
 
 
 @pytest.fixture
@@ -85,7 +85,7 @@ def test_a_guest_that_a_probe_has_found_running_is_reloaded(cluster, undo):
 
 @pytest.mark.slow(guards=("network-cut-target",))
 def test_a_guest_leaves_a_bridge_without_a_carrier(cluster, undo):
-    undo.callback(on_all, cluster, "ip link delete br9; ip link delete eth9; rm -rf /run/kvmha/upkeep*")
+    undo.callback(on_all, cluster, "ip link delete br9; ip link delete eth9; rm -rf /run/kvmha/watch*")
     on_all(
         cluster,
         "ip link add br9 up type bridge; ip link add eth9 type veth peer name switch9; "
@@ -103,7 +103,7 @@ def test_a_guest_leaves_a_bridge_without_a_carrier(cluster, undo):
         on_all(cluster, "ip link set switch9 up")
         cluster.wait("all is forgotten", lambda: "network" not in list_marks(cluster))
         for node in cluster.nodes:
-            is_idle = ("/usr/lib/kvmha/has-work", "upkeep")
+            is_idle = ("/usr/lib/kvmha/has-work", "watch")
             cluster.wait("no Python is started", lambda node=node, argv=is_idle: cluster.run(node, *argv, ok=None).rc)
     assert cluster.settled()[NAME] == ("n3",)
 

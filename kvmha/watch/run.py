@@ -1,4 +1,4 @@
-"""One run of the upkeep on this node.
+"""One run of kvmha cluster watch on this node.
 
 handlers/has-work writes what it sees of the configuration and the carriers to SEEN, and no Python is started while that
 is the same as DONE. A run that leaves something to do, fails or is killed leaves no DONE.
@@ -18,8 +18,8 @@ from kvmha.migration.context import MigrationContext
 from kvmha.policy import disk_places
 from kvmha.policy.disk_places import DiskRecord
 from kvmha.tools.pacemaker.cib import disk_records, node_status, stale_history
-from kvmha.upkeep import dead_moves, networks
-from kvmha.upkeep.quiet_edit import apply_when_quiet, is_quiet
+from kvmha.watch import dead_moves, networks
+from kvmha.watch.quiet_edit import apply_when_quiet, is_quiet
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.tools.pacemaker.cib import Element
 
-SEEN, DONE, LOCK = "/run/kvmha/upkeep.seen", "/run/kvmha/upkeep.done", "/run/kvmha/upkeep.lock"
+SEEN, DONE, LOCK = "/run/kvmha/watch.seen", "/run/kvmha/watch.done", "/run/kvmha/watch.lock"
 
 HISTORY_WAIT_S, HISTORY_INTERVAL_S = 6.0, 3.0
 
@@ -40,7 +40,7 @@ def remove_history_soon(host: Host) -> None:
     any(apply_when_quiet(host, stale_history.remove_all) for _ in host.poll(HISTORY_WAIT_S, HISTORY_INTERVAL_S))
 
 
-def run_upkeep(host: Host, say: Callable[[str], None]) -> list[str]:
+def run_watch(host: Host, say: Callable[[str], None]) -> list[str]:
     """Do all that is due on this node, and return the errors. Raises CommandError if no cluster answers."""
     lock = host.lock(LOCK, timeout=0.0)
     if lock is None:

@@ -21,7 +21,7 @@ from kvmha.tools.libvirt import network_bridges
 from kvmha.tools.network import rtnetlink
 from kvmha.tools.pacemaker.cib import editor, network_constraint, node_status
 from kvmha.tools.pacemaker.crm_attribute import Attribute
-from kvmha.upkeep.quiet_edit import apply_when_quiet, is_quiet
+from kvmha.watch.quiet_edit import apply_when_quiet, is_quiet
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 
 TIMEOUT_S = 20.0
 
-NOT_BEFORE = "/run/kvmha/upkeep-stays"
+NOT_BEFORE = "/run/kvmha/watch-stays"
 """A folder with a file for each guest that could not leave: the time before which it is not tried again."""
 
 REFUSED_S, FAILED_S = 120.0, 3600.0
@@ -115,7 +115,7 @@ def move_guest_away(context: MigrationContext, facts: Facts, say: Callable[[str]
 
 def _migrate(host: Host, name: str, targets: list[str], reason: str, say: Callable[[str], None]) -> None:
     """Migrate a guest to the first of these nodes that can take it live. Raises UserError if none can."""
-    with operate(host, "cluster upkeep", name, kind=MIGRATE, details=reason, is_background=True) as operation:
+    with operate(host, "cluster watch", name, kind=MIGRATE, details=reason, is_background=True) as operation:
         context, refusals = MigrationContext(host), []
         guest = context.guest(name)
         for target in targets:

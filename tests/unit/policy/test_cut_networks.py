@@ -1,0 +1,46 @@
+"""Which networks of guests count as cut, and a node's report of them."""
+
+from __future__ import annotations
+
+import pytest
+
+from kvmha.policy.cut_networks import parse_report, renew_report, why_network_cut
+from kvmha.policy.network_links import Link
+
+BRIDGE, GUEST = Link(index=1, name="br1", kind="bridge"), Link(index=2, name="vnet0", kind="tun", master=1)
+CARD = Link(index=3, name="eth1", has_carrier=False)
+BOND, VLAN = (
+    Link(index=4, name="bond0", kind="bond", master=1),
+    Link(index=5, name="v7", kind="vlan", master=1, below=3),
+)
+
+
+@pytest.mark.parametrize(
+    ("links", "is_cut"),
+    [
+        ((BRIDGE, GUEST, CARD.replace(master=1)), True),
+        ((BRIDGE, GUEST, CARD.replace(master=1, has_carrier=True, is_up=False)), True),
+        ((BRIDGE, VLAN, CARD), True),
+        ((BRIDGE, BOND, CARD.replace(master=4)), True),
+        ((CARD.replace(name="br1"),), True),
+        ((BRIDGE, BOND, CARD.replace(master=4), Link(index=6, name="eth2", master=4)), False),
+        ((BRIDGE.replace(has_carrier=False), CARD), False),
+        ((BRIDGE, GUEST.replace(has_carrier=False)), False),
+        ((BRIDGE.replace(kind="openvswitch", is_up=False),), False),
+        ((), False),
+    ],
+)
+def test_a_network_is_cut_if_it_has_uplinks_and_none_works(links, is_cut):
+    assert bool(why_network_cut("br1", links)) == is_cut
+
+
+def test_the_time_of_a_report_is_that_of_its_last_new_network():
+    first = renew_report("", {"br1": "no carrier"}, now=100)
+    assert renew_report(first, {"br1": "no carrier"}, now=200) == first
+    assert parse_report(renew_report(first, {"br1": "no carrier", "br2": "down"}, now=200)).since == 200
+    assert renew_report(first, {}, now=200) == ""
+
+
+@pytest.mark.parametrize("text", ["", "[]", '{"version":2,"since":1,"networks":{}}', '{"version":1,"networks":3}'])
+def test_a_report_that_cannot_be_read_says_nothing(text):
+    assert parse_report(text) is None
