@@ -91,7 +91,7 @@ class _ActiveGuest:
             raise UserError(remark)
         resource = status.resource(name)
         # A guest's first monitor is shown as under way.
-        if resource is None or self.run_state not in (run_state.RUNNING, "monitoring", *run_state.BY_MONITOR.values()):
+        if resource is None or self.run_state not in (run_state.RUNNING, "monitoring", *run_state.STANDSTILLS):
             raise UserError(f"{name}: is {self.run_state} (expected a guest that runs; see kvmha status)")
         if len(resource.nodes) != 1:
             raise UserError(f"{name}: {REFUSALS[run_state.STOPPED].format(name=name)}")

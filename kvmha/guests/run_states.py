@@ -50,4 +50,4 @@ def query_standstill(host: Host, name: str) -> str:
         state = gather_run_states(host, cib.query_document(host), query_status(host), only=name).get(name, ("", ""))[0]
     except CommandError:
         return ""
-    return state if state in run_state.BY_MONITOR.values() else ""
+    return state if state in run_state.STANDSTILLS else ""

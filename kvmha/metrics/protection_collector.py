@@ -14,6 +14,7 @@ from kvmha.policy import (
     fencing_proof,
     placement,
     recovery_objectives,
+    run_state,
     server_room_losses,
     stopped_resources,
 )
@@ -136,7 +137,7 @@ def add_status(snapshot: ClusterSnapshot, status: ProtectionStatus, samples: Sam
         for name in running_on:
             samples.add("kvmha_guest_running_on", 1, guest.name, name)
         samples.add("kvmha_double_run", guest.name in status.double_runs, guest.name)
-        samples.add("kvmha_guest_run_state", 1, guest.name, guest.run_state)
+        samples.add("kvmha_guest_standstill", guest.run_state in run_state.STANDSTILLS, guest.name)
     cluster = placement.cluster_from_snapshot(snapshot)
     add_memory(cluster, samples)
     for plan in placement.plan_losses(cluster).plans:

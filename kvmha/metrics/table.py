@@ -148,7 +148,7 @@ PROTECTION = (*_metrics("protection", "ha_cluster_pacemaker_", {
     "check_failed": ("rule", "1 for a rule of `kvmha cluster check` that keeps the cluster from being well"),
     "guest_wanted": ("guest", "1 if the guest is meant to run"),
     "guest_running": ("guest", "1 if the guest runs, or is moving"),
-    "guest_run_state": ("guest state", "1 for what the guest does, such as running, paused, asleep, frozen, waiting"),
+    "guest_standstill": ("guest", "1 if it counts as running, and is paused, asleep, frozen, crashed or waiting"),
     "guest_running_on": ("guest node", "1 for the node on which the guest runs"),
     "guest_recovery_seconds": ("guest kind", "How long the guest is away if its node fails: predicted, or measured the "
                                "last time"),

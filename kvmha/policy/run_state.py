@@ -18,6 +18,9 @@ RUNNING, STOPPED, FAILED, LOST, BLOCKED = "running", "stopped", "failed", "lost"
 PAUSED, ASLEEP, FROZEN, CRASHED, WAITING, GONE = "paused", "asleep", "frozen", "crashed", "waiting", "gone"
 TWICE = "twice"
 
+STANDSTILLS = (PAUSED, ASLEEP, FROZEN, CRASHED, WAITING)
+"""Those in which a guest has its process, and does not execute."""
+
 BY_LIBVIRT = {"paused": PAUSED, "pmsuspended": ASLEEP, "crashed": CRASHED}
 
 BY_MONITOR = {

@@ -79,6 +79,27 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: guests are not watched and not recovered, as in maintenance (run kvmha status)"
 
+      - alert: KvmhaCheckFails
+        expr: max by (job, rule) (last_over_time(kvmha_check_failed[5m])) == 1
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: the rule {{ $labels.rule }} of the cluster's check fails (run kvmha status)"
+
+      - alert: KvmhaLibvirtAmiss
+        expr: max by (job) (last_over_time(kvmha_point_level{point="libvirt"}[5m])) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: a node's libvirt does not answer, or contradicts the cluster (run kvmha status on each node)"
+
+      - alert: KvmhaGuestStandsStill
+        expr: max by (job, guest) (last_over_time(kvmha_guest_standstill[2m])) == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.guest }}: guest is paused, asleep or frozen (run kvmha guest list)"
+
       - alert: KvmhaGuestDown
         expr: >-
           max by (job, guest) (last_over_time(kvmha_guest_running[2m])) == 0

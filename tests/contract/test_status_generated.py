@@ -57,7 +57,8 @@ class Cluster:
             editor.set_value(self.root, self.node(node), "utilization", "hv_memory", "8192", block=f"u-{node}")
         for guest in GUESTS:
             editor.set_value(self.root, editor.find_element(self.root, guest), "utilization", "hv_memory", "256")
-        paths, now = self.status()[0].fence_paths, host.wall_clock()
+        source = cluster_source.load(self.save(), host, str(folder))
+        paths, now = source.read(source.text, "").fence_paths, host.wall_clock()
         for node in NODES:
             trials = [fencing_proof.power_cycle_trial(path, at=now) for path in paths if path.node == node]
             self.attribute(node, fencing_proof.ATTRIBUTE, fencing_proof.format_trials(trials))
@@ -171,7 +172,8 @@ def test_the_cluster_from_which_all_begin_is_well(cluster):
 
 
 @pytest.mark.parametrize("rule", MISTAKES)
-def test_what_the_check_finds_is_not_well_and_takes_the_time_from_those_it_concerns(cluster, rule):
+def test_what_the_check_finds_is_not_well_and_takes_the_time_from_those_it_concerns(cluster, rule, monkeypatch):
+    monkeypatch.setattr("kvmha.whatif.simulation.guests_left_down", lambda _new, _snapshot: {})
     mistake, exposed = MISTAKES[rule]
     mistake(cluster, "web1")
     status = cluster.status()[1]

@@ -8,6 +8,7 @@ from kvmha.description import cluster_yaml, description_text, render
 from kvmha.errors import UserError
 from kvmha.policy.cluster_snapshot import GUEST, ClusterSnapshot, Resource
 from kvmha.policy.protection import GuestProtection, ProtectionStatus
+from kvmha.policy.run_state import LibvirtAnswers
 from kvmha.repositories import stored_fields
 from kvmha.status import guest_waits
 from kvmha.tools.pacemaker import cib
@@ -114,5 +115,9 @@ def test_status_shows_a_wait_that_is_under_way(value, state):
     host.wall_clock = host.now
     answer = f'name="kvmha-waits-web1" host="n1" value="{value}"\n'
     host.commands["attrd_updater", "--query", "--node", "n1", "--name", "kvmha-waits-web1"] = answer
-    status = ProtectionStatus(points=(), guests=(predict(),))
-    assert guest_waits.with_current_waits(host, status, AFTER).guests[0].state == state
+    status = ProtectionStatus(points=(), guests=(predict().replace(run_state="running"),))
+    (guest,) = guest_waits.with_current_waits(host, status, AFTER, LibvirtAnswers()).guests
+    assert (guest.state, guest.shown_state) == (state, state.replace("waits", "waiting"))
+    # Nobody is asked about a guest that libvirt has running.
+    del host.commands["attrd_updater", "--query", "--node", "n1", "--name", "kvmha-waits-web1"]
+    assert guest_waits.with_current_waits(host, status, AFTER, LibvirtAnswers(answered=("n1",))) == status
