@@ -34,7 +34,7 @@ def remove_dead_moves(context: MigrationContext, say: Callable[[str], None]) -> 
         holder = move_constraint.held_node(root, name)
         if not 0 < end < host.wall_clock() - GRACE_S or context.here != (holder or first):
             continue
-        if not is_quiet(host, context.document):
+        if not is_quiet(host):
             break
         if holder:
             # Only that node knows what the copy has done to the disks.

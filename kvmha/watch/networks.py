@@ -48,7 +48,7 @@ def publish_and_rank(context: MigrationContext, facts: Facts, say: Callable[[str
     reasons = _find_cut_networks(context, facts)
     text = cut_networks.renew_report(before, reasons, now=host.wall_clock())
     if text != before:
-        if facts.resources((PRIMARY_AGENT,)) and not is_quiet(host, context.document):
+        if facts.resources((PRIMARY_AGENT,)) and not is_quiet(host):
             return False
         Attribute.named(cut_networks.ATTRIBUTE).write(host, text, timeout=TIMEOUT_S)
         say("; ".join(reasons.values()) or "all networks of the guests lead out of this node again")
@@ -100,7 +100,7 @@ def move_guest_away(context: MigrationContext, facts: Facts, say: Callable[[str]
         is_here = seen is not None and seen.nodes == (context.here,) and guest.resource.agent == GUEST_AGENT
         if not (is_here and targets and still_cut.intersection(names) and _is_due(host, guest.id)):
             continue
-        if not is_quiet(host, context.document):
+        if not is_quiet(host):
             break
         try:
             _migrate(host, guest.id, targets, cut[context.here], say)

@@ -1,7 +1,7 @@
 """One run of kvmha cluster watch on this node.
 
-handlers/has-work writes what it sees of the configuration and the carriers to SEEN, and no Python is started while that
-is the same as DONE. A run that leaves something to do, fails or is killed leaves no DONE.
+handlers/has-work writes what it sees of the configuration, the carriers and the shares to SEEN, and no Python is started
+while that is the same as DONE. A run that is not finished, fails or is killed leaves no DONE.
 """
 
 from __future__ import annotations
@@ -85,7 +85,7 @@ def _is_under_way(context: MigrationContext) -> bool:
 
 
 def _publish_files(context: MigrationContext, facts: Facts) -> bool:
-    if not is_quiet(context.host, context.document):
+    if not is_quiet(context.host):
         return False
     publish_missing_files(context.host, context.here, context.document.text, facts)
     return True
