@@ -13,7 +13,7 @@ import threading
 
 from kvmha.facts.records import GUEST_AGENTS, UUID, definition_path
 from kvmha.gather import read_definition
-from kvmha.gather.guest_processes import ANSWER_TIMEOUT_S, libvirt_uri, query_status
+from kvmha.gather.guest_processes import libvirt_uri, query_status
 from kvmha.gather.missing_files import LIBVIRT_FOLDER, URI
 from kvmha.host import CommandError
 from kvmha.nodes import own_name
@@ -31,12 +31,14 @@ if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.policy.guest import GuestState
     from kvmha.policy.node_facts import GuestDefinition
-    from kvmha.tools.libvirt import Domain
     from kvmha.tools.pacemaker.cib import Cib, Resource
     from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 
 SECOND_LOOK_S = 0.3
 """Seconds between two looks. Nodes answer one after the other, so one look may show a guest before and after a move."""
+
+ANSWER_S, STILL_ONLINE_S = 15.0, 2.0
+"""Seconds for an answer, as an idle daemon is started first; and between two checks that its node is still there."""
 
 GIVEN_UP_S = 3600.0
 """Seconds after which a daemon that has not answered is asked again."""
@@ -45,7 +47,7 @@ GIVEN_UP_S = 3600.0
 class _Look(Record):
     """The answers of all nodes at about one moment."""
 
-    domains: Mapping[str, tuple[Domain, ...]]
+    domains: Mapping[str, Mapping[GuestIdentity, GuestState]]
     errors: Mapping[str, str]
 
 
@@ -96,9 +98,9 @@ class NodeDomains:
         return LibvirtAnswers(answered=tuple(look.domains), silent=silent, unasked=unasked, copies=copies)
 
     def _look(self, host: Host, uris: Mapping[str, str]) -> _Look:
-        calls = [functools.partial(self._list_domains, host, uri) for uri in uris.values()]
+        calls = [functools.partial(self._ask, host, node, uri) for node, uri in uris.items()]
         domains, errors = {}, {}
-        for node, answer in zip(uris, host.call_in_parallel(calls, what="libvirt", timeout=ANSWER_TIMEOUT_S)):
+        for node, answer in zip(uris, host.call_in_parallel(calls, what="libvirt", timeout=ANSWER_S + 1.0)):
             if isinstance(answer, CommandError):
                 errors[node] = str(answer)
             elif isinstance(answer, BaseException):
@@ -107,7 +109,16 @@ class NodeDomains:
                 domains[node] = answer
         return _Look(domains=domains, errors=errors)
 
-    def _list_domains(self, host: Host, uri: str) -> tuple[Domain, ...]:
+    def _ask(self, host: Host, node: str, uri: str) -> Mapping[GuestIdentity, GuestState]:
+        def refuse_lost_node() -> None:
+            status = _query_again(host)
+            if status is not None and not any(each.name == node and each.is_online for each in status.nodes):
+                raise libvirt.LibvirtUnreachable("is on a node that has just been lost")
+
+        call = functools.partial(self._list_domains, host, uri)
+        return host.call_watched(call, refuse_lost_node, interval=STILL_ONLINE_S, what="libvirt", timeout=ANSWER_S)
+
+    def _list_domains(self, host: Host, uri: str) -> Mapping[GuestIdentity, GuestState]:
         question = self._questions.setdefault(uri, threading.Lock())
         if not question.acquire(blocking=False):
             raise libvirt.LibvirtSilent("has not answered the last question yet")
@@ -168,15 +179,14 @@ def _match(
     """Return the copies of each guest by node: by UUID, and by name on its own node or where it has no UUID."""
     copies: dict[str, dict[str, GuestState]] = {name: {} for name, each in identities.items() if each.label}
     for node, domains in look.domains.items():
-        by_uuid = {domain.identity.uuid: domain for domain in domains}
-        by_name = {domain.identity.name: domain for domain in domains}
+        by_uuid = {domain.uuid: state for domain, state in domains.items()}
+        by_name = {domain.name: state for domain, state in domains.items()}
         for name, on_nodes in copies.items():
             identity = identities[name]
-            domain = by_uuid.get(identity.uuid)
-            if domain is None and identity.name in by_name and (not identity.uuid or node in _find_nodes(status, name)):
-                domain = by_name[identity.name]
-            if domain is not None:
-                on_nodes[node] = domain.seen
+            if identity.uuid in by_uuid:
+                on_nodes[node] = by_uuid[identity.uuid]
+            elif identity.name in by_name and (not identity.uuid or node in _find_nodes(status, name)):
+                on_nodes[node] = by_name[identity.name]
     return copies
 
 

@@ -115,7 +115,10 @@ class ProtectionCollector:
 
 
 def _list_domains(host: Host) -> tuple[str, ...]:
-    return tuple(name for name in host.list_names(qemu_process.STATUS_FOLDER) if name.endswith(".xml"))
+    try:
+        return tuple(name for name in host.list_names(qemu_process.STATUS_FOLDER) if name.endswith(".xml"))
+    except PermissionError:
+        return ()
 
 
 def add_status(snapshot: ClusterSnapshot, status: ProtectionStatus, samples: Samples) -> None:

@@ -520,8 +520,8 @@ report-silent-libvirt:
 check-lacking-facts:
   harm: the check passes two guests on one disk, as the facts are of an older format
   file: check/rule.py
-  text: '*_find_untold(facts, rule), '
-  instead: ''
+  text: 'in rule.reads if field in node.why_unknown'
+  instead: 'in rule.reads if False'
   tests:
     - unit/check/test_lacking_facts.py
 
@@ -606,6 +606,14 @@ image-parts-claimed:
   instead: 'for part in ()]'
   tests:
     - unit/admission/test_conflicts.py::test_all_files_that_an_image_names_are_disks_of_its_guest
+
+add-undefines-in-split:
+  harm: guest add has libvirt give up a definition that only the losing part of a split has got
+  file: changes/libvirt_domains.py
+  text: 'safety.confirm_majority(host)'
+  instead: 'pass'
+  tests:
+    - sim/test_guards_of_guests.py::test_libvirt_keeps_a_definition_that_has_not_reached_the_other_nodes
 
 create-disk-not-empty:
   harm: guest create overwrites a disk that has data

@@ -8,7 +8,7 @@ import pytest
 
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import move_constraint, shutdown_hold
-from tests.sim import clusters, invariants
+from tests.sim import clusters, invariants, pair
 from tests.sim.guests import END, STOP
 from tests.sim.moments import held
 from tests.sim.tools.libvirtd import Libvirtd
@@ -167,6 +167,23 @@ def test_a_spare_node_without_libvirt_promises_nothing_and_is_not_fenced(nodes, 
     world.sleep(120)
     assert [node.boots for node in world.nodes.values()] == boots
     assert invariants.find_places(world) == {"web1": "n1", "db1": "n2"}
+
+
+def test_a_status_does_not_wait_for_the_libvirt_of_a_node_that_has_just_died():
+    world = clusters.three_nodes()
+    invariants.cut_power(world, world.nodes["n3"])
+    began = world.clock
+    assert ("libvirt", "reduced") in Status(world).levels
+    assert world.clock - began < 10
+
+
+def test_the_pair_with_drbd_has_no_error_by_the_reports_of_its_nodes():
+    world = pair.pair()
+    for node in world.nodes:
+        world.kvmha(node, "cluster facts --publish", rc=0)
+    status = Status(world)
+    assert (status.values["failed_rules"], status.protected) == ([], status.guests.keys())
+    assert not {"check", "libvirt", "constraints"} & {name for name, _ in status.levels}
 
 
 def test_a_node_without_libvirt_does_not_leave_its_good_report():

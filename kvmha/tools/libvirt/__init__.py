@@ -119,18 +119,19 @@ class Libvirt(NodeQueries, NodeFiles, GuestMigration, StartObjects):
 
         return self._call(query, limit=limit)
 
-    def list_active(self) -> tuple[Domain, ...]:
+    def list_active(self) -> dict[GuestIdentity, GuestState]:
         """Return the domains that have a process. No QEMU is asked, and the call takes as long as the caller has."""
 
-        def query(libvirt: Any, connection: Any) -> tuple[Domain, ...]:
-            domains = []
+        def query(libvirt: Any, connection: Any) -> dict[GuestIdentity, GuestState]:
+            states = {}
             for domain in connection.listAllDomains(libvirt.VIR_CONNECT_LIST_DOMAINS_ACTIVE):
+                identity = GuestIdentity(name=domain.name(), uuid=domain.UUIDString().lower())
                 try:
-                    domains.append(_describe(domain))
+                    states[identity] = guest_state(*domain.state())
                 except libvirt.libvirtError as error:
                     if error.get_error_code() != libvirt.VIR_ERR_NO_DOMAIN:
                         raise
-            return tuple(domain for domain in domains if domain.is_active)
+            return {identity: seen for identity, seen in states.items() if seen.state != "shutoff"}
 
         return self._call(query, limit=None)
 
