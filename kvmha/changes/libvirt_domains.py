@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import shlex
 
+from kvmha.admission import safety
 from kvmha.admission.libvirt_access import LIBVIRT_URI, domains_at
 from kvmha.errors import UserError
 from kvmha.host import CommandError
@@ -33,7 +34,7 @@ def release_domain(host: Host, domain: KeptDomain, uri: str = LIBVIRT_URI) -> st
     """Have a libvirt, by default this node's, give up its definition; return why it still has it, or nothing.
 
     libvirt deletes the state of a TPM when a transient guest ends whose definition does not say persistent_state='yes'
-    (seen with 9.0), and a running guest's definition cannot be changed.
+    (seen with 9.0), and a running guest's definition cannot be changed. Raises CommandError during a split.
     """
     name = domain.identity.name
     if not domain.is_persistent:
@@ -49,6 +50,11 @@ def release_domain(host: Host, domain: KeptDomain, uri: str = LIBVIRT_URI) -> st
             return f"changed in the meantime (kvmha guest take {name} keeps that)"
         if now.live_xml and forgets_tpm(now.live_xml):
             return f"its TPM would lose its state at the next stop (after that stop: {undefine})"
+    except CommandError as error:
+        return f"{error} ({undefine})"
+    # In the part of a split that loses, this would be the guest's only definition.
+    safety.confirm_majority(host)
+    try:
         domains.undefine(name)
     except CommandError as error:
         return f"{error} ({undefine})"

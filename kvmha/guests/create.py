@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import functools
 
-from kvmha.admission import definition
+from kvmha.admission import definition, safety
 from kvmha.changes import change, live_description
 from kvmha.changes.addition import Addition, add_planned
 from kvmha.changes.guest_store import claim_guests
@@ -85,6 +85,7 @@ def create_guest(
         store.read()
         planned, is_admitted = _plan_addition(store, new, machine), store.describe_load() == load
         addition = add_planned(operation, store, planned, is_stopped=is_stopped, is_admitted=is_admitted)
+        safety.confirm_majority(host)
         host.remove(path)
         return addition
 

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from tests.sim import clusters, invariants
+from tests.sim import clusters, faults, invariants
 from tests.sim.moments import held
 from tests.sim.tools.packages import KERNEL
-from tests.sim.verbs.guests import IMPORT, SOURCE, to_import
+from tests.sim.verbs.guests import IMPORT, SOURCE, libvirts_guest, to_import
 from tests.sim.verbs.updates import outdated
 
 SHARED_FOLDER = "<filesystem type='mount'><source dir='/srv'/><target dir='srv'/></filesystem>"
@@ -56,3 +56,12 @@ def test_a_source_that_is_written_during_its_import_is_not_added():
         world.nodes["n1"].files.find(SOURCE).changed_at += 1
     assert (command.done.rc, "has changed during the copy" in command.done.err) == (1, True)
     assert "old1" not in list_guests(world)
+
+
+def test_libvirt_keeps_a_definition_that_has_not_reached_the_other_nodes():
+    world = libvirts_guest()
+    with held(world, "guest add old1", "cibadmin --patch") as command:
+        faults.inject(world, faults.CUT, world.nodes["n1"], command.command)
+    faults.end_all(world)
+    assert (command.done.rc, "old1" in list_guests(world)) == (1, False)
+    world.kvmha("n1", "guest add old1", rc=0)
