@@ -9,6 +9,7 @@ import pytest
 from kvmha.lab.guest import domain_xml
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import node_status
+from tests.bench.bench_guests import TYPE
 from tests.lab import small_guests
 from tests.lab.test_guest_commands import kvmha, pids
 
@@ -46,7 +47,7 @@ def type_in(cluster, name, *commands):
     """Type commands of busybox at a guest's console."""
     (node,) = pids(cluster, name)
     line = "; ".join(f"/bin/busybox {command}" for command in commands)
-    cluster.run(node, "sh", "-c", 'echo "$1" > "$(virsh ttyconsole "$0")"', name, line)
+    cluster.run(node, "/usr/bin/python3", "-c", TYPE, name, line)
 
 
 def remark(cluster, name):
