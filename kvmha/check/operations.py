@@ -111,13 +111,13 @@ def _check_monitor_missing(facts: Facts) -> Iterator[RuleResult]:
     for guest in facts.guests:
         monitors = [op for op in guest.resource.operations if op.name == "monitor" and parse_interval_ms(op.interval)]
         if not any(is_true(op.enabled or "true") and op.role != "Stopped" for op in monitors):
+            has_stopped = any(op.role == "Stopped" for op in monitors)
             yield Problem(
                 subject=guest.id,
                 message="not monitored: the cluster does not detect a dead guest",
                 chain="no enabled monitor with an interval for the running guest",
-                commands=set_operation(facts, guest.resource, "monitor", MONITOR)
-                if all(op.role != "Stopped" for op in monitors)
-                else (f"pcs resource op add {guest.id} monitor interval=11s timeout={timing.MONITOR}s --force",),
+                commands=() if has_stopped else set_operation(facts, guest.resource, "monitor", MONITOR),
+                by_hand=("add a monitor without a role, and with another interval",) if has_stopped else (),
             )
 
 

@@ -34,8 +34,8 @@ if TYPE_CHECKING:
     from kvmha.tools.pacemaker.cib import Cib, Resource
     from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 
-SECOND_LOOK_S = 0.3
-"""Seconds between two looks. Nodes answer one after the other, so one look may show a guest before and after a move."""
+SECOND_ROUND_S = 0.3
+"""Seconds between two rounds of questions: one round may show a guest both before and after its move."""
 
 ANSWER_S, STILL_ONLINE_S = 15.0, 2.0
 """Seconds for an answer, as an idle daemon is started first; and between two checks that its node is still there."""
@@ -44,7 +44,7 @@ GIVEN_UP_S = 3600.0
 """Seconds after which a daemon that has not answered is asked again."""
 
 
-class _Look(Record):
+class _Round(Record):
     """The answers of all nodes at about one moment."""
 
     domains: Mapping[str, Mapping[GuestIdentity, GuestState]]
@@ -78,11 +78,11 @@ class NodeDomains:
             return LibvirtAnswers(unasked=tuple(nodes))
         known = {definition.path: definition for definition in definitions}
         identities = {guest.id: _read_identity(host, guest, known) for guest in guests}
-        look = self._look(host, uris)
-        copies = _match(identities, look, status)
-        if doubted := [name for name in copies if _differs(name, copies[name], look, status)]:
-            host.sleep(SECOND_LOOK_S)
-            again = _match(identities, self._look(host, {node: uris[node] for node in look.domains}), status)
+        first = self._query_nodes(host, uris)
+        copies = _match(identities, first, status)
+        if doubted := [name for name in copies if _differs(name, copies[name], first, status)]:
+            host.sleep(SECOND_ROUND_S)
+            again = _match(identities, self._query_nodes(host, {node: uris[node] for node in first.domains}), status)
             later = _query_again(host)
             for name in doubted:
                 if later is None or later.resource(name) != status.resource(name) or again.get(name) != copies[name]:
@@ -91,14 +91,14 @@ class NodeDomains:
         has_ways = any(is_true(guest.meta.get("allow-migrate", "")) for guest in guests)
         silent = {
             node: error
-            for node, error in look.errors.items()
+            for node, error in first.errors.items()
             if (has_ways or uris[node] == URI) and any(_may_run(live, guest, node, status) for guest in guests)
         }
-        unasked = tuple(node for node in nodes if node not in look.domains and node not in silent)
-        return LibvirtAnswers(answered=tuple(look.domains), silent=silent, unasked=unasked, copies=copies)
+        unasked = tuple(node for node in nodes if node not in first.domains and node not in silent)
+        return LibvirtAnswers(answered=tuple(first.domains), silent=silent, unasked=unasked, copies=copies)
 
-    def _look(self, host: Host, uris: Mapping[str, str]) -> _Look:
-        calls = [functools.partial(self._ask, host, node, uri) for node, uri in uris.items()]
+    def _query_nodes(self, host: Host, uris: Mapping[str, str]) -> _Round:
+        calls = [functools.partial(self._query_node, host, node, uri) for node, uri in uris.items()]
         domains, errors = {}, {}
         for node, answer in zip(uris, host.call_in_parallel(calls, what="libvirt", timeout=ANSWER_S + 1.0)):
             if isinstance(answer, CommandError):
@@ -107,9 +107,9 @@ class NodeDomains:
                 raise answer
             else:
                 domains[node] = answer
-        return _Look(domains=domains, errors=errors)
+        return _Round(domains=domains, errors=errors)
 
-    def _ask(self, host: Host, node: str, uri: str) -> Mapping[GuestIdentity, GuestState]:
+    def _query_node(self, host: Host, node: str, uri: str) -> Mapping[GuestIdentity, GuestState]:
         def refuse_lost_node() -> None:
             status = _query_again(host)
             if status is not None and not any(each.name == node and each.is_online for each in status.nodes):
@@ -174,11 +174,11 @@ def _read_identity(host: Host, guest: Resource, known: Mapping[str, GuestDefinit
 
 
 def _match(
-    identities: Mapping[str, GuestIdentity], look: _Look, status: ClusterStatus
+    identities: Mapping[str, GuestIdentity], answers: _Round, status: ClusterStatus
 ) -> dict[str, dict[str, GuestState]]:
     """Return the copies of each guest by node: by UUID, and by name on its own node or where it has no UUID."""
     copies: dict[str, dict[str, GuestState]] = {name: {} for name, each in identities.items() if each.label}
-    for node, domains in look.domains.items():
+    for node, domains in answers.domains.items():
         by_uuid = {domain.uuid: state for domain, state in domains.items()}
         by_name = {domain.name: state for domain, state in domains.items()}
         for name, on_nodes in copies.items():
@@ -190,10 +190,10 @@ def _match(
     return copies
 
 
-def _differs(name: str, copies: Mapping[str, GuestState], look: _Look, status: ClusterStatus) -> bool:
+def _differs(name: str, copies: Mapping[str, GuestState], answers: _Round, status: ClusterStatus) -> bool:
     """Tell whether a guest is anywhere but on the one node on which the cluster has it."""
     nodes = _find_nodes(status, name)
-    return len(nodes) > 1 or copies.keys() != look.domains.keys() & set(nodes)
+    return len(nodes) > 1 or copies.keys() != answers.domains.keys() & set(nodes)
 
 
 def _find_nodes(status: ClusterStatus, name: str) -> tuple[str, ...]:

@@ -52,9 +52,9 @@ def _find_mistakes(
         yield ProtectionPoint(name=POINT, level=BAD, said=message, remedy=f"shut {name} down on {node} (virsh list)")
     gone = [guest for guest in status.guests if guest.run_state == run_state.GONE]
     for guest in gone[:1]:
-        refresh = f"crm_resource --refresh --resource {guest.name} --node {guest.nodes[0]}"
+        remedy = f"unless its monitor finds that: kvmha guest stop {guest.name}, then kvmha guest start {guest.name}"
         message = "; ".join(f"{each.name}: {each.remark}" for each in gone)
-        yield ProtectionPoint(name=POINT, level=BAD, said=message, remedy=f"unless its monitor finds that: {refresh}")
+        yield ProtectionPoint(name=POINT, level=BAD, said=message, remedy=remedy)
 
 
 def _without_time(guest: GuestProtection, silent: list[str]) -> GuestProtection:

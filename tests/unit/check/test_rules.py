@@ -60,6 +60,11 @@ def test_what_is_next_to_a_break_is_not_found(rule):
     assert found(examples.facts(example, near)) <= set(also)
 
 
+def test_a_monitor_of_the_stopped_role_does_not_watch_a_running_guest():
+    stopped = breaks_workload.monitor('interval="10s" timeout="30s" role="Stopped"')
+    assert found(examples.facts("three", stopped)) == {"monitor-missing"}
+
+
 def test_a_cluster_that_only_switches_off_is_told_of():
     only_off = breaks_fencing.prop("stonith-action", "off")
     assert found(examples.facts("three", only_off)) == {"fencing-stays-off"}

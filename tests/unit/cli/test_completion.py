@@ -22,7 +22,7 @@ def host(checkout):
     ("line", "candidates"),
     [
         ("mi", ["migrate"]),
-        ("guest re", ["remove", "restart", "rename"]),
+        ("guest re", ["remove", "restart", "rename", "resume"]),
         ("guest sh", ["show"]),
         ("migrate ", ["web1", "web2", "web3"]),
         ("migrate web1 ", ["n1", "n2", "n3"]),
