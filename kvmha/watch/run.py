@@ -1,7 +1,7 @@
 """One run of kvmha cluster watch on this node.
 
-handlers/has-work writes what it sees of the configuration, the carriers and the shares to SEEN, and no Python is started
-while that is the same as DONE. A run that is not finished, fails or is killed leaves no DONE.
+handlers/has-work writes what it sees of the configuration, the carriers and the shares to SEEN, and no Python is
+started while that is the same as DONE. A run that is unfinished, fails or is killed leaves no DONE.
 """
 
 from __future__ import annotations

@@ -58,7 +58,12 @@ def copy_again(world, done):
     """Remove the half of a copy if the command has said so, and type it again."""
     if f"{LOCAL_DISK}: not removed on n3, remove it there" in done.err:
         world.nodes["n3"].files.remove(LOCAL_DISK)
-    return world.kvmha("n1", "migrate old1 n3 --copy-disks")
+    done = world.kvmha("n1", "migrate old1 n3 --copy-disks")
+    if "the cluster would leave it on n1" in done.err:
+        # While n1 was off its starts on n3 have failed, and kvmha status says how to clear that.
+        world.kvmha("n1", "guest start old1", rc=0)
+        return world.kvmha("n1", "migrate old1 n3 --copy-disks")
+    return done
 
 
 def balance_next_day(world, _done):
