@@ -80,8 +80,8 @@ def _check_guest_requires(facts: Facts) -> Iterator[RuleResult]:
             yield Problem(
                 subject=guest.id,
                 message="starts on another node before its lost node is fenced, and may then run twice",
-                chain=f"requires={value}; expected fencing",
-                commands=set_meta(facts, guest.resource, {"requires": "fencing"}),
+                chain=f"requires={value}; expected none",
+                commands=set_meta(facts, guest.resource, {"requires": ""}),
             )
 
 
