@@ -218,7 +218,7 @@ def operate(
             operation._enter_task(stack, kind)
             stack.enter_context(operation._conclude())
         else:
-            stack.callback(lambda: operation.has_changed and outer.note_change())
+            stack.callback(lambda: outer.note_change() if operation.has_changed else None)
         stack.enter_context(operation._stack)
         if guests or kind == DRAIN:
             operation._claim(guests, kind, wait_s, say)

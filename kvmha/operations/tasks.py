@@ -103,7 +103,7 @@ def write(host: Host, task: Task) -> None:
     folder = os.path.dirname(path)
     with contextlib.suppress(OSError):
         try:
-            host.write(path, json.dumps({"format": FORMAT, **plain(task)}))
+            host.write(path, _format(task))
         except OSError:
             if task.result != RUNNING:
                 # It would say for ever that its node has died.
@@ -131,7 +131,14 @@ def read_own(host: Host) -> Iterator[Task]:
                     task = _read(host, path)
                     if task.result == RUNNING:
                         task = task.replace(result=KILLED if host.exists(lock_path(task.id)) else NODE_DIED)
+                        # After a reboot the two would look the same.
+                        with contextlib.suppress(OSError):
+                            host.write(path, _format(task))
                 yield task
+
+
+def _format(task: Task) -> str:
+    return json.dumps({"format": FORMAT, **plain(task)})
 
 
 def _read(host: Host, path: str) -> Task:

@@ -88,6 +88,8 @@ def test_the_claim_of_a_killed_command_ends_at_once_where_its_node_can_be_asked(
         move.command.end()
     world.kvmha("n2", MOVE, rc=0)
     assert list_tasks(world)[:2] == [("disk move", "n2", "done"), ("disk move", "n1", "killed")]
+    invariants.cut_power(world, world.nodes["n1"])
+    faults.end_all(world)
     assert "killed (the same command continues it)" in world.kvmha("n3", "tasks").out
 
 
