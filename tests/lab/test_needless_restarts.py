@@ -57,7 +57,9 @@ def remark(cluster, name):
 
 
 def wait_for_remark(cluster, name, words):
-    cluster.wait(f"{name}: {words}", lambda: words in remark(cluster, name), limit=90)
+    """Wait for a remark; it may be over before it is seen."""
+    query = ("cibadmin", "--query", "--xpath", f"//lrm_rsc_op[@id='{name}_last_failure_0']")
+    cluster.wait(f"{name}: {words}", lambda: words in cluster.run("n1", *query, ok=None).out, limit=90)
 
 
 def wait_until_well(cluster, name):
@@ -107,12 +109,14 @@ def test_healthy_guests_keep_their_qemu(cluster):
     cluster.wait("site1 is away", lambda: not answers(cluster, SITE))
     # However fast it boots, its service is away for longer than the timeout.
     cluster.wait("site1 is back", lambda: answers(cluster, SITE))
+    wait_until_well(cluster, SITE)
     type_in(cluster, SITE, "ip link set eth0 down", "sleep 30", "ip link set eth0 up")
     wait_for_remark(cluster, SITE, "perhaps since a reboot")
 
     cluster.lab.power("n2", "off")
     wait_for_remark(cluster, FRONT, f"but it needs {DATABASE}")
     wait_until_well(cluster, FRONT)
+    cluster.wait("site1 answers", lambda: answers(cluster, SITE))
     wait_until_well(cluster, SITE)
 
     cluster.host.sleep(max(full_at + FULL_S - cluster.host.now(), 0.0))
@@ -134,6 +138,7 @@ def test_healthy_guests_keep_their_qemu(cluster):
     ((node, (pid,)),) = pids(cluster, SITE).items()
     cluster.run(node, "kill", pid)
     wait_for_remark(cluster, SITE, "its QEMU got a signal")
+    cluster.settled("n1")
     cluster.wait("site1 answers", lambda: answers(cluster, SITE))
     kvmha(cluster, "n1", "start", SITE)
     type_in(cluster, SITE, "poweroff -f")

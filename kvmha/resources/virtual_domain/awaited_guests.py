@@ -61,7 +61,8 @@ class AwaitedGuests:
         if probes:
             findings = (service_probes.run_probe(other, resource.id, probe, seconds) for probe in probes)
             return all(finding.code == codes.SUCCESS for finding in findings)
-        if self._is_for_failure and self._is_new(resource.id, other.param("boot_timeout")):
+        is_lost = not any(each.name == node and each.is_online and not each.is_unclean for each in self._status.nodes)
+        if self._is_for_failure and (is_lost or self._is_new(resource.id, other.param("boot_timeout"))):
             return False
         is_here = node == peer_check.own_name(self._agent)
         uri = other.param("hypervisor") if is_here else migration_parameters.peer_uri(other, node)

@@ -60,7 +60,7 @@ def monitor_ended(agent: VirtualDomain, guest: GuestIdentity) -> int:
         return codes.SUCCESS if is_in_time else _report(agent, f"{label} was shut down from inside")
     try:
         obstacle = _find_doubt(agent) or _order_stop(agent)
-    except (CommandError, UserError, OcfError, OSError) as error:
+    except (CommandError, UserError, OcfError, OSError, ImportError) as error:
         obstacle = str(error)
     if obstacle:
         return _report(agent, f"{label} was shut down from inside, and is not kept stopped: {obstacle}")

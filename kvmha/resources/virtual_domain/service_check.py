@@ -181,8 +181,8 @@ class ServiceCheck:
             silent = needed.find_silent(min(ANSWER_S, self._agent.time_left() / 3))
         except CommandTimeout:
             return "the cluster does not say which guests it needs"
-        except (CommandError, UserError):
-            # No cluster runs here.
+        except (CommandError, UserError, ImportError):
+            # No cluster runs here, or only the agent is installed.
             return ""
         return f"it needs {', '.join(silent)}" if silent else ""
 
