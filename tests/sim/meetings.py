@@ -82,14 +82,16 @@ def find_unrefused(case, others, nodes):
 
 
 def _find_refused(world, others, nodes, step):
-    before = invariants.describe_state(world)
+    before, steps_of_others = invariants.describe_state(world), []
     # Until the cluster has the claim, another node cannot know it.
     for node in [node for node in nodes if node == world.process.node.name or not PUBLISHES.search(step)]:
-        yield from ((other, node) for other in others if _is_refused(world, other, node))
-    invariants.check_unchanged(before, invariants.describe_state(world), has_lost_node=False)
+        yield from ((other, node) for other in others if _is_refused(world, other, node, steps_of_others))
+    # An agent may be carrying out an order of the first command.
+    if not steps_of_others:
+        invariants.check_unchanged(before, invariants.describe_state(world), has_lost_node=False)
 
 
-def _is_refused(world, other, node):
+def _is_refused(world, other, node, steps_of_others):
     second = driver.start(world, other, node)
 
     def end_all():
@@ -98,7 +100,9 @@ def _is_refused(world, other, node):
                 process.end()
 
     def end_before_change(process, name):
-        if process.origin is second and ("cibadmin --patch" in name or _has_claim(process)):
+        if process.origin is not second:
+            steps_of_others.append(name)
+        elif "cibadmin --patch" in name or _has_claim(process):
             end_all()
 
     world.on_step = end_before_change
