@@ -12,7 +12,7 @@ import hashlib
 import time
 import uuid
 
-from kvmha.admission import conflicts, definition, libvirt_access
+from kvmha.admission import conflicts, definition, libvirt_access, safety
 from kvmha.changes import change, guest_fields
 from kvmha.changes.addition import Addition, add_planned
 from kvmha.errors import UserError
@@ -241,6 +241,8 @@ class PoolGuest:
             self._read_cluster()
             self.plan(self._orders)
         self.disks = tuple(self.pools.reserve(disk) for disk in self.disks)
+        # Without their records the disks would stay for ever.
+        safety.confirm_majority(self.host)
         self.report_disks()
 
     def _give_up(self, disk: PoolDisk, root: Element) -> None:

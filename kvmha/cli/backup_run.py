@@ -39,18 +39,28 @@ def run_backups(args: argparse.Namespace, host: Host) -> int:
     printer = _Printer(start_report(args), is_due=args.due)
     # Whoever ends it, the guest's own disks are in use again before this process goes.
     with Interruptible():
-        if not args.due:
-            for outcome in manual_run.back_up_guests(
-                host, args.guests, print_progress, is_full=args.full, override=args.override, is_dry_run=args.dry_run
-            ):
-                printer.print_backup(outcome)
-        elif args.dry_run:
-            for line in timer_run.plan_due_work(host, printer.print_backup):
-                printer.report.step(line)
-        else:
-            printer.print_proof(timer_run.run_due_work(host, printer.print_backup, printer.print_problem))
+        try:
+            _back_up(args, host, printer)
+        except UserError as error:
+            if not (args.due or printer.outcomes):
+                raise
+            # Earlier guests are backed up, or the repositories maintained.
+            printer.print_failure(str(error))
     print_json_list(printer.report, printer.outcomes)
     return FAILED if printer.has_failed else 0
+
+
+def _back_up(args: argparse.Namespace, host: Host, printer: _Printer) -> None:
+    if not args.due:
+        for outcome in manual_run.back_up_guests(
+            host, args.guests, print_progress, is_full=args.full, override=args.override, is_dry_run=args.dry_run
+        ):
+            printer.print_backup(outcome)
+    elif args.dry_run:
+        for line in timer_run.plan_due_work(host, printer.print_backup):
+            printer.report.step(line)
+    else:
+        printer.print_proof(timer_run.run_due_work(host, printer.print_backup, printer.print_problem))
 
 
 def _work_for_site(args: argparse.Namespace, host: Host) -> int:
@@ -104,19 +114,20 @@ class _Printer:
 
     def print_problem(self, problem: MaintenanceProblem) -> None:
         """Print a problem of a repository."""
-        self._print_failure(f"maintenance of the repositories: {problem.sentence}")
+        self.print_failure(f"maintenance of the repositories: {problem.sentence}")
 
     def print_proof(self, outcome: ProofOutcome | None) -> None:
         """Print what came of starting a guest from its backup, if one was started."""
         if outcome is None:
             return
         if outcome.proof is None:
-            self._print_failure(f"{outcome.guest}: not started from its backup: {outcome.failure}")
+            self.print_failure(f"{outcome.guest}: not started from its backup: {outcome.failure}")
         elif outcome.proof.has_failed:
-            self._print_failure(format_proof(outcome.guest, outcome.proof))
+            self.print_failure(format_proof(outcome.guest, outcome.proof))
         else:
             self.report.step(format_proof(outcome.guest, outcome.proof))
 
-    def _print_failure(self, message: str) -> None:
+    def print_failure(self, message: str) -> None:
+        """Print what makes the exit code 1."""
         self.has_failed = True
         print_progress(f"kvmha: {message}")

@@ -265,7 +265,9 @@ def write_disks(
     for disk in disks[1:]:
         write(disk, watch.check)
     watch.check(is_last=True)
+    operation.remedy = "its disks are restored; if the cluster still keeps it stopped, run the same command again"
     keep_stopped(host, guest, "")
+    safety.confirm_majority(host)
 
 
 def _confirm_note(host: Host, guest: str) -> None:

@@ -9,6 +9,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from kvmha.admission import safety
 from kvmha.cli import backup_choice
 from kvmha.cli.main import main
 from kvmha.gather import cluster_source
@@ -150,6 +151,7 @@ def guest_disk(workplace, monkeypatch):
     monkeypatch.setattr(cluster_source, "gather_live_snapshot", snapshot)
     monkeypatch.setattr(cib, "query", lambda *_args, **_options: root)
     monkeypatch.setattr(cib, "apply_edit", lambda _host, edit: edit(cluster.tree))
+    monkeypatch.setattr(safety, "confirm_majority", lambda _host: None)
     monkeypatch.setattr(libvirt, "import_binding", lambda: None)
     monkeypatch.setattr(libvirt, "Libvirt", lambda *_args: SimpleNamespace(domain=find_domain))
     # A lab on this machine has a web1 too.
