@@ -9,7 +9,6 @@ import pytest
 from kvmha.lab.guest import domain_xml
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import node_status
-from tests.bench.bench_guests import TYPE
 from tests.lab import small_guests
 from tests.lab.test_guest_commands import kvmha, pids
 
@@ -19,6 +18,19 @@ STORAGE = "/run/kvmha-test-full"
 BOOT_S, FULL_S = 60, 300
 
 CHECKS = ("service.interval=5", "service.timeout=10", f"options.boot_timeout={BOOT_S}")
+
+# QEMU drops what a busy guest has not read when the console is closed, so the shell's answer is awaited.
+TYPE = """\
+import libvirt, sys
+connection = libvirt.open("qemu:///system")
+stream = connection.newStream(0)
+connection.lookupByName(sys.argv[1]).openConsole(None, stream, libvirt.VIR_DOMAIN_CONSOLE_FORCE)
+stream.send(("echo taken$((1 + 1)); /bin/busybox sleep 1; " + sys.argv[2] + "\\n").encode())
+heard = b""
+while b"taken2" not in heard:
+    heard += stream.recv(4096)
+stream.abort()
+"""
 
 
 def add(cluster, node, name, *fields, disk=""):
