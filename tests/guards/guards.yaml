@@ -708,7 +708,8 @@ site-record-reaches-all:
 move-guest-ran:
   harm: a guest is switched to a copy although it has run elsewhere meanwhile
   file: guests/disks/mirror.py
-  text: 'not actions <= known or '
+  text: 'if watch.has_run(root):'
+  instead: 'if False:'
   tests:
     - sim/test_guards_of_disks.py::test_a_guest_that_has_run_since_its_copy_stays_on_its_disk
 

@@ -138,7 +138,7 @@ def _with_disk(guest: GuestDisks, disk: PoolDisk, bus: str) -> str:
 def _define(guest: GuestDisks, disk: PoolDisk, bus: str, node: str) -> PoolDisk:
     """Make the disk on a node, and write it into the definition."""
     fields = {"guest": disk.guest, "target": disk.target, "work": ADD}
-    disk = guest.pools.make(guest.pools.update(guest.pools.reserve(disk), **fields), node)
+    disk = guest.make(guest.pools.update(guest.pools.reserve(disk), **fields), node)
     guest.read()
     if disk.target in guest.defined:
         raise UserError(f"{guest.name}: got another {disk.target} in the meantime")

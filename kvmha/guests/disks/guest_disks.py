@@ -281,6 +281,11 @@ class GuestDisks:
                 raise
             call()
 
+    def make(self, reserved: PoolDisk, node: str) -> PoolDisk:
+        """Make a disk on a node, once its record is sure to last: without that it would stay for ever."""
+        safety.confirm_majority(self.host)
+        return self.pools.make(reserved, node)
+
     def abandon(self, disk: PoolDisk) -> None:
         """Give up a disk that the guest has never written to alone."""
         settle = functools.partial(self.pools.storage(disk.pool).settle, disk=disk)

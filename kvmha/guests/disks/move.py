@@ -172,7 +172,7 @@ def _make(guest: GuestDisks, new: PoolDisk, node: str, *, must_be_empty: bool) -
         new = guest.pools.plan(guest.name, new.target, new.size, work=MOVE, pool=new.pool, origin=new.origin).replace(
             size=new.size
         )
-    return guest.pools.make(guest.pools.reserve(new), node)
+    return guest.make(guest.pools.reserve(new), node)
 
 
 def _plan_switch(guest: GuestDisks, new: PoolDisk) -> GuestChange:
