@@ -18,7 +18,7 @@ from kvmha.errors import UserError, no_such
 from kvmha.gather import cluster_source
 from kvmha.guest_data import live_cluster
 from kvmha.guest_data.guest_view import ViewError
-from kvmha.nodes import own_name
+from kvmha.nodes import lock, own_name
 from kvmha.nodes.access import NodeAccess
 from kvmha.ocf import state_file
 from kvmha.operations import guest_watch
@@ -215,13 +215,10 @@ def _make_when_idle(host: Host, guest: str, make: MakeBackup, kind: str, say: Sa
 @contextlib.contextmanager
 def _hold(host: Host, guest: str) -> Iterator[None]:
     """Hold the lock by which the guest's monitor knows that its silence and its pause are no failures."""
-    held = host.lock(state_file.path(LAST_BACKUP_LOCK, guest), timeout=WAIT_LIMIT_S)
-    if held is None:
-        raise UserError(f"{guest}: its last backup is being made (wait for its end)")
-    try:
+    with lock.try_to_hold(host, state_file.path(LAST_BACKUP_LOCK, guest), timeout=WAIT_LIMIT_S) as is_free:
+        if not is_free:
+            raise UserError(f"{guest}: its last backup is being made (wait for its end)")
         yield
-    finally:
-        host.unlock(held)
 
 
 def _find_leaving(host: Host, document: Document, guest: str) -> LeavingGuest | None:

@@ -8,7 +8,7 @@ from kvmha.backup import node_work, removal, schedule
 from kvmha.errors import UserError
 from kvmha.gather import cluster_source
 from kvmha.host import CommandError
-from kvmha.nodes import own_name
+from kvmha.nodes import lock, own_name
 from kvmha.operations.frame import operate
 from kvmha.policy import backup_upkeep
 from kvmha.policy.backup_upkeep import COPY, PARTS, PRUNE, PRUNE_OFFSITE, VERIFY, VERIFY_OFFSITE
@@ -173,22 +173,15 @@ def maintain_repositories(host: Host, meanwhile: Callable[[], object] = lambda: 
 
     ``meanwhile`` is called every few minutes while backups can be made.
     """
-    lock = host.lock(LOCK, timeout=0.0)
-    if lock is None:
-        return ()
-    try:
-        return tuple(Maintenance(host).run(_every(host, LOOK_INTERVAL_S, meanwhile)))
-    finally:
-        host.unlock(lock)
+    with lock.try_to_hold(host, LOCK) as is_free:
+        return tuple(Maintenance(host).run(_every(host, LOOK_INTERVAL_S, meanwhile))) if is_free else ()
 
 
 def describe_due_tasks(host: Host) -> list[str]:
     """Return a line for each task that ``maintain_repositories`` would do now; change nothing."""
-    lock = host.lock(LOCK, timeout=0.0)
-    if lock is None:
-        return []
-    host.unlock(lock)
-    return [f"{address}: {words}" for address, words in Maintenance(host).plan()]
+    with lock.try_to_hold(host, LOCK) as is_free:
+        tasks = Maintenance(host).plan() if is_free else ()
+    return [f"{address}: {words}" for address, words in tasks]
 
 
 def _every(host: Host, interval_s: float, call: Callable[[], object]) -> Callable[[], None]:

@@ -7,7 +7,7 @@ import contextlib
 from kvmha.backup import backup_job
 from kvmha.errors import UserError
 from kvmha.host import CommandError
-from kvmha.nodes import own_name
+from kvmha.nodes import lock, own_name
 from kvmha.policy.backup_records import RUNNING
 from kvmha.repositories.cluster_records import CLUSTER_TIMEOUT_S
 from kvmha.tools.libvirt import LibvirtError
@@ -46,31 +46,24 @@ def marked_backup(host: Host, guest: str) -> Iterator[None]:
 @contextlib.contextmanager
 def only_work(host: Host, subject: str, *, wait_s: float = 0.0) -> Iterator[None]:
     """Keep this node from other work on backups for as long as the context lasts. Raises UserError if there is some."""
-    lock = host.lock(LOCK, timeout=wait_s)
-    if lock is None:
-        raise UserError(f"{subject}: this node is making another backup (wait for its end: kvmha backup status)")
-    try:
+    with lock.try_to_hold(host, LOCK, timeout=wait_s) as is_free:
+        if not is_free:
+            raise UserError(f"{subject}: this node is making another backup (wait for its end: kvmha backup status)")
         yield
-    finally:
-        host.unlock(lock)
 
 
 def is_idle(host: Host) -> bool:
     """Tell whether this node makes no backup."""
-    lock = host.lock(LOCK, timeout=0.0)
-    host.unlock(lock)
-    return lock is not None
+    with lock.try_to_hold(host, LOCK) as is_free:
+        return is_free
 
 
 def end_dead_work(host: Host) -> bool:
     """Tell the same, and if so end the backups whose processes died. Raises CommandError."""
-    lock = host.lock(LOCK, timeout=0.0)
-    try:
-        if lock is not None:
+    with lock.try_to_hold(host, LOCK) as is_free:
+        if is_free:
             _remove_old_marks(host)
-    finally:
-        host.unlock(lock)
-    return lock is not None
+        return is_free
 
 
 def _remove_old_marks(host: Host) -> None:

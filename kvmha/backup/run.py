@@ -7,9 +7,7 @@ import functools
 from kvmha import system_log
 from kvmha.backup.backup_job import URI, Base, check_running_view, open_running_view
 from kvmha.backup.peer_backup import CHECKPOINT, back_up_by_peer, has_reader
-from kvmha.backup.schedule import InterruptedBackup
 from kvmha.guest_data import live_cluster
-from kvmha.guest_data.guest_view import ViewInterruptedError
 from kvmha.guest_data.stopped_disks import check_stopped_view, open_stopped_view
 from kvmha.nodes import own_name
 from kvmha.operations.progress import say_nothing
@@ -44,8 +42,9 @@ def back_up_guest(
 ) -> BackupRecord:  # fmt: skip
     """Back up a guest that runs on this node, or on none, and return what the cluster is to know of it.
 
-    The caller makes sure that this node makes no other backup meanwhile. Raises InterruptedBackup if the cluster needed
-    the guest; UserError, CommandError. ``paused`` is for a guest that waits for it, paused after its shutdown.
+    The caller makes sure that this node makes no other backup meanwhile. ``paused`` is for a guest that waits for it,
+    paused after its shutdown. Raises ViewInterruptedError or InterruptedBackup if the cluster needed the guest or the
+    node that reads; UserError, CommandError.
     """
     document = cib.query_document(host)
     own, repository = settings.of_guest(guest), open_repository(host, settings)
@@ -64,16 +63,13 @@ def back_up_guest(
     if result is None:
         # Only the very last one can be a base; whether it counts is seen when the view is stored.
         last = next(reversed(find_backups(repository, guest)), None) if paused is None else paused.last
-        try:
-            with _open_view(host, document, last, guest, identity, own) as (view, check):
-                is_frozen = view.frozen or (paused is not None and paused.was_frozen)
-                view = view.replace(guest=guest, frozen=is_frozen, files={**view.files, **cluster_files(is_frozen)})
-                confirm = functools.partial(check, is_last=True)
-                made = store_view(
-                    host, repository, view, watch=check, confirm=confirm, request=request, say=say, prepared=paused
-                )
-        except ViewInterruptedError as error:
-            raise InterruptedBackup(str(error)) from None
+        with _open_view(host, document, last, guest, identity, own) as (view, check):
+            is_frozen = view.frozen or (paused is not None and paused.was_frozen)
+            view = view.replace(guest=guest, frozen=is_frozen, files={**view.files, **cluster_files(is_frozen)})
+            confirm = functools.partial(check, is_last=True)
+            made = store_view(
+                host, repository, view, watch=check, confirm=confirm, request=request, say=say, prepared=paused
+            )
         result = own_name(host), *made
     node, stored, cost = result
     read, added = (f"{-(-size // MIB)} MiB" for size in (cost.bytes_read, cost.bytes_stored))
@@ -96,13 +92,10 @@ def check_guest(host: Host, settings: BackupSettings, guest: str) -> None:
         live_cluster.find_running_guest(host, document, guest),
         live_cluster.find_params(document, guest).get("hypervisor") or URI,
     )
-    try:
-        if identity is None:
-            check_stopped_view(host, guest, live_cluster.read_definition(host, document, guest), without=own.without)
-        elif not has_reader(host, guest, identity, uri, own):
-            check_running_view(host, identity, uri=uri, without=own.without)
-    except ViewInterruptedError as error:
-        raise InterruptedBackup(str(error)) from None
+    if identity is None:
+        check_stopped_view(host, guest, live_cluster.read_definition(host, document, guest), without=own.without)
+    elif not has_reader(host, guest, identity, uri, own):
+        check_running_view(host, identity, uri=uri, without=own.without)
 
 
 def _open_view(

@@ -10,6 +10,7 @@ from kvmha.errors import UserError
 from kvmha.facts.records import GUEST_AGENTS
 from kvmha.gather import cluster_source
 from kvmha.guest_data import live_cluster
+from kvmha.guest_data.guest_view import ViewInterruptedError
 from kvmha.host import CommandError
 from kvmha.nodes import own_name
 from kvmha.nodes.lock import HeldError
@@ -36,7 +37,7 @@ if TYPE_CHECKING:
 
 
 class InterruptedBackup(Exception):
-    """The cluster needed the guest, and ended its backup; it is made again as soon as it can be."""
+    """The cluster needed the node that read a backup for another one; it is made again as soon as it can be."""
 
 
 class BackupOutcome(Record):
@@ -148,7 +149,7 @@ def _back_up(host: Host, operation: Operation, known: ClusterBackups, guest: str
             for restic, backup in foreign:
                 protect_backup(restic, backup)
             record = order.make(host, settings, guest)
-        except InterruptedBackup as error:
+        except (InterruptedBackup, ViewInterruptedError) as error:
             return BackupOutcome(guest=guest, failure=str(error), is_interrupted=True)
         except (CommandError, UserError) as error:
             if not operation.proceed():

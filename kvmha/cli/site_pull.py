@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-import sys
-
-from kvmha.cli.messages import check_confirmation, confirm
+from kvmha.cli.backup_choice import confirm_loss, print_progress
+from kvmha.cli.messages import check_confirmation
 from kvmha.cli.output import ChangeReport
 from kvmha.errors import UserError
 from kvmha.operations.frame import operate
@@ -42,25 +41,21 @@ def pull_guests(args: argparse.Namespace, host: Host) -> int:
         for outcome in work:
             outcomes.append(outcome)
             if outcome.result == FAILED:
-                _warn(f"{outcome.guest}: {outcome.message}")
+                print_progress(f"kvmha: {outcome.guest}: {outcome.message}")
             elif outcome.result == UPDATED or not args.due:
                 report.step(f"{outcome.guest}: {outcome.message}")
             if outcome.obstacle and (outcome.result == UPDATED or not args.due):
-                _warn(f"{outcome.guest}: cannot be started here: {outcome.obstacle}")
+                print_progress(f"kvmha: {outcome.guest}: cannot be started here: {outcome.obstacle}")
         code = operation.end(int(any(it.result == FAILED or (it.obstacle and not args.due) for it in outcomes)))
         if args.due and not any(outcome.result in (UPDATED, FAILED) for outcome in outcomes):
             operation.drop_task()
     slow_line = format_slow_line(standby.read_state())
     if slow_line:
-        _warn(slow_line)
+        print_progress(f"kvmha: {slow_line}")
     if not outcomes and not args.due:
         report.step(f"{standby.settings.of}: no backups yet")
     report.finish(guests=outcomes, slow_line=slow_line)
     return code
-
-
-def _warn(text: str) -> None:
-    print(f"kvmha: {text}", file=sys.stderr, flush=True)
 
 
 def _keep_guest(args: argparse.Namespace, report: ChangeReport, standby: Standby) -> int:
@@ -87,10 +82,7 @@ def forget_guest(args: argparse.Namespace, host: Host) -> int:
     disks = [disk.name for disk in list_disks(replica)]
     for disk in disks:
         report.step(f"{guest}: {'would delete' if args.dry_run else 'deletes'} {disk}")
-    if not args.dry_run:
-        confirm(guest, args.confirm, f"{guest} can then not be started at {standby.name}; its backups stay.")
-    elif args.confirm is not None:
-        check_confirmation(guest, args.confirm)
+    confirm_loss(args, f"{guest} can then not be started at {standby.name}; its backups stay.")
     with operate(host, "site forget", is_dry_run=args.dry_run) as operation, standby.hold(guest, CHANGE):
         if operation.proceed(by_transaction=True):
             pull_round.forget_replica(standby, guest)

@@ -156,13 +156,10 @@ def refuse_no_room(host: Host, copies: Sequence[GuestCopy]) -> None:
 def hold_copy(host: Host, copy: GuestCopy) -> Iterator[str]:
     """Be the only command of this node that has a copy, and give the path of its lock. Raises UserError."""
     path = f"{lock.FOLDER}/copy-{copy.identity.uuid}"
-    held = host.lock(path, timeout=LOCK_LIMIT)
-    if held is None:
-        raise UserError(f"{copy.identity.name}: runs on this node already (end its command, or use another node)")
-    try:
+    with lock.try_to_hold(host, path, timeout=LOCK_LIMIT) as is_free:
+        if not is_free:
+            raise UserError(f"{copy.identity.name}: runs on this node already (end its command, or use another node)")
         yield path
-    finally:
-        host.unlock(held)
 
 
 class CopyGroup:

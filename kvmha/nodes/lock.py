@@ -122,9 +122,9 @@ def hold_when_free(
 
 
 @contextlib.contextmanager
-def try_to_hold(host: Host, *, timeout: float = 0.0) -> Iterator[bool]:
-    """Hold this node's lock if it is free, without naming a holder; the value tells whether it was free."""
-    held = host.lock(LOCK_FILE, timeout=timeout)
+def try_to_hold(host: Host, path: str = "", *, timeout: float = 0.0) -> Iterator[bool]:
+    """Hold this node's lock, or that of a file, without naming a holder; the value tells whether it was free."""
+    held = host.lock(path or LOCK_FILE, timeout=timeout)
     try:
         yield held is not None
     finally:

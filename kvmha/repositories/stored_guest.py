@@ -13,6 +13,7 @@ import uuid as uuids
 from pathlib import Path
 
 from kvmha.admission import definition as definitions
+from kvmha.description.configuration.settings import PRIORITY
 from kvmha.errors import UserError
 from kvmha.firmware import copies
 from kvmha.firmware.paths import NVRAM, TPM_STATES
@@ -82,6 +83,11 @@ class StoredGuest(Record):
         """Tell whether the guest whose last backup that is had been removed when this backup was made."""
         is_witness = self.guests is not None and self.backup.cluster == other.cluster and self.backup.at > other.at
         return is_witness and not {other.guest, other.made_as} & set(self.guests or ())
+
+
+def read_priority(stored: StoredGuest) -> int:
+    """Return a guest's priority in its old cluster."""
+    return int(stored_fields.parse_assignments(stored.fields).get("priority", PRIORITY))
 
 
 def sort_for_arrival(guests: Mapping[str, StoredGuest]) -> list[str]:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from kvmha.changes import guest_fields
 from kvmha.changes.guest_store import GuestStore, query_cluster
-from kvmha.description.configuration.settings import PRIORITY
 from kvmha.description.fields import Guest
 from kvmha.description.fields.resources import GUEST
 from kvmha.description.yaml_reader import defaults
@@ -14,8 +13,7 @@ from kvmha.policy import backup_records
 from kvmha.policy.stored_backups import Backup
 from kvmha.pools.cluster_pools import ClusterPools
 from kvmha.record import Record
-from kvmha.repositories import stored_fields
-from kvmha.repositories.stored_guest import sort_for_arrival
+from kvmha.repositories.stored_guest import read_priority, sort_for_arrival
 from kvmha.restore import guest_restore
 from kvmha.restore.stored_cluster import NO_BACKUP, REMOVED, STOPPED
 from kvmha.tools.pacemaker.cib import own_properties
@@ -73,7 +71,7 @@ class ClusterRestore:
         site = storage.described.site
         self._other_site = (site.of or site.standby) if site else None
         readable = [stored for each in listed for stored in self._read(each)]
-        by_name = {stored.backup.guest: stored for stored in sorted(readable, key=lambda each: -_find_priority(each))}
+        by_name = {stored.backup.guest: stored for stored in sorted(readable, key=lambda each: -read_priority(each))}
         self._guests = [by_name[name] for name in sort_for_arrival(by_name)]
         self.missing = [stored for stored in self._guests if live.resource(stored.backup.guest) is None]
         """The guests that the cluster does not have yet, in the order in which they are restored."""
@@ -131,7 +129,3 @@ def describe_outcome(backup: Backup, restored: guest_restore.RestoredGuest) -> G
 def _fail(backup: Backup, error: Exception) -> GuestOutcome:
     text = str(error) if str(error).startswith(f"{backup.guest}:") else f"{backup.guest}: {error}"
     return GuestOutcome(guest=backup.guest, result=FAILED, backup=backup, error=text)
-
-
-def _find_priority(stored: StoredGuest) -> int:
-    return int(stored_fields.parse_assignments(stored.fields).get("priority", PRIORITY))

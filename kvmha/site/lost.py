@@ -16,7 +16,7 @@ from kvmha.policy.site import REPLICA, TAKEN, TAKING, age_s
 from kvmha.policy.site_messages import Arrival
 from kvmha.policy.site_switch import GIVEN_UP, RELEASED, STARTED
 from kvmha.record import Record
-from kvmha.repositories.stored_guest import sort_for_arrival
+from kvmha.repositories.stored_guest import read_priority, sort_for_arrival
 from kvmha.site import arrival, busy_replicas, pull, switch
 from kvmha.site.link import refuse_alive
 
@@ -117,7 +117,7 @@ class LostSwitch:
                 self._check(standby.find(guest))
         state, now = standby.read_state(), standby.host.wall_clock()
         quotes = []
-        by_priority = sorted(self._stored.items(), key=lambda item: -switch.read_priority(item[1]))
+        by_priority = sorted(self._stored.items(), key=lambda item: -read_priority(item[1]))
         for guest in sort_for_arrival(dict(by_priority)):
             replica = state.replicas[guest]
             is_behind = self._is_new(replica) or (replica.is_after_loss and not replica.stage)

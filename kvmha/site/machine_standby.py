@@ -61,15 +61,12 @@ class MachineStandby(Standby):
 
     def change_state(self, change: Callable[[SiteState], SiteState]) -> None:
         """Replace the file."""
-        held = self.host.lock(RECORDS_LOCK, timeout=TIMEOUT_S)
-        if held is None:
-            raise CommandError((f"{site_state.PATH}:",), f"another command has held it for {TIMEOUT_S:.0f} s")
-        try:
+        with lock.try_to_hold(self.host, RECORDS_LOCK, timeout=TIMEOUT_S) as is_free:
+            if not is_free:
+                raise CommandError((f"{site_state.PATH}:",), f"another command has held it for {TIMEOUT_S:.0f} s")
             records = site_records.format_state(change(self.read_state()))
             running_command.note_change()
             self.host.write(site_state.PATH, json.dumps(records, indent=2) + "\n")
-        finally:
-            self.host.unlock(held)
 
     def list_nodes(self) -> tuple[str, tuple[str, ...]]:
         """Return this machine."""

@@ -18,8 +18,8 @@ from kvmha.policy.backup_records import FAILED, ProofRecord
 from kvmha.policy.site import REPLICA, Rehearsal, Replica, age_s
 from kvmha.pools.disk_element import make_disk_element
 from kvmha.record import Record
-from kvmha.repositories import stored_fields
 from kvmha.repositories.new_home import adapt_guest
+from kvmha.repositories.stored_guest import read_priority
 from kvmha.site import pull
 from kvmha.site.rehearsal import marked_rehearsal
 from kvmha.storage import layers
@@ -160,8 +160,7 @@ class _Run:
         copy = copy_group.plan_copy(
             guest, REHEARSAL, backup, adapted.xml, stored.files, stored.probe, has_agent=stored.has_agent
         )
-        priority = stored_fields.parse_assignments(adapted.fields).get("priority", "")
-        return _Member(replica=replica, copy=copy, priority=int(priority) if priority.isdecimal() else 0)
+        return _Member(replica=replica, copy=copy, priority=read_priority(stored))
 
     def boot(self, members: Sequence[_Member]) -> None:
         """Start the copies in this order, and end them when each has its result."""

@@ -15,7 +15,7 @@ from kvmha.policy.fencing_proof import CLOCK_AHEAD_S
 from kvmha.policy.site import REPLICA, RETURNING, TAKEN, TAKING
 from kvmha.policy.site_messages import BACK_UP, CHECK_LEAVE, GUESTS, LEAVE
 from kvmha.policy.site_switch import GIVEN_UP, SERVED, STARTED, is_same_time, name_taken
-from kvmha.repositories.stored_guest import sort_for_arrival
+from kvmha.repositories.stored_guest import read_priority, sort_for_arrival
 from kvmha.site import arrival, pull
 from kvmha.site.link import SiteError
 
@@ -49,15 +49,6 @@ def open_home(standby: Standby, link: Link) -> tuple[HomeGuest, ...]:
         how = f"{least:.0f} s ahead" if least > 0 else f"{-most:.0f} s behind"
         raise UserError(f"{link.other}: its clock is {how} (set both by NTP: backups are told by their times)")
     return reply.guests
-
-
-def read_priority(stored: StoredGuest) -> int:
-    """Return a guest's priority at home."""
-    text = next((field.partition("=")[2] for field in stored.fields if field.startswith("priority=")), "")
-    try:
-        return int(text)
-    except ValueError:
-        return 0
 
 
 def read_whole(standby: Standby, replica: Replica) -> StoredGuest:

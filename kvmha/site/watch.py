@@ -6,7 +6,7 @@ import contextlib
 
 from kvmha.errors import UserError
 from kvmha.host import CommandError
-from kvmha.nodes.lock import HeldError
+from kvmha.nodes.lock import HeldError, try_to_hold
 from kvmha.policy import site_switch
 from kvmha.policy.claims import CHANGE
 from kvmha.policy.site_messages import TAKEN_GUESTS, TELL
@@ -48,15 +48,12 @@ def read_watch(host: Host) -> Watch | None:
 
 def _write_watch(host: Host, watch: Watch, before: Watch | None) -> None:
     """Replace the file, and keep what another node has told since it was read as ``before``."""
-    held = host.lock(LOCK, timeout=TIMEOUT_S)
-    try:
+    with try_to_hold(host, LOCK, timeout=TIMEOUT_S):
         now = read_watch(host)
         told = [taken for taken in now.taken if before is None or taken not in before.taken] if now else []
         watch = watch.replace(taken=site_switch.merge_taken(watch.taken, told))
         if watch != now:
             host.write(WATCH, format_record(watch) + "\n")
-    finally:
-        host.unlock(held)
 
 
 def add_taken(host: Host, watch: Watch, taken: Iterable[Taken]) -> None:

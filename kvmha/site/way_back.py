@@ -13,6 +13,7 @@ from kvmha.policy.site_messages import CHECK_RETURN, RESUME, WRITE, Arrival
 from kvmha.policy.site_switch import GIVEN_UP, RELEASED, STARTED, STOPPING, UNDONE, is_over, name_taken
 from kvmha.repositories import catalog
 from kvmha.repositories.repository import open_repository
+from kvmha.repositories.stored_guest import read_priority
 from kvmha.site import switch
 from kvmha.site.home import format_aside
 from kvmha.site.link import SiteError
@@ -43,7 +44,7 @@ def check_back(standby: Standby, link: Link, names: Sequence[str]) -> list[str]:
             if replica.stage not in GIVEN_UP and _has_run(standby, replica):
                 link.request(CHECK_RETURN, taken=(name_taken(replica),), sizes=read_sizes(standby, replica))
             is_ordered = not names and bool(replica.backup)
-            priorities[replica.guest] = is_ordered and switch.read_priority(switch.read_whole(standby, replica))
+            priorities[replica.guest] = is_ordered and read_priority(switch.read_whole(standby, replica))
         except UserError as error:
             errors.append(str(error))
     if errors:

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from kvmha.backup import run
-from kvmha.backup.schedule import InterruptedBackup
 from kvmha.gather import cluster_source
+from kvmha.guest_data.guest_view import ViewInterruptedError
 from kvmha.host import Completed, Host
 from kvmha.policy.backup_plan import BackupSettings
 from kvmha.policy.cluster_snapshot import GUEST, ClusterSnapshot, Resource
@@ -106,6 +106,6 @@ def test_a_guest_goes_to_the_repository_and_comes_back(libvirt, tmp_path, monkey
         return begin(*words, **how)
 
     monkeypatch.setattr(run, "store_view", store)
-    with pytest.raises(InterruptedBackup, match="web1: backup interrupted: the guest starts"):
+    with pytest.raises(ViewInterruptedError, match="web1: backup interrupted: the guest starts"):
         run.back_up_guest(host, settings, "web1")
     assert find_backups(repository, "web1")[-1].id == third.id
