@@ -269,22 +269,36 @@ def read_power(cluster, node="n1"):
     return "; ".join(point["said"] for point in points if point["name"] == "power")
 
 
+@contextlib.contextmanager
+def slow_migration(cluster, guest):
+    argv = ("crm_resource", "--resource", guest)
+    cluster.run("n1", *argv, "--set-parameter", "migration_speed", "--parameter-value", "1")
+    try:
+        cluster.settled()
+        yield
+    finally:
+        cluster.run("n1", *argv, "--delete-parameter", "migration_speed")
+        cluster.settled()
+
+
 def test_the_guest_of_a_node_whose_battery_ends_in_its_drain_starts_after_the_fencing(cluster):
-    with with_ups(cluster, {"ups": "a@n1", "nodes": {"n3": "b@n1"}}):
+    def is_moved_cold():
+        return "kvmha-cold-web3" in cluster.run("n1", "cibadmin", "--query").out
+
+    with slow_migration(cluster, "web3"), with_ups(cluster, {"ups": "a@n1", "nodes": {"n3": "b@n1"}}):
         ignore_power_button(cluster, "web3", "n3")
         began_at = begin(cluster)
         set_ups(cluster, "b", "OB", 600)
-        cluster.wait("status shows the battery", lambda: "b@n1 feeds n3 from its battery" in read_power(cluster))
+        cluster.wait("status shows the battery", lambda: "b@n1 feeds n3 from" in read_power(cluster), limit=30)
         assert 'kvmha_ups_on_battery{ups="b@n1"} 1.0' in cluster.run("n3", "kvmha", "metrics").out
-        # A paused guest is not migrated by the drain.
-        cluster.run("n3", "virsh", "suspend", "web3")
-        set_ups(cluster, "b", "OB LB", 60)
-        cluster.wait("the guest moves cold", lambda: "kvmha-cold-web3" in cluster.run("n1", "cibadmin", "--query").out)
+        # The drain is given up after 25 s, and the guest's power would be cut after 50 s.
+        set_ups(cluster, "b", "OB LB", 100)
+        cluster.wait("the guest moves cold", is_moved_cold, limit=60)
         cluster.lab.power("n3", "dead")
-        cluster.wait("web3 runs elsewhere", lambda: cluster.guest_nodes("n1").get("web3") in (("n1",), ("n2",)))
+        cluster.wait("web3 runs elsewhere", lambda: cluster.guest_nodes("n1").get("web3") in (("n1",), ("n2",)), 90)
         assert not is_held(cluster)
         cluster.run("n2", "systemctl", "start", "kvmha-power.service", timeout=120)
-        assert "kvmha-cold-web3" not in cluster.run("n1", "cibadmin", "--query").out
+        assert not is_moved_cold()
         set_ups(cluster, "b", "OL", 900)
         switch_on(cluster)
         read_journals(cluster, began_at)
