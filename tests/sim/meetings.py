@@ -22,6 +22,9 @@ BOOKKEEPING = re.compile(r"/kvmha/tasks/|/run/kvmha/claims|kvmha-claims|/run/kvm
 
 PUBLISHES = re.compile(r"attrd_updater .*kvmha-claims --update")
 
+CHANGES = re.compile("cibadmin --patch|--name standby")
+"""What a command may change without a claim on the guest, as the drain of a node that it has left."""
+
 PATIENCE_S = 0.5
 """So long a refusal takes at most. A command that waits for longer gets a run of its own."""
 
@@ -102,7 +105,7 @@ def _is_refused(world, other, node, steps_of_others):
     def end_before_change(process, name):
         if process.origin is not second:
             steps_of_others.append(name)
-        elif "cibadmin --patch" in name or _has_claim(process):
+        elif CHANGES.search(name) or _has_claim(process):
             end_all()
 
     world.on_step = end_before_change
