@@ -101,8 +101,15 @@ class ClusterMounts(Record):
     folders: tuple[str, ...] = ()
     tied: tuple[str, ...] = ()
     """The resources that are tied to one of which it is not known what it mounts."""
+    mounted_for: tuple[str, ...] = ()
+    """Those that are tied to a mount which moves. If no path is in a folder, links or bind mounts lead there."""
+    stateless: tuple[str, ...] = ()
+    """The definitions beside which each start makes a new image, of their name with .qcow2."""
 
     def leave_out(self, guest: str, places: Mapping[str, str]) -> dict[str, str]:
         """Return those places of a guest that the cluster does not bring to a node."""
         starts = tuple(f"{folder.rstrip('/')}/" for folder in self.folders)
-        return {path: place for path, place in places.items() if guest not in self.tied and not path.startswith(starts)}
+        if guest in self.tied or (guest in self.mounted_for and not any(path.startswith(starts) for path in places)):
+            return {}
+        made = {re.sub(r"(\.[^./]*)?$", ".qcow2", config, count=1) for config in self.stateless}
+        return {path: place for path, place in places.items() if not path.startswith(starts) and path not in made}

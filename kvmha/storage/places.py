@@ -5,6 +5,7 @@ from __future__ import annotations
 from kvmha.policy.disk_places import OWN, SHARED
 from kvmha.storage.disks import find_written_disks
 from kvmha.tools.block import block_device
+from kvmha.tools.block.block_device import BLOCK
 from kvmha.tools.linux import mountinfo
 
 TYPE_CHECKING = False
@@ -17,6 +18,9 @@ if TYPE_CHECKING:
 
 IN_CONTAINER = "/run/systemd/container"
 """A node that has this file is a container (systemd's docs/CONTAINER_INTERFACE.md)."""
+
+ZFS_VOLUME = "zd"
+"""How the names of ZFS's volumes begin. One node at a time has their pool."""
 
 
 def find_places(host: Host, xml: str) -> dict[str, str]:
@@ -50,15 +54,27 @@ def _find_device_place(host: Host, path: str) -> str:
     name = block_device.name_of_number(host, host.device_number(path))
     if not name or name.startswith(block_device.DRBD):
         return ""
-    below = set(block_device.walk_down(host, name))
+    below = list(block_device.walk_down(host, name))
     if any(each.startswith(block_device.DRBD) for each in below):
         return ""
     # Hosts that were installed from one image have equal identities in their system disks.
-    if below & set(_list_system_devices(host)):
+    if set(below) & set(_list_system_devices(host)):
+        return OWN
+    for each in below:
+        place = _identify(host, each)
+        # An array is the same one when it has lost a disk, so its disks do not identify it.
+        if place or host.exists(f"{BLOCK}/{each}/md") or len(host.list_names(f"{BLOCK}/{each}/slaves")) > 1:
+            return place
+    return ""
+
+
+def _identify(host: Host, name: str) -> str:
+    """Return the place of one device, whatever lies below it; empty for a partition, an encryption and their like."""
+    if name.startswith(ZFS_VOLUME):
         return OWN
     if group := block_device.read_volume_group(host, name):
         return f"the volume group {group}"
-    wwid = block_device.multipath_wwid(host, name) or block_device.read_wwid(host, name)
+    wwid = block_device.read_identity(host, name)
     return f"the disk {' '.join(wwid.split())}" if wwid else ""
 
 

@@ -45,7 +45,7 @@ def record_arrival(agent: VirtualDomain, xml: str) -> None:
     """Record the disks of a guest that has brought them along in its migration. A failure is only logged."""
     try:
         places = _find_places(agent, xml)
-        if OWN in places.values():
+        if OWN in places.values() or "--copy-storage" in agent.param("migrate_options"):
             guest = agent.read_definition().guest
             key = guest.uuid or guest.name
             _write(agent, key, *_query_cluster(agent, key, places))

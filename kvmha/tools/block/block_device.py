@@ -78,6 +78,15 @@ def read_wwid(host: Host, name: str) -> str:
     return _read(host, f"{BLOCK}/{name}/device/wwid")
 
 
+def read_identity(host: Host, name: str) -> str:
+    """Return the WWID of a multipath map, a SCSI disk or an NVMe namespace, or the UUID of an array of md; or nothing.
+
+    A LUN has the same with multipath and without: scsi_id, which names the map, has a digit for the kernel's prefix.
+    """
+    wwid = multipath_wwid(host, name) or read_wwid(host, name) or _read(host, f"{BLOCK}/{name}/wwid")
+    return wwid.replace("naa.", "3", 1).replace("eui.", "2", 1) or _read(host, f"{BLOCK}/{name}/md/uuid")
+
+
 def zoned_disks(host: Host) -> tuple[str, ...]:
     """Return the disks that are written in zones, as shingled ones are, with how they say it: ``sdb host-aware``."""
     models = ((name, _read(host, f"{BLOCK}/{name}/queue/zoned")) for name in host.list_names(BLOCK))

@@ -15,6 +15,8 @@ KNOWN = (
 )  # fmt: skip
 """Agents that mount nothing, or say where. Any other may bring any disk of the guests that are tied to it."""
 
+TRUE = ("true", "on", "yes", "y", "1")
+
 
 def read(configuration: Any) -> ClusterMounts:
     """Return what the resources of a <configuration> mount."""
@@ -24,11 +26,26 @@ def read(configuration: Any) -> ClusterMounts:
         for each in primitives
         if each.get("class") != "stonith" and each.get("provider") != "kvmha" and each.get("type") not in KNOWN
     }
-    tied = {name for names in (_list_ties(configuration) if unknown else ()) if names & unknown for name in names}
-    mounts = (each for each in primitives if each.get("type") == "Filesystem")
-    pairs = (pair for each in mounts for pair in each.iterfind("instance_attributes/nvpair[@name='directory']"))
-    folders = tuple(filter(None, (pair.get("value") for pair in pairs)))
-    return ClusterMounts(folders=folders, tied=tuple(sorted(filter(None, tied))))
+    mounts = [each for each in primitives if each.get("type") == "Filesystem"]
+    cloned = {each.get("id") for each in configuration.iterfind("resources/clone//primitive")}
+    stateless = (each for each in primitives if _read_param(each, "stateless").lower() in TRUE)
+    return ClusterMounts(
+        folders=tuple(filter(None, (_read_param(each, "directory") for each in mounts))),
+        tied=_find_tied(configuration, unknown),
+        mounted_for=_find_tied(configuration, {each.get("id") for each in mounts} - cloned),
+        stateless=tuple(_read_param(each, "config") for each in stateless if _read_param(each, "backingfile")),
+    )
+
+
+def _read_param(primitive: Any, name: str) -> str:
+    return next(
+        (pair.get("value", "") for pair in primitive.iterfind(f"instance_attributes/nvpair[@name='{name}']")), ""
+    )
+
+
+def _find_tied(configuration: Any, others: set[str]) -> tuple[str, ...]:
+    tied = {name for names in (_list_ties(configuration) if others else ()) if names & others for name in names}
+    return tuple(sorted(filter(None, tied)))
 
 
 def _list_ties(configuration: Any) -> Iterator[set[str]]:
