@@ -83,10 +83,10 @@ def check_guest(context: MigrationContext, move: PacemakerMove) -> tuple[CheckRe
         results.append(CheckResult(code="libvirt", is_well=False, message=f"not checked: {error}"))
     # What the cluster's own deep monitor asks.
     probes = select_probes(guest.param("service_probe"), guest.param("monitor_scripts"))
-    return (*results, *((_ask_address if is_address(probe) else _run_script)(context, probe) for probe in probes))
+    return (*results, *((_probe_address if is_address(probe) else _run_script)(context, probe) for probe in probes))
 
 
-def _ask_address(context: MigrationContext, address: str) -> CheckResult:
+def _probe_address(context: MigrationContext, address: str) -> CheckResult:
     error = service_probe.find_error(context.host, address, SCRIPT_TIMEOUT_S)
     return CheckResult(code="service", is_well=not error, message=f"{address}: {error or 'ok'}")
 

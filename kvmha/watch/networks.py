@@ -18,7 +18,7 @@ from kvmha.operations.frame import operate
 from kvmha.policy import cut_networks
 from kvmha.policy.claims import MIGRATE
 from kvmha.tools.libvirt import network_bridges
-from kvmha.tools.network import rtnetlink
+from kvmha.tools.network import guest_networks, rtnetlink
 from kvmha.tools.pacemaker.cib import editor, network_constraint, node_status
 from kvmha.tools.pacemaker.crm_attribute import Attribute
 from kvmha.watch.quiet_edit import apply_when_quiet, is_quiet
@@ -60,8 +60,13 @@ def _find_cut_networks(context: MigrationContext, facts: Facts) -> dict[str, str
     guests = [guest for guest in facts.guests if context.here in facts.allowed_nodes(guest.id)]
     names = sorted({name for guest in guests for name in _list_networks(guest)})
     links = rtnetlink.links() if names else ()
-    bridges = {name: network_bridges.read_bridge(context.host, name) or name for name in names}
-    return {name: reason for name in names if (reason := cut_networks.why_network_cut(bridges[name], links))}
+    cut = {}
+    for name in names:
+        behind = network_bridges.read_links(context.host, name) or [name]
+        reasons = [guest_networks.why_cut(context.host, each, links, timeout=TIMEOUT_S) for each in behind]
+        if all(reasons):
+            cut[name] = reasons[0]
+    return cut
 
 
 def _list_networks(guest: GuestFacts) -> tuple[str, ...]:

@@ -158,6 +158,14 @@ storage-full:
   tests:
     - sim/test_needless_restarts.py::test_a_guest_waits_for_its_storage_and_goes_on_by_itself
 
+storage-full-without-libvirt:
+  harm: a guest on a full storage loses its power because libvirt is away
+  file: resources/virtual_domain/io_error.py
+  text: 'self._find_lack_of_room(self._read_disks())'
+  instead: 'self._find_lack_of_room(())'
+  tests:
+    - sim/test_needless_restarts.py::test_a_guest_on_a_full_storage_also_waits_while_libvirt_is_away
+
 storage-lost-everywhere:
   harm: a guest loses its power for a storage that no node can read
   file: resources/virtual_domain/io_error.py
@@ -1304,6 +1312,14 @@ network-cut-target:
   instead: 'DEPENDS'
   tests:
     - sim/test_same_things.py::test_a_guest_leaves_a_bridge_without_a_carrier_live_and_is_not_sent_back
+
+network-cut-repelling:
+  harm: a cut network of one guest moves, or restarts, another guest that it may never be with
+  file: tools/pacemaker/cib/network_constraint.py
+  text: ' and guest not in repelling'
+  instead: ''
+  tests:
+    - sim/test_same_things.py::test_a_cut_network_of_one_guest_moves_no_guest_that_it_is_kept_from
 
 network-cut-own-node:
   harm: the scheduler restarts a guest to take it from a cut network

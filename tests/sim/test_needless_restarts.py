@@ -15,6 +15,7 @@ from kvmha.description.configuration import resources
 from tests.sim import clusters, invariants
 from tests.sim.guests import END, STOP
 from tests.sim.tools import images
+from tests.sim.tools.libvirtd import Libvirtd
 from tests.sim.tools.links import Links
 from tests.sim.tools.services import Services
 
@@ -229,6 +230,19 @@ def test_a_service_that_fails_on_a_full_storage_is_not_restarted_until_there_is_
     world.guests.allow("web1", END)
     pass_time(world, 120)
     assert not guest.process.is_alive
+
+
+def test_a_guest_on_a_full_storage_also_waits_while_libvirt_is_away():
+    world = served()
+    guest, volume = find(world, "web1"), world.nodes["n1"].files.get(clusters.SHARED).volume
+    volume.refusal = errno.ENOSPC
+    guest.write("vda", NEW_BLOCK, b"new".ljust(512, b"\0"))
+    guest.node.part(Libvirtd).stop()
+    pass_time(world, 30)
+    guest.node.part(Libvirtd).start()
+    volume.refusal = 0
+    pass_time(world, 30)
+    assert guest.is_executing
 
 
 def test_a_probe_leaves_a_guest_on_a_full_storage_alone():

@@ -133,11 +133,13 @@ def test_a_share_that_is_not_mounted_is_no_shared_disk():
     assert invariants.find_places(world) == {}
 
 
-def test_a_file_system_that_the_cluster_mounts_moves_with_its_guest():
+@pytest.mark.parametrize("folder", ["/var/lib/libvirt/images/", "/srv/drbd"], ids=["path", "link"])
+def test_a_file_system_that_the_cluster_mounts_moves_with_its_guest(folder):
+    """Its path may lead there through a symbolic link or a bind mount; then only a constraint tells."""
     world = with_copies()
     resource = (
         "<primitive id='images' class='ocf' provider='heartbeat' type='Filesystem'><instance_attributes id='images-i'>"
-        "<nvpair id='images-d' name='directory' value='/var/lib/libvirt/images/'/></instance_attributes>"
+        f"<nvpair id='images-d' name='directory' value='{folder}'/></instance_attributes>"
         "<meta_attributes id='images-m'><nvpair id='images-r' name='target-role' value='Stopped'/></meta_attributes>"
         "</primitive>"
     )
@@ -148,7 +150,11 @@ def test_a_file_system_that_the_cluster_mounts_moves_with_its_guest():
     )
     both = f"<configuration><resources>{resource}</resources><constraints>{never}</constraints></configuration>"
     assert world.run("n1", "cibadmin", "--modify", "--scope", "configuration", "--xml-text", both).rc == 0
-    world.kvmha("n1", "guest add /root/ledger.xml prefers=n2", rc=0)
+    is_linked = not LOCAL.startswith(folder)
+    world.kvmha("n1", "guest add /root/ledger.xml prefers=n2" + " --override" * is_linked, rc=0)
+    if is_linked:
+        order = "<rsc_order id='images-first' first='images' then='ledger' kind='Optional'/>"
+        assert world.run("n1", "cibadmin", "--create", "--scope", "constraints", "--xml-text", order).rc == 0
     run_watch(world)
     assert "local-disk" not in find_rules(world)
     lose(world, "n2")
@@ -202,6 +208,23 @@ def test_a_failover_takes_a_node_with_the_network_and_else_any(cut, node):
     set_carrier(world, *cut, wait_s=0)
     lose(world, "n2")
     assert invariants.find_places(world)["shop"] in ((node,) if len(cut) == 1 else cut)
+
+
+def test_a_cut_network_of_one_guest_moves_no_guest_that_it_is_kept_from():
+    """Pacemaker takes the scores of such a guest off those of the other one."""
+    world = bridged()
+    world.kvmha("n1", "migrate inner n3", rc=0)
+    world.kvmha("n1", "guest set shop never_with=inner", rc=0)
+    set_carrier(world, "n1", wait_s=0)
+    world.settle()
+    assert invariants.find_places(world) == {"shop": "n2", "inner": "n3"}
+
+
+def test_a_guest_leaves_a_bridge_whose_uplink_is_gone():
+    world = bridged()
+    set_carrier(world, "n2", is_on=None)
+    assert "br1 has lost its uplink eth1" in find_bad(world)
+    assert invariants.find_places(world) == {"shop": "n1", "inner": "n2"}
 
 
 def test_nothing_moves_when_all_nodes_lose_the_network():

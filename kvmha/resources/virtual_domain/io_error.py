@@ -16,12 +16,15 @@ from kvmha.policy import guest_state
 from kvmha.resources.virtual_domain import guest_alert, peer_check
 from kvmha.storage import full_storage
 from kvmha.storage.disks import find_written_disks
+from kvmha.tools.domain import DomainXmlError
 from kvmha.tools.libvirt import LibvirtError
 from kvmha.tools.pacemaker import crm_mon
 from kvmha.tools.qemu import qemu_process
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from collections.abc import Iterable
+
     from kvmha.host import Host
     from kvmha.policy.guest import GuestIdentity, GuestState
     from kvmha.resources.virtual_domain import VirtualDomain
@@ -43,7 +46,7 @@ HOLD_S = 60.0
 ALERT_INTERVAL_S = 3600.0
 """Seconds between two alerts for one guest."""
 
-LOOK_S = 6.0
+ANSWER_S = 6.0
 """Seconds for one question to a storage, the cluster or another node."""
 
 RETRY_S = 1.0
@@ -79,6 +82,8 @@ class IoErrorMonitor:
         except LibvirtError as error:
             if self._is_held:
                 return self._hold(self._record["kind"], self._record["fault"])
+            if lack := self._find_lack_of_room(self._read_disks()):
+                return self._hold(FULL, lack)
             if self._mode == guest_state.RESUME:
                 return self._fail(f"{self._paused}, and cannot be resumed: {error}")
             return self._judge_by_parameter()
@@ -89,10 +94,8 @@ class IoErrorMonitor:
             return self._judge_by_parameter()
         written = find_written_disks(self._host, self._libvirt.live_definition(self._guest) or "<domain/>")
         disks = [each for each in written if not errors or each.disk.target in errors]
-        for disk in disks:
-            lack = full_storage.find_lack_of_room(self._host, disk, timeout=self._look_s())
-            if lack:
-                return self._hold(FULL, lack)
+        if lack := self._find_lack_of_room(disks):
+            return self._hold(FULL, lack)
         full = next((each for each in disks if errors.get(each.disk.target)), None)
         if full is not None:
             return self._retry_write(full)
@@ -102,18 +105,34 @@ class IoErrorMonitor:
             return self._judge_by_parameter()
         return self._judge_other_error(disks)
 
+    def _read_disks(self) -> Iterable[WrittenDisk]:
+        """Return the written disks without asking libvirt."""
+        try:
+            return find_written_disks(self._host, qemu_process.read_status_xml(self._host, self._guest))
+        except DomainXmlError:
+            return ()
+
+    def _find_lack_of_room(self, disks: Iterable[WrittenDisk]) -> str:
+        lacks = (full_storage.find_lack_of_room(self._host, disk, timeout=self._answer_s()) for disk in disks)
+        return next(filter(None, lacks), "")
+
     def _judge_by_parameter(self) -> int:
         code, reason = self._agent.judge_state(self._guest, self._state)
+        if code == codes.ERR_GENERIC:
+            return self._fail(reason)
         if reason:
             self._agent.report.exit_reason(reason)
         return code
 
     def _fail(self, reason: str) -> int:
+        state = qemu_process.read_status(self._host, self._guest)
+        if state is not None and state.state in guest_state.AWAKE:
+            return self._report_resumed("somebody has asked for it")
         self._agent.report.exit_reason(reason)
         return codes.ERR_GENERIC
 
-    def _look_s(self) -> float:
-        return max(min(LOOK_S, self._agent.time_left() / 3), 0.2)
+    def _answer_s(self) -> float:
+        return max(min(ANSWER_S, self._agent.time_left() / 3), 0.2)
 
     # ------------------------------------------------- faults that all nodes share
 
@@ -159,12 +178,12 @@ class IoErrorMonitor:
     def _is_lost_everywhere(self, path: str, error: str) -> bool:
         """Tell whether all other online nodes meet the same error. One that lacks the path may get it for a start."""
         try:
-            status = crm_mon.query(self._host, timeout=self._look_s())
+            status = crm_mon.query(self._host, timeout=self._answer_s())
         except CommandError:
             return False
         if status is None:
             return False
-        access, limit = NodeAccess(self._host, peer_check.own_name(self._agent), is_shared=False), self._look_s()
+        access, limit = NodeAccess(self._host, peer_check.own_name(self._agent), is_shared=False), self._answer_s()
         others = [node.name for node in status.nodes if node.is_online and not node.is_guest]
         calls = [partial(_try_read, access.host_of(node), path, limit) for node in others if node != access.here]
         answers = self._host.call_in_parallel(calls, what="the nodes", timeout=limit + 1.5)
@@ -202,7 +221,7 @@ class IoErrorMonitor:
         agent = self._agent
         reserve = min(RESUME_RESERVE_S, agent.time_left() * RESUME_SHARE)
         for path in filter(None, (each.disk.path for each in disks)):
-            while error := _try_read(self._host, path, agent.time_left(reserve) if is_patient else self._look_s()):
+            while error := _try_read(self._host, path, agent.time_left(reserve) if is_patient else self._answer_s()):
                 if not is_patient or agent.time_left(reserve) < RETRY_S:
                     return path, error
                 self._host.sleep(RETRY_S)

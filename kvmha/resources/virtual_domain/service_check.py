@@ -56,7 +56,7 @@ class ServiceCheck:
 
     def run(self) -> Finding:
         """Ask the service, and return what follows for the guest."""
-        finding = self._ask()
+        finding = self._probe()
         if finding.code == codes.ERR_GENERIC and self._is_starting():
             return Finding()
         if finding.code == codes.ERR_GENERIC:
@@ -67,7 +67,7 @@ class ServiceCheck:
             self._store(is_over=finding.code == codes.SUCCESS)
         return finding
 
-    def _ask(self) -> Finding:
+    def _probe(self) -> Finding:
         """Make the probes; before a decision again and again, as two monitors may have met two short outages."""
         agent = self._agent
         reserve = min(RESERVE_S, agent.time_left() * 0.6)
@@ -133,15 +133,15 @@ class ServiceCheck:
 
     def _find_cut_network(self) -> str:
         """Return why a network of the guest does not lead out of this node; it then leaves by a migration."""
-        from kvmha.policy.cut_networks import why_network_cut
-        from kvmha.tools.network import rtnetlink
+        from kvmha.tools.network import guest_networks, rtnetlink
 
         names = qemu_process.parse_links(qemu_process.read_status_xml(self._host, self._guest))
         try:
             links = rtnetlink.links() if names else ()
         except OSError:
             return ""
-        return next(filter(None, (why_network_cut(name, links) for name in names)), "")
+        reasons = (guest_networks.why_cut(self._host, name, links, timeout=self._answer_s()) for name in names)
+        return next(filter(None, reasons), "")
 
     def _find_full_storage(self) -> str:
         """Return which storage is full; by its error_policy the guest may get the errors, and not be paused."""

@@ -63,10 +63,10 @@ def run_probes(agent: VirtualDomain, label: str, reserve: float) -> Finding:
 def run_probe(agent: VirtualDomain, label: str, probe: str, seconds: float) -> Finding:
     """Make one probe; ``label`` names the guest in the reason."""
     is_own = is_address(probe) or probe == agent.param("service_probe")
-    return (_ask_address if is_own else _run_script)(agent, label, probe, seconds)
+    return (_probe_address if is_own else _run_script)(agent, label, probe, seconds)
 
 
-def _ask_address(agent: VirtualDomain, label: str, probe: str, seconds: float) -> Finding:
+def _probe_address(agent: VirtualDomain, label: str, probe: str, seconds: float) -> Finding:
     from kvmha.tools.network import service_probe
 
     unasked, deadline = f"{label}: service not asked: {probe}", agent.host.now() + seconds
@@ -75,7 +75,7 @@ def _ask_address(agent: VirtualDomain, label: str, probe: str, seconds: float) -
     except ValueError:
         return Finding(code=codes.DEGRADED, reason=f"{unasked}: neither tcp://HOST:PORT nor http://HOST/PATH")
     try:
-        addresses = service_probe.look_up(agent.host, service, seconds * LOOKUP_SHARE)
+        addresses = service_probe.resolve(agent.host, service, seconds * LOOKUP_SHARE)
     except (CommandTimeout, OSError, ValueError):
         return Finding(code=codes.DEGRADED, reason=f"{unasked}: this node finds no address of {service.host}")
     findings = []

@@ -1,4 +1,4 @@
-"""The bridge behind a network of libvirt, from the file that libvirt keeps of each active one."""
+"""The links behind a network of libvirt, from the file that libvirt keeps of each active one."""
 
 from __future__ import annotations
 
@@ -11,10 +11,11 @@ if TYPE_CHECKING:
 FOLDER = "/run/libvirt/network"
 
 
-def read_bridge(host: Host, network: str) -> str:
-    """Return the bridge of an active network; empty if there is no such network, or it has none."""
+def read_links(host: Host, network: str) -> list[str]:
+    """Return the bridge of an active network, or else the cards of its macvtaps; none if there is no such network."""
     try:
-        bridge = ElementTree.fromstring(host.read(f"{FOLDER}/{network}.xml")).find("network/bridge")
+        status = ElementTree.fromstring(host.read(f"{FOLDER}/{network}.xml"))
     except (OSError, ValueError, ElementTree.ParseError):
-        return ""
-    return "" if bridge is None else bridge.get("name", "")
+        return []
+    bridges = [each.get("name", "") for each in status.iterfind("network/bridge[@name]")]
+    return bridges or [each.get("dev", "") for each in status.iterfind("network/forward/interface[@dev]")]

@@ -67,7 +67,7 @@ def query(host: Host, service: Service, timeout: float, *, address: str = "") ->
     )
 
 
-def look_up(host: Host, service: Service, timeout: float) -> list[str]:
+def resolve(host: Host, service: Service, timeout: float) -> list[str]:
     """Return the addresses of a service's host. Raises OSError, CommandTimeout, and ValueError for no valid name."""
     if ":" in service.host or service.host.replace(".", "").isdecimal():
         return [service.host]

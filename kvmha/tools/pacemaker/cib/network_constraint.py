@@ -5,6 +5,8 @@ They give a score to all other nodes. A negative one would keep the guest stoppe
 
 from __future__ import annotations
 
+import re
+
 from kvmha.policy.cut_networks import SCORE
 from kvmha.tools.pacemaker.cib import editor
 
@@ -16,10 +18,14 @@ if TYPE_CHECKING:
 
 PREFIX = "kvmha-network-"
 
+WEAK = re.compile(r"-[0-9]{1,5}")
+"""Scores of colocations that pass on less than a tenth of SCORE, which a guest's stickiness outweighs."""
+
 
 def write(root: Element, avoided: Mapping[str, tuple[str, ...]]) -> None:
     """Have a configuration avoid exactly these nodes, by guest."""
-    wanted = {guest: nodes for guest, nodes in avoided.items() if nodes}
+    repelling = _find_repelling(root)
+    wanted = {guest: nodes for guest, nodes in avoided.items() if nodes and guest not in repelling}
     for location in root.findall("configuration/constraints/rsc_location"):
         if location.get("id", "").startswith(PREFIX):
             guest, nodes = location.get("rsc", ""), tuple(each.get("value", "") for each in location.iter("expression"))
@@ -36,3 +42,14 @@ def write(root: Element, avoided: Mapping[str, tuple[str, ...]]) -> None:
             rule.append(root.makeelement("expression", {"id": f"{name}.node{number}", **test}))
         location.append(rule)
         editor.find_or_add_section(root, "constraints").append(location)
+
+
+def _find_repelling(root: Element) -> set[str]:
+    """Return the guests whose scores Pacemaker takes off those of another one, which would leave its node for that."""
+    names: list[str] = []
+    for each in root.iterfind("configuration/constraints/rsc_colocation"):
+        scores = (part.get("score", "") for part in each.iter())
+        if any(score.startswith("-") and not WEAK.fullmatch(score) for score in scores):
+            names += [each.get("rsc", ""), *(reference.get("id", "") for reference in each.iter("resource_ref"))]
+    resources = (element for name in filter(None, names) if (element := editor.find_element(root, name)) is not None)
+    return {primitive.get("id", "") for resource in resources for primitive in resource.iter("primitive")}

@@ -223,6 +223,11 @@ def test_without_libvirt_nobody_goes_on_and_it_is_a_failure(host, libvirt, stopp
     assert stopped.state == "paused"
 
 
+def test_a_guest_that_somebody_resumes_during_the_monitor_has_not_failed(host, libvirt, stopped):
+    host.commands[dd(DISK)] = lambda: libvirt.put_state(stopped, "running", "unpaused")
+    assert Monitor(host).code == codes.DEGRADED
+
+
 def test_a_probe_changes_nothing(host, libvirt, stopped):
     assert Monitor(host, interval=0.0, on_ioerror="resume").code == codes.DEGRADED
     assert (libvirt.calls, host.ran, RESUMED in host.files) == ([], [], False)
