@@ -295,7 +295,7 @@ def _wait_for_stop(host: Host, guest: str, is_awake: Callable[[], bool] = lambda
     """Wait until no node can write to the guest's disks; tell whether it was seen awake. Raises ViewError."""
     looks = [is_awake()]
     obstacle = guest_watch.wait_until_stopped(
-        host, guest, timeout=WAIT_LIMIT_S, for_disks=True, on_look=lambda _seen: looks.append(is_awake())
+        host, guest, timeout=WAIT_LIMIT_S, for_disks=True, on_poll=lambda _seen: looks.append(is_awake())
     )
     if obstacle:
         raise ViewError(guest, f"the cluster has not stopped it: {obstacle} (kvmha log --guest {guest} shows why)")

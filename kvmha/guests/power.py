@@ -320,7 +320,7 @@ class GuestPower:
             # On two nodes it is the stop that ends a migration.
             return seen.pending == STOPPING and len(seen.nodes) == 1
 
-        def on_look(seen: Resource | ResourceStatus) -> None:
+        def on_poll(seen: Resource | ResourceStatus) -> None:
             nonlocal renewed_at
             if is_stopping(seen) and is_forced:
                 self._cut_power(running)
@@ -329,7 +329,7 @@ class GuestPower:
                 renew()
 
         if guest_watch.wait_until_stopped(
-            host, self._name, timeout=self._timeout_s, on_look=on_look, until=is_stopping
+            host, self._name, timeout=self._timeout_s, on_poll=on_poll, until=is_stopping
         ):
             raise self._still_running_error()
 

@@ -140,7 +140,7 @@ class DiskCopy:
 
     def _wait_for_stop(self) -> None:
         name, timeout = self.guest.name, self._timeout_s("stop")
-        guest_watch.wait_until_stopped(self.host, name, timeout=timeout, on_look=lambda _seen: self._extend_hold())
+        guest_watch.wait_until_stopped(self.host, name, timeout=timeout, on_poll=lambda _seen: self._extend_hold())
         if not self._is_guest_stopped():
             raise DiskCopyError(f"{name}: not stopped by the cluster")
 

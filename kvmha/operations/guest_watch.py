@@ -88,13 +88,13 @@ def wait_until_running(host: Host, guest: str, *, timeout: float) -> Start:
 
 def wait_until_stopped(
     host: Host, guest: str, *, timeout: float, for_disks: bool = False,
-    on_look: Callable[[Resource | ResourceStatus], object] = lambda _seen: None,
+    on_poll: Callable[[Resource | ResourceStatus], object] = lambda _seen: None,
     until: Callable[[Resource | ResourceStatus], bool] = lambda _seen: False,
 ) -> str:  # fmt: skip
     """Wait while the cluster stops a guest, and return why it is not stopped; nothing if it is.
 
     With ``for_disks`` it counts as stopped only if ``obstacle`` finds no node that may write to its disks.
-    ``on_look`` gets the guest at each look, also at the last one. The wait ends early if the cluster will not stop it,
+    ``on_poll`` gets the guest at each look, also at the last one. The wait ends early if the cluster will not stop it,
     and as if the guest were stopped once ``until`` holds.
     """
     reason = ""
@@ -108,7 +108,7 @@ def wait_until_stopped(
             seen, may_act = query_status(host).resource(guest), True
             reason = _describe_activity(seen) if seen is not None else ""
         if seen is not None:
-            on_look(seen)
+            on_poll(seen)
             reason = "" if until(seen) else reason
         if not reason or seen is None or seen.is_blocked or not seen.is_managed or not may_act:
             break

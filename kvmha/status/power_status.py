@@ -39,8 +39,8 @@ def gather_points(host: Host, source: Source) -> tuple[ProtectionPoint, ...]:
     )  # fmt: skip
 
 
-def _point(level: str, said: str, remedy: str = "") -> ProtectionPoint:
-    return ProtectionPoint(name="power", level=level, said=said, remedy=remedy)
+def _point(level: str, text: str, remedy: str = "") -> ProtectionPoint:
+    return ProtectionPoint(name="power", level=level, said=text, remedy=remedy)
 
 
 def _judge_upses(host: Host, by_node: Mapping[str, str], status: ClusterStatus) -> Iterator[ProtectionPoint]:
@@ -87,25 +87,25 @@ def _judge_hold(root: Element, status: ClusterStatus, now: float) -> Iterator[Pr
     hold = f"{names}: held{_format_age(shutdown_hold.read_beginning(root), now)}"
     owners = ", ".join(node.name for node in status.nodes if node.is_online and ATTRIBUTE in node.attributes)
     if owners:
-        said = f"{hold} by the shutdown of {owners}, until the next boot"
-        yield _point(BAD, said, "journalctl --unit=kvmha-shutdown shows how far it is")
+        text = f"{hold} by the shutdown of {owners}, until the next boot"
+        yield _point(BAD, text, "journalctl --unit=kvmha-shutdown shows how far it is")
     else:
-        said = f"{hold} by a shutdown that no node goes on with, for {format_duration(left_s)} more at most"
-        yield _point(BAD, said, f"{END_IT} removes the hold")
+        text = f"{hold} by a shutdown that no node goes on with, for {format_duration(left_s)} more at most"
+        yield _point(BAD, text, f"{END_IT} removes the hold")
 
 
 def _judge_drains(root: Element, status: ClusterStatus, now: float) -> Iterator[ProtectionPoint]:
     marks = ups_drain.read_marks(root)
     for node in (node for node in status.nodes if node.name in marks and node.is_standby):
-        said = f"{node.name}: drained{_format_age(marks[node.name], now)}, as its UPS has failed; until its next boot"
-        yield _point(REDUCED, said, f"when it has mains again: {END_IT}")
+        text = f"{node.name}: drained{_format_age(marks[node.name], now)}, as its UPS has failed; until its next boot"
+        yield _point(REDUCED, text, f"when it has mains again: {END_IT}")
     places = {resource.name: resource.nodes for resource in status.resources}
     for move in ups_drain.read_cold_moves(root):
-        said = f"{move.guest}: kept from migrating{_format_age(move.since, now)} by the drain of {move.node}"
+        text = f"{move.guest}: kept from migrating{_format_age(move.since, now)} by the drain of {move.node}"
         if move.node in places.get(move.guest, ()):
-            yield _point(REDUCED, f"{said}, until it has left that node")
+            yield _point(REDUCED, f"{text}, until it has left that node")
         else:
-            yield _point(REDUCED, f"{said}, for another minute", f"{END_IT} --due ends that")
+            yield _point(REDUCED, f"{text}, for another minute", f"{END_IT} --due ends that")
 
 
 def _judge_notes(host: Host, status: ClusterStatus) -> Iterator[ProtectionPoint]:
@@ -117,5 +117,5 @@ def _judge_notes(host: Host, status: ClusterStatus) -> Iterator[ProtectionPoint]
     for node, age_s in power_on.read_notes(host).items():
         if node in away and not power_on.find_reason_against(status, node):
             when = f"this node does it in {format_duration(power_on.OVERDUE_S + 60 - age_s)} at the latest"
-            said = f"{node}: fenced {format_duration(age_s)} ago, and not switched on yet; {when}"
-            yield _point(REDUCED, said, "kvmha fence power-on does it now")
+            text = f"{node}: fenced {format_duration(age_s)} ago, and not switched on yet; {when}"
+            yield _point(REDUCED, text, "kvmha fence power-on does it now")
