@@ -10,7 +10,6 @@ import functools
 
 from kvmha.errors import UserError
 from kvmha.host import CommandError
-from kvmha.operations.frame import TYPED
 from kvmha.policy.site import list_disks
 from kvmha.policy.site_pull import format_uuid
 from kvmha.repositories.differences import Comparison, write_differences
@@ -65,7 +64,7 @@ class DiskUpdate:
         try:
             self._write()
         except FAILURES as error:
-            reason = TYPED.sub("", str(error)).removeprefix(f"{self._replica.guest}: ")
+            reason = str(error).removeprefix(f"{self._replica.guest}: ")
             try:
                 self._take_back()
             except FAILURES as second:
