@@ -76,6 +76,7 @@ class NodeShutdown:
         self._live: cib.Cib | None = None
         self._is_whole, self._is_quorate, self._is_stalled = not request.drains, False, False
         self._held: dict[str, str] = {}
+        self._has_held = False
         self._leaving: Sequence[str] | None = None
         """The guests that a drain has left on this node; None while they may still migrate."""
         self._is_marked, self._joining = False, JoiningNodes(self._access, request)
@@ -88,9 +89,10 @@ class NodeShutdown:
     def run(self) -> None:
         """Shut down, and switch the node off. Raises CommandError only if systemd refuses that."""
         steps = (
-            self._announce, self._end_other_work, self._read_cluster, self._hold_guests, self._wait_for_other_work,
-            self._drain, self._stop_guests, self._stop_roles, self._wait_for_replicas, self._stop_others,
-            self._stop_pacemaker, self._wait_for_packages, self._wait_for_nodes,
+            self._announce, self._end_other_work, self._read_cluster, self._decide_again,
+            self._hold_guests, self._wait_for_other_work, self._drain, self._stop_guests, self._stop_roles,
+            self._wait_for_replicas, self._stop_others, self._stop_pacemaker, self._wait_for_packages,
+            self._wait_for_nodes,
         )  # fmt: skip
         for step in steps:
             try:
@@ -141,8 +143,8 @@ class NodeShutdown:
         self._review()
 
     def _tell_joining_nodes(self) -> None:
-        # A node whose Pacemaker did not run does not know whether more than its own UPS fails.
-        if self._is_whole and (self._live is not None or self._request.others):
+        # A node that has not been part of a quorum does not know whether more than its own UPS fails.
+        if self._is_whole and (self._has_held or self._request.others):
             self._joining.tell()
 
     # ------------------------------------------------------------- preparation
@@ -193,6 +195,13 @@ class NodeShutdown:
             if any(node.is_dc for node in status.nodes) if status else not self._is_active("pacemaker"):
                 return
 
+    def _decide_again(self) -> None:
+        """Leave alone if only this node's UPS fails: after a boot, upsmon may call before Pacemaker has joined."""
+        if self._request.is_ups and self._is_whole and self._is_quorate and not self._request.others:
+            request = shutdown.plan_shutdown(self._host, self._request).request
+            if request.drains:
+                self._request, self._is_whole, self._is_marked = request, False, False
+
     def _is_active(self, unit: str) -> bool:
         state = self._host.run(*systemctl.is_active_argv(unit), timeout=QUERY_TIMEOUT_S, ok=None).out.strip()
         return state in ("active", "activating", "deactivating")
@@ -227,6 +236,7 @@ class NodeShutdown:
         """Have the cluster stop resources. Without quorum nothing is written: it could undo the others' changes."""
         if self._is_quorate:
             self._held.update(roles)
+            self._has_held = True
             self._review_now()
         else:
             self._host.run("systemctl", "stop", "--no-block", "pacemaker", timeout=QUERY_TIMEOUT_S)

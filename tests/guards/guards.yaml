@@ -1067,9 +1067,16 @@ joining-node-is-told:
 lone-node-tells-nobody:
   harm: the empty UPS of a node whose Pacemaker is stopped shuts the whole cluster down
   file: power/node_shutdown.py
-  text: ' and (self._live is not None or self._request.others)'
+  text: ' and (self._has_held or self._request.others)'
   tests:
     - sim/test_dead_owners.py::test_a_node_whose_own_ups_fails_while_its_pacemaker_is_stopped_takes_no_other_along
+
+late-node-decides-again:
+  harm: a node that boots on its own empty battery shuts the whole cluster down
+  file: power/node_shutdown.py
+  text: ' self._decide_again,'
+  tests:
+    - sim/test_dead_owners.py::test_a_node_that_joins_after_its_upsmon_has_called_decides_then
 
 hold-has-owner:
   harm: the timer lets guests start on nodes that are about to go off

@@ -285,7 +285,8 @@ def test_the_guest_of_a_node_whose_battery_ends_in_its_drain_starts_after_the_fe
     def is_moved_cold():
         return "kvmha-cold-web3" in cluster.run("n1", "cibadmin", "--query").out
 
-    with slow_migration(cluster, "web3"), with_ups(cluster, {"ups": "a@n1", "nodes": {"n3": "b@n1"}}):
+    # The end of with_ups migrates the guest home.
+    with with_ups(cluster, {"ups": "a@n1", "nodes": {"n3": "b@n1"}}), slow_migration(cluster, "web3"):
         ignore_power_button(cluster, "web3", "n3")
         began_at = begin(cluster)
         set_ups(cluster, "b", "OB", 600)

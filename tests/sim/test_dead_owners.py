@@ -141,6 +141,24 @@ def test_a_node_whose_own_ups_fails_while_its_pacemaker_is_stopped_takes_no_othe
     assert power.has_left_alone(world)
 
 
+@pytest.mark.parametrize(("others_have_mains", "powered"), [(True, ["n1", "n3"]), (False, [])])
+def test_a_node_that_joins_after_its_upsmon_has_called_decides_then(others_have_mains, powered):
+    """As after a boot on an empty battery."""
+    world = allow_stops(power.low_battery()())
+    world.kvmha("n1", "drain n2", rc=0)
+    world.kvmha("n1", "undrain n2", rc=0)
+    for name in () if others_have_mains else ("ups@n1", "ups@n3"):
+        world.part(UpsServers).lose_mains(name, 600)
+    for verb in ("stop", "start"):
+        assert world.run("n2", "systemctl", verb, "pacemaker").rc == 0
+    world.on_step = lambda _process, name: "kvmha-*.timer" in name and world.sleep(3)
+    boots = [node.boots for node in world.nodes.values()]
+    world.kvmha("n2", "cluster shutdown --ups", rc=0)
+    world.settle()
+    assert [node.boots for node in world.nodes.values()] == boots, world.story()
+    assert (power.list_powered(world), power.has_all_guests(world)) == (powered, others_have_mains)
+
+
 def test_the_hold_does_not_wait_for_other_work_so_the_guests_of_a_node_that_dies_start_nowhere():
     world = allow_stops(clusters.three_nodes())
     for node in world.nodes.values():
