@@ -5,14 +5,13 @@ from __future__ import annotations
 import functools
 import json
 
-from kvmha import running_command
 from kvmha.backup import alerts, run, schedule
 from kvmha.backup.schedule import BackupOutcome
 from kvmha.errors import UserError, no_such
 from kvmha.gather import cluster_source
 from kvmha.host import CommandError
 from kvmha.nodes.access import NodeAccess
-from kvmha.operations.frame import operate
+from kvmha.operations.frame import operate, step_environment
 from kvmha.policy import backup_plan
 from kvmha.policy.claims import READ
 from kvmha.repositories import cluster_records
@@ -84,8 +83,8 @@ def back_up_on_node(access: NodeAccess, guest: str, node: str, options: Sequence
 
 def format_command(guest: str, *options: str) -> tuple[str, ...]:
     """Return kvmha backup run for another node, as a step of this command if that is in a frame."""
-    operation = running_command.operation.get()
-    return (*(operation.step_prefix if operation else ()), "kvmha", "backup", "run", guest, *options)
+    variables = [f"{name}={value}" for name, value in step_environment().items()]
+    return (*(("env", *variables) if variables else ()), "kvmha", "backup", "run", guest, *options)
 
 
 class _NodeOutput:

@@ -7,6 +7,7 @@ import sys
 from kvmha.cli.messages import confirm
 from kvmha.cli.output import ChangeReport
 from kvmha.errors import UserError
+from kvmha.operations.frame import record_task
 from kvmha.policy.formats import format_duration
 from kvmha.policy.shutdown import NOTICE_S, format_waves
 from kvmha.power import shutdown
@@ -31,14 +32,15 @@ def shut_down(args: argparse.Namespace, host: Host) -> int:
     if args.at_node:
         NodeShutdown(host, shutdown.parse_request(args.at_node), report.step).run()
         return 0
-    plan = shutdown.plan_shutdown(host, shutdown.ShutdownRequest(is_ups=args.ups))
-    for line in _format_plan(plan):
-        report.step(line)
-    if not args.dry_run:
-        if not args.ups or args.confirm is not None or sys.stdin.isatty():
-            confirm(plan.cluster, args.confirm, f"The cluster {plan.cluster} is shut down.")
-        shutdown.start_shutdown(host, plan)
-        report.step(f"the shutdown has begun (journalctl --follow --unit={shutdown.UNIT} shows it)")
+    with record_task(host, "cluster shutdown", details="--ups" * args.ups, is_dry_run=args.dry_run):
+        plan = shutdown.plan_shutdown(host, shutdown.ShutdownRequest(is_ups=args.ups))
+        for line in _format_plan(plan):
+            report.step(line)
+        if not args.dry_run:
+            if not args.ups or args.confirm is not None or sys.stdin.isatty():
+                confirm(plan.cluster, args.confirm, f"The cluster {plan.cluster} is shut down.")
+            shutdown.start_shutdown(host, plan)
+            report.step(f"the shutdown has begun (journalctl --follow --unit={shutdown.UNIT} shows it)")
     report.finish(
         cluster=plan.cluster, nodes=plan.nodes, waves=plan.waves, seconds=plan.seconds, drains=plan.request.drains,
         ups=plan.ups, warning_s=plan.warning_s, notes=plan.notes,

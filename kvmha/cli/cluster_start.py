@@ -9,6 +9,7 @@ from kvmha.alert import power_on
 from kvmha.cli.messages import confirm
 from kvmha.cli.output import ChangeReport
 from kvmha.errors import UserError
+from kvmha.operations.frame import record_task
 from kvmha.power import boot_wait, leftovers
 from kvmha.power.cold_start import ColdStart
 from kvmha.record import plain
@@ -41,16 +42,21 @@ def run(args: argparse.Namespace, host: Host) -> int:
         with contextlib.redirect_stdout(sys.stderr if args.json else sys.stdout):
             confirm(node, node if node in args.confirm else None, question)
 
-    start = ColdStart(host, timeout=args.wait, is_dry_run=args.dry_run, report=report.step)
     named = tuple(dict.fromkeys(args.without))
-    result = (
-        start.start_without(named, confirm=confirm_off, accepts_loss=args.accept_loss) if named else start.start_all()
-    )
+    details = " ".join(f"--without {node}" for node in named)
+    with record_task(host, "cluster start", details=details, is_dry_run=args.dry_run) as operation:
+        start = ColdStart(host, timeout=args.wait, is_dry_run=args.dry_run, report=report.step)
+        result = (
+            start.start_without(named, confirm=confirm_off, accepts_loss=args.accept_loss)
+            if named
+            else start.start_all()
+        )
+        is_complete = not result.missing and not result.stopped
+        operation.end(0 if is_complete else INCOMPLETE)
     for line in result.stopped:
         report.step(line)
     if result.predicted_s is not None:
         report.step(f"in a cold start the guests are back about {result.predicted_s:.0f} s after Pacemaker has started")
-    is_complete = not result.missing and not result.stopped
     if is_complete and not args.dry_run:
         report.step(f"the cluster runs{' without ' + ', '.join(named) if named else ''}, and has started its guests")
     report.finish(**plain(result))

@@ -16,6 +16,7 @@ from kvmha.firmware.state import GuestFirmware
 from kvmha.gather.guest_processes import libvirt_uri
 from kvmha.guests import FOLDER, first_boot, new_disk, new_guest
 from kvmha.host import CommandError
+from kvmha.operations.frame import SAME_COMMAND
 from kvmha.operations.progress import Progress
 from kvmha.storage.copier import DiskImage, copy_disk
 from kvmha.tools.domain import parse_identity, sizes
@@ -51,7 +52,8 @@ def create_guest(
     new = new_guest.parse(name, fields)
     _refuse_missing_programs(host, new)
     seed = first_boot.read_seed(host, new.user_data, new.network_config)
-    with claim_guests(host, options, new.name, details=new.image or new.iso) as (operation, store):
+    remedy = SAME_COMMAND if new.pool_size else "the same command with --overwrite makes it again"
+    with claim_guests(host, options, new.name, details=new.image or new.iso, remedy=remedy) as (operation, store):
         if new.pool_size:
             guest = PoolGuest(operation, store, new.name, "create", fields, new.fields)
             return _create_in_pool(guest, new, seed, timeout_s, is_stopped=is_stopped)

@@ -28,6 +28,7 @@ from kvmha.nodes.access import NodeAccess
 from kvmha.operations import progress, tasks
 from kvmha.operations.claims import Claimant
 from kvmha.policy.claims import CHANGE, DRAIN, STOP, Claim
+from kvmha.policy.secret_names import hide_logins
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -116,11 +117,6 @@ class Operation:
         """Hold the lock that older releases take for a guest's disks."""
         self.hold_old_lock(f"disks-{guest}", nodes, f"{guest}: another command works on its disks")
 
-    @property
-    def step_prefix(self) -> tuple[str, ...]:
-        """The words before a command of kvmha, on any node, that this one's claims are not to refuse."""
-        return ("env", f"{CALLER}={os.environ.get(CALLER) or self._task.id}")
-
     def _claim(self, guests: tuple[str, ...], kind: str, wait_s: float, say: progress.Say) -> None:
         task, host = self._top._task, self._access.host
         claim = Claim(
@@ -140,49 +136,75 @@ class Operation:
             self._is_written = True
             tasks.write(self._access.host, self._task)
 
-    def _enter_task(self, stack: contextlib.ExitStack, kind: str) -> None:
-        try:
-            if self._may_write:
-                stack.enter_context(tasks.running(self._access.host, self._task.id))
-        except OSError as error:
-            # Who is not root is refused by a claim all the same, and by whatever the command writes first.
-            if kind != STOP and not isinstance(error, PermissionError):
+    @contextlib.contextmanager
+    def _run_task(self, *, may_be_unknown: bool) -> Iterator[None]:
+        """Have the task count as running, and give it its result; with ``may_be_unknown`` that fails no command."""
+        with contextlib.ExitStack() as stack:
+            try:
+                if self._may_write:
+                    stack.enter_context(tasks.running(self._access.host, self._task.id))
+            except OSError as error:
+                # Who is not root is refused by a claim all the same, and by whatever the command writes first.
+                if not may_be_unknown and not isinstance(error, PermissionError):
+                    raise
+                self._may_write = False
+            result = tasks.FAILED
+            try:
+                yield
+                result = tasks.DONE if self._task.result == tasks.RUNNING else self._task.result
+            except KeyboardInterrupt:
+                result = tasks.INTERRUPTED
                 raise
-            self._may_write = False
+            except (UserError, CommandError, OSError) as error:
+                if self.has_changed or isinstance(error, UserError):
+                    result = tasks.UNFINISHED if self.has_changed else tasks.REFUSED
+                raise
+            finally:
+                self._end_task(result)
 
     @contextlib.contextmanager
     def _conclude(self) -> Iterator[None]:
-        """Say what an error or an interruption leaves, and end the task."""
-        result, names = tasks.FAILED, ", ".join(self._task.guests)
+        """Say what an error or an interruption leaves."""
+        names = ", ".join(self._task.guests)
         subject = f"{names}: {self._task.verb}" if names else self._task.verb
         try:
             yield
-            result = tasks.DONE if self._task.result == tasks.RUNNING else self._task.result
         except KeyboardInterrupt as interruption:
-            result, left = tasks.INTERRUPTED, self.remedy if self.has_changed else UNCHANGED
-            interruption.args = (f"{subject} was interrupted ({left})",)
+            interruption.args = (f"{subject} was interrupted ({self.remedy if self.has_changed else UNCHANGED})",)
             raise
         except (UserError, CommandError, OSError) as error:
-            if self.has_changed:
-                result = tasks.UNFINISHED
-                if not isinstance(error, (UnfinishedError, BrokenPipeError)):
-                    reason = TYPED.sub("", _describe(error))
-                    raise UnfinishedError(f"{reason}\n{subject} is unfinished ({self.remedy})") from None
-            elif isinstance(error, UserError):
-                result, text = tasks.REFUSED, str(error)
-                if UNCHANGED not in text:
-                    error.args = (("\n" if "\n" in text else "; ").join((text, UNCHANGED)),)
+            if self.has_changed and not isinstance(error, (UnfinishedError, BrokenPipeError)):
+                reason = TYPED.sub("", _describe(error))
+                raise UnfinishedError(f"{reason}\n{subject} is unfinished ({self.remedy})") from None
+            if isinstance(error, UserError) and UNCHANGED not in (text := str(error)):
+                error.args = (("\n" if "\n" in text else "; ").join((text, UNCHANGED)),)
             raise
         finally:
             progress.clear_bar()
-            self._end_task(result)
 
     def _end_task(self, result: str) -> None:
         # A timer that finds its guest claimed comes back.
         if self._may_write and (self._is_written or self._task.user != tasks.TIMER):
-            remedy = self.remedy if self.has_changed and result != tasks.DONE else ""
+            remedy = hide_logins(self.remedy) if self.has_changed and result != tasks.DONE else ""
             host = self._access.host
             tasks.write(host, self._task.replace(result=result, ended_at=host.wall_clock(), remedy=remedy))
+
+
+def step_environment() -> dict[str, str]:
+    """Return the variables for a program, on any node, whose commands of kvmha the claims of this one do not refuse."""
+    operation: Operation | None = running_command.operation.get()
+    return {CALLER: os.environ.get(CALLER) or operation._task.id} if operation is not None else {}
+
+
+def _make_task(
+    host: Host, verb: str, guests: Iterable[str], details: str, remedy: str = "", *, is_background: bool = False
+) -> tasks.Task:
+    author = find_author(host)
+    return tasks.Task(
+        id=tasks.choose_id(host, author.node), verb=verb, guests=tuple(name[:LONGEST_WORD] for name in guests),
+        details=hide_logins(details)[:LONGEST_WORD], user=tasks.TIMER if is_background else author.name,
+        node=author.node, pid=os.getpid(), started_at=author.at, remedy=hide_logins(remedy),
+    )  # fmt: skip
 
 
 def _describe(error: Exception) -> str:
@@ -203,19 +225,13 @@ def operate(
     ``details`` and ``remedy`` go into the task, which every user can read.
     """
     outer: Operation | None = running_command.operation.get()
-    if outer is None:
-        author = find_author(host)
-        task = tasks.Task(
-            id=tasks.choose_id(host, author.node), verb=verb, guests=tuple(name[:LONGEST_WORD] for name in guests),
-            details=details[:LONGEST_WORD], user=tasks.TIMER if is_background else author.name, node=author.node,
-            pid=os.getpid(), started_at=author.at, remedy=remedy,
-        )  # fmt: skip
-    operation = Operation(host, task if outer is None else outer._task, outer, is_dry_run=is_dry_run)
+    task = outer._task if outer else _make_task(host, verb, guests, details, remedy, is_background=is_background)
+    operation = Operation(host, task, outer, is_dry_run=is_dry_run)
     with contextlib.ExitStack() as stack:
         stack.callback(running_command.operation.reset, running_command.operation.set(operation))
         if outer is None:
             stack.enter_context(InterruptibleByDefault())
-            operation._enter_task(stack, kind)
+            stack.enter_context(operation._run_task(may_be_unknown=kind == STOP))
             stack.enter_context(operation._conclude())
         else:
             stack.callback(lambda: outer.note_change() if operation.has_changed else None)
@@ -223,4 +239,15 @@ def operate(
         if guests or kind == DRAIN:
             operation._claim(guests, kind, wait_s, say)
         operation._top._write_task(guests)
+        yield operation
+
+
+@contextlib.contextmanager
+def record_task(
+    host: Host, verb: str, *guests: str, details: str = "", is_dry_run: bool = False
+) -> Iterator[Operation]:
+    """Only write the task of a command that claims no guest, and sees to its signals and its errors itself."""
+    operation = Operation(host, _make_task(host, verb, guests, details), None, is_dry_run=is_dry_run)
+    with operation._run_task(may_be_unknown=True):
+        operation._write_task()
         yield operation

@@ -9,7 +9,7 @@ from kvmha.changes.guest_store import START_TIMEOUT_S
 from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.operations import guest_watch
-from kvmha.operations.frame import TYPED
+from kvmha.operations.frame import TYPED, step_environment
 from kvmha.policy.site_messages import Arrival
 from kvmha.site.link import SiteError
 from kvmha.tools.network import service_probe
@@ -79,7 +79,7 @@ def welcome(
         variables = {"GUEST": guest, "SITE": site, "FROM": settings.of or settings.standby or "", "NODE": node}
         environment = {f"KVMHA_{name}": value for name, value in {**variables, "REASON": reason}.items()}
         try:
-            host.run(settings.hook, env=environment, timeout=HOOK_TIMEOUT_S)
+            host.run(settings.hook, env=environment | step_environment(), timeout=HOOK_TIMEOUT_S)
         except (CommandError, OSError) as error:
             arrival = arrival.replace(hook_error=f"{guest}: site.hook has failed at {site}: {error}")
             log(guest, arrival.hook_error)

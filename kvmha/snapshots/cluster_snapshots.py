@@ -105,7 +105,10 @@ class ClusterSnapshots:
         Only the guest's node can remove it from images. Raises UserError, CommandError.
         """
         host, guest, name = self._host, listed.snapshot.guest, listed.snapshot.id
-        with operate(host, "snapshot remove", guest, kind=READ, details=name, is_dry_run=is_dry_run) as operation:
+        # No claim keeps a thin pool full: LVM refuses a volume that is being read.
+        claimed = [guest] * listed.is_in_images
+        with operate(host, "snapshot remove", *claimed, kind=READ, details=name, is_dry_run=is_dry_run) as operation:
+            operation.name_guests(guest)
             if listed.is_in_images:
                 images = GuestImages(host, cib.query_document(host), guest)
                 images.refuse_busy(operation, self._cluster)

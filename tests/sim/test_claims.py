@@ -184,6 +184,31 @@ def test_tasks_are_those_of_all_nodes_with_the_running_ones_first():
         assert list_tasks(without_ssh(world), options="--limit 1", rc=1) == [running, refused]
 
 
+def test_a_task_has_no_password_of_an_address():
+    world = clusters.three_nodes()
+    world.kvmha("n1", "guest import ssh://root:geheim@n2/101", rc=2)
+    assert "ssh://...@n2/101" in world.kvmha("n1", "tasks").out
+    assert not [
+        path for path, file in world.nodes["n1"].files.walk(tasks.FOLDER) if b"geheim" in getattr(file, "content", b"")
+    ]
+
+
+def test_the_shutdown_and_the_start_of_the_cluster_are_tasks():
+    world = clusters.three_nodes()
+    world.kvmha("n1", "cluster start", rc=0)
+    assert "nothing was changed" not in world.kvmha("n1", "cluster start --without n2", rc=2).err
+    for name in ("web1", "db1"):
+        world.guests.allow(name, STOP)
+    world.kvmha("n2", f"{power.SHUT_DOWN} --dry-run", rc=0)
+    world.kvmha("n2", power.SHUT_DOWN, rc=0)
+    world.settle()
+    for node in world.nodes.values():
+        node.power_on()
+    world.settle()
+    starts = [("cluster start", "n1", "refused"), ("cluster start", "n1", "done")]
+    assert list_tasks(world, options="--limit 3") == [("cluster shutdown", "n2", "done"), *starts]
+
+
 def test_a_full_disk_under_the_tasks_fails_no_command():
     world = stopped_guest()
     before = list_tasks(world)

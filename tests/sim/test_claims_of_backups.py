@@ -8,12 +8,12 @@ import pytest
 
 from kvmha.operations import claims
 from tests.sim import invariants, sites
-from tests.sim.guests import REWIND, STOP
+from tests.sim.guests import END, REWIND, STOP
 from tests.sim.moments import held
 from tests.sim.test_claims import COPY, MOVE, list_tasks
-from tests.sim.verbs import backups
+from tests.sim.verbs import backups, pair
 from tests.sim.verbs.backups import LATE, RESTORE, has_mark, read_backups, read_disks
-from tests.sim.verbs.sites import replicated
+from tests.sim.verbs.sites import SWITCH, replicated
 
 READING = "FUSE: read"
 
@@ -65,6 +65,24 @@ def test_a_backup_keeps_nobody_from_stopping_or_moving_its_guest(line):
     with held(world, "backup run web1", READING):
         world.kvmha("n2", line, rc=0)
         assert "web1" not in [each.name for each in invariants.find_qemus(world) if each.node.name == "n1"]
+
+
+def test_no_claim_keeps_a_snapshot_in_a_thin_pool():
+    world = pair.with_snapshot()
+    with held(world, "disk grow web1 vda 64M", "lvextend|lvresize") as grow:
+        world.kvmha("n1", f"snapshot remove web1 {pair.find_snapshot()}", rc=0)
+    assert (grow.done.rc, pair.has_no_snapshot(world)) == (0, True)
+
+
+def test_the_hook_of_a_switch_is_not_refused_by_the_claim_of_that_switch():
+    world = replicated()
+    files = world.nodes["b1"].files
+    files.put("/root/hook", '#!/bin/sh\nkvmha guest set "$KVMHA_GUEST" priority=7\n', 0o755)
+    files.put("/root/cluster.yaml", files.read("/root/cluster.yaml").replace(b"site: {", b"site: {hook: /root/hook, "))
+    sites.expect(world, "b1", "cluster apply /root/cluster.yaml")
+    world.guests.allow("web1", END)
+    sites.expect(world, "b1", SWITCH)
+    assert ("guest set", "b1", "done") in list_tasks(world, "b1")
 
 
 def test_a_pull_of_the_timer_leaves_a_task_only_if_it_had_work():

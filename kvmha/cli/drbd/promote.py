@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from kvmha.cli.drbd.terminal import confirm_resource
 from kvmha.cli.output import ChangeReport
+from kvmha.operations.frame import record_task
 from kvmha.policy.split_brain import format_kib
 from kvmha.replication import promote
 
@@ -33,8 +34,9 @@ def run(args: argparse.Namespace, host: Host) -> int:
             for step in promote.describe_steps(check):
                 report.step(step)
             return 0
-        is_promoted = promote.promote_with_loss(host, check, timeout=args.wait, report=report.step)
-        return 0 if is_promoted else 1
+        with record_task(host, "drbd promote", details=f"{args.resource} --accept-loss") as operation:
+            is_promoted = promote.promote_with_loss(host, check, timeout=args.wait, report=report.step)
+            return operation.end(0 if is_promoted else 1)
     finally:
         # Also after a refusal, whose grounds it shows.
         report.finish(

@@ -11,6 +11,7 @@ from kvmha.cli.drill import report
 from kvmha.cli.messages import check_confirmation, confirm
 from kvmha.drill import gated_run, preparation
 from kvmha.drill.request import DrillRequest
+from kvmha.operations.frame import record_task
 from kvmha.outages.drill_records import PASSED
 from kvmha.record import plain
 
@@ -77,11 +78,14 @@ def run_handler(args: argparse.Namespace, host: Host) -> int:
     if args.dry_run:
         changes.finish(**plan_as_json(gated_run.check_drill(host, request, operator)))
         return 0
-    outcome, earlier = gated_run.run_drill(host, request, operator)
+    details = " ".join(filter(None, (request.drill, request.node)))
+    with record_task(host, "drill run", *filter(None, [request.guest]), details=details) as operation:
+        outcome, earlier = gated_run.run_drill(host, request, operator)
+        code = operation.end(0 if outcome.result == PASSED else NOT_PASSED)
     if not args.json:
         output.print_wrapped(report.report_lines(outcome, earlier))
     changes.finish(**report.report_as_json(outcome))
-    return 0 if outcome.result == PASSED else NOT_PASSED
+    return code
 
 
 def _make_request(args: argparse.Namespace) -> DrillRequest:
