@@ -8,12 +8,12 @@ from __future__ import annotations
 
 import base64
 import contextlib
-import functools
 import json
 import zlib
 
 from kvmha.facts.from_files import with_node_settings
 from kvmha.facts.records import KEPT, definition_path
+from kvmha.host import CommandError
 from kvmha.policy.node_facts import FORMATS, NodeFacts, format_node_facts, parse_node_facts
 from kvmha.policy.start_files import CLOCK_AHEAD_S, FRESH_S
 from kvmha.record import Record
@@ -63,11 +63,14 @@ def _format_report(node: NodeFacts, at: float) -> str:
 
 def query_reports(host: Host, nodes: Sequence[str]) -> dict[str, NodeReport]:
     """Return the reports of those nodes that have one."""
-    calls = [functools.partial(attrd_updater.query, host, ATTRIBUTE, node, timeout=TIMEOUT_S) for node in nodes]
+    try:
+        texts = (attrd_updater.query_all(host, ATTRIBUTE, timeout=TIMEOUT_S) or {}) if nodes else {}
+    except CommandError:
+        return {}
     reports = {}
-    for node, text in zip(nodes, host.call_in_parallel(calls, what=attrd_updater.PROGRAM, timeout=TIMEOUT_S + 1)):
+    for node in nodes:
         with contextlib.suppress(ValueError, TypeError, KeyError, zlib.error):
-            values = json.loads(zlib.decompress(base64.b64decode(text))) if text and isinstance(text, str) else {}
+            values = json.loads(zlib.decompress(base64.b64decode(texts[node])))
             if values["version"] == VERSION and -CLOCK_AHEAD_S <= host.wall_clock() - values["at"] <= FRESH_S:
                 reports[node] = NodeReport(at=values["at"], facts=parse_node_facts(values["facts"]).replace(node=node))
     return reports

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from kvmha.policy import placement, run_state
+from kvmha.policy.placement.host_fit import BANNED, UNAVAILABLE
 from kvmha.policy.protection import BAD, REDUCED, WELL, ProtectionPoint, list_cluster_guests
 
 TYPE_CHECKING = False
@@ -24,7 +25,7 @@ def with_answers(status: ProtectionStatus, snapshot: ClusterSnapshot, answers: L
         guests, level = [], REDUCED
         for guest in status.guests:
             others = [node.name for node in snapshot.members if guest.nodes and node.name not in guest.nodes]
-            spares = [node for node in others if not placement.reasons_against(cluster, guest.name, node)]
+            spares = [node for node in others if _may_be_chosen(cluster, guest.name, node)]
             silent = [node for node in spares if node in answers.silent]
             level = BAD if silent and silent == spares else level
             guests.append(_without_time(guest, silent))
@@ -36,6 +37,11 @@ def with_answers(status: ProtectionStatus, snapshot: ClusterSnapshot, answers: L
         unasked = f"; cannot be asked from here on {', '.join(answers.unasked)}" if answers.unasked else ""
         points = [ProtectionPoint(name=POINT, level=WELL, said=f"answers on {', '.join(answers.answered)}{unasked}")]
     return status.replace(points=(*status.points, *points))
+
+
+def _may_be_chosen(cluster: placement.PlacementCluster, guest: str, node: str) -> bool:
+    """Tell whether Pacemaker may send a guest to a node; it does so whatever kvmha knows of sizes and files."""
+    return not any(reason.code in (UNAVAILABLE, BANNED) for reason in placement.reasons_against(cluster, guest, node))
 
 
 def _find_mistakes(
