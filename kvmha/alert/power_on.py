@@ -95,7 +95,7 @@ def _is_being_switched_on(status: ClusterStatus, node: str) -> bool:
     return any((each.target, each.action, each.status) == (node, "on", "pending") for each in status.fencings)
 
 
-def _is_set_aside(status: ClusterStatus, live: Cib | None, node: str) -> bool:
+def is_set_aside(status: ClusterStatus, live: Cib | None, node: str) -> bool:
     """Tell whether a node was lost in a standby or maintenance that is not that of an update or of its UPS."""
     from kvmha.gather.update_record import find_updated_node
     from kvmha.tools.pacemaker.cib import is_true, ups_drain
@@ -158,7 +158,7 @@ def _switch_on(host: Host, status: ClusterStatus, node: str, *, is_dry_run: bool
     from kvmha.gather import fence_trials
 
     facts = fence_trials.gather_facts(host)
-    if node not in fence_trials.nodes_powered_on_later(facts) or _is_set_aside(status, facts.cib, node):
+    if node not in fence_trials.nodes_powered_on_later(facts) or is_set_aside(status, facts.cib, node):
         return None
     error = power_on_error(device.agent for level in facts.fencing_of(node) for device in level)
     if not error and not is_dry_run:

@@ -51,9 +51,9 @@ def _remove(host: Host, root: Element, status: ClusterStatus) -> list[str]:
         done.append("no node shuts down any more: the hold is removed")
     places = {resource.name: resource.nodes for resource in status.resources}
     for move in ups_drain.read_cold_moves(root):
-        if move.node not in places.get(move.guest, ()):
+        if move.node == here or move.node not in places.get(move.guest, ()):
             ups_drain.end_cold_moves(root, [move.guest])
-            done.append(f"{move.guest}: has left {move.node}, and may migrate again")
+            done.append(f"{move.guest}: is no longer drained from {move.node}, and may migrate again")
     if here in ups_drain.read_marks(root):
         ups_drain.end_standby(root, here)
         done.append(f"{here}: is back from the failure of its UPS, and leaves standby")

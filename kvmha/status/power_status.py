@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from kvmha.gather.cluster_source import Source
     from kvmha.host import Host
     from kvmha.policy.shutdown import UpsState
-    from kvmha.tools.pacemaker.cib import Element
+    from kvmha.tools.pacemaker.cib import Cib, Element
     from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 
 TIMEOUT_S = 1.0
@@ -35,7 +35,7 @@ def gather_points(host: Host, source: Source) -> tuple[ProtectionPoint, ...]:
         return ()
     return (
         *_judge_upses(host, source.upses, status), *_judge_hold(root, status, now), *_judge_drains(root, status, now),
-        *_judge_notes(host, status),
+        *_judge_notes(host, source.document.records, status),
     )  # fmt: skip
 
 
@@ -108,14 +108,16 @@ def _judge_drains(root: Element, status: ClusterStatus, now: float) -> Iterator[
             yield _point(REDUCED, f"{text}, for another minute", f"{END_IT} --due ends that")
 
 
-def _judge_notes(host: Host, status: ClusterStatus) -> Iterator[ProtectionPoint]:
+def _judge_notes(host: Host, live: Cib, status: ClusterStatus) -> Iterator[ProtectionPoint]:
     away = {node.name for node in status.nodes if not node.is_online}
     if not away:
         return
     from kvmha.alert import power_on
 
     for node, age_s in power_on.read_notes(host).items():
-        if node in away and not power_on.find_reason_against(status, node):
+        if node in away and not (
+            power_on.find_reason_against(status, node) or power_on.is_set_aside(status, live, node)
+        ):
             when = f"this node does it in {format_duration(power_on.OVERDUE_S + 60 - age_s)} at the latest"
             text = f"{node}: fenced {format_duration(age_s)} ago, and not switched on yet; {when}"
             yield _point(REDUCED, text, "kvmha fence power-on does it now")

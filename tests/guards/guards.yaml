@@ -1088,7 +1088,7 @@ hold-has-owner:
 standby-stays-off:
   harm: a node in standby that somebody has switched off gets power while they work on it
   file: alert/power_on.py
-  text: ' or _is_set_aside(status, facts.cib, node)'
+  text: ' or is_set_aside(status, facts.cib, node)'
   tests:
     - sim/test_dead_owners.py::test_a_node_in_standby_that_is_switched_off_by_hand_stays_off
 

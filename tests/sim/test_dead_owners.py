@@ -5,7 +5,8 @@ from __future__ import annotations
 import pytest
 
 from kvmha.alert import power_on
-from kvmha.tools.pacemaker.cib import shutdown_hold
+from kvmha.tools.pacemaker import cib
+from kvmha.tools.pacemaker.cib import shutdown_hold, ups_drain
 from tests.sim import clusters, invariants, pair
 from tests.sim.guests import END
 from tests.sim.test_shutdown import allow_stops
@@ -60,6 +61,17 @@ def test_a_drained_node_that_has_lost_its_mark_ends_its_standby_by_the_timer():
     assert invariants.find_leftovers(world) == ["standby of n2"]
     world.kvmha("n2", ENDS_LEFTOVERS, rc=0)
     assert invariants.find_leftovers(world) == []
+
+
+def test_a_guest_that_is_on_its_drained_node_again_does_not_move_cold_for_ever():
+    world = clusters.three_nodes()
+    root = cib.parse_tree(read_cib(world).text)
+    ups_drain.move_cold(root, ["db1"], "n2", now=world.wall_clock())
+    guest = cib.format_tree(root.find(".//primitive[@id='db1']"))
+    assert world.run("n1", "cibadmin", "--modify", "--xml-text", guest).rc == 0
+    for node, is_left in (("n1", True), ("n2", False)):
+        world.kvmha(node, ENDS_LEFTOVERS, rc=0)
+        assert ("kvmha-cold-db1" in read_cib(world).text) == is_left
 
 
 @pytest.mark.parametrize(("nodes", "state"), [("n3", "standby"), ("n3", "maintenance"), ("n1 n3", "standby")])

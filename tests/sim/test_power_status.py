@@ -9,7 +9,7 @@ from kvmha.metrics import ups_collector
 from kvmha.metrics.samples import Samples, render
 from tests.fakes import FakeHost
 from tests.sim import clusters, invariants
-from tests.sim.test_dead_owners import dead_in_drain, held_by_all
+from tests.sim.test_dead_owners import dead_in_drain, drained_n3, held_by_all
 from tests.sim.tools.nut import UpsServers
 from tests.sim.verbs import power
 
@@ -60,6 +60,13 @@ def test_what_a_node_has_left_that_died_in_its_drain():
     assert "by the drain of n2, for another minute" in cold
     follow_remedy(world, cold)
     assert len(read_lines(world)) == 2
+
+
+def test_a_node_that_is_to_stay_off_is_not_promised_its_power():
+    world = drained_n3()
+    invariants.cut_power(world, world.nodes["n3"])
+    assert world.wait_until(lambda: world.nodes["n1"].files.find(f"{power_on.NOTES_FOLDER}/n3"), 60)
+    assert read_lines(world) == []
 
 
 def test_a_fenced_node_that_nobody_has_switched_on_yet():
