@@ -55,6 +55,8 @@ def pause_guest(host: Host, name: str, *, is_dry_run: bool) -> PauseChange:
             raise UserError(f"{name}: is {run_state.describe_state(guest.seen)} (expected a guest that runs)")
         if guest.params.get("on_paused") == guest_state.FAILED:
             raise UserError(f"{name}: has on_paused=failed, so the cluster would restart it (expected degraded)")
+        if guest.as_node:
+            raise UserError(f"{name}: is the node {guest.as_node} of the cluster, which restarts it when it is silent")
         if operation.proceed():
             guest.libvirt.suspend(guest.identity)
     return PauseChange(guest=name, result="paused", node=guest.node)
@@ -82,7 +84,8 @@ class _ActiveGuest:
 
     def __init__(self, host: Host, name: str) -> None:
         live, status = query_cluster(host), safety.query_status(host)
-        self.params = live.records.effective(find_guest(live.records, name)).params
+        configured = live.records.effective(find_guest(live.records, name))
+        self.params, self.as_node = configured.params, configured.meta.get("remote-node", "")
         kept_stopped.refuse_at_other_site(live.root, name)
         self.run_state, remark = gather_run_states(host, live, status).get(name, (run_state.STOPPED, ""))
         if self.run_state in REFUSALS:
