@@ -41,7 +41,7 @@ class Node:
     def __init__(self, checkout, folder):
         self.folder, self.root = folder, cib.parse_tree(CONFIGURATION)
         text = (checkout / "handlers/has-work").read_text()
-        self.put("/has-work", re.sub(r"(?<=[ =])/(etc|var|run|proc)/", rf"{folder}/\1/", text))
+        self.put("/has-work", re.sub(r"(?<=[ =])/(etc|var|run|proc|sys)/", rf"{folder}/\1/", text))
         self.answer(systemctl="", crm_node="echo n1", crmadmin="echo 'Designated Controller is: n2'", lvs="")
         self.answer(crm_attribute="exit 105")
         stored_description.write(self.root, PLAIN)
@@ -55,12 +55,10 @@ class Node:
             self.put(f"/bin/{name}", f"#!/bin/sh\n{body}\n")
             (self.folder / "bin" / name).chmod(0o755)
 
-    def list_started(self):
+    def list_started(self, names=TIMERS):
         self.put("/var/lib/pacemaker/cib/cib.xml", cib.format_tree(self.root))
         env, script = {"PATH": f"{self.folder}/bin:/usr/bin:/bin"}, self.folder / "has-work"
-        done = {
-            name: subprocess.run(["sh", script, name], env=env, capture_output=True, check=False) for name in TIMERS
-        }
+        done = {name: subprocess.run(["sh", script, name], env=env, capture_output=True, check=False) for name in names}
         assert {(each.returncode in (0, 1), each.stderr) for each in done.values()} == {(True, b"")}
         return [name for name, each in done.items() if each.returncode == 0]
 
@@ -73,8 +71,9 @@ def node(checkout, tmp_path):
 def test_each_timer_that_fires_more_than_once_an_hour_asks_first(checkout):
     folder = checkout / "packaging/systemd"
     rare = {"drbd-verify", "fence-prove", "start-files"}
-    assert {timer.stem.removeprefix("kvmha-") for timer in folder.glob("*.timer")} == {*TIMERS, *rare} - {"pools"}
-    for name in TIMERS:
+    asking = {*TIMERS, "watch"}
+    assert {timer.stem.removeprefix("kvmha-") for timer in folder.glob("*.timer")} == {*asking, *rare} - {"pools"}
+    for name in asking:
         assert f"\nExecCondition=/usr/lib/kvmha/has-work {name}\n" in (folder / f"kvmha-{name}.service").read_text()
 
 
@@ -158,3 +157,17 @@ def test_what_a_shutdown_or_a_fencing_leaves_starts_the_timer(node, leave):
     assert node.list_started() == []
     leave(node)
     assert node.list_started() == ["power"]
+
+
+def test_the_watch_rests_until_a_carrier_or_the_configuration_changes(node):
+    def is_started_once():
+        is_started = bool(node.list_started(["watch"]))
+        node.put("/run/kvmha/watch.done", (node.folder / "run/kvmha/watch.seen").read_text())
+        return is_started and not node.list_started(["watch"])
+
+    node.put("/sys/class/net/eth0/carrier", "1\n")
+    assert is_started_once()
+    node.put("/sys/class/net/eth0/carrier", "0\n")
+    assert is_started_once()
+    node.root.set("epoch", "99")
+    assert is_started_once()
