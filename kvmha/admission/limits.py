@@ -22,13 +22,21 @@ STORAGE_LIMIT = 5.0
 
 ENCRYPTED = "is encrypted, and its copy would not be"
 
+MACVTAP = (
+    "has only macvtap cards, through which its own node does not reach it: a service.probe would restart it for "
+    "nothing (put a card on a bridge)"
+)
+
 # QEMU's notes on deprecated features, "gluster backend (since 9.2)".
 GLUSTER = "uses QEMU's driver for GlusterFS, which is deprecated since QEMU 9.2 (mount the volume as a pool's folder)"
 
 
 def find_limits(host: Host, xml: str) -> Iterator[str]:
     """Yield a sentence on each such thing."""
-    for reason in migration_devices.judge_devices(devices.parse(xml)):
+    found = devices.parse(xml)
+    if {device.kind for device in found if device.kind.startswith("interface-")} == {"interface-direct"}:
+        yield MACVTAP
+    for reason in migration_devices.judge_devices(found):
         if reason.effect in (migration_devices.FORBIDS, migration_devices.RULES_OUT):
             yield f"cannot migrate live: {reason.said}"
     for field, change in (("memory", sizes.set_memory), ("vcpu", sizes.set_vcpus)):

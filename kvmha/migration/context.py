@@ -7,6 +7,7 @@ from kvmha.host import CommandError
 from kvmha.nodes import own_name
 from kvmha.nodes.access import NodeAccess
 from kvmha.ocf.spec import parse_params
+from kvmha.policy import guest_state
 from kvmha.policy.cluster_snapshot import INFINITY, parse_score
 from kvmha.policy.guest import GuestIdentity
 from kvmha.resources.virtual_domain import definition, migration_parameters
@@ -160,7 +161,8 @@ class GuestResource:
             return self._read_stored_definition(), "not running"
         self.identity = domain.identity
         self.is_persistent = domain.is_persistent and definition.is_kept_by_libvirt(self)
-        return xml, domain.seen.state
+        is_stalled = (domain.seen.state, domain.seen.reason) == guest_state.IO_ERROR
+        return xml, guest_state.PAUSED_BY_IO_ERROR if is_stalled else domain.seen.state
 
     def _read_stored_definition(self) -> str:
         """Return the definition that the cluster keeps, or the file on this node; empty if it cannot be read."""

@@ -21,8 +21,14 @@ AWAKE = ("running", "blocked")
 IO_ERROR = ("paused", "ioerror")
 """State and reason of a guest that QEMU has paused for an error of a disk."""
 
+PAUSED_BY_IO_ERROR = "paused by an I/O error"
+"""That state in a preflight."""
+
 RESUMED_FILE = "VirtualDomain-resumed"
 """The state file with the process that on_ioerror=resume has resumed."""
+
+STAYED_FILE = "VirtualDomain-stayed"
+"""The state file with the process that an I/O error has kept from migrating, and that was never handed over."""
 
 STOP_ORDER_FILE = "VirtualDomain-stop-order"
 """The state file of a guest that was shut down from inside: ``at`` which moment the cluster was told to stop it."""

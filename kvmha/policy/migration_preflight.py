@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from kvmha.policy import migration_path
 from kvmha.policy.formats import format_mib
+from kvmha.policy.guest_state import PAUSED_BY_IO_ERROR
 from kvmha.policy.migration_devices import (
     ALLOWS,
     COLD,
@@ -104,7 +105,13 @@ def _cluster_reasons(view: PreflightContext) -> list[MigrationReason]:
     if not guest.is_managed:
         message = f"{guest.name}: not managed, so the cluster does not move it (maintenance, or is-managed=false)"
         reasons.append(_make_refusal("not-managed", message))
-    if guest.state not in ("running", "blocked"):
+    if guest.state == PAUSED_BY_IO_ERROR:
+        message = (
+            f"{guest.name} is {guest.state} of its disk: libvirt does not migrate it, and it cannot shut down (make "
+            f"room or mend the storage first; kvmha guest stop {guest.name} cuts its power)"
+        )
+        reasons.append(_make_refusal("io-error", message))
+    elif guest.state not in ("running", "blocked"):
         reasons.append(
             _reason("not-well", FORBIDS, f"{guest.name} is {guest.state} (only a running guest migrates live)")
         )

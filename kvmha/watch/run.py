@@ -1,7 +1,7 @@
 """One run of kvmha cluster watch on this node.
 
-handlers/has-work writes what it sees of the configuration, the carriers and the shares to SEEN, and no Python is
-started while that is the same as DONE. A run that is unfinished, fails or is killed leaves no DONE.
+handlers/has-work writes what it sees of the configuration, the carriers, the shares and paused guests to SEEN, and no
+Python is started while that is the same as DONE. A run that is unfinished, fails or is killed leaves no DONE.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from kvmha.migration.context import MigrationContext
 from kvmha.policy import disk_places
 from kvmha.policy.disk_places import DiskRecord
 from kvmha.tools.pacemaker.cib import disk_records, node_status, stale_history
-from kvmha.watch import dead_moves, networks
+from kvmha.watch import blocked_guests, dead_moves, networks
 from kvmha.watch.quiet_edit import apply_when_quiet, is_quiet
 
 TYPE_CHECKING = False
@@ -64,6 +64,7 @@ def _run_steps(host: Host, say: Callable[[str], None]) -> list[str]:
         functools.partial(networks.publish_and_rank, context, facts, say),
         functools.partial(_publish_files, context, facts),
         functools.partial(dead_moves.remove_dead_moves, context, say),
+        functools.partial(blocked_guests.resume_blocked_guests, context, say),
         functools.partial(networks.move_guest_away, context, facts, say),
     )
     errors, is_done = [], not _is_under_way(context)

@@ -12,9 +12,11 @@ from xml.etree import ElementTree
 import pytest
 
 from kvmha.description.configuration import resources
+from kvmha.ocf import state_file
+from kvmha.resources.virtual_domain import io_error
 from tests.sim import clusters, invariants
 from tests.sim.guests import END, STOP
-from tests.sim.tools import images
+from tests.sim.tools import images, libvirt_xml
 from tests.sim.tools.libvirtd import Libvirtd
 from tests.sim.tools.links import Links
 from tests.sim.tools.services import Services
@@ -253,6 +255,96 @@ def test_a_probe_leaves_a_guest_on_a_full_storage_alone():
     assert world.run("n1", "crm_resource", "--refresh", "--resource", "web1").rc == 0
     pass_time(world, 20)
     assert guest.process.is_alive
+
+
+def pause_by(world, number):
+    """Return web1, paused by that error of the shared volume, and the volume."""
+    guest, volume = find(world, "web1"), world.nodes["n1"].files.get(clusters.SHARED).volume
+    volume.refusal = number
+    assert not guest.write("vda", NEW_BLOCK, b"new".ljust(512, b"\0"))
+    return guest, volume
+
+
+@pytest.mark.parametrize("command", ["migrate web1 n3", "migrate web1 n3 --cold", "drain n1 --cold"])
+def test_no_command_moves_a_guest_that_waits_for_room(command):
+    world = served()
+    pause_by(world, errno.ENOSPC)
+    assert "web1 is paused by an I/O error" in world.kvmha("n1", command, rc=2).err
+
+
+@pytest.mark.parametrize("has_copy", [False, True])
+def test_a_guest_that_a_standby_has_blocked_goes_on_when_there_is_room(has_copy):
+    world = served()
+    guest, volume = pause_by(world, errno.ENOSPC)
+    assert world.run("n1", "crm_attribute", "--node", "n1", "--name", "standby", "--update", "on").rc == 0
+    pass_time(world, 20)
+    world.kvmha("n1", "cluster watch", rc=0)
+    assert not guest.is_executing
+    volume.refusal = 0
+    if has_copy:
+        daemon = world.nodes["n3"].part(Libvirtd)
+        definition = daemon.read_definition(libvirt_xml.format_domain(guest.definition, is_migratable=True))
+        daemon.add_domain(definition, must_be_inactive=True).launch(definition, is_incoming=True)
+    world.kvmha("n1", "cluster watch", rc=0)
+    assert guest.is_executing != has_copy
+
+
+def test_a_storage_is_lost_everywhere_whatever_the_errors_are_called():
+    world = with_stop_policy()
+    guest, _volume = pause_by(world, errno.EIO)
+    world.part(Services).read_errors = {"n2": errno.ESTALE, "n3": errno.ETIMEDOUT}
+    pass_time(world, 30)
+    assert guest.process.is_alive
+    assert "is lost on all nodes" in actions(world)["said"]
+
+
+def test_a_guest_is_restarted_when_only_other_nodes_get_its_storage_back():
+    world = with_stop_policy()
+    guest, volume = pause_by(world, errno.EIO)
+    pass_time(world, 20)
+    volume.refusal, world.part(Services).read_errors = 0, {"n1": errno.EIO}
+    pass_time(world, 50)
+    world.guests.allow("web1", END)
+    assert guest.process.is_alive
+    pass_time(world, 50)
+    assert not guest.process.is_alive
+
+
+def test_restarts_for_an_io_error_end_when_another_node_has_not_helped_either():
+    """The disk can be read, so that only the guest meets the error, as on a disk that has no path."""
+    world = served()
+    began, volume = world.clock, world.nodes["n1"].files.get(clusters.SHARED).volume
+    world.guests.allow("web1", END)
+    world.part(Services).read_errors = dict.fromkeys(world.nodes, 0)
+    for _ in range(24):
+        if "web1" in invariants.find_places(world):
+            find(world, "web1").disks["vda"].element.find("driver").set("error_policy", "stop")
+            pause_by(world, errno.EIO)
+            # A new QEMU has no error_policy yet.
+            volume.refusal = errno.EIO if count_boots(world, "web1", began) == 3 else 0
+        pass_time(world, 10)
+    guest = find(world, "web1")
+    assert (count_boots(world, "web1", began), guest.node.name != "n1") == (3, True), world.story()
+    assert ["fails after 3 restarts" in text for text in alerts(world, "storage-lost")] == [True]
+    volume.refusal = 0
+    pass_time(world, 30)
+    assert guest.is_executing
+
+
+def test_a_full_run_folder_repeats_no_alert_and_costs_no_restart(monkeypatch):
+    def write_unless_fault(host, agent, *more):
+        if agent == io_error.STATE_FILE:
+            raise OSError(errno.ENOSPC, "No space left on device")
+        write(host, agent, *more)
+
+    world, write = with_stop_policy(), state_file.write
+    monkeypatch.setattr(state_file, "write", write_unless_fault)
+    guest, volume = pause_by(world, errno.EDQUOT)
+    pass_time(world, 40)
+    assert len(alerts(world, "storage-full")) == 1
+    volume.refusal = 0
+    pass_time(world, 20)
+    assert guest.is_executing
 
 
 # ------------------------------------------------------- a shutdown from inside

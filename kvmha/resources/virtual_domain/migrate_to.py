@@ -15,8 +15,11 @@ the target's answer or the deadline, and a guest whose hand-over is in doubt sta
 
 from __future__ import annotations
 
+import contextlib
+
 from kvmha.ocf import codes, state_file
 from kvmha.ocf.agent import OcfError
+from kvmha.policy import guest_state
 from kvmha.resources.virtual_domain import definition, firmware_watch, migration_parameters, orphaned_connections
 from kvmha.resources.virtual_domain.libvirt_retry import retry_of_action
 from kvmha.resources.virtual_domain.migration_control import MigrationControl
@@ -87,6 +90,10 @@ class GuestMigration:
             site_departure,
         )  # fmt: skip
 
+        state_file.remove(self.host, guest_state.STAYED_FILE, self.agent.env.instance)
+        if self._note_io_error():
+            reason = f"{self.guest.label}: cannot migrate to {self.target}: it is {guest_state.PAUSED_BY_IO_ERROR}"
+            raise OcfError(codes.ERR_GENERIC, reason)
         site_departure.resume_for_migration(self.agent, self.guest)
         if wait := self.agent.find_wait(self.guest):
             wait.advance(f"it migrates to {self.target} before its wait is over", is_early=True)
@@ -142,6 +149,18 @@ class GuestMigration:
             self._recover(control.abort_reason or str(error))
 
     # -------------------------------------------------------------------- before
+
+    def _note_io_error(self) -> bool:
+        """Tell whether an I/O error has paused the guest, and leave such a one to kvmha cluster watch.
+
+        libvirt does not migrate it (ABORT_ON_ERROR), and Pacemaker has no monitor for a guest that is blocked.
+        """
+        state = qemu_process.read_status(self.host, self.guest)
+        if state is None or (state.state, state.reason) != guest_state.IO_ERROR:
+            return False
+        with contextlib.suppress(OSError):
+            state_file.write(self.host, guest_state.STAYED_FILE, self.agent.env.instance, {"pid": str(state.pid)})
+        return True
 
     def _check_both_nodes(self) -> Domain:
         """Return the guest's domain if it runs here and not on the target. Raises OcfError."""
@@ -262,6 +281,7 @@ class GuestMigration:
             return self._outcome_if_held()
         if is_waiting_for_memory(state):
             return self._outcome_if_paused()
+        self._note_io_error()
         return f"failed, and the guest is {state.state} here ({state.reason})"
 
     def _abort_job(self) -> bool:

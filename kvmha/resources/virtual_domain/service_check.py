@@ -38,7 +38,7 @@ MOST_REBOOTS = 5
 """Changes of the status file that begin the time to boot again, in one run of failures."""
 
 ANSWER_S = 3.0
-"""Seconds for an answer of Pacemaker's attribute manager, of a storage, and for those of other guests."""
+"""Seconds for an answer of a storage, and for those of the cluster and other guests."""
 
 
 class ServiceCheck:
@@ -190,36 +190,21 @@ class ServiceCheck:
 
     def _decide(self, detail: str) -> None:
         """Record whether the guest is restarted; if not, send an alert."""
-        from kvmha.resources.virtual_domain import guest_alert
+        from kvmha.resources.virtual_domain import guest_alert, restart_count
 
         agent, most = self._agent, service_check.MOST_RESTARTS
-        since = float(self._run["began"]) - self._boot_s - agent.env.interval - service_check.HELPED_S
-        count = service_check.count_restarts(self._read_restarts(), since)
+        own_note, began = self._run.get("restarts", ""), float(self._run["began"])
+        count = restart_count.read(agent, service_check.RESTARTS_ATTRIBUTE, own_note, failed_at=began)
         self._run["outcome"] = FAILED if count < most else GIVEN_UP
         self._note_restarts(min(count + 1, most))
         if self._run["outcome"] == GIVEN_UP:
             sentence = f"its service fails after {most} restarts, and the guest is not restarted again: {detail}"
             guest_alert.send(agent, "service-down", f"{self._guest.label}: {sentence}")
 
-    def _read_restarts(self) -> list[str]:
-        from kvmha.tools.pacemaker import attrd_updater
-
-        notes = [self._run.get("restarts", "")]
-        with contextlib.suppress(CommandError):
-            notes += (attrd_updater.query_all(self._host, self._attribute, timeout=self._answer_s()) or {}).values()
-        return notes
-
     def _note_restarts(self, count: int) -> None:
-        """Tell the node that runs the guest next."""
-        from kvmha.tools.pacemaker import attrd_updater
+        from kvmha.resources.virtual_domain import restart_count
 
-        self._run["restarts"] = service_check.format_restarts(count, self._host.wall_clock())
-        with contextlib.suppress(CommandError):
-            attrd_updater.write(self._host, self._attribute, self._run["restarts"], timeout=self._answer_s())
-
-    @property
-    def _attribute(self) -> str:
-        return service_check.RESTARTS_ATTRIBUTE + self._agent.env.instance
+        self._run["restarts"] = restart_count.note(self._agent, service_check.RESTARTS_ATTRIBUTE, count)
 
     def _answer_s(self) -> float:
         return max(min(ANSWER_S, self._agent.time_left() / 3), 0.1)

@@ -150,6 +150,9 @@ class Qemu:
         disk = self.disks.get(target)
         if disk is None or not self.is_executing or not self.is_live or self.is_frozen or disk.is_waiting:
             return False
+        if self._failed_write:
+            # The request that failed comes first.
+            return False
         refusal = disk.image.entry.volume.refusal
         if refusal == errno.EIO or (refusal and offset // images.CLUSTER not in disk.image.data_clusters):
             return self._fail_write(refusal, target, offset, data)
@@ -196,13 +199,17 @@ class Qemu:
                 disk.image.lock()
         before, self.run_state, self.failed_disks = self.run_state, "running", {}
         self.world.changed()
-        request, self._failed_write = self._failed_write, None
-        if request:
-            self.world.after(0.01, self.write, *request)
+        if self._failed_write:
+            self.world.after(0.01, self._repeat_write)
         if before == "prelaunch":
             self._boot()
         elif self._next:
             self._do_later(*self._next)
+
+    def _repeat_write(self):
+        if self._failed_write and self.is_executing:
+            request, self._failed_write = self._failed_write, None
+            self.write(*request)
 
     def _do_later(self, seconds, action):
         """Have the system do something after it has executed for so long."""

@@ -23,6 +23,8 @@ class Services:
         self.needs, self.down_until, self.dead = {}, {}, set()
         """By name, the guest without which a service answers 503, and until when it refuses; the QEMUs in which it has
         ended."""
+        self.read_errors = {}
+        """By node, what its own read of any disk meets, whatever the volume does; 0 for success."""
 
     def find_qemu(self, name):
         found = (each for node in self.world.nodes.values() if node.is_up for each in qemu.running(node))
@@ -62,5 +64,7 @@ def read_first_block(process):
     if (words.get("of"), words.get("count")) != ("/dev/null", "1"):
         raise NotPlayed(process.argv)
     entry = process.node.files.find(words["if"])
-    if entry is None or entry.volume.refusal == errno.EIO:
-        raise Exit(1, f"dd: failed to open '{words['if']}': {os.strerror(errno.EIO if entry else errno.ENOENT)}")
+    number = errno.ENOENT if entry is None else errno.EIO if entry.volume.refusal == errno.EIO else 0
+    number = process.world.part(Services).read_errors.get(process.node.name, number)
+    if number:
+        raise Exit(1, f"dd: failed to open '{words['if']}': {os.strerror(number)}")

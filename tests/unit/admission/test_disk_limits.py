@@ -47,3 +47,10 @@ def test_the_driver_for_glusterfs_is_named(monkeypatch):
     disk = f"<disk type='network'><driver type='qcow2'/>{source}<target dev='vda'/></disk>"
     xml = f"<domain><name>web1</name><memory>65536</memory><vcpu>1</vcpu><devices>{disk}</devices></domain>"
     assert f"vda {limits.GLUSTER}" in list(limits.find_limits(FakeHost(), xml))
+
+
+@pytest.mark.parametrize(("other", "is_named"), [("", True), ("<interface type='bridge'/>", False)])
+def test_a_guest_that_its_node_cannot_reach_is_named(other, is_named):
+    cards = f"<interface type='direct'><source dev='eth0' mode='bridge'/></interface>{other}"
+    xml = f"<domain><name>web1</name><memory>1048576</memory><devices>{cards}</devices></domain>"
+    assert any("macvtap" in limit for limit in limits.find_limits(FakeHost(), xml)) == is_named

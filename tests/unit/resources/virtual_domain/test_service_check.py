@@ -9,10 +9,10 @@ import socket
 import pytest
 
 from kvmha import alert
-from kvmha.host import CommandTimeout
+from kvmha.host import CommandError, CommandTimeout
 from kvmha.ocf import codes
 from kvmha.policy import service_check
-from kvmha.resources.virtual_domain import storage_watch
+from kvmha.resources.virtual_domain import io_error, storage_watch
 from kvmha.tools.block import dmsetup
 from kvmha.tools.linux import mountinfo
 from kvmha.tools.network import service_probe
@@ -24,6 +24,7 @@ from tests.unit.resources.virtual_domain.test_deep_monitor import (  # noqa: F40
     STATUS,
     Monitor,
     _definition,
+    dd,
     guest,
     reason,
 )
@@ -189,6 +190,24 @@ def test_a_guest_waits_for_room_in_its_thin_pool(host, libvirt, paused, alerts, 
     libvirt.trouble.clear()
     host.commands[dmsetup.THIN_POOLS_ARGV] = POOL.format(20, "rw")
     assert (Monitor(host, on_ioerror=mode).code, paused.state) == (DEGRADED, "running")
+
+
+def test_without_a_cluster_restarts_for_a_disk_without_a_path_end_too(host, service, libvirt, alerts):
+    libvirt.failed_disks, libvirt.storage_works = ("vdc",), False
+    for _ in range(2):
+        libvirt.put_state(service.guest, "paused", "ioerror")
+        assert [Monitor(host).code for _ in range(3)] == [FAILED] * 3
+        service.restart()
+    libvirt.put_state(service.guest, "paused", "ioerror")
+    assert set(service.monitor(40)) == {DEGRADED}
+    assert [each.kind for each in alerts] == ["storage-lost"]
+
+
+@pytest.mark.parametrize("answer", [CommandTimeout, (255, "", "ssh: connect to host n2 port 22: No route to host")])
+def test_a_failure_of_ssh_is_no_lost_storage(host, answer):
+    host.commands.update({dd(OTHER_DISK): answer, ("true",): answer})
+    with pytest.raises(CommandError):
+        io_error._try_read_there(host, OTHER_DISK, 6.0)
 
 
 def test_where_only_qemu_knows_of_the_room_it_repeats_its_write(host, libvirt, paused, reason):  # noqa: F811
