@@ -148,14 +148,20 @@ def _check_monitor_timeout(facts: Facts) -> Iterator[RuleResult]:
                 )
 
 
+def _read_on_fail(facts: Facts, own: str) -> str:
+    defaults = facts.cib.operation_defaults if facts.cib is not None else {}
+    return own or defaults.get("on-fail", "").lower()
+
+
 def _check_stop_on_fail(facts: Facts) -> Iterator[RuleResult]:
     for guest in facts.guests:
         for op in guest.resource.operations:
-            if op.name == "stop" and op.on_fail in ("ignore", "stop", "restart", "demote", "restart-container"):
+            on_fail = _read_on_fail(facts, op.on_fail)
+            if op.name == "stop" and on_fail in ("ignore", "stop", "restart", "demote", "restart-container"):
                 yield Problem(
                     subject=guest.id,
                     message="after a failed stop the guest starts on another node, and may then run twice",
-                    chain=f"stop on-fail={op.on_fail}; expected fence",
+                    chain=f"stop on-fail={on_fail}; expected fence",
                     commands=set_operation(facts, guest.resource, "stop", {"on-fail": "fence"}, op),
                 )
 
@@ -163,14 +169,15 @@ def _check_stop_on_fail(facts: Facts) -> Iterator[RuleResult]:
 def _check_on_fail_idle(facts: Facts) -> Iterator[RuleResult]:
     for guest in facts.guests:
         for op in guest.resource.operations:
-            is_idle = op.name == "monitor" and op.on_fail == "ignore"
-            if is_idle or (op.on_fail == "block" and op.name in ("stop", "start", "monitor")):
+            on_fail = _read_on_fail(facts, op.on_fail)
+            is_idle = op.name == "monitor" and on_fail == "ignore"
+            if is_idle or (on_fail == "block" and op.name in ("stop", "start", "monitor")):
                 usual = "fence" if op.name == "stop" else "restart"
                 yield Problem(
                     subject=guest.id,
                     message=f"the cluster does not react to a failed {op.name}: the guest is not recovered until an "
                     "administrator intervenes",
-                    chain=f"{op.name} on-fail={op.on_fail}",
+                    chain=f"{op.name} on-fail={on_fail}",
                     commands=set_operation(facts, guest.resource, op.name, {"on-fail": usual}, op),
                 )
 

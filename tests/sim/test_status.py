@@ -76,6 +76,14 @@ def test_an_error_of_the_check_is_in_status_rto_and_the_metrics():
     assert 'kvmha_check_failed{rule="startup-fencing"} 1.0' in world.kvmha("n1", "metrics").out
 
 
+def test_failures_that_the_defaults_of_all_operations_ignore_are_not_well():
+    world, value = clusters.three_nodes(), '<nvpair id="all-on-fail" name="on-fail" value="ignore"/>'
+    defaults = f'<op_defaults><meta_attributes id="all">{value}</meta_attributes></op_defaults>'
+    run(world, "n1", "cibadmin", "--create", "--scope", "configuration", "--xml-text", defaults)
+    status = Status(world)
+    assert ("on-fail-idle" in status.values["failed_rules"], status.protected) == (True, set())
+
+
 @pytest.mark.parametrize(
     ("nodes", "change", "rule", "level"),
     [
