@@ -171,3 +171,7 @@ def test_the_watch_rests_until_a_carrier_or_the_configuration_changes(node):
     assert is_started_once()
     node.root.set("epoch", "99")
     assert is_started_once()
+    node.put("/run/libvirt/qemu/web1.xml", "<domstatus state='running' reason='booted' pid='1394'>\n")
+    assert not is_started_once()
+    node.put("/run/libvirt/qemu/web1.xml", "<domstatus state='paused' reason='ioerror' pid='1394'>\n")
+    assert is_started_once()

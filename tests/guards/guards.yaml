@@ -169,10 +169,34 @@ storage-full-without-libvirt:
 storage-lost-everywhere:
   harm: a guest loses its power for a storage that no node can read
   file: resources/virtual_domain/io_error.py
-  text: 'if error and self._is_lost_everywhere(path, error):'
+  text: 'if all(answer in losses for answer in answers):'
   instead: 'if False:'
   tests:
     - sim/test_needless_restarts.py::test_a_guest_waits_for_its_storage_and_goes_on_by_itself
+
+storage-restarts-end:
+  harm: a guest whose I/O errors no restart ends is restarted for ever
+  file: resources/virtual_domain/io_error.py
+  text: 'if is_useless:'
+  instead: 'if False:'
+  tests:
+    - sim/test_needless_restarts.py::test_restarts_for_an_io_error_end_when_another_node_has_not_helped_either
+
+storage-full-no-cold-move:
+  harm: a cold move cuts the power of a guest that waits for room
+  file: policy/migration_preflight.py
+  text: 'if guest.state == PAUSED_BY_IO_ERROR:'
+  instead: 'if False:'
+  tests:
+    - sim/test_needless_restarts.py::test_no_command_moves_a_guest_that_waits_for_room
+
+blocked-guest-has-copy:
+  harm: a blocked guest is resumed while the target of its migration has a copy
+  file: watch/blocked_guests.py
+  text: 'return not any(copy is not None and copy.is_active for copy in copies)'
+  instead: 'return True'
+  tests:
+    - sim/test_needless_restarts.py::test_a_guest_that_a_standby_has_blocked_goes_on_when_there_is_room
 
 shutdown-not-a-signal:
   harm: a guest whose QEMU somebody has killed stays stopped
