@@ -59,7 +59,7 @@ def find_objections(host: Host, before: str, after: str, *, warn: Callable[[str]
         else:
             objections.append(message)
     if errors:
-        raise UserError("\n".join((*errors, *objections, "nothing was changed")))
+        raise UserError("\n".join((*errors, *objections)))
     return [*objections, *foreign]
 
 

@@ -45,12 +45,11 @@ def refuse_without_majority(host: Host, status: ClusterStatus) -> None:
     unseen = [node.name for node in status.nodes if node.kind in ("", "member") and not node.is_online]
     if not status.is_quorate:
         missing = f": {own_node(host, status)} does not see {', '.join(unseen)}" if unseen else ""
-        raise UserError(f"no quorum{missing} (nothing was changed)")
+        raise UserError(f"no quorum{missing}")
     unclean = [node.name for node in status.nodes if node.is_unclean]
     if unclean:
         raise UserError(
-            f"{', '.join(unclean)}: waiting to be fenced, and a change made now might be lost (nothing was changed; "
-            "see kvmha status)"
+            f"{', '.join(unclean)}: waiting to be fenced, and a change made now might be lost (see kvmha status)"
         )
 
 
@@ -69,7 +68,7 @@ def refuse_too_large(host: Host, live: Cib, after: str) -> None:
     """Raise UserError for a configuration that Pacemaker's daemons could no longer send each other."""
     error = pacemaker_ipc.limit_error(host, after, parse_version(live.properties.get("dc-version", "")))
     if error:
-        raise UserError(f"{error}; nothing was changed")
+        raise UserError(error)
 
 
 def find_refused_options(host: Host, guests: Iterable[Guest], before: Cib, after: Cib) -> Iterator[str]:

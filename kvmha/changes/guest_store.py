@@ -87,7 +87,7 @@ class GuestStore:
         root = self.live.copy_tree()
         unstored = planned.apply(root)
         if unstored and planned.previous is not None:
-            raise UserError(f"{unstored}")
+            raise UserError(unstored)
         text = cib.format_tree(root)
         if text == cib.format_tree(self.live.root):
             return False

@@ -6,7 +6,7 @@ import argparse
 import functools
 
 from kvmha.adopt import adopt_plan, adopt_steps, live_plan
-from kvmha.cli.output import ChangeReport
+from kvmha.cli.output import ChangeReport, start_report
 from kvmha.errors import UserError
 from kvmha.gather import stopped_resources
 from kvmha.operations.frame import UnfinishedError, operate
@@ -23,7 +23,7 @@ def handler(args: argparse.Namespace, host: Host) -> int:
     """Make the plan, carry it out, and print the proof. Raises UserError if it is refused."""
     if bool(args.resources) == args.all:
         raise UserError("no resources given, or both names and --all (name the resources, or give --all)")
-    report = ChangeReport(is_json=args.json, is_dry_run=args.dry_run)
+    report = start_report(args)
     plan = live_plan.make_plan(host, tuple(args.resources), adopt_plan.TO_SHELL if args.back else adopt_plan.TO_KVMHA)
     if not plan.swaps:
         report.step(f"no resource of {'kvmha' if args.back else 'the shell agents'} is left to change")

@@ -48,7 +48,5 @@ def run(args: argparse.Namespace, host: Host) -> int:
                 print(f"{label}: {text}")
         for mistake in mistakes:
             print(mistake)
-    output.ChangeReport(is_json=args.json, is_dry_run=args.dry_run).finish(
-        held_back=counts, told=(*delivered, *planned), failed=failed, mistakes=mistakes
-    )
+    output.start_report(args).finish(held_back=counts, told=(*delivered, *planned), failed=failed, mistakes=mistakes)
     return UNDELIVERED if failed else 0

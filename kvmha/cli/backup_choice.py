@@ -101,16 +101,6 @@ def format_ahead(backup: Backup) -> str:
     )
 
 
-def print_progress(line: str) -> None:
-    """Print how far something is."""
-    print(line, file=sys.stderr, flush=True)
-
-
-def start_report(args: argparse.Namespace) -> ChangeReport:
-    """Return the report for --json and --dry-run."""
-    return ChangeReport(is_json=args.json, is_dry_run=args.dry_run)
-
-
 def print_json_list(report: ChangeReport, results: Iterable[object]) -> None:
     """Finish the report of a command whose JSON is a list; each object of it has the key ``dry_run``."""
     if report.is_json:

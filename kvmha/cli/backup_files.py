@@ -9,7 +9,8 @@ import sys
 import time
 
 from kvmha.cli import output
-from kvmha.cli.backup_choice import choose, format_backup, start_report
+from kvmha.cli.backup_choice import choose, format_backup
+from kvmha.cli.output import start_report
 from kvmha.errors import UserError
 from kvmha.interruption import Interruptible
 from kvmha.policy.formats import format_bytes, format_count

@@ -4,14 +4,8 @@ from __future__ import annotations
 
 from kvmha.backup import maintenance
 from kvmha.backup.manual_removal import remove_backups
-from kvmha.cli.backup_choice import (
-    confirm_loss,
-    format_made_at,
-    print_json_list,
-    print_progress,
-    read_settings,
-    start_report,
-)
+from kvmha.cli.backup_choice import confirm_loss, format_made_at, print_json_list, read_settings
+from kvmha.cli.output import print_progress, start_report
 from kvmha.description import backup_settings, cluster_yaml
 from kvmha.errors import UserError
 from kvmha.repositories import cluster_records

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kvmha.backup.proof import prove_guest
-from kvmha.cli.backup_choice import start_report
+from kvmha.cli.output import start_report
 from kvmha.copies.copy_lines import format_proof
 from kvmha.errors import UserError
 from kvmha.record import plain

@@ -6,8 +6,6 @@ import json
 import math
 import sys
 
-from kvmha.admission.author import find_author
-from kvmha.changes.guest_store import ChangeOptions
 from kvmha.cli import output
 from kvmha.cli.backup_choice import (
     confirm_loss,
@@ -16,10 +14,10 @@ from kvmha.cli.backup_choice import (
     format_disks,
     format_made_at,
     parse_until,
-    print_progress,
     read_settings,
-    start_report,
 )
+from kvmha.cli.change_options import make_options
+from kvmha.cli.output import print_progress, start_report
 from kvmha.errors import UserError
 from kvmha.record import plain
 from kvmha.repositories import repository
@@ -93,8 +91,9 @@ def restore_one(args: argparse.Namespace, host: Host, restic: Restic, backup: Ba
         if args.new is None:
             confirm_loss(args, f"{name} is added to this cluster with its old addresses, and must run nowhere else.")
 
+    options = make_options(args, host, "backup restore", report)
     restored = guest_restore.restore_guest(
-        stored, stored.read(backup), order, _make_options(args, host, report), confirm=confirm, say=print_progress
+        stored, stored.read(backup), order, options, confirm=confirm, say=print_progress
     )
     outcome = cluster_restore.describe_outcome(backup, restored)
     _print_outcome(outcome, report)
@@ -106,7 +105,7 @@ def restore_all(args: argparse.Namespace, host: Host) -> int:
     """Add all guests of the repository that the cluster lacks."""
     report = start_report(args)
     order = guest_restore.parse_order(ALL, args.fields, is_stopped=args.stopped, allows_plain=args.unencrypted)
-    plan = ClusterRestore(_open(args, host, args.at), order, _make_options(args, host, report))
+    plan = ClusterRestore(_open(args, host, args.at), order, make_options(args, host, "backup restore", report))
     for stored in plan.missing:
         backup, origin = stored.backup, f", by {stored.cluster}" if stored.cluster not in ("", plan.cluster) else ""
         state = ", was stopped" if backup.guest in plan.stopped else ""
@@ -123,13 +122,6 @@ def restore_all(args: argparse.Namespace, host: Host) -> int:
     if failed:
         print_progress(f"kvmha: not back: {', '.join(failed)} (the same command continues with these)")
     return FAILED if failed else 0
-
-
-def _make_options(args: argparse.Namespace, host: Host, report: ChangeReport) -> ChangeOptions:
-    return ChangeOptions(
-        command="backup restore", author=find_author(host), report=report.step, warn=print_progress,
-        is_overridden=args.override, is_dry_run=args.dry_run,
-    )  # fmt: skip
 
 
 def _print_outcome(outcome: GuestOutcome, report: ChangeReport) -> None:

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import shlex
 
-from kvmha.cli.backup_choice import choose, confirm_loss, format_backup, print_progress, start_report
+from kvmha.cli.backup_choice import choose, confirm_loss, format_backup
+from kvmha.cli.output import print_progress, start_report
 from kvmha.errors import UserError
 from kvmha.policy.formats import format_bytes
 from kvmha.policy.secret_names import hide_logins

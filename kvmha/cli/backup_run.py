@@ -5,7 +5,8 @@ from __future__ import annotations
 import sys
 
 from kvmha.backup import last_backup, manual_run, peer_backup, timer_run
-from kvmha.cli.backup_choice import print_json_list, print_progress, start_report
+from kvmha.cli.backup_choice import print_json_list
+from kvmha.cli.output import print_progress, start_report
 from kvmha.copies.copy_lines import format_proof
 from kvmha.errors import UserError
 from kvmha.interruption import Interruptible

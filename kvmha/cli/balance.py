@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 
 from kvmha.cli.migration_progress import TerminalReporter
-from kvmha.cli.output import ChangeReport
+from kvmha.cli.output import start_report
 from kvmha.migration.balance import Balance
 from kvmha.record import plain
 
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 def handler(args: argparse.Namespace, host: Host) -> int:
     """Measure, migrate, and print how that ended."""
-    report = ChangeReport(is_json=args.json, is_dry_run=args.dry_run)
+    report = start_report(args)
     balance = Balance(host, TerminalReporter(host, is_quiet=args.json), is_dry_run=args.dry_run)
     balance.run()
     results = [result for _, result in balance.moves if result]

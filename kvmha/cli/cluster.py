@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.cli.output import ChangeReport
+from kvmha.cli.output import start_report
 from kvmha.description import cluster_yaml, description_text, output_folder, render, stored_description
 from kvmha.errors import UserError
 from kvmha.facts import facts_from_files, first_description
@@ -53,7 +53,7 @@ def render_files(args: argparse.Namespace, host: Host) -> int:
     for name in () if args.json else sorted(files):
         print(f"{'would write' if args.dry_run else 'wrote'} {out}/{name}")
     if args.json or args.dry_run:
-        report = ChangeReport(is_json=args.json, is_dry_run=args.dry_run)
+        report = start_report(args)
         report.finish(cluster=wanted.cluster, run_on=first, run=script, folder=args.out, files=sorted(files))
         return 0
     password = "HACLUSTER_PASSWORD=... " if args.flavour == "pcs" else ""

@@ -9,7 +9,7 @@ import sys
 
 from kvmha.apply import apply_plan, apply_steps, difference_commands, new_cluster
 from kvmha.apply.apply_description import Applied, ApplyOptions, carry_out, find_refusal, plan_description
-from kvmha.cli.output import ChangeReport
+from kvmha.cli.output import ChangeReport, start_report
 from kvmha.errors import UserError
 from kvmha.operations.frame import operate
 from kvmha.policy.secret_names import HIDDEN, hide_addresses
@@ -57,7 +57,7 @@ def apply_description(args: argparse.Namespace, host: Host) -> int:
 
 
 def _apply(args: argparse.Namespace, host: Host) -> int:
-    report = ChangeReport(is_json=args.json, is_dry_run=args.dry_run)
+    report = start_report(args)
     options = chosen_options(args, report)
     wanted, plan = plan_description(host, args.description, args.overwrite)
     if not args.json:

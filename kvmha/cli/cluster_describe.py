@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 
 from kvmha.apply.describe_cluster import describe_cluster, write_description
-from kvmha.cli.output import ChangeReport
+from kvmha.cli.output import start_report
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -18,7 +18,7 @@ NEEDS_CORRECTIONS = 1
 
 def describe(args: argparse.Namespace, host: Host) -> int:
     """Write or print the description, and say what applying it would do. Raises UserError."""
-    report, path = ChangeReport(is_json=args.json, is_dry_run=args.dry_run), args.description
+    report, path = start_report(args), args.description
     described = describe_cluster(host)
     lines = []
     if path:

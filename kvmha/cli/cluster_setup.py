@@ -10,7 +10,7 @@ from kvmha.apply import cluster_setup, node_join
 from kvmha.apply.apply_steps import ApplyError
 from kvmha.apply.host_preparation import CertificateOptions
 from kvmha.cli import cluster_apply
-from kvmha.cli.output import ChangeReport
+from kvmha.cli.output import start_report
 from kvmha.operations.frame import operate
 
 TYPE_CHECKING = False
@@ -37,7 +37,7 @@ def join_node(args: argparse.Namespace, host: Host) -> int:
 
 
 def _run(args: argparse.Namespace, work: Callable[[ApplyOptions, CertificateOptions], SetupResult]) -> int:
-    report = ChangeReport(is_json=args.json, is_dry_run=args.dry_run)
+    report = start_report(args)
     folder = os.path.abspath(args.certificates or os.path.join(os.path.dirname(args.description), "certificates"))
     certificates = CertificateOptions(folder=folder, replaces_all=args.replace_certificates)
     try:

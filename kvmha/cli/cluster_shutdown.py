@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 
 from kvmha.cli.messages import confirm
-from kvmha.cli.output import ChangeReport
+from kvmha.cli.output import start_report
 from kvmha.errors import UserError
 from kvmha.operations.frame import record_task
 from kvmha.policy.formats import format_duration
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 def shut_down(args: argparse.Namespace, host: Host) -> int:
     """Print the plan, have it confirmed, and begin."""
-    report = ChangeReport(is_json=args.json, is_dry_run=args.dry_run)
+    report = start_report(args)
     if (args.at_node or args.boot) and args.dry_run:
         raise UserError("--dry-run: cannot be used with --boot")
     if args.boot:

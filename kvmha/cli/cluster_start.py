@@ -7,7 +7,7 @@ import sys
 
 from kvmha.alert import power_on
 from kvmha.cli.messages import confirm
-from kvmha.cli.output import ChangeReport
+from kvmha.cli.output import start_report
 from kvmha.errors import UserError
 from kvmha.operations.frame import record_task
 from kvmha.power import boot_wait, leftovers
@@ -26,7 +26,7 @@ INCOMPLETE = 1
 
 def run(args: argparse.Namespace, host: Host) -> int:
     """Start the cluster, and print each step."""
-    report = ChangeReport(is_json=args.json, is_dry_run=args.dry_run)
+    report = start_report(args)
     _check_options(args)
     if args.boot:
         boot_wait.wait_at_boot(host, report.step)

@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import json
-import sys
 import time
 
-from kvmha.admission.author import find_author
 from kvmha.changes.guest_store import ChangeOptions
-from kvmha.cli.output import ChangeReport, print_table
+from kvmha.cli.change_options import make_options
+from kvmha.cli.output import print_table, start_report
 from kvmha.errors import UserError
 from kvmha.guests.disks import add, grow, move, overview, remove
 from kvmha.policy.formats import format_bytes
@@ -48,11 +47,8 @@ def _format_row(disk: overview.DiskOverview) -> tuple[str, ...]:
 
 def change_disk(args: argparse.Namespace, host: Host) -> int:
     """Run the verb that the arguments name. Raises UserError, CommandError."""
-    report = ChangeReport(is_json=args.json, is_dry_run=args.dry_run)
-    options = ChangeOptions(
-        command=f"disk {args.verb}", author=find_author(host), report=report.step, warn=_warn,
-        is_overridden=args.override, is_dry_run=args.dry_run,
-    )  # fmt: skip
+    report = start_report(args)
+    options = make_options(args, host, f"disk {args.verb}", report)
     report.finish(**plain(_run_verb(args, host, options)))
     return 0
 
@@ -74,7 +70,3 @@ def _run_verb(args: argparse.Namespace, host: Host, options: ChangeOptions) -> D
         raise UserError(f"--bandwidth: not valid: {args.bandwidth} (expected MiB/s, such as 100)")
     pool = args.pool.removeprefix("pool=")
     return move.move_disk(host, args.guest, args.disk, pool, options, bandwidth_mib_s=args.bandwidth)
-
-
-def _warn(line: str) -> None:
-    print(line, file=sys.stderr)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kvmha.changes.guest_store import query_cluster
-from kvmha.cli.output import ChangeReport
+from kvmha.cli.output import start_report
 from kvmha.description import output_folder
 from kvmha.guests import export
 from kvmha.tools.kubevirt import manifests
@@ -28,6 +28,6 @@ def export_guest(args: argparse.Namespace, host: Host) -> int:
     if not args.json and not args.dry_run:
         upload = f"sh {folder}/{manifests.UPLOAD}" if manifests.UPLOAD in made.files else "upload its disks"
         print(f"next: stop {args.guest} in the cluster; {upload}; kubectl apply -f {folder}")
-    report = ChangeReport(is_json=args.json, is_dry_run=args.dry_run)
+    report = start_report(args)
     report.finish(guest=args.guest, name=made.name, folder=folder, files=sorted(made.files), notes=made.notes)
     return 0

@@ -33,7 +33,7 @@ MAYBE_OFF = 1
 
 def handler(args: argparse.Namespace, host: Host) -> int:
     """Try the paths of this node and of the others, keep the results, and print them for every path."""
-    changes = output.ChangeReport(is_json=args.json, is_dry_run=args.dry_run)
+    changes = output.start_report(args)
     count = _parse_count(args.count)
     _check_power_cycle_options(args)
     facts = fence_proof.gather_facts(host)
@@ -102,7 +102,7 @@ def switch_on(args: argparse.Namespace, host: Host) -> int:
             print(f"{node}: may still be off: {reason}" if reason else f"{node}: {success}")
         if not results:
             print("no fenced node is waiting to be switched on")
-    output.ChangeReport(is_json=args.json, is_dry_run=args.dry_run).finish(**results)
+    output.start_report(args).finish(**results)
     return MAYBE_OFF if any(results.values()) else 0
 
 

@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-import sys
-
-from kvmha.admission.author import find_author
 from kvmha.adopt import adopt_steps
 from kvmha.changes.guest_store import ChangeOptions
-from kvmha.cli.output import ChangeReport
+from kvmha.cli.change_options import make_options
+from kvmha.cli.output import ChangeReport, print_progress, start_report
 from kvmha.errors import UserError
 from kvmha.guest_data import running_guest
 from kvmha.guests import add, power, remove, run_states, take, undo, update_definition
@@ -33,11 +31,8 @@ ENDINGS = {
 
 def run_verb(args: argparse.Namespace, host: Host) -> int:
     """Run the verb that the arguments name. Raises UserError if nothing was changed."""
-    report = ChangeReport(is_json=args.json, is_dry_run=args.dry_run)
-    options = ChangeOptions(
-        command=f"guest {args.verb}", author=find_author(host), report=report.step, warn=_warn,
-        is_overridden=args.override, is_dry_run=args.dry_run,
-    )  # fmt: skip
+    report = start_report(args)
+    options = make_options(args, host, f"guest {args.verb}", report)
     verbs = {"add": _add, "remove": _remove, "undo": _undo, "rename": _rename}
     verb = _switch if args.verb in ("start", "stop", "restart") else verbs.get(args.verb, _update)
     return verb(args, host, options, report)
@@ -63,7 +58,7 @@ def _print_outcome(outcome: add.AddOutcome, report: ChangeReport) -> int:
         _print_text(report, f"{addition.guest}: {_format_addition(addition, is_dry_run=report.is_dry_run)}")
     report.finish(**result)
     if addition is not None and outcome.was_restarted:
-        _warn(f"kvmha: {addition.guest}: has another QEMU process now: it was restarted")
+        print_progress(f"kvmha: {addition.guest}: has another QEMU process now: it was restarted")
         return FAILED
     return 0 if addition is None else _print_error(addition.guest, addition.error)
 
@@ -138,7 +133,7 @@ def _undo(args: argparse.Namespace, host: Host, options: ChangeOptions, report: 
     _print_text(report, f"{'would be ' if args.dry_run else ''}taken back: {', '.join(restoration.guests)}")
     report.finish(**plain(restoration))
     for name, error in restoration.errors.items():
-        _warn(f"kvmha: {name}: {error}")
+        print_progress(f"kvmha: {name}: {error}")
     return FAILED if restoration.errors else 0
 
 
@@ -151,7 +146,7 @@ def _remove(args: argparse.Namespace, host: Host, options: ChangeOptions, report
     else:
         removal = remove.remove_guest(host, name, options)
         for constraint in () if report.is_json else removal.constraints:
-            _warn(f"constraint {'would be ' if is_dry_run else ''}removed: {constraint}")
+            print_progress(f"constraint {'would be ' if is_dry_run else ''}removed: {constraint}")
         where = f"; its definition {tense} in {removal.definition}" if removal.definition else ""
         _print_text(report, f"{name}: {'would be stopped and ' if is_dry_run else ''}removed{where}; its disks stay")
         if removal.pool_disks:
@@ -159,10 +154,6 @@ def _remove(args: argparse.Namespace, host: Host, options: ChangeOptions, report
             _print_text(report, f"{', '.join(removal.pool_disks)}: kvmha pool prune deletes that after 7 days ({back})")
     report.finish(**plain(removal))
     return 0
-
-
-def _warn(line: str) -> None:
-    print(line, file=sys.stderr)
 
 
 def _print_text(report: ChangeReport, line: str) -> None:
@@ -174,5 +165,5 @@ def _print_text(report: ChangeReport, line: str) -> None:
 def _print_error(name: str, reason: str) -> int:
     """Print why a guest does not run, if there is a reason; return the exit code."""
     if reason:
-        _warn(f"kvmha: {name}: not running: {reason}")
+        print_progress(f"kvmha: {name}: not running: {reason}")
     return FAILED if reason else 0

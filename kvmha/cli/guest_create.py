@@ -2,11 +2,8 @@
 
 from __future__ import annotations
 
-import sys
-
-from kvmha.admission.author import find_author
-from kvmha.changes.guest_store import ChangeOptions
-from kvmha.cli.output import ChangeReport
+from kvmha.cli.change_options import make_options
+from kvmha.cli.output import ChangeReport, print_progress, start_report
 from kvmha.guests import clone, create
 from kvmha.record import plain
 
@@ -22,11 +19,8 @@ FAILED = 1
 
 def run_verb(args: argparse.Namespace, host: Host) -> int:
     """Run the verb that the arguments name. Raises UserError if nothing was changed."""
-    report = ChangeReport(is_json=args.json, is_dry_run=args.dry_run)
-    options = ChangeOptions(
-        command=f"guest {args.verb}", author=find_author(host), report=report.step, warn=_warn,
-        is_overridden=args.override, is_dry_run=args.dry_run,
-    )  # fmt: skip
+    report = start_report(args)
+    options = make_options(args, host, f"guest {args.verb}", report)
     if args.verb == "clone":
         order = clone.CloneOrder(
             origin=args.origin, name=args.guest, arguments=tuple(args.fields), is_stopped=args.stopped,
@@ -48,9 +42,5 @@ def _print_addition(addition: Addition, report: ChangeReport, **more: object) ->
         print(f"{addition.guest}: {', '.join(words) or 'would be added'}")
     report.finish(**plain(addition), **more)
     if addition.error:
-        _warn(f"kvmha: {addition.guest}: not running: {addition.error}")
+        print_progress(f"kvmha: {addition.guest}: not running: {addition.error}")
     return FAILED if addition.error else 0
-
-
-def _warn(line: str) -> None:
-    print(line, file=sys.stderr)

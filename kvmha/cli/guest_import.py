@@ -2,12 +2,8 @@
 
 from __future__ import annotations
 
-import functools
-import sys
-
-from kvmha.admission.author import find_author
-from kvmha.changes.guest_store import ChangeOptions
-from kvmha.cli.output import ChangeReport
+from kvmha.cli.change_options import make_options
+from kvmha.cli.output import print_progress, start_report
 from kvmha.imports.guest_import import ImportOrder, import_guest
 from kvmha.record import plain
 
@@ -22,12 +18,8 @@ FAILED = 1
 
 def run(args: argparse.Namespace, host: Host) -> int:
     """Import the guest. Raises UserError if nothing was changed."""
-    report = ChangeReport(is_json=args.json, is_dry_run=args.dry_run)
-    warn = functools.partial(print, file=sys.stderr)
-    options = ChangeOptions(
-        command="guest import", author=find_author(host), report=report.step, warn=warn, is_overridden=args.override,
-        is_dry_run=args.dry_run,
-    )  # fmt: skip
+    report = start_report(args)
+    options = make_options(args, host, "guest import", report)
     order = ImportOrder(
         source=args.source, arguments=tuple(args.fields), is_as_is=args.as_is, is_tried=args.is_tried,
         timeout_s=args.timeout * 60.0,
@@ -39,5 +31,5 @@ def run(args: argparse.Namespace, host: Host) -> int:
         print(f"{name}: would be added, stopped" if args.dry_run else f"{name}: added, stopped ({remedy})")
     report.finish(**plain(outcome.addition), left_out=outcome.left_out, changed=outcome.changed, trial=outcome.trial)
     if outcome.has_failed_trial:
-        warn(f"kvmha: {name}: its copy has not passed --try (kvmha guest edit {name} changes its devices)")
+        print_progress(f"kvmha: {name}: its copy has not passed --try (kvmha guest edit {name} changes its devices)")
     return FAILED if outcome.has_failed_trial else 0

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.cli.output import ChangeReport
+from kvmha.cli.output import start_report
 from kvmha.guests import pause
 from kvmha.record import plain
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 def run(args: argparse.Namespace, host: Host) -> int:
     """Pause or resume a guest, and print what it does then."""
-    report = ChangeReport(is_json=args.json, is_dry_run=args.dry_run)
+    report = start_report(args)
     work, state = (pause.pause_guest, "paused") if args.verb == "pause" else (pause.resume_guest, "running")
     change = work(host, args.guest, is_dry_run=args.dry_run)
     if not args.json:

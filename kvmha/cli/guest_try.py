@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from kvmha.cli import backup_choice
+from kvmha.cli.output import start_report
 from kvmha.errors import UserError
 from kvmha.operations.frame import operate
 from kvmha.policy import units
@@ -27,7 +28,7 @@ def run(args: argparse.Namespace, host: Host) -> int:
     except ValueError:
         raise UserError(f"--for: not a time: {args.stay or 'nothing'} (expected one such as 30m or 8h)") from None
     until = backup_choice.parse_until(args.at) if args.at is not None else ()
-    settings, report = backup_choice.read_settings(args, host), backup_choice.start_report(args)
+    settings, report = backup_choice.read_settings(args, host), start_report(args)
     with operate(host, "guest try", remedy="nothing of the copies stays", is_dry_run=args.dry_run) as operation:
         operation.name_guests(*args.guests)
         restic, names = repository.open_repository(host, settings), dict.fromkeys(args.guests)

@@ -51,7 +51,7 @@ def _write(args: argparse.Namespace, host: Host) -> int:
     if args.keep:
         writer.keep_report(host, sys.stdin.read())
         return 0
-    changes = output.ChangeReport(is_json=args.json, is_dry_run=args.dry_run)
+    changes = output.start_report(args)
     unreported = writer.list_unreported(host) if args.dry_run else ()
     written = () if args.dry_run else writer.write_due_reports(host)
     for subject in unreported:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from kvmha.cli.arguments import add_change_options
-from kvmha.cli.output import ChangeReport
+from kvmha.cli.output import start_report
 from kvmha.errors import UserError
 
 TYPE_CHECKING = False
@@ -37,7 +37,7 @@ def handler(args: argparse.Namespace, host: Host) -> int:
     """Make or remove the links, all or none of them."""
     from kvmha import installation
 
-    report = ChangeReport(is_json=args.json, is_dry_run=args.dry_run)
+    report = start_report(args)
     root = args.root.resolve()
     ocf = root / args.ocf_root.relative_to(args.ocf_root.anchor)
     change = installation.remove if args.remove else installation.install

@@ -9,7 +9,7 @@ import json
 from kvmha.cli import lab_demo
 from kvmha.cli.arguments import add_change_options, run_late
 from kvmha.cli.lab_progress import PhaseTimes, progress_printer
-from kvmha.cli.output import ChangeReport
+from kvmha.cli.output import ChangeReport, start_report
 from kvmha.host import Host
 
 TYPE_CHECKING = False
@@ -287,7 +287,7 @@ def _change_node(args: argparse.Namespace, host: Host, action: str, change: Call
 @contextlib.contextmanager
 def _report(args: argparse.Namespace, action: str, **result: object) -> Iterator[ChangeReport]:
     """Say in a dry run what would be done, and print the result if the work ends without an error."""
-    report = ChangeReport(is_json=args.json, is_dry_run=args.dry_run)
+    report = start_report(args)
     if args.dry_run:
         report.step(f"would {action}")
     yield report

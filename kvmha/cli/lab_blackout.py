@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.cli.output import ChangeReport
+from kvmha.cli.output import start_report
 from kvmha.errors import UserError
 from kvmha.policy.blackout import find_problems
 from kvmha.record import plain
@@ -23,7 +23,7 @@ def run(args: argparse.Namespace, host: Host) -> int:
 
     if args.apart < 0:
         raise UserError(f"--apart: invalid number: {args.apart} (expected seconds, 0 or more)")
-    report = ChangeReport(is_json=args.json, is_dry_run=args.dry_run)
+    report = start_report(args)
     drill = BlackoutDrill(host, find_lab(host, args.name), apart_s=args.apart, writes=args.writes, report=report.step)
     if args.dry_run:
         report.step(f"would shut the cluster of the lab {args.name} down, and switch its nodes on again")

@@ -12,6 +12,7 @@ from kvmha.record import plain
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    import argparse
     from collections.abc import Iterable, Sequence
 
 NARROWEST_COLUMNS = 40
@@ -77,3 +78,14 @@ class ChangeReport:
             print(json.dumps(plain({**result, "dry_run": self.is_dry_run}), indent=2))
         elif self.is_dry_run:
             print("dry run: nothing was changed")
+
+
+def start_report(args: argparse.Namespace) -> ChangeReport:
+    """Return the report for --json and --dry-run."""
+    return ChangeReport(is_json=args.json, is_dry_run=args.dry_run)
+
+
+def print_progress(line: str) -> None:
+    """Print on standard error how far something is, or what is to be known of it."""
+    clear_bar()
+    print(line, file=sys.stderr, flush=True)

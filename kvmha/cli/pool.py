@@ -68,7 +68,7 @@ def prune(args: argparse.Namespace, host: Host) -> int:
     from kvmha.pools.live_pools import open_pools
     from kvmha.pools.prune import Prune
 
-    report = output.ChangeReport(is_json=args.json, is_dry_run=args.dry_run)
+    report = output.start_report(args)
     pruning = Prune(open_pools(host, report.step), is_dry_run=args.dry_run)
     with operate(host, "pool prune", is_dry_run=args.dry_run) as operation:
         pruning.run()
@@ -85,7 +85,7 @@ def repair(args: argparse.Namespace, host: Host) -> int:
     from kvmha.pools.live_pools import open_pools
     from kvmha.pools.repair import repair_node
 
-    report = output.ChangeReport(is_json=args.json, is_dry_run=args.dry_run)
+    report = output.start_report(args)
     pools = open_pools(host, report.step)
     if pools.status.node(args.node) is None:
         raise no_such("node", args.node, (node.name for node in pools.status.nodes))

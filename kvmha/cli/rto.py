@@ -37,7 +37,7 @@ def run(args: argparse.Namespace, host: Host) -> int:
             print(json.dumps(plain(outage_history.gather_own_outages(host, snapshot))))
         return 0
     entries = recovery_limits.compare_with_limits(host, snapshot, status, _gather_measurements(args, host, snapshot))
-    report = output.ChangeReport(is_json=args.json, is_dry_run=args.dry_run)
+    report = output.start_report(args)
     if args.alert and args.dry_run:
         for alert in recovery_limits.find_alerts(host, entries):
             report.step(f"would send the alert: {alert.sentence}")

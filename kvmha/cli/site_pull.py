@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from kvmha.cli.backup_choice import confirm_loss, print_progress
+from kvmha.cli.backup_choice import confirm_loss
 from kvmha.cli.messages import check_confirmation
-from kvmha.cli.output import ChangeReport
+from kvmha.cli.output import ChangeReport, print_progress, start_report
 from kvmha.errors import UserError
 from kvmha.operations.frame import operate
 from kvmha.policy.claims import CHANGE, CONTROL
@@ -26,7 +26,7 @@ def pull_guests(args: argparse.Namespace, host: Host) -> int:
     """Bring the replicas up to date, and print what came of each."""
     if args.due and args.guests:
         raise UserError("expected GUEST or --due, and only one of them")
-    report = ChangeReport(is_json=args.json, is_dry_run=args.dry_run)
+    report = start_report(args)
     standby = (this_site.find_standby if args.due else this_site.open_standby)(host, report.step)
     if standby is None or (args.due and not pull_timer.has_turn(standby)):
         report.finish(guests=[], slow_line="")
@@ -74,7 +74,7 @@ def _keep_guest(args: argparse.Namespace, report: ChangeReport, standby: Standby
 
 def forget_guest(args: argparse.Namespace, host: Host) -> int:
     """Delete a replica once a person has typed its name."""
-    report = ChangeReport(is_json=args.json, is_dry_run=args.dry_run)
+    report = start_report(args)
     standby, guest = this_site.open_standby(host, report.step), args.guest
     if switch.is_done(standby.find(guest)):
         return _keep_guest(args, report, standby)

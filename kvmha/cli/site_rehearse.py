@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 
-from kvmha.cli.output import ChangeReport
+from kvmha.cli.output import start_report
 from kvmha.errors import UserError
 from kvmha.pages.report_file import write_report
 from kvmha.site import rehearsal_page
@@ -24,7 +24,7 @@ def run(args: argparse.Namespace, host: Host) -> int:
     """Rehearse, and write the report."""
     if args.report is not None and (not os.path.basename(args.report) or os.path.isdir(args.report)):
         raise UserError(f"--report: not a file: {args.report or 'nothing'} (expected a name such as rehearsal.html)")
-    report, begun_at = ChangeReport(is_json=args.json, is_dry_run=args.dry_run), host.wall_clock()
+    report, begun_at = start_report(args), host.wall_clock()
     standby = open_standby(host, report.step)
     try:
         guests = rehearse(standby, args.guests, is_dry_run=args.dry_run)

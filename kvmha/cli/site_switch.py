@@ -8,7 +8,7 @@ import os
 import sys
 
 from kvmha.cli.messages import check_confirmation, confirm
-from kvmha.cli.output import ChangeReport
+from kvmha.cli.output import ChangeReport, start_report
 from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.interruption import Interruptible
@@ -35,7 +35,7 @@ def _start(args: argparse.Namespace) -> ChangeReport:
         raise UserError("--confirm: only with --lost")
     if not 0 <= args.wait <= LONGEST_WAIT_S:
         raise UserError(f"--wait: not valid: {args.wait} (expected 0 to {LONGEST_WAIT_S} seconds)")
-    return ChangeReport(is_json=args.json, is_dry_run=args.dry_run)
+    return start_report(args)
 
 
 def switch_guests(args: argparse.Namespace, host: Host) -> int:
@@ -191,7 +191,7 @@ def watch_standby(args: argparse.Namespace, host: Host) -> int:
     """Ask the standby what it has taken, and stop that here."""
     from kvmha.site import watch
 
-    report = ChangeReport(is_json=args.json, is_dry_run=args.dry_run)
+    report = start_report(args)
     with Interruptible():
         result = (watch.watch_at_boot if args.boot else watch.watch_once)(host, report.step, is_dry_run=args.dry_run)
     if result.taken or result.is_answered:

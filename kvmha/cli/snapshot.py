@@ -7,7 +7,8 @@ import sys
 import time
 
 from kvmha.cli import output
-from kvmha.cli.backup_choice import confirm_loss, start_report
+from kvmha.cli.backup_choice import confirm_loss
+from kvmha.cli.output import start_report
 from kvmha.gather import cluster_source
 from kvmha.nodes import own_name
 from kvmha.policy.disk_snapshots import MANUAL

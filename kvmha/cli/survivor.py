@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kvmha.cli import cluster_options
-from kvmha.cli.output import ChangeReport
+from kvmha.cli.output import start_report
 from kvmha.errors import UserError
 from kvmha.partitions import survivor
 from kvmha.policy.survivor import CHANGE, KEEP
@@ -25,7 +25,7 @@ def run(args: argparse.Namespace, host: Host) -> int:
     """Print which node should survive, and change the delay with --apply."""
     if args.cib and (args.apply or args.if_coordinator):
         raise UserError("--cib: cannot be used with --apply or --if-coordinator")
-    report = ChangeReport(is_json=args.json, is_dry_run=args.dry_run)
+    report = start_report(args)
     if args.if_coordinator and not survivor.is_coordinator(host):
         if args.json:
             report.finish(written=False, problem="")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import argparse
 
-from kvmha.cli.output import ChangeReport
+from kvmha.cli.output import start_report
 from kvmha.migration.context import MigrationContext
 from kvmha.migration.drain import undrain
 
@@ -19,7 +19,7 @@ def handler(args: argparse.Namespace, host: Host) -> int:
     node = context.check_node(args.node)
     running = undrain(context, node)
     runs = f"runs {', '.join(running)}" if running else "nothing runs there yet"
-    report = ChangeReport(is_json=args.json, is_dry_run=args.dry_run)
+    report = start_report(args)
     if not args.json:
         report.step(f"{node}: would end its standby" if args.dry_run else f"{node}: in use, {runs}")
     report.finish(node=node, runs=running)

@@ -35,7 +35,7 @@ def run_update(args: argparse.Namespace, host: Host) -> int:
     with contextlib.redirect_stdout(sys.stderr if args.json else sys.stdout):
         result = update.run()
         _print_result(result, host.wall_clock())
-    output.ChangeReport(is_json=args.json, is_dry_run=args.dry_run).finish(
+    output.start_report(args).finish(
         result=result.ending, said=result.message, update=result.run, successor=result.successor,
         differences=result.run.differences if result.run is not None else result.differences,
     )  # fmt: skip

@@ -15,7 +15,6 @@ from kvmha.guests import clone_copy, first_boot
 from kvmha.guests.clone_origin import Origin, query_stamp
 from kvmha.guests.update_definition import set_sizes
 from kvmha.host import CommandError, CommandMissing
-from kvmha.policy.claims import READ
 from kvmha.record import Record
 from kvmha.storage import layers
 from kvmha.tools.domain import new_machine, parse_identity
@@ -89,7 +88,7 @@ def clone_guest(host: Host, order: CloneOrder, options: ChangeOptions) -> Clone:
         change.read_kept_definition(store.live, order.origin)
         guest = PoolGuest(operation, store, order.name, "clone", arguments, fields)
         guest.pools.storage(values.get("pool", ""))
-        origin.enter_context(guest.pools.hold(order.origin, kind=READ))
+        origin.enter_context(guest.pools.hold(order.origin))
         guest.hold_disks()
         wishes = (*seed.values(), *["--keep-identity"] * order.keeps_identity)
         guest.set_source(order.origin, query_stamp(store, order.origin), wishes)

@@ -44,7 +44,7 @@ SAME_COMMAND = "the same command continues it"
 UNCHANGED = "nothing was changed"
 
 TYPED = re.compile(rf"[;\n] ?{UNCHANGED}| \({UNCHANGED}\)|{UNCHANGED}; ")
-"""The phrase in the messages of checks that commands without a frame make too, and in those of older nodes."""
+"""The phrase in the messages of other nodes, and of checks that commands without a frame make too."""
 
 LONGEST_WORD = 200
 """Of a name, and of the details, in a task."""

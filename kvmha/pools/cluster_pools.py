@@ -15,7 +15,7 @@ from kvmha.nodes import own_name
 from kvmha.nodes.access import NodeAccess
 from kvmha.operations.frame import operate
 from kvmha.policy import pools
-from kvmha.policy.claims import CHANGE
+from kvmha.policy.claims import READ
 from kvmha.policy.formats import format_bytes
 from kvmha.policy.pools import MADE, MAKING, READY, PoolDisk
 from kvmha.pools.drbd_storage import DrbdStorage
@@ -80,13 +80,12 @@ class ClusterPools:
         return tuple(disk for disk in self.disks.values() if (disk.guest, disk.work) == (guest, work))
 
     @contextlib.contextmanager
-    def hold(self, guest: str, *, kind: str = CHANGE, is_dry_run: bool = False) -> Iterator[None]:
-        """Claim a guest and its disks, as a step of the command; ``disks`` is read again then."""
-        with operate(self.host, "pool", guest, kind=kind, is_dry_run=is_dry_run) as operation:
+    def hold(self, guest: str) -> Iterator[None]:
+        """Keep changes from a guest and its disks, as a step of the command; ``disks`` is read again then."""
+        with operate(self.host, "pool", guest, kind=READ) as operation:
             operation.hold_disks_lock(guest, list_members(self.status))
-            if not operation.is_dry_run:
-                self.live = cib.query_document(self.host).records
-                self.disks = pool_disks.read(self.live)
+            self.live = cib.query_document(self.host).records
+            self.disks = pool_disks.read(self.live)
             yield
 
     def refuse_no_room(self, pool: str, needed: int = 0) -> None:

@@ -9,7 +9,6 @@ from kvmha.admission import safety
 from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.policy import pool_users
-from kvmha.policy.claims import READ
 from kvmha.policy.formats import format_bytes
 from kvmha.policy.pool_users import DELETE, KEPT, NOT_KNOWN, UNUSED, USED, USED_AGAIN
 from kvmha.policy.pools import DELETING, KEPT_S
@@ -54,7 +53,7 @@ class Prune:
         for disk in sorted(pools.disks.values(), key=lambda each: each.name):
             try:
                 if pool_users.judge_disk(disk, found) in (USED_AGAIN, UNUSED, DELETE):
-                    with pools.hold(disk.guest, kind=READ, is_dry_run=self._is_dry_run):
+                    with pools.hold(disk.guest):
                         self._prune(disk.name, found)
                 else:
                     self._report_unchanged(disk, found)

@@ -7,7 +7,6 @@ from kvmha.description.resource_ids import drbd_clone_id, drbd_primary_id
 from kvmha.errors import UserError, no_such
 from kvmha.host import CommandError
 from kvmha.operations.frame import operate
-from kvmha.policy.claims import READ
 from kvmha.policy.formats import format_bytes
 from kvmha.policy.pools import MADE, READY
 from kvmha.policy.replica import DISKLESS
@@ -47,7 +46,7 @@ def repair_node(pools: ClusterPools, node: str, *, is_dry_run: bool) -> tuple[st
         for storage, missing in plans:
             for disk, source in missing:
                 pools.report(f"{disk.name}: making a replica on {node}")
-                with pools.hold(disk.guest, kind=READ):
+                with pools.hold(disk.guest):
                     _make_replica(storage, disk, source, node)
             _start_replicas(pools, storage, node)
     return names

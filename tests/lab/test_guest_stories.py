@@ -120,7 +120,7 @@ def test_no_part_of_a_split_accepts_a_change(shop):
             others = ", ".join(other for other in shop.nodes if other != node)
             done = shop.run(node, *words, ok=None)
             assert (done.rc, done.err.splitlines()[0]) == (
-                2, f"kvmha: no quorum: {node} does not see {others} (nothing was changed)",
+                2, f"kvmha: no quorum: {node} does not see {others}; nothing was changed",
             )  # fmt: skip
     finally:
         shop.restore()

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kvmha.cli.drbd.terminal import ProgressLine, confirm_resource, warn
-from kvmha.cli.output import ChangeReport
+from kvmha.cli.output import ChangeReport, start_report
 from kvmha.operations.frame import operate
 from kvmha.policy import split_brain
 from kvmha.replication import heal
@@ -27,7 +27,7 @@ RELATION_TEXTS = {
 
 def run(args: argparse.Namespace, host: Host) -> int:
     """Explain the split brain, and end it with --discard."""
-    report = ChangeReport(is_json=args.json, is_dry_run=args.dry_run)
+    report = start_report(args)
     local, replicas = heal.gather_replicas(host, args.resource, is_local_only=args.here, warn=warn)
     if not args.json:
         print("\n".join(explain(args.resource, local.node, replicas, host.wall_clock())))

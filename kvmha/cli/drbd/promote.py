@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kvmha.cli.drbd.terminal import confirm_resource
-from kvmha.cli.output import ChangeReport
+from kvmha.cli.output import start_report
 from kvmha.operations.frame import record_task
 from kvmha.policy.split_brain import format_kib
 from kvmha.replication import promote
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 def run(args: argparse.Namespace, host: Host) -> int:
     """Show what prevents the promotion, and promote with --accept-loss. Returns 1 if it is prevented."""
-    report = ChangeReport(is_json=args.json, is_dry_run=args.dry_run)
+    report = start_report(args)
     check = promote.check_promotion(host, args.resource)
     node, is_promoted = check.local.node, check.local.replica.is_promoted
     if not args.json:

@@ -23,7 +23,7 @@ def run(args: argparse.Namespace, host: Host) -> int:
         raise UserError("no resource given, or both a resource and --all (name one, or give --all)")
     if args.report is not None:
         storage_report.check_report_path(args.report)
-    report = output.ChangeReport(is_json=args.json, is_dry_run=args.dry_run)
+    report = output.start_report(args)
     names = verify.promoted_resources(host) if args.everything else [args.resource]
     if not names:
         report.step("no resource is promoted on this node")

@@ -35,7 +35,7 @@ def list_drills(args: argparse.Namespace, host: Host) -> int:
 
 def abort_drill(args: argparse.Namespace, host: Host) -> int:
     """End the drill that runs, and revert all faults that are left."""
-    changes = output.ChangeReport(is_json=args.json, is_dry_run=args.dry_run)
+    changes = output.start_report(args)
     result = (abort.plan_abort if args.dry_run else abort.abort_drill)(host, changes.step)
     for line in result.reverted:
         changes.step(line)

@@ -73,7 +73,7 @@ def plan_handler(args: argparse.Namespace, host: Host) -> int:
 
 def run_handler(args: argparse.Namespace, host: Host) -> int:
     """Run the drill, and print its outcome."""
-    changes = output.ChangeReport(is_json=args.json, is_dry_run=args.dry_run)
+    changes = output.start_report(args)
     request, operator = _make_request(args), TerminalOperator(args)
     if args.dry_run:
         changes.finish(**plan_as_json(gated_run.check_drill(host, request, operator)))

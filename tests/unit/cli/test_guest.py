@@ -140,7 +140,7 @@ def test_nothing_is_changed_without_quorum_or_before_a_fencing(cluster, capsys):
         assert "n2: waiting to be fenced, and a change made now might be lost" in capsys.readouterr().err
         cluster.is_quorate = False
         assert run(cluster, *verb) == 2
-        assert "no quorum: n1 does not see n2 (nothing was changed)" in capsys.readouterr().err
+        assert "no quorum: n1 does not see n2; nothing was changed" in capsys.readouterr().err
         cluster.is_quorate = True
     assert cluster.configuration.resource("db1") is not None
 
