@@ -40,7 +40,7 @@ def _read_secret_file(host: Host, path: str) -> SecretFile:
 def read_guest_secrets(host: Host, xml: str) -> dict[str, str]:
     """Return a keyed digest of each secret of libvirt that a definition names, where its value can be read."""
     digests = {}
-    for secret in parse_start_needs(xml).secrets if "<secret" in xml else ():
+    for secret in parse_start_needs(xml).secrets if "secret" in xml else ():
         try:
             value = host.read_bytes(secret_path(_find_secret_uuid(host, secret))).strip()
         except (OSError, ValueError, ElementTree.ParseError):

@@ -249,9 +249,7 @@ def test_a_guest_that_cannot_migrate_live_stays_and_runs_on():
 def test_a_secret_with_another_value_is_named_and_nothing_of_its_value_is_told(mocker):
     mocker.patch("kvmha.tools.libvirt.start_objects._find_secret")
     world = clusters.empty_nodes()
-    tpm = (
-        f"<rng model='virtio'><backend model='builtin'><encryption><secret uuid='{UUID}'/></encryption></backend></rng>"
-    )
+    tpm = f"<rng model='virtio'><backend model='builtin'><encryption secret='{UUID}'/></backend></rng>"
     for name, value in (("n1", "c2VjcmV0"), ("n2", "c2VjcmVU"), ("n3", "c2VjcmV0")):
         world.nodes[name].files.put(f"/etc/libvirt/secrets/{UUID}.base64", value, 0o600)
     world.nodes["n1"].files.put("/root/safe.xml", clusters.DOMAIN.format(name="safe", uuid=UUID, disks=tpm))
