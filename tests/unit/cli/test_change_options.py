@@ -18,6 +18,8 @@ TERMINALS = {"lab shell", "lab console", "guest console"}
 
 FOR_THE_OTHER_SITE = {"site answer"}
 
+FOR_A_TIMER = {"cluster watch"}
+
 POWER_CUTS = {"guest stop", "guest restart"}
 """Their --force cuts a guest's power."""
 
@@ -36,7 +38,7 @@ def commands(parser=None, words=()):
 
 def test_a_command_has_both_options_or_changes_nothing():
     without = {name for name, options in commands() if not {"--dry-run", "--json"} <= options.keys()}
-    assert without == ONLY_READ | TERMINALS | FOR_THE_OTHER_SITE
+    assert without == ONLY_READ | TERMINALS | FOR_THE_OTHER_SITE | FOR_A_TIMER
 
 
 def test_the_earlier_words_for_override_work_and_are_not_shown():

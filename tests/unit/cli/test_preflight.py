@@ -63,7 +63,7 @@ def refused(host, capsys, *words):
     printed = capsys.readouterr()
     assert (code, printed.out) == (2, "")
     assert printed.err.startswith("kvmha: ")
-    return printed.err[len("kvmha: ") :].strip()
+    return printed.err[len("kvmha: ") :].strip().removesuffix("; nothing was changed" * (words[0] != "preflight"))
 
 
 @pytest.mark.parametrize("verb", ["migrate", "preflight"])
