@@ -67,6 +67,7 @@ def test_the_guests_stop_in_the_reverse_order(simulate):
 
 
 def test_the_order_of_an_earlier_version_is_replaced_without_a_restart(simulate):
+    """Also one of guest set, which leaves no digest of what it has written."""
     wanted = cib.load(configure(DESCRIPTION))
 
     def write_earlier(root):
@@ -76,7 +77,7 @@ def test_the_order_of_an_earlier_version_is_replaced_without_a_restart(simulate)
         del order.attrib["symmetrical"]
 
     earlier = cib.load(simulate(wanted.edited(write_earlier).text, *UP)[1])
-    changes = difference.compare(wanted.records, earlier.records, ("all",)).to_do()
+    changes = difference.compare(wanted.records, earlier.records).to_do()
     assert {each.item.id for each in changes} == {"web1-after-db1", "web1-stops-before-db1"}
     later = earlier.edited(lambda root: merge.merge_differences(root, wanted.copy_tree(), changes))
     assert guest_order.read_after(earlier.records) == guest_order.read_after(later.records)

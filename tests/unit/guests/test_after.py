@@ -12,7 +12,7 @@ from kvmha.policy.run_state import LibvirtAnswers
 from kvmha.repositories import stored_fields
 from kvmha.status import guest_waits
 from kvmha.tools.pacemaker import cib
-from kvmha.tools.pacemaker.cib import guest_order, guest_part
+from kvmha.tools.pacemaker.cib import difference, guest_order, guest_part
 from tests.fakes import FakeHost
 from tests.unit.guests.cluster_in_memory import run
 
@@ -41,6 +41,13 @@ def test_it_is_an_optional_order_and_no_parameter_that_could_restart_the_guest()
     assert {order.kind for order in live.orders} == {"Optional"}
     assert live.resource("web1").replace(operations=()) == plain.resource("web1").replace(operations=())
     assert configure().root.xpath("//op[@name='start'][@description='kvmha-after']/../../@id") == ["web1", "db1"]
+
+
+def test_an_order_of_the_field_that_was_made_mandatory_by_hand_is_kept():
+    def edit(root):
+        root.find(".//*[@id='web1-after-db1']").attrib.update({"first-action": "start", "kind": "Mandatory"})
+
+    assert difference.compare(configure().records, configure().edited(edit).records).to_do() == ()
 
 
 def test_no_guest_is_to_start_before_one_that_it_comes_after():
@@ -82,6 +89,20 @@ def test_nothing_is_left_of_it_in_a_cluster_without_a_description(guest_cluster,
     assert run(guest_cluster, *argv) == 0
     left = cib.format_tree(guest_cluster.root.find("configuration"))
     assert ("-after" in left, "-stops-before" in left) == (False, False)
+
+
+def test_the_order_of_an_earlier_version_goes_when_the_field_is_set_anew(guest_cluster):
+    assert run(guest_cluster, "add", "/root/web1.xml") == 0
+    assert run(guest_cluster, "set", "web1", "after=db1") == 0
+    written = guest_cluster.configuration.orders
+    constraints = guest_cluster.root.find("configuration/constraints")
+    constraints.remove(constraints.find("*[@id='web1-stops-before-db1']"))
+    order = constraints.find("*[@id='web1-after-db1']")
+    order.set("first-action", "start")
+    del order.attrib["symmetrical"]
+    assert guest_cluster.configuration.orders != written
+    assert [run(guest_cluster, "set", "web1", field) for field in ("after=", "after=db1")] == [0, 0]
+    assert guest_cluster.configuration.orders == written
 
 
 def predict(**changes):
