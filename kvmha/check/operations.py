@@ -15,6 +15,7 @@ if TYPE_CHECKING:
     from kvmha.check.rule import RuleResult
     from kvmha.facts import Facts
     from kvmha.facts.records import GuestFacts
+    from kvmha.tools.pacemaker.cib import Operation
 
 AREA = "guests"
 
@@ -107,10 +108,18 @@ def _check_lock_timeout(facts: Facts) -> Iterator[RuleResult]:
             )
 
 
+def _list_monitors(guest: GuestFacts) -> list[Operation]:
+    return [op for op in guest.resource.operations if op.name == "monitor" and parse_interval_ms(op.interval)]
+
+
+def _is_watching(monitor: Operation) -> bool:
+    return is_true(monitor.enabled or "true") and monitor.role != "Stopped"
+
+
 def _check_monitor_missing(facts: Facts) -> Iterator[RuleResult]:
     for guest in facts.guests:
-        monitors = [op for op in guest.resource.operations if op.name == "monitor" and parse_interval_ms(op.interval)]
-        if not any(is_true(op.enabled or "true") and op.role != "Stopped" for op in monitors):
+        monitors = _list_monitors(guest)
+        if not any(map(_is_watching, monitors)):
             has_stopped = any(op.role == "Stopped" for op in monitors)
             yield Problem(
                 subject=guest.id,
@@ -123,21 +132,22 @@ def _check_monitor_missing(facts: Facts) -> Iterator[RuleResult]:
 
 def _check_monitor_slow(facts: Facts) -> Iterator[RuleResult]:
     for guest in facts.guests:
-        intervals_ms = [parse_interval_ms(op.interval) for op in guest.resource.operations if op.name == "monitor"]
-        recurring_ms = [interval for interval in intervals_ms if interval]
-        if recurring_ms and min(recurring_ms) > SLOWEST_MONITOR_S * 1000:
+        by_interval = {parse_interval_ms(op.interval) or 0: op for op in _list_monitors(guest) if _is_watching(op)}
+        shortest_ms = min(by_interval, default=0)
+        if shortest_ms > SLOWEST_MONITOR_S * 1000:
             yield Problem(
                 subject=guest.id,
-                message=f"a dead QEMU is noticed only after up to {min(recurring_ms) / 1000:g} s",
-                chain=f"monitor interval {min(recurring_ms) / 1000:g} s; at most {SLOWEST_MONITOR_S:g} s",
-                commands=set_operation(facts, guest.resource, "monitor", MONITOR),
+                message=f"a dead QEMU is noticed only after up to {shortest_ms / 1000:g} s",
+                chain=f"monitor interval {shortest_ms / 1000:g} s; at most {SLOWEST_MONITOR_S:g} s",
+                commands=set_operation(facts, guest.resource, "monitor", MONITOR, by_interval[shortest_ms]),
             )
 
 
 def _check_monitor_timeout(facts: Facts) -> Iterator[RuleResult]:
+    defaults = facts.cib.operation_defaults if facts.cib is not None else {}
     for guest in facts.guests:
         for op in guest.resource.operations:
-            limit = parse_timeout_ms(op.timeout)
+            limit = parse_timeout_ms(op.timeout or defaults.get("timeout", ""))
             if op.name == "monitor" and limit and limit < 10_000:
                 yield Problem(
                     subject=guest.id,

@@ -18,7 +18,7 @@ from kvmha.policy.site import describe_pulled
 from kvmha.record import Record
 from kvmha.tools.corosync import corosync_conf, corosync_quorumtool
 from kvmha.tools.pacemaker import cib as cib_reader
-from kvmha.tools.pacemaker import cluster_report, crm_mon, crm_simulate
+from kvmha.tools.pacemaker import crm_mon, crm_simulate
 from kvmha.tools.pacemaker.cib import own_properties, pool_disks, site_records
 from kvmha.tools.pacemaker.pacemaker_errors import no_answer_error
 
@@ -77,8 +77,8 @@ class Source(Record):
     """By node, its UPS."""
     definitions: tuple[GuestDefinition, ...] = ()
     """Those that this node has read."""
-    read_facts: Callable[[], Facts] | None = None
-    """Returns what the check of the cluster judges; call it after ``read``, which has the errors."""
+    read_facts: Callable[[Element], Facts] | None = None
+    """Returns what the check judges in a CIB, given by its root; call it after ``read``, which has the errors."""
 
     @property
     def text(self) -> str:
@@ -120,7 +120,7 @@ def load(files: ClusterFiles, host: Host, folder: str, *, remedy: str = REMEDY, 
         document=document, read=read, bandwidth=_bandwidth(wanted), status=status, pools=pools, site=site,
         upses=(applied or wanted).ups_by_node if wanted is not None else {},
         definitions=tuple(definition for node in nodes for definition in node.definitions or ()),
-        read_facts=lambda: configured.facts(document.root, read_own),
+        read_facts=lambda root: configured.facts(root, read_own),
     )  # fmt: skip
 
 
@@ -130,6 +130,8 @@ def _read_cluster(
     """Return the texts of the CIB and of corosync.conf, and crm_mon's status if the cluster is the running one."""
     conf = read_text_file(host, files.corosync_conf) if files.corosync_conf else None
     if files.cib:
+        from kvmha.tools.pacemaker import cluster_report
+
         saved = cluster_report.read(host, files.cib)
         return crm_simulate.with_oldest_features(saved.cib), conf or saved.conf, None
     text, status = run_parallel(

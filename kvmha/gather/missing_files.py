@@ -102,14 +102,14 @@ def _check_objects(
     try:
         missing = (*definition.missing, *find_missing_objects(host, libvirt, xml, params))
     except LibvirtError as error:
-        return definition.replace(missing=(*definition.missing, f"an answer of libvirt ({error})"))
+        return definition.replace(missing=(*definition.missing, f"{start_files.NO_ANSWER} ({error})"))
     if judges and not missing:
         try:
             verdict = libvirt.judge_definition(xml)
         except LibvirtError as error:
             # A daemon that dies of this question, or is slow at it, may still start the guest.
             is_away = type(error) is LibvirtUnreachable
-            return definition.replace(missing=(f"an answer of libvirt ({error})",)) if is_away else definition
+            return definition.replace(missing=(f"{start_files.NO_ANSWER} ({error})",)) if is_away else definition
         missing = (f"{start_files.REFUSED} ({verdict.error})",) if verdict.is_certain else ()
     return definition.replace(missing=missing, is_judged=judges)
 

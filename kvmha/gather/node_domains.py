@@ -26,7 +26,7 @@ from kvmha.tools.pacemaker.cib import is_true
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
+    from collections.abc import Collection, Iterable, Mapping
 
     from kvmha.host import Host
     from kvmha.policy.guest import GuestState
@@ -37,8 +37,11 @@ if TYPE_CHECKING:
 SECOND_ROUND_S = 0.3
 """Seconds between two rounds of questions: one round may show a guest both before and after its move."""
 
-ANSWER_S, STILL_ONLINE_S = 15.0, 2.0
+ANSWER_S, STILL_ONLINE_S = 5.0, 2.0
 """Seconds for an answer, as an idle daemon is started first; and between two checks that its node is still there."""
+
+OFFLINE_ANSWER_S = 1.0
+"""Seconds for a node that is offline: it may be off, and a daemon that runs a guest is not idle."""
 
 GIVEN_UP_S = 3600.0
 """Seconds after which a daemon that has not answered is asked again."""
@@ -55,34 +58,36 @@ class NodeDomains:
     """Questions to the nodes' daemons.
 
     Invariant: one at a time to each. Nothing ends a thread that waits for a stopped daemon, and whoever keeps asking
-    would leave one more each time.
+    would leave one more each time. A question from the time when a node was offline does not hold up the others.
     """
 
     def __init__(self) -> None:
-        self._questions: dict[str, threading.Lock] = {}
+        self._questions: dict[tuple[str, bool], threading.Lock] = {}
 
     def query(
         self, host: Host, live: Cib, status: ClusterStatus, *, definitions: Iterable[GuestDefinition] = (),
         only: str = "",
     ) -> LibvirtAnswers:  # fmt: skip
-        """Return what runs on the nodes that are online; with ``only``, of one guest and on its own nodes.
+        """Return what runs on the nodes; with ``only``, of one guest and on its own nodes.
 
-        ``definitions`` are those that the caller has read already.
+        ``definitions`` are those that the caller has read already. Of a node that is offline, only copies count.
         """
         resources = (live.effective(resource) for resource in live.primitives() if only in ("", resource.id))
         guests = [each for each in resources if each.agent in GUEST_AGENTS and _is_in_system_qemu(each)]
         online = [node.name for node in status.nodes if node.is_online and not node.is_unclean and not node.is_guest]
         nodes = [node for node in online if guests and (not only or node in _find_nodes(status, only))]
-        uris = _choose_uris(host, guests, nodes)
+        offline = [node.name for node in status.nodes if not (node.is_online or node.is_unclean or node.is_guest)]
+        uris = _choose_uris(host, guests, [*nodes, *offline] if nodes and not only else nodes)
         if not uris:
             return LibvirtAnswers(unasked=tuple(nodes))
         known = {definition.path: definition for definition in definitions}
         identities = {guest.id: _read_identity(host, guest, known) for guest in guests}
-        first = self._query_nodes(host, uris)
+        first = self._query_nodes(host, uris, offline)
         copies = _match(identities, first, status)
         if doubted := [name for name in copies if _differs(name, copies[name], first, status)]:
             host.sleep(SECOND_ROUND_S)
-            again = _match(identities, self._query_nodes(host, {node: uris[node] for node in first.domains}), status)
+            second = self._query_nodes(host, {node: uris[node] for node in first.domains}, offline)
+            again = _match(identities, second, status)
             later = _query_again(host)
             for name in doubted:
                 if later is None or later.resource(name) != status.resource(name) or again.get(name) != copies[name]:
@@ -92,13 +97,19 @@ class NodeDomains:
         silent = {
             node: error
             for node, error in first.errors.items()
-            if (has_ways or uris[node] == URI) and any(_may_run(live, guest, node, status) for guest in guests)
+            if node in nodes
+            and (has_ways or uris[node] == URI)
+            and any(_may_run(live, guest, node, status) for guest in guests)
         }
         unasked = tuple(node for node in nodes if node not in first.domains and node not in silent)
-        return LibvirtAnswers(answered=tuple(first.domains), silent=silent, unasked=unasked, copies=copies)
+        answered = tuple(node for node in nodes if node in first.domains)
+        return LibvirtAnswers(answered=answered, silent=silent, unasked=unasked, copies=copies)
 
-    def _query_nodes(self, host: Host, uris: Mapping[str, str]) -> _Round:
-        calls = [functools.partial(self._query_node, host, node, uri) for node, uri in uris.items()]
+    def _query_nodes(self, host: Host, uris: Mapping[str, str], offline: Collection[str]) -> _Round:
+        calls = [
+            functools.partial(self._query_node, host, node, uri, is_online=node not in offline)
+            for node, uri in uris.items()
+        ]
         domains, errors = {}, {}
         for node, answer in zip(uris, host.call_in_parallel(calls, what="libvirt", timeout=ANSWER_S + 1.0)):
             if isinstance(answer, CommandError):
@@ -109,17 +120,18 @@ class NodeDomains:
                 domains[node] = answer
         return _Round(domains=domains, errors=errors)
 
-    def _query_node(self, host: Host, node: str, uri: str) -> Mapping[GuestIdentity, GuestState]:
+    def _query_node(self, host: Host, node: str, uri: str, *, is_online: bool) -> Mapping[GuestIdentity, GuestState]:
         def refuse_lost_node() -> None:
             status = _query_again(host)
             if status is not None and not any(each.name == node and each.is_online for each in status.nodes):
                 raise libvirt.LibvirtUnreachable("is on a node that has just been lost")
 
-        call = functools.partial(self._list_domains, host, uri)
-        return host.call_watched(call, refuse_lost_node, interval=STILL_ONLINE_S, what="libvirt", timeout=ANSWER_S)
+        call = functools.partial(self._list_domains, host, uri, is_online=is_online)
+        timeout = ANSWER_S if is_online else OFFLINE_ANSWER_S
+        return host.call_watched(call, refuse_lost_node, interval=STILL_ONLINE_S, what="libvirt", timeout=timeout)
 
-    def _list_domains(self, host: Host, uri: str) -> Mapping[GuestIdentity, GuestState]:
-        question = self._questions.setdefault(uri, threading.Lock())
+    def _list_domains(self, host: Host, uri: str, *, is_online: bool) -> Mapping[GuestIdentity, GuestState]:
+        question = self._questions.setdefault((uri, is_online), threading.Lock())
         if not question.acquire(blocking=False):
             raise libvirt.LibvirtSilent("has not answered the last question yet")
         try:

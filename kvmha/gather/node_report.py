@@ -11,22 +11,25 @@ import contextlib
 import json
 import zlib
 
-from kvmha.facts.from_files import with_node_settings
+from kvmha.facts.from_files import guest_facts, with_node_settings
 from kvmha.facts.records import KEPT, definition_path
 from kvmha.host import CommandError
+from kvmha.policy import start_files
 from kvmha.policy.node_facts import FORMATS, NodeFacts, format_node_facts, parse_node_facts
 from kvmha.policy.start_files import CLOCK_AHEAD_S, FRESH_S
 from kvmha.record import Record
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.drbd.drbd_conf import DrbdConfError
 from kvmha.tools.pacemaker import attrd_updater
+from kvmha.tools.pacemaker.cib import node_status, simulated_events
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Collection, Sequence
 
     from kvmha.facts import Facts
     from kvmha.host import Host
+    from kvmha.tools.pacemaker.cib import Document, Element
 
 ATTRIBUTE, VERSION = "kvmha-node-facts", 1
 
@@ -74,6 +77,25 @@ def query_reports(host: Host, nodes: Sequence[str]) -> dict[str, NodeReport]:
             if values["version"] == VERSION and -CLOCK_AHEAD_S <= host.wall_clock() - values["at"] <= FRESH_S:
                 reports[node] = NodeReport(at=values["at"], facts=parse_node_facts(values["facts"]).replace(node=node))
     return reports
+
+
+def without_ended_silence(document: Document, answering: Collection[str]) -> Document:
+    """Return a CIB in which the nodes whose libvirt has just answered no longer report that it does not."""
+    attributes = node_status.transient_attributes(document.root)
+    texts = {node: attributes.get(node, {}).get(start_files.ATTRIBUTE, "") for node in answering}
+    changed = {node: new for node, text in texts.items() if (new := start_files.without_silence(text)) != text}
+
+    def edit(root: Element) -> None:
+        for node, text in changed.items():
+            simulated_events.set_transient_attribute(root, node, start_files.ATTRIBUTE, text)
+
+    return document.edited(edit) if changed else document
+
+
+def without_reported_files(facts: Facts) -> Facts:
+    """Return facts without what the nodes have reported of missing files."""
+    facts = facts.replace(missing_by_node={})
+    return facts.replace(guests=guest_facts(facts))
 
 
 def with_reports(host: Host, facts: Facts, reports: dict[str, NodeReport]) -> Facts:

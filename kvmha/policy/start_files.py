@@ -22,6 +22,9 @@ LOCKS_ATTRIBUTE = "kvmha-lock-times"
 REFUSED = "a definition that libvirt takes"
 """What a node lacks whose libvirt refuses a guest's definition; libvirt's words follow."""
 
+NO_ANSWER = "an answer of libvirt"
+"""What a node lacks whose libvirt is away; the error follows."""
+
 VERSION = 1
 """The version of the report's text; a reader ignores any other."""
 
@@ -96,6 +99,21 @@ def parse_node_reports(
     """Return the missing files by node and guest, from the attributes of each node; without nodes that say nothing."""
     reports = {node: parse_report(values.get(ATTRIBUTE, ""), now=now) for node, values in attributes.items()}
     return {node: report for node, report in reports.items() if report is not None}
+
+
+def without_silence(text: str) -> str:
+    """Return a report without the silence of libvirt. A guest that lacked nothing else was not looked at in full."""
+    if NO_ANSWER not in text:
+        return text
+    try:
+        report, guests = json.loads(text), {}
+        for guest, entry in report["guests"].items():
+            rest = [name for name in entry if not str(name).startswith(NO_ANSWER)]
+            if rest or not entry:
+                guests[guest] = rest
+        return json.dumps({**report, "guests": guests}, separators=SEPARATORS)
+    except (ValueError, TypeError, KeyError, AttributeError):
+        return text
 
 
 def renew_report(before: str, missing: Mapping[str, tuple[str, ...]], *, now: float) -> str:

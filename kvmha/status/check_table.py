@@ -7,22 +7,26 @@ it concerns, unless the table says that their recovery does not depend on it. So
 from __future__ import annotations
 
 from kvmha import check
-from kvmha.check.rule import ERROR, NODES, run_rules
+from kvmha.check.rule import ERROR, run_rules
+from kvmha.policy.formats import format_duration
 from kvmha.policy.protection import BAD, NOT_PROTECTED, REDUCED, WELL, ProtectionPoint
+from kvmha.record import Record
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Callable, Mapping, Sequence
 
-    from kvmha.check.rule import Finding, Rule
+    from kvmha.check.rule import Finding
     from kvmha.facts import Facts
     from kvmha.policy.cluster_snapshot import ClusterSnapshot
     from kvmha.policy.protection import GuestProtection, ProtectionStatus
 
 POINT = "check"
 
-WARNINGS = frozenset(("start-timeout", "on-fail-idle", "cold-start"))
-"""The warnings that count too, as reduced: with each of them a guest may stay down."""
+RENEW = "kvmha cluster facts --publish there"
+
+WARNINGS = frozenset(("start-timeout", "monitor-timeout", "monitor-slow", "on-fail-idle", "cold-start"))
+"""The warnings and notes that count too, as reduced: with each of them a guest may stay down."""
 
 KEEPS_TIME = frozenset((
     # The prediction counts them itself, node by node.
@@ -44,18 +48,28 @@ MOST_LINES, MOST_SUBJECTS, MOST_STEPS = 5, 3, 3
 RULES = {rule.id: rule for rule in check.RULES if rule.severity == ERROR or rule.id in WARNINGS}
 
 
+class Reports(Record):
+    """Which of the facts of a running cluster its nodes have reported."""
+
+    ages_s: Mapping[str, float | None]
+    """By node that is online, the age of its report; None if it has none."""
+    read_now: Callable[[], Facts]
+    """Returns the facts without the reports."""
+
+
 def with_findings(
-    status: ProtectionStatus, snapshot: ClusterSnapshot, facts: Facts, *, unreported: Sequence[str] = ()
+    status: ProtectionStatus, snapshot: ClusterSnapshot, facts: Facts, reports: Reports | None
 ) -> ProtectionStatus:
-    """Return a status with what the check finds; ``unreported`` are the nodes that have told nothing of themselves."""
+    """Return a status with what the check finds; a saved cluster has no ``reports``."""
     findings = run_rules(facts, tuple(RULES.values()))[0]
     bad = {point.name for point in status.points if point.level == BAD}
-    points = [_make_point(each, RULES[each.rule]) for each in findings if SAID_BY.get(each.rule) not in bad]
+    ages = _find_ages(findings, reports) if findings and reports is not None else [""] * len(findings)
+    points = [_make_point(each, age) for each, age in zip(findings, ages) if SAID_BY.get(each.rule) not in bad]
     if len(points) > MOST_LINES:
         more = f"{len(points) - MOST_LINES + 1} more"
         points[MOST_LINES - 1 :] = [points[MOST_LINES - 1].replace(said=more, remedy="kvmha cluster check --live")]
     if not findings:
-        lacking = f"; no facts of {', '.join(unreported)} yet (kvmha cluster facts --publish there)" * bool(unreported)
+        lacking = _describe_unchecked(facts, reports)
         points = [ProtectionPoint(name=POINT, level=WELL, said=f"kvmha cluster check has no error{lacking}")]
     reasons: dict[str, str] = {}
     for finding in (each for each in findings if each.rule not in KEEPS_TIME):
@@ -68,7 +82,34 @@ def with_findings(
     )
 
 
-def _make_point(finding: Finding, rule: Rule) -> ProtectionPoint:
+def _describe_unchecked(facts: Facts, reports: Reports | None) -> str:
+    if reports is None:
+        return f"; its rules about the nodes{' and corosync.conf' * (facts.ring is None)} are not checked"
+    nodes = ", ".join(node for node, age_s in reports.ages_s.items() if age_s is None)
+    return f"; no facts of {nodes} yet ({RENEW})" if nodes else ""
+
+
+def _find_ages(findings: Sequence[Finding], reports: Reports) -> list[str]:
+    """Return for each finding the oldest report that it may rest on; nothing if it is found without reports too."""
+    rules = tuple(RULES[rule] for rule in dict.fromkeys(finding.rule for finding in findings))
+    certain = {(each.rule, each.subjects, each.message) for each in run_rules(reports.read_now(), rules)[0]}
+    ages = []
+    for finding in findings:
+        words = {*finding.subjects, *(word.strip(":,;()") for word in finding.message.split())}
+        nodes = words & reports.ages_s.keys() or reports.ages_s.keys()
+        known = [(age_s, node) for node, age_s in reports.ages_s.items() if node in nodes and age_s is not None]
+        if (finding.rule, finding.subjects, finding.message) in certain:
+            ages.append("")
+        elif known:
+            age_s, node = max(known)
+            ages.append(f" (reported by {node} {format_duration(age_s if age_s < 60 else age_s // 60 * 60)} ago)")
+        else:
+            # A node of an earlier version reports only its files, and renews that time twice a day.
+            ages.append(" (by the node's last report)")
+    return ages
+
+
+def _make_point(finding: Finding, age: str) -> ProtectionPoint:
     subjects = ", ".join(finding.subjects[:MOST_SUBJECTS])
     if len(finding.subjects) > MOST_SUBJECTS:
         subjects += f" and {len(finding.subjects) - MOST_SUBJECTS} more"
@@ -76,10 +117,11 @@ def _make_point(finding: Finding, rule: Rule) -> ProtectionPoint:
     remedy = "; ".join(steps) or f"in cluster.yaml, {finding.yaml}"
     if len(steps) > MOST_STEPS:
         remedy = f"kvmha cluster check --live lists {len(steps)} steps"
-    if (NODES in rule.needs or rule.area in ("drbd", "sbd", "tickets")) and "--publish" not in remedy:
-        remedy += "; after a change on a node, kvmha cluster facts --publish there"
+    if age and "--publish" not in remedy:
+        remedy += f"; after a change on a node, {RENEW}"
     level = BAD if finding.severity == ERROR else REDUCED
-    return ProtectionPoint(name=POINT, level=level, said=f"{subjects}: {finding.message} [{rule.id}]", remedy=remedy)
+    message = f"{subjects}: {finding.message}{age} [{finding.rule}]"
+    return ProtectionPoint(name=POINT, level=level, said=message, remedy=remedy)
 
 
 def _find_concerned(finding: Finding, snapshot: ClusterSnapshot) -> set[str]:

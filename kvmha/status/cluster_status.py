@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import contextlib
+import functools
 import math
 import tempfile
 import threading
 
 from kvmha.errors import UserError
+from kvmha.facts.records import GUEST_AGENTS
 from kvmha.gather import cluster_source, node_report
 from kvmha.gather.cluster_source import ClusterFiles
 from kvmha.gather.node_domains import NodeDomains
@@ -55,11 +58,17 @@ class SchedulerAnswers:
         """By node, the guests that its loss leaves down, with the reasons; None until it is asked."""
         self.domains = NodeDomains()
         """The nodes' libvirt daemons, whose answers are never kept."""
+        self.answering: tuple[str, ...] = ()
+        """The nodes whose libvirt answered for ``left_down``: that overrules their reports."""
         self._status: ClusterStatus | None = None
 
+    def is_outdated(self, source: Source) -> bool:
+        """Tell whether the cluster has changed; rules with a time change its status, and not its CIB."""
+        return (source.text, source.status) != (self.cib, self._status)
+
     def update(self, host: Host, source: Source, folder: str) -> None:
-        """Ask again if the cluster has changed; rules with a time change its status, and not its CIB."""
-        if (source.text, source.status) != (self.cib, self._status):
+        """Ask again if the cluster has changed."""
+        if self.is_outdated(source):
             self.state = crm_simulate.query_state(host, source.text, folder=folder)
             self.cib, self._status, self.left_down = source.text, source.status, None
 
@@ -82,12 +91,20 @@ def gather_status(
     with crm_simulate.temporary_folder() as folder:
         source = cluster_source.load(files, host, folder, remedy=remedy, crm_mon_xml=crm_mon_xml)
         scheduler = _Scheduler(host, source, folder)
-        _, of_libvirt, reports, power = run_parallel(
+        is_changed = answers.is_outdated(source)
+        _, _, of_libvirt, reports, power, local_drbd, commands = run_parallel(
             lambda: answers.update(host, source, folder),
+            lambda: scheduler.prepare_losses() if is_changed else None,
             lambda: _query_libvirt(host, source, answers.domains),
             lambda: node_report.query_reports(host, _list_online(source)),
             lambda: power_status.gather_points(host, source),
+            lambda: _local_drbd(host) if source.status is not None else (),
+            lambda: _commands(host) if source.status is not None else (),
         )
+        document = node_report.without_ended_silence(source.document, of_libvirt.answered)
+        scheduler.source = source = source.replace(document=document)
+        if answers.answering != of_libvirt.answered:
+            answers.answering, answers.left_down = of_libvirt.answered, None
         snapshot = source.read(source.text, answers.state).replace(at=host.wall_clock())
         snapshot = cluster_source.with_live_state(snapshot, source.status)
         starting = _starting_resources(scheduler, snapshot)
@@ -116,8 +133,7 @@ def gather_status(
             from kvmha.status.pool_status import with_pools
 
             status = with_pools(host, status, source.document.records, source.pools)
-        local = (*_local_drbd(host), *own, *_local_alerts(host))
-        status = status.replace(points=(*status.points, *local, *_commands(host)))
+        status = status.replace(points=(*status.points, *local_drbd, *own, *_local_alerts(host), *commands))
     return snapshot, status
 
 
@@ -160,18 +176,21 @@ def _with_check(
     host: Host, status: ProtectionStatus, snapshot: ClusterSnapshot, source: Source, reports: dict[str, NodeReport]
 ) -> ProtectionStatus:
     assert source.read_facts is not None, "cluster_source.load sets it"
-    facts = source.read_facts()
+    facts, reported = source.read_facts(source.document.root), None
     if source.status is not None:
+        now = host.wall_clock()
+        ages_s = {node: now - reports[node].at if node in reports else None for node in _list_online(source)}
+        read_now = functools.partial(node_report.without_reported_files, facts)
+        reported = check_table.Reports(ages_s=ages_s, read_now=read_now)
         facts = node_report.with_reports(host, facts, reports)
-    unreported = [node for node in _list_online(source) if node not in reports]
-    return check_table.with_findings(status, snapshot, facts, unreported=unreported)
+    return check_table.with_findings(status, snapshot, facts, reported)
 
 
 class _Scheduler:
     """Pacemaker's scheduler on the cluster as it is: asked at most once what it would do without any event."""
 
     def __init__(self, host: Host, source: Source, folder: str) -> None:
-        self._host, self._source, self._folder = host, source, folder
+        self._host, self.source, self._folder = host, source, folder
         self._now: crm_simulate.Transition | None = None
         # Several threads ask at once, and would share the files. cached_property has no lock since Python 3.12.
         self._lock = threading.Lock()
@@ -181,15 +200,24 @@ class _Scheduler:
         """What it would do now. Raises CommandError."""
         with self._lock:
             if self._now is None:
-                self._now = crm_simulate.transition(self._host, self._source.text, folder=self._folder)
+                folder = tempfile.mkdtemp(dir=self._folder)
+                self._now = crm_simulate.transition(self._host, self.source.text, folder=folder)
             return self._now
+
+    def prepare_losses(self) -> None:
+        """Ask what the simulations of losses begin with, if there will be any; they get an error again."""
+        resources = self.source.status.resources if self.source.status is not None else ()
+        has_guests = any(each.nodes and each.agent.replace("::", ":") in GUEST_AGENTS for each in resources)
+        if has_guests and 1 < len(_list_online(self.source)) <= simulation.MAX_NODES:
+            with contextlib.suppress(CommandError):
+                _ = self.now
 
     def simulate_loss(self, node: str) -> Simulation:
         """Return a simulation for the loss of a node, with a folder of its own."""
         folder = tempfile.mkdtemp(dir=self._folder)
-        bandwidth = self._source.bandwidth or timing.DEFAULT_BANDWIDTH_MIB_S
+        bandwidth = self.source.bandwidth or timing.DEFAULT_BANDWIDTH_MIB_S
         return Simulation(
-            self._host, self._source.text, read=self._source.read, folder=folder, bandwidth=bandwidth, now=self.now
+            self._host, self.source.text, read=self.source.read, folder=folder, bandwidth=bandwidth, now=self.now
         )
 
 

@@ -501,6 +501,14 @@ status-second-copy:
   tests:
     - sim/test_status.py::test_a_second_copy_is_a_double_run_and_the_guest_is_left_alone
 
+status-offline-copy:
+  harm: status misses a second copy on a node whose cluster is stopped
+  file: gather/node_domains.py
+  text: '[*nodes, *offline] if nodes and not only else nodes'
+  instead: 'nodes'
+  tests:
+    - sim/test_status.py::test_a_second_copy_is_seen_on_a_node_whose_cluster_is_stopped
+
 status-second-look:
   harm: status has somebody destroy a guest that has only moved
   file: gather/node_domains.py

@@ -101,6 +101,53 @@ def test_what_another_node_reports_of_itself_counts_until_it_reports_again(nodes
         assert (status.levels, status.values["failed_rules"]) == (expected, [rule] * len(expected))
 
 
+def test_only_a_line_that_rests_on_a_report_has_its_age_and_how_to_renew_it():
+    world = clusters.three_nodes()
+    run(world, "n3", "systemctl", "enable", "libvirt-guests.service")
+    run(world, "n1", "crm_attribute", "--type", "crm_config", "--name", "startup-fencing", "--update", "false")
+    for node in ("n3", "n2"):
+        world.kvmha(node, "cluster facts --publish", rc=0)
+        world.sleep(65)
+    read_now, reported = Status(world).amiss
+    assert "report" not in read_now["said"]
+    assert reported["said"].endswith(" (reported by n3 2 min ago) [libvirt-guests]")
+    assert reported["remedy"].endswith("kvmha cluster facts --publish there")
+
+
+def test_a_libvirt_that_answers_overrules_the_report_of_its_silence():
+    world = clusters.three_nodes()
+    for node in ("n2", "n3"):
+        world.nodes[node].part(Libvirtd).is_running = False
+        world.kvmha(node, "cluster facts --publish", rc=0)
+    world.nodes["n2"].part(Libvirtd).is_running = True
+    (line,) = {each["said"].partition(": ")[2] for each in Status(world).amiss if each["name"] == "check"}
+    assert (line.startswith("cannot start on n3"), "(reported by n3 " in line) == (True, True)
+    world.nodes["n3"].part(Libvirtd).is_running = True
+    status = Status(world)
+    assert (status.amiss, status.protected) == ([], {"web1", "db1"})
+
+
+@pytest.mark.parametrize(
+    ("place", "value", "rule"), [("timeout", "1ms", "monitor-timeout"), ("interval", "24h", "monitor-slow")]
+)
+def test_a_monitor_that_cannot_work_is_not_well(place, value, rule):
+    world = clusters.three_nodes()
+    root = cib.parse_tree(cib.format_tree(find_root(world)))
+    root.find(".//primitive[@id='web1']//op[@name='monitor']").set(place, value)
+    world.nodes["n1"].files.put("/root/cib.xml", cib.format_tree(root))
+    values = json.loads(world.kvmha("n1", "status --json --cib /root/cib.xml", rc=1).out)
+    assert values["failed_rules"] == [rule]
+    assert [guest["name"] for guest in values["guests"] if guest["usual_s"] is None] == ["web1"]
+
+
+def test_the_status_of_a_saved_cluster_says_what_is_not_checked():
+    world = clusters.three_nodes()
+    world.nodes["n1"].files.put("/root/cib.xml", cib.format_tree(find_root(world)))
+    points = json.loads(world.kvmha("n1", "status --json --cib /root/cib.xml").out)["points"]
+    (line,) = (point["said"] for point in points if point["name"] == "check")
+    assert line.endswith("; its rules about the nodes and corosync.conf are not checked")
+
+
 def test_a_file_that_is_written_on_all_nodes_does_not_differ_while_they_report_one_after_the_other():
     world, path = clusters.three_nodes(), "/etc/corosync/corosync.conf"
     world.kvmha("n3", "cluster facts --publish", rc=0)
@@ -125,6 +172,26 @@ def test_a_second_copy_is_a_double_run_and_the_guest_is_left_alone():
     assert 'kvmha_double_run{guest="web1"} 1.0' in world.kvmha("n1", "metrics").out
     world.sleep(60)
     assert process.is_alive
+
+
+def test_a_second_copy_is_seen_on_a_node_whose_cluster_is_stopped():
+    world = clusters.three_nodes()
+    for unit in ("pacemaker", "corosync"):
+        run(world, "n3", "systemctl", "stop", unit)
+    world.settle()
+    assert "libvirt" not in {name for name, _ in Status(world).levels}
+    start_copy(world, "n3", "web1")
+    assert Status(world).values["double_runs"] == ["web1"]
+
+
+def test_a_node_that_is_off_is_hardly_waited_for_and_its_silence_does_not_count():
+    world = clusters.three_nodes()
+    world.nodes["n3"].is_broken = True
+    invariants.cut_power(world, world.nodes["n3"])
+    world.settle()
+    began = world.clock
+    assert "libvirt" not in {name for name, _ in Status(world).levels}
+    assert world.clock - began < 2
 
 
 def test_a_user_without_a_way_to_other_nodes_sees_the_second_copy_on_its_own(monkeypatch):
@@ -169,7 +236,9 @@ def test_a_spare_node_without_libvirt_promises_nothing_and_is_not_fenced(nodes, 
     boots, daemons = [node.boots for node in world.nodes.values()], [world.nodes[n].part(Libvirtd) for n in nodes]
     for daemon in daemons:
         daemon.is_stuck = True if is_stuck else bool(daemon.stop())
+    began = world.clock
     status = Status(world)
+    assert world.clock - began < 7
     assert (status.levels, status.protected) == ({("libvirt", level)}, set())
     assert status.guests["web1"]["said"].endswith(f"libvirt does not answer on {', '.join(nodes)}")
     world.sleep(120)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import uuid
 
 from kvmha.policy.foreign_machine import (
     MOST_MEMORY_MIB,
@@ -130,6 +129,9 @@ def with_boot_order(drives: list[Drive], first: list[str]) -> tuple[Drive, ...]:
 
 
 def _read_uuid(keys: _Keys, machine: Machine, version: int) -> Machine:
+    # Not at the top: every status imports this module, and uuid takes milliseconds.
+    import uuid
+
     text = keys.take("uuid.bios")
     if not text:
         return machine

@@ -65,6 +65,18 @@ def test_a_monitor_of_the_stopped_role_does_not_watch_a_running_guest():
     assert found(examples.facts("three", stopped)) == {"monitor-missing"}
 
 
+@pytest.mark.parametrize("idle", ['role="Stopped"', 'enabled="false"'])
+def test_a_monitor_that_does_not_watch_the_guest_hides_no_slow_one(idle):
+    both = f'interval="24h" timeout="30s"/><op id="idle" name="monitor" interval="11s" timeout="30s" {idle}'
+    assert found(examples.facts("three", breaks_workload.monitor(both))) == {"monitor-slow"}
+
+
+def test_a_monitor_has_the_timeout_of_the_defaults_of_operations():
+    facts = examples.facts("three", breaks_workload.monitor('interval="10s"'))
+    assert found(facts) == set()
+    assert found(facts.replace(cib=facts.cib.replace(operation_defaults={"timeout": "1ms"}))) >= {"monitor-timeout"}
+
+
 def test_a_cluster_that_only_switches_off_is_told_of():
     only_off = breaks_fencing.prop("stonith-action", "off")
     assert found(examples.facts("three", only_off)) == {"fencing-stays-off"}
