@@ -202,7 +202,8 @@ class Files:
         self.add(new, entry)
 
     def note_change(self, path):
-        if not is_scratch(path):
+        # A node that waits for quorum writes that again and again, and the others may come to rest meanwhile.
+        if not is_scratch(path) and path != "/run/kvmha/cold-start":
             self.world.changed()
 
     def walk(self, path="/"):
