@@ -15,9 +15,9 @@ from tests.lab.test_guest_commands import kvmha, pids
 SITE, FRONT, BOOKS, DATABASE = "site1", "front1", "books1", "web2"
 ADDRESSES = {SITE: "10.77.0.97", BOOKS: "10.77.0.98"}
 STORAGE = "/run/kvmha-test-full"
-BOOT_S, FULL_S = 60, 300
+BOOT_S, FULL_S = 90, 300
 
-CHECKS = ("service.interval=5", "service.timeout=10", f"options.boot_timeout={BOOT_S}")
+CHECKS = ("service.interval=10", "service.timeout=10", f"options.boot_timeout={BOOT_S}")
 
 # QEMU drops what a busy guest has not read when the console is closed, so the shell's answer is awaited.
 TYPE = """\
@@ -113,8 +113,9 @@ def test_healthy_guests_keep_their_qemu(cluster):
     before = {name: pids(cluster, name) for name in (SITE, FRONT, BOOKS)}
     wait_out_boot(cluster, "n1", SITE)
 
-    type_in(cluster, SITE, "ip link set eth0 down", "sleep 16", "ip link set eth0 up")
+    type_in(cluster, SITE, "ip link set eth0 down")
     wait_for_remark(cluster, SITE, f"{SITE}: service fails: tcp://")
+    type_in(cluster, SITE, "ip link set eth0 up")
     wait_until_well(cluster, SITE)
 
     type_in(cluster, SITE, "reboot -f")
@@ -122,7 +123,7 @@ def test_healthy_guests_keep_their_qemu(cluster):
     # However fast it boots, its service is away for longer than the timeout.
     cluster.wait("site1 is back", lambda: answers(cluster, SITE))
     wait_until_well(cluster, SITE)
-    type_in(cluster, SITE, "ip link set eth0 down", "sleep 30", "ip link set eth0 up")
+    type_in(cluster, SITE, "ip link set eth0 down", "sleep 50", "ip link set eth0 up")
     wait_for_remark(cluster, SITE, "perhaps since a reboot")
 
     cluster.lab.power("n2", "off")
