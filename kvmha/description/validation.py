@@ -377,10 +377,6 @@ def _guest_errors(values: Values) -> Errors:
         limit, boot = guest.get("recovery_limit"), guest.get("boot_time")
         if limit is not None and boot is not None and limit <= boot:
             yield f"{place}.recovery_limit", f"too short: {limit} (expected more than boot_time, {boot})"
-        service = _group(guest, "service")
-        interval, timeout = service.get("interval"), service.get("timeout")
-        if interval is not None and timeout is not None and timeout > interval:
-            yield f"{place}.service.timeout", f"too long: {timeout} (expected at most interval, {interval})"
 
 
 def _booth_errors(values: Values) -> Errors:

@@ -86,6 +86,18 @@ def test_a_guest_whose_server_restarts_keeps_its_qemu():
     assert "190 web1: service fails: http://10.77.0.51/: Connection refused" in world.story()
 
 
+def test_a_timeout_may_span_many_checks():
+    world = served()
+    world.kvmha("n1", "guest set web1 service.interval=10 service.timeout=120", rc=0)
+    world.skip_time(400)
+    began = world.clock
+    world.part(Services).down_until["web1"] = began + 200
+    pass_time(world, 110)
+    world.guests.allow("web1", END)
+    pass_time(world, 80)
+    assert count_boots(world, "web1", began) == 1
+
+
 def test_a_guest_whose_database_fails_over_keeps_its_qemu():
     world = served()
     invariants.cut_power(world, world.nodes["n2"])
