@@ -222,6 +222,9 @@ def claim_guests(
         host, options.command, *names, kind=kind, details=details, remedy=remedy, is_dry_run=options.is_dry_run
     ) as operation:
         yield operation, GuestStore(host, query_cluster(host), options)
+        if operation.has_changed:
+            # What a node has changed while it was cut off is dropped when it returns.
+            safety.confirm_majority(host)
 
 
 def query_cluster(host: Host) -> Document:

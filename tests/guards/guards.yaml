@@ -1406,3 +1406,11 @@ watch-waits-for-migration:
   instead: 'and False'
   tests:
     - sim/test_stale_history.py::test_the_watch_changes_nothing_while_a_guest_is_half_moved
+
+guest-change-lasts:
+  harm: a command on a guest ends with 0 although its change was made in the part of a split that is fenced
+  file: changes/guest_store.py
+  text: '            safety.confirm_majority(host)'
+  instead: '            pass'
+  tests:
+    - sim/test_returning_node.py::test_a_command_whose_last_change_is_made_in_the_smaller_part_does_not_end_well

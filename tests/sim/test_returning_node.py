@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from tests.sim import clusters, faults, invariants
+from tests.sim.guests import END, STOP
+from tests.sim.moments import held
 from tests.sim.tools.pacemaker import Pacemaker
 
 
@@ -26,6 +28,15 @@ def test_changes_of_a_node_that_was_cut_off_do_not_return_with_it():
     assert [change.rc for change in changes] == [0] * 5
     faults.end_all(world)
     assert read_notes(world) == {"before"}
+
+
+def test_a_command_whose_last_change_is_made_in_the_smaller_part_does_not_end_well():
+    world = clusters.three_nodes()
+    world.guests.allow("db1", STOP, END)
+    with held(world, "guest remove db1", "cibadmin --patch", "cibadmin --patch") as command:
+        faults.inject(world, faults.CUT, world.nodes["n1"], None)
+    assert command.done.rc == 1
+    assert "its last change may not last" in command.done.err
 
 
 def test_a_node_of_a_pair_that_works_alone_keeps_its_changes_also_if_the_other_has_fenced_it_before():
