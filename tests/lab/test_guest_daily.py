@@ -7,10 +7,12 @@ import json
 import pytest
 
 from tests.lab import small_guests
+from tests.lab.shared_folder import share
 from tests.lab.test_guest_commands import kvmha, pids
 
 NAME, NEW = "day1", "day2"
-DISK = "/var/lib/libvirt/images/day1.img"
+FOLDER = "/srv/day"
+DISK = f"{FOLDER}/day1.img"
 QUICK = "options.force_stop=true"
 CONSOLES = (
     "<serial type='pty'/><graphics type='vnc'><listen type='none'/></graphics><video><model type='none'/></video>"
@@ -49,22 +51,24 @@ def has_failures(cluster, name):
 
 def add(cluster, *fields, devices=CONSOLES, is_uefi=False):
     """Add a guest that takes no notice of its power button."""
-    for node in cluster.nodes:
-        small_guests.make_image(cluster, node, DISK)
+    small_guests.make_image(cluster, "n1", DISK)
     xml = small_guests.definition(NAME, DISK, devices, is_uefi=is_uefi)
     cluster.run("n1", "sh", "-c", "cat > /root/day1.xml", given=xml)
     return result(cluster, "n1", "add", "/root/day1.xml", *fields)
 
 
 @pytest.fixture
-def tidy(cluster):
+def tidy(cluster, tmp_path):
+    """A shared folder for the guest's disk; the guest is removed afterwards."""
+    for node in cluster.nodes:
+        share(tmp_path, cluster.lab.leader(node), FOLDER)
     yield
     for name in (NAME, NEW):
         if cluster.status("n1").resource(name) is not None:
             kvmha(cluster, "n1", "stop", name, "--force")
             kvmha(cluster, "n1", "remove", name)
     for node in cluster.nodes:
-        cluster.run(node, "rm", "-f", DISK)
+        cluster.run(node, "sh", "-c", f"umount --lazy {FOLDER}; rmdir {FOLDER}")
 
 
 @pytest.mark.usefixtures("tidy")
@@ -133,7 +137,7 @@ def test_start_clears_the_failure_of_a_guest_that_has_migrated_since_and_leaves_
 @pytest.mark.usefixtures("tidy")
 def test_a_guest_that_a_failed_migration_has_blocked_is_cleared_and_is_stopped(cluster):
     def block():
-        # Its disk is not shared.
+        # libvirt takes the folder for a local one, and refuses.
         cluster.run("n1", "crm_resource", "--move", "--resource", NAME, "--node", "n1")
         cluster.wait("it is blocked", lambda: cluster.status("n1").resource(NAME).is_blocked)
         cluster.run("n1", "crm_resource", "--clear", "--resource", NAME)

@@ -52,7 +52,7 @@ def guest(cluster):
             cluster.run(node, "sh", "-ec", PREPARE)
         cluster.run("n1", "sh", "-c", f"cat > {FOLDER}/guest.xml", given=small_guests.definition(NAME, DISK))
         service = (f"service.probe={PROBE}", "service.interval=5", "service.timeout=5")
-        kvmha(cluster, "n1", "add", f"{FOLDER}/guest.xml", "prefers=n2", *service)
+        kvmha(cluster, "n1", "add", f"{FOLDER}/guest.xml", "nodes=n2", "--override", *service)
         with backups_of(cluster, NAME, "n1", repository=f"sftp:root@n1:{FOLDER}/repository"):
             yield
     finally:

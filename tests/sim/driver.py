@@ -61,6 +61,8 @@ class Case:
     """The beginnings of what ``invariants.find_leftovers`` may find afterwards."""
     again: Callable | None = None
     """Called with the world and the first result in place of the same command, where the manual has another way."""
+    last_words: str = ""
+    """What the command prints when it is finished, if the same command is a new order from then on."""
     is_detached: bool = False
     """Whether a service does the work after the command has ended with 0, so that a fault may leave it undone."""
     then: Callable | None = None
@@ -199,6 +201,8 @@ class Run:
             self._check_failover()
             _wait_for_round_time(world)
             faults.end_all(world)
+        if case.last_words and case.last_words in done.out and case.is_done(world):
+            done = done.replace(rc=0)
         if done.rc or (point and not case.is_done(world) and (world.guests.failed_nodes or case.is_detached)):
             _wait_for_round_time(world)
             done = case.again(world, done) if case.again else finish(world, start(world, case))

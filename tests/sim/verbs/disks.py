@@ -74,7 +74,7 @@ def list_pool(world, pool):
 MOVE_OF_STOPPED = Case("disk move web1 vda one", is_in_pool("web1", "vda", "one"), stopped_guest, name="stopped")
 
 CASES = [
-    Case("disk add db1 16M pool=one", is_in_pool("db1", "vdb", "one")),
+    Case("disk add db1 16M pool=one", is_in_pool("db1", "vdb", "one"), last_words="vdb added"),
     Case("disk grow db1 vdb 32M", has_size("db1", "vdb", 32 * MIB), pool_disks),
     Case("disk grow web1 vda 32M", has_size("web1", "vda", 32 * MIB), stopped_guest, name="stopped", points=20),
     Case("disk move db1 vda one", is_in_pool("db1", "vda", "one"), points=120),

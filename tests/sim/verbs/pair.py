@@ -194,7 +194,7 @@ CASES = [
         f"guest create db1 memory=512M vcpu=1 disk=8M network=none image={IMAGE}",
         lambda world: has_disks(world, "db1", vda=8),
     ),
-    _case("disk add web1 12M", lambda world: has_disks(world, "web1", vda=16, vdb=8, vdc=12)),
+    _case("disk add web1 12M", lambda world: has_disks(world, "web1", vda=16, vdb=8, vdc=12), last_words="vdc added"),
     _case("disk grow web1 vda 24M", lambda world: has_disks(world, "web1", vda=24, vdb=8)),
     _case("disk remove web1 vdb", lambda world: has_disks(world, "web1", vda=16), orders={"web1": [DROP]}),
     _case("migrate web1 n2", has_moved, points=50),

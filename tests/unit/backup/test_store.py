@@ -127,7 +127,8 @@ def test_a_file_system_that_dies_leaves_no_backup(workplace):
         for pid in children(PROGRAM):
             os.kill(pid, signal.SIGKILL)
 
-    with pytest.raises(CommandError, match="file system has ended"):
+    # It may die before restic has entered its mounts.
+    with pytest.raises(CommandError, match=r"file system has ended|nsenter: cannot open"):
         workplace.back_up(watch=kill)
     assert workplace.backups() == []
 
