@@ -7,7 +7,6 @@ import shutil
 import sys
 import textwrap
 
-from kvmha.operations.progress import clear_bar
 from kvmha.record import plain
 
 TYPE_CHECKING = False
@@ -69,7 +68,7 @@ class ChangeReport:
 
     def step(self, line: str) -> None:
         """Print a step, or in a dry run what would be done; beside JSON on standard error."""
-        clear_bar()
+        _clear_bar()
         print(line, file=sys.stderr if self.is_json else sys.stdout, flush=True)
 
     def finish(self, **result: object) -> None:
@@ -87,5 +86,12 @@ def start_report(args: argparse.Namespace) -> ChangeReport:
 
 def print_progress(line: str) -> None:
     """Print on standard error how far something is, or what is to be known of it."""
-    clear_bar()
+    _clear_bar()
     print(line, file=sys.stderr, flush=True)
+
+
+def _clear_bar() -> None:
+    # The help of a verb loads this module, and shows no progress.
+    from kvmha.operations.progress import clear_bar
+
+    clear_bar()
