@@ -66,6 +66,8 @@ class Coordinator(FakeHost):
         if argv == crm_simulate.STATE_ARGV:
             is_now = given == recorded("after.cib.xml")
             self.commands[argv] = recorded("after.state.xml" if is_now else "before.state.xml")
+        elif "--save-graph" in argv:
+            self.commands[argv] = (1, "", "no transition is recorded")
         elif "journalctl" in (argv[0], argv[-1].partition(" ")[0]):
             node = "n1" if argv[0] == "journalctl" else argv[-2]
             self.commands[argv] = "\n".join(self.read_journal(node, float(re.search(r"@([\d.]+)", str(argv))[1])))

@@ -29,9 +29,16 @@ NAMES_OF_OTHERS = {
 """What promtool has against names that are those of ha_cluster_exporter."""
 
 
+class RecordedNode(FakeHost):
+    def run(self, *argv, **more):
+        if "--save-graph" in argv:
+            self.commands[argv] = (1, "", "no transition is recorded")
+        return super().run(*argv, **more)
+
+
 def node(name: str) -> FakeHost:
     """Return a node of a recorded cluster, on which only Pacemaker answers."""
-    host = FakeHost()
+    host = RecordedNode()
     host.files[corosync_conf.PATH] = (RECORDED / "cluster/corosync.conf").read_bytes()
     host.commands[cib.query_argv()] = (RECORDED / f"cluster/{name}.cib.xml").read_text()
     host.commands[crm_simulate.STATE_ARGV] = (RECORDED / f"cluster/{name}.state.xml").read_text()

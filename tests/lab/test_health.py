@@ -123,7 +123,8 @@ def assert_remark_reaches_people(cluster):
     cluster.run(node, "virsh", "suspend", GUEST)
     try:
         cluster.wait("status has the remark", lambda: shows("status"), limit=60)
-        assert shows("cluster", "check", "--live")
+        # status asks libvirt itself; the others have the monitor's word.
+        cluster.wait("the check has the remark", lambda: shows("cluster", "check", "--live"), limit=60)
         assert shows("preflight", GUEST)
     finally:
         cluster.run(node, "virsh", "resume", GUEST)
