@@ -48,9 +48,6 @@ modprobe dm-thin-pool
 echo 'activation { monitoring = 0 }' >/etc/lvm/lvmlocal.conf
 """
 
-FORGET_LOGINS = "rm /root/.ssh/config"
-"""A shared login would outlive the node that it leads to."""
-
 
 @pytest.fixture(scope="module")
 def bare(request):
@@ -95,7 +92,6 @@ def test_getting_started_leads_to_a_guest_on_drbd_that_grows_survives_a_power_cu
         type_line("n2# kvmha disk grow web1 vda +8M")
         # As the timer would, and as the status then asks.
         type_line("n1# kvmha survivor --apply")
-        type_line(f"every# {FORGET_LOGINS}")
         type_section("6. Cut the power")
         assert pair.settled()["web1"] == ("n2",)
         assert_disk(pair, "n2")
