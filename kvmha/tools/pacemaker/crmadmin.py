@@ -20,6 +20,9 @@ AT_WORK = ("S_POLICY_ENGINE", "S_TRANSITION_ENGINE")
 
 POLL_S, ANSWER_TIMEOUT_S = 0.05, 2.0
 
+BEGIN_S = 0.3
+"""After a change the controller stays idle for the transition-delay, which is 250 ms in the templates."""
+
 
 def status_argv(node: str) -> tuple[str, ...]:
     """Return the command that prints the state of a node's controller."""
@@ -27,14 +30,17 @@ def status_argv(node: str) -> tuple[str, ...]:
 
 
 def wait_while_at_work(host: Host, *, timeout: float) -> None:
-    """Wait while the coordinator has a transition. That proves nothing: it also returns if there is no answer."""
+    """Wait for the end of a transition that runs or is about to. That proves nothing: it also ends without answer."""
     if host.which(PROGRAM) is None:
         return
     with contextlib.suppress(CommandError):
         node = _query(host, DC_ARGV, "node_name")
+        due_at = host.now() + BEGIN_S
         for _ in host.poll(timeout, POLL_S) if node else ():
             began = host.now()
-            if _query(host, status_argv(node), "state") not in AT_WORK:
+            if _query(host, status_argv(node), "state") in AT_WORK:
+                due_at = began
+            elif began >= due_at:
                 return
             # A slow node keeps two thirds of its time for the transition.
             host.sleep(2 * (host.now() - began))

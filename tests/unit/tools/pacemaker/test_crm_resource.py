@@ -36,14 +36,16 @@ def test_a_guest_whose_first_monitor_reported_a_reduced_service_is_not_waited_fo
     assert host.now() == begun + 10.0
 
 
-@pytest.mark.parametrize(("busy_s", "rc", "waited_s"), [(0.3, 0, 0.3), (99.0, 0, 10.0), (99.0, 102, 0.0)],
-                         ids=["short", "long", "no-answer"])  # fmt: skip
+@pytest.mark.parametrize(("busy_s", "rc", "waited_s"),
+                         [(0.6, 0, 0.6), (99.0, 0, 10.0), (0.0, 0, 0.3), (99.0, 102, 0.0)],
+                         ids=["short", "long", "none", "no-answer"])  # fmt: skip
 def test_crm_resource_is_asked_when_a_short_transition_has_ended(busy_s, rc, waited_s):
     host, wait = FakeHost(), ("crm_resource", "--wait", "--timeout=10s")
     host.which, begun = lambda program: program, host.now()
 
     def answer():
-        state = "S_TRANSITION_ENGINE" if host.now() < begun + busy_s else "S_IDLE"
+        # The controller is idle for the transition-delay.
+        state = "S_TRANSITION_ENGINE" if 0.24 < host.now() - begun < busy_s else "S_IDLE"
         return rc, f'<crmd node_name="n2" state="{state}" result="ok"/>', ""
 
     host.commands |= {crmadmin.DC_ARGV: '<dc node_name="n2"/>', crmadmin.status_argv("n2"): answer, wait: ""}
