@@ -12,7 +12,7 @@ from tests.lab.test_guest_commands import kvmha, pids
 
 NAME, NEW = "day1", "day2"
 FOLDER = "/srv/day"
-DISK = f"{FOLDER}/day1.img"
+DISK = f"{FOLDER}/system.img"
 QUICK = "options.force_stop=true"
 CONSOLES = (
     "<serial type='pty'/><graphics type='vnc'><listen type='none'/></graphics><video><model type='none'/></video>"
