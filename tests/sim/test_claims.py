@@ -224,8 +224,7 @@ def test_an_update_waits_for_a_command_that_has_begun_on_its_node_since_the_gate
     world.wait_until(lambda: not update.steps, 600)
     with held(world, "disk grow db1 vda 32M", "cibadmin --query", node="n3") as grow:
         update.is_released = True
-        world.sleep(200)
-        assert world.nodes["n3"].part(Pacemaker).is_running
+        assert not world.wait_until(lambda: not world.nodes["n3"].part(Pacemaker).is_running, 200)
     assert (grow.done.rc, update.command.rc) == (0, 0)
 
 
