@@ -11,12 +11,15 @@ import itertools
 import pytest
 
 from kvmha.ocf import codes
+from kvmha.resources.virtual_domain import started_domains
 from tests.sim import clusters, invariants
 from tests.sim.tools import libvirt, qemu
 from tests.sim.tools.libvirtd import Libvirtd
 from tests.sim.violation import Violation
 
 CONFIG, NODES = "/etc/kvmha/web1.xml", ("n1", "n2")
+
+NOTE = f"{started_domains.FOLDER}/web1"
 
 XML = clusters.DOMAIN.format(name="web1", uuid="3f1f9a52-0c1b-4b6f-9d3e-5f7c2f6b1a01", disks="")
 
@@ -131,6 +134,43 @@ def test_a_stop_that_dies_as_well_is_made_up_for_by_the_next(action, delay):
         recover(world, order, "n2", probes=False)
 
     sweep(action, delay, finish)
+
+
+@pytest.mark.parametrize("delay", DELAYS.values(), ids=DELAYS)
+def test_after_a_killed_start_a_stop_needs_no_definition_and_leaves_no_note(delay):
+    def finish(world, _order):
+        files = world.nodes["n1"].files
+        is_noted = files.find(NOTE)
+        files.remove(CONFIG)
+        if is_noted:
+            succeed(world, "n1", "stop")
+        files.put(CONFIG, XML)
+        succeed(world, "n1", "stop")
+        assert not files.find(NOTE)
+        succeed(world, "n1", "start")
+        assert b"starting=1" not in files.read(NOTE)
+        succeed(world, "n1", "monitor")
+
+    sweep("start", delay, finish)
+
+
+def test_without_libvirt_nobody_knows_what_a_killed_start_has_asked_for(monkeypatch):
+    doubts = set()
+
+    def ask_while_libvirt_hangs(world):
+        with monkeypatch.context() as patch:
+            patch.setattr(libvirt, "open", lambda *_arguments: world.sleep(3600.0))
+            return call(world, "n1", "monitor"), call(world, "n1", "stop")
+
+    def finish(world, order):
+        if requests := world.nodes["n1"].part(Libvirtd).requests:
+            requests.clear()
+            doubts.add(ask_while_libvirt_hangs(world))
+        recover(world, order, "n1", probes=True)
+
+    sweep("start", DELAYS["within-the-step"], finish)
+    assert doubts == {(codes.ERR_GENERIC, codes.ERR_GENERIC)}
+    assert ask_while_libvirt_hangs(slow_libvirts()) == (codes.NOT_RUNNING, codes.SUCCESS)
 
 
 def test_the_sweep_sees_a_copy_that_runs_twice():

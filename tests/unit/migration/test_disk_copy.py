@@ -281,26 +281,6 @@ def test_what_forbids_the_copy_is_one_sentence(cluster, capsys, monkeypatch):
 # ------------------------------------------------------------------------------------------- SIGKILL
 
 
-class Killed(BaseException):
-    """The command is no more: nothing of it runs any longer, not even what it would do on its way out."""
-
-
-def killed(cluster, monkeypatch, name):
-    """Lead a move until something is called, and end there as by SIGKILL."""
-
-    def die(*_words, **_options):
-        raise Killed
-
-    carrying = cluster.carrying()
-    with monkeypatch.context() as patch:
-        patch.setattr(carrying, name, die)
-        patch.setattr(DiskCopy, "revert", lambda _carrying: "")
-        with pytest.raises(Killed):
-            carrying.run()
-    cluster.context.refresh()
-    return carrying
-
-
 def set_aside_and_killed(cluster, monkeypatch):
     """End just after the disks of the source got other names."""
     carrying = cluster.carrying()
@@ -319,24 +299,6 @@ def mend(cluster, **options):
 def idle(cluster):
     cluster.host.commands[("crm_resource", "--refresh", "--resource", "web1", "--node", "n1")] = ""
     return cluster
-
-
-def test_after_a_sigkill_the_next_command_puts_the_disks_back_and_the_guest_runs(idle, monkeypatch):
-    set_aside_and_killed(idle, monkeypatch)
-    assert (PATH in idle.host.files, idle.guest.is_active) == (False, False)
-    assert mend(idle) is True
-    undone(idle)
-    assert idle.host.files[PATH] == b"what is on the disk"
-    assert idle.messages[-1] == "web1: started on n1 again"
-    assert mend(idle) is False, "nothing is left"
-
-
-@pytest.mark.parametrize("moment", ["_check_still_stopped", "_wait_for_stop"])
-def test_after_a_sigkill_while_it_copies_nothing_is_left_on_the_target(idle, monkeypatch, moment):
-    killed(idle, monkeypatch, moment)
-    assert idle.held() == ("web1",)
-    assert mend(idle) is True
-    undone(idle)
 
 
 def test_what_was_cut_short_is_only_told_where_nothing_may_be_changed(idle, monkeypatch):

@@ -61,10 +61,6 @@ WRONG_GUEST = {
 """A wrong value of each parameter."""
 
 
-class Killed(BaseException):
-    """The agent is no more, in the middle of something."""
-
-
 def definition(name="web1", uuid=UUID, more=""):
     """Return a domain definition as text."""
     return f"<domain type='kvm'><name>{name}</name>{uuid and f'<uuid>{uuid}</uuid>'}{more}</domain>"

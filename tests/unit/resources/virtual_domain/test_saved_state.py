@@ -9,7 +9,8 @@ import pytest
 from kvmha.host import CommandMissing, CommandTimeout, Host
 from kvmha.ocf import codes
 from tests.fakes import HANGS, REFUSES, UNREACHABLE, FakeLibvirt
-from tests.unit.resources.virtual_domain.calls import CONFIG, OTHER, REMEMBERED, UUID, Killed, call, definition, reason
+from tests.kills import Killed
+from tests.unit.resources.virtual_domain.calls import CONFIG, OTHER, REMEMBERED, UUID, call, definition, reason
 
 CHANGED = definition(more="<!-- a device more, by virsh -->")
 SYNC = ("csync2", "-x", CONFIG)

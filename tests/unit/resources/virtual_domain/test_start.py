@@ -1,4 +1,4 @@
-"""A start beside a libvirt that restarts, hangs or loses the answer, and a start that is killed or repeated."""
+"""A start beside a libvirt that restarts, hangs or loses the answer, and a start that is repeated."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ from kvmha.resources.virtual_domain import disk_copy_state
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import move_constraint
 from kvmha.tools.qemu import qemu_process
-from tests.fakes import HANGS, LOST, REFUSES, UNREACHABLE, FakeHost, FakeLibvirt
-from tests.unit.resources.virtual_domain.calls import CONFIG, REMEMBERED, Killed, call, definition, reason
+from tests.fakes import HANGS, LOST, REFUSES, UNREACHABLE, FakeLibvirt
+from tests.unit.resources.virtual_domain.calls import CONFIG, REMEMBERED, call, definition, reason
 
 AWAY = pytest.mark.parametrize("trouble", [UNREACHABLE, LOST])
 BY = pytest.mark.parametrize("given", [{"config": CONFIG}, {"domain": "web1"}], ids=["config", "domain"])
@@ -233,79 +233,6 @@ def test_a_start_that_finds_the_guest_clears_the_doubt(host, libvirt):
     libvirt.run_guest()
     assert call(host, "start") == codes.SUCCESS
     assert not is_starting(host)
-
-
-# --------------------------------------------------------------- killed starts
-
-
-def _killed_at(number):
-    """Return a world whose agent is killed in the given one of its dealings with libvirt, and that dealing or None."""
-    host = FakeHost()
-    libvirt = FakeLibvirt(host)
-    host.files[CONFIG] = definition().encode()
-    count = 0
-    enter = FakeLibvirt._enter
-    died = []
-
-    def dealing(self, method, limit=10.0):
-        nonlocal count
-        count += 1
-        if count == number:
-            died.append(method)
-            raise Killed
-        enter(self, method, limit)
-
-    return host, libvirt, dealing, died
-
-
-@pytest.mark.parametrize("is_carried_out", [True, False], ids=["libvirt-goes-on", "libvirt-drops-it"])
-@pytest.mark.parametrize("number", range(1, 9))
-def test_after_a_killed_start_stop_and_probe_tell_the_truth(monkeypatch, number, is_carried_out):
-    host, libvirt, dealing, died = _killed_at(number)
-    monkeypatch.setattr("kvmha.tools.libvirt.Libvirt", libvirt)
-    monkeypatch.setattr("kvmha.ocf.report.Report.log", lambda self, text, warning=False: None)
-    with monkeypatch.context() as patch:
-        patch.setattr(FakeLibvirt, "_enter", dealing)
-        try:
-            call(host, "start")
-        except Killed:
-            pass
-    if died == ["create"]:
-        # Whether it is done later or not cannot be known without libvirt.
-        libvirt.trouble[""] = HANGS
-        assert call(host, "monitor") == codes.ERR_GENERIC
-        assert call(host, "stop") == codes.ERR_GENERIC
-        libvirt.trouble.clear()
-        if is_carried_out:
-            libvirt.run_guest()
-    here = bool(host.processes)
-    absent = codes.ERR_GENERIC if is_starting(host) else codes.NOT_RUNNING
-    assert call(host, "monitor") == (codes.SUCCESS if here else absent)
-    host.files.pop(CONFIG)
-    if here:
-        assert call(host, "stop") == codes.SUCCESS
-    host.files[CONFIG] = definition().encode()
-    assert call(host, "stop") == codes.SUCCESS
-    assert not host.processes
-    assert REMEMBERED not in host.files
-    assert call(host, "start") == codes.SUCCESS
-    assert len(host.processes) == 1
-    assert not is_starting(host)
-
-
-def test_the_killing_reaches_the_create(monkeypatch):
-    reached = set()
-    for number in range(1, 9):
-        host, libvirt, dealing, died = _killed_at(number)
-        monkeypatch.setattr("kvmha.tools.libvirt.Libvirt", libvirt)
-        monkeypatch.setattr("kvmha.ocf.report.Report.log", lambda self, text, warning=False: None)
-        with monkeypatch.context() as patch:
-            patch.setattr(FakeLibvirt, "_enter", dealing)
-            try:
-                call(host, "start")
-            except Killed:
-                reached.update(died)
-    assert {"domain", "persistent_domain", "create"} <= reached
 
 
 # ------------------------------------------------------ the copy-on-write image

@@ -1,0 +1,34 @@
+"""What a killed command on disks promises beside the invariants."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.sim import invariants
+from tests.sim.guests import STOP
+from tests.sim.moments import held
+from tests.sim.verbs.migration import LOCAL_DISK, local_disk
+
+MOMENTS = {
+    "the guest stops": ("cibadmin --patch", "crm_mon"),
+    "it copies": ("sparseSendAll",),
+    "it has copied": ("sparseSendAll", "crm_mon"),
+    "the disk is set aside": (f"rename {LOCAL_DISK}", "cibadmin --query"),
+}
+
+
+@pytest.mark.parametrize("steps", MOMENTS.values(), ids=MOMENTS)
+def test_the_next_migration_reverts_a_killed_copy_and_leaves_nothing_on_the_target(steps):
+    world = local_disk()
+    world.guests.allow("old1", STOP)
+    with held(world, "migrate old1 n3 --copy-disks", *steps) as copy:
+        copy.command.end()
+    assert "old1" not in invariants.find_places(world)
+    done = world.kvmha("n1", "migrate old1 n1")
+    assert "old1: started on n1 again" in done.out + done.err
+    world.settle()
+    assert invariants.find_places(world)["old1"] == "n1"
+    folder, _, name = LOCAL_DISK.rpartition("/")
+    assert [world.nodes[node].host.list_names(folder) for node in ("n1", "n3")] == [[name], []]
+    assert invariants.find_leftovers(world) == []
+    assert "already runs on n1" in world.kvmha("n1", "migrate old1 n1", rc=2).err
