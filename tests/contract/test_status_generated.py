@@ -184,7 +184,8 @@ def test_what_the_check_finds_is_not_well_and_takes_the_time_from_those_it_conce
 
 def seeds(quick, more):
     slow = pytest.mark.slow(rare="more drawn clusters, for combinations that the first ones lack")
-    return [*range(quick), *(pytest.param(seed, marks=slow) for seed in range(quick, more))]
+    further = (pytest.param(seed, marks=slow if seed < more // 4 else pytest.mark.soak) for seed in range(quick, more))
+    return [*range(quick), *further]
 
 
 def draw_cluster(cluster, seed):

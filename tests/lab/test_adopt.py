@@ -181,7 +181,7 @@ def test_our_agents_are_in_charge_afterwards(shell):
 
 
 @pytest.mark.slow(rare="an adoption that is killed")
-@pytest.mark.parametrize("changes", [1, 2, 3, 4])
+@pytest.mark.parametrize("changes", [2, *(pytest.param(count, marks=pytest.mark.soak) for count in (1, 3, 4))])
 @pytest.mark.parametrize("way", ["on", "back"])
 def test_a_run_that_was_killed_is_finished_by_another_node_in_either_direction(shell, changes, way):
     processes = shell.processes()

@@ -95,7 +95,7 @@ def guest(lab, tmp_path_factory):
         cluster.run(node, "sh", "-c", f"umount --lazy {STORAGE}; rm -rf {FOLDER}")
 
 
-@pytest.mark.parametrize("seed", [1, 2])
+@pytest.mark.parametrize("seed", [1, pytest.param(2, marks=pytest.mark.soak)])
 def test_after_any_writes_crashes_and_migrations_the_restored_disk_is_the_guests(guest, seed):
     cluster, chance = guest.cluster, random.Random(seed)
     steps = ["backup"] * 4 + ["migrate"] * 2 + ["crash"]
@@ -117,10 +117,11 @@ def test_after_any_writes_crashes_and_migrations_the_restored_disk_is_the_guests
             assert cluster.qemu_pids(guest.node, GUEST) == process
 
 
-def test_ten_power_cuts_during_backups_spoil_no_backup_and_lose_no_guest(guest, build):
+@pytest.mark.parametrize("count", [2, pytest.param(10, marks=pytest.mark.soak)])
+def test_power_cuts_during_backups_spoil_no_backup_and_lose_no_guest(guest, build, count):
     cluster, lab, chance, cuts = guest.cluster, guest.cluster.lab, random.Random(3), []
     seconds = guest.back_up()
-    while len(cuts) < 10:
+    while len(cuts) < count:
         older, node = guest.sha256(), guest.node
         guest.write(chance)
         victim, boot, after = (node, SERVER)[len(cuts) % 2], cluster.boot_id(GUEST), chance.uniform(0.15, 1) * seconds

@@ -69,7 +69,12 @@ def test_two_labs_run_side_by_side_and_leave_no_trace(names):
 @pytest.mark.slow(rare="a lab up that is killed")
 @pytest.mark.parametrize(
     ("kernel", "seconds"),
-    [("container", 0.5), ("container", 2.0), ("container", 4.0), ("uml", 1.0), ("uml", 5.0), ("uml", 15.0)],
+    [
+        ("container", 2.0),
+        ("uml", 5.0),
+        *(pytest.param("container", seconds, marks=pytest.mark.soak) for seconds in (0.5, 4.0)),
+        *(pytest.param("uml", seconds, marks=pytest.mark.soak) for seconds in (1.0, 15.0)),
+    ],
 )
 def test_down_removes_what_an_up_that_was_killed_has_made(names, checkout, kernel, seconds):
     host = Host()

@@ -265,8 +265,8 @@ def test_a_node_that_does_not_come_back_stops_it_and_no_second_run_begins(update
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("count", [2, pytest.param(10, marks=pytest.mark.soak)])
-def test_updates_that_are_killed_at_random_moments_are_finished_by_continue(update, build, count):
+@pytest.mark.soak
+def test_updates_that_are_killed_at_random_moments_are_finished_by_continue(update, build):
     cluster, log = update.cluster, build / "update-killed.txt"
     seed = random.randrange(1_000_000)
     chance = random.Random(seed)
@@ -282,7 +282,7 @@ def test_updates_that_are_killed_at_random_moments_are_finished_by_continue(upda
 
     with FailoverObserver(cluster.host, cluster.lab, reads_journals=False) as observer:
         # A run may end before its moment has come.
-        while sum(code < 0 for _, _, code, _ in kills) < count:
+        while sum(code < 0 for _, _, code, _ in kills) < 10:
             words, after = next_words(), chance.uniform(3, 40)
             code = update.run_observed(observer, *words, log=log, kill_after=after)
             kills.append((words[0], round(after, 1), code, update.status(RUNNER)["nodes"][0]["phase"]))

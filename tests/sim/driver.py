@@ -23,7 +23,7 @@ REPEATS = 2
 """How many equal steps in a row count, as in a loop that waits."""
 
 MOST_POINTS = 600
-"""Of one case, with --all. An update has over 2,000, and each takes a second."""
+"""Of one case, in the soak. An update has over 2,000, and each takes a second."""
 
 PATIENCE_S = 900.0
 """Seconds in which what is left may still end by itself."""

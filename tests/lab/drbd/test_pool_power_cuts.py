@@ -31,6 +31,9 @@ from tests.lab.drbd.test_pools import HALT, create, qemu_of, size_in_qemu
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(7200)]
 
+SIMULATED = pytest.mark.soak
+"""The simulation cuts the power in these commands on DRBD too, and test_pools.py kills most of them at each step."""
+
 TILL, RECORD = "till", 4096
 
 # It has no system, so it is back at once, and costs nothing. A disk leaves the SCSI bus without the guest's help.
@@ -119,7 +122,7 @@ class Till:
                 say(f"# kvmha {' '.join(words)}: exit code {command.process.returncode}\n{command.output}")
                 if is_done(command.output) if lost == self.node else command.process.returncode == 0:
                     return cuts
-                if "is there already since" in command.output:
+                if "is there already" in command.output:
                     # A clone that was added before the last cut; its origin has run on.
                     return cuts
                 assert lost, f"has failed while both nodes were there: {command.output}"
@@ -239,12 +242,14 @@ def till(pooled, is_home_first):
     return till
 
 
+@SIMULATED
 def test_add(till):
     words = ("disk", "add", TILL, f"{SIZE // MIB}M")
     assert till.run_with_cuts(*words, passed=None, is_done=lambda output: "sdb added" in output) >= 12
     till.check_end("sda", "sdb")
 
 
+@SIMULATED
 def test_grow(till):
     before = till.provide_disk("sdb", SIZE).size
     assert till.run_with_cuts("disk", "grow", TILL, "sdb", "+6M", is_done=lambda output: "grown to" in output) >= 4
@@ -252,6 +257,7 @@ def test_grow(till):
     till.check_end("sda", "sdb")
 
 
+@SIMULATED
 def test_remove(till):
     name = till.provide_disk("sdb", SIZE).name
     assert till.run_with_cuts("disk", "remove", TILL, "sdb", is_done=lambda _output: not till.find_disk("sdb")) >= 2
@@ -259,6 +265,7 @@ def test_remove(till):
     assert sums(till.pair, name, 1) == till.expected("sdb")
 
 
+@SIMULATED
 def test_prune(till):
     if till.find_disk("sdb") or len(list_disks(till.pair)) == 1:
         till.provide_disk("sdb", SIZE)
@@ -277,6 +284,7 @@ def test_move(till):
     till.check_end(*till.first_targets)
 
 
+@SIMULATED
 def test_create(till):
     words = create(till.pair, till.node, "new1", "16M")
     till.pair.run(till.node, "sync")

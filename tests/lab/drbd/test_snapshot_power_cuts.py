@@ -37,8 +37,15 @@ def thin(uml_lab):
         pair.restore()
 
 
-@pytest.mark.parametrize("role", ["reader", "home"])
-@pytest.mark.parametrize("moment", MOMENTS)
+@pytest.mark.parametrize(
+    ("moment", "role"),
+    [
+        # Each moment once, and with the other node in the soak.
+        pytest.param(moment, role, marks=() if role == chosen else pytest.mark.soak)
+        for moment, chosen in zip(MOMENTS, ("home", "reader", "home"))
+        for role in ("reader", "home")
+    ],
+)
 def test_a_power_cut_spoils_no_backup_and_the_next_one_cleans_up(thin, moment, role, tmp_path):
     (home, reader), server, log = thin.sides(), thin.nodes[0], tmp_path / "backup.txt"
     nodes = {"home": home, "reader": reader, "repository": server}

@@ -10,12 +10,13 @@ from __future__ import annotations
 import pytest
 
 from kvmha.lab.guest import parse_answer
+from tests.lab.drbd.conftest import NODES
 from tests.lab.drbd.pair import GUEST, PRIMARY, allows_two
 from tests.lab.drbd.writer import Customer, say
 
 
-# test_stock_hosts.py has the same story with more in it, where there is an NFS server.
-@pytest.mark.slow
+# test_stock_hosts.py has the same story with more in it. It needs an NFS server, which a lab of three nodes lacks.
+@(pytest.mark.soak if NODES == 2 else pytest.mark.slow)
 def test_a_guest_on_drbd_moves_live_and_survives_a_power_cut(guests_pair):
     pair = guests_pair
 

@@ -157,6 +157,6 @@ def test_a_lost_nodes_guests_wait_for_nobody(scheduler):
     check(scheduler, random.Random(3).sample([state for state in all_states() if fits(state)], SOME))
 
 
-@pytest.mark.slow
+@pytest.mark.soak
 def test_a_lost_nodes_guests_wait_for_nobody_in_any_state(scheduler):
     check(scheduler, [state for state in all_states() if fits(state)])

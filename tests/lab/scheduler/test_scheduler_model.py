@@ -116,28 +116,29 @@ def reason_of(case: Compared) -> str | None:
     return None
 
 
-@pytest.fixture(scope="session")
-def bookworm(tmp_path_factory) -> pacemaker.Scheduler:
-    return pacemaker.scheduler("bookworm", tmp_path_factory.mktemp("drafts"))
+ON_TRIXIE = pytest.param("trixie", marks=pytest.mark.slow(rare="the same CIBs for Pacemaker 3, from a second image"))
 
 
-@pytest.fixture(scope="session")
-def trixie(tmp_path_factory) -> pacemaker.Scheduler:
-    return pacemaker.scheduler("trixie", tmp_path_factory.mktemp("drafts"))
+@pytest.fixture(scope="module", params=["bookworm", ON_TRIXIE])
+def suite(request) -> str:
+    return request.param
+
+
+@pytest.fixture(scope="module")
+def scheduler(suite, tmp_path_factory) -> pacemaker.Scheduler:
+    return pacemaker.scheduler(suite, tmp_path_factory.mktemp("drafts"))
 
 
 @settings(max_examples=SOME, deadline=None, derandomize=True, phases=(Phase.generate,))
 @given(seed=st.integers(10_000, 2**32))
-def test_what_is_foretold_is_what_happens(bookworm, seed):
-    case = compared(bookworm, seed)
+def test_what_is_foretold_is_what_happens(scheduler, seed):
+    case = compared(scheduler, seed)
     check_safety(case)
     assert not case.differences or reason_of(case), case.differences
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("suite", ["bookworm", "trixie"])
-def test_two_thousand_times(suite, request, build):
-    scheduler = request.getfixturevalue(suite)
+@pytest.mark.soak
+def test_two_thousand_times(suite, scheduler, build):
     counted: Counter[str] = Counter()
     unexplained = []
     with ThreadPoolExecutor(2) as threads:
