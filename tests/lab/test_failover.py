@@ -50,14 +50,6 @@ def test_the_census_sees_a_guest_that_runs_twice(unmanaged):
     assert sorted((copy.name, copy.node) for copy in census.double_runs[0].copies) == [("web3", "n1"), ("web3", "n3")]
 
 
-@pytest.mark.slow(rare="a power cut outside of a drill, whose story shows the same return")
-def test_the_fenced_node_comes_back_and_joins(cluster):
-    cluster.lab.power("n3", "off")
-    cluster.wait("n3 is lost", lambda: not node_is_online(cluster, "n3"))
-    cluster.wait("n3 was fenced, has booted and joined", lambda: node_is_online(cluster, "n3"))
-    cluster.wait("the cluster is well", cluster.is_well)
-
-
 @pytest.mark.slow
 def test_who_dies_before_it_gives_another_its_power_back_does_so_after_its_boot(cluster):
     """All three go within seconds, one comes back by itself: without the others it has no quorum, and fences nobody."""

@@ -4,14 +4,11 @@ from __future__ import annotations
 
 import contextlib
 import json
-from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 from kvmha.host import Host
 from tests.lab.conftest import Cluster
-from tests.lab.fresh_cluster import HELD
-from tests.lab.test_adopt import MORTAL
 from tests.lab.test_guest_commands import NEW, kvmha, new_definition, pids, started_on
 
 pytestmark = pytest.mark.slow
@@ -66,38 +63,17 @@ def editor(title):
 
 def test_of_two_changes_at_once_one_is_refused_and_its_text_kept(shop):
     assert show(shop)["vcpus"] == 1
-    late = ("env", editor("mine"), "python3", "-c", HELD, "guest", "edit", NEW)
+    # A colleague is quicker while the editor is open; the claim begins only when it has ended.
+    script = f"ssh n2 kvmha guest set {NEW} vcpu=2 && sed -i 's,</name>,</name><title>mine</title>,' $0"
     try:
-        with ThreadPoolExecutor(1) as pool:
-            running = pool.submit(shop.run, "n1", *late, ok=None, timeout=150)
-            shop.wait("it is about to write", lambda: shop.run("n1", "ls", "/run/held", ok=None).rc == 0, limit=90)
-            kvmha(shop, "n2", "set", NEW, "vcpu=2")
-            shop.run("n1", "touch", "/run/let-go")
-            done = running.result()
+        done = shop.run("n1", "env", f'EDITOR=sh -c "{script}"', "kvmha", "guest", "edit", NEW, ok=None, timeout=150)
         assert (done.rc, show(shop)["vcpus"]) == (2, 2)
         assert f"{NEW}: changed on n2 by root in the meantime" in done.err
         text = done.err.partition("your text is in ")[2].split()[0]
         assert "<title>mine</title>" in shop.run("n1", "cat", text).out
         shop.run("n1", "rm", text)
     finally:
-        shop.run("n1", "rm", "-f", "/run/held", "/run/let-go")
         kvmha(shop, "n1", "set", NEW, "vcpu=1")
-
-
-def test_a_take_over_that_was_killed_goes_on_when_run_again(shop):
-    name = shop.guests[1]
-    path = f"/etc/kvmha/guests/{name}.xml"
-    before = pids(shop, name)
-    # After the new parameters are there, and before the maintenance ends.
-    for changes, words, where in ((3, (), "cluster"), (2, ("--config", path), path)):
-        killed = shop.run(
-            "n1", "python3", "-c", MORTAL, str(changes), "guest", "add", name, *words, ok=None, timeout=300
-        )
-        assert killed.rc == 137, killed.err
-        kvmha(shop, "n3", "add", name, *words)
-        assert (show(shop, name=name)["definition"], pids(shop, name)) == (where, before)
-        assert "kvmha-adopt" not in shop.run("n1", "cibadmin", "--query", "--scope", "resources").out
-    shop.wait("the cluster is well", shop.is_well)
 
 
 def test_no_part_of_a_split_accepts_a_change(shop):

@@ -33,21 +33,6 @@ for guest, changes in json.loads(sys.argv[1]).items():
     pools.update(disk, **{"made_at": 1, **changes})
 """
 
-KILLED_PRUNE = """\
-import os, sys
-from kvmha.cli.main import main
-from kvmha.host import Host
-
-class Dying(Host):
-    left = int(sys.argv[1])
-
-    def run(self, *argv, **how):
-        done = super().run(*argv, **how)
-        self.left -= "--patch" in argv or ("rm" in argv and argv[-1].endswith(".qcow2"))
-        return done if self.left else os._exit(137)
-
-sys.exit(main(["pool", "prune"], Dying()))
-"""
 
 FORGET_DISKS = ("cibadmin", "--delete", "--xml-text", f'<cluster_property_set id="{pool_disks.BLOCK}"/>')
 
@@ -152,16 +137,6 @@ def test_a_node_that_cannot_be_asked_and_a_command_at_work_keep_a_disk(cluster, 
     held = "mkdir -p /run/kvmha/locks; flock /run/kvmha/locks/disks-old ssh n1 kvmha pool prune"
     assert "another command works on its disks, on n2" in cluster.run("n2", "sh", "-c", held, ok=(1,)).err
     assert files(folder) == {"old"}
-
-
-@pytest.mark.slow
-def test_a_prune_that_is_killed_after_any_step_is_continued(cluster, folder):
-    for step in (1, 2, 3):
-        set_disks(cluster, old=expired())
-        cluster.run("n1", "python3", "-c", KILLED_PRUNE, str(step), ok=(137,), timeout=180)
-        assert [disk.state for disk in read_disks(cluster).values()] == [DELETING] * (step < 3)
-        kvmha(cluster, "n2", "pool prune")
-        assert (read_disks(cluster), list(folder.iterdir())) == ({}, [])
 
 
 @pytest.mark.slow

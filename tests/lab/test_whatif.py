@@ -75,14 +75,6 @@ def one(cluster, victim):
     return both(phase, cut_at, entries, victim, guests)
 
 
-@pytest.mark.slow(rare="a power cut outside of a drill, whose story compares the same places")
-def test_what_was_predicted_for_a_power_cut_is_what_happens(cluster, build):
-    found = one(cluster, "n1")
-    order = sorted(found, key=lambda name: found[name][1])
-    assert sorted(found, key=lambda name: found[name][0]) == order == ["lost", "fenced", "started"]
-    (build / "whatif.json").write_text(json.dumps({name: list(pair) for name, pair in found.items()}))
-
-
 def test_an_answer_that_was_written_down_is_given_again(cluster):
     predict(cluster, "n1", "n2")
     (newest,) = json.loads(cluster.run("n2", "kvmha", "decisions", "--limit", "1", "--json").out)

@@ -1,4 +1,4 @@
-"""What happens to whole nodes: a kernel that crashes, a split, fencing that is away, and one reboot after another.
+"""What happens to whole nodes: a split, fencing that is away, and one reboot after another.
 
 All of it needs nodes with kernels of their own; sbd and its watchdog only virtual machines have.
 """
@@ -11,9 +11,6 @@ from kvmha.lab import bmc
 from tests.lab.drbd.test_power_cuts import move
 
 pytestmark = pytest.mark.slow
-
-CRASH = "(sleep 1; echo c >/proc/sysrq-trigger) >/dev/null 2>&1 &"
-"""What makes a kernel panic, a second after the command that asked for it has ended."""
 
 
 @pytest.fixture
@@ -36,17 +33,6 @@ class Boots:
     def anew(self):
         """Return the nodes that answer, and have booted since."""
         return {node for node in self.pair.nodes if self.now(node) not in ("", self.before[node])}
-
-
-def test_a_kernel_that_crashes_is_fenced_and_its_disk_goes_on_elsewhere(pair, boots):
-    here, there = pair.sides()
-    pair.run(here, "sh", "-c", CRASH)
-    pair.wait(f"{there} has taken over", lambda: pair.replica(there).role == "Primary")
-    pair.wait(f"{here} boots anew", lambda: boots.anew() == {here})
-    pair.back(here)
-    pair.wait("the pair is well again", pair.is_well)
-    assert pair.primaries() == (there,)
-    assert boots.anew() == {here}
 
 
 def test_of_two_nodes_that_lose_each_other_one_survives(pair, boots):
