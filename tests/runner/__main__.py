@@ -10,6 +10,7 @@ import time
 from pathlib import Path
 
 from tests.runner import changes, parts, plans
+from tests.runner.seconds import MEASURED, format_measured
 from tests.runner.stages import Result, Run, Stage, format_summary
 
 CHECKOUT = Path(__file__).resolve().parents[2]
@@ -73,6 +74,9 @@ def main():
     line = f"{commit} {name} {verdict} in {seconds / 60:.1f} min"
     with (CHECKOUT / "build/tests/results.txt").open("a") as file:
         print(time.strftime("%Y-%m-%dT%H:%MZ", time.gmtime()), line, file=file)
+    if options.all and not run.is_interrupted:
+        with MEASURED.open("a") as file:
+            file.write(format_measured(result.output for result in run.results))
     print(f"\ndev: {line} (build/tests/results.txt)\n{format_summary(run.results, seconds)}")
     return {"passed": 0, "failed": 1, "interrupted": 130}[verdict]
 

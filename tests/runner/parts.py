@@ -2,25 +2,34 @@
 
 from __future__ import annotations
 
-from pathlib import Path
+from itertools import accumulate
 
 from tests.runner import plans
+from tests.runner.seconds import read_table
 
-TABLE = Path(__file__).with_name("seconds.txt")
-
-
-def read_seconds():
-    """Return the seconds by path."""
-    rows = (line.split() for line in TABLE.read_text().splitlines() if line and not line.startswith("#"))
-    return {path: int(seconds.lstrip("~")) for seconds, path in rows}
+BESIDE = 3
+"""So many seconds of tests without a lab delay the lab beside them by one, as in the default run."""
 
 
 def weigh_all(checkout):
-    """Return the seconds of all that --all runs, in its order. A file that is not listed has those of its folder."""
-    table = read_seconds()
+    """Return, in the order of --all, the seconds that each file adds to it. One without a line has those of its folder.
+
+    The files that need no lab are spread evenly among those beside which they run.
+    """
+    table = read_table()
     files = [plans.GUARDS, *plans.list_test_files(checkout)]
     folders = sorted((path for path in table if path.endswith("/")), key=len, reverse=True)
-    return {file: table[file if file in table else next(filter(file.startswith, folders))] for file in files}
+    seconds = {file: table[file if file in table else next(filter(file.startswith, folders))] for file in files}
+    labless, patient, alone = plans.group_files(files)
+    seconds |= {file: -(-seconds[file] // BESIDE) for file in labless}
+    places = {**_spread(labless, seconds), **_spread(patient, seconds)}
+    return {file: seconds[file] for file in (*sorted(places, key=places.get), *alone)}
+
+
+def _spread(files, seconds):
+    """Return where the middle of each file lies in the time of all, from 0 to 1."""
+    ends = list(accumulate(map(seconds.get, files)))
+    return {file: (end - seconds[file] / 2) / ends[-1] for file, end in zip(files, ends)}
 
 
 def split(seconds, count):

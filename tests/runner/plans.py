@@ -40,6 +40,15 @@ IN_A_NODE = (
 """The tests of Pacemaker's tools and pcs. A node of the lab runs those with the mark ``in_node``, and this machine the
 others. A node of Debian 13 runs all of them."""
 
+ALONE = tuple(
+    f"tests/lab/test_{name}.py"
+    for name in (
+        "ansible", "booth", "debian_13", "disaster", "floating_ip_links", "getting_started", "ipsec", "modular_libvirt",
+        "second_site_page", "site_clusters", "survivor",
+    )
+)  # fmt: skip
+"""Slow tests whose own labs have the templates' short token, kernels of their own, or a compiler at work."""
+
 OWN_PROCESSES = ("unshare", "--pid", "--fork", "--mount-proc", "sh", "-c", 'trap : INT; "$@"; exit', "sh")
 """A PID namespace, with sh as its init. kvmha looks for guests among all processes, and a lab has a web1 too.
 
@@ -71,13 +80,20 @@ def list_test_files(checkout):
     return sorted(files, key=lambda file: (KINDS.index(kind_of(file)), file))
 
 
-def make_stages(files, marks, *, prefix="", may_be_empty=True):
+def group_files(files):
+    """Return those that need no lab, those of labs that bear them at their side, and those that need the machine."""
+    labless = [file for file in files if kind_of(file) in (QUICK, SYSTEM)]
+    alone = [file for file in files if file in ALONE or kind_of(file) == DRBD]
+    return labless, [file for file in files if kind_of(file) == CONTAINERS and file not in ALONE], alone
+
+
+def make_stages(files, marks, *, prefix="", may_be_empty=True, options=()):
     """Return, by kind, the stages that run each test of these files with these marks once."""
     by_kind = {kind: [file for file in files if kind_of(file) == kind] for kind in KINDS}
     by_kind[SYSTEM] += by_kind[QUICK]
-    pytest = (sys.executable, "-m", "pytest")
+    pytest = (sys.executable, "-m", "pytest", *options)
     commands = {
-        QUICK: (*LOWER_PRIORITY, "./dev", "test", "--quick", "-m", f"{marks} and not in_node and not system"),
+        QUICK: (*LOWER_PRIORITY, "./dev", "test", "--quick", *options, "-m", f"{marks} and not in_node and not system"),
         SYSTEM: (*LOWER_PRIORITY, *OWN_PROCESSES, *pytest, "-m", f"{marks} and not in_node and system"),
         CONTAINERS: (*pytest, "-m", marks),
         DRBD: (*pytest, "-m", marks),
@@ -101,12 +117,19 @@ def plan_default(files):
 
 def plan_changed(files, touched):
     """Return the default run, and then the slow tests of the touched files."""
-    return [*plan_default(files), [list(make_stages(touched, SLOW, prefix="slow-").values())]]
+    return [*plan_default(files), *_arrange(touched, SLOW, "slow-")]
 
 
 def plan_all(files):
-    """Return the run of all tests of these files, one stage at a time: many slow ones are about a failover's times."""
-    stages = list(make_stages([file for file in files if file != GUARDS], ALL).values())
-    if GUARDS in files:
-        stages = [LINT, Stage("guards", ("./dev", "guards")), *stages]
-    return [[[IMAGE], [PACKAGE]], [stages]]
+    """Return the run of all tests of these files."""
+    return [[[IMAGE], [PACKAGE]], *_arrange(files, ALL, "", ("-p", "tests.runner.seconds"))]
+
+
+def _arrange(files, marks, prefix, options=()):
+    """Return two steps: the patient labs beside all that needs none, and then the other labs."""
+    labless, patient, alone = (
+        list(make_stages(group, marks, prefix=prefix + word, options=options).values())
+        for group, word in zip(group_files([file for file in files if file != GUARDS]), ("", "", "alone-"))
+    )
+    guards = [LINT, Stage("guards", (*LOWER_PRIORITY, "./dev", "guards"))] if GUARDS in files else []
+    return [[patient, [*guards, *labless]], [alone]]

@@ -8,7 +8,7 @@ from collections import Counter
 
 import pytest
 
-from tests.runner import changes, parts, plans
+from tests.runner import changes, parts, plans, seconds
 
 
 @pytest.fixture(scope="module")
@@ -61,6 +61,20 @@ def test_a_quick_file_runs_without_root_but_for_its_system_tests():
     }
 
 
+def test_tests_without_a_lab_run_beside_a_patient_one_only():
+    files = ["tests/unit/test_a.py", "tests/lab/test_stop.py", "tests/lab/test_booth.py", "tests/lab/drbd/test_b.py"]
+    assert [[[stage.name for stage in queue] for queue in step] for step in plans.plan_all(files)[1:]] == [
+        [["containers"], ["quick", "system"]],
+        [["alone-containers", "alone-drbd"]],
+    ]
+
+
+def test_each_part_with_tests_without_a_lab_has_a_lab_to_run_them_beside(checkout):
+    groups = [plans.group_files(part) for part in parts.split(parts.weigh_all(checkout), 8)]
+    assert sum(bool(labless) for labless, _patient, _alone in groups) >= 3
+    assert all(patient for labless, patient, _alone in groups if labless)
+
+
 def test_the_longest_part_is_as_short_as_the_order_allows():
     assert parts.split({"a": 1, "b": 1, "c": 5, "d": 3, "e": 3}, 2) == [["a", "b", "c"], ["d", "e"]]
     assert parts.split({"a": 9, "b": 1, "c": 1}, 3) == [["a"], ["b"], ["c"]]
@@ -70,7 +84,7 @@ def test_the_longest_part_is_as_short_as_the_order_allows():
 
 
 def test_the_table_of_seconds_names_only_what_is_there(checkout):
-    assert [path for path in parts.read_seconds() if not (checkout / path).exists()] == []
+    assert [path for path in (*seconds.read_table(), *plans.ALONE) if not (checkout / path).exists()] == []
 
 
 def test_every_package_is_in_the_table_of_changes(checkout):
@@ -93,7 +107,7 @@ def test_every_pattern_of_the_table_of_changes_has_a_file(files):
 def test_a_change_brings_the_tests_of_its_innermost_folder_and_itself(files):
     changed = ["kvmha/adopt/new.py", "tests/site/test_pull.py", "README.md"]
     assert changes.select_files(changed, files) == ["tests/site/test_pull.py", "tests/lab/test_adopt.py"]
-    assert plans.plan_changed(files, [])[-1] == [[]]
+    assert plans.plan_changed(files, []) == [*plans.plan_default(files), [[], []], [[]]]
 
 
 def test_changes_are_those_committed_since_the_revision_and_those_not_committed(tmp_path):
