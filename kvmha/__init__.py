@@ -14,6 +14,12 @@ PROMOTION_SCORE_PREFIX = "drbd-promotion-score-"
 DUAL_PRIMARY_MARKS = "/run/kvmha/drbd-window"
 """The folder with a mark for each DRBD resource for which this node allows two primaries. A reboot ends both."""
 
+HELD_MARKS = "drbd-held"
+"""The kind of state file that marks a DRBD resource whose Primary role a guest or a command holds on this node."""
+
+HELD_ROLE_PREFIX = "drbd-primary-"
+"""The private node attribute that tells the other nodes so; the resource's name follows."""
+
 FENCE_MARKS = "/var/lib/kvmha/drbd-fenced"
 """The folder with a mark for each DRBD resource for which this node keeps a peer from promotion, over a reboot too."""
 

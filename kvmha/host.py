@@ -550,7 +550,7 @@ class Host:
         """Close what ``open_to_read`` has opened."""
         posix.close(fd)
 
-    def lock(self, path: str, *, timeout: float) -> int | None:
+    def lock(self, path: str, *, timeout: float, is_shared: bool = False) -> int | None:
         """Take a lock that other processes respect, for ``unlock``; None if they held it for ``timeout`` seconds."""
         import fcntl
         import os
@@ -560,7 +560,7 @@ class Host:
         until = self.now() + timeout
         while True:
             try:
-                fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                fcntl.flock(fd, (fcntl.LOCK_SH if is_shared else fcntl.LOCK_EX) | fcntl.LOCK_NB)
                 return fd
             except BlockingIOError:
                 if self.now() >= until:

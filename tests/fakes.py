@@ -248,7 +248,7 @@ class FakeHost(Host):
     def close(self, fd: int) -> None:
         self.closed.append(self.open_files[fd])
 
-    def lock(self, path: str, *, timeout: float) -> int | None:
+    def lock(self, path: str, *, timeout: float, is_shared: bool = False) -> int | None:
         return 1
 
     def unlock(self, lock: int | None) -> None:
@@ -772,7 +772,7 @@ class FakeLibvirt:
         self._enter("set_migration_note")
         self.notes[guest.name] = text
 
-    def mark_resource(self, guest: GuestIdentity, resource: str) -> None:
+    def mark_resource(self, guest: GuestIdentity, resource: str, *, drbd=(), source="") -> None:
         self._enter("mark_resource")
         found = self._find(guest)
         if found is not None:

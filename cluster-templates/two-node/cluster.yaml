@@ -46,6 +46,7 @@ replication:
   # What a resynchronisation may take of the disks, MiB/s, and how `kvmha drbd verify` compares them.
   max_rate: 100
   verify_algorithm: crc32c
+  # primary: resource       # a DRBDPrimary for each disk, as before kvmha drbd convert
 
 # Where kvmha guest create and kvmha disk add make disks; the first pool is the default.
 # pools:

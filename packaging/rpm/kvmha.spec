@@ -154,6 +154,9 @@ if [ -d /run/systemd/system ]; then
     for unit in %{units}/timers.target.wants/kvmha-* %{units}/paths.target.wants/kvmha-*; do
         systemctl start "${unit##*/}" || :
     done
+    for unit in libvirtd.service virtqemud.service; do
+        ! systemctl --quiet is-active "$unit" || systemctl reload "$unit" || :
+    done
     systemctl try-restart kvmha-exporter.service kvmha-double-run.service || :
     for unit in pacemaker.service pacemaker_remote.service; do
         ! systemctl --quiet is-active "$unit" || systemctl start virt-guest-shutdown.target || :
@@ -201,6 +204,7 @@ fi
 %exclude /usr/share/kvmha/vagrant
 %license LICENSE
 /etc/kvmha
+/etc/libvirt/hooks/qemu.d/kvmha
 /usr/bin/kvmha
 /usr/lib/kvmha
 /usr/lib/ocf/lib/kvmha

@@ -67,17 +67,21 @@ class OpenFile:
             number += 1
         return min(max(number * block, offset), size)
 
-    def try_lock(self):
+    def try_lock(self, is_shared=False):
         """Take the file's flock, and tell whether it was free."""
-        holder = self.entry.lock
-        if holder is None or not holder.holders:
-            self.entry.lock = self
+        locks = self.entry.lock or ()
+        others = [(file, shares) for file, shares in locks if file.holders and file is not self]
+        if not all(is_shared and shares for _file, shares in others):
+            return False
+        if (self, is_shared) not in locks:
+            self.entry.lock = (*others, (self, is_shared))
             self.node.world.changed()
-        return self.entry.lock is self
+        return True
 
     def closed(self):
-        if self.entry.lock is self:
-            self.entry.lock = None
+        locks = self.entry.lock or ()
+        if any(file is self for file, _shares in locks):
+            self.entry.lock = tuple(lock for lock in locks if lock[0] is not self) or None
             self.node.world.changed()
 
 

@@ -33,7 +33,7 @@ class Entry:
     kind, mode, uid, gid = 0, 0o644, 0, 0
     volume, inode, changed_at = None, 0, 0.0
     lock = None
-    """The open file that holds its flock."""
+    """The open files that hold its flock, each with whether it shares it."""
     size = 0
 
 

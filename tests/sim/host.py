@@ -243,11 +243,11 @@ class NodeHost(Host):
         self.world.check_alive()
         self.world.process.close(fd)
 
-    def lock(self, path, *, timeout):
+    def lock(self, path, *, timeout, is_shared=False):
         self.files.make_folders(os.path.dirname(path))
         opened = OpenFile(self.node, path, os.O_RDWR | os.O_CREAT, 0o600)
         fd = self.world.process.keep(opened)
-        if self.world.wait_until(opened.try_lock, timeout):
+        if self.world.wait_until(lambda: opened.try_lock(is_shared), timeout):
             return fd
         self.close(fd)
         return None

@@ -157,6 +157,10 @@ def imports(module: str, node: ast.AST, known: set[str], *, early: bool = True) 
             yield from imports(module, child, known, early=early and not later)
 
 
+HOLD_DRBD = ("kvmha.resources.virtual_domain.drbd_disks", "kvmha.resources.virtual_domain.libvirt_hook")
+"""A guest promotes its disks with the code of the agents of DRBD, and so with their guards."""
+
+
 def room(module: str) -> str:
     return module.split(".")[1] if "." in module else ""
 
@@ -176,7 +180,9 @@ def wrong_direction(seen: Import) -> Iterator[str]:
             yield seen.refused(f"no verb of {theirs} that {mine} uses (move what both need to a shared room)")
     elif theirs != mine and theirs not in MAY_IMPORT[mine]:
         yield seen.refused(f"{mine} may not import {theirs}")
-    elif seen.target.startswith(SHARED):
+    elif seen.target.startswith(SHARED) or (
+        seen.module in HOLD_DRBD and seen.target.startswith("kvmha.resources.drbd")
+    ):
         return
     elif theirs == mine and mine in STRANGERS and seen.target.split(".")[2:3] != seen.module.split(".")[2:3]:
         yield seen.refused(f"modules of {mine} do not import each other")

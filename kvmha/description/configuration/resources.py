@@ -64,7 +64,13 @@ def drbd_parts(description: ClusterDescription) -> Iterator[Part]:
     tickets = {disk: guest.ticket for guest in description.guests for disk in guest.disks if guest.ticket}
     for disk in description.drbd:
         yield _drbd_device_part(disk, description)
-        yield _drbd_primary_part(disk, tickets.get(disk.name), description)
+        if not guests_hold_disks(description):
+            yield _drbd_primary_part(disk, tickets.get(disk.name), description)
+
+
+def guests_hold_disks(description: ClusterDescription) -> bool:
+    """Tell whether guests promote their DRBD disks themselves, and no DRBDPrimary does."""
+    return description.replication.primary == "guest"
 
 
 def _drbd_device_part(disk: DrbdResource, description: ClusterDescription) -> Part:
@@ -93,16 +99,20 @@ def _drbd_primary_part(disk: DrbdResource, ticket: str | None, description: Clus
                     operation("monitor", times.monitor, MONITOR_INTERVAL)),
         meta={"allow-migrate": "true"},
     )  # fmt: skip
-    attribute = f"{PROMOTION_SCORE_PREFIX}{disk.name}"
     constraints: list[Constraint] = [
         Colocation(id=f"{primary}-with-drbd", resource=primary, with_resource=clone, score="INFINITY"),
         _start_order(f"{device}-then-primary", first=clone, then=primary),
-        # The agent of the device writes how good its replica is; without that attribute there is none.
-        _attribute_rule(f"{primary}-score", primary, "defined", attribute),
-        _attribute_rule(f"{primary}-known", primary, "not_defined", attribute, score="-INFINITY"),
+        *_replica_rules(primary, primary, disk.name),
     ]  # fmt: skip
     constraints += _ticket_constraints(primary, ticket, description)
     return Part(title=f"Primary role of {disk.name}", primitive=primitive, constraints=tuple(constraints))
+
+
+def _replica_rules(prefix: str, resource: str, disk: str) -> Iterator[Location]:
+    """Yield the rules that keep a resource to current replicas; the device's agent writes how good its replica is."""
+    attribute = f"{PROMOTION_SCORE_PREFIX}{disk}"
+    yield _attribute_rule(f"{prefix}-score", resource, "defined", attribute)
+    yield _attribute_rule(f"{prefix}-known", resource, "not_defined", attribute, score="-INFINITY")
 
 
 def _attribute_rule(name: str, resource: str, operation: str, attribute: str, score: str = "") -> Location:
@@ -137,7 +147,8 @@ def guest_parts(description: ClusterDescription) -> Iterator[Part]:
         waiting += [(other, order) for other in guest.after for order in _after_constraints(guest.name, other)]
         ready = [constraint for other, constraint in waiting if other in declared]
         waiting = [(other, constraint) for other, constraint in waiting if other not in declared]
-        constraints = (*_node_constraints(guest, description), *_base_score(guest, avoided), *_disk_constraints(guest),
+        constraints = (*_node_constraints(guest, description), *_base_score(guest, avoided),
+                       *_disk_constraints(guest, description),
                        *_ticket_constraints(guest.name, guest.ticket, description), *ready,
                        *(_unlocked_guests_first(description) if guest is description.guests[-1] else ()))  # fmt: skip
         yield Part(title=f"guest {guest.name}", primitive=_guest_primitive(guest, description), constraints=constraints)
@@ -173,7 +184,8 @@ def _guest_primitive(guest: Guest, description: ClusterDescription) -> Resource:
         lock_s=allowed_lock_s(guest),
     )
     waits = {"description": WAIT_META} if guest.after else {}
-    operations = [operation("start", times.start, **waits), operation("stop", times.stop),
+    promotion_s = _drbd_timeouts(description).promote if guest.disks and guests_hold_disks(description) else 0
+    operations = [operation("start", times.start + promotion_s, **waits), operation("stop", times.stop),
                   operation("migrate_to", times.migrate_to).replace(on_fail=_migrate_to_on_fail(guest, description)),
                   operation("migrate_from", times.migrate_from),
                   operation("monitor", times.monitor, MONITOR_INTERVAL)]  # fmt: skip
@@ -214,14 +226,17 @@ def _stickiness(guest: Guest, description: ClusterDescription) -> dict[str, str]
 def _migrate_to_on_fail(guest: Guest, description: ClusterDescription) -> str:
     """Return on-fail of migrate_to; empty for Pacemaker's default, a stop on both nodes and a start.
 
-    A guest on DRBD always has the default: its disk's Primary role moves before it, and would be left half migrated.
+    A guest behind a DRBDPrimary always has the default: that role moves before it, and would be left half migrated.
     """
-    return "block" if guest.migrate and not guest.disks and description.migration.given_up == "stay" else ""
+    can_stay = not guest.disks or guests_hold_disks(description)
+    return "block" if guest.migrate and can_stay and description.migration.given_up == "stay" else ""
 
 
 def _guest_params(guest: Guest, description: ClusterDescription) -> dict[str, str]:
     """Return the agent's parameters: from the guest's fields, overridden by its options."""
     params = {"config": guest.config} if guest.config else {"domain": guest.name, "definition": "cluster"}
+    if guest.disks and guests_hold_disks(description):
+        params["drbd_resources"] = " ".join(guest.disks)
     if description.migration.transport:
         params["migration_transport"] = description.migration.transport
     if guest.options.get("migration_transport", description.migration.transport) == "tls":
@@ -259,12 +274,14 @@ def node_utilization(node: Node, *, is_counted: bool) -> dict[str, str]:
     return values
 
 
-def _disk_constraints(guest: Guest) -> Iterator[Constraint]:
+def _disk_constraints(guest: Guest, description: ClusterDescription) -> Iterator[Constraint]:
+    is_held = guests_hold_disks(description)
     for disk in guest.disks:
-        primary = drbd_primary_id(disk)
-        name = f"{guest.name}-with-{primary}"
-        yield Colocation(id=name, resource=guest.name, with_resource=primary, score="INFINITY")
-        yield _start_order(f"{primary}-then-{guest.name}", first=primary, then=guest.name)
+        needed = drbd_clone_id(disk) if is_held else drbd_primary_id(disk)
+        yield Colocation(id=f"{guest.name}-with-{needed}", resource=guest.name, with_resource=needed, score="INFINITY")
+        yield _start_order(f"{needed}-then-{guest.name}", first=needed, then=guest.name)
+        if is_held:
+            yield from _replica_rules(f"{guest.name}-on-{disk}", guest.name, disk)
 
 
 def _count_avoided(description: ClusterDescription) -> dict[str, int]:

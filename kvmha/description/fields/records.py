@@ -126,6 +126,7 @@ class Replication(Record):
     timeout: int
     max_rate: int
     verify_algorithm: str
+    primary: str | None = None
 
 
 class DrbdResource(Record):

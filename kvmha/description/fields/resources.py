@@ -78,6 +78,9 @@ REPLICATION = (
            help="The highest rate of a resynchronisation (c-max-rate)."),
     choice_field("verify_algorithm", ("crc32c", "sha1", "sha256", "md5"), default="crc32c",
            help="How an online verification compares the disks (verify-alg)."),
+    choice_field("primary", ("guest", "resource"),
+           help="What holds the Primary role of a disk: its guest, or a resource DRBDPrimary of its own. Without this "
+           "field a cluster keeps what it has, and a new one takes guest."),
 )  # fmt: skip
 
 DRBD = (

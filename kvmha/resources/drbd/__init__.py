@@ -7,7 +7,7 @@ promotion score follows the state, and never changes the result of an action.
 
 from __future__ import annotations
 
-from kvmha import FENCE_MARKS, SPLIT_BRAIN_MARKS
+from kvmha import FENCE_MARKS, HELD_MARKS, SPLIT_BRAIN_MARKS
 from kvmha.host import CommandTimeout
 from kvmha.ocf import codes, state_file
 from kvmha.ocf.agent import Agent, OcfError
@@ -29,8 +29,8 @@ class DRBD(Agent):
     shortdesc = "Manages a replica of a DRBD resource"
     longdesc = """
     Brings a DRBD resource up on each of its nodes, and promotes it where the cluster wants it written. It serves as a
-    promotable clone, and as a plain one beside ocf:kvmha:DRBDPrimary, which moves the promoted role with a guest. The
-    clone's meta attribute notify should be true.
+    promotable clone, and as a plain one whose Primary role follows a guest: by the parameter drbd_resources of
+    ocf:kvmha:VirtualDomain, or by ocf:kvmha:DRBDPrimary. The clone's meta attribute notify should be true.
 
     It records the state of its peers' data on the node's own disk, and promotes no replica while a peer may hold newer
     data. Only DRBD itself can prevent the loss of what a cut-off node writes before it is fenced: configure fencing
@@ -126,11 +126,13 @@ class DRBD(Agent):
 
     def _update_beside(self, resource: str, state: ReplicaState) -> ReplicaState:
         """Update the marks, constraints and notices of the replica, if a mark or a change says that it is needed."""
+        if mark := state_file.read(self.host, HELD_MARKS, resource):
+            self._watch_held_role(resource, state.replica, mark.get("opener", ""))
         if self.host.exists(replica.dual_primary_mark(resource)):
             from kvmha.resources.drbd import dual_primary
 
             dual_primary.close(self)
-        if state.replica.is_promoted and self.host.exists(f"{FENCE_MARKS}/{resource}"):
+        if self.host.exists(f"{FENCE_MARKS}/{resource}"):
             from kvmha.resources.drbd import unfence_peer
 
             unfence_peer.remove_leftover_constraints(self, state.replica)
@@ -149,6 +151,14 @@ class DRBD(Agent):
             replica_state.update_words(self, resource, changes)
             state = state.replace(words={**state.words, **changes})
         return state
+
+    def _watch_held_role(self, resource: str, seen: replica.Replica, opener: str) -> None:
+        """See to a Primary role that a guest or a command holds, unless its last opener still has the device."""
+        is_open = self.host.link(opener) in [f"/dev/drbd{minor}" for minor in seen.minors]
+        if not is_open or seen.suspended != "no" or self.env.is_probe:
+            from kvmha.resources.drbd.held_role import HeldRole
+
+            HeldRole(self.host, resource, self.env, timeout=self.time_left() * 0.7).watch(seen)
 
     def _judge_unanswered(self, resource: str, error: CommandTimeout) -> int:
         """Return the exit code if drbdsetup does not answer: degraded for suspended_grace, as slow is not dead."""

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from kvmha import PROMOTION_SCORE_PREFIX
+from kvmha import HELD_ROLE_PREFIX, PROMOTION_SCORE_PREFIX
 from kvmha.host import CommandError
 from kvmha.policy.peer_data import NodeView
-from kvmha.tools.pacemaker import crm_mon
+from kvmha.tools.pacemaker import attrd_updater, crm_mon
 from kvmha.tools.pacemaker.crm_attribute import Attribute, is_no_cluster
 
 TYPE_CHECKING = False
@@ -24,14 +24,14 @@ def gather_nodes(agent: Agent, resource: str) -> tuple[NodeView, ...] | None:
     """Return the cluster's view of each node, or None if no cluster answers."""
     try:
         status = crm_mon.query(agent.host, timeout=min(LIMIT, agent.time_left() / 2 + 0.1))
+        return None if status is None else nodes_in_status(agent, resource, status)
     except CommandError as error:
         agent.report.log(f"{resource}: {error}", warning=True)
         return None
-    return None if status is None else nodes_in_status(agent, resource, status)
 
 
 def nodes_in_status(agent: Agent, resource: str, status: ClusterStatus) -> tuple[NodeView, ...]:
-    """Return the view of each node in a cluster status."""
+    """Return the view of each node in a cluster status. Raises CommandError."""
     names = {cluster: drbd for drbd, cluster in parse_node_map(str(agent.values.get("node_map", "")))}
     promoted = _promoted_nodes(agent, resource, status)
     return tuple(
@@ -71,7 +71,7 @@ def _fenced_at(status: ClusterStatus, name: str) -> float:
 
 
 def _promoted_nodes(agent: Agent, resource: str, status: ClusterStatus) -> set[str]:
-    """Return the nodes on which the cluster has the resource promoted, by a promotable clone or by a DRBDPrimary."""
+    """Return where the resource is promoted: by a promotable clone, a DRBDPrimary, a guest or a command."""
     instance = agent.env.instance.partition(":")[0]
 
     def is_ours(candidate: ResourceStatus) -> bool:
@@ -79,7 +79,12 @@ def _promoted_nodes(agent: Agent, resource: str, status: ClusterStatus) -> set[s
             return candidate.name in (instance, f"primary-{resource}")
         return candidate.name.partition(":")[0] == instance and candidate.role in PROMOTED_ROLES
 
-    return {node for candidate in status.resources if is_ours(candidate) for node in candidate.nodes}
+    ours = [candidate for candidate in status.resources if is_ours(candidate)]
+    is_plain = any(each.agent.endswith("kvmha:DRBD") and each.role == "Started" for each in status.resources)
+    if ours or not is_plain or sum(node.is_online for node in status.nodes) < 2:
+        return {node for candidate in ours for node in candidate.nodes}
+    limit = min(LIMIT, agent.time_left() / 2 + 0.1)
+    return set(attrd_updater.query_all(agent.host, HELD_ROLE_PREFIX + resource, timeout=limit) or ())
 
 
 def parse_node_map(text: str) -> list[tuple[str, str]]:

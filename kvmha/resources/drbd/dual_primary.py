@@ -46,6 +46,12 @@ def migration_side(host: Host, resource: str) -> str:
     return _parse_mark(host, resource)[0]
 
 
+def awaits_guest(host: Host, resource: str) -> bool:
+    """Tell whether this node is the target of a migration whose QEMU may be about to open the device."""
+    side, age = _parse_mark(host, resource)
+    return side == TARGET and age <= dual_primary_rules.PROMOTION_WAIT_S
+
+
 def open_for_target(agent: Agent, node: str) -> None:
     """Allow two primaries on the source of a migration to ``node``, once both replicas are ready. Raises OcfError."""
     replica, peer = _wait_for_agreement(agent, node, dual_primary_rules.why_not_allow)

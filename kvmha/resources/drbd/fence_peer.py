@@ -181,7 +181,7 @@ def _write_constraint(call: HandlerCall, resource: str, constraints: Constraints
     if constraints.between(own_node, peer_node) is not None:
         return True
     if constraints.holder is None:
-        call.report.log(f"{resource}: no DRBDPrimary and no promotable clone of it in the cluster", warning=True)
+        call.report.log(f"{resource}: no clone of it in the cluster", warning=True)
         return False
     # The mark comes first: the monitor does not look for a constraint without one.
     unfence_peer.write_mark(call.host, resource)

@@ -29,11 +29,29 @@ def end_copies(agent: Agent, replica: Replica) -> None:
     host = agent.host
 
     def is_copy(pid: int) -> bool:
-        return COPY_MARK in host.cmdline(pid) and any(_has_open(host, pid, minor) for minor in replica.minors)
+        return COPY_MARK in host.cmdline(pid) and is_open_in(host, pid, replica)
 
     for pid in filter(is_copy, sorted(host.pids())):
         agent.report.log(f"{replica.resource}: ending kvmha's copy of a disk (pid {pid}) to demote", warning=True)
         host.kill(pid, SIGKILL, still=functools.partial(is_copy, pid), wait=0.0)
+
+
+def find_descriptor(host: Host, replica: Replica) -> str:
+    """Return the path in /proc of a descriptor that a process has on one of the devices; empty if there is none."""
+    paths = (f"/proc/{pid}/fd/{name}" for pid in host.pids() for name in host.list_names(f"/proc/{pid}/fd"))
+    return next((path for path in paths if any(_is_device(host, path, minor) for minor in replica.minors)), "")
+
+
+def has_guest(host: Host, replica: Replica) -> bool:
+    """Tell whether a guest's QEMU has one of the devices open."""
+    from kvmha.tools.qemu import qemu_process
+
+    return any(is_open_in(host, pid, replica) for pid in qemu_process.find_all_processes(host))
+
+
+def is_open_in(host: Host, pid: int, replica: Replica) -> bool:
+    """Tell whether a process has one of the devices open."""
+    return any(_has_open(host, pid, minor) for minor in replica.minors)
 
 
 def find_openers(host: Host, minor: int) -> list[str]:

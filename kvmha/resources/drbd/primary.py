@@ -4,8 +4,9 @@ The device is up on every node with a replica: that is ocf:kvmha:DRBD, as a plai
 and DRBD is promoted there. Because it can migrate, Pacemaker itself starts and ends the time in which two nodes may
 write: migrate_to and migrate_from come before the guest's, and the stop on the source comes after the guest's.
 
-Invariant: stop returns 0 only if DRBD is not promoted on this node; two primaries are allowed only from migrate_to to
-the stop, or to the monitor that finds the permission left behind.
+Invariant: stop returns 0 only if DRBD is not promoted on this node, or a guest holds the role in its place
+(``held_role``); two primaries are allowed only from migrate_to to the stop, or to the monitor that finds the permission
+left behind.
 """
 
 from __future__ import annotations
@@ -67,27 +68,50 @@ class DRBDPrimary(Agent):
         if replica is None or not replica.is_promoted:
             return codes.NOT_RUNNING
         if "fencing" in replica.suspended and not self.env.is_probe:
-            self._resume_io(replica)
+            self.resume_io(replica)
         if replica.fails_io:
             raise OcfError(codes.ERR_GENERIC, f"{self.resource}: all I/O fails since it was demoted by force")
         return codes.SUCCESS
 
     def start(self) -> int:
         """Promote DRBD here, if no other node may hold newer data or write."""
-        from kvmha.resources.drbd import dual_primary, promote
+        from kvmha.resources.drbd import dual_primary, held_mark, promote
 
         dual_primary.close(self, now=True)
         promote.promote_replica(self)
+        if held_mark.is_marked(self.host, self.resource):
+            held_mark.remove(self.host, self.resource)
         return codes.SUCCESS
 
     def stop(self) -> int:
         """Demote DRBD here, and check that it is demoted; then allow one primary only."""
-        from kvmha.resources.drbd import demote, dual_primary
+        from kvmha.resources.drbd import demote, dual_primary, held_mark
 
-        if self.read_replica() is not None:
+        replica = self.read_replica()
+        if replica is not None and replica.is_promoted and self._is_replaced(replica):
+            held_mark.write(self.host, self.resource)
+            held_mark.try_to_publish(self, self.resource)
+            return codes.SUCCESS
+        if replica is not None:
             demote.demote_replica(self)
         dual_primary.close(self, now=True)
         return codes.SUCCESS
+
+    def _is_replaced(self, replica: Replica) -> bool:
+        """Tell whether this resource has left the configuration, and the role stays with the guest that has it open."""
+        from kvmha.host import CommandError
+        from kvmha.resources.drbd import held_mark, openers
+        from kvmha.tools.pacemaker import promotion_constraints
+
+        if not held_mark.is_marked(self.host, self.resource) and not openers.has_guest(self.host, replica):
+            return False
+        for _ in self.host.poll(self.time_left() / 2, 1.0):
+            try:
+                holder = promotion_constraints.read(self.host, self.resource, timeout=self.time_left() / 2).holder
+            except (CommandError, ValueError):
+                continue
+            return holder is not None and holder.is_held
+        return False
 
     def migrate_to(self) -> int:
         """Allow two primaries on the source of the migration."""
@@ -125,7 +149,7 @@ class DRBDPrimary(Agent):
                 raise OcfError(codes.ERR_INSTALLED, f"{program} is not installed (drbd-utils)")
         return codes.SUCCESS
 
-    def _resume_io(self, replica: Replica) -> None:
+    def resume_io(self, replica: Replica) -> None:
         """Resume suspended I/O if the lost peer is fenced or excluded from promotion by now."""
         from kvmha.host import CommandError
         from kvmha.ocf import state_file

@@ -30,8 +30,13 @@ RESERVE = 3.0
 """Seconds kept at the end for the recorded peer data and the score."""
 
 
-def promote_replica(agent: Agent, *, beside: str = "", allow: Callable[[], object] | None = None) -> None:
-    """Promote the replica. Raises OcfError with the reason if that is refused or fails."""
+def promote_replica(
+    agent: Agent, *, beside: str = "", allow: Callable[[], object] | None = None, peer_patience: float = 0.0
+) -> None:
+    """Promote the replica. Raises OcfError with the reason if that is refused or fails.
+
+    ``peer_patience`` is how long a connected peer that is promoted may take to be demoted.
+    """
     resource = replica_state.resource_name(agent)
     started_at = agent.host.now()
     is_single_primary, reason = bool(beside), ""
@@ -49,7 +54,8 @@ def promote_replica(agent: Agent, *, beside: str = "", allow: Callable[[], objec
         if not reason:
             continue
         # In an attempt of many seconds DRBD may have lost its peer, and learned that it is off: the next one succeeds.
-        if tried_at - started_at >= REFUSAL_LIMIT or not agent.time_left(RESERVE):
+        limit = max(REFUSAL_LIMIT, peer_patience if _promoted_peers(state.replica) else 0.0)
+        if tried_at - started_at >= limit or not agent.time_left(RESERVE):
             # With an outdated score the cluster would retry at once.
             promotion_score.update_score(agent, resource, state)
             _record_refusal(agent, state, reason)

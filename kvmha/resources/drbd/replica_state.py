@@ -14,6 +14,7 @@ from kvmha.tools import drbd
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from kvmha.host import Host
     from kvmha.ocf.agent import Agent
 
 STATE_FILE = "DRBD"
@@ -32,6 +33,9 @@ NOBODY = "-"
 
 UNCONFIGURED = "Unconfigured"
 """The connection state of a peer that is configured, but unknown to the kernel."""
+
+SETTINGS = ("drbdconf", "node_map", "stale_data_guard", "adjust_master_score")
+"""The parameters that a plain clone keeps in the state file, for whoever holds the Primary role."""
 
 BOOT_ID = "/proc/sys/kernel/random/boot_id"
 
@@ -63,7 +67,10 @@ def _recorded_resource(agent: Agent) -> str:
     for name in agent.host.list_names(f"{state_file.FOLDER}/{STATE_FILE}"):
         if state_file.read(agent.host, STATE_FILE, name).get("instance") == agent.env.instance:
             return name
-    return ""
+    # The stop of a DRBDPrimary that has left the configuration may come without parameters.
+    name = agent.env.instance.removeprefix("primary-")
+    is_known = name != agent.env.instance and agent.host.exists(state_file.path(STATE_FILE, name))
+    return name if is_known and agent.env.action == "stop" else ""
 
 
 def read_replica(agent: Agent, resource: str, *, statistics: bool = False) -> Replica | None:
@@ -81,6 +88,10 @@ def gather_state(agent: Agent, resource: str, *, asks_cluster: bool = False) -> 
     stored_values = state_file.read(host, STATE_FILE, resource)
     if "life" not in stored_values or not (stored_values.get("peers") or stored_values.get("peer")):
         stored_values = gather_words(agent, resource, stored_values)
+    if agent.env.is_plain_clone:
+        settings = {name: " ".join(agent.env.params.get(name, "").split()) for name in SETTINGS}
+        if any(stored_values.get(name, "") != value for name, value in settings.items()):
+            update_words(agent, resource, settings)
     replica = with_peer_names(unnamed, stored_values)
     previous = peer_data_store.read(host, resource)
     nodes = None
@@ -102,6 +113,11 @@ def gather_state(agent: Agent, resource: str, *, asks_cluster: bool = False) -> 
     if account != previous and not trouble:
         trouble = _write_account(agent, resource, account)
     return ReplicaState(replica=replica, known=account, words=stored_values, nodes=nodes, trouble=trouble)
+
+
+def read_settings(host: Host, resource: str) -> dict[str, str]:
+    """Return the parameters of the replica's clone that bear on a promotion."""
+    return {name: value for name, value in state_file.read(host, STATE_FILE, resource).items() if name in SETTINGS}
 
 
 def _has_own_data(agent: Agent, resource: str) -> bool:

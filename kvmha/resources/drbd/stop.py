@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from kvmha import HELD_MARKS
 from kvmha.host import CommandError, CommandFailed
 from kvmha.ocf import codes, state_file
 from kvmha.ocf.agent import OcfError
@@ -69,6 +70,10 @@ def _last_notice(agent: Agent, resource: str) -> str:
 
 def _clean_up(agent: Agent, resource: str, *, notice: str) -> None:
     """Delete the score, and keep only the notice for the other nodes about a replica that is down."""
+    if agent.host.exists(state_file.path(HELD_MARKS, resource)):
+        from kvmha.resources.drbd.held_role import HeldRole
+
+        HeldRole(agent.host, resource, agent.env, timeout=agent.time_left() / 2).release()
     stored_values = state_file.read(agent.host, replica_state.STATE_FILE, resource)
     if stored_values.get("score"):
         promotion_score.delete_score(agent, resource)

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from kvmha import FENCE_MARKS
 from kvmha.host import CommandError
+from kvmha.policy.dual_primary_rules import has_promoted_peer
 from kvmha.tools.pacemaker import promotion_constraints
 
 TYPE_CHECKING = False
@@ -41,11 +42,12 @@ def is_back(peer: Peer) -> bool:
 
 
 def remove_leftover_constraints(agent: Agent, replica: Replica) -> None:
-    """Remove leftover constraints, if this node is promoted and all peers are connected with current data or diskless.
+    """Remove leftover constraints, if all peers are connected with current data or diskless.
 
-    A failure is only logged.
+    That is for the promoted node, or for any current one while the guest is stopped. A failure is only logged.
     """
-    if not replica.is_promoted or not all(is_back(peer) for peer in replica.peers):
+    is_at_rest = replica.is_up_to_date and not has_promoted_peer(replica)
+    if not (replica.is_promoted or is_at_rest) or not all(is_back(peer) for peer in replica.peers):
         return
     try:
         remove_constraints(agent, replica.resource)

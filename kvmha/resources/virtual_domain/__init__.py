@@ -8,6 +8,7 @@ accepted and never answered, the guest counts as possibly running until libvirt 
 
 from __future__ import annotations
 
+from kvmha import HELD_MARKS
 from kvmha.ocf import codes
 from kvmha.ocf.agent import Agent, OcfError
 from kvmha.ocf.spec import Action
@@ -21,6 +22,7 @@ from kvmha.tools.qemu import qemu_process
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.resources.virtual_domain.definition import Definition
+    from kvmha.resources.virtual_domain.drbd_disks import DrbdDisks
     from kvmha.resources.virtual_domain.start_wait import StartWait
     from kvmha.tools.libvirt import Libvirt
 
@@ -85,6 +87,8 @@ class VirtualDomain(Agent):
             from kvmha.resources.virtual_domain import guest_name
 
             return self.monitor_by_libvirt(guest_name.current_identity(self, guest))
+        if self.env.is_probe and self.param("drbd_resources"):
+            self.drbd_disks().take_over()
         if started is None and not self.env.is_probe:
             # Somebody else started it. From here on its definition may go away, as after a start.
             self.record_running(guest)
@@ -127,6 +131,12 @@ class VirtualDomain(Agent):
         disks = qemu_process.parse_disks(status_xml)
         return storage_watch.find_stall(self, status_xml, disks) if disks else ""
 
+    def find_shared_fault(self, guest: GuestIdentity) -> str:
+        """Return such a fault that takes commands to find, right before a restart: a storage that is full, or lost."""
+        from kvmha.resources.virtual_domain import storage_faults
+
+        return storage_faults.find_shared_fault(self, qemu_process.read_status_xml(self.host, guest))
+
     def monitor_surroundings(self, guest: GuestIdentity, started: StartedDomain | None) -> int:
         """Return DEGRADED if a guest runs well, and its storage stands still or its next start would go wrong."""
         status_xml = qemu_process.read_status_xml(self.host, guest)
@@ -166,11 +176,17 @@ class VirtualDomain(Agent):
 
     def stop(self) -> int:
         """Stop the guest: by its own shutdown, else by force; succeed only on proof of absence."""
+        guest = self.find_guest()
+        if not self.may_hold_disks():
+            return self._stop(guest)
+        with self.drbd_disks().released_after_stop(guest):
+            return self._stop(guest)
+
+    def _stop(self, guest: GuestIdentity | None) -> int:
         from kvmha.ocf import state_file
         from kvmha.resources.virtual_domain import firmware_watch, guest_name
         from kvmha.resources.virtual_domain.stop import GuestStop
 
-        guest = self.find_guest()
         if guest is None:
             guest_name.stop_unidentified(self)
         else:
@@ -208,7 +224,10 @@ class VirtualDomain(Agent):
         """
         from kvmha.resources.virtual_domain import migrate_from
 
-        return migrate_from.take_over_guest(self)
+        code = migrate_from.take_over_guest(self)
+        if self.param("drbd_resources"):
+            self.drbd_disks().end_migration()
+        return code
 
     # ------------------------------------------------------------- who and how
 
@@ -222,7 +241,21 @@ class VirtualDomain(Agent):
         started = self.read_started()
         if started is not None:
             self.record_restart_errors(started)
+        if self.param("drbd_resources"):
+            self.drbd_disks().take_over()
         return codes.SUCCESS
+
+    def may_hold_disks(self) -> bool:
+        """Tell whether the guest may hold DRBD disks; one that has left its parameter stays open until it stops."""
+        from kvmha.ocf import state_file
+
+        return bool(self.param("drbd_resources") or self.host.list_names(f"{state_file.FOLDER}/{HELD_MARKS}"))
+
+    def drbd_disks(self) -> DrbdDisks:
+        """Return the DRBD disks whose Primary roles the guest holds."""
+        from kvmha.resources.virtual_domain.drbd_disks import DrbdDisks
+
+        return DrbdDisks(self)
 
     def record_restart_errors(self, started: StartedDomain) -> str:
         """Return why the running guest could not start again here, and record that for the monitor."""

@@ -101,16 +101,18 @@ class GuestMigration:
         # Another guest is not defined on the target, even if a domain of its name is defined here.
         is_persistent = domain.is_persistent and definition.is_kept_by_libvirt(self.agent)
         self._check_target_definition(is_persistent=is_persistent)
-        self._prepare()
+        resources = self.agent.drbd_disks().find_open(self.guest) if self.agent.may_hold_disks() else []
+        self._prepare(resources)
         memory_uri = migration_address.choose_memory_uri(self.agent, self.target, self.peer)
         self.inputs = migration_history.gather_inputs(self.agent, self.guest, self.libvirt)
         domain_jobs.clear_jobs(self.agent, self.guest, self.target, self.libvirt)
-        after_migration.start(
-            self.agent, self.guest, self.target, migration_parameters.peer_uri(self.agent, self.target)
-        )
-        self._migrate(is_persistent=is_persistent, memory_uri=memory_uri)
-        self._record()
-        self._wait_for_end()
+        with self.agent.drbd_disks().two_primaries(resources) if resources else contextlib.nullcontext():
+            after_migration.start(
+                self.agent, self.guest, self.target, migration_parameters.peer_uri(self.agent, self.target)
+            )
+            self._migrate(is_persistent=is_persistent, memory_uri=memory_uri)
+            self._record()
+            self._wait_for_end()
         # What libvirt has left of its UEFI variables here is not copied at the stop that follows.
         state_file.remove(self.host, firmware_watch.STATE_FILE, self.agent.env.instance)
 
@@ -205,8 +207,8 @@ class GuestMigration:
         if reason:
             raise OcfError(codes.ERR_GENERIC, f"{self.guest.name}: cannot migrate to {self.target}, which {reason}")
 
-    def _prepare(self) -> None:
-        """Start the guest's pools and networks there, and save its definition. Raises OcfError, LibvirtError."""
+    def _prepare(self, drbd_resources: list[str]) -> None:
+        """Start its pools and networks there, save its definition, and mark it. Raises OcfError, LibvirtError."""
         from kvmha.resources.virtual_domain import pools_and_networks, saved_state
 
         xml = qemu_process.parse_definition(qemu_process.read_status_xml(self.agent.host, self.guest))
@@ -218,9 +220,13 @@ class GuestMigration:
             reason = f"{self.guest.name}: cannot migrate to {self.target}: {error.reason}"
             raise OcfError(error.code, reason) from None
         saved_state.before_stop(self.agent, self.guest, self.libvirt)
+        env = self.agent.env
+        here = env.migrate_source or env.node or self.host.name()
         try:
-            self.libvirt.mark_resource(self.guest, self.agent.env.instance.partition(":")[0])
+            self.libvirt.mark_resource(self.guest, env.instance.partition(":")[0], drbd=drbd_resources, source=here)
         except LibvirtError as error:
+            if drbd_resources:
+                raise
             self.agent.report.log(
                 f"migrating {self.guest.name}: cannot mark it as this resource's: {error}", warning=True
             )

@@ -80,6 +80,13 @@ PARAMS = (
         on this node before a start, and on the target before a migration.""",
     ),
     Param(
+        name="drbd_resources",
+        shortdesc="The DRBD resources that the guest holds",
+        longdesc="""Names of DRBD resources, separated by spaces, that a plain clone of ocf:kvmha:DRBD brings up. The
+        start promotes them all or none, the stop demotes them, and a migration promotes the target for its time.
+        Leave out those that a DRBDPrimary or a promotable clone promotes.""",
+    ),
+    Param(
         name="backingfile",
         shortdesc="Base image of a guest on a copy-on-write image",
         longdesc="""Absolute path of a base image. At start, a qcow2 image on top of it is created next to the
@@ -130,10 +137,10 @@ PARAMS = (
     _judgement_param(
         "on_ioerror", "failed", "Result for a guest paused by an I/O error",
         """Result of the monitor for a guest that QEMU paused because of a disk I/O error, such as lost
-        storage. It does not apply to a storage that is full, or that no node can read: the guest then stays paused,
-        and is resumed when that is over. With resume, the monitor waits within its own timeout until the storage is
-        readable, and then resumes the guest. It does this once, until the guest is seen running again. The guest
-        counts as failed if the storage stays away or the guest is paused again.""",
+        storage. It applies only if the storage has room, and this node or another one can read the disk. Otherwise
+        the guest stays paused, and is resumed when that is over. With resume, the monitor waits within its own timeout
+        until the storage is readable, and then resumes the guest. It does this once, until the guest is seen running
+        again. The guest counts as failed if only other nodes can read the disk, or if it is paused again.""",
         "resume",
     ),
     _judgement_param(
@@ -148,7 +155,9 @@ PARAMS = (
     _judgement_param(
         "on_agent_silent", "degraded", "Result for a guest whose guest agent does not answer",
         """Result of monitors of depth 10 and more for a guest whose guest agent is connected and does not answer a
-        ping. The result is never worse than degraded while the host is short of memory or I/O.""",
+        ping. It counts as failed only after two monitors or more in a row, over 30 s at least, and never while the host
+        is short of memory or I/O, or its storage is full or lost. After two restarts that have not helped
+        it is degraded.""",
     ),
     Param(
         name="on_shutdown", default="restart", choices=("restart", "stop"),

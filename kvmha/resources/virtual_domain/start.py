@@ -83,6 +83,13 @@ class GuestStart:
             # An earlier start was killed, or somebody else is starting it.
             return self._wait_and_adopt(guest)
         site_guard.refuse_taken(agent, guest)
+        if not agent.param("drbd_resources"):
+            return self._check_and_launch(definition, cluster_answer)
+        with agent.drbd_disks().promoted():
+            return self._check_and_launch(definition, cluster_answer)
+
+    def _check_and_launch(self, definition: Definition, cluster_answer: ClusterAnswer | None) -> int:
+        agent, guest = self.agent, definition.guest
         self.retry.call(lambda: validation.check_domain(self.libvirt, definition))
         validation.check_node(agent)
         # Disks in a pool that is not active would seem to be missing.

@@ -12,7 +12,7 @@ from kvmha.tools.libvirt.states import BACKUP, MIGRATION_OPERATIONS, guest_state
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Sequence
     from typing import Any
 
     from kvmha.policy.guest import GuestIdentity
@@ -252,15 +252,20 @@ class GuestMigration(Connection):
 
         self._call(act, limit=NOTE_LIMIT)
 
-    def mark_resource(self, guest: GuestIdentity, resource: str) -> None:
-        """Write into a running guest's metadata which resource it is (read by qemu_process.find_marked_guest)."""
+    def mark_resource(self, guest: GuestIdentity, resource: str, *, drbd: Sequence[str] = (), source: str = "") -> None:
+        """Write into a running guest's metadata which resource it is, and which DRBD resources come from which node.
+
+        qemu_process.find_marked_guest and parse_drbd_mark read it.
+        """
         from xml.sax.saxutils import quoteattr
+
+        disks = f" drbd_resources={quoteattr(' '.join(drbd))} source={quoteattr(source)}" if drbd else ""
 
         def act(libvirt: Any, connection: Any) -> None:
             domain = find_domain(libvirt, connection, guest)
             if domain is not None:
                 key, _, element = GUEST_MARK.partition(":")
-                text = f"<{element} name={quoteattr(resource)} uuid={quoteattr(guest.uuid)}/>"
+                text = f"<{element} name={quoteattr(resource)} uuid={quoteattr(guest.uuid)}{disks}/>"
                 kind, where = libvirt.VIR_DOMAIN_METADATA_ELEMENT, libvirt.VIR_DOMAIN_AFFECT_LIVE
                 domain.setMetadata(kind, text, key, MARK_URI, where)
 

@@ -14,9 +14,10 @@ NO_CLUSTER, NO_SUCH = 102, (78, 105)
 """Exit codes. For an attribute that no node has had, 2.1.5 and 3.0.0 answer 78; 105 is that of the other programs."""
 
 
-def write(host: Host, name: str, value: str, *, timeout: float) -> None:
+def write(host: Host, name: str, value: str, *, timeout: float, ok: tuple[int, ...] = (0,)) -> None:
     """Set a private attribute of this node; an empty value removes it. Raises CommandError."""
-    host.run(PROGRAM, "--private", "--name", name, *(("--update", value) if value else ("--delete",)), timeout=timeout)
+    change = ("--update", value) if value else ("--delete",)
+    host.run(PROGRAM, "--private", "--name", name, *change, timeout=timeout, ok=ok)
 
 
 def query(host: Host, name: str, node: str, *, timeout: float) -> str:

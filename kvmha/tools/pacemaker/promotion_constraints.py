@@ -30,12 +30,14 @@ class PromotedResource(Record):
     """The resource by which the cluster promotes a DRBD resource."""
 
     name: str
-    """The id that a constraint names: a DRBDPrimary, or the promotable clone."""
+    """The id that a constraint names: a DRBDPrimary, the promotable clone, or the guest; empty if no guest has it."""
     primitive: str
     """The id of the primitive, which is what the cluster reports on."""
     role: str = ""
     """``Promoted`` for a clone: it may go on running there, unpromoted."""
     params: dict[str, str] = {}  # noqa: RUF012 (never changed: records are frozen)
+    is_held: bool = False
+    """A guest or a command holds the role; the primitive and the parameters are those of the plain clone."""
 
 
 class Exclusion(Record):
@@ -142,7 +144,8 @@ def exclusion_xml(resource: str, holder: PromotedResource, *, own: str, peer: st
     from xml.etree.ElementTree import Element, SubElement, tostring
 
     name = exclusion_id(resource, own, peer)
-    location = Element("rsc_location", id=name, rsc=holder.name)
+    # One that matches no resource still tells the peer's handler that its node is excluded.
+    location = Element("rsc_location", {"id": name, **({"rsc": holder.name} if holder.name else {"rsc-pattern": "^$"})})
     rule = SubElement(location, "rule", id=f"{name}-rule", score="-INFINITY")
     if holder.role:
         rule.set("role", holder.role)
@@ -166,12 +169,15 @@ def parse(xml: str, resource: str) -> Constraints:
             nodes = [term.get("value", "") for term in location.iter("expression") if term.get("operation") == "eq"]
             exclusions += [Exclusion(identity=name, resource=location.get("rsc", ""), node=node) for node in nodes[:1]]
     holders = sorted(_promoted_resources(root, resource), key=lambda holder: holder.role)
+    holder = holders[0] if holders else _find_held(root, resource)
     names = {holder.name for holder in holders}
+    nodes = [node.get("uname", "") for node in root.iterfind(".//nodes/node")]
     # Another resource's name may begin with this one's.
+    ids = {exclusion_id(resource, one, other) for one in nodes for other in nodes}
     return Constraints(
-        holder=holders[0] if holders else None,
-        exclusions=tuple(exclusion for exclusion in exclusions if not names or exclusion.resource in names),
-        nodes=tuple(node.get("uname", "") for node in root.iterfind(".//nodes/node")),
+        holder=holder,
+        exclusions=tuple(each for each in exclusions if not holder or each.resource in names or each.identity in ids),
+        nodes=tuple(nodes),
         leaving=tuple(_nodes_to_stop_on(root, {holder.primitive for holder in holders})),
     )
 
@@ -219,6 +225,19 @@ def _promoted_resources(root: Element, resource: str) -> Iterator[PromotedResour
                 yield PromotedResource(
                     name=clone.get("id", ""), primitive=primitive.get("id", ""), role="Promoted", params=params
                 )
+
+
+def _find_held(root: Element, resource: str) -> PromotedResource | None:
+    """Return the plain clone of a DRBD resource, under the name of the guest that holds its Primary role."""
+    primitives = [(each, _option_values(each, "instance_attributes")) for each in root.iter("primitive")]
+    guests = (each.get("id", "") for each, params in primitives if resource in params.get("drbd_resources", "").split())
+    for primitive, params in primitives:
+        is_replica = (primitive.get("provider"), primitive.get("type")) == ("kvmha", "DRBD")
+        if is_replica and params.get("drbd_resource") == resource:
+            return PromotedResource(
+                name=next(guests, ""), primitive=primitive.get("id", ""), params=params, is_held=True
+            )
+    return None
 
 
 def _option_values(element: Element, kind: str) -> dict[str, str]:

@@ -98,13 +98,23 @@ def find_marked_guest(host: Host, resource: str) -> GuestIdentity | None:
             text = host.read(f"{STATUS_FOLDER}/{name}") if name.endswith(".xml") else ""
         except OSError:
             continue
-        start = text.find(f"<{GUEST_MARK} ")
-        element = text[start : text.find(">", start)] if start >= 0 else ""
+        element = _find_mark(text)
         status = parse_status(text) if _attribute(element, "name") == resource else None
         process_guest = parse_cmdline(host.cmdline(status.pid)) if status is not None and status.pid else None
         if process_guest is not None and process_guest.uuid == _attribute(element, "uuid"):
             return process_guest
     return None
+
+
+def parse_drbd_mark(xml: str) -> tuple[str, str, list[str]]:
+    """Return the resource of a migrating guest, the node that it comes from, and the DRBD resources that it holds."""
+    element = _find_mark(xml)
+    return _attribute(element, "name"), _attribute(element, "source"), _attribute(element, "drbd_resources").split()
+
+
+def _find_mark(text: str) -> str:
+    start = text.find(f"<{GUEST_MARK} ")
+    return text[start : text.find(">", start)] if start >= 0 else ""
 
 
 def parse_operation(text: str) -> str:

@@ -9,7 +9,7 @@ import contextlib
 import copy
 
 from tests.sim.programs import NotPlayed
-from tests.sim.tools import images, libvirt_xml
+from tests.sim.tools import images, libvirt_hooks, libvirt_xml
 from tests.sim.tools.libvirt import VIR, call, virDomain
 from tests.sim.tools.libvirt_constants import libvirtError
 from tests.sim.tools.qemu import Habits
@@ -65,6 +65,12 @@ class Outgoing:
     def prepare(self, target):
         """Start the copy on the target."""
         definition = target.daemon.read_definition(libvirt_xml.format_domain(self.qemu.definition, is_migratable=True))
+        hook = libvirt_hooks.start(target.node, "migrate", definition)
+        if hook is not None:
+            self.world.wait_until(lambda: not hook.is_alive)
+            target.reach()
+            if hook.rc:
+                raise libvirtError("INTERNAL_ERROR", f"Hook script execution failed: {hook.err.text()}")
         self.arriving = target.daemon.add_domain(definition, must_be_inactive=True)
         self.copy = self.arriving.launch(definition, is_incoming=True)
         self.copy.job = Incoming()

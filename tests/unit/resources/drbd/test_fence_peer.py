@@ -457,7 +457,8 @@ def test_the_monitor_takes_back_a_constraint_that_was_left(host, cluster):
     for leaves in (
         # DRBD 9.2.16 does not call the handler when such a peer is back: the mark has to last until then.
         replica.replace(peers=(*replica.peers, Peer(name="n3", connection="Connecting", volumes=(gone_client,)))),
-        replica.replace(role="Secondary"),
+        replica.replace(role="Secondary", peers=(replica.peers[0].replace(role="Primary"),)),
+        replica.replace(role="Secondary", volumes=(Volume(number=0, minor=0, disk="Outdated"),)),
         replica.replace(peers=(Peer(name="n2", connection="Connected", volumes=(behind,)),)),
         replica.replace(peers=(Peer(name="n2", connection="Connecting"),)),
     ):

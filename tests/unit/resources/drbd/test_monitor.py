@@ -390,15 +390,14 @@ def test_a_name_that_the_cluster_does_not_have_is_said(act, drbd, reasons):
     assert act("monitor", node_map="n1:alpha n2:beta") == 0
 
 
-def test_a_fence_mark_is_looked_into_while_promoted(act, drbd, host, monkeypatch):
+def test_a_fence_mark_is_looked_into(act, drbd, host, monkeypatch):
     seen = []
     monkeypatch.setattr(
         "kvmha.resources.drbd.unfence_peer.remove_leftover_constraints",
         lambda agent, replica: seen.append(replica.role),
     )
-    host.files[f"{FENCE_MARKS}/r0"] = b""
     act("monitor")
     assert seen == []
-    drbd.role = "Primary"
+    host.files[f"{FENCE_MARKS}/r0"] = b""
     act("monitor")
-    assert seen == ["Primary"]
+    assert seen == ["Secondary"]

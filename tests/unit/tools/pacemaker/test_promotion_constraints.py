@@ -47,9 +47,18 @@ def test_what_promotes_a_resource_is_found(resources, name, role):
     assert (holder.name, holder.role) == (name, role)
 
 
-@pytest.mark.parametrize("resources", [PLAIN, PRIMARY.replace('value="r1"', 'value="r10"'), ""])
+@pytest.mark.parametrize("resources", [PRIMARY.replace('value="r1"', 'value="r10"'), ""])
 def test_where_nothing_promotes_it_nothing_is_found(resources):
     assert promotion_constraints.parse(cib(resources), "r1").holder is None
+
+
+@pytest.mark.parametrize(("disks", "guest"), [("r0 r1", "web1"), ("r10", "")])
+def test_the_role_of_a_plain_clone_is_held_by_the_guest_that_names_it_or_by_none(disks, guest):
+    pair = f'<instance_attributes><nvpair name="drbd_resources" value="{disks}"/></instance_attributes>'
+    holder = promotion_constraints.parse(cib(f'{PLAIN}<primitive id="web1">{pair}</primitive>'), "r1").holder
+    assert (holder.name, holder.primitive, holder.is_held) == (guest, "drbd-r1", True)
+    place = 'rsc="web1"' if guest else 'rsc-pattern="^$"'
+    assert place in promotion_constraints.exclusion_xml("r1", holder, own="n1", peer="n2")
 
 
 def test_its_parameters_tell_the_names_of_nodes():

@@ -1,0 +1,55 @@
+"""The mark of a replica whose Primary role a guest or a command holds: a file on its node, and a private attribute.
+
+The file names a descriptor that had the device open, so that a monitor looks at one link and not at all processes. The
+attribute tells the other nodes that the replica is promoted, as no resource of the cluster does.
+"""
+
+from __future__ import annotations
+
+from kvmha import HELD_MARKS, HELD_ROLE_PREFIX
+from kvmha.host import CommandError
+from kvmha.ocf import state_file
+from kvmha.tools.pacemaker import attrd_updater
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from kvmha.host import Host
+    from kvmha.ocf.agent import Agent
+
+LIMIT = 10.0
+"""Seconds to write the attribute."""
+
+
+def is_marked(host: Host, resource: str) -> bool:
+    """Tell whether a replica is promoted for a guest or a command, or may be."""
+    return host.exists(state_file.path(HELD_MARKS, resource))
+
+
+def list_marked(host: Host) -> list[str]:
+    """Return all resources of which that is so."""
+    return host.list_names(f"{state_file.FOLDER}/{HELD_MARKS}")
+
+
+def write(host: Host, resource: str, opener: str = "") -> None:
+    """Write the file, unless it is there and no ``opener`` is given. Raises OSError."""
+    if opener or not is_marked(host, resource):
+        state_file.write(host, HELD_MARKS, resource, {"opener": opener or "-"})
+
+
+def publish(host: Host, resource: str) -> None:
+    """Write the attribute. Raises CommandError."""
+    attrd_updater.write(host, HELD_ROLE_PREFIX + resource, "1", timeout=LIMIT)
+
+
+def try_to_publish(agent: Agent, resource: str) -> None:
+    """Write the attribute, or log why not: DRBD's fencing keeps two replicas apart without it too."""
+    try:
+        publish(agent.host, resource)
+    except CommandError as error:
+        agent.report.log(f"{resource}: cannot tell the cluster that it is promoted: {error}", warning=True)
+
+
+def remove(host: Host, resource: str) -> None:
+    """Remove the attribute, and then the file. Raises CommandError, OSError."""
+    attrd_updater.write(host, HELD_ROLE_PREFIX + resource, "", timeout=LIMIT, ok=(0, attrd_updater.NO_CLUSTER))
+    state_file.remove(host, HELD_MARKS, resource)

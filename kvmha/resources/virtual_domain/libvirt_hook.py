@@ -1,0 +1,57 @@
+"""libvirt's hook on the target of a migration: promote the guest's DRBD disks before its QEMU opens them.
+
+Pacemaker has no action on the target before the guest has arrived, and a migration must not need ssh. The source names
+the disks in the guest's mark. libvirt waits for the hook, so the hook must not call libvirt; and it takes what the hook
+prints for a new definition.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import sys
+
+from kvmha.host import CommandError, Host
+from kvmha.ocf.agent import OcfError
+from kvmha.ocf.env import OcfEnv
+from kvmha.policy.dual_primary_rules import TARGET
+from kvmha.resources.drbd import dual_primary
+from kvmha.resources.drbd.held_role import HeldRole
+from kvmha.resources.virtual_domain.drbd_disks import for_each
+from kvmha.tools.qemu import qemu_process
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from typing import NoReturn
+
+PROMOTION_LIMIT, RELEASE_LIMIT = 40.0, 15.0
+
+
+def main() -> NoReturn:
+    """Run the hook's process, and exit."""
+    os._exit(run(sys.argv[1:], sys.stdin.buffer.read().decode(errors="replace"), Host()))
+
+
+def run(arguments: list[str], xml: str, host: Host) -> int:
+    """Handle one call: GUEST OPERATION, with the guest's definition. The reason of a failure goes to the source."""
+    instance, source, resources = qemu_process.parse_drbd_mark(xml)
+    env = OcfEnv(action="migrate_from", instance=instance, migrate_source=source)
+    if arguments[1:2] == ["release"]:
+        _release(host, env, [name for name in resources if dual_primary.migration_side(host, name) == TARGET])
+    elif arguments[1:2] == ["migrate"]:
+        roles = [HeldRole(host, resource, env, timeout=PROMOTION_LIMIT) for resource in resources]
+        try:
+            with contextlib.ExitStack() as locks:
+                for role in roles:
+                    locks.enter_context(role.locked())
+                for_each(host, roles, HeldRole.promote_as_target)
+        except (OcfError, CommandError, OSError) as error:
+            _release(host, env, resources)
+            print(error, file=sys.stderr, flush=True)
+            return 1
+    return 0
+
+
+def _release(host: Host, env: OcfEnv, resources: list[str]) -> None:
+    with contextlib.suppress(CommandError):
+        for_each(host, [HeldRole(host, name, env, timeout=RELEASE_LIMIT) for name in resources], HeldRole.release)
