@@ -147,3 +147,11 @@ def test_quorum_is_that_of_votequorum(count, is_cold, tmp_path):
     played = {number: int(node.part(Corosync).is_quorate) for number, node in enumerate(world.nodes.values(), 1)}
     parts = [[1], list(range(2, count + 1))]
     assert played == test_quorum.simulated(tmp_path, [1] * count, options, parts, is_cold=is_cold)
+
+
+@pytest.mark.parametrize("mistake", ["", "<nonsense/>"])
+def test_the_scheduler_answers_the_same_without_its_schema(mistake):
+    given = cib_of(clusters.three_nodes()).text.replace("<resources>", f"<resources>{mistake}")
+    argv = ("crm_simulate", "--simulate", "--xml-pipe", "--node-fail=n1", "--save-graph=graph.xml", "--output-as=xml")
+    answer = real_pacemaker.simulate(argv, given)
+    assert (answer, answer[0] != 0) == (real_pacemaker.ask(argv, "", given=given), bool(mistake))

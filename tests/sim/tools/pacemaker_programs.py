@@ -139,7 +139,9 @@ def read_given_cib(process):
     argv = tuple(os.path.basename(word) if word in saved.values() else word for word in process.argv)
     if argv[0] == "crm_simulate" and "--set-datetime" not in argv:
         argv += time_options(given, process.world)
-    answer = real_pacemaker.ask(argv, "", given=given)
+    answer = (
+        real_pacemaker.simulate(argv, given) if argv[0] == "crm_simulate" else real_pacemaker.ask(argv, "", given=given)
+    )
     for name, path in saved.items():
         if name in answer[3]:
             process.node.files.put(path, answer[3][name])

@@ -7,6 +7,7 @@ import functools
 import hashlib
 import os
 import pickle
+import re
 import shutil
 import subprocess
 import tempfile
@@ -22,6 +23,8 @@ ANSWERS = Path(CHECKOUT, "build/pacemaker-answers")
 
 CIB = "cib.xml"
 """In the arguments, the file that has the CIB."""
+
+NO_SCHEMA = 'validate-with="none"'
 
 
 def missing():
@@ -51,6 +54,23 @@ def ask(argv, cib, *, given=""):
             draft.write_bytes(pickle.dumps(answer))
             draft.rename(path)
         return answer
+
+
+@functools.lru_cache(maxsize=2000)
+def simulate(argv, given):
+    """Return what crm_simulate answers to a CIB on its input. Half of its time would go into loading the schema, so a
+    CIB that is valid goes without it."""
+    with outside():
+        schema = re.search(r'validate-with="pacemaker-3\.\d+"', given)
+        try:
+            is_checked = schema and is_valid(etree.fromstring(given.encode()))
+        except etree.LxmlError:
+            is_checked = False
+    if not is_checked:
+        return ask(argv, "", given=given)
+    code, out, errors, files = ask(argv, "", given=given.replace(schema[0], NO_SCHEMA, 1))
+    errors = re.sub(r"(?m)^Schema validation of configuration is disabled.*\n", "", errors)
+    return code, out, errors, {name: text.replace(NO_SCHEMA, schema[0], 1) for name, text in files.items()}
 
 
 def _run(argv, cib, given):
