@@ -10,24 +10,23 @@ from __future__ import annotations
 import contextlib
 import json
 import math
-import os
 from functools import partial
 
 from kvmha.errors import UserError
 from kvmha.facts.records import DRBD_AGENTS, PRIMARY_AGENT
-from kvmha.guest_data.running_guest import RunningGuest
-from kvmha.host import SIGTERM, CommandError
+from kvmha.host import CommandError
 from kvmha.nodes.access import NodeAccess
-from kvmha.operations import claims
 from kvmha.policy.package_updates import INSTALL_UNIT
 from kvmha.policy.shutdown import ATTRIBUTE, cut_times, reserve_s
 from kvmha.power import shutdown
 from kvmha.power.joining_nodes import JoiningNodes
+from kvmha.power.other_work import OtherWork, start_logged
+from kvmha.power.resource_stops import PROMOTED, STALL_S, STEP_LIMIT_S, ResourceStops, is_active, list_own
 from kvmha.power.shutdown import QUERY_TIMEOUT_S
 from kvmha.record import plain
 from kvmha.tools import drbd, nut
 from kvmha.tools.corosync import corosync_cpgtool
-from kvmha.tools.pacemaker import cib, crm_resource, promotion_constraints
+from kvmha.tools.pacemaker import cib, promotion_constraints
 from kvmha.tools.pacemaker.cib import shutdown_hold, ups_drain
 from kvmha.tools.pacemaker.crm_attribute import Attribute
 from kvmha.tools.systemd import systemctl
@@ -38,30 +37,17 @@ if TYPE_CHECKING:
 
     from kvmha.host import Host
     from kvmha.policy.replica import Replica
-    from kvmha.policy.shutdown import Wave
-    from kvmha.tools.pacemaker.crm_mon import ClusterStatus, ResourceStatus
 
 INTERVAL_S = 1.0
 
 REVIEW_S = 5.0
 """Seconds between two looks at the UPS and at the hold."""
 
-STEP_LIMIT_S = 300.0
-"""Seconds for a step that is not the guests' shutdown."""
-
 SHORT_LIMIT_S = 20.0
 """Seconds for other commands to end, for an election, and for the others to go before the UPS's primary."""
 
 LEAST_S = 8.0
 """Seconds that a step gets on an empty battery: to give it up would not be better."""
-
-STALL_S = 30.0
-"""Seconds for which the cluster may do nothing, as after a failed fencing, before a node calls the agents itself."""
-
-ENDED_VERBS = ("backup", "snapshot", "site", "migrate", "drain", "balance")
-"""Commands that hold disks open or move guests, also without a claim, and clean up at SIGTERM."""
-
-PROMOTED = ("Promoted", "Master")
 
 
 class NodeShutdown:
@@ -72,19 +58,15 @@ class NodeShutdown:
         self._access = NodeAccess(host, is_shared=False)
         self._here, self._began_at = self._access.here, host.now()
         self._ups, self._is_primary = nut.read_monitored(host)
-        self._empty_at, self._reviewed_at, self._busy_at = math.inf, -math.inf, host.now()
+        self._empty_at, self._reviewed_at = math.inf, -math.inf
         self._live: cib.Cib | None = None
-        self._is_whole, self._is_quorate, self._is_stalled = not request.drains, False, False
+        self._is_whole, self._is_quorate = not request.drains, False
         self._held: dict[str, str] = {}
         self._has_held = False
         self._leaving: Sequence[str] | None = None
         """The guests that a drain has left on this node; None while they may still migrate."""
         self._is_marked, self._joining = False, JoiningNodes(self._access, request)
-        self._other_work: list[int] = []
-        self._claimants: set[int] = set()
-        self._abort = 0
-        self._cut: set[str] = set()
-        self._agents: dict[str, int] = {}
+        self._other_work, self._stops = OtherWork(host, say), ResourceStops(host, self._here, say)
 
     def run(self) -> None:
         """Shut down, and switch the node off. Raises CommandError only if systemd refuses that."""
@@ -159,30 +141,10 @@ class NodeShutdown:
             self._is_marked = True
 
     def _end_other_work(self) -> None:
-        """End the commands on guests, a drill and an update, and keep the timers from beginning more."""
-        host = self._host
-        host.run("systemctl", "stop", "--no-block", "kvmha-*.timer", timeout=QUERY_TIMEOUT_S, ok=None)
-        self._abort = self._start("kvmha", "drill", "abort")
-        self._claimants = {claim.pid for claim in claims.read_own(host)}
-        self._other_work = [pid for pid in host.pids() if self._is_other_work(pid)]
-        for pid in self._other_work:
-            self._say(f"ending kvmha {find_verb(host.cmdline(pid))}")
-            host.kill(pid, SIGTERM, still=partial(self._is_other_work, pid), wait=0.0)
+        self._other_work.end()
 
     def _wait_for_other_work(self) -> None:
-        abort = self._abort
-        for _ in self._poll(SHORT_LIMIT_S):
-            abort = abort if abort and self._host.wait(abort, timeout=0.5) is None else 0
-            if not abort and not any(map(self._is_other_work, self._other_work)):
-                return
-
-    def _start(self, *argv: str) -> int:
-        """Start a command whose output goes to the journal, and return its process."""
-        return self._host.start("systemd-cat", "--identifier=kvmha", *argv, log="/dev/null")
-
-    def _is_other_work(self, pid: int) -> bool:
-        verb = find_verb(self._host.cmdline(pid))
-        return verb in ENDED_VERBS or (bool(verb) and pid in self._claimants)
+        any(self._other_work.has_ended() for _ in self._poll(SHORT_LIMIT_S))
 
     def _read_cluster(self) -> None:
         for _ in self._poll(SHORT_LIMIT_S):
@@ -190,9 +152,9 @@ class NodeShutdown:
             if status is not None and not any(node.is_online and not node.is_pending for node in status.nodes):
                 # Pacemaker has only just started: it runs nothing, and its configuration may be an old one.
                 return
-            self._live = shutdown.query_configuration(self._host) or self._live
+            self._live = self._stops.live = shutdown.query_configuration(self._host) or self._live
             self._is_quorate = status is not None and status.is_quorate
-            if any(node.is_dc for node in status.nodes) if status else not self._is_active("pacemaker"):
+            if any(node.is_dc for node in status.nodes) if status else not is_active(self._host, "pacemaker"):
                 return
 
     def _decide_again(self) -> None:
@@ -202,10 +164,6 @@ class NodeShutdown:
             if request.drains:
                 self._request, self._is_whole, self._is_marked = request, False, False
 
-    def _is_active(self, unit: str) -> bool:
-        state = self._host.run(*systemctl.is_active_argv(unit), timeout=QUERY_TIMEOUT_S, ok=None).out.strip()
-        return state in ("active", "activating", "deactivating")
-
     def _drain(self) -> None:
         """Move the guests away for as long as the battery leaves them the time to shut down instead."""
         host, pid = self._host, 0
@@ -214,21 +172,18 @@ class NodeShutdown:
         self._say("only this node's UPS fails: its guests move")
         self._review_now()
         if self._request.ends_standby:
-            pid = self._start("kvmha", "drain", self._here, "--cold", "--override", "--no-probe")
+            pid = start_logged(host, "kvmha", "drain", self._here, "--cold", "--override", "--no-probe")
         for _ in self._poll(math.inf):
             status = shutdown.query_status(host)
             self._is_whole = status is not None and shutdown.is_under_way(host, status)
             if not pid or host.wait(pid, timeout=0.0) is not None:
                 return
-            waves = shutdown.plan_waves(self._live, self._list_own(status))
+            waves = shutdown.plan_waves(self._live, list_own(status, self._here))
             battery_s = self._empty_at - self._began_at
             guests_s = min(sum(wave.seconds for wave in waves), (battery_s - reserve_s(battery_s)) / 2)
             if self._is_whole or host.now() > self._empty_at - reserve_s(battery_s) - guests_s:
                 break
-        host.kill(pid, SIGTERM, still=partial(self._is_other_work, pid), wait=LEAST_S)
-
-    def _list_own(self, status: ClusterStatus | None) -> set[str]:
-        return {resource.name for resource in (status.resources if status else ()) if self._here in resource.nodes}
+        self._other_work.end_process(pid, wait_s=LEAST_S)
 
     # --------------------------------------------------------------- resources
 
@@ -264,7 +219,7 @@ class NodeShutdown:
         if live is None:
             return
         status = shutdown.query_status(host) or shutdown.query_status(host)
-        every = shutdown.plan_waves(live, None if self._is_whole else self._list_own(status))
+        every = shutdown.plan_waves(live, None if self._is_whole else list_own(status, self._here))
         if self._is_whole:
             self._hold_guests()
         else:
@@ -272,57 +227,18 @@ class NodeShutdown:
             self._hold({})
         running = {resource.name for resource in status.resources if resource.nodes} if status else None
         waves, began_at, told = shutdown.plan_waves(live, running) if self._is_whole else every, host.now(), None
-        self._busy_at = began_at
+        self._stops.expect()
         for _ in self._poll(sum(wave.seconds for wave in every) + STEP_LIMIT_S, spare=0.75):
             if self._empty_at < math.inf:
                 times = cut_times(waves, self._empty_at - began_at)
-                self._cut_power([wave for wave, at in zip(waves, times) if host.now() - began_at >= at])
-            active = self._watch([wave.guests for wave in every])
+                self._stops.cut_power([wave for wave, at in zip(waves, times) if host.now() - began_at >= at])
+            active = self._stops.list_active([wave.guests for wave in every], is_whole=self._is_whole)
             if active != told:
                 self._say(f"shutting down: {', '.join(active)}" if active else "the guests are off")
             if not active:
                 return
             told = active
-        self._cut_power(every)
-
-    def _cut_power(self, waves: Sequence[Wave]) -> None:
-        """End those of these guests that run on this node; their agents then find them gone."""
-        names = [name for wave in waves for name in wave.guests if name not in self._cut]
-        status = shutdown.query_status(self._host) if names else None
-        for name in names:
-            if self._live is not None and (status is None or name in self._list_own(status)):
-                try:
-                    RunningGuest(self._host, self._live, name, self._here).cut_power()
-                    self._say(f"{name}: no time is left, its power is cut")
-                except (CommandError, UserError) as error:
-                    self._say(f"{name}: cannot cut its power: {error}")
-                self._cut.add(name)
-
-    def _watch(self, groups: Sequence[Collection[str]], *, calls_agents: bool = True) -> list[str]:
-        """Return what is active of these groups; of the first such group, stop here what the cluster does not stop."""
-        host, status = self._host, shutdown.query_status(self._host)
-        if status is None:
-            return ["what Pacemaker does not tell"] if self._is_active("pacemaker") else []
-        online = {node.name for node in status.nodes if node.is_online and (self._is_whole or node.name == self._here)}
-        seen = [resource for resource in status.resources if online & set(resource.nodes) and _is_in_use(resource)]
-        if any(resource.pending not in ("", "Monitoring") for resource in status.resources):
-            self._busy_at, self._is_stalled = host.now(), False
-        self._is_stalled = self._is_stalled or host.now() - self._busy_at > STALL_S
-        active = [[each for each in seen if each.name.partition(":")[0] in group] for group in groups]
-        if not calls_agents:
-            active = [[each for each in group if each.is_managed and not self._is_stalled] for group in active]
-        for resource in next(filter(None, active), ()):
-            is_left = (self._is_stalled or not resource.is_managed) and resource.pending in ("", "Monitoring")
-            if is_left and self._here in resource.nodes and resource.name not in self._agents:
-                self._say(f"{resource.name}: the cluster does not stop it, so this node calls its agent")
-                action = "demote" if resource.agent in DRBD_AGENTS else "stop"
-                argv = crm_resource.force_argv(resource.name, action, self._here, self._read_timeout_s(resource))
-                self._agents[resource.name] = self._start(*argv)
-        return sorted({resource.name for group in active for resource in group})
-
-    def _read_timeout_s(self, resource: ResourceStatus) -> float:
-        waves = shutdown.plan_waves(self._live, [resource.name]) if self._live is not None else ()
-        return waves[0].seconds if waves else STEP_LIMIT_S
+        self._stops.cut_power(every)
 
     def _stop_roles(self) -> None:
         """Demote DRBD while all replicas are up: a Primary that loses its peer outdates it."""
@@ -346,9 +262,10 @@ class NodeShutdown:
 
     def _stop(self, roles: dict[str, str], names: Collection[str], *, calls_agents: bool) -> None:
         self._hold(roles)
-        self._busy_at, active = self._host.now(), []
+        self._stops.expect()
+        active: list[str] = []
         for _ in self._poll(STEP_LIMIT_S, spare=0.6):
-            active = self._watch([names], calls_agents=calls_agents)
+            active = self._stops.list_active([names], is_whole=self._is_whole, calls_agents=calls_agents)
             if not active:
                 return
         self._say(f"{', '.join(active)}: not stopped in time")
@@ -384,16 +301,16 @@ class NodeShutdown:
         self._say("stopping Pacemaker")
         host.run("systemctl", "stop", "--no-block", "pacemaker", timeout=QUERY_TIMEOUT_S)
         # A cluster that waits for a fencing lets no node leave.
-        for _ in self._poll(STALL_S if self._is_stalled else STEP_LIMIT_S, spare=0.4):
-            if not self._is_active("pacemaker"):
+        for _ in self._poll(STALL_S if self._stops.is_stalled else STEP_LIMIT_S, spare=0.4):
+            if not is_active(self._host, "pacemaker"):
                 return
         self._say("Pacemaker does not stop, and is killed")
-        self._cut_power(shutdown.plan_waves(self._live) if self._live is not None else ())
+        self._stops.cut_power(shutdown.plan_waves(self._live) if self._live is not None else ())
         host.run(*systemctl.kill_argv("pacemaker", "KILL"), timeout=QUERY_TIMEOUT_S)
 
     def _wait_for_packages(self) -> None:
         for _ in self._poll(STEP_LIMIT_S, spare=0.4, least_s=0.0):
-            if not self._is_active(INSTALL_UNIT):
+            if not is_active(self._host, INSTALL_UNIT):
                 return
 
     def _wait_for_nodes(self) -> None:
@@ -420,18 +337,6 @@ class NodeShutdown:
                 nut.request_power_cycle(host)
         self._say(f"{'rebooting' if reboots else 'powering off'} after {host.now() - self._began_at:.0f} s")
         host.run(*(systemctl.REBOOT if reboots else systemctl.POWER_OFF), timeout=STEP_LIMIT_S)
-
-
-def find_verb(argv: Sequence[str]) -> str:
-    """Return the verb of a process that is the command kvmha; nothing for any other."""
-    words = [word for word in argv if not word.startswith("-")]
-    is_ours = len(words) > 2 and os.path.basename(words[0]).startswith("python")
-    return words[2] if is_ours and os.path.basename(words[1]) == "kvmha" else ""
-
-
-def _is_in_use(resource: ResourceStatus) -> bool:
-    """Tell whether an active resource has yet to stop; a replica only has to be demoted."""
-    return resource.agent not in DRBD_AGENTS or resource.role in (*PROMOTED, "Demoting", "Promoting")
 
 
 def _walk(resource: cib.Resource) -> list[cib.Resource]:

@@ -22,6 +22,7 @@ from kvmha.policy import libvirt_point, protection, recovery_verdict, server_roo
 from kvmha.policy.claims import describe
 from kvmha.policy.formats import format_count
 from kvmha.policy.protection import BAD, NOT_ASKED, REDUCED, UNKNOWN, WELL, ProtectionPoint
+from kvmha.record import Record
 from kvmha.status import check_table, guest_waits, power_status
 from kvmha.tools import alert_conf, drbd
 from kvmha.tools.pacemaker import crm_simulate
@@ -32,7 +33,7 @@ from kvmha.whatif.simulation import Simulation
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterator, Sequence
 
     from kvmha.gather.cluster_source import Source
     from kvmha.gather.node_report import NodeReport
@@ -91,50 +92,83 @@ def gather_status(
     with crm_simulate.temporary_folder() as folder:
         source = cluster_source.load(files, host, folder, remedy=remedy, crm_mon_xml=crm_mon_xml)
         scheduler = _Scheduler(host, source, folder)
-        is_changed = answers.is_outdated(source)
-        _, _, of_libvirt, reports, power, local_drbd, commands = run_parallel(
-            lambda: answers.update(host, source, folder),
-            lambda: scheduler.prepare_losses() if is_changed else None,
-            lambda: _query_libvirt(host, source, answers.domains),
-            lambda: node_report.query_reports(host, _list_online(source)),
-            lambda: power_status.gather_points(host, source),
-            lambda: _local_drbd(host) if source.status is not None else (),
-            lambda: _commands(host) if source.status is not None else (),
-        )
-        document = node_report.without_ended_silence(source.document, of_libvirt.answered)
+        live = _query_all(host, scheduler, answers, folder)
+        document = node_report.without_ended_silence(source.document, live.libvirt.answered)
         scheduler.source = source = source.replace(document=document)
-        if answers.answering != of_libvirt.answered:
-            answers.answering, answers.left_down = of_libvirt.answered, None
         snapshot = source.read(source.text, answers.state).replace(at=host.wall_clock())
         snapshot = cluster_source.with_live_state(snapshot, source.status)
         starting = _starting_resources(scheduler, snapshot)
-        of_libvirt = _without_changed(of_libvirt, snapshot, source.status)
+        of_libvirt = _without_changed(live.libvirt, snapshot, source.status)
         status = protection.judge_protection(
             snapshot, now=snapshot.at, losses=losses, starting=starting, answers=of_libvirt
         )
-        try:
-            if answers.left_down is None and any(guest.usual_s is not None for guest in status.guests):
-                answers.left_down = simulation.guests_left_down(scheduler.simulate_loss, snapshot)
-            status = recovery_verdict.with_losses(status, answers.left_down or {})
-        except CommandError as error:
-            status = recovery_verdict.without_scheduler(status, str(error))
+        status = _with_losses(status, snapshot, scheduler, answers)
     after = guest_order.read_after(source.document.records)
     status = guest_waits.with_predicted_waits(status, snapshot, after)
-    status = _with_check(host, libvirt_point.with_answers(status, snapshot, of_libvirt), snapshot, source, reports)
-    status = status.replace(points=(*status.points, *server_room_losses.make_points(snapshot), *power))
-    if source.site is not None:
-        from kvmha.status.second_site import with_site
-
-        status = with_site(status, source.site, source.document.records, now=host.wall_clock())
+    status = _with_check(host, libvirt_point.with_answers(status, snapshot, of_libvirt), snapshot, source, live.reports)
+    status = status.with_more(*server_room_losses.make_points(snapshot), *live.power)
+    status = _with_site(host, status, source)
     if source.status is not None:
-        status = guest_waits.with_current_waits(host, status, after, of_libvirt)
+        status = _with_pools(host, guest_waits.with_current_waits(host, status, after, of_libvirt), source)
         own = find_own_definitions(host, source.document.records, source.status)
-        if source.pools or own_properties.read(source.document.records, pool_disks.BLOCK):
-            from kvmha.status.pool_status import with_pools
-
-            status = with_pools(host, status, source.document.records, source.pools)
-        status = status.replace(points=(*status.points, *local_drbd, *own, *_local_alerts(host), *commands))
+        status = status.with_more(*live.local_drbd, *own, *_local_alerts(host), *live.commands)
     return snapshot, status
+
+
+class _LiveAnswers(Record):
+    """What the nodes say beside the CIB; nothing for a saved cluster."""
+
+    libvirt: LibvirtAnswers
+    reports: dict[str, NodeReport]
+    power: Sequence[ProtectionPoint]
+    local_drbd: Sequence[ProtectionPoint]
+    commands: Sequence[ProtectionPoint]
+
+
+def _query_all(host: Host, scheduler: _Scheduler, answers: SchedulerAnswers, folder: str) -> _LiveAnswers:
+    """Ask the scheduler and the nodes at the same time."""
+    source = scheduler.source
+    is_changed = answers.is_outdated(source)
+    _, _, libvirt, reports, power, local_drbd, commands = run_parallel(
+        lambda: answers.update(host, source, folder),
+        lambda: scheduler.prepare_losses() if is_changed else None,
+        lambda: _query_libvirt(host, source, answers.domains),
+        lambda: node_report.query_reports(host, _list_online(source)),
+        lambda: power_status.gather_points(host, source),
+        lambda: _local_drbd(host) if source.status is not None else (),
+        lambda: _commands(host) if source.status is not None else (),
+    )
+    if answers.answering != libvirt.answered:
+        answers.answering, answers.left_down = libvirt.answered, None
+    return _LiveAnswers(libvirt=libvirt, reports=reports, power=power, local_drbd=local_drbd, commands=commands)
+
+
+def _with_losses(
+    status: ProtectionStatus, snapshot: ClusterSnapshot, scheduler: _Scheduler, answers: SchedulerAnswers
+) -> ProtectionStatus:
+    """Return the status with the guests that the scheduler leaves down after the loss of a node."""
+    try:
+        if answers.left_down is None and any(guest.usual_s is not None for guest in status.guests):
+            answers.left_down = simulation.guests_left_down(scheduler.simulate_loss, snapshot)
+        return recovery_verdict.with_losses(status, answers.left_down or {})
+    except CommandError as error:
+        return recovery_verdict.without_scheduler(status, str(error))
+
+
+def _with_site(host: Host, status: ProtectionStatus, source: Source) -> ProtectionStatus:
+    if source.site is None:
+        return status
+    from kvmha.status.second_site import with_site
+
+    return with_site(status, source.site, source.document.records, now=host.wall_clock())
+
+
+def _with_pools(host: Host, status: ProtectionStatus, source: Source) -> ProtectionStatus:
+    if not source.pools and not own_properties.read(source.document.records, pool_disks.BLOCK):
+        return status
+    from kvmha.status.pool_status import with_pools
+
+    return with_pools(host, status, source.document.records, source.pools)
 
 
 def watch_status(

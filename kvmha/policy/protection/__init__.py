@@ -1,0 +1,91 @@
+"""Protection of the cluster: a verdict and one sentence on each thing that a failover needs.
+
+Invariant: what is not known is never said to be well.
+"""
+
+from __future__ import annotations
+
+from kvmha.policy import run_state, stopped_resources
+from kvmha.policy.protection.data_points import judge_backup, judge_disks, judge_firmware
+from kvmha.policy.protection.fencing_point import DAY_S, STALE_PROOF_S, judge_fencing
+from kvmha.policy.protection.guests import judge_guests, list_cluster_guests
+from kvmha.policy.protection.node_points import NODE_REMEDIES, judge_management, judge_nodes, judge_quorum, judge_split
+from kvmha.policy.protection.records import (
+    BAD,
+    NOT_BACK,
+    NOT_PROTECTED,
+    REDUCED,
+    ROOM,
+    UNKNOWN,
+    WELL,
+    GuestProtection,
+    ProtectionPoint,
+    ProtectionStatus,
+)
+from kvmha.policy.protection.resource_points import (
+    judge_actions,
+    judge_apart,
+    judge_constraints,
+    judge_resources,
+    judge_room,
+)
+from kvmha.policy.run_state import LibvirtAnswers
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Collection
+
+    from kvmha.policy.cluster_snapshot import ClusterSnapshot
+
+__all__ = [
+    "BAD",
+    "NOT_ASKED",
+    "NOT_BACK",
+    "NOT_PROTECTED",
+    "REDUCED",
+    "ROOM",
+    "STALE_PROOF_S",
+    "DAY_S",
+    "NODE_REMEDIES",
+    "UNKNOWN",
+    "WELL",
+    "GuestProtection",
+    "ProtectionPoint",
+    "ProtectionStatus",
+    "judge_protection",
+    "list_cluster_guests",
+]
+
+NOT_ASKED = LibvirtAnswers()
+
+
+def judge_protection(
+    snapshot: ClusterSnapshot, *, now: float | None = None, losses: int = 1, starting: Collection[str] = (),
+    answers: LibvirtAnswers = NOT_ASKED,
+) -> ProtectionStatus:  # fmt: skip
+    """Return how well a cluster is protected; ``now`` is in seconds since the epoch.
+
+    ``losses`` is after how many nodes at a time there has to be room for the guests; ``starting`` are the resources
+    that Pacemaker is about to start.
+    """
+    down = stopped_resources.find_stopped(snapshot, starting)
+    seen = list_cluster_guests(snapshot)
+    states = {guest.name: run_state.judge_run_state(guest, answers) for guest in seen}
+    twice = [guest for guest in seen if states[guest.name][0] == run_state.TWICE]
+    points = (
+        judge_nodes(snapshot),
+        judge_quorum(snapshot),
+        *judge_management(snapshot),
+        judge_fencing(snapshot, now),
+        judge_room(snapshot, losses),
+        *judge_apart(snapshot),
+        *judge_disks(snapshot),
+        *judge_firmware(snapshot, now),
+        *judge_split(snapshot),
+        *judge_backup(snapshot, now),
+        judge_actions(snapshot, twice, answers),
+        *judge_constraints(snapshot, now),
+        *judge_resources(snapshot, down),
+    )
+    guests = judge_guests(snapshot, down, states)
+    return ProtectionStatus(points=points, guests=guests, double_runs=tuple(guest.name for guest in twice))

@@ -1,0 +1,104 @@
+"""Whether the guests' data are safe: replicas, copies of the firmware, and backups."""
+
+from __future__ import annotations
+
+from kvmha.policy import (
+    backup_plan,
+    backup_upkeep,
+    failover,
+    fencing_proof,
+    placement,
+)
+from kvmha.policy.cluster_snapshot import ClusterSnapshot
+from kvmha.policy.formats import format_count
+from kvmha.policy.placement.host_fit import BANNED
+from kvmha.policy.protection.records import (
+    BAD,
+    REDUCED,
+    WELL,
+    ProtectionPoint,
+    format_first_three,
+)
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+
+def judge_disks(snapshot: ClusterSnapshot) -> Iterable[ProtectionPoint]:
+    """Say which DRBD resources lack a second replica that is up to date, if the cluster has any."""
+    disks = sorted({replica.disk for replica in snapshot.replicas})
+    if not disks:
+        return
+    lacking = []
+    for disk in disks:
+        holders = {
+            node
+            for resource in snapshot.resources
+            if _is_replica_of(snapshot, resource.name, disk)
+            for node in resource.nodes
+        }
+        scores = snapshot.replica_scores(disk)
+        well = [node for node, score in scores.items() if (score or 0) >= failover.UP_TO_DATE_SCORE and node in holders]
+        if len(well) < 2:
+            where = f"on {well[0]} alone" if well else "nowhere"
+            lacking.append((BAD if not well else REDUCED, f"{disk} is up to date {where}"))
+    if lacking:
+        level = BAD if any(severity == BAD for severity, _ in lacking) else REDUCED
+        message = "; ".join(message for _, message in lacking)
+        yield ProtectionPoint(name="disks", level=level, said=message, remedy="kvmha drbd sync shows the progress")
+    else:
+        yield ProtectionPoint(
+            name="disks", level=WELL, said=f"{len(disks)} DRBD resources are up to date on two nodes or more"
+        )
+
+
+def judge_firmware(snapshot: ClusterSnapshot, now: float | None) -> Iterable[ProtectionPoint]:
+    """Say how old the copies of the running guests' UEFI variables and TPMs are, if any have such."""
+    guests = [(guest.name, guest.firmware) for guest in snapshot.guests if guest.firmware and guest.nodes]
+    if not guests or now is None:
+        return
+    cluster, problems = placement.cluster_from_snapshot(snapshot), []
+    for name, record in guests:
+        for node in (member.name for member in snapshot.members):
+            copy = record.copies.get(node, 0)
+            is_banned = any(reason.code == BANNED for reason in placement.reasons_against(cluster, name, node))
+            if copy < record.generation and not is_banned:
+                age = fencing_proof.format_age(now - copy)
+                problems.append(f"{name}: {node} has {f'an older copy, made {age}' if copy else 'no copy'}")
+    if problems:
+        remedy = f"kvmha log --guest {problems[0].partition(':')[0]} shows why"
+        yield ProtectionPoint(name="firmware", level=REDUCED, said=format_first_three(problems), remedy=remedy)
+        return
+    name, record = max(guests, key=lambda guest: guest[1].generation)
+    newest = f"last change: {name}, {fencing_proof.format_age(now - record.generation)}"
+    message = f"UEFI variables and TPM of {format_count(len(guests), 'guest')} are on all their nodes; {newest}"
+    yield ProtectionPoint(name="firmware", level=WELL, said=message)
+
+
+def judge_backup(snapshot: ClusterSnapshot, now: float | None) -> Iterable[ProtectionPoint]:
+    """Say how old the guests' backups are, if any are made."""
+    states = backup_plan.judge_backups(snapshot, now=now) if now is not None else ()
+    if not states or snapshot.backups is None or now is None:
+        return
+    places = backup_upkeep.judge_repositories(snapshot.backups, now=now)
+    problems = (
+        *(f"{place.address}: {place.problem}" for place in places if place.problem),
+        *backup_plan.format_problems(states),
+    )
+    if problems:
+        is_bad = any(place.damage for place in places) or not all(each.is_well or each.is_missing for each in states)
+        level = BAD if is_bad else REDUCED
+        yield ProtectionPoint(
+            name="backup", level=level, said=format_first_three(problems), remedy="kvmha backup status"
+        )
+        return
+    oldest = max((state for state in states if state.last), key=lambda state: state.age_s or 0.0, default=None)
+    age = f"oldest backup: {oldest.guest}, {fencing_proof.format_age(oldest.age_s or 0.0)}" if oldest else "none runs"
+    parts = [format_count(len(states), "guest"), age, backup_upkeep.format_done("verified", places[0].verified_age_s)]
+    parts += [backup_upkeep.format_done("copied", place.copied_age_s) for place in places[1:]]
+    yield ProtectionPoint(name="backup", level=WELL, said=", ".join(parts))
+
+
+def _is_replica_of(snapshot: ClusterSnapshot, name: str, disk: str) -> bool:
+    return any(replica.resource == name and replica.disk == disk for replica in snapshot.replicas)

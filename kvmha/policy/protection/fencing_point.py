@@ -1,0 +1,96 @@
+"""Whether each node can be fenced, and how well that is proven."""
+
+from __future__ import annotations
+
+from kvmha.policy import (
+    fencing_proof,
+    stopped_resources,
+)
+from kvmha.policy.cluster_snapshot import FENCING, ClusterSnapshot
+from kvmha.policy.protection.records import (
+    BAD,
+    REDUCED,
+    WELL,
+    ProtectionPoint,
+)
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    pass
+
+
+DAY_S = 86_400.0
+STALE_PROOF_S = 90 * DAY_S
+"""A fencing that worked longer ago than this proves little: firmware, cables and passwords have changed since."""
+
+
+def judge_fencing(snapshot: ClusterSnapshot, now: float | None) -> ProtectionPoint:
+    """Say what keeps a node from being fenced, or else how that is proven."""
+    point = ProtectionPoint(name="fencing", level=BAD, said="off: a guest of a lost node may run twice")
+    if not snapshot.is_fencing_on:
+        return point.replace(remedy="pcs property set stonith-enabled=true")
+    disabled = [device.name for device in snapshot.resources if device.kind == FENCING and not device.is_wanted]
+    enable = f"pcs stonith enable {' '.join(disabled)}" if disabled else ""
+    bare = ", ".join(node.name for node in snapshot.members if not node.fencing and not node.has_watchdog_fencing)
+    if bare:
+        remedy = f"add a fence device for {bare}, or let the other nodes use the existing device (pcs constraint)"
+        return point.replace(said=f"nothing can fence {bare}", remedy=enable or remedy)
+    failed = {failure.resource for failure in snapshot.failures}
+    devices = [resource for resource in snapshot.resources if resource.kind == FENCING]
+    ill = [device.name for device in devices if device.is_failed or device.name in failed]
+    if ill:
+        remedy = f"kvmha fence prove shows why; then crm_resource --cleanup --resource {ill[0]}"
+        return point.replace(said=f"{', '.join(ill)} failed", remedy=remedy)
+    idle = [device.name for device in devices if not device.nodes]
+    if idle:
+        message = f"{', '.join(idle)}: stopped, so nothing monitors it"
+        # While nothing is started, the cause stands above with its remedy.
+        is_held = stopped_resources.is_start_delayed(snapshot) or snapshot.is_property_true("stop-all-resources")
+        is_whole = all(node.is_usable for node in snapshot.members)
+        remedy = f"pcs constraint shows what keeps {idle[0]} from the nodes" if is_whole and not is_held else ""
+        return point.replace(level=REDUCED, said=message, remedy=enable or remedy)
+    tried = _judge_trials(snapshot, now)
+    if tried.level == BAD:
+        return tried
+    cycled = _judge_power_cycles(snapshot, now)
+    return cycled.replace(
+        level=REDUCED if REDUCED in (cycled.level, tried.level) else cycled.level,
+        said=f"{cycled.said}; {tried.said}" if tried.said else cycled.said,
+    )
+
+
+def _judge_power_cycles(snapshot: ClusterSnapshot, now: float | None) -> ProtectionPoint:
+    """Say how long ago each node was really fenced."""
+    point = ProtectionPoint(name="fencing", level=WELL, said="proven on every node")
+    # While a node is missing, one more without power may be the end of the cluster.
+    is_whole = snapshot.is_quorate is not False and all(node.is_usable for node in snapshot.members)
+    remedy = "kvmha fence prove --node {} --power-cycle" if is_whole else ""
+    unproven = [node.name for node in snapshot.members if node.fenced_at is None]
+    if unproven:
+        message = f"the devices answer, and never switched off {', '.join(unproven)} in a test"
+        return point.replace(level=REDUCED, said=message, remedy=remedy.format(unproven[0]))
+    oldest = min(snapshot.members, key=lambda node: node.fenced_at or 0.0, default=None)
+    if oldest is None or oldest.fenced_at is None or now is None:
+        return point
+    age_s = now - oldest.fenced_at
+    point = point.replace(said=f"{point.said}; {oldest.name} was last fenced {fencing_proof.format_age(age_s)}")
+    return point if age_s < STALE_PROOF_S else point.replace(level=REDUCED, remedy=remedy.format(oldest.name))
+
+
+def _judge_trials(snapshot: ClusterSnapshot, now: float | None) -> ProtectionPoint:
+    """Say what trying every path of every device has shown; nothing where there is none to try, or no clock."""
+    if not snapshot.fence_paths or now is None:
+        return ProtectionPoint(name="fencing", level=WELL, said="")
+    judged = fencing_proof.judge_paths(snapshot.fence_paths, snapshot.fence_trials, now=now)
+    is_proven, message = fencing_proof.summarize_proofs(judged, now=now)
+    if is_proven is not False:
+        return ProtectionPoint(name="fencing", level=WELL if is_proven else REDUCED, said=message)
+    proven = {proof.path.target for proof in judged if proof.is_proven}
+    untried = {proof.path.target for proof in judged if not proof.is_fresh}
+    stranded = {proof.path.target for proof in judged} - proven - untried
+    return ProtectionPoint(
+        name="fencing",
+        level=BAD if stranded else REDUCED,
+        said=message,
+        remedy="kvmha fence prove --show lists all paths",
+    )

@@ -1,0 +1,122 @@
+"""What each guest does, and how long it would be away if its node died now."""
+
+from __future__ import annotations
+
+from kvmha.policy import (
+    action_times,
+    failover,
+    placement,
+    run_state,
+    stopped_resources,
+    timing,
+)
+from kvmha.policy.cluster_snapshot import REDUCED as DEGRADED
+from kvmha.policy.cluster_snapshot import ClusterSnapshot
+from kvmha.policy.failover import FailureEvent
+from kvmha.policy.protection.records import (
+    NOT_BACK,
+    NOT_PROTECTED,
+    GuestProtection,
+)
+from kvmha.policy.run_state import ClusterGuest
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+
+    from kvmha.policy.cluster_snapshot import Resource
+    from kvmha.policy.stopped_resources import StoppedResource
+
+
+def judge_guests(
+    snapshot: ClusterSnapshot, down: Sequence[StoppedResource], states: Mapping[str, tuple[str, str]]
+) -> tuple[GuestProtection, ...]:
+    """Return the protection of each guest; ``states`` has its run state and the remark on that."""
+    failovers = {
+        node.name: failover.predict_failover(snapshot, FailureEvent(dead=(node.name,))) for node in snapshot.members
+    }
+    reasons = {**stopped_resources.find_kept_stopped(snapshot), **{resource.name: resource.said for resource in down}}
+    guests = tuple(_judge_guest(snapshot, guest, failovers, reasons.get(guest.name, "")) for guest in snapshot.guests)
+    if any(any(guest.missing.values()) for guest in snapshot.guests):
+        cluster = placement.cluster_from_snapshot(snapshot)
+        guests = tuple(_with_missing_files(cluster, guest) for guest in guests)
+    return tuple(_with_run_state(guest, *states[guest.name]) for guest in guests)
+
+
+def list_cluster_guests(snapshot: ClusterSnapshot) -> tuple[ClusterGuest, ...]:
+    """Return what the cluster knows of each guest's run state."""
+    remarks: dict[str, list[tuple[str, str]]] = {}
+    for failure in (each for each in snapshot.failures if each.rc in DEGRADED):
+        remarks.setdefault(failure.resource, []).append((failure.node, failure.reason))
+    return tuple(
+        ClusterGuest(
+            name=guest.name, nodes=guest.nodes, pending=guest.pending, is_lost=_is_lost(snapshot, guest),
+            is_failed=guest.is_failed, is_blocked=guest.is_blocked, has_failed_migration=guest.has_failed_migration,
+            remark=run_state.find_remark(remarks.get(guest.name, ()), guest.nodes),
+        )
+        for guest in snapshot.guests
+    )  # fmt: skip
+
+
+def _is_lost(snapshot: ClusterSnapshot, guest: Resource) -> bool:
+    return bool(guest.nodes) and not any(stopped_resources.is_running_on(snapshot, name) for name in guest.nodes)
+
+
+def _with_run_state(guest: GuestProtection, state: str, remark: str) -> GuestProtection:
+    guest = guest.replace(run_state=state, remark=remark)
+    if state not in (run_state.TWICE, run_state.GONE, run_state.BLOCKED):
+        return guest
+    message = f"{NOT_PROTECTED}: {remark or 'a failure has blocked it'}"
+    return guest.replace(usual_s=None, is_within=False if guest.limit_s is not None else None, said=message)
+
+
+def _judge_guest(
+    snapshot: ClusterSnapshot, guest: Resource, looks: Mapping[str, failover.FailoverOutlook], reason: str
+) -> GuestProtection:
+    is_lost = _is_lost(snapshot, guest)
+    standing = "lost" if is_lost else "failed" if guest.is_failed else "running" if guest.nodes else "stopped"
+    state = (guest.pending.lower() or standing) + ("" if guest.is_managed else ", unmanaged")
+    status = GuestProtection(name=guest.name, nodes=guest.nodes, state=state, limit_s=guest.limit_s)
+    if is_lost or not guest.nodes:
+        return status.replace(said=reason)
+    if len(guest.nodes) != 1:
+        return status
+    obstacle = stopped_resources.find_recovery_obstacle(snapshot, guest)
+    if obstacle:
+        return status.replace(is_within=False if guest.limit_s is not None else None, said=f"{NOT_BACK}: {obstacle}")
+    outlook = looks.get(guest.nodes[0])
+    fencing = (
+        next((planned for planned in outlook.fencings if planned.node == guest.nodes[0]), None)
+        if outlook is not None
+        else None
+    )
+    if fencing is None or fencing.fails:
+        why = "without quorum" if outlook is not None and not outlook.acting else "its node cannot be fenced"
+        return status.replace(is_within=False if guest.limit_s is not None else None, said=f"{NOT_BACK}: {why}")
+    decided = action_times.time_of_decision(snapshot, action_times.time_to_detect_loss(snapshot))
+    fenced = decided.plus(timing.TimeRange(least_s=fencing.least_s, usual_s=fencing.usual_s, most_s=fencing.most_s))
+    recovery = timing.predict_guest_back(
+        guest.name, fenced, boot_s=guest.boot_s, start_timeout_s=guest.start_timeout_s, start_s=guest.start_s,
+        lock_s=guest.lock_s,
+    )  # fmt: skip
+    usual = round(recovery.back.usual_s, 1)
+    within = None if guest.limit_s is None else usual <= guest.limit_s
+    until = "until it answers" if guest.boot_s else "until it runs"
+    locks = f"; its storage stays locked for {guest.lock_s:g} s" if guest.lock_s else ""
+    return status.replace(usual_s=usual, is_within=within, said=until + locks)
+
+
+def _with_missing_files(cluster: placement.PlacementCluster, guest: GuestProtection) -> GuestProtection:
+    """Return the guest without a predicted time if no other node is known to have the files that its start needs."""
+    if guest.usual_s is None:
+        return guest
+    obstacles = placement.find_missing_files(cluster, guest.name, without=guest.nodes[0])
+    if not obstacles:
+        return guest
+    is_known = all(reason.numbers for reason in obstacles)
+    message = NOT_BACK if is_known else "not known whether it would come back"
+    return guest.replace(
+        usual_s=None,
+        is_within=False if is_known and guest.limit_s is not None else None,
+        said=f"{message}: {'; '.join(reason.said for reason in obstacles)}",
+    )

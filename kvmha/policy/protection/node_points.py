@@ -1,0 +1,147 @@
+"""Whether the nodes are there, have quorum, and manage their guests; and which one survives a split."""
+
+from __future__ import annotations
+
+from kvmha.policy import (
+    cold_start,
+    failover,
+    quorum,
+    survivor,
+)
+from kvmha.policy.cluster_snapshot import ClusterSnapshot
+from kvmha.policy.failover import FailureEvent
+from kvmha.policy.protection.records import (
+    BAD,
+    REDUCED,
+    UNKNOWN,
+    WELL,
+    ProtectionPoint,
+    format_first_three,
+)
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+
+CLUSTER_SWITCHES = {
+    "maintenance-mode": "no guest is watched or recovered",
+    "stop-all-resources": "no guest is started",
+}
+
+NODE_REMEDIES = {
+    "unclean": "wait until {node} is fenced; if that fails: kvmha cluster start --without {node}",
+    "unclean, and its fencing has failed": "make sure that {node} has no power, at its plugs if need be, and only then "
+    "run kvmha cluster start --without {node}",
+    "offline": "bring {node} back (if it can be reached, kvmha log --node {node} shows its log)",
+    "pending": "wait until {node} has joined",
+    "in maintenance": "when the work is done: pcs node unmaintenance {node}",
+    "in standby": "kvmha undrain {node}",
+    "being updated": "kvmha update status shows how far the update of {node} is",
+}
+
+
+def judge_nodes(snapshot: ClusterSnapshot) -> ProtectionPoint:
+    """Say which nodes cannot run guests."""
+    problems, remedies = [], []
+    is_any_usable = any(node.is_usable for node in snapshot.members)
+    for node in snapshot.nodes:
+        state = (
+            "unclean" if node.is_unclean else "offline" if not node.is_online else "pending" if node.is_pending
+            else "in maintenance" if node.is_maintenance else "in standby" if node.is_standby else ""
+        )  # fmt: skip
+        state += ", and its fencing has failed" if node.is_unclean and node.has_failed_fencing else ""
+        problems += [f"{node.name} is {state}"] if state else []
+        # Until its update is done, its standby stays, also while it is offline; unless no other node can run guests.
+        is_updated = node.name == snapshot.updated_node and node.is_standby and not node.is_unclean and is_any_usable
+        remedies += [NODE_REMEDIES["being updated" if is_updated else state].format(node=node.name)] if state else []
+    if not problems:
+        return ProtectionPoint(name="nodes", level=WELL, said=f"{len(snapshot.nodes)} nodes are online")
+    level = BAD if any(node.is_unclean for node in snapshot.nodes) else REDUCED
+    point = ProtectionPoint(name="nodes", level=level, said=", ".join(problems), remedy="; ".join(remedies))
+    missing = _awaited_nodes(snapshot)
+    if not missing:
+        return point
+    message = f"{point.said}: the cluster waits for {', '.join(missing)}"
+    return point.replace(said=message, remedy=cold_start.format_remedy(missing))
+
+
+def _awaited_nodes(snapshot: ClusterSnapshot) -> list[str]:
+    """Return the nodes that a cluster without quorum lacks."""
+    missing = [node.name for node in snapshot.members if not node.is_online and not node.is_pending]
+    # Before its election Pacemaker has every node offline, this one too.
+    return missing if snapshot.is_quorate is False and any(node.is_online for node in snapshot.members) else []
+
+
+def judge_management(snapshot: ClusterSnapshot) -> Iterable[ProtectionPoint]:
+    """Say which running guests the cluster neither watches nor recovers, if any."""
+    point = ProtectionPoint(name="management", level=BAD, said="")
+    for name, effect in CLUSTER_SWITCHES.items():
+        if snapshot.is_property_true(name):
+            yield point.replace(
+                said=f"{name} is set: {effect}", remedy=f"when the work is done: pcs property set {name}="
+            )
+            return
+    # The cluster counts a blocked guest as unmanaged too; the point of the actions has its remedy.
+    guests = [guest for guest in snapshot.guests if guest.nodes and not guest.is_managed and not guest.is_blocked]
+    names = [guest.name for guest in guests]
+    if guests:
+        remedy = f"when the work is done: pcs resource meta {names[0]} is-managed= maintenance="
+        if any(node.is_maintenance and node.name in guests[0].nodes for node in snapshot.nodes):
+            remedy = NODE_REMEDIES["in maintenance"].format(node=guests[0].nodes[0])
+        yield point.replace(
+            said=format_first_three([f"{name}: not managed, so not recovered" for name in names]), remedy=remedy
+        )
+
+
+def judge_quorum(snapshot: ClusterSnapshot) -> ProtectionPoint:
+    """Say whether the cluster has quorum, and by what margin."""
+    point = _judge_votes(snapshot)
+    if point.level == WELL or _awaited_nodes(snapshot):
+        return point
+    return point.replace(remedy="kvmha quorum shows which nodes are needed")
+
+
+def _judge_votes(snapshot: ClusterSnapshot) -> ProtectionPoint:
+    if snapshot.is_quorate is False:
+        return ProtectionPoint(name="quorum", level=BAD, said="no quorum: nothing is started or fenced")
+    settings, is_assumed = failover.quorum_settings(snapshot)
+    online = [node.name for node in snapshot.members if node.is_online]
+    is_mute = snapshot.is_device_alive is False
+    judgement = quorum.judge_split(settings, [online], device_alive=not is_mute)
+    verdict = judgement.parts[0]
+    if is_assumed or snapshot.is_quorate is None:
+        return ProtectionPoint(
+            name="quorum", level=UNKNOWN, said="no corosync.conf found: the margin of votes is not known"
+        )
+    if not verdict.part.is_quorate:
+        return ProtectionPoint(
+            name="quorum", level=REDUCED, said=f"the cluster has quorum; by corosync.conf, {verdict.said[0]}"
+        )
+    if is_mute:
+        return ProtectionPoint(
+            name="quorum", level=REDUCED, said="; ".join(("the quorum device does not vote", *verdict.said))
+        )
+    # The last one of a pair has nobody to lose.
+    if verdict.spare:
+        return ProtectionPoint(name="quorum", level=WELL, said=f"{verdict.said[0]}; {verdict.spare} more may be lost")
+    level = REDUCED if len(online) < len(settings.voters) or verdict.fatal else WELL
+    return ProtectionPoint(name="quorum", level=level, said="; ".join(verdict.said))
+
+
+def judge_split(snapshot: ClusterSnapshot) -> Iterable[ProtectionPoint]:
+    """Say of a pair which node a split would leave, and whether it is the one to keep."""
+    decided = survivor.choose_survivor(snapshot)
+    choice = decided.choice
+    if choice is None:
+        return
+    why = f"{choice.node} should survive a split ({choice.reasons[0]})"
+    if decided.act == survivor.KEEP:
+        yield ProtectionPoint(name="split", level=WELL, said=f"{why}, and will")
+        return
+    outlook = failover.predict_failover(snapshot, FailureEvent(cut=(choice.node,)))
+    outcome = "it is left to chance" if "chance" in outlook.race else f"{' '.join(outlook.acting) or 'no node'} will"
+    if outlook.acting == (choice.node,) and "chance" not in outlook.race:
+        outcome = "will by so little that both may go down"
+    wish = decided.said if decided.act == survivor.REFUSE else "run kvmha survivor --apply"
+    yield ProtectionPoint(name="split", level=REDUCED, said=f"{why}, and {outcome}; {wish}")

@@ -1,0 +1,98 @@
+"""The levels of protection, a point of it, and the protection of a guest and of the cluster."""
+
+from __future__ import annotations
+
+from kvmha.policy import (
+    run_state,
+)
+from kvmha.record import Record
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from kvmha.policy.pool_state import PoolState
+    from kvmha.policy.site_status import SiteStatus
+
+
+WELL, REDUCED, BAD, UNKNOWN = "well", "reduced", "bad", "unknown"
+
+ROOM = "room"
+
+NOT_BACK, NOT_PROTECTED = "it would not come back", "not protected"
+
+
+class ProtectionPoint(Record):
+    """One thing that protection consists of."""
+
+    name: str
+    level: str
+    said: str
+    remedy: str = ""
+    """What to do, or which command tells more; empty if all is well, or if the sentence says it itself."""
+
+
+class GuestProtection(Record):
+    """A guest: where it runs, and its outage if its node died now."""
+
+    name: str
+    nodes: tuple[str, ...]
+    state: str
+    """running, stopped, away (at the standby), failed, lost (with a node that was not fenced), or what is under way."""
+    usual_s: float | None = None
+    """Until its start has ended, or until it answers where a description says how long it boots."""
+    limit_s: float | None = None
+    is_within: bool | None = None
+    said: str = ""
+    """What the time is counted to, or why there is none; of a guest that does not run, the reason."""
+    wait: str = ""
+    """How much of that time it waits for which guests of its field ``after``."""
+    run_state: str = ""
+    """What it does, in a word of policy.run_state: a guest whose ``state`` is running may be paused, or frozen."""
+    remark: str = ""
+    """Why that is its run state, or what else its monitor says."""
+
+    @property
+    def shown_state(self) -> str:
+        """Its state for people."""
+        if self.run_state == run_state.WAITING and self.state.startswith("waits"):
+            return self.state.replace("waits", run_state.WAITING, 1)
+        word = "runs twice" if self.run_state == run_state.TWICE else self.run_state or self.state
+        is_unmanaged = self.state.endswith(", unmanaged") and self.run_state not in ("", run_state.BLOCKED)
+        return f"{word}, unmanaged" if is_unmanaged else word
+
+
+class ProtectionStatus(Record):
+    """The protection of the cluster: all points, and all guests."""
+
+    points: tuple[ProtectionPoint, ...]
+    guests: tuple[GuestProtection, ...]
+    pools: tuple[PoolState, ...] = ()
+    """The numbers behind the points of the pools."""
+    site: SiteStatus | None = None
+    """Those behind the point of a second site."""
+    double_runs: tuple[str, ...] = ()
+    """The guests that run on more than one node."""
+    failed_rules: tuple[str, ...] = ()
+    """The rules of the cluster's check that count for the status, and have found something."""
+
+    @property
+    def level(self) -> str:
+        """The worst of all points; what is unknown counts as reduced."""
+        levels = {point.level for point in self.points}
+        return BAD if BAD in levels else REDUCED if levels & {REDUCED, UNKNOWN} else WELL
+
+    def with_point(self, point: ProtectionPoint | None) -> ProtectionStatus:
+        """Return the same with one point in the place of its namesake."""
+        if point is None:
+            return self
+        return self.replace(points=tuple(point if old.name == point.name else old for old in self.points))
+
+    def with_more(self, *points: ProtectionPoint) -> ProtectionStatus:
+        """Return the same with further points at the end."""
+        return self.replace(points=(*self.points, *points))
+
+
+def format_first_three(items: Sequence[str]) -> str:
+    """Return the first three of a list for a sentence."""
+    return ", ".join(items[:3]) + (" ..." if len(items) > 3 else "")
