@@ -74,7 +74,9 @@ def running_ceph(folder, address, *enter):
             os.kill(int(path.read_text()), signal.SIGKILL)
 
 
-def start_manager(folder):
+def start_manager(folder, *enter):
     """Give a running Ceph a manager, without which ``ceph df`` knows no pool. It ends with the others."""
-    made = subprocess.run(("sh", "-c", MANAGER, folder), capture_output=True, text=True, timeout=200, check=False)
+    made = subprocess.run(
+        (*enter, "sh", "-c", MANAGER, folder), capture_output=True, text=True, timeout=200, check=False
+    )
     assert made.returncode == 0, made.stderr

@@ -21,7 +21,7 @@ from __future__ import annotations
 import os
 
 from kvmha import alert
-from kvmha.alert import Alert
+from kvmha.alert import Alert, transient_standby
 from kvmha.errors import UserError
 from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
@@ -95,7 +95,7 @@ def _is_being_switched_on(status: ClusterStatus, node: str) -> bool:
     return any((each.target, each.action, each.status) == (node, "on", "pending") for each in status.fencings)
 
 
-def is_set_aside(status: ClusterStatus, live: Cib | None, node: str) -> bool:
+def is_set_aside(host: Host, status: ClusterStatus, live: Cib | None, node: str) -> bool:
     """Tell whether a node was lost in a standby or maintenance that is not that of an update or of its UPS."""
     from kvmha.gather.update_record import find_updated_node
     from kvmha.tools.pacemaker.cib import is_true, ups_drain
@@ -105,7 +105,7 @@ def is_set_aside(status: ClusterStatus, live: Cib | None, node: str) -> bool:
         return False
     attributes = next((each.attributes for each in live.nodes if each.name == node), {})
     is_standby = is_true(attributes.get("standby", "")) and ups_drain.STANDBY_MARK not in attributes
-    return is_standby or is_true(attributes.get("maintenance", ""))
+    return is_standby or is_true(attributes.get("maintenance", "")) or transient_standby.is_noted(host, node)
 
 
 def run(environ: Mapping[str, str], host: Host) -> int:
@@ -158,7 +158,7 @@ def _switch_on(host: Host, status: ClusterStatus, node: str, *, is_dry_run: bool
     from kvmha.gather import fence_trials
 
     facts = fence_trials.gather_facts(host)
-    if node not in fence_trials.nodes_powered_on_later(facts) or is_set_aside(status, facts.cib, node):
+    if node not in fence_trials.nodes_powered_on_later(facts) or is_set_aside(host, status, facts.cib, node):
         return None
     error = power_on_error(device.agent for level in facts.fencing_of(node) for device in level)
     if not error and not is_dry_run:

@@ -14,6 +14,7 @@ from kvmha.tools.libvirt import LibvirtError
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import node_status
 from kvmha.tools.pacemaker.crm_attribute import Attribute
+from kvmha.tools.systemd import timer_rest
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -32,6 +33,8 @@ def marked_backup(host: Host, guest: str) -> Iterator[None]:
     The status reads it, also on older nodes.
     """
     mark = Attribute.named(RUNNING + guest)
+    # It is the timer that ends the backup of a process that is killed.
+    timer_rest.end_rest(host, timer_rest.BACKUP)
     _remove_old_marks(host)
     mark.write(host, str(int(host.wall_clock())), timeout=CLUSTER_TIMEOUT_S)
     try:
@@ -66,11 +69,14 @@ def end_dead_work(host: Host) -> bool:
         return is_free
 
 
+def list_marks(host: Host, root: cib.Element) -> list[str]:
+    """Return the names of this node's marks in a CIB."""
+    return [name for name in node_status.transient_attributes(root).get(own_name(host), {}) if name.startswith(RUNNING)]
+
+
 def _remove_old_marks(host: Host) -> None:
     """End the backups whose processes died, and remove their marks; those stay if libvirt does not answer."""
-    root = cib.query_document(host, timeout=CLUSTER_TIMEOUT_S).root
-    attributes = node_status.transient_attributes(root).get(own_name(host), {})
-    marks = [name for name in attributes if name.startswith(RUNNING)]
+    marks = list_marks(host, cib.query_document(host, timeout=CLUSTER_TIMEOUT_S).root)
     try:
         if marks:
             backup_job.end_dead_jobs(host)

@@ -57,10 +57,15 @@ def prove_due_backup(host: Host) -> ProofOutcome | None:
     )
 
 
+def can_prove(host: Host) -> bool:
+    """Tell whether this node has the programs that start a guest from its backup."""
+    return all(host.which(program) is not None for program in (nbdkit.PROGRAM, restic.FUSE_PROGRAM))
+
+
 def choose_due_guest(host: Host) -> str | None:
     """Return the guest that this node starts from its backup now, unless another node starts one."""
     known, now = cluster_records.read(host), host.wall_clock()
-    if known is None or any(host.which(program) is None for program in (nbdkit.PROGRAM, restic.FUSE_PROGRAM)):
+    if known is None or not can_prove(host):
         return None
     offset_s = schedule.local_offset_s(now)
     due = backup_plan.choose_proofs(known, schedule.read_guests(host), now=now, utc_offset_s=offset_s)

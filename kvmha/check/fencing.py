@@ -5,7 +5,7 @@ from __future__ import annotations
 from kvmha.check.remedies import set_operation, set_property
 from kvmha.check.rule import CIB, ERROR, NOTE, WARNING, Problem, Rule
 from kvmha.description.configuration.fence_devices import WATCHDOG
-from kvmha.facts.fence_times import fence_action, fence_timeout, fence_times
+from kvmha.facts.fence_times import fence_action, fence_time_of_prompt_power, fence_timeout, fence_times
 from kvmha.policy.cluster_snapshot import parse_score
 from kvmha.policy.formats import format_exact_seconds
 from kvmha.policy.power_agents import BMC_AGENTS, POWER_ON_ALERT, POWER_ON_NODES
@@ -119,6 +119,7 @@ def _check_fencing_timeout(facts: Facts) -> Iterator[RuleResult]:
                 chain=f"{times.chain} > {whose} {format_exact_seconds(limit)}",
                 yaml=f"nodes: fencing: options: {{pcmk_reboot_timeout: {wanted}s}}",
                 commands=(f"pcs stonith update {device.id} pcmk_reboot_timeout={wanted}s pcmk_off_timeout={wanted}s",),
+                is_assumed=limit >= fence_time_of_prompt_power(facts, device),
             )
 
 

@@ -24,12 +24,16 @@ AREA = "guests"
 DOWNTIME_MS = 300
 """QEMU's default limit of the pause at the end of a migration."""
 
+FAST_MIB_S = 11_000.0
+"""A network of 100 Gbit/s."""
+
 
 def _check_migrate_timeout(facts: Facts) -> Iterator[RuleResult]:
     for guest in facts.guests:
         if not guest.can_migrate:
             continue
         limits = find_short_timeout("migrate_to", guest, facts)
+        is_assumed = bool(limits) and _rests_on_bandwidth(facts, guest)
         if limits and guest.memory_mib is not None:
             bandwidth = facts.bandwidth
             forecast = timing.estimate_precopy(
@@ -45,6 +49,7 @@ def _check_migrate_timeout(facts: Facts) -> Iterator[RuleResult]:
                 chain=f"{forecast.chain}{assumed}; with reserves {limits[1]:g} s > migrate_to {limits[0]:g} s",
                 yaml="the templates compute the timeout from memory and migration.bandwidth; render and apply them",
                 commands=set_timeout(facts, guest.resource, "migrate_to", limits[2]),
+                is_assumed=is_assumed,
             )
         elif limits:
             yield Problem(
@@ -53,7 +58,14 @@ def _check_migrate_timeout(facts: Facts) -> Iterator[RuleResult]:
                 chain=f"memory not known; migrate_to {limits[0]:g} s, at least {limits[1]:g} s",
                 yaml="guests: memory",
                 commands=set_timeout(facts, guest.resource, "migrate_to", limits[2]),
+                is_assumed=is_assumed,
             )
+
+
+def _rests_on_bandwidth(facts: Facts, guest: GuestFacts) -> bool:
+    """Tell whether the bandwidth is the default, and the timeout of migrate_to enough on a faster network."""
+    is_default = facts.bandwidth == timing.DEFAULT_BANDWIDTH_MIB_S
+    return is_default and not find_short_timeout("migrate_to", guest, facts.replace(bandwidth_mib_s=FAST_MIB_S))
 
 
 def _check_arrive_timeout(facts: Facts) -> Iterator[RuleResult]:

@@ -19,6 +19,9 @@ if TYPE_CHECKING:
 
 AREA = "guests"
 
+QUICK_SHUTDOWN_S = 10.0
+"""What a guest may need to shut down whose time is only the default."""
+
 SLOWEST_MONITOR_S = 60.0
 
 MONITOR = {"interval": "10s", "timeout": f"{timing.MONITOR}s", "enabled": ""}
@@ -69,7 +72,14 @@ def _check_stop_timeout(facts: Facts) -> Iterator[RuleResult]:
                 f"{_format_slack(guest)} = {limits[1]:g} s > stop {limits[0]:g} s",
                 yaml="the templates compute the timeout; render and apply them",
                 commands=set_timeout(facts, guest.resource, "stop", limits[2]),
+                is_assumed=_rests_on_shutdown_time(facts, guest),
             )
+
+
+def _rests_on_shutdown_time(facts: Facts, guest: GuestFacts) -> bool:
+    """Tell whether a guest's time to shut down is the default, and the timeout of stop enough for a quick one."""
+    is_default = guest.shutdown_s == type(guest).shutdown_s
+    return is_default and not find_short_timeout("stop", guest.replace(shutdown_s=QUICK_SHUTDOWN_S), facts)
 
 
 def _format_slack(guest: GuestFacts) -> str:

@@ -40,6 +40,8 @@ class Problem(Record):
     """The remedy as commands, each complete, and safe on any node of the cluster that was checked."""
     by_hand: tuple[str, ...] = ()
     """What a person has to do: with a value that only they know, on one node, or with the cluster stopped."""
+    is_assumed: bool = False
+    """It rests on a number that nobody has given or measured, or on the worst case."""
 
 
 class Unknown(Record):
@@ -77,6 +79,7 @@ class Finding(Record):
     yaml: str
     commands: tuple[str, ...]
     by_hand: tuple[str, ...] = ()
+    is_assumed: bool = False
 
     _json_keys = MESSAGE_AS_SAID
 
@@ -165,6 +168,7 @@ def _finding(rule: Rule, problems: list[Problem]) -> Finding:
         yaml=problems[0].yaml,
         commands=tuple(dict.fromkeys(command for problem in problems for command in problem.commands)),
         by_hand=tuple(dict.fromkeys(step for problem in problems for step in problem.by_hand)),
+        is_assumed=all(problem.is_assumed for problem in problems),
     )
 
 

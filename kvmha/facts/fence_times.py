@@ -9,6 +9,9 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.facts.records import Facts, FenceDevice
 
+PROMPT_LOOKS = 5
+"""Looks at the power of a machine that obeys within seconds: one before it is switched, and a few after."""
+
 
 def fence_action(facts: Facts, device: FenceDevice) -> str:
     """Return the action that the cluster asks of the device, usually ``reboot`` or ``off``."""
@@ -37,3 +40,8 @@ def fence_times(facts: Facts, device: FenceDevice) -> timing.AgentTimes:
         device.agent, device.params, facts.agents.get(device.agent), action=fence_action(facts, device),
         look_s=min(query_seconds, default=0.0),
     )  # fmt: skip
+
+
+def fence_time_of_prompt_power(facts: Facts, device: FenceDevice) -> float:
+    """Return the seconds that a fencing needs if the machine obeys at once, and not at the agent's last look."""
+    return fence_times(facts, device.replace(params={**device.params, "power_timeout": str(PROMPT_LOOKS)})).most_s

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from kvmha import gather
-from kvmha.errors import no_such
+from kvmha.errors import UserError, no_such
 from kvmha.facts.records import GUEST_AGENTS, definition_path
 from kvmha.gather.guest_identity import effective_params
 from kvmha.guest_data.guest_view import ViewError
+from kvmha.host import CommandError
+from kvmha.nodes import own_name
 from kvmha.policy.guest import GuestIdentity
 from kvmha.tools.pacemaker.cib import guest_definitions, move_constraint
 from kvmha.tools.qemu import qemu_process
@@ -16,7 +18,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from kvmha.host import Host
-    from kvmha.policy.cluster_snapshot import ClusterSnapshot
+    from kvmha.policy.cluster_snapshot import ClusterSnapshot, Resource
     from kvmha.tools.pacemaker.cib import Document
 
 
@@ -36,6 +38,14 @@ def find_running_guest(host: Host, document: Document, guest: str) -> GuestIdent
             host, GuestIdentity(name=params.get("domain") or definition.name, uuid=definition.uuid.lower())
         )
     return None if qemu_process.read_status(host, identity) is None else identity
+
+
+def may_run_here(host: Host, document: Document, guest: Resource) -> bool:
+    """Tell whether the cluster has a guest on this node, or may soon: its QEMU is here before that."""
+    try:
+        return own_name(host) in guest.nodes or find_running_guest(host, document, guest.name) is not None
+    except (CommandError, UserError):
+        return True
 
 
 def find_params(document: Document, guest: str) -> Mapping[str, str]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import math
 
 from kvmha import alert
 from kvmha.errors import UserError
@@ -22,6 +23,7 @@ from kvmha.snapshots import new_snapshot
 from kvmha.snapshots.snapshot_images import GuestImages
 from kvmha.tools import drbd
 from kvmha.tools.pacemaker import cib, pacemaker_errors
+from kvmha.tools.systemd import timer_rest
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -44,6 +46,8 @@ class SnapshotTimer:
         self.created: list[NewSnapshot] = []
         self.removed: list[DiskSnapshot] = []
         self.problems: list[str] = []
+        self._rest, self._is_put_off = timer_rest.TimerRest(host, timer_rest.SNAPSHOT), False
+        """Something may be due that this run has left to the next one."""
 
     def run(self) -> None:
         """Do what is due. Raises UserError, CommandError."""
@@ -56,9 +60,14 @@ class SnapshotTimer:
                 return
             raise
         settings = description.snapshots if description is not None else None
+        due_at = math.inf
         if settings is not None:
-            self._serve_guests(parse_duration(settings.every), settings.keep, with_images=settings.images)
+            every_s = parse_duration(settings.every)
+            due_at = (self._rest.began_at // every_s + 1) * every_s
+            self._serve_guests(every_s, settings.keep, with_images=settings.images)
         self._remove_expired(settings.keep if settings is not None else None)
+        if self._rest.is_possible and not (self._is_dry_run or self._is_put_off or self.problems):
+            self._rest.last_until(due_at)
 
     def _make_room(self) -> None:
         """Remove snapshots from this node's pools that are nearly full, and send an alert for each.
@@ -87,10 +96,14 @@ class SnapshotTimer:
         """Make the due snapshots of the guests on this node, and remove the expired ones from their images."""
         host, cluster = self._host, cluster_source.gather_live_snapshot(self._host)
         if live_cluster.are_guests_moved(cluster):
+            self._is_put_off = True
             return
         here, document = own_name(host), cib.query_document(host)
         on_volumes = [stored.snapshot for stored in _find_volumes(host).values()]
-        for guest in (guest.name for guest in cluster.guests if backup_plan.choose_node(cluster, guest)[0] == here):
+        served = [guest.name for guest in cluster.guests if backup_plan.choose_node(cluster, guest)[0] == here]
+        others = (guest for guest in cluster.guests if self._rest.is_possible and guest.name not in served)
+        self._is_put_off = any(live_cluster.may_run_here(host, document, guest) for guest in others)
+        for guest in served:
             with self._noting_problems():
                 images = GuestImages(host, document, guest)
                 if images.disks and not with_images:
@@ -130,8 +143,10 @@ class SnapshotTimer:
         """Note an error, and go on. A guest that can have no snapshot, or none just now, is no problem."""
         try:
             yield
-        except (NotThinError, HeldError):
+        except NotThinError:
             pass
+        except HeldError:
+            self._is_put_off = True
         except (CommandError, UserError) as error:
             self.problems.append(str(error))
 
@@ -144,6 +159,7 @@ class SnapshotTimer:
     def _remove_expired(self, keep: int | None) -> None:
         by_id = _find_volumes(self._host)
         present = [stored.snapshot for stored in by_id.values() if stored.snapshot not in self.removed]
+        self._is_put_off |= not all(snapshot.is_complete for snapshot in present)
         planned = [new.snapshot.replace(is_complete=True) for new in self.created if self._is_dry_run and new.nodes]
         expired = disk_snapshots.choose_expired([*present, *planned], keep, now=self._host.wall_clock())
         for snapshot in (snapshot for snapshot in expired if snapshot.id in by_id):

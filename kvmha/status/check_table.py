@@ -2,6 +2,7 @@
 
 Invariant: every error of the check keeps the status from being well, and takes the predicted time from the guests that
 it concerns, unless the table says that their recovery does not depend on it. So a new rule needs no line here.
+An error that rests on an assumption is reduced, and leaves the time.
 """
 
 from __future__ import annotations
@@ -61,7 +62,7 @@ def with_findings(
     status: ProtectionStatus, snapshot: ClusterSnapshot, facts: Facts, reports: Reports | None
 ) -> ProtectionStatus:
     """Return a status with what the check finds; a saved cluster has no ``reports``."""
-    findings = run_rules(facts, tuple(RULES.values()))[0]
+    findings = sorted(run_rules(facts, tuple(RULES.values()))[0], key=lambda finding: not _is_bad(finding))
     bad = {point.name for point in status.points if point.level == BAD}
     ages = _find_ages(findings, reports) if findings and reports is not None else [""] * len(findings)
     points = [_make_point(each, age) for each, age in zip(findings, ages) if SAID_BY.get(each.rule) not in bad]
@@ -72,7 +73,7 @@ def with_findings(
         lacking = _describe_unchecked(facts, reports)
         points = [ProtectionPoint(name=POINT, level=WELL, said=f"kvmha cluster check has no error{lacking}")]
     reasons: dict[str, str] = {}
-    for finding in (each for each in findings if each.rule not in KEEPS_TIME):
+    for finding in (each for each in findings if each.rule not in KEEPS_TIME and not each.is_assumed):
         for name in _find_concerned(finding, snapshot):
             reasons.setdefault(name, f"{NOT_PROTECTED}: the rule {finding.rule} of kvmha cluster check fails")
     return status.replace(
@@ -80,6 +81,10 @@ def with_findings(
         guests=tuple(_without_time(guest, reasons.get(guest.name, "")) for guest in status.guests),
         failed_rules=tuple(dict.fromkeys(finding.rule for finding in findings)),
     )
+
+
+def _is_bad(finding: Finding) -> bool:
+    return finding.severity == ERROR and not finding.is_assumed
 
 
 def _describe_unchecked(facts: Facts, reports: Reports | None) -> str:
@@ -119,8 +124,8 @@ def _make_point(finding: Finding, age: str) -> ProtectionPoint:
         remedy = f"kvmha cluster check --live lists {len(steps)} steps"
     if age and "--publish" not in remedy:
         remedy += f"; after a change on a node, {RENEW}"
-    level = BAD if finding.severity == ERROR else REDUCED
-    message = f"{subjects}: {finding.message}{age} [{finding.rule}]"
+    level, doubt = BAD if _is_bad(finding) else REDUCED, ", in the worst case" * finding.is_assumed
+    message = f"{subjects}: {finding.message}{doubt}{age} [{finding.rule}]"
     return ProtectionPoint(name=POINT, level=level, said=message, remedy=remedy)
 
 

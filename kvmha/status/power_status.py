@@ -116,7 +116,7 @@ def _judge_notes(host: Host, live: Cib, status: ClusterStatus) -> Iterator[Prote
 
     for node, age_s in power_on.read_notes(host).items():
         if node in away and not (
-            power_on.find_reason_against(status, node) or power_on.is_set_aside(status, live, node)
+            power_on.find_reason_against(status, node) or power_on.is_set_aside(host, status, live, node)
         ):
             when = f"this node does it in {format_duration(power_on.OVERDUE_S + 60 - age_s)} at the latest"
             text = f"{node}: fenced {format_duration(age_s)} ago, and not switched on yet; {when}"

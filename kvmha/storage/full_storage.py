@@ -8,11 +8,15 @@ import os
 from kvmha.host import CommandError
 from kvmha.storage import guest_user
 from kvmha.tools.block import block_device, dmsetup
+from kvmha.tools.ceph import cluster, health
+from kvmha.tools.libvirt import secret_value
+from kvmha.tools.qemu import qemu_block
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.storage.disks import WrittenDisk
+    from kvmha.tools.domain.disks import Image
 
 TRY_WRITE = 'dd if=/dev/urandom of="$0" bs=1M count=1 iflag=fullblock conv=fsync status=none; rm -f -- "$0"'
 """Writes a MiB that no file system can compress. Free space alone would miss quotas, and what is reserved for root."""
@@ -30,6 +34,8 @@ def find_lack_of_room(host: Host, written: WrittenDisk, *, timeout: float) -> st
     """Return a sentence that names the storage if it is known to be full; else nothing."""
     deadline = host.now() + timeout
     try:
+        if written.disk.image.protocol == "rbd":
+            return _find_full_ceph_pool(host, written.disk.image, timeout)
         pool = _find_full_thin_pool(host, written, timeout / 2)
         if pool:
             return f"thin pool {pool} is full"
@@ -38,6 +44,18 @@ def find_lack_of_room(host: Host, written: WrittenDisk, *, timeout: float) -> st
         return ""
     problems = {errno.ENOSPC: "is full", errno.EDQUOT: "is over its quota"}
     return f"{name_storage(written)} {problems[number]}" if number else ""
+
+
+def _find_full_ceph_pool(host: Host, image: Image, timeout: float) -> str:
+    """Ask Ceph with the guest's login: librbd lets writes to a full pool wait, so QEMU meets no error."""
+    pool, servers = image.name.partition("/")[0], ",".join(map(qemu_block.format_address, image.servers))
+    config = image.config or ("" if not servers or host.exists(cluster.CONFIG) else "/dev/null")
+    options = {"--conf": config, "--id": image.user, "-m": servers}
+    argv = ("ceph", *(word for pair in options.items() if pair[1] for word in pair), *health.LIST_POOLS)
+    done = host.run(
+        *(secret_value.as_ceph_key_argv(image.password, *argv) if image.password else argv), timeout=timeout
+    )
+    return f"Ceph pool {pool} is full" if pool in health.parse_full_pools(done) else ""
 
 
 def _find_full_thin_pool(host: Host, written: WrittenDisk, timeout: float) -> str:

@@ -1,6 +1,6 @@
 """One run of kvmha cluster watch on this node.
 
-handlers/has-work writes what it sees of the configuration, the carriers, the shares and paused guests to SEEN, and no
+handlers/has-work writes what it sees of the configuration, standbys, carriers, shares and paused guests to SEEN, and no
 Python is started while that is the same as DONE. A run that is unfinished, fails or is killed leaves no DONE.
 """
 
@@ -9,6 +9,7 @@ from __future__ import annotations
 import contextlib
 import functools
 
+from kvmha.alert import transient_standby
 from kvmha.errors import UserError
 from kvmha.facts import facts_from_files, guest_disks
 from kvmha.gather.cluster import gather_definitions
@@ -60,6 +61,7 @@ def _run_steps(host: Host, say: Callable[[str], None]) -> list[str]:
     nodes = tuple(node.replace(node=context.here) for node in gather_definitions(host, text))
     facts = facts_from_files(cib=text, nodes=nodes, now=host.wall_clock())
     steps: tuple[Callable[[], bool], ...] = (
+        functools.partial(_note_standby, context),
         functools.partial(apply_when_quiet, host, functools.partial(_tidy_up, context, facts)),
         functools.partial(networks.publish_and_rank, context, facts, say),
         functools.partial(_publish_files, context, facts),
@@ -83,6 +85,11 @@ def _is_under_way(context: MigrationContext) -> bool:
     """Tell whether an action runs, after which there may be more to do."""
     results = node_status.operation_results(context.document.root)
     return any(each.rc == node_status.PENDING and not each.interval_ms for each in results)
+
+
+def _note_standby(context: MigrationContext) -> bool:
+    transient_standby.update_notes(context.host, context.document.root)
+    return True
 
 
 def _publish_files(context: MigrationContext, facts: Facts) -> bool:

@@ -9,14 +9,16 @@ import time
 
 import pytest
 
-from kvmha.alert import channels, power_on
+from kvmha.alert import channels, power_on, transient_standby
 from kvmha.apply.apply_plan import EMPTY_CIB
 from kvmha.description import stored_description
-from kvmha.policy import backup_records, pool_state
+from kvmha.host import Host
+from kvmha.policy import backup_records, disk_snapshots, pool_state
 from kvmha.policy.pool_state import PoolProblem, PoolSample
 from kvmha.pools import stored_samples
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import own_properties, pool_disks, shutdown_hold, ups_drain
+from kvmha.tools.systemd import timer_rest
 from tests.fakes import FakeHost
 
 TIMERS = ("alerts", "backup", "pools", "power", "site-pull", "site-watch", "snapshot", "survivor")
@@ -43,7 +45,7 @@ class Node:
         text = (checkout / "handlers/has-work").read_text()
         self.put("/has-work", re.sub(r"(?<=[ =])/(etc|var|run|proc|sys)/", rf"{folder}/\1/", text))
         self.answer(systemctl="", crm_node="echo n1", crmadmin="echo 'Designated Controller is: n2'", lvs="")
-        self.answer(crm_attribute="exit 105")
+        self.answer(crm_attribute="exit 105", cibadmin="exit 105", **{"corosync-quorumtool": "echo n1 n2"})
         stored_description.write(self.root, PLAIN)
 
     def put(self, path, text):
@@ -125,6 +127,56 @@ def test_the_pools_are_measured_when_the_command_would(node, ages, has_problem):
     assert node.list_started() == ["pools"] * pool_state.is_due(samples, now=now)
 
 
+def rest(node, monkeypatch, timer, seconds=600.0):
+    """Do what a run does that leaves nothing undone; tell whether the timer rests then."""
+    assert node.list_started([timer]) == [timer]
+    monkeypatch.setattr(timer_rest, "FOLDER", f"{node.folder}/run/kvmha")
+    timer_rest.TimerRest(Host(), timer).last_until(time.time() + seconds)
+    return not node.list_started([timer])
+
+
+@pytest.mark.parametrize("timer", ["backup", "snapshot"])
+def test_a_timer_rests_until_its_time_or_any_change_of_the_schedule_or_the_guests(node, monkeypatch, timer):
+    stored_description.write(node.root, PLAIN + BACKUP + "snapshots: {every: 1h}\n")
+    assert not rest(node, monkeypatch, timer, seconds=0)
+    for change in (
+        lambda: None,
+        lambda: node.root.set("epoch", "99"),
+        lambda: node.put("/etc/kvmha/cluster.yaml", PLAIN + BACKUP),
+        lambda: node.put("/run/libvirt/qemu/web1.xml", "<domstatus state='paused' reason='migration'>"),
+        lambda: node.put("/run/libvirt/qemu/web1.xml", "<domstatus state='running' reason='migrated'>"),
+        lambda: timer_rest.end_rest(Host(), timer),
+    ):
+        change()
+        assert rest(node, monkeypatch, timer)
+    node.answer(date=f'[ "$1" = +%s ] && echo {int(time.time()) - 60} || /bin/date "$@"')
+    assert node.list_started([timer]) == [timer], "the clock was set back"
+
+
+def test_a_rest_that_was_ended_during_the_run_does_not_begin(node, monkeypatch):
+    stored_description.write(node.root, PLAIN + BACKUP)
+    assert rest(node, monkeypatch, "backup")
+    run = timer_rest.TimerRest(Host(), "backup")
+    timer_rest.end_rest(Host(), "backup")
+    run.last_until(time.time() + 600)
+    assert node.list_started(["backup"]) == ["backup"]
+
+
+@pytest.mark.parametrize("use", ["{}.01;5.00", "5.00;{}.01", "100.00;5.00"])
+def test_the_snapshots_do_not_rest_beside_a_new_one_or_a_pool_that_is_nearly_full(node, monkeypatch, use):
+    def show(percents, *snapshots):
+        lines = (f"  ;twi-aotz--;{percents}", "  ;Vwi-aotz--;99.00;", *(f"  {tag};Vri---tz-k;;" for tag in snapshots))
+        node.answer(lvs="echo '{}'".format("\n".join(lines)))
+
+    node.put("/proc/drbd", "")
+    show("89.99;9.00", "kvmha-snapshot-1")
+    assert rest(node, monkeypatch, "snapshot")
+    show("89.99;9.00", "kvmha-snapshot-1", "kvmha-snapshot-2")
+    assert rest(node, monkeypatch, "snapshot")
+    show(use.format(disk_snapshots.KEEP_LIMIT_PERCENT), "kvmha-snapshot-1", "kvmha-snapshot-2")
+    assert not rest(node, monkeypatch, "snapshot")
+
+
 def test_the_first_disk_has_the_pools_measured(node):
     own_properties.write(node.root, pool_disks.BLOCK, {"kvmha-disk-a": "{}"})
     assert node.list_started() == ["pools"]
@@ -174,4 +226,10 @@ def test_the_watch_rests_until_a_carrier_or_the_configuration_changes(node):
     node.put("/run/libvirt/qemu/web1.xml", "<domstatus state='running' reason='booted' pid='1394'>\n")
     assert not is_started_once()
     node.put("/run/libvirt/qemu/web1.xml", "<domstatus state='paused' reason='ioerror' pid='1394'>\n")
+    assert is_started_once()
+    node.answer(cibadmin="""echo '<nvpair id="status-2-standby" name="standby" value="on"/>'""")
+    assert is_started_once()
+    node.put(f"{transient_standby.FOLDER}/n2", "")
+    assert is_started_once()
+    node.answer(**{"corosync-quorumtool": "echo n1"})
     assert is_started_once()

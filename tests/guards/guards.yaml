@@ -161,18 +161,73 @@ storage-full:
 storage-full-without-libvirt:
   harm: a guest on a full storage loses its power because libvirt is away
   file: resources/virtual_domain/io_error.py
-  text: 'self._find_lack_of_room(self._read_disks())'
-  instead: 'self._find_lack_of_room(())'
+  text: 'return self._hold(LOST, f"has failed, and {error}")'
+  instead: 'return self._fail(self._paused)'
   tests:
-    - sim/test_needless_restarts.py::test_a_guest_on_a_full_storage_also_waits_while_libvirt_is_away
+    - unit/resources/virtual_domain/test_deep_monitor.py::test_without_libvirt_the_guest_stays_paused
 
 storage-lost-everywhere:
   harm: a guest loses its power for a storage that no node can read
   file: resources/virtual_domain/io_error.py
-  text: 'if all(answer in losses for answer in answers):'
+  text: 'if not others.is_readable:'
   instead: 'if False:'
   tests:
     - sim/test_needless_restarts.py::test_a_guest_waits_for_its_storage_and_goes_on_by_itself
+
+storage-of-network:
+  harm: a guest loses its power for an RBD, iSCSI or NBD server that all nodes have lost
+  file: resources/virtual_domain/io_error.py
+  text: '        if served:'
+  instead: '        if False:'
+  tests:
+    - unit/resources/virtual_domain/test_storage_faults.py::test_a_guest_stays_paused_unless_another_node_reads_its_disk
+
+storage-unknown-is-no-proof:
+  harm: a guest loses its power because the other nodes cannot be asked about its storage
+  file: resources/virtual_domain/storage_faults.py
+  text: 'if answer == ""]'
+  instead: 'if answer == "" or not isinstance(answer, str)]'
+  tests:
+    - unit/resources/virtual_domain/test_storage_faults.py::test_a_guest_stays_paused_unless_another_node_reads_its_disk
+
+storage-reader-takes-guests:
+  harm: a guest loses its power for a node that has its storage, and would not start it
+  file: resources/virtual_domain/storage_faults.py
+  text: 'not node.is_standby and not node.is_maintenance for'
+  instead: 'True for'
+  tests:
+    - unit/resources/virtual_domain/test_storage_faults.py::test_a_node_that_takes_no_guests_is_no_reason_for_a_restart
+
+storage-lost-under-service:
+  harm: a guest that fails for a storage that all nodes have lost is restarted
+  file: resources/virtual_domain/storage_faults.py
+  text: 'if disk_probe.is_loss(error) and ('
+  instead: 'if False and ('
+  tests:
+    - unit/resources/virtual_domain/test_storage_faults.py::test_a_guest_that_fails_on_such_a_storage_is_restarted_only_afterwards
+
+storage-full-ceph:
+  harm: a guest whose writes wait for room in Ceph is restarted, and nobody is told why
+  file: storage/full_storage.py
+  text: 'if written.disk.image.protocol == "rbd":'
+  instead: 'if False:'
+  tests:
+    - unit/resources/virtual_domain/test_storage_faults.py::test_a_guest_that_fails_on_such_a_storage_is_restarted_only_afterwards
+
+agent-silence-lasts:
+  harm: one unanswered ping restarts a guest
+  file: resources/virtual_domain/agent_silence.py
+  text: ' and now - float(run["since"]) >= SILENCE_S'
+  tests:
+    - unit/resources/virtual_domain/test_storage_faults.py::test_silences_of_the_guest_agent_count_only_in_a_row
+
+agent-restarts-end:
+  harm: a guest whose agent stays silent is restarted for ever
+  file: resources/virtual_domain/agent_silence.py
+  text: 'FAILED if count < MOST_RESTARTS else GIVEN_UP'
+  instead: 'FAILED'
+  tests:
+    - unit/resources/virtual_domain/test_storage_faults.py::test_restarts_that_do_not_help_a_silent_agent_end
 
 storage-restarts-end:
   harm: a guest whose I/O errors no restart ends is restarted for ever
@@ -448,7 +503,7 @@ change-disturbs-others:
 
 status-fencing-off:
   harm: status calls a cluster protected that cannot fence
-  file: policy/protection.py
+  file: policy/protection/fencing_point.py
   text: 'if not snapshot.is_fencing_on:'
   instead: 'if False:'
   tests:
@@ -456,7 +511,7 @@ status-fencing-off:
 
 status-one-replica:
   harm: status calls a disk protected that is up to date on one node
-  file: policy/protection.py
+  file: policy/protection/data_points.py
   text: 'if len(well) < 2:'
   instead: 'if False:'
   tests:
@@ -464,8 +519,8 @@ status-one-replica:
 
 status-unmanaged:
   harm: status calls a guest protected that the cluster would not recover
-  file: policy/protection.py
-  text: '*_management_point(snapshot),'
+  file: policy/protection/__init__.py
+  text: '*judge_management(snapshot),'
   tests:
     - unit/policy/test_protection.py::test_a_guest_that_pacemaker_would_not_recover_has_no_time
 
@@ -484,6 +539,14 @@ status-check-time:
   instead: 'if False'
   tests:
     - sim/test_status.py::test_an_error_of_the_check_is_in_status_rto_and_the_metrics
+
+status-check-assumed:
+  harm: status is bad for an error that rests on an assumption, and people stop reading it
+  file: status/check_table.py
+  text: ' == ERROR and not finding.is_assumed'
+  instead: ' == ERROR'
+  tests:
+    - sim/test_status.py::test_an_error_that_rests_on_an_assumption_is_reduced_and_leaves_the_time
 
 status-node-reports:
   harm: status overlooks what is wrong with another node, and a cluster that does not start after a blackout
@@ -1120,9 +1183,48 @@ hold-has-owner:
 standby-stays-off:
   harm: a node in standby that somebody has switched off gets power while they work on it
   file: alert/power_on.py
-  text: ' or is_set_aside(status, facts.cib, node)'
+  text: ' or is_set_aside(host, status, facts.cib, node)'
   tests:
     - sim/test_dead_owners.py::test_a_node_in_standby_that_is_switched_off_by_hand_stays_off
+
+transient-standby-stays-off:
+  harm: a node in standby until its reboot gets power while somebody works on it
+  file: alert/power_on.py
+  text: ' or transient_standby.is_noted(host, node)'
+  tests:
+    - sim/test_dead_owners.py::test_a_node_in_standby_until_its_reboot_stays_off_too_but_only_once
+
+transient-standby-outlasts-loss:
+  harm: that standby is forgotten between the loss of the node and its power-on
+  file: alert/transient_standby.py
+  text: 'if node not in ids or ids[node] in members:'
+  instead: 'if True:'
+  tests:
+    - sim/test_dead_owners.py::test_a_node_in_standby_until_its_reboot_stays_off_too_but_only_once
+
+rest-before-own-backup:
+  harm: a backup is late because its timer rests
+  file: backup/timer_run.py
+  text: '<= at for guest in own)'
+  instead: '<= at for guest in ())'
+  tests:
+    - sim/test_timer_rests.py::test_no_timer_rests_on_a_node_that_puts_its_guests_off
+
+rest-ends-with-backup:
+  harm: the job of a killed backup stays while the timer rests
+  file: backup/node_work.py
+  text: 'timer_rest.end_rest(host, timer_rest.BACKUP)'
+  instead: 'pass'
+  tests:
+    - sim/test_timer_rests.py::test_a_backup_by_hand_ends_the_rest_as_it_may_be_killed
+
+rest-before-put-off-snapshot:
+  harm: a snapshot that had to wait is left out
+  file: snapshots/snapshot_timer.py
+  text: ' or self._is_put_off or '
+  instead: ' or '
+  tests:
+    - sim/test_timer_rests.py::test_no_timer_rests_on_a_node_that_puts_its_guests_off
 
 power-on-note-stays:
   harm: a fenced node stays off, and nobody knows, if the coordinator dies just then

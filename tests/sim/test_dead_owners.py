@@ -229,6 +229,35 @@ def test_a_node_in_standby_that_is_switched_off_by_hand_stays_off():
     assert power.list_powered(world) == ["n1", "n2"]
 
 
+def set_until_reboot(world, name, value):
+    assert world.run("n1", "crm_attribute", "--node", "n3", "--name", name, "--lifetime", "reboot", *value).rc == 0
+    world.settle()
+    watch(world, *world.nodes)
+
+
+def watch(world, *nodes):
+    for node in nodes:
+        world.kvmha(node, "cluster watch", rc=0)
+
+
+@pytest.mark.parametrize("name", ["standby", "maintenance"])
+def test_a_node_in_standby_until_its_reboot_stays_off_too_but_only_once(name):
+    world = clusters.three_nodes()
+    set_until_reboot(world, name, ("--update", "on"))
+    invariants.cut_power(world, world.nodes["n3"])
+    assert world.wait_until(lambda: "fences n3" in world.story(), 60)
+    watch(world, "n1", "n2")
+    world.sleep(200)
+    world.kvmha("n1", ENDS_LEFTOVERS, rc=0)
+    assert power.list_powered(world) == ["n1", "n2"]
+    world.nodes["n3"].power_on()
+    world.settle()
+    watch(world, *world.nodes)
+    invariants.cut_power(world, world.nodes["n3"])
+    world.sleep(120)
+    assert power.is_whole(world)
+
+
 def test_a_node_in_standby_comes_back_from_a_reboot_that_somebody_has_asked_for():
     world = drained_n3()
     assert world.run("n1", "stonith_admin", "--reboot", "n3", "--timeout", "60").rc == 0

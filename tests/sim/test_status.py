@@ -6,6 +6,7 @@ import json
 
 import pytest
 
+from kvmha.policy import fencing_proof
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import move_constraint, shutdown_hold
 from tests.sim import clusters, invariants, pair
@@ -377,3 +378,38 @@ def test_a_guest_is_not_resumed_in_the_switch_to_a_disk_s_copy():
     with held(world, "disk move web1 vda two", "suspend web1", ".") as command:
         command.command.send_signal(9)
         assert "paused for the move of a disk" in world.kvmha("n1", "guest resume web1", rc=2).err
+
+
+def with_slow_controller(world, stonith_timeout):
+    trial = fencing_proof.FenceTrial(
+        device="fence-n2", target="n2", node="n1", at=world.wall_clock(), state="on", seconds=(2.3,), start_s=0.3
+    )
+    value = fencing_proof.format_trials([trial])
+    for node in ("n1", "n3"):
+        run(world, "n1", "crm_attribute", "--node", node, "--name", fencing_proof.ATTRIBUTE, "--update", value)
+    run(world, "n1", "crm_attribute", "--type", "crm_config", "--name", "stonith-timeout", "--update", stonith_timeout)
+
+
+def with_timeout(world, operation):
+    name, timeout = operation.split("=")
+    old = find_root(world).find(f".//primitive[@id='web1']//op[@name='{name}']")
+    run(world, "n1", "cibadmin", "--modify", "--xml-text", f"<op id='{old.get('id')}' timeout='{timeout}'/>")
+
+
+@pytest.mark.parametrize(
+    ("change", "value", "rule", "level"),
+    [
+        (with_slow_controller, "60s", "fencing-timeout", "reduced"),
+        (with_slow_controller, "10s", "fencing-timeout", "bad"),
+        (with_timeout, "stop=70s", "stop-timeout", "reduced"),
+        (with_timeout, "stop=5s", "stop-timeout", "bad"),
+        (with_timeout, "migrate_to=5s", "migrate-timeout", "bad"),
+    ],
+)
+def test_an_error_that_rests_on_an_assumption_is_reduced_and_leaves_the_time(change, value, rule, level):
+    world = clusters.three_nodes()
+    change(world, value)
+    status = Status(world)
+    levels = {point["level"] for point in status.amiss if point["name"] == "check"}
+    assert (levels, status.values["failed_rules"]) == ({level}, [rule])
+    assert level == "bad" or status.protected == {"web1", "db1"}

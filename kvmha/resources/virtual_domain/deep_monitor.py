@@ -1,7 +1,7 @@
 """Monitors of depth 10 and 20: libvirt, the guest agent, and the guest's service.
 
-Invariant: a guest whose agent is silent counts as failed only if its host is not short of memory or I/O, and its
-storage answers.
+Invariant: a guest whose agent is silent counts as failed only if its host is not short of memory or I/O, its
+storage answers, and the silence has lasted (agent_silence).
 """
 
 from __future__ import annotations
@@ -33,6 +33,10 @@ def monitor_deeply(agent: VirtualDomain, guest: GuestIdentity, pid: int) -> int:
         # It has ended, migrated or been paused between the two checks.
         is_departing = site_departure.is_under_way(agent) and qemu_process.find_processes(agent.host, guest)
         return codes.SUCCESS if is_departing else agent.monitor_by_libvirt(guest)
+    if agent.param("on_agent_silent") == guest_state.FAILED and not site_departure.is_under_way(agent):
+        from kvmha.resources.virtual_domain import agent_silence
+
+        finding = agent_silence.judge_silence(agent, guest, pid, finding)
     has_service = agent.env.check_level >= SERVICE_DEPTH and service_probes.list_probes(agent)
     if has_service and finding.code != codes.ERR_GENERIC and not site_departure.is_under_way(agent):
         finding = service_probes.worse(finding, ServiceCheck(agent, guest, pid).run())

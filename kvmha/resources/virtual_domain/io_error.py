@@ -1,40 +1,32 @@
 """The monitor of a guest that QEMU has paused for an I/O error.
 
-Invariant: no restart answers a storage that is full, or that no node can read: the guest stays paused, and is resumed
-when that is over. After any other error it is resumed only with on_ioerror=resume, and only once until it runs again.
+Invariant: the guest is restarted only if its storage has room, and this node or another one has just read the disks
+that failed. Otherwise it stays paused, and is resumed when that is over. After any other error it is resumed only with
+on_ioerror=resume, and only once until it runs again.
 Restarts that do not help end.
 """
 
 from __future__ import annotations
 
 import contextlib
-import errno
-import os
-from functools import partial
 from urllib.parse import parse_qsl, urlencode
 
-from kvmha.host import CommandError, CommandFailed, CommandTimeout
-from kvmha.nodes.access import NodeAccess
+from kvmha.host import CommandError
 from kvmha.ocf import codes, state_file
 from kvmha.policy import guest_state, service_check
-from kvmha.resources.virtual_domain import guest_alert, peer_check, restart_count
-from kvmha.storage import full_storage
+from kvmha.resources.virtual_domain import guest_alert, peer_check, restart_count, storage_faults
+from kvmha.resources.virtual_domain.storage_faults import ALERT_INTERVAL_S, FULL, LOST
+from kvmha.storage import disk_probe, full_storage
 from kvmha.storage.disks import find_written_disks
-from kvmha.tools import ssh
-from kvmha.tools.domain import DomainXmlError
 from kvmha.tools.libvirt import LibvirtError
-from kvmha.tools.pacemaker import attrd_updater, crm_mon
+from kvmha.tools.pacemaker import attrd_updater
 from kvmha.tools.qemu import qemu_process
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from kvmha.host import Host
     from kvmha.policy.guest import GuestIdentity, GuestState
     from kvmha.resources.virtual_domain import VirtualDomain
     from kvmha.storage.disks import WrittenDisk
-    from kvmha.tools.pacemaker.crm_mon import NodeStatus
 
 STATE_FILE = "VirtualDomain-storage-fault"
 """Of the process ``pid``: the ``fault`` for which it waits, its ``kind``, when that was ``seen`` and ``alerted``, and
@@ -45,25 +37,11 @@ the fault; ``failed_at``, the ``status_at`` of the pause that was counted as a r
 RECORD_ATTRIBUTE, RESTARTS_ATTRIBUTE = "kvmha-storage-fault-", "kvmha-storage-restarts-"
 """With the guest's name, private attributes of the nodes: the state file while /run is full, and the restarts."""
 
-SILENT, UNREADABLE = "does not answer", "cannot be read: "
-
-LOSSES = (errno.EIO, errno.ESTALE, errno.ETIMEDOUT, errno.ENOTCONN, errno.EHOSTDOWN, errno.EHOSTUNREACH)
-"""Errors of a storage that is lost. Others may end for a start, as those of an unmounted path or a DRBD Secondary."""
-
-FULL, LOST = "storage-full", "storage-lost"
-"""The kinds of faults, and of their alerts."""
-
 LEFT_ALONE = (guest_state.RUNNING, guest_state.DEGRADED)
 """Values of on_ioerror by which nothing is done."""
 
 HOLD_S = 60.0
 """Seconds, beside two intervals, for which a fault that was seen still explains a pause: paths come back one by one."""
-
-ALERT_INTERVAL_S = 3600.0
-"""Seconds between two alerts for one guest."""
-
-ANSWER_S = 6.0
-"""Seconds for one question to a storage, the cluster or another node."""
 
 RETRY_S = 1.0
 """Seconds between two attempts to read, and in which QEMU has repeated the request that failed."""
@@ -99,19 +77,21 @@ class IoErrorMonitor:
         except LibvirtError as error:
             if self._is_held:
                 return self._hold(self._record["kind"], self._record["fault"])
-            if lack := self._find_lack_of_room(self._read_disks()):
+            status_xml = qemu_process.read_status_xml(self._host, self._guest)
+            if lack := storage_faults.find_lack_of_room(self._agent, storage_faults.read_disks(self._host, status_xml)):
                 return self._hold(FULL, lack)
-            if self._mode == guest_state.RESUME:
-                return self._fail(f"{self._paused}, and cannot be resumed: {error}")
-            return self._judge_by_parameter()
+            if self._mode in LEFT_ALONE:
+                return self._judge_by_parameter()
+            # Only QEMU knows whether a SAN is full.
+            return self._hold(LOST, f"has failed, and {error}")
 
     def _judge(self) -> int:
         errors = self._libvirt.disk_errors(self._guest)
-        if not errors and self._mode != guest_state.RESUME and not self._is_held:
+        if not errors and self._mode in LEFT_ALONE and not self._is_held:
             return self._judge_by_parameter()
         written = find_written_disks(self._host, self._libvirt.live_definition(self._guest) or "<domain/>")
         disks = [each for each in written if not errors or each.disk.target in errors]
-        if lack := self._find_lack_of_room(disks):
+        if lack := storage_faults.find_lack_of_room(self._agent, disks):
             return self._hold(FULL, lack)
         full = next((each for each in disks if errors.get(each.disk.target)), None)
         if full is not None:
@@ -121,17 +101,6 @@ class IoErrorMonitor:
         if self._mode in LEFT_ALONE:
             return self._judge_by_parameter()
         return self._judge_other_error(disks)
-
-    def _read_disks(self) -> Iterable[WrittenDisk]:
-        """Return the written disks without asking libvirt."""
-        try:
-            return find_written_disks(self._host, qemu_process.read_status_xml(self._host, self._guest))
-        except DomainXmlError:
-            return ()
-
-    def _find_lack_of_room(self, disks: Iterable[WrittenDisk]) -> str:
-        lacks = (full_storage.find_lack_of_room(self._host, disk, timeout=self._answer_s()) for disk in disks)
-        return next(filter(None, lacks), "")
 
     def _judge_by_parameter(self) -> int:
         code, reason = self._agent.judge_state(self._guest, self._state)
@@ -165,7 +134,8 @@ class IoErrorMonitor:
         """Tell whether no further restart is tried. By the default migration-threshold the third is on another node."""
         if restarts != service_check.MOST_RESTARTS:
             return restarts > service_check.MOST_RESTARTS
-        return all(node.is_standby or node.is_maintenance for node in self._list_other_nodes() or ())
+        others = storage_faults.list_other_nodes(self._agent) or ()
+        return all(node.is_standby or node.is_maintenance for node in others)
 
     def _read_record(self) -> dict[str, str]:
         """Return the state file, or what was written later in its place."""
@@ -188,7 +158,7 @@ class IoErrorMonitor:
                 attrd_updater.write(self._host, RECORD_ATTRIBUTE + instance, text, timeout=self._answer_s())
 
     def _answer_s(self) -> float:
-        return max(min(ANSWER_S, self._agent.time_left() / 3), 0.2)
+        return storage_faults.answer_s(self._agent)
 
     # ------------------------------------------------- faults that all nodes share
 
@@ -211,16 +181,19 @@ class IoErrorMonitor:
 
     def _retry_write(self, disk: WrittenDisk) -> int:
         """Have QEMU repeat a write that found no room: nothing else tells of a SAN, or of a server of QEMU's own."""
-        fault = f"{full_storage.name_storage(disk)} is full"
+        if self._try_resume():
+            return self._report_resumed("its storage has room")
+        return self._hold(FULL, f"{full_storage.name_storage(disk)} is full")
+
+    def _try_resume(self) -> bool:
+        """Have QEMU repeat the request that failed; tell whether the guest was not paused again at once."""
         try:
             if self._libvirt.resume_after_io_error(self._guest):
                 self._host.sleep(min(RETRY_S, self._agent.time_left() / 2))
         except LibvirtError:
-            return self._hold(FULL, fault)
+            return False
         state = qemu_process.read_status(self._host, self._guest)
-        if state is not None and (state.state, state.reason) == guest_state.IO_ERROR:
-            return self._hold(FULL, fault)
-        return self._report_resumed("its storage has room")
+        return state is None or (state.state, state.reason) != guest_state.IO_ERROR
 
     def _resume_held(self) -> int:
         if not self._libvirt.resume_after_io_error(self._guest):
@@ -231,108 +204,55 @@ class IoErrorMonitor:
         self._agent.report.log(f"{self._guest.label}: resumed after an I/O error, as {cause}")
         return self._agent.degraded(f"{self._guest.label} was paused by an I/O error and has just been resumed")
 
-    def _list_other_nodes(self) -> list[NodeStatus] | None:
-        """Return the other online nodes; None if the cluster does not tell."""
-        try:
-            status = crm_mon.query(self._host, timeout=self._answer_s())
-        except CommandError:
-            return None
-        if status is None:
-            return None
-        here = peer_check.own_name(self._agent)
-        return [node for node in status.nodes if node.is_online and not node.is_guest and node.name != here]
+    def _judge_by_others(self, disks: list[WrittenDisk], fault: str, *, is_unreadable: bool) -> int:
+        """Judge a guest whose disks do not work on this node, by what the other nodes meet."""
+        others = storage_faults.read_elsewhere(self._agent, disks)
+        if not others.is_readable:
+            return self._hold(LOST, others.describe(fault))
+        if self._is_held and not self._has_waited_enough():
+            return self._agent.degraded(f"{self._guest.label} is paused: its storage {fault}")
+        return self._fail(f"{self._paused}: {fault}", is_readable_elsewhere=is_unreadable)
 
-    def _read_elsewhere(self, path: str) -> list[str | None]:
-        """Return for each other node why it cannot read a disk, or nothing; None for one that cannot be asked."""
-        others = self._list_other_nodes()
-        if others is None:
-            return [None]
-        access, limit = NodeAccess(self._host, peer_check.own_name(self._agent), is_shared=False), self._answer_s()
-        calls = [partial(_try_read_there, access.host_of(node.name), path, limit) for node in others]
-        answers = self._host.call_in_parallel(calls, what="the nodes", timeout=1.5 * limit + 1.5)
-        return [answer if isinstance(answer, str) else None for answer in answers]
-
-    def _judge_unreadable(self, path: str, error: str) -> int:
-        """Judge a guest whose disk this node cannot read, by what the other nodes meet."""
-        losses = {error, SILENT, *(UNREADABLE + os.strerror(number) for number in LOSSES)}
-        answers = self._read_elsewhere(path)
-        if all(answer in losses for answer in answers):
-            return self._hold(LOST, f"is lost on all nodes: {path} {error}")
-        is_readable = "" in answers
-        if self._is_held and not self._has_waited_enough(any(each not in {*losses, None} for each in answers)):
-            return self._agent.degraded(f"{self._guest.label} is paused: its storage {path} {error}")
-        return self._fail(f"{self._paused}: {path} {error}", is_readable_elsewhere=is_readable)
-
-    def _has_waited_enough(self, is_over_elsewhere: bool) -> bool:
+    def _has_waited_enough(self) -> bool:
         """Tell whether another node has been rid of the fault for so long that this one should have followed."""
         now = self._host.now()
-        since = self._record.pop("elsewhere", f"{now:.1f}")
-        if is_over_elsewhere:
-            self._record["elsewhere"] = since
+        since = self._record.setdefault("elsewhere", f"{now:.1f}")
         self._store()
-        return is_over_elsewhere and now - float(since) >= HOLD_S
+        return now - float(since) >= HOLD_S
 
     # -------------------------------------------------------------- other errors
 
     def _judge_other_error(self, disks: list[WrittenDisk]) -> int:
         host, instance, pid = self._host, self._agent.env.instance, str(self._state.pid)
         may_resume = self._mode == guest_state.RESUME
-        path, error = self._wait_for_storage(disks, is_patient=may_resume)
-        if error:
-            return self._judge_unreadable(path, error)
-        if self._is_held:
+        if fault := self._wait_for_storage(disks, is_patient=may_resume):
+            return self._judge_by_others(disks, fault, is_unreadable=True)
+        # Only QEMU's own connection tells whether such a disk works for the guest.
+        served = [each for each in disks if not each.disk.path]
+        if self._is_held and not served:
             return self._resume_held()
-        if not may_resume:
-            return self._judge_by_parameter()
-        if state_file.read(host, guest_state.RESUMED_FILE, instance).get("pid") == pid:
-            return self._fail(f"{self._paused} again, after it was resumed")
-        # Written first: if this process is killed now, the guest is not resumed twice.
-        state_file.write(host, guest_state.RESUMED_FILE, instance, {"pid": pid})
-        if not self._libvirt.resume_after_io_error(self._guest):
-            return self._agent.monitor_by_libvirt(self._guest)
-        return self._report_resumed("its storage can be read")
+        if self._is_held:
+            if self._try_resume():
+                return self._report_resumed("the fault of its storage is over")
+        elif may_resume and state_file.read(host, guest_state.RESUMED_FILE, instance).get("pid") != pid:
+            # Written first: if this process is killed now, the guest is not resumed twice.
+            state_file.write(host, guest_state.RESUMED_FILE, instance, {"pid": pid})
+            if not self._libvirt.resume_after_io_error(self._guest):
+                return self._agent.monitor_by_libvirt(self._guest)
+            return self._report_resumed("its storage can be read")
+        if served:
+            return self._judge_by_others(served, f"{served[0].disk.image.label} fails", is_unreadable=False)
+        return self._fail(f"{self._paused} again, after it was resumed") if may_resume else self._judge_by_parameter()
 
-    def _wait_for_storage(self, disks: list[WrittenDisk], *, is_patient: bool) -> tuple[str, str]:
-        """Return a disk that cannot be read and why, or nothing; ``is_patient``: when the time is up.
-
-        Disks that are not paths of this node are not checked: the resumed guest shows whether they work.
-        """
-        agent = self._agent
+    def _wait_for_storage(self, disks: list[WrittenDisk], *, is_patient: bool) -> str:
+        """Return a path that cannot be read and why, or nothing; ``is_patient``: when the time is up."""
+        agent, host = self._agent, self._host
         reserve = min(RESUME_RESERVE_S, agent.time_left() * RESUME_SHARE)
-        for path in filter(None, (each.disk.path for each in disks)):
-            while error := _try_read(self._host, path, agent.time_left(reserve) if is_patient else self._answer_s()):
+        for image in (each.disk.image for each in disks if each.disk.path):
+            while error := disk_probe.try_read(
+                host, image, agent.time_left(reserve) if is_patient else self._answer_s()
+            ):
                 if not is_patient or agent.time_left(reserve) < RETRY_S:
-                    return path, error
-                self._host.sleep(RETRY_S)
-        return "", ""
-
-
-def _try_read_there(host: Host, path: str, seconds: float) -> str:
-    """Do the same as ``_try_read`` on another node. Raises CommandError if it is ssh that fails or does not answer."""
-    error = _try_read(host, path, seconds)
-    if error == SILENT:
-        host.run("true", timeout=seconds / 2)
-    return error
-
-
-def _try_read(host: Host, path: str, seconds: float) -> str:
-    """Return why the first block of a disk cannot be read, or nothing.
-
-    Another process reads it, past the cache: one that hangs in the kernel can be left behind, which a thread cannot.
-    """
-    argv = ("dd", f"if={path}", "of=/dev/null", "bs=4096", "count=1", "status=none")
-    for flags in (("iflag=direct",), ()):
-        try:
-            host.run(*argv, *flags, timeout=max(seconds, 0.1))
-        except CommandTimeout:
-            return SILENT
-        except CommandFailed as error:
-            if error.done.rc == ssh.UNREACHED:
-                raise
-            output = error.done.err.strip().rpartition(": ")[2] or str(error)
-            # A file system in memory knows no way past the cache (open(2), O_DIRECT).
-            if flags and output == "Invalid argument":
-                continue
-            return UNREADABLE + output
-        break
-    return ""
+                    return f"{image.path} {error}"
+                host.sleep(RETRY_S)
+        return ""

@@ -128,7 +128,7 @@ class ServiceCheck:
             return "perhaps since a reboot"
         fault = self._agent.find_outer_fault(self._guest) or self._find_cut_network() or self._find_silent_guests()
         if not fault and self._is_due:
-            fault = self._find_full_storage()
+            fault = self._agent.find_shared_fault(self._guest)
         return f"but {fault}" if fault else ""
 
     def _find_cut_network(self) -> str:
@@ -142,18 +142,6 @@ class ServiceCheck:
             return ""
         reasons = (guest_networks.why_cut(self._host, name, links, timeout=self._answer_s()) for name in names)
         return next(filter(None, reasons), "")
-
-    def _find_full_storage(self) -> str:
-        """Return which storage is full; by its error_policy the guest may get the errors, and not be paused."""
-        from kvmha.storage import disks, full_storage
-        from kvmha.tools.domain import DomainXmlError
-
-        with contextlib.suppress(DomainXmlError):
-            for disk in disks.find_written_disks(self._host, qemu_process.read_status_xml(self._host, self._guest)):
-                lack = full_storage.find_lack_of_room(self._host, disk, timeout=self._answer_s())
-                if lack:
-                    return f"its storage {lack}"
-        return ""
 
     def _may_have_rebooted(self) -> bool:
         """Tell whether the guest may have been reset within boot_timeout.

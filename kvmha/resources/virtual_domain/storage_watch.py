@@ -2,6 +2,7 @@
 
 The guest and its QEMU are left alone, and no disk is opened on this node. A file server is asked how full it is; a
 device shows in /sys whether its requests end; an RBD image is read by another client, which needs a command.
+That also waits in a full pool, as QEMU registers a watch, which is a write (seen with Ceph 16.2).
 """
 
 from __future__ import annotations
@@ -46,7 +47,8 @@ def find_stall(agent: VirtualDomain, status_xml: str, disks: str) -> str:
             else:
                 _read_rbd(host, status_xml, place, limit)
         except CommandTimeout:
-            return f"the storage of {target} stands still: {place} has not answered for {limit:.0f} s"
+            lack = _report_full_pool(agent, status_xml, target) if kind == RBD else ""
+            return f"the storage of {target} stands still: {lack or f'{place} has not answered for {limit:.0f} s'}"
         except (CommandError, OSError):
             # An error is an answer, and QEMU has it too if it matters.
             continue
@@ -76,6 +78,12 @@ def _read_rbd(host: Host, status_xml: str, name: str, limit: float) -> None:
     argv = qemu_io.read_rbd_argv(host.cmdline(status.pid), name) if status is not None else ()
     if argv:
         host.run(*argv, timeout=limit)
+
+
+def _report_full_pool(agent: VirtualDomain, status_xml: str, target: str) -> str:
+    from kvmha.resources.virtual_domain import storage_faults
+
+    return storage_faults.report_full_pool(agent, status_xml, target)
 
 
 def _find_places(agent: VirtualDomain, status_xml: str, key: str, limit: float) -> dict[str, str]:

@@ -87,6 +87,31 @@ def format_options(disk: Disk, secrets: tuple[Secret, ...]) -> dict[str, Any]:
     return options
 
 
+def open_network_image(image: Image, secret_file: str) -> BlockAccess | None:
+    """Return the way to the plain bytes of an image of RBD, NBD or iSCSI; None for any other."""
+    ids = {image.password: "secret0"} if image.password else {}
+    if image.protocol == "iscsi" and image.servers:
+        storage = _iscsi_options(image, ids)
+    elif image.protocol == "rbd" or (image.protocol == "nbd" and image.servers):
+        storage = _storage_options(image, ids)
+    else:
+        return None
+    return BlockAccess(options={"driver": "raw", "file": storage}, secret_files=(secret_file,) * len(ids))
+
+
+def format_address(server: Mapping[str, str]) -> str:
+    """Return a server of a network disk as HOST or HOST:PORT."""
+    name = server.get("name", "")
+    return (f"[{name}]" if ":" in name else name) + (f":{server['port']}" if server.get("port") else "")
+
+
+def _iscsi_options(image: Image, ids: Mapping[Secret, str]) -> dict[str, Any]:
+    target, _, lun = image.name.partition("/")
+    login = {"user": image.user, "password-secret": ids[image.password]} if image.password else {}
+    place = {"portal": format_address(image.servers[0]), "target": target, "lun": lun or "0"}
+    return {"driver": "iscsi", "transport": "tcp", **place, **login}
+
+
 def _storage_options(image: Image, ids: Mapping[Secret, str]) -> dict[str, Any]:
     if image.path:
         return {"driver": "host_device" if image.kind == "block" else "file", "filename": image.path}

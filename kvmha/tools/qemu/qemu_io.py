@@ -6,10 +6,18 @@ import json
 
 PROGRAM = "qemu-io"
 
+NO_ISCSI_TARGET = "Failed to connect to LUN"
+"""libiscsi names no error number (seen with QEMU 7.2)."""
+
 
 def try_lock_argv(path: str) -> tuple[str, ...]:
     """Return the command that fails if a QEMU on any node has this qcow2 file open, also as a backing file."""
     return (PROGRAM, "-f", "raw", "-c", "quit", path)
+
+
+def read_sector_argv(*arguments: str) -> tuple[str, ...]:
+    """Return the command that reads the first sector of the image that is the last of these arguments."""
+    return (PROGRAM, *arguments[:-1], "-r", "-U", "-n", "-c", "read -q 0 512", arguments[-1])
 
 
 def read_rbd_argv(arguments: tuple[str, ...], name: str) -> tuple[str, ...]:
@@ -30,7 +38,7 @@ def read_rbd_argv(arguments: tuple[str, ...], name: str) -> tuple[str, ...]:
         objects = [json.dumps(secret) for secret in (secrets.get(key.get("keyid")), key) if secret]
         kept = ("driver", "pool", "namespace", "image", "conf", "server", "user", "auth-client-required", "key-secret")
         image = "json:" + json.dumps({"driver": "raw", "file": {field: node[field] for field in kept if field in node}})
-        return (PROGRAM, *(f"--object={text}" for text in objects), "-r", "-U", "-n", "-c", "read -q 0 512", image)
+        return read_sector_argv(*(f"--object={text}" for text in objects), image)
     return ()
 
 

@@ -30,7 +30,7 @@ hosts: {firewall: false}
 properties: {stonith-timeout: 180s}
 """
 """What the lab says of such nodes elsewhere too (kvmha.lab.cluster_setup), and time for a fence agent whose every
-question takes seconds: else status has the error fencing-timeout."""
+question takes seconds: else status has a line for the rule fencing-timeout."""
 
 # What udev and dmeventd do on a real host.
 AS_A_REAL_HOST = """\

@@ -254,6 +254,13 @@ def test_what_a_fence_device_is_given_is_read_as_the_release_does(version, limit
     assert ("fencing-timeout" in found(examples.facts("three", change))) is is_short
 
 
+@pytest.mark.parametrize(("bandwidth", "is_assumed"), [(None, True), (110.0, True), (50.0, False)])
+def test_a_migration_that_is_too_slow_only_at_the_default_bandwidth_is_an_assumption(bandwidth, is_assumed):
+    facts = examples.facts("three", breaks_workload.guest(memory_mib=8192, defined_memory_mib=8192))
+    findings = check.check(facts.replace(bandwidth_mib_s=bandwidth)).findings
+    assert {each.is_assumed for each in findings if each.rule == "migrate-timeout"} == {is_assumed}
+
+
 def test_fencing_that_is_switched_off_under_its_newer_name_is_found():
     assert found(examples.facts("three", breaks_fencing.prop("fencing-enabled", "false"))) == {"fencing-off"}
 

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import pytest
 
+from kvmha import alert
 from kvmha.host import CommandMissing, CommandTimeout, Process
 from kvmha.ocf import codes
 from kvmha.ocf.agent import run_action
 from kvmha.ocf.env import OcfEnv
 from kvmha.resources.virtual_domain import VirtualDomain
-from kvmha.tools.pacemaker import cib
+from kvmha.tools.ceph import health
+from kvmha.tools.pacemaker import cib, crm_mon
 from kvmha.tools.qemu.qemu_process import STATUS_FOLDER
 from tests.fakes import HANGS, REFUSES, SILENT, UNREACHABLE
 
@@ -91,7 +93,7 @@ def press(host, full="25.00"):
 @pytest.mark.parametrize("depth", [0, 10, 20])
 def test_a_state_is_judged_as_its_parameter_says(host, libvirt, guest, reason, name, state, why, word, code, depth):
     libvirt.put_state(guest, state, why)
-    libvirt.agent = SILENT
+    libvirt.agent, libvirt.failed_disks, host.commands[dd(DISK)] = SILENT, ("vda",), ""
     assert Monitor(host, depth, **{name: word}).code == code
     assert bool(reason()) is (code != codes.SUCCESS)
     host.files.pop(STATUS)
@@ -140,11 +142,12 @@ def test_a_qemu_that_a_signal_has_stopped_is_frozen(host, guest, reason):
 
 
 @pytest.fixture
-def stopped(host, libvirt, guest):
+def stopped(host, libvirt, guest, monkeypatch):
     """Have a guest that an I/O error of its first disk paused, and a storage that can be read again."""
     libvirt.put_state(guest, "paused", "ioerror")
     libvirt.failed_disks = ("vda",)
-    host.commands[dd(DISK)] = ""
+    host.commands[dd(DISK)], host.commands[crm_mon.ARGV] = "", (crm_mon.DISCONNECTED, "", "")
+    monkeypatch.setattr(alert, "send", lambda *_words, **_more: None)
     return guest
 
 
@@ -191,20 +194,18 @@ def test_a_storage_that_comes_back_within_the_monitors_time_is_waited_for(host, 
     ],
 )
 @pytest.mark.parametrize("timeout", [8.0, 30.0, 120.0])
-def test_a_storage_that_stays_away_is_a_failure_and_nobody_goes_on(
-    host, libvirt, stopped, reason, answer, message, timeout
-):
+def test_a_storage_that_stays_away_keeps_the_guest_paused(host, libvirt, stopped, reason, answer, message, timeout):
     host.commands[dd(DISK)] = answer
-    assert Monitor(host, timeout=timeout, on_ioerror="resume").code == codes.ERR_GENERIC
-    assert reason() == f"web1 is paused by an I/O error of its disk: {DISK} {message}"
+    assert Monitor(host, timeout=timeout, on_ioerror="resume").code == codes.DEGRADED
+    assert reason() == f"web1 is paused: its storage is not known to work on another node: {DISK} {message}"
     assert (stopped.state, RESUMED in host.files) == ("paused", False)
 
 
 def test_where_qemu_names_no_disk_all_that_have_a_path_are_read(host, libvirt, stopped):
     libvirt.failed_disks = ()
-    host.commands[dd(OTHER_DISK)] = ""
+    host.commands[dd(OTHER_DISK)], host.commands[("ceph", *health.LIST_POOLS)] = "", "[]"
     assert Monitor(host, on_ioerror="resume").code == codes.DEGRADED
-    assert host.ran == [dd(DISK), dd(OTHER_DISK)]
+    assert host.ran[1:] == [dd(DISK), dd(OTHER_DISK)]
 
 
 def test_a_file_system_that_knows_no_way_past_the_cache_is_read_through_it(host, libvirt, stopped):
@@ -216,10 +217,10 @@ def test_a_file_system_that_knows_no_way_past_the_cache_is_read_through_it(host,
 
 @pytest.mark.parametrize("trouble", [HANGS, REFUSES, UNREACHABLE])
 @pytest.mark.parametrize("method", ["live_definition", "disk_errors", "resume_after_io_error"])
-def test_without_libvirt_nobody_goes_on_and_it_is_a_failure(host, libvirt, stopped, reason, trouble, method):
+def test_without_libvirt_the_guest_stays_paused(host, libvirt, stopped, reason, trouble, method):
     libvirt.trouble[method] = trouble
-    assert Monitor(host, on_ioerror="resume").code == codes.ERR_GENERIC
-    assert reason().startswith("web1 is paused by an I/O error of its disk, and cannot be resumed: libvirt ")
+    assert Monitor(host, on_ioerror="resume").code == codes.DEGRADED
+    assert reason().startswith("web1 is paused: its storage has failed, and libvirt ")
     assert stopped.state == "paused"
 
 
@@ -302,12 +303,20 @@ def test_libvirts_own_word_on_the_state_counts(host, libvirt, guest, reason):
     assert reason() == "web1 is paused by its watchdog"
 
 
+def ping_twice(host, reason, word):
+    """Return the code of the second of two monitors of depth 10, on a node without a cluster."""
+    assert Monitor(host, 10, on_agent_silent=word).code != codes.ERR_GENERIC
+    reason()
+    host.sleep(60)
+    return Monitor(host, 10, on_agent_silent=word).code
+
+
 @pytest.mark.parametrize(
     ("word", "code"), [("running", codes.SUCCESS), ("degraded", codes.DEGRADED), ("failed", codes.ERR_GENERIC)]
 )
 def test_a_silent_agent_is_judged_as_the_operator_wants(host, libvirt, guest, reason, word, code):
     libvirt.agent = SILENT
-    assert Monitor(host, 10, on_agent_silent=word).code == code
+    assert ping_twice(host, reason, word) == code
     assert ("web1: the guest agent" in reason()) is (code != codes.SUCCESS)
 
 
@@ -315,14 +324,14 @@ def test_a_silent_agent_is_judged_as_the_operator_wants(host, libvirt, guest, re
 def test_on_a_host_under_pressure_a_silent_agent_is_degraded_and_the_number_is_told(host, libvirt, guest, reason, word):
     libvirt.agent = SILENT
     press(host)
-    assert Monitor(host, 10, on_agent_silent=word).code == codes.DEGRADED
+    assert ping_twice(host, reason, word) == codes.DEGRADED
     assert "all processes here waited for memory during 25 % of the last 10 s" in reason()
 
 
-def test_a_little_pressure_excuses_nobody(host, libvirt, guest):
+def test_a_little_pressure_excuses_nobody(host, libvirt, guest, reason):
     libvirt.agent = SILENT
     press(host, "4.00")
-    assert Monitor(host, 10, on_agent_silent="failed").code == codes.ERR_GENERIC
+    assert ping_twice(host, reason, "failed") == codes.ERR_GENERIC
 
 
 def test_an_agent_that_left_while_it_was_asked_is_no_trouble(host, libvirt, guest):

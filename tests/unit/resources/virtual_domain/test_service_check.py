@@ -12,8 +12,10 @@ from kvmha import alert
 from kvmha.host import CommandError, CommandTimeout
 from kvmha.ocf import codes
 from kvmha.policy import service_check
-from kvmha.resources.virtual_domain import io_error, storage_watch
+from kvmha.resources.virtual_domain import storage_watch
+from kvmha.storage import disk_probe
 from kvmha.tools.block import dmsetup
+from kvmha.tools.domain.disks import Image
 from kvmha.tools.linux import mountinfo
 from kvmha.tools.network import service_probe
 from kvmha.tools.pacemaker import attrd_updater, cib
@@ -192,22 +194,11 @@ def test_a_guest_waits_for_room_in_its_thin_pool(host, libvirt, paused, alerts, 
     assert (Monitor(host, on_ioerror=mode).code, paused.state) == (DEGRADED, "running")
 
 
-def test_without_a_cluster_restarts_for_a_disk_without_a_path_end_too(host, service, libvirt, alerts):
-    libvirt.failed_disks, libvirt.storage_works = ("vdc",), False
-    for _ in range(2):
-        libvirt.put_state(service.guest, "paused", "ioerror")
-        assert [Monitor(host).code for _ in range(3)] == [FAILED] * 3
-        service.restart()
-    libvirt.put_state(service.guest, "paused", "ioerror")
-    assert set(service.monitor(40)) == {DEGRADED}
-    assert [each.kind for each in alerts] == ["storage-lost"]
-
-
 @pytest.mark.parametrize("answer", [CommandTimeout, (255, "", "ssh: connect to host n2 port 22: No route to host")])
 def test_a_failure_of_ssh_is_no_lost_storage(host, answer):
     host.commands.update({dd(OTHER_DISK): answer, ("true",): answer})
     with pytest.raises(CommandError):
-        io_error._try_read_there(host, OTHER_DISK, 6.0)
+        disk_probe.try_read_there(host, Image(path=OTHER_DISK), 6.0)
 
 
 def test_where_only_qemu_knows_of_the_room_it_repeats_its_write(host, libvirt, paused, reason):  # noqa: F811

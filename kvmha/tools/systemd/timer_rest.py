@@ -1,0 +1,55 @@
+"""Tell handlers/has-work until when a timer has nothing to do, so that its service starts no Python.
+
+Before each run, has-work writes what it sees of the configuration, this node's guests and its snapshots to TIMER.seen.
+TIMER.rest has two times, and below them that text as it was before the run. The timer rests only between those times,
+and while has-work sees the same. So a change during the run ends the rest too.
+"""
+
+from __future__ import annotations
+
+import contextlib
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from kvmha.host import Host
+
+FOLDER = "/run/kvmha"
+
+BACKUP, SNAPSHOT = "backup", "snapshot"
+
+LONGEST_S = 3600
+"""Seconds of a rest at most, for what has-work does not see, such as a program that was installed."""
+
+
+class TimerRest:
+    """The rest that may follow a run of a timer; made before that run reads anything."""
+
+    def __init__(self, host: Host, timer: str) -> None:
+        self._host, self._timer, self.began_at = host, timer, host.wall_clock()
+        self._seen = self._read_seen()
+
+    @property
+    def is_possible(self) -> bool:
+        """Whether has-work has looked before this run."""
+        return bool(self._seen)
+
+    def last_until(self, due_at: float) -> None:
+        """Have the timer rest until that time of the wall clock. A failure only costs the next start."""
+        path, until = f"{FOLDER}/{self._timer}.rest", min(due_at, self.began_at + LONGEST_S)
+        with contextlib.suppress(OSError):
+            self._host.write(path, f"{int(self.began_at)} {int(until)}\n{self._seen}")
+            if self._read_seen() != self._seen:
+                self._host.remove(path)
+
+    def _read_seen(self) -> str:
+        try:
+            return self._host.read(f"{FOLDER}/{self._timer}.seen")
+        except OSError:
+            return ""
+
+
+def end_rest(host: Host, timer: str) -> None:
+    """Have the timer run next time, also if a run is just about to begin a rest. Raises OSError."""
+    for path in (f"{FOLDER}/{timer}.seen", f"{FOLDER}/{timer}.rest"):
+        if host.exists(path):
+            host.remove(path)
