@@ -1200,7 +1200,7 @@ transient-standby-outlasts-loss:
   text: 'if node not in ids or ids[node] in members:'
   instead: 'if True:'
   tests:
-    - sim/test_dead_owners.py::test_a_node_in_standby_until_its_reboot_stays_off_too_but_only_once
+    - unit/alert/test_power_on.py::test_a_standby_until_the_reboot_is_forgotten_only_while_its_node_is_a_member
 
 rest-before-own-backup:
   harm: a backup is late because its timer rests
@@ -1208,7 +1208,7 @@ rest-before-own-backup:
   text: '<= at for guest in own)'
   instead: '<= at for guest in ())'
   tests:
-    - sim/test_timer_rests.py::test_no_timer_rests_on_a_node_that_puts_its_guests_off
+    - sim/test_timer_rests.py::test_the_backups_rest_until_just_before_the_next_one
 
 rest-ends-with-backup:
   harm: the job of a killed backup stays while the timer rests

@@ -8,10 +8,11 @@ import json
 import pytest
 
 from kvmha import alert
-from kvmha.alert import power_on
+from kvmha.alert import power_on, transient_standby
 from kvmha.cli.main import main
 from kvmha.description import cluster_yaml, render
 from kvmha.policy.power_agents import POWER_ON_ALERT, POWER_ON_NODES
+from kvmha.tools.corosync import corosync_quorumtool
 from kvmha.tools.pacemaker import cib, crm_mon, stonith_admin
 from tests.fakes import FakeHost
 
@@ -75,6 +76,17 @@ def test_it_stays_off_while_the_cluster_shuts_down(host):
     host.commands[crm_mon.ARGV] = status(REBOOT).replace("</nodes>", f"</nodes>{mark}")
     assert power_on.run(EVENT, host) == 0
     assert ON not in host.ran
+
+
+@pytest.mark.parametrize(("members", "is_switched_on"), [((1, 2), False), ((1, 2, 3), True)], ids=["lost", "ended"])
+def test_a_standby_until_the_reboot_is_forgotten_only_while_its_node_is_a_member(host, members, is_switched_on):
+    pair = '<instance_attributes><nvpair name="standby" value="on"/></instance_attributes>'
+    host.commands[corosync_quorumtool.ARGV] = "".join(f"{number} 1 n{number}\n" for number in members)
+    for attributes in (f"<transient_attributes>{pair}</transient_attributes>", ""):
+        state = f'<status><node_state id="3" uname="n3" in_ccm="true">{attributes}</node_state></status>'
+        transient_standby.update_notes(host, cib.parse_tree(configuration().replace("<status/>", state)))
+    assert power_on.run(EVENT, host) == 0
+    assert (ON in host.ran) is is_switched_on
 
 
 def test_the_coordinator_switches_it_on(host):
