@@ -80,6 +80,7 @@ def test_it_stays_off_while_the_cluster_shuts_down(host):
 
 @pytest.mark.parametrize(("members", "is_switched_on"), [((1, 2), False), ((1, 2, 3), True)], ids=["lost", "ended"])
 def test_a_standby_until_the_reboot_is_forgotten_only_while_its_node_is_a_member(host, members, is_switched_on):
+    host.commands[crm_mon.ARGV] = status(REBOOT).replace("<fence_event ", '<fence_event client="pacemaker-controld.7" ')
     pair = '<instance_attributes><nvpair name="standby" value="on"/></instance_attributes>'
     host.commands[corosync_quorumtool.ARGV] = "".join(f"{number} 1 n{number}\n" for number in members)
     for attributes in (f"<transient_attributes>{pair}</transient_attributes>", ""):
