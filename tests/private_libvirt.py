@@ -85,16 +85,8 @@ class PrivateLibvirt:
     def __exit__(self, *_error):
         _enter(self._outside)
 
-    @contextlib.contextmanager
     def in_network(self):
-        """Have this thread, and what it starts, in the daemon's network."""
-        libc = ctypes.CDLL(None, use_errno=True)
-        with open("/proc/thread-self/ns/net") as outside, open(f"/proc/{self.daemon.pid}/ns/net") as inside:
-            assert not libc.setns(inside.fileno(), CLONE_NEWNET), os.strerror(ctypes.get_errno())
-            try:
-                yield
-            finally:
-                libc.setns(outside.fileno(), CLONE_NEWNET)
+        return in_network_of(self.daemon.pid)
 
     def end(self):
         """End all guests and the daemon."""
@@ -135,6 +127,18 @@ class PrivateLibvirt:
         device = f"/machine/peripheral/virtio-disk{disk}/virtio-backend"
         said = self.virsh("qemu-monitor-command", "--hmp", name, f'qemu-io -d {device} "write -P {byte} {mib}M {size}"')
         assert "wrote" in said or not said, said
+
+
+@contextlib.contextmanager
+def in_network_of(pid):
+    """Have this thread, and what it starts, in the network of a process."""
+    libc = ctypes.CDLL(None, use_errno=True)
+    with open("/proc/thread-self/ns/net") as outside, open(f"/proc/{pid}/ns/net") as inside:
+        assert not libc.setns(inside.fileno(), CLONE_NEWNET), os.strerror(ctypes.get_errno())
+        try:
+            yield
+        finally:
+            libc.setns(outside.fileno(), CLONE_NEWNET)
 
 
 def _enter(namespace):

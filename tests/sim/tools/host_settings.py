@@ -29,7 +29,7 @@ def sysctl(process):
     """Read a file of settings; none of them changes a simulated node."""
     path = parse_options(process, "quiet load= pattern=")[0]["load"]
     if not process.node.files.find(path):
-        raise Exit(255, f'sysctl: cannot open "{path}": No such file or directory')
+        raise Exit(1, f'sysctl: cannot open "{path}": No such file or directory')
 
 
 @program("corosync")

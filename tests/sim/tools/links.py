@@ -9,7 +9,7 @@ from tests.sim.system_calls import current
 
 
 class Links:
-    """The bridges of a node beside its own card, each with one uplink or none."""
+    """The bridges of a node beside its own card, each with one uplink or none. Guests have no ports on them."""
 
     def __init__(self, node):
         self.node, self.carriers = node, {}

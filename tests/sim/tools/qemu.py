@@ -136,6 +136,7 @@ class Qemu:
 
     def remove_disk(self, target):
         disk = self.disks.pop(target)
+        self.failed_disks.pop(target, None)
         if disk.mirror:
             disk.mirror.cancel()
         disk.image.close()
@@ -170,7 +171,8 @@ class Qemu:
         disk = self.disks[target]
         policy = disk.element.find("driver").get("error_policy", "enospace")
         if policy == "stop" or (policy, number) == ("enospace", errno.ENOSPC):
-            self.failed_disks[target] = number
+            # A disk keeps its first error: a resume clears only those of -drive, which libvirt does not use.
+            self.failed_disks.setdefault(target, number)
             self._failed_write = (target, offset, data) if disk.image.entry.volume.refusal else None
             self.pause("io-error")
             self.observer.qemu_met_error(self)
@@ -198,7 +200,7 @@ class Qemu:
         for disk in self.disks.values():
             if disk.element.find("shareable") is None:
                 disk.image.lock()
-        before, self.run_state, self.failed_disks = self.run_state, "running", {}
+        before, self.run_state = self.run_state, "running"
         self.world.changed()
         if self._failed_write:
             self.world.after(0.01, self._repeat_write)

@@ -6,12 +6,15 @@ import errno
 import os
 
 from kvmha.tools.network import service_probe
-from tests.sim.files import error
+from tests.sim.files import Folder, error
 from tests.sim.programs import Exit, NotPlayed, program, replace, script
 from tests.sim.system_calls import current
 from tests.sim.tools import qemu
 
 BOOT_S = 60.0
+
+ARP_S = 3.0
+"""For how long the kernel asks for an address that nobody has."""
 
 
 class Services:
@@ -41,8 +44,8 @@ def _probe(service, address, timeout):
     services = current.process.world.part(Services)
     name = services.guests.get(address)
     if name is None or services.find_qemu(name) is None:
-        services.world.sleep(min(timeout, 3.0))
-        raise error(errno.EHOSTUNREACH, None)
+        services.world.sleep(min(timeout, ARP_S))
+        raise error(errno.EHOSTUNREACH, None) if timeout > ARP_S else TimeoutError("timed out")
     if not services.is_listening(name):
         raise error(errno.ECONNREFUSED, None)
     is_whole = service.scheme == "tcp" or name not in services.needs or services.is_listening(services.needs[name])
@@ -54,7 +57,10 @@ replace(service_probe, "_probe", _probe)
 
 @script(r'^dd if=/dev/urandom of="\$0" bs=1M count=1 ')
 def try_write(process, path):
-    number = process.node.files.get(os.path.dirname(path)).volume.refusal
+    folder = process.node.files.find(os.path.dirname(path))
+    if folder is None:
+        raise Exit(0, f"dd: failed to open '{path}': {os.strerror(errno.ENOENT)}")
+    number = folder.volume.refusal
     raise Exit(0, f"dd: error writing '{path}': {os.strerror(number)}" if number else "")
 
 
@@ -68,3 +74,5 @@ def read_first_block(process):
     number = process.world.part(Services).read_errors.get(process.node.name, number)
     if number:
         raise Exit(1, f"dd: failed to open '{words['if']}': {os.strerror(number)}")
+    if isinstance(entry, Folder):
+        raise Exit(1, f"dd: error reading '{words['if']}': {os.strerror(errno.EISDIR)}")

@@ -182,7 +182,10 @@ def flock(process):
     )[0]
     if "shared" in options and argv != ["true"]:
         raise NotPlayed("flock --shared, for longer than a moment")
-    opened = OpenFile(process.node, path, os.O_RDONLY | os.O_CREAT)
+    try:
+        opened = OpenFile(process.node, path, os.O_RDONLY | os.O_CREAT)
+    except FileNotFoundError as error:
+        raise Exit(os.EX_NOINPUT, f"flock: cannot open lock file {path}: {error.strerror}") from None
     process.keep(opened)
     limit = 0 if "nonblock" in options else float(options["wait"]) if "wait" in options else None
     if not process.world.wait_until(opened.try_lock, limit):
@@ -204,7 +207,8 @@ def stat(process):
     options, (path,) = parse_options(process, "dereference,L file-system format,c=")
     node = process.node
     if node.files.find(path) is None:
-        raise Exit(1, f"stat: cannot statx '{path}': No such file or directory")
+        verb = "read file system information for" if "file-system" in options else "statx"
+        raise Exit(1, f"stat: cannot {verb} '{path}': No such file or directory")
     if "file-system" in options:
         volume = node.files.get(path).volume
         kind = next((kind for at, kind, *_ in node.mounts if node.files.get(at).volume is volume), "tmpfs")

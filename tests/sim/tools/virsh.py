@@ -76,7 +76,7 @@ def virt_install(process):
 
 def _describe_state(domain):
     seen = guest_state(*domain.state())
-    return f"{seen.state} ({seen.reason})\n"
+    return f"{seen.state.replace('shutoff', 'shut off')} ({seen.reason})\n"
 
 
 COMMANDS = {
