@@ -13,6 +13,7 @@ from kvmha.policy.pools import MADE
 from kvmha.pools import rbd_storage
 from kvmha.tools.ceph import cluster
 from kvmha.tools.qemu import internal_snapshots
+from tests import kills
 from tests.backups import ceph_pool
 from tests.backups.ceph_pool import make_disk, open_storage, plan_disk, read_image, start_on, write_image
 from tests.backups.guest import MIB
@@ -151,34 +152,16 @@ def test_the_disk_of_a_running_guest_is_cloned_and_keeps_its_snapshots(node, gue
     assert read_image(node, storage.image(clone)) == b"\1" * MIB
 
 
-class Killed(BaseException):
-    """Stands for SIGKILL."""
-
-
 @pytest.mark.slow
 @pytest.mark.timeout(900)
 def test_each_step_may_be_the_last(node, storage, monkeypatch):
-    origin, run = make_disk(storage, "template", 1), node.run
+    origin = make_disk(storage, "template", 1)
     write_image(node, storage.image(origin), 1)
     before, clone = storage.query_names(), plan_disk(storage, "killed", 1, origin.source)
 
     def is_killed(step, work):
-        changes = []
-
-        def dying(*argv, **how):
-            done = run(*argv, **how)
-            changes.extend({"create", "clone", "set", "rename", "purge", "remove"} & set(argv))
-            if len(changes) > step:
-                raise Killed
-            return done
-
-        with monkeypatch.context() as patch:
-            patch.setattr(node, "run", dying)
-            try:
-                work()
-            except Killed:
-                return True
-        return False
+        changes = [(node, "run", kills.first_of("create", "clone", "set", "rename", "purge", "remove"))]
+        return kills.after_steps(monkeypatch, changes, work, kills.kill_at(step + 1))
 
     def make():
         storage.capture(origin, clone)

@@ -24,6 +24,7 @@ from tests import private_libvirt
 from tests.backup_workplace import Workplace
 from tests.backups.guest import DISK, format_of
 from tests.backups.numbering_guest import format_sectors, parse_numbers
+from tests.kills import Killed
 from tests.lab.small_guests import TPM
 from tests.zoo.animals import FOLDER
 from tests.zoo.one_node import ADDRESS, DESCRIPTION, Pacemaker, loop_device
@@ -33,10 +34,6 @@ pytestmark = pytest.mark.timeout(300)
 NOTE = "site:lyon"
 
 FILLED_MIB = 48
-
-
-class Killed(BaseException):
-    """Stands for SIGKILL, where a test also keeps the command from cleaning up."""
 
 
 class Home:

@@ -24,8 +24,8 @@ from kvmha.restore import guest_restore
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import pool_disks, site_records
 from kvmha.tools.qemu.qemu_nbd import OpenImage
+from tests import kills
 from tests.backup_workplace import Workplace
-from tests.disks.keeper import Killed
 from tests.lab import small_guests
 from tests.zoo.animals import FOLDER
 from tests.zoo.one_node import DESCRIPTION, Pacemaker
@@ -324,29 +324,10 @@ def test_a_restore_that_is_killed_after_any_step_continues(site, monkeypatch):
 
 def kill_after(site, monkeypatch, number):
     """Kill the restore after so many changes; tell whether it got that far."""
-    steps = []
-
-    def watch(call, is_step):
-        def watched(*args, **more):
-            if len(steps) >= number:
-                raise Killed
-            answer = call(*args, **more)
-            steps.extend([call] * is_step(args))
-            if len(steps) >= number:
-                raise Killed
-            return answer
-
-        return watched
-
-    with monkeypatch.context() as patch:
-        patch.setattr(site.node, "run", watch(site.node.run, lambda argv: bool({"--patch", "create"} & {*argv})))
-        for owner, name in (
-            (OpenImage, "write_if_other"), (guest_restore.arrival_files, "install_firmware"),
-            (guest_restore, "protect_backup"),
-        ):  # fmt: skip
-            patch.setattr(owner, name, watch(getattr(owner, name), lambda _args: True))
-        try:
-            site.kvmha(ALL)
-        except Killed:
-            return True
-    return False
+    writes = (
+        (OpenImage, "write_if_other"), (guest_restore.arrival_files, "install_firmware"),
+        (guest_restore, "protect_backup"),
+    )  # fmt: skip
+    watched = [(site.node, "run", kills.first_of("--patch", "create"))]
+    watched += [(owner, name, lambda _arguments: "write") for owner, name in writes]
+    return kills.after_steps(monkeypatch, watched, lambda: site.kvmha(ALL), kills.kill_at(number))

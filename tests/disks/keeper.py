@@ -14,7 +14,7 @@ from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.libvirt.disk_changes import DiskChanges
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import guest_definitions, pool_disks
-from tests import private_libvirt
+from tests import kills, private_libvirt
 from tests.backup_workplace import Workplace
 from tests.zoo.animals import FOLDER
 from tests.zoo.one_node import DESCRIPTION, Pacemaker
@@ -29,10 +29,6 @@ CHANGES = ("attach", "request_detach", "resize", "start_copy", "keep_holes", "se
 """The calls to libvirt that are steps of a command."""
 
 STATUS = Path("/run/libvirt/qemu/vm7.xml")
-
-
-class Killed(BaseException):
-    """The command is dead: whatever it tries from now on does not happen."""
 
 
 def disk_xml(name="own.qcow2", target="vda", bus="virtio", inner="", driver="cache='none'"):
@@ -159,48 +155,10 @@ class DiskKeeper:
 
     def after_steps(self, line, act):
         """Run a command, and call ``act`` with the name of each step after it; return None if that has killed it."""
-        is_dead, is_acting = [], []
-
-        def watch(call, name_step):
-            def watched(*args, **more):
-                if is_dead:
-                    raise Killed
-                answer, step = call(*args, **more), name_step(args)
-                if step and not is_acting:
-                    is_acting.append(step)
-                    try:
-                        act(step)
-                    except Killed:
-                        is_dead.append(step)
-                        raise
-                    finally:
-                        is_acting.clear()
-                return answer
-
-            return watched
-
-        def name_command(argv):
-            return next((word for word in ("--patch", "create", "resize", "convert", "rm") if word in argv), "")
-
-        with self.monkeypatch.context() as patch:
-            patch.setattr(self.node, "run", watch(self.node.run, name_command))
-            patch.setattr(self.node, "call_with_timeout", watch(self.node.call_with_timeout, lambda _args: ""))
-            for name in CHANGES:
-                patch.setattr(DiskChanges, name, watch(getattr(DiskChanges, name), lambda _args, name=name: name))
-            try:
-                return self.node.kvmha(shlex.split(line))
-            except Killed:
-                return None
-
-    def kill_after(self, line, wanted):
-        """Kill a command after a step, given by name or number; tell whether it got that far."""
-        steps = []
-
-        def act(step):
-            steps.append(step)
-            if wanted in (step, len(steps)):
-                raise Killed
-
-        done = self.after_steps(line, act)
-        assert done is None or done.rc == 0, done.out + done.err
-        return done is None
+        done, watched = [], [
+            (self.node, "run", kills.first_of("--patch", "create", "resize", "convert", "rm")),
+            (self.node, "call_with_timeout", kills.first_of()),
+            *((DiskChanges, name, lambda _arguments, name=name: name) for name in CHANGES),
+        ]  # fmt: skip
+        kills.after_steps(self.monkeypatch, watched, lambda: done.append(self.node.kvmha(shlex.split(line))), act)
+        return done[0] if done else None

@@ -2,13 +2,9 @@
 
 from __future__ import annotations
 
-import itertools
-import re
-
 import pytest
 
-from kvmha.cli.output import ChangeReport
-from tests.disks.keeper import MIB, Killed
+from tests.kills import Killed
 
 MOVE = "disk move vm7 vda one"
 
@@ -36,41 +32,6 @@ def assert_whole(vm7):
     assert {path for path in files if ".kvmha-probe-" not in path} == {disk.source for disk in vm7.made.values()}
     named = {disk.path for disk in vm7.defined.values()}
     assert all(bool(disk.unused_since) != (disk.source in named) for disk in vm7.made.values())
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("is_running", [True, False])
-@pytest.mark.parametrize("verb", ["add", "grow", "move"])
-def test_the_same_command_continues_after_every_step(vm7, verb, is_running, mocker):
-    vm7.add().kvmha(MOVE)
-    pid, printed = vm7.pid, mocker.spy(ChangeReport, "step")
-    if not is_running:
-        vm7.node.stop("vm7")
-    for step in itertools.count(1):
-        pool = "two" if step % 2 else "one"
-        lines = {"add": "disk add vm7 8M", "grow": "disk grow vm7 vda +4095K", "move": f"disk move vm7 vda {pool}"}
-        vm7.write()
-        printed.reset_mock()
-        was_killed = vm7.kill_after(lines[verb], step)
-        vm7.write()
-        vm7.check_failover()
-        # One that has printed its result would begin again.
-        if not re.search(" added, | grown to ", str(printed.call_args_list)):
-            vm7.kvmha(lines[verb])
-        vm7.write()
-        assert_whole(vm7)
-        assert has_done(vm7, verb, step)
-        if is_running:
-            assert (vm7.pid, vm7.monitor(), vm7.running.keys()) == (pid, "", vm7.defined.keys())
-        if not was_killed:
-            break
-    assert step > (3 if verb == "grow" else 4), "a transaction, the image, and another transaction at least"
-
-
-def has_done(vm7, verb, times):
-    if verb == "grow":
-        return vm7.listed()[0]["size"] == (64 + 4 * times) * MIB
-    return len(vm7.made) == 1 + times
 
 
 def test_a_failover_finds_all_records_after_each_step_of_a_move(vm7):

@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 from kvmha.tools.domain.disks import parse_lasting_disks
+from kvmha.tools.pacemaker import cib
+from kvmha.tools.pacemaker.cib import pool_disks as disk_records
 from tests.sim import clusters, invariants
 from tests.sim.driver import Case
 from tests.sim.guests import DROP, STOP
 from tests.sim.tools import images
+from tests.sim.violation import Violation
 
 MIB, DAY_S = 1 << 20, 86_400
 
@@ -71,22 +74,67 @@ def list_pool(world, pool):
     return [name for name in world.nodes["n1"].files.names(f"{clusters.SHARED}/{pool}") if not name.startswith(".")]
 
 
-MOVE_OF_STOPPED = Case("disk move web1 vda one", is_in_pool("web1", "vda", "one"), stopped_guest, name="stopped")
+def read_records(world):
+    return disk_records.read(cib.parse(invariants.find_partitions(world)[0].cib.text_on_disk)).values()
+
+
+def once(is_done):
+    """Return the same for a command that would be a new order: the pools have its disk, and no second one."""
+    return lambda world: is_done(world) and len(read_records(world)) == 1
+
+
+def check_pools(world):
+    """Check that the pools have what the cluster knows, and that it knows which of those disks are used."""
+    (partition,), made = invariants.find_partitions(world), read_records(world)
+    files = {f"{clusters.SHARED}/{pool}/{name}" for pool in ("one", "two") for name in list_pool(world, pool)}
+    guests = invariants.defined_guests(partition)
+    named = {disk.image.path for guest in guests for disk in parse_lasting_disks(guest.xml).values()}
+    wrong = files ^ {disk.source for disk in made}
+    wrong |= {disk.source for disk in made if bool(disk.unused_since) == (disk.source in named)}
+    if wrong:
+        raise Violation("the pools are as their records say", ", ".join(sorted(wrong)))
+
+
+def disk_case(line, is_done, *arguments, **options):
+    """Return a case that is done only when no record of a disk is unfinished."""
+
+    def is_finished(world):
+        return is_done(world) and not any(disk.work or disk.work_size for disk in read_records(world))
+
+    return Case(line, is_finished, *arguments, then=check_pools, **options)
+
+
+MOVE_OF_STOPPED = disk_case("disk move web1 vda one", is_in_pool("web1", "vda", "one"), stopped_guest, name="stopped")
 
 CASES = [
-    Case("disk add db1 16M pool=one", is_in_pool("db1", "vdb", "one"), last_words="vdb added"),
-    Case("disk grow db1 vdb 32M", has_size("db1", "vdb", 32 * MIB), pool_disks),
-    Case("disk grow web1 vda 32M", has_size("web1", "vda", 32 * MIB), stopped_guest, name="stopped", points=20),
-    Case("disk move db1 vda one", is_in_pool("db1", "vda", "one"), points=120),
-    Case("disk move web1 vdb two", is_in_pool("web1", "vdb", "two"), name="on its own node"),
+    disk_case("disk add db1 16M pool=one", once(is_in_pool("db1", "vdb", "one")), last_words="vdb added"),
+    disk_case(
+        "disk add web1 16M pool=one",
+        once(is_in_pool("web1", "vdc", "one")),
+        stopped_guest,
+        name="stopped",
+        last_words="vdc added",
+        points=10,
+    ),
+    disk_case(
+        "disk grow db1 vdb +4095K",
+        once(has_size("db1", "vdb", 20 * MIB)),
+        pool_disks,
+        last_words=" grown to ",
+        points=10,
+    ),
+    disk_case("disk grow db1 vdb 32M", has_size("db1", "vdb", 32 * MIB), pool_disks),
+    disk_case("disk grow web1 vda 32M", has_size("web1", "vda", 32 * MIB), stopped_guest, name="stopped", points=20),
+    disk_case("disk move db1 vda one", is_in_pool("db1", "vda", "one"), points=120),
+    disk_case("disk move web1 vdb two", is_in_pool("web1", "vdb", "two"), name="on its own node"),
     MOVE_OF_STOPPED,
-    Case(
+    disk_case(
         "disk remove db1 vdb",
         lambda world: list(find_disks(world, "db1")) == ["vda"],
         pool_disks,
         orders={"db1": [DROP]},
     ),
-    Case(
+    disk_case(
         "pool prune",
         lambda world: not list_pool(world, "one") and len(list_pool(world, "two")) == 1,
         unused_disk,

@@ -22,6 +22,7 @@ from kvmha.tools.linux import meminfo
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import applied_digests, editor, own_properties
 from tests.fakes import FakeHost
+from tests.kills import Killed
 from tests.unit.tools.pacemaker.cib.test_difference import EXAMPLES, YAML
 
 NOTHING = "<pacemaker-result><actions/><transition/></pacemaker-result>"
@@ -37,10 +38,6 @@ START = RESTART.replace("restart", "start")
 def when_new(answer):
     """Return a scheduler that gives this answer to the new configuration only."""
     return lambda given: answer if "/etc/new.xml" in given else NOTHING
-
-
-class Killed(BaseException):
-    """The run was ended from outside."""
 
 
 class ClusterInMemory(FakeHost):
@@ -221,6 +218,7 @@ WITH_DEVICE = YAML.replace("cluster: demo\n", "cluster: demo\nquorum: {device: {
 
 @pytest.mark.parametrize("text", [pytest.param(YAML, id="a pair"), pytest.param(WITH_DEVICE, id="a quorum device")])
 def test_the_first_set_up_killed_after_every_step_and_run_again_is_the_same_in_the_end(text):
+    """By pcs, which the simulation does not play."""
     quiet = ClusterInMemory(text)
     assert quiet.kvmha("apply") == 0
     # Trust, set-up, at boot, start, fencing, the rest.

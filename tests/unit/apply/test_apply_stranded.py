@@ -7,11 +7,11 @@ import json
 import pytest
 
 from kvmha.tools.pacemaker import cib
+from tests.kills import Killed
 from tests.unit.apply.test_apply_steps import (
     NOTHING,
     RESTART,
     ClusterInMemory,
-    Killed,
     made,
     no_checks,
     password,
