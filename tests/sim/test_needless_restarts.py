@@ -14,7 +14,7 @@ import pytest
 from kvmha.description.configuration import resources
 from kvmha.ocf import state_file
 from kvmha.resources.virtual_domain import io_error
-from tests.sim import clusters, invariants
+from tests.sim import clusters, invariants, pair
 from tests.sim.guests import END, STOP
 from tests.sim.tools import images, libvirt_xml
 from tests.sim.tools.libvirtd import Libvirtd
@@ -146,8 +146,8 @@ def test_a_dead_service_is_restarted_after_its_timeout():
 
 def test_restarts_that_do_not_help_end_also_across_nodes():
     world = served()
-    pair = "<nvpair id='once' name='migration-threshold' value='1'/>"
-    block = f"<primitive id='web1'><meta_attributes id='web1-once'>{pair}</meta_attributes></primitive>"
+    value = "<nvpair id='once' name='migration-threshold' value='1'/>"
+    block = f"<primitive id='web1'><meta_attributes id='web1-once'>{value}</meta_attributes></primitive>"
     assert world.run("n1", "cibadmin", "--modify", "--xml-text", block).rc == 0
     world.kvmha("n1", "guest set web1 options.boot_timeout=10", rc=0)
     began = world.clock
@@ -165,8 +165,8 @@ def test_the_script_of_an_earlier_release_gives_way_to_the_address():
     world = served()
     for node in world.nodes.values():
         node.files.put("/etc/kvmha/probes/web1", "#!/bin/sh\nexit 1\n", 0o755)
-    pair = "<nvpair id='old' name='monitor_scripts' value='/etc/kvmha/probes/web1'/>"
-    block = f"<primitive id='web1'><instance_attributes id='web1-old'>{pair}</instance_attributes></primitive>"
+    value = "<nvpair id='old' name='monitor_scripts' value='/etc/kvmha/probes/web1'/>"
+    block = f"<primitive id='web1'><instance_attributes id='web1-old'>{value}</instance_attributes></primitive>"
     assert world.run("n1", "cibadmin", "--modify", "--xml-text", block).rc == 0
     pass_time(world, 40)
     assert actions(world)["level"] == "well"
@@ -282,6 +282,14 @@ def test_no_command_moves_a_guest_that_waits_for_room(command):
     world = served()
     pause_by(world, errno.ENOSPC)
     assert "web1 is paused by an I/O error" in world.kvmha("n1", command, rc=2).err
+
+
+def test_a_drain_sets_no_standby_beside_such_a_guest_on_drbd():
+    world = pair.pair()
+    guest = find(world, "web1")
+    assert not guest._fail_write(errno.ENOSPC, "vda", NEW_BLOCK, b"new".ljust(512, b"\0"))
+    assert "web1 is paused by an I/O error" in world.kvmha(guest.node.name, f"drain {guest.node.name}", rc=2).err
+    assert 'name="standby"' not in world.run("n1", "cibadmin", "--query").out
 
 
 @pytest.mark.parametrize("has_copy", [False, True])
