@@ -330,6 +330,21 @@ def test_a_guest_is_restarted_when_only_other_nodes_get_its_storage_back():
     assert not guest.process.is_alive
 
 
+def test_a_storage_that_was_full_once_is_known_to_be_lost_later():
+    """QEMU goes on telling the first error of a disk."""
+    world = with_stop_policy()
+    guest, volume = pause_by(world, errno.ENOSPC)
+    volume.refusal = 0
+    pass_time(world, 30)
+    assert guest.is_executing
+    volume.refusal = errno.EIO
+    assert not guest.write("vda", NEW_BLOCK, b"newer".ljust(512, b"\0"))
+    world.part(Services).read_errors = {"n2": 0, "n3": 0}
+    world.guests.allow("web1", END)
+    world.wait_until(lambda: not guest.process.is_alive, 120)
+    assert not guest.process.is_alive, world.story()
+
+
 def test_restarts_for_an_io_error_end_when_another_node_has_not_helped_either():
     """The disk can be read, so that only the guest meets the error, as on a disk that has no path."""
     world = served()

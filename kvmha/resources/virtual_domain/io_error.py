@@ -94,13 +94,18 @@ class IoErrorMonitor:
         if lack := storage_faults.find_lack_of_room(self._agent, disks):
             return self._hold(FULL, lack)
         full = next((each for each in disks if errors.get(each.disk.target)), None)
-        if full is not None:
+        # That error may be long past, and the disk lost by now.
+        if full is not None and not any(map(self._is_lost, disks)):
             return self._retry_write(full)
         if self._is_held and self._record["kind"] == FULL:
             return self._resume_held()
         if self._mode in LEFT_ALONE:
             return self._judge_by_parameter()
         return self._judge_other_error(disks)
+
+    def _is_lost(self, written: WrittenDisk) -> bool:
+        image = written.disk.image
+        return bool(image.path) and disk_probe.is_loss(disk_probe.try_read(self._host, image, self._answer_s()))
 
     def _judge_by_parameter(self) -> int:
         code, reason = self._agent.judge_state(self._guest, self._state)

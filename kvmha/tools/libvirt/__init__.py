@@ -275,8 +275,8 @@ class Libvirt(NodeQueries, NodeFiles, GuestMigration, StartObjects):
             return "QEMU does not answer libvirt"
 
     def disk_errors(self, guest: GuestIdentity) -> dict[str, bool]:
-        """Return the targets of the disks on which QEMU met an error since the guest last went on, and for each whether
-        that was ENOSPC. A quota's EDQUOT is an error like any other to QEMU (blk_iostatus_set_err).
+        """Return the targets of the disks on which this QEMU has met an error, and for each whether its first one was
+        ENOSPC; a resume clears none. A quota's EDQUOT is an error like any other to QEMU (blk_iostatus_set_err).
         """
 
         def query(libvirt: Any, domain: Any) -> dict[str, bool]:

@@ -202,7 +202,7 @@ def test_a_failure_of_ssh_is_no_lost_storage(host, answer):
 
 
 def test_where_only_qemu_knows_of_the_room_it_repeats_its_write(host, libvirt, paused, reason):  # noqa: F811
-    libvirt.has_no_space, libvirt.storage_works = True, False
+    libvirt.has_no_space, libvirt.storage_works, host.commands[dd(OTHER_DISK)] = True, False, ""
     for _ in range(3):
         assert Monitor(host).code == DEGRADED
         assert reason() == f"web1 is paused: its storage {OTHER_DISK} is full"
