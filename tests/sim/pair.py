@@ -79,10 +79,11 @@ def edit_cib(world, edit):
 
 
 @clusters.stored
-def empty_pair():
-    """Return n1 and n2 with the pools fast and slow, and no guest."""
+def empty_pair(form=""):
+    """Return n1 and n2 with the pools fast and slow, and no guest. ``form`` is ``replication.primary``, if any."""
     world = World()
-    text = f"cluster: demo\n{clusters.add_hosts(world, NODES)}{POOLS}"
+    pools = POOLS.replace('"8.4"', f'"8.4", primary: {form}') if form else POOLS
+    text = f"cluster: demo\n{clusters.add_hosts(world, NODES)}{pools}"
     common = render.render(cluster_yaml.parse(text, "cluster.yaml"))["drbd/global_common.conf"]
     for node in world.nodes.values():
         add_pools(node)
@@ -97,9 +98,9 @@ def empty_pair():
 
 
 @clusters.stored
-def pair():
+def pair(form=""):
     """Return the pair with web1 on n1, whose disks vda and vdb are in the two pools. All invariants are watched."""
-    world = empty_pair()
+    world = empty_pair(form) if form else empty_pair()
     invariants.watch(world)
     fields = f"memory=512M vcpu=1 disk=16M network=none image={IMAGE} prefers=n1"
     world.kvmha("n1", f"guest create web1 {fields}", rc=0)
