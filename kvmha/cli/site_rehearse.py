@@ -6,6 +6,7 @@ import os
 
 from kvmha.cli.output import start_report
 from kvmha.errors import UserError
+from kvmha.operations.frame import UnfinishedError
 from kvmha.pages.report_file import write_report
 from kvmha.site import rehearsal_page
 from kvmha.site.rehearsal_run import rehearse
@@ -38,7 +39,10 @@ def run(args: argparse.Namespace, host: Host) -> int:
     else:
         page, path = rehearsal_page.render_html(standby, guests, begun_at), rehearsal_page.name_report(begun_at)
         for file in filter(None, (path, args.report)):
-            write_report(host, file, page)
+            try:
+                write_report(host, file, page)
+            except UserError as error:
+                raise UnfinishedError(f"{error} (the results are recorded: see kvmha site status)") from None
             report.step(f"report: {file}")
     report.finish(guests=guests, report=path)
     return FAILED if any(guest.result is not None and not guest.result.has_passed for guest in guests) else 0

@@ -159,12 +159,17 @@ def _request_revert(access: NodeAccess, node: str) -> tuple[str, ...]:
 
 
 def _leave_standby(access: NodeAccess, name: str) -> tuple[str, ...]:
+    argv = crm_attribute.standby_argv(name, is_on=False)
     status = crm_mon.query(access.host, timeout=CLUSTER_TIMEOUT_S)
     member = status.node(name) if status is not None else None
-    if member is not None and not member.is_standby:
-        return ()
-    access.host.run(*crm_attribute.standby_argv(name, is_on=False), timeout=CLUSTER_TIMEOUT_S)
-    return (f"{name} has left standby",)
+    is_standby = member is None or member.is_standby
+    if is_standby:
+        access.host.run(*argv, timeout=CLUSTER_TIMEOUT_S)
+        status = crm_mon.query(access.host, timeout=CLUSTER_TIMEOUT_S)
+    # A node that is cut off reads and changes only its own copy, which is lost when it is fenced.
+    if status is not None and not status.has_majority:
+        raise CommandError((f"{name}:",), "may still be in standby: this node has no majority")
+    return (f"{name} has left standby",) if is_standby else ()
 
 
 def _revert_on_node(access: NodeAccess, order: DrillOrder, node: str, *, is_fenced: bool) -> tuple[str, ...]:
