@@ -1516,3 +1516,11 @@ guest-change-lasts:
   instead: '            pass'
   tests:
     - sim/test_returning_node.py::test_a_command_whose_last_change_is_made_in_the_smaller_part_does_not_end_well
+
+drill-standby-needs-quorum:
+  harm: a node that is cut off takes a drill's drain for reverted, and the target stays in standby
+  file: drill/revert.py
+  text: 'if status is not None and not status.has_majority:'
+  instead: 'if False:'
+  tests:
+    - sim/test_drills.py

@@ -90,6 +90,10 @@ class PipeEnd:
 
     def __init__(self, world):
         self.world, self.data, self.holders = world, bytearray(), 0
+        self.is_streamed = False
+        """Whether a PipeReader reads it; else it only collects."""
+        self.is_broken = False
+        """Whether its reader has gone. Only kvmha itself notices that, and the ssh that it prints through."""
 
     def write(self, data):
         self.data += data
@@ -115,7 +119,7 @@ class PipeReader:
         return data
 
     def closed(self):
-        pass
+        self.end.is_broken = True
 
 
 def input_of(world, text):
@@ -187,6 +191,8 @@ class TextOutput(io.TextIOBase):
 
     def write(self, text):
         if self._fd in self._process.fds:
+            if getattr(self._process.fds[self._fd], "is_broken", False) and self._process.argv[0] == "kvmha":
+                raise error(errno.EPIPE, None)
             self._process.fds[self._fd].write(text.encode("utf-8", "replace"))
         return len(text)
 

@@ -65,6 +65,8 @@ class Case:
     """What the command prints when it is finished, if the same command is a new order from then on."""
     is_detached: bool = False
     """Whether a service does the work after the command has ended with 0, so that a fault may leave it undone."""
+    fails_with_two: bool = False
+    """Whether its manual has the exit code 2 for a failure, and not for a refusal."""
     then: Callable | None = None
     """Called with the world when the case is done, and before the last checks: to switch its nodes on, for example."""
     spared: str = ""
@@ -185,7 +187,7 @@ class Run:
         before = invariants.describe_state(world)
         world.on_step, self.command = self._on_step, start(world, case)
         done = finish(world, self.command)
-        if done.rc == 2 and not self.second:
+        if done.rc == 2 and not (self.second or case.fails_with_two):
             has_lost_node = bool(world.guests.failed_nodes)
             invariants.check_unchanged(before, invariants.describe_state(world), has_lost_node=has_lost_node)
         if self.second:

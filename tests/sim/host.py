@@ -110,6 +110,7 @@ class NodeHost(Host):
 
     def start_streaming(self, *argv, env=None, given="", log=""):
         output = PipeEnd(self.world)
+        output.is_streamed = True
         pid = self._start(argv, env, (input_of(self.world, given), output, self._open_log(log) if log else output))
         return pid, self.world.process.keep(PipeReader(output))
 

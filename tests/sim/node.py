@@ -12,6 +12,9 @@ from tests.sim.processes import Process
 
 MEMORY_KIB = 64 << 20
 
+OWN_PROGRAMS = "/usr/local/sbin"
+"""Where a test puts a script in the place of a program that is not played."""
+
 
 class Parts:
     """Something on which played tools keep their state."""
@@ -117,6 +120,8 @@ class Node(Parts):
     def spawn(self, argv, *, env=None, parent=None, given="", streams=None, play=None):
         """Start a program, and return its process; ``out`` and ``err`` of that collect what it prints."""
         assert self.is_up, f"{self.name} is off, and cannot run {argv}"
+        if not (play or self.find_program(argv[0])) and self.files.find(f"{OWN_PROGRAMS}/{argv[0]}"):
+            argv = (f"{OWN_PROGRAMS}/{argv[0]}", *argv[1:])
         play = play or self.find_program(argv[0])
         if play is None:
             raise programs.NotPlayed(f"no such program in the simulation: {argv}")

@@ -220,6 +220,12 @@ def _open(process, target, mode="r", buffering=-1, encoding=None, errors=None, n
     return stream if "b" in mode else io.TextIOWrapper(stream, encoding or "utf-8", errors, newline)
 
 
+@redirect((os, "dup2"))
+def _dup2(process, fd, other):
+    process.close(other)
+    return process.keep(process.fds[fd], other)
+
+
 @redirect((os, "pipe"))
 def _pipe(process):
     end = PipeEnd(process.world)
@@ -247,7 +253,8 @@ class Poll:
         return [(fd, select.POLLIN) for fd in self._fds if self._process.fds[fd].is_readable()]
 
     def poll(self, milliseconds=None):
-        self._process.world.wait_until(self._ready, None if milliseconds is None else milliseconds / 1000)
+        # It waits for a millisecond at least, or a rest of time that is too short for the clock would never pass.
+        self._process.world.wait_until(self._ready, milliseconds and max(milliseconds, 1) / 1000)
         return self._ready()
 
 

@@ -13,24 +13,18 @@ CHANGE_NO_CLUSTER = {
     "drbd sync", "drill list", "drill plan", "drill report", "drill history", "export", "guest list", "guest show",
     "guest console", "guest load", "guest log", "host check", "incidents", "install-agents", "lab", "log", "metrics",
     "pool list", "preflight", "quorum", "replay", "rto", "site status", "status", "update plan", "update status",
-    "snapshot list", "tasks", "whatif",
+    "snapshot list", "tasks", "whatif", "drill at-node hello", "drill at-node watch", "drill at-node ready",
+    "drill at-node hunted",
 }  # fmt: skip
 """They read, or write files for people on one machine."""
 
-STEPS_OF_OTHERS = {"cluster watch", "pool at-node", "site answer", "fence power-on"}
+STEPS_OF_OTHERS = {
+    "cluster watch", "pool at-node", "site answer", "fence power-on", "drill at-node strike", "drill at-node undo",
+}  # fmt: skip
 """Other verbs and services call them, and they run in the cases of those."""
 
-NOT_SIMULATED = {
-    "adopt": "the shell agents are not played",
-    "alerts": "mail and webhooks are not played",
-    "backup prove": "nbdkit and the network of a throw-away guest are not played",
-    "guest try": "as backup prove",
-    "site rehearse": "as backup prove",
-    "drill run": "its faults are real ones of a kernel",
-    "drill abort": "as drill run",
-    "drill at-node": "as drill run",
-}
-"""Their interruptions are tested on doubles or real daemons only."""
+FAULTS = {"drill at-node hunt", "drill at-node load"}
+"""They are a drill's fault themselves: one kills an agent, and one takes memory or sends packets."""
 
 
 def list_verbs(parser, words=()):
@@ -48,7 +42,7 @@ def begins(line, words):
 def test_each_verb_is_in_the_driver_or_has_a_reason():
     parser = main.Parser()
     main.add_verbs(parser.add_subparsers(), main.VERBS)
-    verbs, listed = set(list_verbs(parser)), CHANGE_NO_CLUSTER | STEPS_OF_OTHERS | NOT_SIMULATED.keys()
+    verbs, listed = set(list_verbs(parser)), CHANGE_NO_CLUSTER | STEPS_OF_OTHERS | FAULTS
     driven = {verb for verb in verbs for case in find_cases() if begins(case.line, verb)}
     excused = {verb for verb in verbs for words in listed if begins(verb, words)}
     assert not verbs - driven - excused, "add a Case to tests/sim/verbs"

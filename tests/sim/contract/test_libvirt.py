@@ -14,17 +14,21 @@ import threading
 
 import pytest
 
+from kvmha.drill.node_observer import NodeObserver
 from kvmha.host import Host
 from kvmha.policy.guest import GuestIdentity
 from kvmha.tools.domain.disk_elements import find_mirror
 from kvmha.tools.libvirt import Libvirt, connection, domain_log
 from kvmha.tools.libvirt.disk_changes import DiskChanges
 from kvmha.tools.libvirt.states import guest_state
-from kvmha.tools.qemu import qemu_process
+from kvmha.tools.qemu import qemu_nbd, qemu_process
 from tests import private_libvirt
+from tests.sim.contract.test_qemu_img import Images
 from tests.sim.contract.two_hosts import assert_same, attempt, run_played
 from tests.sim.tools import images, qemu
 from tests.sim.tools.libvirt_constants import CONSTANTS
+from tests.sim.tools.shell_agent import PATH as SHELL_AGENT
+from tests.sim.tools.shell_agent import SETTINGS
 from tests.sim.world import World
 
 pytestmark = pytest.mark.system
@@ -35,6 +39,9 @@ WEB1 = GuestIdentity(name="web1", uuid="6a1f5c1e-0000-4000-8000-000000000001")
 OTHER_UUID = "6a1f5c1e-0000-4000-8000-000000000002"
 
 AGENT = "<channel type='unix'><target type='virtio' name='org.qemu.guest_agent.0'/></channel>"
+
+SERVED_DISK = """<disk type='network'><driver name='qemu' type='raw'/><target dev='vda' bus='virtio'/>
+<source protocol='nbd'><host transport='unix' socket='{}'/></source></disk>"""
 
 CLIENT = "import libvirt, time; held = {}; time.sleep(600)"
 
@@ -298,6 +305,59 @@ def migrations(bench):
     yield "kept", bench.read_files(), domain.destroy(), domain.undefineFlags(0)
 
 
+def copies(bench):
+    """A guest on a server that throws its writes away; and its processor, as a drill watches it."""
+    images, socket = Images(bench.host, bench.folder), f"{bench.folder}/socket"
+    images.create("a.qcow2", 8, one=1)
+    xml = bench.xml(SERVED_DISK.format(socket))
+    yield "no server", bench.ask(bench.connection.createXML, xml, 0)
+    with qemu_nbd.serve_scratch(bench.host, images.access("a.qcow2"), socket, owner=0):
+        domain = bench.connection.createXML(xml, bench.libvirt.VIR_DOMAIN_START_PAUSED)
+        observer = NodeObserver(bench.host)
+
+        def executes():
+            bench.host.sleep(0.25)
+            return observer.observe()["guests"][WEB1.uuid]["executes"]
+
+        yield "paused", executes(), executes()
+        domain.resume()
+        bench.wait(executes)
+        bench.write(2, 2)
+        served = qemu_nbd.OpenImage(f"nbd+unix:///?socket={socket}")
+        yield "served", served.read(3, MIB), served.read(3, 2 * MIB), bench.read_files()
+        served.disconnect()
+        yield "locked", bench.ask(bench.connection.createXML, bench.xml(bench.disk("a.qcow2"), "web2", OTHER_UUID), 0)
+        domain.destroy()
+    yield "thrown away", bench.host.exists(socket), bench.read("a.qcow2")
+
+
+def shell_agent(bench):
+    host, config = bench.host, f"{bench.folder}/web1.xml"
+    values = {"config": config, "hypervisor": URI, "CRM_meta_timeout": "7000", "CRM_meta_interval": "0", **SETTINGS}
+    env = {"OCF_ROOT": "/usr/lib/ocf", "OCF_RESOURCE_INSTANCE": "web1", "HA_RSCTMP": bench.folder}
+    env |= {f"OCF_RESKEY_{name}": value for name, value in values.items()}
+
+    def call(*tasks):
+        return [
+            (host.run(SHELL_AGENT, task, env=env, timeout=60, ok=None).rc, bench.find_state(bench.connection))
+            for task in tasks
+        ]
+
+    def write(disk):
+        host.write(config, bench.xml(bench.disk(disk)).replace("</name>", "</name>\n"))
+
+    metadata = host.run(SHELL_AGENT, "meta-data", env=env, timeout=60).out
+    yield "parameters", re.findall(r'<parameter name="(\w+)"', metadata)
+    yield "no definition", call("validate-all", "monitor", "start", "stop")
+    write("missing.raw")
+    yield "no disk", call("validate-all", "monitor", "start", "stop")
+    write("a.qcow2")
+    bench.connection.defineXML(host.read(config))
+    yield "started", call("monitor", "start", "monitor", "start"), bench.read_files()
+    bench.connection.lookupByName(WEB1.name).suspend()
+    yield "paused", call("monitor", "stop", "monitor"), bench.read_end()
+
+
 @pytest.fixture(scope="module")
 def daemons(tmp_path_factory):
     if reason := private_libvirt.missing():
@@ -316,8 +376,8 @@ def daemons(tmp_path_factory):
 def two_nodes(folder):
     """Return a world whose nodes see one folder, as the two daemons of this machine do."""
     world = World()
-    for name in ("n1", "n2"):
-        world.add_node(name).power_on()
+    for number in (1, 2):
+        world.add_node(f"n{number}", (f"10.77.0.1{number}",)).power_on()
     world.nodes["n2"].files.put(folder, world.nodes["n1"].files.make_folders(folder))
     habits = world.part(qemu.Habits)
     habits.ignore_power_button = habits.lack_agent = {WEB1.name}
@@ -325,7 +385,7 @@ def two_nodes(folder):
     return world
 
 
-@pytest.mark.parametrize("scenario", [starts_and_ends, nodes_and_files, disks, migrations])
+@pytest.mark.parametrize("scenario", [starts_and_ends, nodes_and_files, disks, migrations, copies, shell_agent])
 def test_the_played_libvirt_answers_as_the_real_one(scenario, daemons, tmp_path_factory):
     folder = str(tmp_path_factory.mktemp("images"))
     played = run_played(

@@ -1,4 +1,4 @@
-"""The played restic and file system of pieces beside the real ones, through the product's own calls."""
+"""The played restic, nbdkit and file system of pieces beside the real ones, through the product's own calls."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ from kvmha.guest_data.guest_view import DiskView, GuestView
 from kvmha.host import Host
 from kvmha.repositories import catalog, stored_disks
 from kvmha.repositories.disk_pieces import mounted_pieces
+from kvmha.repositories.served_disks import MOUNT_FOLDER, served_disks
 from kvmha.repositories.store import store_view
 from kvmha.repositories.stored_pieces import read_files
 from kvmha.tools.qemu import qemu_nbd
@@ -105,7 +106,29 @@ def lock(host, folder):
     yield "dead run", restic.forget(name), list_snapshots(restic)
 
 
-@pytest.mark.parametrize("scenario", [back_up_and_restore, keep_repositories, lock])
+def serve_backup(host, folder):
+    """nbdkit on the mounted repository, as a copy of a guest has its disk."""
+    images, restic, socket = Images(host, folder), open_repository(host, folder), f"{folder}/socket"
+    images.create("a.qcow2", 14, one=1, last=13)
+    with qemu_nbd.serve_image(host, images.access("a.qcow2")) as (uri, size):
+        disks = (DiskView(target="vda", size=size, source=uri),)
+        backup, _cost = store_view(host, restic, GuestView(guest="web1", uuid="5a1c", disks=disks, files={}, at=AT))
+    files = restic.list_files(backup.id)
+    for has_lock in (False, True):
+        with served_disks(host, restic, backup, files, {"vda": socket}, has_lock=has_lock):
+            image = qemu_nbd.OpenImage(f"nbd+unix:///?socket={socket}")
+            yield "read", image.size, [image.read(512, at).rstrip(b"\0") for at in range(0, size, MIB)]
+            image.write_if_other(b"new".ljust(512, b"\0"), 5 * MIB)
+            yield "written", image.read(3, 5 * MIB), host.list_names(MOUNT_FOLDER), attempt(restic.prune)
+            image.disconnect()
+        yield "ended", host.exists(socket), attempt(restic.prune)
+        host.remove(socket)
+    with contextlib.ExitStack() as stack:
+        missing = served_disks(host, restic, backup.replace(id="12345678"), files, {"vda": socket})
+        yield "missing", attempt(stack.enter_context, missing)[0]
+
+
+@pytest.mark.parametrize("scenario", [back_up_and_restore, keep_repositories, lock, serve_backup])
 def test_the_played_restic_answers_as_the_real_one(scenario, tmp_path):
     if missing := ", ".join(missing_parts()):
         pytest.skip(f"needs {missing}")

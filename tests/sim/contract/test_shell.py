@@ -47,6 +47,7 @@ grep -qs n1 missing; echo $?; grep -E '^10|none' etc/hosts
 grep -qrE --exclude=hosts n1 etc; echo $?; grep -l 'n[0-9]' etc/*; grep -hs '^127[[:space:].]' etc/*
 grep -qF '(' etc/hosts
 sed 's/#.*//; s/[[:space:]]\{1,\}/ /g' etc/hosts; sed -n 's/^10\(.\)/&\1/p' etc/hosts; sed -i '/^127.*t$/d' etc/hosts
+chown --reference=etc/hosts etc/other; echo $?; chown --reference=missing etc/other; echo $?
 du --total --apparent-size --block-size=1M etc/*
 find etc -maxdepth 1 -name 'ho*' -newerct @5 -print -quit; find etc/ -maxdepth 1 -name '*' -mmin +10 -delete
 mkdir to; tar -cz --exclude='etc/oth*' etc | base64 >../packed; base64 --decode <../packed | tar -C to -xz

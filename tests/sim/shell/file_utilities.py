@@ -137,9 +137,13 @@ def run_chmod(call):
 
 
 def run_chown(call):
-    owner, *names = call.parse_options()[1]
-    for name in names:
-        _set_owner(call.path(name), *owner.partition(":")[::2])
+    options, names = call.parse_options("reference=")
+    model = os.stat(call.path(options["reference"])) if options else None
+    for name in names if model else names[1:]:
+        if model:
+            os.chown(call.path(name), model.st_uid, model.st_gid)
+        else:
+            _set_owner(call.path(name), *names[0].partition(":")[::2])
 
 
 def _set_owner(path, user, group):

@@ -161,7 +161,7 @@ class Controller:
 
 
 def record(partition, action, result):
-    partition.cib.record(action, result, find_unreloadable(action.agent["type"]))
+    partition.cib.record(action, result, find_unreloadable(action.agent["type"], action.agent.get("provider")))
     partition.world.changed()
 
 

@@ -8,7 +8,7 @@ import importlib
 from lxml import etree
 
 from kvmha.ocf.metadata import render_metadata
-from tests.sim.programs import NotPlayed
+from tests.sim.programs import PROGRAMS, NotPlayed
 from tests.sim.tools.cib import DONE, ERROR, PENDING, TIMED_OUT
 
 AGENTS = {
@@ -36,13 +36,14 @@ class Action:
 
     def command(self):
         """Return the agent's command line and environment."""
-        if self.agent.get("provider") != "kvmha" or self.agent["type"] not in AGENTS:
+        path = f"/usr/lib/ocf/resource.d/{self.agent.get('provider')}/{self.agent['type']}"
+        if path not in PROGRAMS and (self.agent.get("provider") != "kvmha" or self.agent["type"] not in AGENTS):
             raise NotPlayed(f"the agent {self.agent}")
         env = {f"OCF_RESKEY_{key}": value for key, value in self.attributes.items()}
         env |= {"OCF_RESOURCE_INSTANCE": self.resource, "OCF_ROOT": "/usr/lib/ocf", "OCF_EXIT_REASON_PREFIX": REASON}
         if "OCF_CHECK_LEVEL" in self.attributes:
             env["OCF_CHECK_LEVEL"] = self.attributes["OCF_CHECK_LEVEL"]
-        return (f"/usr/lib/ocf/resource.d/kvmha/{self.agent['type']}", self.task), env
+        return (path, self.task), env
 
 
 class Result:
@@ -51,9 +52,9 @@ class Result:
 
 
 @functools.cache
-def find_unreloadable(kind):
+def find_unreloadable(kind, provider="kvmha"):
     """Return the parameters of an agent whose change needs a restart; None if it cannot reload."""
-    if kind not in AGENTS:
+    if provider != "kvmha" or kind not in AGENTS:
         return None
     root = etree.fromstring(render_metadata(getattr(importlib.import_module(AGENTS[kind]), kind)).encode())
     if root.find("actions/action[@name='reload-agent']") is None:

@@ -13,6 +13,8 @@ from tests.sim.tools.sh import parse_options
 @program("ip")
 def ip(process):
     """Print the one card of a node, which has the first of its addresses; the other is its management controller's."""
+    if hasattr(process.parent, "namespace"):
+        return process.parent.namespace.run_ip(process.argv[1:])
     address = process.node.addresses[0]
     if process.argv[1:] == ("-oneline", "address"):
         return f"2: eth0    inet {address}/24 scope global eth0\n"

@@ -8,11 +8,12 @@ from types import SimpleNamespace
 from urllib.parse import parse_qs, unquote, urlsplit
 
 from tests.sim import programs
-from tests.sim.files import Entry
+from tests.sim.disk import Disk
+from tests.sim.files import Entry, File
 from tests.sim.programs import Exit, NotPlayed, program
 from tests.sim.system_calls import current
 from tests.sim.tools.image_arguments import open_named, parse_options
-from tests.sim.tools.images import CLUSTER, RESIZE, ImageError, list_clusters
+from tests.sim.tools.images import CLUSTER, RESIZE, ImageError, list_clusters, open_image
 
 ALLOCATION, BITMAP = "base:allocation", "qemu:dirty-bitmap:"
 
@@ -61,16 +62,53 @@ class Connection:
             self._socket.has_lost_client = True
 
 
+class ServedImage:
+    """The image of a server as a guest's QEMU has it. The locks are the server's."""
+
+    backing = None
+
+    def __init__(self, process, path):
+        try:
+            self._connection = Connection(process, f"nbd+unix:///?socket={path}")
+        except ImageError as error:
+            raise ImageError(f"Failed to connect to '{path}'{str(error).removeprefix('connect')}") from None
+        image = self._connection.image
+        self.path, self.entry, self.size, self.can_write = path, image.entry, image.size, image.can_write
+        self.records = image.records
+
+    def write(self, offset, data):
+        self._connection.image.write(offset, data)
+        self.records = self._connection.image.records
+
+    def lock(self):
+        pass
+
+    def close(self):
+        self._connection.close()
+
+
+def make_scratch(process, disk):
+    """Return an image with the records of a disk, in a file without a name."""
+    files, path = process.node.files, f"/var/tmp/scratch-{process.pid}"
+    files.put(path, File(Disk(disk.size, disk.records)))
+    image = open_image(process, path, "raw")
+    files.remove(path)
+    return image
+
+
 @program("qemu-nbd")
 def qemu_nbd(process):
-    flags, valued = ("--read-only", "--persistent"), ("--object", "--socket", "--cache", "--discard", "--shared")
+    flags = ("--read-only", "--persistent", "--snapshot")
+    valued = ("--object", "--socket", "--cache", "--discard", "--shared")
     options, (name,) = parse_options(process.argv[1:], flags, valued)
     world, files, socket = process.world, process.node.files, Socket(process)
     try:
-        image = open_named(process, name, "", write="--read-only" not in options, excludes=(RESIZE,))
+        image = open_named(
+            process, name, "", write=not {"--read-only", "--snapshot"} & options.keys(), excludes=(RESIZE,)
+        )
     except ImageError as error:
         raise Exit(1, f"qemu-nbd: Failed to blk_new_open '{name}': {error}") from None
-    socket.exports[""] = (image, {})
+    socket.exports[""] = (make_scratch(process, image) if "--snapshot" in options else image, {})
     files.add(options["--socket"], socket)
     signals = []
     process.handlers[signal.SIGTERM] = lambda number, _frame: signals.append(number)

@@ -56,7 +56,7 @@ def _open_source(process, source):
     return lambda: image
 
 
-def _add(folder, path, entry):
+def add_entry(folder, path, entry):
     *names, last = path.split("/")
     for name in names:
         folder = folder.entries.setdefault(name, Folder())
@@ -65,6 +65,9 @@ def _add(folder, path, entry):
 
 @program("unshare")
 def unshare(process):
+    if process.argv[1:6] == ("--mount", "--propagation", "slave", "--", "restic"):
+        process.own_mounts = {}
+        return become(process, process.argv[5:])
     if process.argv[-1] != PROGRAM:
         raise NotPlayed(f"a namespace for {process.argv}")
     order, root = json.loads(process.read_input()), Folder()
@@ -73,20 +76,20 @@ def unshare(process):
     except images.ImageError as error:
         raise Exit(1, f"nbd.Error: nbd_connect_uri: {error}") from None
     for path, size, stamp, source, offset in order["pieces"]:
-        _add(root, path, Piece(process, size, stamp, sources[source], offset))
+        add_entry(root, path, Piece(process, size, stamp, sources[source], offset))
     for path, content, stamp in order["files"]:
         file = File(bytes.fromhex(content))
         file.stamp = stamp
-        _add(root, path, file)
+        add_entry(root, path, file)
     process.own_mounts = {order["folder"]: root}
     # The files beside the disks are always read.
     process.bytes_read = sum(len(content) // 2 for _path, content, _stamp in order["files"])
-    process.on_end.append(_unmount)
+    process.on_end.append(unmount)
     print("mounted")
-    process.world.wait_until(None)
+    return process.world.wait_until(None)
 
 
-def _unmount(process):
+def unmount(process):
     process.own_mounts.clear()
 
 

@@ -9,9 +9,9 @@ import signal
 from xml.etree.ElementTree import SubElement
 
 from kvmha import DUAL_PRIMARY_MARKS
-from tests.sim.files import File
+from tests.sim.files import File, Folder
 from tests.sim.programs import NotPlayed
-from tests.sim.tools import images, libvirt_hooks, libvirt_xml
+from tests.sim.tools import images, libvirt_hooks, libvirt_xml, nbd
 from tests.sim.tools.libvirt_xml import find_path, find_target
 
 SHUTDOWN_S, FIRMWARE_S, FIRST_BOOT_S = 3.0, 1.0, 10.0
@@ -54,6 +54,26 @@ class QemuDisk:
         return any(getattr(holder.image.entry.content, "is_waiting", False) for holder in holders)
 
 
+class Threads(Folder):
+    """/proc/PID/task, with one virtual processor. It has run since the last look if it executes at this one."""
+
+    NS_PER_S = 10**7
+
+    def __init__(self, qemu):
+        super().__init__()
+        self.qemu, self.used_ns, self.seen_at = qemu, 0, qemu.world.clock
+
+    def names(self):
+        return [str(self.qemu.process.pid)]
+
+    def get(self, name):
+        clock, thread = self.qemu.world.clock, Folder()
+        self.used_ns += round((clock - self.seen_at) * self.NS_PER_S) * self.qemu.is_executing
+        self.seen_at = clock
+        thread.entries = {"comm": File(b"CPU 0/KVM\n"), "schedstat": File(f"{self.used_ns} 0 0\n".encode())}
+        return thread if name in self.names() else None
+
+
 class Qemu:
     """One QEMU. Its ``observer`` has the methods ``qemu_changed``, ``qemu_powered_off``, ``qemu_met_error`` and
     ``qemu_ended``.
@@ -72,6 +92,7 @@ class Qemu:
         self.end_reason = ""
         self.process = node.add_process(format_argv(definition), on_signal=self._on_signal)
         self.process.qemu = self
+        self.process.proc_files["task"] = Threads(self)
         self.process.on_end.append(self._on_end)
 
     def __repr__(self):
@@ -131,6 +152,11 @@ class Qemu:
             write = element.find("readonly") is None
             image, index = self.open_image(element, element.find("driver").get("type"), write=write)
             self.disks[target] = QemuDisk(element, image, index)
+        for server in element.findall("source[@protocol='nbd']/host[@transport='unix']"):
+            self._last_index += 1
+            element.find("source").attrib.update(tls="no", tlsFromConfig="1")
+            image = nbd.ServedImage(self.process, server.get("socket"))
+            self.disks[target] = QemuDisk(element, image, self._last_index)
         number = ord(target[-1]) - ord("a")
         libvirt_xml.ensure(element, "alias", name=f"virtio-disk{number}" if bus == "virtio" else f"{bus}0-0-{number}")
 

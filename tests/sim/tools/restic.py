@@ -1,4 +1,4 @@
-"""restic, as of 0.14, on a repository in a folder or behind sftp. No data is ever damaged, and nothing is mounted."""
+"""restic, as of 0.14, on a repository in a folder or behind sftp. No data is ever damaged."""
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ from tests.sim.disk import SECTOR, Disk
 from tests.sim.files import File, Folder
 from tests.sim.programs import Exit, NotPlayed, program
 from tests.sim.tools.image_arguments import parse_options
+from tests.sim.tools.piece_file_system import add_entry, unmount
 
 OPEN_S, FILE_S = 0.2, 0.2
 """Seconds to open a repository, and to read or write a piece of a disk."""
@@ -319,6 +320,18 @@ class Restic:
                     if isinstance(file.content, Sparse):
                         self._world.sleep(FILE_S)
                     files.put(target + path, file.unpack())
+
+    def mount(self, folder):
+        """Show the snapshots that there are now, in the namespace of the process, until it ends."""
+        process, root = self._process, Folder()
+        with self._reading() as repository:
+            for snapshot in self._choose(repository):
+                for path, file in snapshot.files.items():
+                    add_entry(root, f"ids/{snapshot.id[:8]}{path}", File(file.unpack()))
+            process.own_mounts[folder] = root
+            process.on_end.append(unmount)
+            print(f"Now serving the repository at {folder}")
+            self._world.wait_until(None)
 
     def forget(self, *prefixes):
         with self._place.locked(is_exclusive=True) as repository:

@@ -6,7 +6,7 @@ import math
 import shlex
 import sys
 
-from tests.sim.descriptors import PipeEnd
+from tests.sim.descriptors import PipeEnd, PipeReader
 from tests.sim.files import File
 from tests.sim.programs import Exit, NotPlayed, program
 
@@ -76,7 +76,10 @@ def ssh(process):
     remote = there.spawn(
         words if shlex.join(words) == command else ("sh", "-c", command), parent=process, streams=streams
     )
-    boot = there.boots
+    boot, output = there.boots, process.fds[1]
+    if getattr(output, "is_streamed", False):
+        # It learns of the end when it prints next; over a dead link the real one would learn it later.
+        process.keep(PipeReader(remote.out))
 
     def is_connected():
         return world.can_reach(here, there) and there.boots == boot
@@ -87,6 +90,8 @@ def ssh(process):
             if master:
                 master.ends_at = world.clock
             raise Exit(255, "" if master else f"Timeout, server {name} not responding.")
+        if remote.out.data and getattr(output, "is_broken", False):
+            return 255
         for end, stream in ((remote.out, sys.stdout), (remote.err, sys.stderr)):
             stream.buffer.write(end.data)
             end.data.clear()

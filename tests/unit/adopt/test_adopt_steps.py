@@ -1,4 +1,4 @@
-"""The steps of an adoption, on a cluster in memory: killed at every one, and with agents that find something else."""
+"""The steps of an adoption, on a cluster in memory: with DRBD and an address, and with agents that find otherwise."""
 
 from __future__ import annotations
 
@@ -6,12 +6,12 @@ import json
 
 import pytest
 
-from kvmha.adopt import adopt_steps as adopt
 from kvmha.cli.main import main
 from kvmha.host import CommandFailed, Completed
 from kvmha.tools.pacemaker import cib, crm_simulate
 from kvmha.tools.pacemaker.cib import editor
 from tests.fakes import FakeHost
+from tests.kills import Killed
 from tests.unit.adopt.adopt_cluster import KNOWN
 
 UUID = "3f1f9a52-0c1b-4b6f-9d3e-5f7c2f6b1a01"
@@ -27,10 +27,6 @@ CLUSTER = """\
   <primitive id="vip" class="ocf" provider="heartbeat" type="IPaddr2">
     <instance_attributes id="vip-ia"><nvpair id="vip-ip" name="ip" value="192.0.2.9"/></instance_attributes></primitive>
 </resources><constraints/></configuration><status/></cib>"""
-
-
-class Killed(BaseException):
-    """The run was ended from outside."""
 
 
 class RunningCluster(FakeHost):
@@ -169,44 +165,6 @@ def test_forth_and_back_with_the_proof(host, capsys):
     assert cib.format_tree(host.root.find("configuration")) == cib.format_tree(
         cib.parse_tree(CLUSTER).find("configuration")
     )
-
-
-@pytest.mark.parametrize("way", [(), ("--back",)])
-def test_killed_at_every_step_and_run_again_in_either_direction(way):
-    steps = RunningCluster()
-    steps.adopt("--all")
-    for step in range(1, steps.changes + 1):
-        host = RunningCluster()
-        host.dies_after = step
-        with pytest.raises(Killed):
-            host.adopt("--all")
-        assert host.adopt("--all", *way) == 0
-        assert (host.agents(), host.in_maintenance()) == (SHELL if way else OURS, [])
-
-
-@pytest.mark.parametrize("way", [(), ("--back",)])
-@pytest.mark.parametrize("elsewhere", [False, True], ids=["same-node", "another-node"])
-def test_the_way_back_killed_at_every_step_and_run_again_in_either_direction(way, elsewhere):
-    steps = RunningCluster()
-    steps.adopt("--all")
-    forth = steps.changes
-    steps.adopt("--all", "--back")
-    assert steps.changes > forth + 2
-    for step in range(forth + 1, steps.changes + 1):
-        host = RunningCluster()
-        host.dies_after = step
-        assert host.adopt("--all") == 0
-        with pytest.raises(Killed):
-            host.adopt("--all", "--back")
-        if elsewhere:
-            # What the resources were is written down on the node where they were adopted.
-            host.files = {path: text for path, text in host.files.items() if not path.startswith(adopt.STATE_FOLDER)}
-        assert host.adopt("--all", *way) == 0
-        assert (host.agents(), host.in_maintenance()) == (SHELL if way else OURS, [])
-        if way:
-            assert cib.format_tree(host.root.find("configuration")) == cib.format_tree(
-                cib.parse_tree(CLUSTER).find("configuration")
-            )
 
 
 CLONE = """<clone id="r0-clone">

@@ -29,16 +29,13 @@ from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.network import ip_address
 from kvmha.tools.pacemaker import cib, crm_mon
 from tests.fakes import FakeHost
+from tests.kills import Killed
 from tests.unit.drill.faults.test_node_fault import ADDRESSES, PATHS, UUID, Node, changes, furnish
 
 NAMES = ("n1", "n2", "n3")
 DRILLS = {drill.name: drill for drill in catalogue.DRILLS}
 OWN = [name for name in DRILLS if name in faults.PLANS]
 HOLD_S = 10.0
-
-
-class Killed(BaseException):
-    """Whoever did it is gone: no finally of theirs goes on."""
 
 
 class Member(Node):
@@ -411,7 +408,11 @@ def test_it_ends_as_it_should_and_leaves_nothing(name):
     assert world.wrong() == {}
 
 
-@pytest.mark.parametrize("name", DRILLS)
+SIMULATED = (catalogue.POWER_CUT, catalogue.REBOOT, catalogue.QEMU_KILLED, catalogue.MIGRATE, catalogue.DRAIN)
+"""tests/sim/verbs/drills.py kills their runners."""
+
+
+@pytest.mark.parametrize("name", [name for name in DRILLS if name not in SIMULATED])
 def test_when_the_runner_dies_the_next_command_undoes_it(name):
     for step in steps(calls_of(name)[0]):
         world = World(name)

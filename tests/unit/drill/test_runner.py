@@ -34,10 +34,6 @@ FAILED = """<node_state uname="n2"><lrm><lrm_resources><lrm_resource id="web2">
 UNDO = ssh.argv("n2", "kvmha", "drill", "at-node", "undo")
 
 
-class Killed(BaseException):
-    """The runner is gone: nothing of it goes on, no finally either that needs the machine."""
-
-
 class World:
     """What is outside the runner, and goes on without it."""
 
@@ -71,45 +67,36 @@ class World:
 
 
 class Machine(FakeHost):
-    """The runner's node; ``ends_at`` is the number of the command at which something happens to the runner."""
+    """The runner's node; ``ends_at`` is the number of the command at which the runner is interrupted."""
 
-    def __init__(self, world, *, ends_at=None, by=None):
+    def __init__(self, world, *, ends_at=None):
         super().__init__()
         self.world = world
         self.files = world.files
         self.files.setdefault("/proc/sys/kernel/hostname", b"n1\n")
         self.count = 0
-        self.ends_at, self.by = ends_at, by
-        self.is_dead = False
+        self.ends_at = ends_at
         self.states = []
 
     def wall_clock(self):
         return self.clock
 
     def write(self, path, text, mode=0o644):
-        if self.is_dead:
-            raise Killed
         super().write(path, text, mode)
         if path.startswith(drill_store.FOLDER):
             self.states.append(json.loads(text)["state"])
 
     def run(self, *argv, **options):
-        if self.is_dead:
-            raise Killed
         self.count += 1
         is_end = self.count == self.ends_at
         # Half of the commands are interrupted before they have done anything, and half after that.
         if is_end and self.count % 2:
-            self._end()
+            raise KeyboardInterrupt
         self.commands[argv] = self._answer(argv)
         done = super().run(*argv, **options)
         if is_end:
-            self._end()
+            raise KeyboardInterrupt
         return done
-
-    def _end(self):
-        self.is_dead = self.by is Killed
-        raise self.by
 
     def _answer(self, argv):
         world = self.world
@@ -276,7 +263,7 @@ DRILLS = ("link-cut", "corosync-killed", "links-cut")
 def test_an_interrupt_at_any_command_leaves_nothing(drill):
     for step in range(1, commands_of(drill) + 1):
         world = World()
-        host = Machine(world, ends_at=step, by=KeyboardInterrupt)
+        host = Machine(world, ends_at=step)
         try:
             outcome = made(host, drill).run()
             assert outcome.result in (ABORTED, PASSED), (step, outcome.message)
@@ -286,22 +273,6 @@ def test_an_interrupt_at_any_command_leaves_nothing(drill):
         if drill_store.find_unfinished(host):
             orphaned.revert_orphaned(NodeAccess(Machine(world), "n1"))
         assert world.fault != "link-cut", f"command {step}"
-
-
-@pytest.mark.parametrize("drill", DRILLS)
-def test_a_runner_that_is_killed_at_any_command_is_undone_by_the_next(drill):
-    for step in range(1, commands_of(drill) + 1):
-        world = World()
-        host = Machine(world, ends_at=step, by=Killed)
-        with pytest.raises(Killed):
-            made(host, drill).run()
-        later = Machine(world)
-        later.clock = host.clock + 100
-        had_done = bool(world.fault)
-        message = orphaned.revert_orphaned(NodeAccess(later, "n1"))
-        assert len(message) == 1 or not had_done or not drill_store.find_unfinished(later), f"command {step}"
-        assert world.fault != "link-cut", f"command {step}"
-        assert not drill_store.find_unfinished(later)
 
 
 SIGNALS = [signal.SIGINT, signal.SIGTERM, signal.SIGHUP]

@@ -1,0 +1,78 @@
+"""kvmha drill, with the faults that the world has: a power cut, a reboot, a killed QEMU, a migration and a drain."""
+
+from __future__ import annotations
+
+import json
+
+from kvmha.outages import drill_store
+from kvmha.outages.drill_records import PASSED
+from tests.sim import clusters
+from tests.sim.driver import Case
+from tests.sim.guests import END
+from tests.sim.verbs.backups import with_backup
+from tests.sim.verbs.migration import is_drained, is_in_standby
+from tests.sim.violation import Violation
+
+GUARD = "kvmha-lost-drill.service"
+
+
+def read_records(world):
+    host = world.nodes["n1"].host
+    files = world.nodes["n1"].files
+    return [json.loads(files.read(drill_store.file_path(name))) for name in drill_store.list_ids(host)]
+
+
+def is_reverted(world):
+    """Tell whether no drill counts as under way."""
+    return all(record["state"] not in drill_store.UNFINISHED for record in read_records(world))
+
+
+def has_passed(world):
+    return is_reverted(world) and any(each.get("outcome", {}).get("result") == PASSED for each in read_records(world))
+
+
+def check_reverted(world):
+    """Do what kvmha-lost-drill.path does, as no path fires here; then nothing of the drill may be left."""
+    if world.nodes["n1"].files.find(drill_store.UNFINISHED_MARKER):
+        world.run("n1", "systemctl", "start", GUARD)
+        world.settle()
+    off = [f"{name} is off" for name, node in world.nodes.items() if not node.is_up]
+    left = [*off, *["n2 is in standby"] * is_in_standby(world, "n2"), *["its record"] * (not is_reverted(world))]
+    if left:
+        raise Violation("a drill is reverted", ", ".join(left))
+
+
+def make_case(words, **fields):
+    line = f"drill run {words}"
+
+    def again(world, _done):
+        check_reverted(world)
+        return world.kvmha("n1", line)
+
+    return Case(line, has_passed, with_backup, again=again, **fields)
+
+
+@clusters.stored
+def with_dead_runner():
+    """The runner of a drill was killed when n2 was drained."""
+    world = with_backup()
+    runner = world.start("n1", "kvmha", "drill", "run", "drain", "--node", "n2")
+    assert world.wait_until(lambda: is_drained(world), 300)
+    runner.end()
+    world.settle()
+    return world
+
+
+def is_undrained(world):
+    return is_reverted(world) and not is_in_standby(world, "n2")
+
+
+CASES = [
+    make_case("power-cut --node n2 --destructive --confirm n2", orders={"db1": [END]}, points=2),
+    make_case("reboot --node n2 --destructive --confirm n2", points=2),
+    make_case("qemu-killed --guest db1 --destructive --confirm db1", orders={"db1": [END]}, points=2),
+    make_case("migrate --guest db1", points=2),
+    make_case("drain --node n2", points=2),
+    Case("drill abort", is_undrained, with_dead_runner, fails_with_two=True, points=4),
+    Case("drill at-node guard", is_undrained, with_dead_runner, fails_with_two=True, points=4),
+]
