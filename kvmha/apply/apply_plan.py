@@ -7,7 +7,8 @@ import functools
 from kvmha.apply import corosync_items
 from kvmha.apply.backup_difference import find_difference
 from kvmha.apply.parameter_meaning import is_same_parameter
-from kvmha.description import node_files, render
+from kvmha.description import node_files, primary_role, render
+from kvmha.description.configuration.resources import guests_hold_disks
 from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.record import Record
@@ -262,6 +263,9 @@ def apply_differences(
     merge.merge_differences(root, wanted.document.copy_tree(), in_cib)
     kept_stopped.cancel_removal(root, (item.id for item in comparison.wanted))
     definition_changes.write(root, wanted.definitions, chosen, applied_digests.read(live))
+    if wanted.description.uses_drbd:
+        is_held = guests_hold_disks(wanted.description)
+        primary_role.write(root, primary_role.GUEST if is_held else primary_role.RESOURCE)
     digests = differences.digests_after(comparison, live, {difference.item.id for difference in chosen})
     if digests != applied_digests.read(live):
         applied_digests.write(root, digests)

@@ -8,13 +8,12 @@ from __future__ import annotations
 
 from collections import Counter
 
-from kvmha.description import pool_resources
+from kvmha.description import pool_resources, primary_role
 from kvmha.description.configuration.settings import APART
 from kvmha.description.fields import CLUSTER, ClusterDescription, DrbdResource, Guest, Node
 from kvmha.description.fields.resources import GUEST
-from kvmha.description.resource_ids import drbd_primary_id
 from kvmha.description.yaml_reader import build_record, defaults
-from kvmha.facts.records import GUEST_AGENT, PRIMARY_AGENT
+from kvmha.facts.records import GUEST_AGENT
 from kvmha.tools.pacemaker.cib import guest_order, is_true, pool_disks
 
 TYPE_CHECKING = False
@@ -54,7 +53,7 @@ def with_live_fields(guest: Guest, live: Cib, places: Iterable[tuple[str, ...]])
     resource = live.resource(guest.name)
     if resource is None:
         return guest
-    now = _guest(live, resource)
+    now = _guest(live, resource, guest.disks)
     for field, *inner in places:
         if field in LIVE_FIELDS:
             guest = guest.replace(**{field: getattr(now, field)})
@@ -87,6 +86,7 @@ def describe(host: Host, live: Cib) -> ClusterDescription:
         drbd=tuple(_drbd_resources(host, live)),
         guests=tuple(_guests(live)),
     )
+    described = primary_role.with_live_form(described, live)
     return pool_resources.with_pool_disks(described, pool_disks.read(live).values())
 
 
@@ -97,11 +97,8 @@ def _node(name: str, migration_address: str | None) -> Node:
 
 
 def _drbd_resources(host: Host, live: Cib) -> Iterator[DrbdResource]:
-    """Yield the DRBD resources whose Primary role is a resource of its own, as cluster.yaml makes it."""
-    for resource in live.primitives():
-        name = resource.params.get("drbd_resource", "")
-        if resource.agent != PRIMARY_AGENT or resource.id != drbd_primary_id(name):
-            continue
+    """Yield the DRBD resources that are as cluster.yaml makes them."""
+    for name in primary_role.list_disks(live).values():
         yield DrbdResource(name=name, minor=_minor(host, name), disk="", port=0, nodes=(), diskless=(), options={})
 
 
@@ -112,23 +109,19 @@ def _minor(host: Host, resource: str) -> int:
 
 
 def _guests(live: Cib) -> Iterator[Guest]:
+    ties = primary_role.list_ties(live)
     for resource in live.primitives():
         if resource.agent == GUEST_AGENT and not resource.parent:
-            yield _guest(live, resource)
+            yield _guest(live, resource, ties.get(resource.id, ()))
 
 
-def _guest(live: Cib, resource: Resource) -> Guest:
+def _guest(live: Cib, resource: Resource, disks: tuple[str, ...]) -> Guest:
     """Return what the configuration says of a guest, where cluster.yaml would say the same."""
     name = resource.id
     scores = {location.node: location for location in live.locations if location.resource == name and location.node}
     banned = {node for node, location in scores.items() if location.score == "-INFINITY"}
     apart = {
         colocation.with_resource: colocation.score for colocation in live.colocations if colocation.resource == name
-    }
-    disks = {
-        drbd_primary_id(primary.params.get("drbd_resource", "")): primary.params.get("drbd_resource", "")
-        for primary in live.primitives()
-        if primary.agent == PRIMARY_AGENT
     }
     options = {"domain": resource.params["domain"]} if resource.params.get("domain", name) != name else {}
     return Guest(
@@ -144,7 +137,7 @@ def _guest(live: Cib, resource: Resource) -> Guest:
             "apart_from": tuple(other for other, score in apart.items() if score == f"-{APART}"),
             "never_with": tuple(other for other, score in apart.items() if score == "-INFINITY"),
             "after": guest_order.list_named(live, name),
-            "disks": tuple(disks[other] for other, score in apart.items() if other in disks and score == "INFINITY"),
+            "disks": disks,
             "migrate": is_true(resource.meta.get("allow-migrate", "false")),
             "options": options,
         }

@@ -6,20 +6,24 @@ have unique names.
 
 from __future__ import annotations
 
+import contextlib
 import errno
 import functools
 import re
 
 import yaml
 
-from kvmha.description import guest_sizes, pool_resources, validation
+from kvmha.description import guest_sizes, pool_resources, primary_role, validation
 from kvmha.description.fields import CLUSTER, ClusterDescription
 from kvmha.description.resource_ids import fence_device_id
 from kvmha.description.validation import TEMPLATE_BY_SIZE
 from kvmha.description.yaml_reader import MOST_VALUES, Mistake, Reader, TooManyValues, build_record
 from kvmha.errors import UserError
+from kvmha.host import CommandError
 from kvmha.policy.secret_names import HIDDEN
 from kvmha.record import Record
+from kvmha.tools.corosync import corosync_conf
+from kvmha.tools.pacemaker import cib, cib_names
 from kvmha.tools.pacemaker.cib import escaping, pool_disks
 
 TYPE_CHECKING = False
@@ -103,12 +107,32 @@ def read_complete(host: Host, path: str) -> ClusterDescription:
 
 
 def parse_complete(host: Host, text: str, path: str, *, needs_secrets: bool = True) -> ClusterDescription:
-    """Parse the text of a file, with the sizes that the guests' definitions say. Raises DescriptionError."""
-    return parse(
+    """Parse the text of a file, with the sizes that the guests' definitions say. Raises DescriptionError.
+
+    Without ``replication.primary`` it has the form of this node's cluster, unless that is new or another one.
+    """
+    described = parse(
         text, path, keeps_all=_keeps_all(host, text), needs_secrets=needs_secrets,
         find_definition=guest_sizes.DefinitionFinder(host, path),
         find_disks=functools.partial(pool_disks.query, host),
     )  # fmt: skip
+    live = _read_own_cib(host) if described.uses_drbd and described.replication.primary is None else None
+    if live is None or live.properties.get("cluster-name", described.cluster) != described.cluster:
+        return described
+    is_new = primary_role.is_new(live) and primary_role.find(live) is None
+    return described if is_new else primary_role.with_live_form(described, live)
+
+
+def _read_own_cib(host: Host) -> cib.Cib | None:
+    """Return the configuration of this node's cluster, also of one that is stopped; None if there is none."""
+    if not host.exists(corosync_conf.PATH):
+        return None
+    with contextlib.suppress(CommandError):
+        return cib.query_document(host).records
+    try:
+        return cib.parse(host.read(cib_names.CIB_FILE))
+    except (OSError, UserError):
+        return None
 
 
 def _keeps_all(host: Host, text: str) -> bool:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import functools
 
-from kvmha.description import backup_settings, pool_resources, stored_description
+from kvmha.description import backup_settings, pool_resources, primary_role, stored_description
 from kvmha.description import cluster_yaml as description
 from kvmha.errors import UserError, cannot_read
 from kvmha.gather.cluster import FactsCache, gather_definitions, gather_snapshot, read_facts
@@ -208,12 +208,13 @@ def read_node_description(host: Host, root: Element) -> tuple[ClusterDescription
         return None, (
             f"{DESCRIPTION}: describes the cluster {wanted.cluster}, but this cluster is {name}; the file is ignored",
         )
-    return _with_pool_disks(wanted, cib_reader.read_records(root)) if wanted.pools else (wanted, ())
+    return _with_live_disks(wanted, cib_reader.read_records(root)) if wanted.pools or wanted.drbd else (wanted, ())
 
 
-def _with_pool_disks(
+def _with_live_disks(
     described: ClusterDescription, live: cib_reader.Cib
 ) -> tuple[ClusterDescription | None, tuple[str, ...]]:
+    described = primary_role.with_live_form(described, live) if described.uses_drbd else described
     try:
         return pool_resources.with_pool_disks(described, pool_disks.read(live).values()), ()
     except UserError as error:
@@ -229,7 +230,7 @@ def read_applied_description(live: cib_reader.Cib) -> tuple[ClusterDescription |
     name = live.properties.get("cluster-name", "")
     if applied is not None and name and name != applied.cluster:
         return None, (f"{stored_description.SOURCE}: for the cluster {applied.cluster}, but this cluster is {name}",)
-    return (None, ()) if applied is None else _with_pool_disks(applied, live)
+    return (None, ()) if applied is None else _with_live_disks(applied, live)
 
 
 def read_backups(live: cib_reader.Cib, description: ClusterDescription | None) -> ClusterBackups | None:

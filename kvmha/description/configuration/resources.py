@@ -235,8 +235,6 @@ def _migrate_to_on_fail(guest: Guest, description: ClusterDescription) -> str:
 def _guest_params(guest: Guest, description: ClusterDescription) -> dict[str, str]:
     """Return the agent's parameters: from the guest's fields, overridden by its options."""
     params = {"config": guest.config} if guest.config else {"domain": guest.name, "definition": "cluster"}
-    if guest.disks and guests_hold_disks(description):
-        params["drbd_resources"] = " ".join(guest.disks)
     if description.migration.transport:
         params["migration_transport"] = description.migration.transport
     if guest.options.get("migration_transport", description.migration.transport) == "tls":
@@ -253,7 +251,11 @@ def _guest_params(guest: Guest, description: ClusterDescription) -> dict[str, st
         params["monitor_scripts" if guest.service.probe.startswith("/") else "service_probe"] = guest.service.probe
         if 2 * (guest.boot_time or 0) > AGENTS_BOOT_TIMEOUT_S:
             params["boot_timeout"] = str(2 * (guest.boot_time or 0))
-    return {**params, **guest.options}
+    params.update(guest.options)
+    if guest.disks and guests_hold_disks(description):
+        # Options can name more, and take none away.
+        params["drbd_resources"] = " ".join(sorted({*guest.disks, *params.get("drbd_resources", "").split()}))
+    return params
 
 
 def utilization(memory: int | None, vcpu: int | None) -> dict[str, str]:
