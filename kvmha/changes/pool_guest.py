@@ -19,6 +19,7 @@ from kvmha.errors import UserError
 from kvmha.policy.formats import format_bytes
 from kvmha.policy.pool_users import is_named
 from kvmha.policy.pools import DELETING, MADE, MAKING
+from kvmha.pools import held_disks
 from kvmha.pools.cluster_pools import ClusterPools, list_members
 from kvmha.record import Record
 from kvmha.tools.domain import new_machine
@@ -251,8 +252,9 @@ class PoolGuest:
         self.pools.give_up(root, disk)
 
     def make(self) -> None:
-        """Make the disks, or bring them to this node."""
+        """Make the disks, or bring them to this node, and hold them until ``add``."""
         self.disks = tuple(self.pools.make(disk, self.pools.access.here) for disk in self.disks)
+        held_disks.keep(self.host, (disk.name for disk in self.disks if disk.kind == "drbd"))
 
     def mark_filled(self) -> None:
         """Note that the disks are ready: an installation by hand is not made twice because the addition fails."""
@@ -265,6 +267,7 @@ class PoolGuest:
 
     def add(self, xml: str, *, is_stopped: bool = False, also: Sequence[Callable[[Element], None]] = ()) -> Addition:
         """Add the guest, give it its disks and make the edits ``also`` in one transaction, and wait until it runs."""
+        held_disks.release(disk.name for disk in self.disks)
         self._read_cluster()
 
         def hand_over(root: Element) -> None:

@@ -68,6 +68,7 @@ class Operation:
         self._top: Operation = outer._top if outer is not None else self
         self._stack = contextlib.ExitStack()
         self._locks: set[str] = set(outer._locks) if outer is not None else set()
+        self._kept: dict[str, contextlib.ExitStack] = {}
         self._may_write: bool = not is_dry_run and (outer is None or outer._may_write)
         self._is_written = False
         self.is_dry_run: bool = is_dry_run or (outer is not None and outer.is_dry_run)
@@ -116,6 +117,19 @@ class Operation:
     def hold_disks_lock(self, guest: str, nodes: Iterable[str]) -> None:
         """Hold the lock that older releases take for a guest's disks."""
         self.hold_old_lock(f"disks-{guest}", nodes, f"{guest}: another command works on its disks")
+
+    def keep(self, name: str, context: contextlib.AbstractContextManager[object]) -> None:
+        """Enter a context until the frame ends, or until ``release`` is called with this name."""
+        if name not in self._kept:
+            self._kept[name] = self._stack.enter_context(contextlib.ExitStack())
+        self._kept[name].enter_context(context)
+
+    def release(self, name: str) -> None:
+        """Leave what this frame, and those around it, keep under a name."""
+        if name in self._kept:
+            self._kept.pop(name).close()
+        if self._outer is not None:
+            self._outer.release(name)
 
     def _claim(self, guests: tuple[str, ...], kind: str, wait_s: float, say: progress.Say) -> None:
         task, host = self._top._task, self._access.host

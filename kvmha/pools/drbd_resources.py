@@ -1,14 +1,14 @@
-"""The resources by which the cluster runs a disk of a DRBD pool: its device on all nodes, and its Primary role."""
+"""The resources by which the cluster runs a disk of a DRBD pool: its device on all nodes, and any DRBDPrimary."""
 
 from __future__ import annotations
 
 import copy
 
-from kvmha import PROMOTION_SCORE_PREFIX
 from kvmha.description import render
 from kvmha.description.resource_ids import drbd_clone_id, drbd_device_id, drbd_primary_id
 from kvmha.host import CommandError
-from kvmha.tools.pacemaker import cib, crm_mon, crm_resource
+from kvmha.pools import held_disks
+from kvmha.tools.pacemaker import cib, crm_mon, crm_resource, promotion_constraints
 from kvmha.tools.pacemaker.cib import editor, kept_stopped
 
 TYPE_CHECKING = False
@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from kvmha.description.fields import ClusterDescription
     from kvmha.host import Host
     from kvmha.tools.pacemaker.cib import Element
+    from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 
 TIMEOUT_S, WAIT_S, POLL_S = 60.0, 900.0, 2.0
 
@@ -42,59 +43,77 @@ def is_configured(root: Element, name: str) -> bool:
     return editor.find_element(root, drbd_clone_id(name)) is not None
 
 
+def has_primary(root: Element, name: str) -> bool:
+    """Tell whether a resource holds the Primary role of a disk, and not its guest or a command."""
+    return editor.find_element(root, drbd_primary_id(name)) is not None
+
+
 def start_on(host: Host, described: ClusterDescription, node: str, guest: str) -> None:
-    """Have the cluster run the one DRBD resource of a description, Primary on that node. Raises CommandError.
+    """Have the cluster run the one DRBD resource of a description, so that a node can use it. Raises CommandError.
 
     Nothing ties the guest to it yet: with the constraints in the same step, the scheduler would restart the guest.
-    But QEMU has the device open while it copies a disk, so on a node that both leave the Primary role stops last.
+    But QEMU has the device open while it copies a disk, so on a node that both leave the disk stops last.
     """
-    name, was_configured = described.drbd[0].name, [False]
+    name, was_configured, is_held = described.drbd[0].name, False, False
     wanted = cib.load(render.render_drbd(described)).root
 
     def edit(root: Element) -> None:
-        was_configured[0] = is_configured(root, name)
+        nonlocal was_configured, is_held
+        was_configured = is_configured(root, name)
         kept_stopped.cancel_removal(root, _resource_ids(name))
-        for section in () if was_configured[0] else ("resources", "constraints"):
+        for section in () if was_configured else ("resources", "constraints"):
             for element in wanted.findall(f"configuration/{section}/*"):
                 editor.find_or_add_section(root, section).append(copy.deepcopy(element))
-        hold = {"id": _hold_id(name), "rsc": drbd_primary_id(name), "node": node, "score": "INFINITY"}
-        editor.replace_or_append(root, editor.find_or_add_section(root, "constraints"),
-                                 root.makeelement("rsc_location", hold))  # fmt: skip
+        is_held = not has_primary(root, name)
+        if not is_held:
+            hold = {"id": _hold_id(name), "rsc": drbd_primary_id(name), "node": node, "score": "INFINITY"}
+            editor.replace_or_append(root, editor.find_or_add_section(root, "constraints"),
+                                     root.makeelement("rsc_location", hold))  # fmt: skip
         if root.find(f"configuration/resources//primitive[@id='{guest}']") is not None:
+            then = drbd_clone_id(name) if is_held else drbd_primary_id(name)
             last = {"id": _last_id(name), "kind": "Optional", "symmetrical": "false", "first": guest,
-                    "first-action": "stop", "then": drbd_primary_id(name), "then-action": "stop"}  # fmt: skip
+                    "first-action": "stop", "then": then, "then-action": "stop"}  # fmt: skip
             editor.replace_or_append(root, editor.find_or_add_section(root, "constraints"),
                                      root.makeelement("rsc_order", last))  # fmt: skip
 
     cib.apply_edit(host, edit)
-    if was_configured[0]:
-        for resource in _resource_ids(name):
+    if was_configured:
+        for resource in (drbd_clone_id(name),) if is_held else _resource_ids(name):
             forget_failures(host, resource)
-    _wait_for_primary(host, described, node)
+    _wait_until_usable(host, described, node, is_held=is_held)
 
 
-def _wait_for_primary(host: Host, described: ClusterDescription, node: str) -> None:
-    """Wait until a node is the Primary, and for a while until the other replicas could take over from it.
+def is_usable(status: ClusterStatus, name: str, node: str, *, is_held: bool) -> bool:
+    """Tell whether a node is the Primary of a disk; for one that ``is_held``, whether it can become that."""
+    if is_held:
+        seen = status.node(node)
+        return seen is not None and seen.is_online and held_disks.is_current_on(seen.attributes, [name])
+    primary = status.resource(drbd_primary_id(name))
+    return primary is not None and primary.nodes == (node,) and not (primary.pending or primary.is_failed)
+
+
+def _wait_until_usable(host: Host, described: ClusterDescription, node: str, *, is_held: bool) -> None:
+    """Wait until a node can use the disk, and for a while until the other replicas could take over from it.
 
     One that has not seen its peer yet has no score, and would not be promoted for a guest that has lost its node.
     """
     name, replicas = described.drbd[0].name, described.drbd[0].nodes
-    calm_since, is_primary = None, False
+    calm_since, is_ready = None, False
     for _ in host.poll(WAIT_S, POLL_S):
         status = crm_mon.query_again(host, timeout=TIMEOUT_S)
-        primary = status.resource(drbd_primary_id(name))
-        is_primary = primary is not None and primary.nodes == (node,) and not (primary.pending or primary.is_failed)
+        is_ready = is_usable(status, name, node, is_held=is_held)
         peers = (each for each in status.nodes if each.name in replicas and each.is_online and not each.is_standby)
         # After a cleanup the device counts as stopped until it is probed, and a guest that is tied to it would restart.
         devices = (each for each in status.resources if each.name.partition(":")[0] == drbd_device_id(name))
         is_probed = any(node in each.nodes and not each.pending for each in devices)
-        if is_primary and is_probed and all(each.attributes.get(f"{PROMOTION_SCORE_PREFIX}{name}") for each in peers):
+        if is_ready and is_probed and all(held_disks.is_current_on(each.attributes, [name]) for each in peers):
             break
         calm_since = None if any(each.pending for each in status.resources) else calm_since or host.now()
         if calm_since and host.now() - calm_since > CALM_S * described.timing.patience:
             break
-    if not is_primary:
-        raise CommandError((f"{name}:",), f"the cluster does not make it Primary on {node} (see kvmha status)")
+    if not is_ready:
+        problem = "has no current replica of it" if is_held else "does not make it Primary"
+        raise CommandError((f"{name}:",), f"the cluster {problem} on {node} (see kvmha status)")
 
 
 def forget_failures(host: Host, resource: str) -> None:
@@ -103,7 +122,7 @@ def forget_failures(host: Host, resource: str) -> None:
 
 
 def release(root: Element, name: str) -> None:
-    """Let the Primary role leave the node of ``start_on``."""
+    """Remove the constraints of ``start_on``."""
     for constraint in (editor.find_element(root, each) for each in (_hold_id(name), _last_id(name))):
         if constraint is not None:
             editor.remove(constraint)
@@ -119,7 +138,7 @@ def find_dependents(root: Element, name: str) -> list[str]:
 def remove(host: Host, name: str) -> None:
     """Stop the resources of a disk that nothing has open, and take them out of the cluster. Raises CommandError."""
     ids = _resource_ids(name)
-    cib.apply_edit(host, lambda root: kept_stopped.stop_resources(root, ids))
+    cib.apply_edit(host, lambda root: kept_stopped.stop_resources(root, ids if has_primary(root, name) else ids[:1]))
     for _ in host.poll(WAIT_S, POLL_S):
         resources = crm_mon.query_again(host, timeout=TIMEOUT_S).resources
         own = (each for each in resources if each.name.partition(":")[0] in (ids[1], drbd_device_id(name)))
@@ -129,15 +148,18 @@ def remove(host: Host, name: str) -> None:
         raise CommandError((f"{name}:",), "the cluster does not stop its resources (see kvmha status)")
 
     def edit(root: Element) -> None:
-        for element in list(_find_parts(root, ids)):
+        for element in list(_find_parts(root, name)):
             editor.remove(element)
 
     cib.apply_edit(host, edit)
 
 
-def _find_parts(root: Element, ids: tuple[str, ...]) -> Iterator[Element]:
-    """Yield these resources, and the constraints that name them."""
+def _find_parts(root: Element, name: str) -> Iterator[Element]:
+    """Yield the resources of a disk, the constraints that name them, and those of its fence handler."""
+    ids, nodes = _resource_ids(name), [node.get("uname", "") for node in root.findall("configuration/nodes/node")]
+    exclusions = {promotion_constraints.exclusion_id(name, one, other) for one in nodes for other in nodes}
     yield from (element for element in root.findall("configuration/resources/*") if element.get("id") in ids)
     for constraint in root.findall("configuration/constraints/*"):
-        if any(constraint.get(attribute) in ids for attribute in ("rsc", "with-rsc", "first", "then")):
+        named = (constraint.get(attribute) for attribute in ("rsc", "with-rsc", "first", "then"))
+        if constraint.get("id") in exclusions or any(resource in ids for resource in named):
             yield constraint

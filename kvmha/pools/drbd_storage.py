@@ -18,7 +18,7 @@ from kvmha.nodes.parallel import run_parallel
 from kvmha.policy import pools
 from kvmha.policy.pools import MADE, MAKING, READY, PoolUse
 from kvmha.policy.replica import IN_STEP
-from kvmha.pools import drbd_resources
+from kvmha.pools import drbd_resources, held_disks
 from kvmha.pools.disk_element import make_disk_element
 from kvmha.pools.drbd_node import DrbdNode, owner_tag
 from kvmha.pools.storage import PoolStorage
@@ -194,7 +194,7 @@ class DrbdStorage(PoolStorage):
         return render.Templates(described).render(file.template, **file.words)
 
     def make(self, disk: PoolDisk, node: str) -> None:
-        """Make the replicas, and have the cluster run them, Primary on that node."""
+        """Make the replicas, and have the cluster run them; a DRBDPrimary on that node."""
         if node not in (*disk.nodes, *disk.diskless):
             raise UserError(f"{disk.name}: no replica on {node} (replicas: {', '.join(disk.nodes)})")
         if disk.state == MAKING and not drbd_resources.is_configured(cib.query_document(self.host).root, disk.name):
@@ -203,9 +203,9 @@ class DrbdStorage(PoolStorage):
         drbd_resources.start_on(self.host, self.describe(disk), node, disk.guest)
 
     def bring(self, disk: PoolDisk, node: str) -> None:
-        """Make a node the Primary, unless it is."""
-        primary = self.status.resource(drbd_primary_id(disk.name))
-        if primary is None or primary.nodes != (node,) or primary.pending or primary.is_failed:
+        """Make a node the Primary, unless it is or a command can hold the disk there."""
+        is_held = self.status.resource(drbd_primary_id(disk.name)) is None
+        if not drbd_resources.is_usable(self.status, disk.name, node, is_held=is_held):
             self.make(disk, node)
 
     def _make_replicas(self, disk: PoolDisk) -> None:
@@ -286,7 +286,10 @@ class DrbdStorage(PoolStorage):
             return
         self.on_each(disk.nodes, lambda node: node.make_volumes(disk, size))
         primary = next((node for node, each in zip(disk.nodes, replicas) if each.is_promoted), disk.nodes[0])
-        self.on_each([primary], lambda node: node.run(*commands.resize_argv(disk.name), timeout=lvm.DELTA_TIMEOUT_S))
+        # DRBD 8.4 resizes only with a Primary.
+        with held_disks.hold(self.host, [] if any(each.is_promoted for each in replicas) else [disk.name], primary):
+            argv = commands.resize_argv(disk.name)
+            self.on_each([primary], lambda node: node.run(*argv, timeout=lvm.DELTA_TIMEOUT_S))
         if not all(self.on_each((*disk.nodes, *disk.diskless), lambda node: self._wait(node, disk, is_grown))):
             raise CommandError((f"{disk.name}:",), "DRBD does not take the new size (see dmesg)")
 

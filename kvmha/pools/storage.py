@@ -65,7 +65,7 @@ class PoolStorage(abc.ABC):
 
     @abc.abstractmethod
     def make(self, disk: PoolDisk, node: str) -> None:
-        """Make a disk, so that this node can write to it. It reads as zeros, or as what ``capture`` has found.
+        """Make a disk, for this node to write to under ``held_disks``. It reads as zeros, or as ``capture`` has found.
 
         A disk that is MADE keeps its data, and is only brought to that node.
         """

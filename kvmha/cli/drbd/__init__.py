@@ -7,6 +7,8 @@ printed as a command.
 
 from __future__ import annotations
 
+import argparse
+
 from kvmha.cli.arguments import add_change_options, run_late, seconds
 
 TYPE_CHECKING = False
@@ -61,7 +63,7 @@ def _add_verify(verbs: Any) -> None:
     )
     verb.add_argument("resource", nargs="?", metavar="RESOURCE", help="the resource to compare, or --all")
     verb.add_argument("--all", action="store_true", dest="everything",
-                      help="all resources that are promoted on this node, one after the other")  # fmt: skip
+                      help="all resources that are promoted on this node, and its share of those promoted nowhere")  # fmt: skip
     verb.add_argument("--report", metavar="FILE",
                       help="write a page of HTML, with the SHA-256 of each side if it is not in use")  # fmt: skip
     verb.add_argument(
@@ -106,4 +108,7 @@ def _add_promote(verbs: Any) -> None:
     verb.add_argument("--wait", type=seconds, default=120, metavar="SECONDS",
                       help="how long to wait for the promotion (default: %(default)s)")  # fmt: skip
     add_change_options(verb)
+    for step in ("hold", "release"):
+        handler = run_late(f"drbd.hold.run_{step}")
+        verb.add_argument(f"--{step}", action="store_const", dest="handler", const=handler, help=argparse.SUPPRESS)
     verb.set_defaults(handler=run_late("drbd.promote.run"))

@@ -12,6 +12,7 @@ from kvmha.guests.disks.guest_disks import ADD, LARGEST, REMOVE, DiskOutcome, cl
 from kvmha.policy.formats import format_bytes
 from kvmha.policy.pools import DELETING, READY
 from kvmha.policy.units import MIB, parse_size
+from kvmha.pools import held_disks
 from kvmha.record import Record
 from kvmha.tools.domain import disk_elements
 from kvmha.tools.domain.disk_elements import FIXED_BUSES, PREFIXES, name_source
@@ -128,6 +129,7 @@ def _refuse_taken(guest: GuestDisks, disk: PoolDisk, wish: Wish) -> None:
         if name_source(own) == disk.source and not is_own_work:
             raise guest.refusal(disk.name, f"is its {target} already", "a size adds a new disk")
     guest.pools.storage(disk.pool).refuse_unready()
+    held_disks.refuse_unavailable(guest.host, [guest.find_drbd(disk.source)], guest.choose_node())
 
 
 def _with_disk(guest: GuestDisks, disk: PoolDisk, bus: str) -> str:

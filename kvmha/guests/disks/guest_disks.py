@@ -16,6 +16,7 @@ from kvmha.host import CommandError
 from kvmha.operations.frame import operate
 from kvmha.policy.guest import GuestIdentity
 from kvmha.policy.units import GIB, KIB, MIB, TIB
+from kvmha.pools import held_disks
 from kvmha.pools.cluster_pools import ClusterPools, list_members
 from kvmha.record import Record
 from kvmha.tools.domain.disk_elements import name_source
@@ -158,7 +159,7 @@ class GuestDisks:
         return drbd_resource(source, [(each.minor, each.name) for each in self.cluster.drbd])
 
     def find_primary(self, source: str) -> str:
-        """Return the node that can open a source which is DRBD; empty for any other, and if there is no such node."""
+        """Return the node on which a DRBDPrimary has promoted a source; empty if there is none."""
         seen = self.store.status.resource(drbd_primary_id(self.find_drbd(source)))
         return seen.nodes[0] if seen is not None and seen.nodes else ""
 
@@ -178,9 +179,13 @@ class GuestDisks:
         primaries = (self.find_primary(name_source(disk)) for disk in self.defined.values())
         allowed = self.allowed_nodes
         online = (node for node in self.store.status.nodes if node.is_online and not node.is_standby)
-        ready = [node.name for node in online if node.name in allowed]
+        resources = [name for disk in self.defined.values() if (name := self.find_drbd(name_source(disk)))]
         here = self.pools.access.here
-        node = next(filter(None, (self.node, *primaries, here if here in ready else "", *ready)), "")
+        ready = sorted(
+            (node for node in online if node.name in allowed),
+            key=lambda node: (not held_disks.is_current_on(node.attributes, resources), node.name != here),
+        )
+        node = next(filter(None, (self.node, *primaries, *(node.name for node in ready))), "")
         if not node:
             raise UserError(f"{self.name}: none of its nodes is online: {', '.join(allowed)}")
         return node
@@ -271,15 +276,25 @@ class GuestDisks:
 
     def open_in_qemu(self, disk: PoolDisk, call: Callable[[], None]) -> None:
         """Make the call to libvirt that gives a disk to the running guest, also one whose device that has had."""
-        try:
-            call()
-        except LibvirtError as error:
-            if STALE_OWNER not in str(error):
-                raise
-            argv = forget_device_argv(self.identity, disk.source)
-            if self.pools.access.run(self.node, *argv, timeout=CHANGE_LIMIT, ok=(0, 1)).rc:
-                raise
-            call()
+        with self.hold(self.node, disk.source):
+            try:
+                call()
+            except LibvirtError as error:
+                if STALE_OWNER not in str(error):
+                    raise
+                argv = forget_device_argv(self.identity, disk.source)
+                if self.pools.access.run(self.node, *argv, timeout=CHANGE_LIMIT, ok=(0, 1)).rc:
+                    raise
+                call()
+
+    def hold(self, node: str, *sources: str) -> contextlib.AbstractContextManager[Callable[[], None] | None]:
+        """Let a node open these sources; see ``held_disks.hold``."""
+        return held_disks.hold(self.host, map(self.find_drbd, sources), node)
+
+    def demote_closed(self, source: str) -> None:
+        """Free a source that the running guest has closed for the other nodes."""
+        if self.node:
+            held_disks.demote_unused(self.host, self.find_drbd(source), self.node)
 
     def make(self, reserved: PoolDisk, node: str) -> PoolDisk:
         """Make a disk on a node, once its record is sure to last: without that it would stay for ever."""

@@ -95,3 +95,4 @@ def _detach(guest: GuestDisks, target: str, source: str, timeout_s: float) -> No
     if source in map(name_source, guest.defined.values()):
         raise UnfinishedError(f"{guest.name}: its definition has {source} again, and the running guest does not")
     cib.apply_edit(guest.host, guest.plan_release(guest.xml, source).apply)
+    guest.demote_closed(source)

@@ -1,0 +1,28 @@
+"""kvmha drbd promote --hold and --release: the steps by which a command of another node holds a disk here."""
+
+from __future__ import annotations
+
+import functools
+
+from kvmha.interruption import Interruptible
+from kvmha.pools import held_disks
+from kvmha.resources.drbd.held_role import HeldRole
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    import argparse
+
+    from kvmha.host import Host
+
+
+def run_hold(args: argparse.Namespace, host: Host) -> int:
+    """Hold a resource for the time of a lease."""
+    with Interruptible():
+        held_disks.serve_lease(host, args.resource, functools.partial(print, flush=True))
+    return 0
+
+
+def run_release(args: argparse.Namespace, host: Host) -> int:
+    """Demote a resource that nothing uses any more."""
+    HeldRole(host, args.resource).release()
+    return 0
