@@ -317,7 +317,9 @@ class Qemu:
     def _on_end(self, _process):
         if self.node.has_power:
             self._flush()
-        if self.node.is_up and self.node.host.list_names(DUAL_PRIMARY_MARKS):
+        # Not by the node's Host: the process that runs just now may be the dead client of this guest.
+        marks = self.node.is_up and self.node.files.find(DUAL_PRIMARY_MARKS)
+        if marks and marks.names():
             libvirt_hooks.start(self.node, "release", self.definition)
         self.end_reason = self.end_reason or ("crashed" if self.node.has_power else "power off")
         self._end_system(self.end_reason)
