@@ -82,11 +82,13 @@ def format_result(move: PacemakerMove) -> str:
         return f"{name}: migrated from {result.source} to {result.target} in {duration}{pause}"
     messages = {
         pacemaker_move.STAYED: f"not migrated, {'' if result.is_cold else 'still '}runs on {result.source}",
-        pacemaker_move.RESTARTED: f"restarted on {result.target}, its memory is lost",
+        pacemaker_move.RESTARTED: f"restarted on {result.restarted_on}, its memory is lost",
         pacemaker_move.NOWHERE: "not running, the cluster decides what to do",
         pacemaker_move.LATE: f"neither arrived nor stayed after {duration}, the cluster continues by itself",
     }
-    return f"{name}: {messages.get(result.result, result.result)}{f': {result.reason}' if result.reason else ''}"
+    line = f"{name}: {messages.get(result.result, result.result)}{f': {result.reason}' if result.reason else ''}"
+    is_avoidable = result.result == pacemaker_move.RESTARTED and move.guest.has_primary_role
+    return f"{line} (after kvmha drbd convert, a failed migration restarts nothing)" if is_avoidable else line
 
 
 def progress_cells(move: PacemakerMove, predictions: Mapping[str, MigrationPrediction | None]) -> tuple[str, ...]:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 
+from kvmha import PROMOTION_SCORE_PREFIX
 from kvmha.gather.own_constraints import DATED_PREFIXES
 from kvmha.policy.cluster_snapshot import ColocationScore, LocationScore, parse_score
 from kvmha.tools.pacemaker.cib import Rule
@@ -77,13 +78,16 @@ class ConstraintReader:
             if score is not None:
                 yield from (self._preference(each, name, each.node, score) for name in names)
         for rule in each.rules:
+            disk = _find_disk(rule)
             for node in self.attributes:
                 score = self._rule_score(each, rule, node)
                 if score is not None:
-                    yield from (self._preference(each, name, node, score, rule.role) for name in names)
+                    yield from (self._preference(each, name, node, score, rule.role, disk) for name in names)
 
-    def _preference(self, each: Location, name: str, node: str, score: int, role: str = "") -> LocationScore:
-        return LocationScore(id=each.id, resource=name, node=node, score=score, role=role or each.role)
+    def _preference(
+        self, each: Location, name: str, node: str, score: int, role: str = "", disk: str = ""
+    ) -> LocationScore:
+        return LocationScore(id=each.id, resource=name, node=node, score=score, role=role or each.role, disk=disk)
 
     def _resources_of(self, each: Location) -> tuple[str, ...]:
         if each.pattern:
@@ -131,6 +135,14 @@ class ConstraintReader:
                 self.unread.append(message)
             return None
         return expression_holds(one.attributes, {"#uname": node, **self.attributes.get(node, {})})
+
+
+def _find_disk(rule: Rule) -> str:
+    """Return the DRBD resource whose promotion score is all that a rule asks for; empty for any other rule."""
+    if len(rule.expressions) != 1 or isinstance(rule.expressions[0], Rule):
+        return ""
+    name = rule.expressions[0].attributes.get("attribute", "")
+    return name.removeprefix(PROMOTION_SCORE_PREFIX) if name.startswith(PROMOTION_SCORE_PREFIX) else ""
 
 
 def expression_holds(expression: Mapping[str, str], values: Mapping[str, str]) -> bool | None:

@@ -108,6 +108,7 @@ def _resource(
     utilization = integer_values(full.utilization)
     needs = guest.needs if guest is not None else None
     numbers = {name: parse_score(full.meta.get(name, "0")) or 0 for name in ("priority", "resource-stickiness")}
+    held = full.params.get("drbd_resources", "").split() if full.agent == GUEST_AGENT else []
     return cluster_snapshot.Resource(
         name=resource.id,
         agent=full.agent,
@@ -126,7 +127,8 @@ def _resource(
         cpus=first_value(utilization, CPU_NAMES) or (needs.vcpus if needs is not None else None),
         needs=needs,
         missing=guest.missing if guest is not None else {},
-        disks=disks.get(resource.id, ()),
+        disks=tuple(sorted({*disks.get(resource.id, ()), *held})),
+        holds_disks=bool(held),
         start_s=_start_duration(took.get((resource.id, "start")), guest),
         stop_s=took.get((resource.id, "stop")),
         start_timeout_s=_timeout(facts, full, "start"),

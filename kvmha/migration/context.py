@@ -78,6 +78,11 @@ class GuestResource:
         return self._operation_field("migrate_to", "on_fail")
 
     @property
+    def holds_disks(self) -> bool:
+        """Tell whether it promotes DRBD resources itself."""
+        return bool(self.param("drbd_resources"))
+
+    @property
     def has_primary_role(self) -> bool:
         """Tell whether the right to write its disk is a resource of its own, which moves before the guest."""
         return bool(self.primary_roles)

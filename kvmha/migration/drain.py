@@ -11,7 +11,7 @@ from kvmha.host import CommandError
 from kvmha.interruption import Interruptible, Undisturbed
 from kvmha.migration import disks, placement_check
 from kvmha.migration.context import PRIMARY_AGENT, MigrationContext
-from kvmha.migration.pacemaker_move import MOVED, RESTARTED, PacemakerMove
+from kvmha.migration.pacemaker_move import PacemakerMove
 from kvmha.migration.prediction import predict_for_guest
 from kvmha.migration.preflight import gather_preflight
 from kvmha.migration.supervision import abort_moves, clean_up, wait_for_moves
@@ -47,8 +47,6 @@ STANDBY_TIMEOUT_S = 30.0
 
 CLAIM_WAIT_S = 600.0
 """Seconds that a drain which nobody would type again waits for another command."""
-
-GONE_STATES = (MOVED, RESTARTED)
 
 
 class PlannedDrain(Record):
@@ -96,9 +94,12 @@ def claim_node(
 
 
 def _list_users(context: MigrationContext, node: str) -> list[str]:
-    """Return the guests that run on a node, and the stopped ones whose disks are Primary there."""
+    """Return the guests that run on a node, and the stopped ones whose disks are Primary there, or may become so."""
     here = {each.name for each in context.status.resources if node in each.nodes and each.agent == PRIMARY_AGENT}
     users = {pair.resource for pair in context.cib.colocations if pair.with_resource in here}
+    running = {each.name for each in context.status.resources if each.nodes}
+    stopped = (each for each in context.cib.primitives() if each.id not in running)
+    users |= {each.id for each in stopped if context.cib.effective(each).params.get("drbd_resources")}
     return sorted(users | {guest.name for guest in context.guests_on(node)})
 
 
@@ -275,7 +276,7 @@ class Drain:
                     # The next one could not start; those that did are seen to their end.
                     self._wait_for_running()
                     raise
-                if all(move.state in GONE_STATES for move in self.moves) or is_forced:
+                if all(move.has_left for move in self.moves) or is_forced:
                     with Interruptible():
                         self._put_into_standby()
             except KeyboardInterrupt:
@@ -285,7 +286,7 @@ class Drain:
                 # A constraint that went before the standby would let a guest return that likes its old node better.
                 for move in [*self._with_constraint, *self._running]:
                     clean_up(move, self.reporter)
-        stayed = [move.guest.name for move in self.moves if move.state not in GONE_STATES]
+        stayed = [move.guest.name for move in self.moves if not move.has_left]
         remaining = tuple(self.remaining_resources() or stayed)
         return DrainResult(seconds=self.host.now() - started_at, remaining=remaining)
 
@@ -307,7 +308,7 @@ class Drain:
             self._running.remove(move)
             self._with_constraint.append(move)
             self.reporter.move_over(move)
-            if move.state not in GONE_STATES:
+            if not move.has_left:
                 clean_up(move, self.reporter)
                 self._with_constraint.remove(move)
         while self.waiting and len(self._running) < self.at_once and not self._is_any_half_moved():

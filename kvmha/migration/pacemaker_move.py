@@ -7,11 +7,12 @@ is under way it stays: without it Pacemaker would stop a guest that is half over
 from __future__ import annotations
 
 from kvmha.host import CommandError
+from kvmha.ocf import state_file
 from kvmha.record import Record
 from kvmha.resources.virtual_domain import migration_history
 from kvmha.tools.libvirt import LibvirtError
 from kvmha.tools.pacemaker import cib, crm_resource
-from kvmha.tools.pacemaker.cib import disk_records, move_constraint, stale_history
+from kvmha.tools.pacemaker.cib import disk_records, move_constraint, node_status, stale_history
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -39,6 +40,9 @@ A source that dropped out of the membership for a moment may have been told twic
 begins the second attempt when the first has ended, and nothing in the configuration tells of it (seen with Pacemaker
 2.1.5). An agent needs that long, on a busy host, from its start to the job."""
 
+REASON_TIMEOUT_S = 10.0
+"""Seconds to read the agent's reason on another node."""
+
 CLEANUP_TIMEOUT_S = 60.0
 """Seconds to clear a failure, with the cluster's new probes of the guest."""
 
@@ -60,6 +64,8 @@ class Result(Record):
     transferred_mib: float | None
     reason: str = ""
     is_cold: bool = False
+    restarted_on: str = ""
+    """The source or the target, for a guest that was restarted."""
 
 
 def add_move_constraint(
@@ -118,6 +124,8 @@ class PacemakerMove:
         self._target_libvirt = guest.reusable_libvirt(target)
         self._started_at = self._ended_at = 0.0
         self._earlier_failures: frozenset[tuple[str, int]] = frozenset()
+        self._earlier_starts: frozenset[int] = frozenset()
+        self._is_back_on_source = False
         self._outcome: Progress | None = None
         self._aborted_at: float | None = None
         self._is_returning = False
@@ -133,7 +141,10 @@ class PacemakerMove:
             # A run that was killed has left it, perhaps with a failure that the cluster is kept from acting on.
             self._clear_failure()
         self._started_at = self.host.now()
-        self._earlier_failures = frozenset((failure.node, failure.call) for failure in self._failures())
+        root = cib.query_document(self.host).root
+        failures = move_constraint.failed_operations(root, self.guest.name)
+        self._earlier_failures = frozenset((failure.node, failure.call) for failure in failures)
+        self._earlier_starts = self._list_starts(root)
         cib.apply_edit(self.host, self._order_move)
         self.state = MOVING
 
@@ -175,6 +186,11 @@ class PacemakerMove:
         return self.state in FINAL_STATES
 
     @property
+    def has_left(self) -> bool:
+        """Tell whether the guest runs on the target now, live or by a restart."""
+        return self.state in (MOVED, RESTARTED) and not self._is_back_on_source
+
+    @property
     def is_under_way(self) -> bool:
         """Tell whether the move was started and is not over."""
         return self.state == MOVING
@@ -199,8 +215,14 @@ class PacemakerMove:
         status = self.context.status.resource(self.guest.name)
         nodes = status.nodes if status is not None else ()
         is_busy = status is not None and bool(status.pending)
+        try:
+            root = cib.query_document(self.host).root
+        except CommandError:
+            return self.check_timeout()
         failures = [
-            failure for failure in self._failures() if (failure.node, failure.call) not in self._earlier_failures
+            failure
+            for failure in move_constraint.failed_operations(root, self.guest.name)
+            if (failure.node, failure.call) not in self._earlier_failures
         ]
         if failures and not self.reason:
             reason = failures[0].reason or self._agent_reason() or _failure_message(failures[0], self.progress)
@@ -213,36 +235,45 @@ class PacemakerMove:
         if is_busy:
             return False
         if nodes == (self.target,):
-            has_arrived = not self._is_stop_due() and self._is_running(self._target_libvirt)
+            has_arrived = not self._is_stop_due(root) and self._is_running(self._target_libvirt)
             return has_arrived and self._set_final_state(self._arrival_state())
+        if not self.is_cold and nodes == (self.source,) and self._list_starts(root) - self._earlier_starts:
+            self._is_back_on_source = self._is_running(self._source_libvirt)
+            return self._is_back_on_source and self._set_final_state(RESTARTED)
         if failures and self.source in nodes and self._is_running(self._source_libvirt):
             # A cluster that does not leave it alone stops it in a moment, and starts it again.
             if self.keeps_running_on_failure and self._is_libvirt_idle():
                 return self._set_final_state(STAYED)
         elif failures and not nodes and self.keeps_running_on_failure:
             return self._set_final_state(NOWHERE)
-        elif self._was_never_started():
+        elif (self.is_cold or not failures) and self._was_never_started(nodes):
             self.reason = self.reason or f"{ABORTED} before it began"
             return self._set_final_state(STAYED)
         return False
 
-    def _is_stop_due(self) -> bool:
+    def _list_starts(self, root: Element) -> frozenset[int]:
+        """Return the calls by which the source has started the guest, as far as the cluster remembers."""
+        wanted = (self.guest.name, self.source, "start", 0)
+        results = node_status.operation_results(root)
+        return frozenset(op.call for op in results if (op.resource, op.node, op.operation, op.rc) == wanted)
+
+    def _is_stop_due(self, root: Element) -> bool:
         """Tell whether the source is still to end a live migration by its stop, which the status does not show."""
         source = self.context.status.node(self.source)
         if self.is_cold or source is None or not source.is_online:
             return False
-        try:
-            root = cib.query_document(self.host).root
-        except CommandError:
-            return True
         names = (self.guest.name, *self.guest.primary_roles)
         return any(stale_history.is_stop_due(root, name, self.source) for name in names)
 
-    def _was_never_started(self) -> bool:
+    def _was_never_started(self, nodes: tuple[str, ...]) -> bool:
         """Tell whether an aborted move never started; a guest that was shut down for it runs again then."""
         if self._aborted_at is None or self.host.now() - self._aborted_at <= NEVER_STARTED_S:
             return False
-        return not self.is_cold or self._is_running(self._source_libvirt)
+        if self.is_cold:
+            return self._is_running(self._source_libvirt)
+        # Once a Primary role has set out, the cluster restarts a guest that does not follow it.
+        roles = (self.context.status.resource(name) for name in self.guest.primary_roles)
+        return nodes == (self.source,) and all(role and role.nodes == nodes and not role.pending for role in roles)
 
     def check_timeout(self) -> bool:
         """End the move if it takes longer than the cluster may; return whether it is over."""
@@ -263,13 +294,23 @@ class PacemakerMove:
         return self.host.now() - self._idle_since >= SECOND_ATTEMPT_S
 
     def _agent_reason(self) -> str:
-        """Return the reason that the agent recorded, if this node is the source.
+        """Return the reason that the agent recorded on the source; empty if this node cannot read it.
 
         Pacemaker keeps the reason of a migrate_to in its log only (seen with 2.1.5).
         """
         past_migrations = migration_history.read(self.host, self.guest.name) if self.context.here == self.source else ()
         last = past_migrations[-1] if past_migrations else None
-        return last.reason if last is not None and last.at >= self.host.wall_clock() - self.elapsed - 1.0 else ""
+        if last is not None and last.reason and last.at >= self.host.wall_clock() - self.elapsed - 1.0:
+            return last.reason
+        path = state_file.path(migration_history.FAILURE_FILE, self.guest.name)
+        try:
+            if self.context.here == self.source:
+                text = self.host.read(path)
+            else:
+                text = self.context.access.run(self.source, "cat", path, timeout=REASON_TIMEOUT_S).out
+        except (CommandError, OSError):
+            return ""
+        return text.partition("=")[2].strip().removeprefix(f"{self.guest.name}: ")
 
     def _arrival_state(self) -> str:
         """Return MOVED for a guest that arrived live, RESTARTED for one that was booted on the target."""
@@ -295,12 +336,6 @@ class PacemakerMove:
         if domain is None or not domain.is_active:
             return False
         return (domain.seen.state, domain.seen.reason) not in (("paused", "starting up"), ("paused", "migration"))
-
-    def _failures(self) -> tuple[move_constraint.FailedOperation, ...]:
-        try:
-            return move_constraint.failed_operations(cib.query_document(self.host).root, self.guest.name)
-        except CommandError:
-            return ()
 
     def _set_final_state(self, state: str) -> bool:
         self._ended_at = self.host.now()
@@ -366,7 +401,7 @@ class PacemakerMove:
         stale_history.remove_all(root)
 
     def _clear_failure(self) -> None:
-        runs_on = self.target if self.state in (MOVED, RESTARTED) else self.source
+        runs_on = self.target if self.has_left else self.source
         crm_resource.refresh_after_migration(
             self.host, self.guest.name, self.context.nodes, runs_on=runs_on, timeout=CLEANUP_TIMEOUT_S
         )
@@ -384,6 +419,7 @@ class PacemakerMove:
             transferred_mib=round(outcome.processed_mib, 1) if outcome is not None else None,
             reason=self.reason,
             is_cold=self.is_cold,
+            restarted_on="" if self.state != RESTARTED else self.target if self.has_left else self.source,
         )
 
 

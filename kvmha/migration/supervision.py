@@ -31,7 +31,7 @@ Before that it knows nothing new, and then a guest that has just arrived needs t
 
 ABORT_INTERVAL = 1.0
 ABORT_TIMEOUT_S = 60.0
-"""Seconds in which a live migration that is aborted is over; a guest that is shut down has the time of that."""
+"""Seconds in which a live migration that is aborted is over; a guest that is restarted has the time of that."""
 
 
 class Reporter:
@@ -110,7 +110,9 @@ def abort_moves(context: MigrationContext, moves: Sequence[PacemakerMove], repor
     for move in moves:
         reporter.warning(_abort_message(move))
         move.abort()
-    timeout_s = max((move.timeout_s if move.is_cold else ABORT_TIMEOUT_S for move in moves), default=0.0)
+    timeout_s = max(
+        (ABORT_TIMEOUT_S if move.keeps_running_on_failure else move.timeout_s for move in moves), default=0.0
+    )
     if all(move.is_over for move in moves):
         return
     # Right after the order the cluster knows nothing new.
@@ -133,6 +135,8 @@ def _abort_message(move: PacemakerMove) -> str:
         return f"{name}: already runs on {move.target}, its memory follows (post-copy cannot be aborted)"
     if move.is_cold:
         return f"{name}: aborting the migration, starts on {move.source} again unless {move.target} is starting it"
+    if not move.keeps_running_on_failure:
+        return f"{name}: aborting the migration; the cluster restarts it if the Primary role of its disk has moved"
     return f"{name}: aborting the migration, stays on {move.source}"
 
 

@@ -72,6 +72,8 @@ def action_duration(resource: Resource | None, action: PlannedAction, bandwidth:
         return _migration_duration(resource, bandwidth)
     measured = {"start": resource.start_s, "stop": resource.stop_s}.get(action.operation)
     usual = USUAL_S.get((resource.kind, action.operation), OTHER_S) if measured is None else measured
+    if measured is None and resource.holds_disks:
+        usual += USUAL_S.get((PRIMARY, action.operation), 0.0)
     most = {"start": resource.start_timeout_s, "stop": resource.stop_timeout_s}.get(action.operation, 60.0)
     least = usual / 2 if measured is None else usual * 0.8
     return TimeRange(least_s=least, usual_s=usual, most_s=max(most, usual))

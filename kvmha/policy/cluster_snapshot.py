@@ -147,6 +147,8 @@ class Resource(Record):
     """By node that was looked at, the files that a guest needs to start and that are not there."""
     disks: tuple[str, ...] = ()
     """The DRBD resources that it stands on, by DRBD's names."""
+    holds_disks: bool = False
+    """It is a guest that promotes them inside its own actions."""
     start_s: float | None = None
     """What its last start took, as the cluster's history tells."""
     stop_s: float | None = None
@@ -178,6 +180,8 @@ class LocationScore(Record):
     node: str
     score: int
     role: str = ""
+    disk: str = ""
+    """The DRBD resource whose promotion score it follows, if it does."""
 
 
 class ColocationScore(Record):

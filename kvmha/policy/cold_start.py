@@ -64,12 +64,14 @@ def predict_start_s(snapshot: ClusterSnapshot, after: Mapping[str, Sequence[str]
     """Return the seconds from the start of Pacemaker until the last guest answers; without a boot time, it runs."""
     guests = {guest.name: guest for guest in snapshot.guests if guest.is_wanted}
     decided_s = action_times.time_of_decision(snapshot, timing.exact_time(election_s + PROBES_S)).usual_s
-    promotion_s = action_times.USUAL_S[REPLICA, "start"] + action_times.USUAL_S[PRIMARY, "start"]
+    replica_s, promotion_s = action_times.USUAL_S[REPLICA, "start"], action_times.USUAL_S[PRIMARY, "start"]
     answers_s: dict[str, float] = {}
     for wave in start_waves({name: after.get(name, ()) for name in guests}):
         for guest in (guests[name] for name in wave):
             start_s = timing.start_time(guest.start_timeout_s, guest.start_s).usual_s
-            runs_s = decided_s + (promotion_s if guest.disks else 0.0) + start_s
+            is_promotion_measured = guest.holds_disks and guest.start_s is not None
+            disks_s = replica_s + (0.0 if is_promotion_measured else promotion_s) if guest.disks else 0.0
+            runs_s = decided_s + disks_s + start_s
             others_s = [answers_s.get(other, 0.0) for other in after.get(guest.name, ())]
             answers_s[guest.name] = max([runs_s, *others_s]) + (guest.boot_s or 0.0)
     return round(max(answers_s.values(), default=decided_s), 1)

@@ -116,7 +116,9 @@ def _moments_of_journals(observations: Observations, wanted: set[str]) -> Iterat
 
 def _moments_of_nodes(observations: Observations, wanted: set[str]) -> Iterator[Moment]:
     """Yield what the nodes saw of themselves."""
-    promoted = {(observations.disks.get(disk, disk), node): at for (disk, node), at in observations.promoted.items()}
+    # A guest's storage is ready with the last of its disks.
+    by_time = sorted(observations.promoted.items(), key=lambda item: item[1])
+    promoted = {(observations.disks.get(disk, disk), node): at for (disk, node), at in by_time}
     kinds = (
         (STORAGE_READY, promoted),
         (PROCESS_UP, observations.processes),

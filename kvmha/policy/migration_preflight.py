@@ -133,7 +133,7 @@ def _cluster_reasons(view: PreflightContext) -> list[MigrationReason]:
     if guest.is_movable and guest.mode != "cold" and not guest.keeps_running:
         message = (
             "an aborted migration ends in a restart, because the Primary role of the disk moves with the guest: the "
-            "cluster stops both on both nodes"
+            "cluster stops both on both nodes (kvmha drbd convert ends that)"
         )
         reasons.append(_reason("abort-restarts", DEPENDS, message))
     return reasons

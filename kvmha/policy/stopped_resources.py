@@ -145,9 +145,9 @@ def is_running_on(snapshot: ClusterSnapshot, name: str) -> bool:
 
 
 def _may_run(snapshot: ClusterSnapshot, name: str, node: str) -> bool:
-    """Tell whether location constraints allow it; those of promoted instances alone say nothing of the others."""
+    """Tell whether location constraints allow it; those of promoted instances and of replicas do not count."""
     scores = [
-        preference.score
+        0 if preference.disk else preference.score
         for preference in snapshot.preferences
         if preference.resource == name and preference.node == node and preference.role in ("", "Started")
     ]
@@ -250,6 +250,8 @@ def _format_failure(failure: FailedOperation) -> str:
 
 def _scheduler_obstacles(snapshot: ClusterSnapshot, resource: Resource, node: Node) -> Iterator[tuple[str, bool]]:
     """Yield what the scheduler itself has against a node: a location rule, or utilization that is not left there."""
+    if stale := [disk for disk in resource.disks if snapshot.replica_scores(disk).get(node.name) is None]:
+        yield f"{node.name}: its replica of {', '.join(stale)} is without a promotion score", False
     if not _may_run(snapshot, resource.name, node.name):
         own = (each for each in snapshot.own_constraints if each.resource == resource.name and each.until is None)
         ban = next((each for each in own if (each.node == node.name) == (each.kind == EXCLUSION)), None)

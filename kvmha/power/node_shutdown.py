@@ -17,6 +17,7 @@ from kvmha.facts.records import DRBD_AGENTS, PRIMARY_AGENT
 from kvmha.host import CommandError
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy.package_updates import INSTALL_UNIT
+from kvmha.policy.replica import PRIMARY
 from kvmha.policy.shutdown import ATTRIBUTE, cut_times, reserve_s
 from kvmha.power import shutdown
 from kvmha.power.joining_nodes import JoiningNodes
@@ -24,6 +25,8 @@ from kvmha.power.other_work import OtherWork, start_logged
 from kvmha.power.resource_stops import PROMOTED, STALL_S, STEP_LIMIT_S, ResourceStops, is_active, list_own
 from kvmha.power.shutdown import QUERY_TIMEOUT_S
 from kvmha.record import plain
+from kvmha.resources.drbd import held_mark
+from kvmha.resources.drbd.held_role import HeldRole
 from kvmha.tools import drbd, nut
 from kvmha.tools.corosync import corosync_cpgtool
 from kvmha.tools.pacemaker import cib, promotion_constraints
@@ -250,6 +253,22 @@ class NodeShutdown:
         roles.update({top.id: PROMOTED[0] for top in live.resources if top.is_promotable and _has_drbd(live, top)})
         names = [name for name, agent in agents.items() if agent in (PRIMARY_AGENT, *DRBD_AGENTS)]
         self._stop(roles, names, calls_agents=True)
+        if any(live.effective(resource).params.get("drbd_resources") for resource in live.primitives()):
+            self._release_disks()
+
+    def _release_disks(self) -> None:
+        """Demote what a guest's stop or an ended command has left promoted here, and wait until the peers have."""
+        host = self._host
+        promoted: list[str] = []
+        for _ in self._poll(SHORT_LIMIT_S, spare=0.6) if host.exists(drbd.LOADED) else ():
+            for resource in held_mark.list_marked(host):
+                HeldRole(host, resource, timeout=QUERY_TIMEOUT_S).release(wait=0.0)
+            replicas = drbd.replicas(host)
+            promoted = [each.resource for each in replicas if PRIMARY in (each.role, *(p.role for p in each.peers))]
+            if not promoted:
+                return
+        if promoted:
+            self._say(f"DRBD {', '.join(promoted)}: not demoted in time")
 
     def _stop_others(self) -> None:
         """Stop addresses and the like, which would else move to the node whose Pacemaker stops last."""

@@ -5,12 +5,13 @@ from __future__ import annotations
 from kvmha.errors import UserError
 from kvmha.host import CommandError, CommandMissing
 from kvmha.ocf import state_file
+from kvmha.ocf.agent import OcfError
 from kvmha.ocf.env import OcfEnv
 from kvmha.policy import data_loss, promotion
 from kvmha.policy.formats import format_duration
 from kvmha.policy.replica import STANDALONE
 from kvmha.record import Record
-from kvmha.resources.drbd import cluster_nodes, fence_peer, peer_data_store, replica_state
+from kvmha.resources.drbd import cluster_nodes, fence_peer, held_role, peer_data_store, replica_state
 from kvmha.resources.drbd.local_replica import LocalReplica
 from kvmha.tools import drbd
 from kvmha.tools.drbd import commands
@@ -42,6 +43,8 @@ class PromotionCheck(Record):
     objection: str | None
     """Why the loss cannot be accepted either."""
     has_cluster: bool
+    is_held: bool = False
+    """No resource of the cluster promotes it: its guest does, at its start."""
 
     @property
     def is_free(self) -> bool:
@@ -58,7 +61,7 @@ def check_promotion(host: Host, resource: str) -> PromotionCheck:
     """Return what prevents the promotion here. Raises UserError if the resource is down, or the cluster is silent."""
     local = LocalReplica(host, resource)
     status = _query_cluster(host)
-    handler, exclusions = _find_exclusions(host, resource)
+    handler, exclusions, is_held = _find_exclusions(host, resource)
     nodes = None if status is None else cluster_nodes.nodes_in_status(handler, resource, status)
     return PromotionCheck(
         local=local,
@@ -67,6 +70,7 @@ def check_promotion(host: Host, resource: str) -> PromotionCheck:
         refusal=promotion.why_not_promote(local.replica, local.known, nodes),
         objection=data_loss.why_not_accept_loss(local.replica, nodes),
         has_cluster=status is not None,
+        is_held=is_held,
     )
 
 
@@ -80,6 +84,7 @@ def describe_steps(check: PromotionCheck) -> list[str]:
     """Return what ``promote_with_loss`` would do."""
     resource, peers = check.local.resource, ", ".join(check.absent_peers) or "its peers"
     how = "wait for the cluster to promote it" if check.has_cluster else "promote it by force, without a cluster"
+    how = "promote it for a moment, after which its guest can start" if check.has_cluster and check.is_held else how
     return [
         f"{resource}: would record that the data of {check.local.node} replace those of {peers}",
         *(f"would remove the constraint {exclusion.identity}" for exclusion in check.exclusions),
@@ -92,6 +97,8 @@ def promote_with_loss(host: Host, check: PromotionCheck, *, timeout: float, repo
     refuse_objection(check)
     local = check.local
     _accept_loss(host, check, report)
+    if check.has_cluster and check.is_held:
+        return _promote_once(host, local.resource, report)
     if check.has_cluster:
         return _wait_for_promotion(host, local.resource, timeout, report)
     for argv in commands.primary_argvs(local.replica, force=True):
@@ -116,6 +123,17 @@ def _accept_loss(host: Host, check: PromotionCheck, report: Callable[[str], None
     for exclusion in check.exclusions:
         host.run(*promotion_constraints.delete_argv(exclusion.identity), timeout=COMMAND_TIMEOUT_S)
         report(f"removed the constraint {exclusion.identity}")
+
+
+def _promote_once(host: Host, resource: str, report: Callable[[str], None]) -> bool:
+    """Promote it and let go, so that DRBD knows the decision too: its guest may be stopped, or lack another disk."""
+    try:
+        with held_role.hold(host, resource):
+            report(f"{resource}: promoted; its guest can start here once all its disks can be promoted")
+    except (OcfError, OSError) as error:
+        report(str(error))
+        return False
+    return True
 
 
 def _wait_for_promotion(host: Host, resource: str, seconds: float, report: Callable[[str], None]) -> bool:
@@ -147,8 +165,8 @@ def _query_cluster(host: Host) -> crm_mon.ClusterStatus | None:
     return None
 
 
-def _find_exclusions(host: Host, resource: str) -> tuple[fence_peer.HandlerCall, tuple[Exclusion, ...]]:
-    """Return the handler for the agents' functions, and the constraints that prevent promotion on this node.
+def _find_exclusions(host: Host, resource: str) -> tuple[fence_peer.HandlerCall, tuple[Exclusion, ...], bool]:
+    """Return the handler for the agents' functions, the constraints that prevent promotion here, and ``is_held``.
 
     The handler has the nodes' names from the cluster's configuration, if there is one.
     """
@@ -157,8 +175,9 @@ def _find_exclusions(host: Host, resource: str) -> tuple[fence_peer.HandlerCall,
     try:
         constraints = promotion_constraints.read(host, resource, timeout=COMMAND_TIMEOUT_S)
     except (CommandError, ValueError):
-        return handler, ()
+        return handler, (), False
     if constraints.holder is not None:
         handler = fence_peer.with_instance(handler, constraints.holder.primitive, constraints.holder.params)
     own_name = constraints.name_of(fence_peer.own_cluster_name(handler))
-    return handler, tuple(exclusion for exclusion in constraints.exclusions if exclusion.node == own_name)
+    exclusions = tuple(exclusion for exclusion in constraints.exclusions if exclusion.node == own_name)
+    return handler, exclusions, constraints.holder is not None and constraints.holder.is_held

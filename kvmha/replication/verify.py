@@ -7,7 +7,7 @@ import math
 from kvmha.host import CommandError
 from kvmha.policy import resync_progress
 from kvmha.policy.formats import format_duration
-from kvmha.policy.replica import CONNECTED
+from kvmha.policy.replica import CONNECTED, PRIMARY
 from kvmha.policy.resync_progress import ResyncSample
 from kvmha.policy.split_brain import format_kib
 from kvmha.record import Record
@@ -46,9 +46,22 @@ class Comparison(Record):
     trouble: str = ""
 
 
-def promoted_resources(host: Host) -> list[str]:
-    """Return the resources that are promoted here: each is promoted on one node, so that none is compared twice."""
-    return [replica.resource for replica in local_replicas(host) if replica.is_promoted]
+def list_own_resources(host: Host) -> list[str]:
+    """Return the resources that this node compares, so that all nodes together compare each one once.
+
+    That is the promoted node, or where none is promoted the first by name of those with a disk.
+    """
+
+    def is_first(replica: Replica) -> bool:
+        local = LocalReplica(host, replica.resource)
+        return not replica.is_client and all(local.node < peer or peer in local.clients for peer in local.peers)
+
+    replicas = local_replicas(host)
+    return [each.resource for each in replicas if each.is_promoted or (not _has_primary(each) and is_first(each))]
+
+
+def _has_primary(replica: Replica) -> bool:
+    return replica.is_promoted or any(peer.role == PRIMARY for peer in replica.peers)
 
 
 def find_obstacle(replica: Replica) -> str | None:
@@ -135,6 +148,8 @@ def out_of_sync_kib(replica: Replica) -> int:
 def describe_repair(host: Host, name: str) -> str:
     """Return how the differences are copied. At a new connection DRBD 9 forgets them, and copies nothing."""
     local = LocalReplica(host, name)
+    if not _has_primary(local.replica):
+        return "promoted nowhere, so DRBD does not know which replica counts (start its guest, and verify again)"
     if not commands.is_version_9(local.replica):
         steps = f"on the other node: drbdadm disconnect {name}, then drbdadm connect {name}"
         return f"the next connection copies the differences from the promoted replica ({steps})"

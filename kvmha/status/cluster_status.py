@@ -8,6 +8,7 @@ import math
 import tempfile
 import threading
 
+from kvmha import HELD_ROLE_PREFIX
 from kvmha.errors import UserError
 from kvmha.facts.records import GUEST_AGENTS
 from kvmha.gather import cluster_source, node_report
@@ -21,11 +22,11 @@ from kvmha.operations import claims
 from kvmha.policy import libvirt_point, protection, recovery_verdict, server_room_losses, stopped_resources, timing
 from kvmha.policy.claims import describe
 from kvmha.policy.formats import format_count
-from kvmha.policy.protection import BAD, NOT_ASKED, REDUCED, UNKNOWN, WELL, ProtectionPoint
+from kvmha.policy.protection import BAD, NOT_ASKED, REDUCED, UNKNOWN, WELL, ProtectionPoint, drbd_roles
 from kvmha.record import Record
 from kvmha.status import check_table, guest_waits, power_status
 from kvmha.tools import alert_conf, drbd
-from kvmha.tools.pacemaker import crm_simulate
+from kvmha.tools.pacemaker import attrd_updater, crm_mon, crm_simulate
 from kvmha.tools.pacemaker.cib import guest_order, own_properties, pool_disks
 from kvmha.tools.qemu import qemu_process
 from kvmha.whatif import simulation
@@ -111,7 +112,8 @@ def gather_status(
     if source.status is not None:
         status = _with_pools(host, guest_waits.with_current_waits(host, status, after, of_libvirt), source)
         own = find_own_definitions(host, source.document.records, source.status)
-        status = status.with_more(*live.local_drbd, *own, *_local_alerts(host), *live.commands)
+        roles = _judge_drbd_roles(host, snapshot, source.status)
+        status = status.with_more(*live.local_drbd, *roles, *own, *_local_alerts(host), *live.commands)
     return snapshot, status
 
 
@@ -305,6 +307,31 @@ def _local_drbd(host: Host) -> tuple[ProtectionPoint, ...]:
         ProtectionPoint(name="drbd here", level=levels.get(redundancy.level, UNKNOWN), said=redundancy.sentence)
         for redundancy in reduced
     )
+
+
+def _judge_drbd_roles(host: Host, snapshot: ClusterSnapshot, status: ClusterStatus) -> tuple[ProtectionPoint, ...]:
+    """Return what is wrong with the roles of the disks that guests hold; no resource of the cluster shows them."""
+    if not any(guest.holds_disks for guest in snapshot.guests):
+        return ()
+    from kvmha.resources.drbd import local_replica
+
+    def is_held(disk: str) -> bool:
+        return bool(attrd_updater.query_all(host, HELD_ROLE_PREFIX + disk, timeout=node_report.TIMEOUT_S))
+
+    try:
+        here = own_name(host, (node.name for node in status.nodes))
+        others = tuple(node.name for node in snapshot.members if node.name != here)
+        replicas = [local_replica.with_peer_name(each, others) for each in local_replica.local_replicas(host)]
+        points = tuple(drbd_roles.judge_roles(snapshot, here, replicas, is_held))
+        # A start, a stop or a migration may have begun since the cluster was read.
+        return (
+            points
+            if points and crm_mon.query_again(host, timeout=node_report.TIMEOUT_S).resources == status.resources
+            else ()
+        )
+    except CommandError:
+        # The point "drbd here" tells of a DRBD that does not answer.
+        return ()
 
 
 def find_own_definitions(host: Host, live: Cib, status: ClusterStatus) -> tuple[ProtectionPoint, ...]:

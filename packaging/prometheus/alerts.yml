@@ -297,6 +297,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: a DRBD resource is not up to date on two nodes (run kvmha drbd status there)"
 
+      - alert: KvmhaDrbdWrongPrimary
+        expr: max by (job) (last_over_time(kvmha_point_level{point="drbd roles"}[5m])) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: a disk is Primary on a node without its guest (run kvmha status)"
+
       - alert: KvmhaSplitBrain
         expr: max by (job, resource) (ha_cluster_drbd_split_brain) == 1
         labels: {severity: critical}

@@ -24,9 +24,9 @@ def run(args: argparse.Namespace, host: Host) -> int:
     if args.report is not None:
         storage_report.check_report_path(args.report)
     report = output.start_report(args)
-    names = verify.promoted_resources(host) if args.everything else [args.resource]
+    names = verify.list_own_resources(host) if args.everything else [args.resource]
     if not names:
-        report.step("no resource is promoted on this node")
+        report.step("no resource is this node's to compare")
     if args.dry_run:
         return _print_plan(args, [verify.plan_comparison(host, name) for name in names], report)
     line, results = ProgressLine(is_quiet=args.json), []

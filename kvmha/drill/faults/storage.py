@@ -16,6 +16,7 @@ from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.nodes import own_name
 from kvmha.policy.peer_data import is_same_node
+from kvmha.policy.replica import PRIMARY
 from kvmha.tools import drbd
 from kvmha.tools.block import dmsetup
 from kvmha.tools.drbd import drbd_conf
@@ -109,8 +110,10 @@ def _split_brain(host: Host, fault: Fault) -> FaultPlan:
     if any(map(is_version_9, replicas)):
         # Its primary begins a generation only with a write. Without one the marked copy would count as the newer.
         raise UserError(f"{fault.target}: has DRBD 9, and this drill needs 8.4 (drbd-cut works with both)")
-    promoted = [replica.resource for replica in replicas if replica.is_promoted]
-    names = [name for name in names if name not in promoted]
+    # Nor does a peer that is not promoted begin one: the marked copy would be copied over it.
+    unpromoted = (replica for replica in replicas if not replica.is_promoted)
+    written = [replica.resource for replica in unpromoted if any(peer.role == PRIMARY for peer in replica.peers)]
+    names = [name for name in names if name in written]
     if not names:
         raise UserError(f"{fault.target}: no DRBD resource is promoted on another node (choose the other node)")
     return FaultPlan(

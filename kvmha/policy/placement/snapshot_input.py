@@ -46,7 +46,8 @@ def cluster_from_snapshot(snapshot: ClusterSnapshot) -> PlacementCluster:
     for preference in snapshot.preferences:
         if not preference.role or preference.role == "Started":
             own = scores.setdefault(preference.resource, {})
-            own[preference.node] = _add_scores(own.get(preference.node, 0), preference.score)
+            # What the replicas say of a node is in ``replicas``, and is no wish and no ban.
+            own[preference.node] = _add_scores(own.get(preference.node, 0), 0 if preference.disk else preference.score)
     paired = _guest_colocations(snapshot)
     disks = _disk_states(snapshot)
     kinds = node_attributes.announced_kinds(snapshot)

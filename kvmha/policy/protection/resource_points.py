@@ -73,7 +73,8 @@ def judge_constraints(snapshot: ClusterSnapshot, now: float | None) -> Iterable[
     own = [each for each in snapshot.own_constraints if each.kind != own_constraints.SHUTDOWN]
     own.sort(key=lambda each: each.is_over(now))
     if own:
-        message = "; ".join(f"{each.resource}: {each.describe(now)}" for each in own[:3]) + " ..." * (len(own) > 3)
+        message = "; ".join(f"{each.resource or 'an unused disk'}: {each.describe(now)}" for each in own[:3])
+        message += " ..." * (len(own) > 3)
         point = ProtectionPoint(name="constraints", level=WELL, said=message)
         yield point if own[0].is_over(now) else point.replace(level=REDUCED, remedy=own[0].remedy)
 

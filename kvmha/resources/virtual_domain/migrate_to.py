@@ -82,6 +82,17 @@ class GuestMigration:
 
     def run(self) -> None:
         """Migrate the guest. Raises OcfError, which says where it is."""
+        from kvmha.resources.virtual_domain.migration_history import FAILURE_FILE
+
+        state_file.remove(self.host, FAILURE_FILE, self.agent.env.instance)
+        try:
+            self._run()
+        except OcfError as error:
+            with contextlib.suppress(OSError):
+                state_file.write(self.host, FAILURE_FILE, self.agent.env.instance, {"reason": error.reason})
+            raise
+
+    def _run(self) -> None:
         from kvmha.resources.virtual_domain import (
             after_migration,
             domain_jobs,

@@ -26,6 +26,9 @@ if TYPE_CHECKING:
 
 FOLDER = "/var/lib/kvmha/migrations"
 
+FAILURE_FILE = "migration-failure"
+"""The kind of state file with the reason why the last migrate_to failed: Pacemaker keeps that in its log only."""
+
 MIGRATIONS_IN_NOTE = 8
 """Migrations in the domain's metadata, which are a part of each copy of its definition."""
 

@@ -13,6 +13,7 @@ tests:
       - {series: 'kvmha_point_level{job="c",instance="a",point="room"}', values: '2x300'}
       - {series: 'kvmha_point_level{job="c",instance="a",point="drbd here"}', values: '1x300'}
       - {series: 'kvmha_point_level{job="c",instance="b",point="drbd here"}', values: '3x300'}
+      - {series: 'kvmha_point_level{job="c",instance="a",point="drbd roles"}', values: '1x300'}
       - {series: 'kvmha_guest_running{job="c",instance="a",guest="web1"}', values: '0x300'}
       - {series: 'kvmha_guest_wanted{job="c",instance="a",guest="web1"}', values: '1x300'}
       # This one is off on purpose.
@@ -128,6 +129,12 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: c, instance: a}
             exp_annotations: {summary: "a: a DRBD resource is not up to date on two nodes (run kvmha drbd status there)"}
+      - {eval_time: 10m, alertname: KvmhaDrbdWrongPrimary, exp_alerts: []}
+      - eval_time: 20m
+        alertname: KvmhaDrbdWrongPrimary
+        exp_alerts:
+          - exp_labels: {severity: warning, job: c}
+            exp_annotations: {summary: "c: a disk is Primary on a node without its guest (run kvmha status)"}
       - eval_time: 0m
         alertname: KvmhaSplitBrain
         exp_alerts:

@@ -25,6 +25,10 @@ class FakeMove:
         return self.state in FINAL_STATES
 
     @property
+    def has_left(self):
+        return self.state == MOVED
+
+    @property
     def is_half_moved(self):
         return self.state == MOVING and self.is_on_drbd and not self.has_gone
 

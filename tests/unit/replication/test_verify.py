@@ -32,6 +32,9 @@ def test_what_differs_is_told_and_how_it_is_mended(host, capsys):
     assert json.loads(capsys.readouterr().out)["verified"][0]["differs_kib"] == 8
     host.out_of_sync = 0
     assert run(host, "verify", "r1") == 1
+    assert "promoted nowhere" in capsys.readouterr().out
+    host.out_of_sync, host.role = 0, "Primary"
+    assert run(host, "verify", "r1") == 1
     assert "drbdadm disconnect r1" in capsys.readouterr().out
 
 
@@ -60,6 +63,7 @@ def test_a_comparison_that_breaks_off_is_no_success(host, capsys):
 
 
 def test_all_is_what_is_promoted_here(host, capsys):
+    host.peer_role = "Primary"
     assert run(host, "verify", "--all") == 0
     assert VERIFY not in host.ran
     host.role = "Primary"

@@ -80,7 +80,7 @@ MEMINFO = b"MemTotal:       16384000 kB\nMemFree: 1 kB\nMemAvailable:   8192000 
 DRBD_DUMP = """resource r0 { on n1 { device /dev/drbd0 minor 0; disk /dev/vg/r0; address ipv4 10.77.0.11:7790; }
 on n2 { device /dev/drbd0 minor 0; disk /dev/vg/r0; address ipv4 10.77.0.12:7790; } }"""
 DRBD_EVENTS = """exists resource name:r0 role:{role} suspended:no
-exists connection name:r0 peer-node-id:1 conn-name:n1 connection:Connected role:Unknown
+exists connection name:r0 peer-node-id:1 conn-name:n1 connection:Connected role:{peer}
 exists -
 """
 MOUNTS = b"""overlay / overlay rw 0 0
@@ -99,7 +99,7 @@ def furnish(host):
     host.commands["systemd-detect-virt", "--container"] = (1, "none\n", "")
     host.files[drbd.LOADED] = b"version: 8.4.11\n"
     host.commands["drbdadm", "dump", "all"] = DRBD_DUMP
-    host.commands[drbd.events_argv()] = DRBD_EVENTS.format(role="Secondary")
+    host.commands[drbd.events_argv()] = DRBD_EVENTS.format(role="Secondary", peer="Primary")
     host.commands["systemctl", "is-active", "sbd"] = "active\n"
     host.commands["getent", "ahosts", "10.77.0.9"] = "10.77.0.9 STREAM nas\n10.77.0.9 DGRAM\n"
     host.commands["getent", "ahosts", "arbiter"] = "10.77.0.5 STREAM arbiter\n"

@@ -49,7 +49,11 @@ def without_module(host):
 
 
 def promoted(host):
-    host.commands[drbd.events_argv()] = DRBD_EVENTS.format(role="Primary")
+    host.commands[drbd.events_argv()] = DRBD_EVENTS.format(role="Primary", peer="Secondary")
+
+
+def promoted_nowhere(host):
+    host.commands[drbd.events_argv()] = DRBD_EVENTS.format(role="Secondary", peer="Secondary")
 
 
 def without_sbd(host):
@@ -105,6 +109,7 @@ def as_it_is(host):
         pytest.param(
             "split-brain", promoted, "", "n2: no DRBD resource is promoted on another node", id="split-promoted"
         ),
+        pytest.param("split-brain", promoted_nowhere, "", "no DRBD resource is promoted on another", id="split-unused"),
         pytest.param("self-fencing", without_sbd, "", "n2: sbd is not running", id="sbd"),
         pytest.param("nfs-lost", without_nfs, "", "no NFS mount", id="nfs"),
         pytest.param("disk-error", as_it_is, "", "needs --path", id="no-device"),

@@ -1,0 +1,38 @@
+"""Whether the disks that guests promote themselves are Primary where they should be, as one node's DRBD has it.
+
+A disk that is Secondary on all nodes is no fault: so are those of a stopped guest.
+"""
+
+from __future__ import annotations
+
+from kvmha.policy.protection.records import BAD, REDUCED, ProtectionPoint
+from kvmha.policy.replica import PRIMARY
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator, Sequence
+
+    from kvmha.policy.cluster_snapshot import ClusterSnapshot
+    from kvmha.policy.replica import Replica
+
+NAME = "drbd roles"
+
+
+def judge_roles(
+    snapshot: ClusterSnapshot, here: str, replicas: Sequence[Replica], is_held: Callable[[str], bool]
+) -> Iterator[ProtectionPoint]:
+    """Yield what is wrong with the roles of this node's replicas; ``is_held`` tells whether kvmha has promoted one."""
+    guests = {disk: guest for guest in snapshot.guests if guest.holds_disks for disk in guest.disks}
+    for replica in replicas:
+        disk, guest = replica.resource, guests.get(replica.resource)
+        if guest is None or guest.pending not in ("", "Monitoring"):
+            continue
+        primaries = [here] * replica.is_promoted + [peer.name for peer in replica.peers if peer.role == PRIMARY]
+        remedy = "close what has it open there, then run drbdadm secondary " + disk
+        is_beside_guest = here in guest.nodes if replica.is_promoted else bool(set(guest.nodes) - {here})
+        if len(primaries) > 1:
+            said = f"{disk}: Primary on {' and '.join(primaries)}, and {guest.name} does not migrate"
+            yield ProtectionPoint(name=NAME, level=BAD, said=said, remedy=f"on the node without {guest.name}, {remedy}")
+        elif primaries and not is_beside_guest and (guest.nodes or not is_held(disk)):
+            said = f"{disk}: Primary on {primaries[0]}, where {guest.name} does not run; it can start on no other node"
+            yield ProtectionPoint(name=NAME, level=REDUCED, said=said, remedy=remedy)
