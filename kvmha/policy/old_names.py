@@ -158,6 +158,7 @@ promotion = promotion
 protection = protection
     GuestRecovery=GuestProtection Point=ProtectionPoint Snapshot=cluster_snapshot:ClusterSnapshot
     GUEST=cluster_snapshot:GUEST Status=ProtectionStatus Trouble=failover:FailureEvent judge=judge_protection
+    FENCING=cluster_snapshot:FENCING
 quorum = quorum
     Device=VotingDevice Judgement=SplitJudgement Rules=QuorumRules Settings=QuorumSettings Verdict=PartVerdict
     after=recalculate_quorum booted=part_after_boot check_invariants=invariants:check_split
