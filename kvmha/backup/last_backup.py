@@ -26,6 +26,7 @@ from kvmha.policy import backup_plan
 from kvmha.policy.backup_records import BackupRecord
 from kvmha.policy.claims import CHANGE, READ
 from kvmha.policy.guest_state import LAST_BACKUP_LOCK
+from kvmha.pools import held_disks
 from kvmha.repositories import cluster_records
 from kvmha.repositories.catalog import find_backups
 from kvmha.repositories.repository import open_repository, refuse_unwritable
@@ -140,7 +141,10 @@ def _find_resource(snapshot: ClusterSnapshot, guest: str) -> Resource:
 
 
 def _choose_node(host: Host, snapshot: ClusterSnapshot, guest: str) -> str:
-    """Return the guest's node; for a stopped guest DRBD's Primary, or where it has run last. Raises UserError."""
+    """Return the guest's node; for a stopped guest one that can open its disks, best where it has run last.
+
+    Raises UserError.
+    """
     resource = _find_resource(snapshot, guest)
     if resource.nodes:
         node, obstacle = backup_plan.choose_node(snapshot, resource)
@@ -150,6 +154,9 @@ def _choose_node(host: Host, snapshot: ClusterSnapshot, guest: str) -> str:
         results = sorted(node_status.operation_results(cib.query_document(host).root), key=lambda each: -each.at)
         nodes = [node for each in below for node in each.promoted]
         nodes += [each.node for each in results if (each.resource, each.operation, each.rc) == (guest, "stop", 0)]
+        if held := held_disks.choose_held(host, resource.disks):
+            current = [each.name for each in snapshot.nodes if held_disks.is_current_on(each.attributes, held)]
+            nodes = [name for name in (*nodes, own_name(host), *current) if name in current]
         node = next((name for name in nodes if not backup_plan.node_obstacle(snapshot, name)), own_name(host))
     if obstacle:
         raise UserError(f"{guest}: cannot be backed up now: {obstacle}")

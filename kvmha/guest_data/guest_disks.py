@@ -18,6 +18,7 @@ from kvmha.guest_data.live_cluster import find_params, read_definition
 from kvmha.host import CommandError
 from kvmha.nodes import own_name
 from kvmha.operations import guest_watch
+from kvmha.pools import held_disks
 from kvmha.record import Record
 from kvmha.storage import layers
 from kvmha.tools import libvirt
@@ -186,6 +187,17 @@ def _find_writer(host: Host, path: str) -> str:
 
 def _open_disk(host: Host, target: str, disk: Disk, size: int) -> GuestDisk:
     """Return a disk that can be written here, and is large enough; nobody else has it open. Raises UserError."""
+    found = held_disks.query_closed_size(host, disk)
+    if not found:
+        with held_disks.hold_disks(host, [disk]):
+            disk, found = _try_to_open(host, target, disk)
+    if found < size:
+        raise UserError(f"{target}: {disk.image.label} is too small: {found} bytes (the backup has {size})")
+    return GuestDisk(target=target, disk=disk, size=found)
+
+
+def _try_to_open(host: Host, target: str, disk: Disk) -> tuple[Disk, int]:
+    """Return a disk with the paths of its volumes, and its bytes. Raises UserError."""
     path = disk.image.label
     try:
         disk = layers.locate(host, disk)
@@ -211,9 +223,7 @@ def _open_disk(host: Host, target: str, disk: Disk, size: int) -> GuestDisk:
         raise UserError(f"{target}: cannot write {path} on this node: {error.strerror}{remedy}") from None
     except CommandError as error:
         raise UserError(f"{target}: cannot write {path} on this node: {error}") from None
-    if found < size:
-        raise UserError(f"{target}: {path} is too small: {found} bytes (the backup has {size})")
-    return GuestDisk(target=target, disk=disk, size=found)
+    return disk, found
 
 
 def claim_disks(host: Host, operation: Operation, guest: str) -> None:
@@ -228,7 +238,8 @@ def claim_disks(host: Host, operation: Operation, guest: str) -> None:
 
 def refuse_locked(host: Host, disks: Sequence[GuestDisk]) -> None:
     """Open each disk for writing, which QEMU refuses while one of any node has it open. Raises UserError."""
-    for disk in disks:
+    closed = held_disks.query_closed(host, (disk.disk.path for disk in disks))
+    for disk in (disk for disk in disks if disk.disk.path not in closed):
         try:
             with layers.reach(host, disk.disk, write=True) as access, qemu_nbd.open_image(host, access):
                 pass
@@ -253,17 +264,20 @@ def write_disks(
     except CommandError as error:
         raise UserError(f"{guest}: cannot have the cluster keep it stopped: {error} (try again)") from None
     operation.note_change()
-    try:
-        if any(disk.target not in note.split(",") for disk in disks):
-            _confirm_note(host, guest)
-        write(disks[0], watch.check)
-    except UserError:
-        keep_stopped(host, guest, note)
-        if not had_changed:
-            operation.note_reverted()
-        raise
-    for disk in disks[1:]:
-        write(disk, watch.check)
+    with contextlib.ExitStack() as held:
+        try:
+            if any(disk.target not in note.split(",") for disk in disks):
+                _confirm_note(host, guest)
+            held.enter_context(held_disks.hold_disks(host, (disk.disk for disk in disks)))
+            write(disks[0], watch.check)
+        except UserError:
+            held.close()
+            keep_stopped(host, guest, note)
+            if not had_changed:
+                operation.note_reverted()
+            raise
+        for disk in disks[1:]:
+            write(disk, watch.check)
     watch.check(is_last=True)
     operation.remedy = "its disks are restored; if the cluster still keeps it stopped, run the same command again"
     keep_stopped(host, guest, "")

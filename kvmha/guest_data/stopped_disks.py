@@ -12,6 +12,7 @@ from kvmha.guest_data.guest_files import read_stopped_guest_files
 from kvmha.guest_data.guest_view import DiskView, GuestView, ViewError, ViewInterruptedError
 from kvmha.host import CommandError
 from kvmha.operations import guest_watch
+from kvmha.pools import held_disks
 from kvmha.storage import layers
 from kvmha.tools.domain import parse_identity
 from kvmha.tools.domain.disks import parse_hard_disks
@@ -43,7 +44,8 @@ def open_stopped_view(
     watch = StartWatch(host, guest)
     identity, at = parse_identity(definition.encode()), host.wall_clock()
     _refuse_writers(host, guest)
-    with serve_disks(host, guest, definition, without) as disks:
+    read = (disk for target, disk in parse_hard_disks(definition).items() if target not in without)
+    with held_disks.hold_disks(host, read), serve_disks(host, guest, definition, without) as disks:
         try:
             files = read_stopped_guest_files(host, guest, params or {}, definition)
         except OSError as error:
@@ -55,7 +57,11 @@ def open_stopped_view(
 def check_stopped_view(host: Host, guest: str, definition: str, *, without: tuple[str, ...] = ()) -> None:
     """Raise what ``open_stopped_view`` raises of the cluster and the disks; change nothing."""
     _refuse_writers(host, guest)
-    with serve_disks(host, guest, definition, without):
+    paths = {target: disk.path for target, disk in parse_hard_disks(definition).items() if target not in without}
+    sizes = held_disks.query_closed(host, paths.values())
+    closed = [target for target, path in paths.items() if path in sizes]
+    is_all_closed = bool(closed) and len(closed) == len(paths)
+    with contextlib.nullcontext() if is_all_closed else serve_disks(host, guest, definition, (*without, *closed)):
         StartWatch(host, guest)
 
 

@@ -9,6 +9,7 @@ from kvmha.errors import UserError
 from kvmha.host import CommandMissing
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy.replica import IN_STEP, PRIMARY
+from kvmha.pools import held_disks
 from kvmha.record import Record
 from kvmha.tools import drbd
 from kvmha.tools.block import lvm
@@ -42,6 +43,8 @@ class ReplicatedDisk(Record):
     minor: int
     size: int
     """Bytes. The thin volume is longer: DRBD's metadata are at its end."""
+    is_closed: bool = False
+    """No node is its Primary, and a command can hold it on this one."""
 
 
 def node_hosts(host: Host, cluster: ClusterSnapshot) -> dict[str, Host]:
@@ -53,11 +56,12 @@ def node_hosts(host: Host, cluster: ClusterSnapshot) -> dict[str, Host]:
 
 def find_disks(host: Host, guest: str, definition: str, without: Sequence[str] = ()) -> tuple[ReplicatedDisk, ...]:
     """Return the disks of a guest, which this node alone may write. Raises NotThinError, UserError, CommandError."""
-    minors = {}
+    minors, paths = {}, {}
     for target, disk in parse_hard_disks(definition).items():
         if target in without:
             continue
         path, image_format = disk.path, disk.image.image_format
+        paths[target] = path
         is_device = host.exists(path) and host.kind(path) == "block device"
         major, minors[target] = host.device_number(path) if is_device else (0, 0)
         if major != DRBD_MAJOR or image_format != "raw":
@@ -68,15 +72,17 @@ def find_disks(host: Host, guest: str, definition: str, without: Sequence[str] =
     by_minor = {volume.minor: (replica, volume) for replica in replicas for volume in replica.volumes}
     disks = []
     for target, minor in minors.items():
-        if minor not in by_minor or not by_minor[minor][0].is_promoted:
+        is_closed = minor not in by_minor or not by_minor[minor][0].is_promoted
+        if is_closed and (minor not in by_minor or not held_disks.query_closed(host, [paths[target]])):
             raise UserError(f"{guest}: {target} is not primary on this node (run it where it is: kvmha drbd status)")
         replica, volume = by_minor[minor]
         if any(peer.role == PRIMARY for peer in replica.peers):
             raise UserError(f"{guest}: {replica.resource} is primary on two nodes (wait for the end of the migration)")
         size = (volume.size_kib or 0) * 1024
         disks.append(
-            ReplicatedDisk(target=target, resource=replica.resource, volume=volume.number, minor=minor, size=size)
-        )
+            ReplicatedDisk(target=target, resource=replica.resource, volume=volume.number, minor=minor, size=size,
+                           is_closed=is_closed)
+        )  # fmt: skip
     return tuple(disks)
 
 
@@ -114,7 +120,7 @@ def read_generations(node: Host, disks: Sequence[ReplicatedDisk]) -> list[str]:
         replica = drbd.replica(node, resource, timeout=TIMEOUT_S)
         if replica is None or not replica.is_up_to_date:
             raise UserError(f"its replica of {resource} is not up to date (kvmha drbd status)")
-        if not replica.is_promoted:
+        if not replica.is_promoted and not any(disk.is_closed for disk in disks if disk.resource == resource):
             volumes = [volume for peer in replica.peers if peer.role == PRIMARY for volume in peer.volumes]
             if not volumes or any(volume.replication not in IN_STEP for volume in volumes):
                 raise UserError(f"its replica of {resource} is not connected (kvmha drbd status)")

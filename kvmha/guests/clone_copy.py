@@ -19,6 +19,7 @@ from kvmha.interruption import Undisturbed
 from kvmha.operations.progress import Progress
 from kvmha.policy.formats import format_bytes
 from kvmha.policy.units import GIB
+from kvmha.pools import held_disks
 from kvmha.storage import copier, layers
 from kvmha.storage.copier import DiskImage
 from kvmha.tools.libvirt import safeguards
@@ -49,8 +50,7 @@ def measure_disks(origin: Origin) -> dict[str, tuple[int, int]]:
     sizes = {}
     for target, disk in origin.disks.items():
         try:
-            with _serve(origin, target) as (uri, size):
-                sizes[target] = size, new_disk.measure_data(origin.host, uri, "raw")
+            sizes[target] = _measure(origin, target)
         except CommandError as error:
             remedy = " (run the command where it is Primary: kvmha drbd status)" * disk.path.startswith("/dev/drbd")
             raise UserError(f"{origin.name}: {target}: cannot be read on this node: {error}{remedy}") from None
@@ -62,17 +62,33 @@ def measure_disks(origin: Origin) -> dict[str, tuple[int, int]]:
     return sizes
 
 
+def _measure(origin: Origin, target: str) -> tuple[int, int]:
+    host, disk = origin.host, origin.disks[target]
+    if size := held_disks.query_closed_size(host, disk):
+        # A device does not tell where it has zeros.
+        return size, size
+    with held_disks.hold_disks(host, [] if origin.node else [disk]), _serve(origin, target) as (uri, size):
+        return size, new_disk.measure_data(host, uri, "raw")
+
+
 def copy_disks(origin: Origin, images: Mapping[str, DiskImage]) -> None:
     """Copy each disk to an image that is all zeros, by target. Raises CommandError."""
     if origin.node:
         _BackupJob(origin).copy(images)
         return
-    with origin.stopped() as has_stayed:
+    with origin.stopped() as has_stayed, held_disks.hold_disks(origin.host, origin.disks.values()):
+
+        def check() -> None:
+            if not has_stayed():
+                raise origin.error("was started while its disks were copied")
+
         for target, image in images.items():
             with _serve(origin, target) as (uri, size):
-                _copy(origin, target, uri, size, image)
-        if not has_stayed():
-            raise origin.error("was started while its disks were copied")
+                origin.host.call_watched(
+                    functools.partial(_copy, origin, target, uri, size, image), check,
+                    interval=held_disks.WATCH_INTERVAL_S, what="qemu-img", timeout=copier.TIMEOUT_S,
+                )  # fmt: skip
+            check()
 
 
 def _copy(origin: Origin, target: str, uri: str, size: int, image: DiskImage) -> None:

@@ -18,6 +18,7 @@ from kvmha.guests import FOLDER, first_boot, new_disk, new_guest
 from kvmha.host import CommandError
 from kvmha.operations.frame import SAME_COMMAND
 from kvmha.operations.progress import Progress
+from kvmha.pools import held_disks
 from kvmha.storage.copier import DiskImage, copy_disk
 from kvmha.tools.domain import parse_identity, sizes
 from kvmha.tools.domain.disks import parse_hard_disks
@@ -84,6 +85,7 @@ def create_guest(
             operation.remedy = f"it is made, and kvmha guest add {path} adds it"
         finally:
             first_boot.remove_note(host, new.name)
+        held_disks.release([disk.resource])
         store.read()
         planned, is_admitted = _plan_addition(store, new, machine), store.describe_load() == load
         addition = add_planned(operation, store, planned, is_stopped=is_stopped, is_admitted=is_admitted)

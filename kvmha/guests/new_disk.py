@@ -6,15 +6,18 @@ import contextlib
 import os
 
 from kvmha.admission import conflicts
+from kvmha.description.configuration.resources import guests_hold_disks
 from kvmha.description.guest_sizes import drbd_resource
 from kvmha.description.resource_ids import drbd_primary_id
 from kvmha.errors import UserError, cannot_read, no_such
 from kvmha.host import CommandError
 from kvmha.nodes import own_name
 from kvmha.policy.units import GIB
+from kvmha.pools import held_disks
 from kvmha.record import Record
 from kvmha.storage import guest_user
 from kvmha.storage.copier import DiskImage, copy_disk
+from kvmha.tools.drbd import commands
 from kvmha.tools.qemu import qemu_img
 
 TYPE_CHECKING = False
@@ -54,13 +57,15 @@ class NewDisk(Record):
     source_format: str = ""
     source_size: int = 0
     """Of the image that is copied to it."""
+    resource: str = ""
+    """Its DRBD resource, if it is one."""
 
 
 def find_disk(
     host: Host, new: NewGuest, described: ClusterDescription, status: ClusterStatus,
     cib: str, *, is_overwritten: bool,
 ) -> NewDisk:  # fmt: skip
-    """Return the disk that a new guest is given. Raises UserError if it cannot have it."""
+    """Return the disk that a new guest is given, held until the frame ends. Raises UserError if it cannot have it."""
     resources = [(each.minor, each.name) for each in described.drbd]
     path = new.disk
     if "/" not in path:
@@ -70,8 +75,11 @@ def find_disk(
         path = f"/dev/drbd{minors[path]}"
     if not path.startswith("/"):
         raise UserError(f"{new.name}: disk: not an absolute path: {path}")
-    if replicated := drbd_resource(path, resources):
-        _refuse_other_primary(host, new.name, replicated, status)
+    replicated = drbd_resource(path, resources) or ""
+    is_held = bool(replicated) and guests_hold_disks(described)
+    if replicated:
+        if not is_held:
+            _refuse_other_primary(host, new.name, replicated, status)
         owners = [guest.name for guest in described.guests if replicated in guest.disks and guest.name != new.name]
         if owners:
             problem = f"DRBD resource {replicated} is a disk of {owners[0]}"
@@ -79,7 +87,29 @@ def find_disk(
     for name in conflicts.find_users(host, cib, path):
         raise UserError(f"{new.name}: disk: {path} is a disk of {name} (give the guest one of its own)")
     image_format, needed = read_image(host, new)
-    return _check_disk(host, new, path, needed, is_overwritten).replace(source_format=image_format, source_size=needed)
+    closed_size = 0
+    if is_held:
+        held_disks.keep(host, [replicated])
+        closed_size = held_disks.query_closed(host, [path]).get(path, 0)
+    if closed_size:
+        disk = _check_closed_device(host, new, path, replicated, is_overwritten).replace(size=closed_size)
+        refuse_larger_image(new, needed, closed_size)
+    else:
+        disk = _check_disk(host, new, path, needed, is_overwritten)
+    return disk.replace(source_format=image_format, source_size=needed, resource=replicated)
+
+
+def _check_closed_device(host: Host, new: NewGuest, path: str, resource: str, is_overwritten: bool) -> NewDisk:
+    """Check a DRBD device that a dry run does not promote, by the disk below it if this node has one."""
+    _refuse_size(new, path)
+    below = host.run(*commands.lower_device_argv(resource, 0), timeout=INFO_TIMEOUT_S, ok=None).out.strip()
+    if not is_overwritten and below.startswith("/") and host.read_bytes(below, HEAD_BYTES).strip(b"\0"):
+        raise _not_empty_error(new, path)
+    return NewDisk(path=path, image_format="raw", size=0, is_file=False, is_there=True)
+
+
+def _not_empty_error(new: NewGuest, path: str) -> UserError:
+    return UserError(f"{new.name}: disk: {path} is not empty (--overwrite deletes what is on it)")
 
 
 def _check_disk(host: Host, new: NewGuest, path: str, needed: int, is_overwritten: bool) -> NewDisk:
@@ -94,7 +124,7 @@ def _check_disk(host: Host, new: NewGuest, path: str, needed: int, is_overwritte
     if not is_file:
         _refuse_used_device(host, new, path)
     if not is_overwritten and (is_file or host.read_bytes(path, HEAD_BYTES).strip(b"\0")):
-        raise UserError(f"{new.name}: disk: {path} is not empty (--overwrite deletes what is on it)")
+        raise _not_empty_error(new, path)
     launcher = guest_user.launcher_for(host, path, write=True)
     # What is on it is deleted, so it may be anything.
     argv = qemu_img.info_argv(path, _format(path) if is_file else "raw")
@@ -114,9 +144,13 @@ def _refuse_other_primary(host: Host, name: str, resource: str, status: ClusterS
         raise UserError(f"{name}: disk: DRBD resource {resource} is Primary {where} ({remedy})")
 
 
-def _refuse_used_device(host: Host, new: NewGuest, path: str) -> None:
+def _refuse_size(new: NewGuest, path: str) -> None:
     if new.size is not None:
         raise UserError(f"{new.name}: size: {path} is a device, which has its own (leave size out)")
+
+
+def _refuse_used_device(host: Host, new: NewGuest, path: str) -> None:
+    _refuse_size(new, path)
     try:
         host.try_open(path, write=True, is_exclusive=True)
     except OSError as error:

@@ -116,9 +116,18 @@ def _remove_from_configuration(
     before = live_description.with_live_disks(live_description.with_live_guests(base, live), live)
     resource_change.ResourceChange(name, before, resource_change.without_guest(before, name)).apply(root)
     own_properties.remove(root, firmware_copies.BLOCK, firmware_copies.property_name(name))
+    _keep_drbd_exclusions(root, name)
     constraints = resource_change.remove_resource(root, name)
     stored_description.remove_guest(root, name)
     return constraints
+
+
+def _keep_drbd_exclusions(root: Element, name: str) -> None:
+    """Have the constraints of DRBD's fence handler name no guest: the replica that they exclude is still behind."""
+    for location in root.findall("configuration/constraints/rsc_location"):
+        if location.get("rsc") == name and location.get("id", "").startswith("drbd-fence-"):
+            del location.attrib["rsc"]
+            location.set("rsc-pattern", "^$")
 
 
 def _definition_path(domain: str) -> str:

@@ -26,6 +26,7 @@ if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.operations.frame import Operation
     from kvmha.policy.replica import Replica
+    from kvmha.tools.domain.disks import Disk
 
 TIMEOUT_S = 30.0
 
@@ -73,6 +74,12 @@ def refuse_unavailable(host: Host, resources: Iterable[str], node: str = "") -> 
     return held
 
 
+def is_dry_run() -> bool:
+    """Tell whether the command is a dry run, which promotes nothing, and so cannot open a device that is closed."""
+    operation: Operation | None = running_command.operation.get()
+    return operation is not None and operation.is_dry_run
+
+
 @contextlib.contextmanager
 def hold(host: Host, resources: Iterable[str], node: str = "") -> Iterator[Callable[[], None] | None]:
     """Have resources promoted on a node, by default this one; a dry run is only refused alike.
@@ -80,8 +87,8 @@ def hold(host: Host, resources: Iterable[str], node: str = "") -> Iterator[Calla
     Gives None if there is nothing to hold, else a function that renews the hold: on another node a device has to be
     opened by a guest, or this be called, within LEASE_S. Raises UserError, CommandError.
     """
-    held, operation = refuse_unavailable(host, resources, node), running_command.operation.get()
-    if not held or (operation is not None and operation.is_dry_run):
+    held = refuse_unavailable(host, resources, node)
+    if not held or is_dry_run():
         yield None
         return
     access = NodeAccess(host)
@@ -149,9 +156,18 @@ def find_replicas(host: Host, paths: Iterable[str]) -> dict[str, Replica]:
     return {path: replica for path, minor in minors.items() for replica in replicas if minor in replica.minors}
 
 
-def hold_paths(host: Host, paths: Iterable[str]) -> contextlib.AbstractContextManager[Callable[[], None] | None]:
-    """Hold the disks with these paths on this node."""
-    return hold(host, (replica.resource for replica in find_replicas(host, paths).values()))
+def hold_disks(host: Host, disks: Iterable[Disk]) -> contextlib.AbstractContextManager[Callable[[], None] | None]:
+    """Hold the disks of a definition on this node."""
+    return hold(host, (replica.resource for replica in find_replicas(host, (disk.path for disk in disks)).values()))
+
+
+def query_closed_size(host: Host, disk: Disk) -> int:
+    """Return the bytes of a disk that is closed, if a check can or must do without opening it; else 0.
+
+    Raises as ``hold``.
+    """
+    size = query_closed(host, [disk.path]).get(disk.path, 0)
+    return size if disk.image.is_plain or is_dry_run() else 0
 
 
 def query_closed(host: Host, paths: Iterable[str]) -> dict[str, int]:

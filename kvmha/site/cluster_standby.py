@@ -17,6 +17,7 @@ from kvmha.operations.progress import say_nothing
 from kvmha.policy.pool_users import is_named
 from kvmha.policy.pools import DELETING, MADE, REPLICA_WORK
 from kvmha.policy.site import ReplicaDisk, list_disk_names
+from kvmha.pools import held_disks
 from kvmha.pools.live_pools import open_pools
 from kvmha.repositories import cluster_records, repository
 from kvmha.repositories.new_home import adapt_guest
@@ -147,15 +148,17 @@ class ClusterStandby(Standby):
         if own is not None:
             _refuse_used(query_cluster(self.host), own)
             pools.storage(own.pool).refuse_unready()
+            held_disks.release([own.name])
             pools.delete(own)
 
     def open_disk(self, disk: ReplicaDisk) -> Disk:
-        """Return a disk of the pool; on DRBD this node becomes its Primary."""
+        """Return a disk of the pool; on DRBD this node is its Primary for as long as the replica is held."""
         pools = self._open_pools()
         own = _find_disk(pools, disk)
         _refuse_used(query_cluster(self.host), own)
         storage = pools.storage(own.pool)
         storage.bring(own, pools.access.here)
+        held_disks.keep(self.host, [own.name] if own.kind == "drbd" else [])
         return read_disk(storage.make_element(own))
 
     # ------------------------------------------------------------------ guests
@@ -214,6 +217,7 @@ class ClusterStandby(Standby):
     def start(self, replica: Replica, stored: StoredGuest) -> None:
         """Add the guest, and give it its disks in the same transaction."""
         host, guest, live = self.host, replica.guest, query_cluster(self.host)
+        held_disks.release(disk.name for disk in replica.disks.values())
         if _find_definition(live, replica):
             last_backup.give_back(host, guest)
         else:

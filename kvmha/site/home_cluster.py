@@ -21,6 +21,7 @@ from kvmha.policy.formats import format_bytes
 from kvmha.policy.site_messages import HomeGuest
 from kvmha.policy.site_records import format_record
 from kvmha.policy.site_switch import Absence, Watch, is_meant, is_over, is_same_time
+from kvmha.pools import held_disks
 from kvmha.repositories import catalog, cluster_records, differences, stored_disks
 from kvmha.repositories.repository import open_repository
 from kvmha.site import arrival, pull
@@ -269,12 +270,13 @@ class HomeCluster:
             # Otherwise the backup with which it has left would still count as what the disks hold.
             cib.apply_edit(host, forget_last)
             comparison = differences.Comparison(own, old, backup)
-            for target, disk in ((each.target, each.disk) for each in disks):
-                if old is not None and old.disks.get(target) == backup.disks[target]:
-                    change = comparison.plan(target)
-                    differences.write_differences(host, own, old, backup, target, disk, change=change, say=self.say)
-                else:
-                    stored_disks.restore_disk(host, own, backup, target, disk, say=self.say)
+            with held_disks.hold_disks(host, (each.disk for each in disks)):
+                for target, disk in ((each.target, each.disk) for each in disks):
+                    if old is not None and old.disks.get(target) == backup.disks[target]:
+                        change = comparison.plan(target)
+                        differences.write_differences(host, own, old, backup, target, disk, change=change, say=self.say)
+                    else:
+                        stored_disks.restore_disk(host, own, backup, target, disk, say=self.say)
             for note in stored_disks.restore_firmware(host, guest, firmware):
                 self.say(f"{guest}: {note}")
             record = BackupRecord(at=backup.at, id=backup.id, node=self.here, is_frozen=backup.is_frozen)

@@ -20,6 +20,7 @@ from kvmha.operations.frame import operate
 from kvmha.policy import disk_snapshots
 from kvmha.policy.claims import READ
 from kvmha.policy.disk_snapshots import DiskSnapshot
+from kvmha.pools import held_disks
 from kvmha.repositories import cluster_records
 from kvmha.snapshots import snapshot_images
 from kvmha.snapshots.snapshot_images import GuestImages
@@ -51,7 +52,7 @@ def snapshot_guest(
     with operate(
         host, "snapshot create", guest, kind=READ, remedy="the same command makes a new snapshot",
         is_dry_run=is_dry_run, is_background=kind == disk_snapshots.TIMER,
-    ) as operation:  # fmt: skip
+    ) as operation, contextlib.ExitStack() as held:  # fmt: skip
         document = cib.query_document(host)
         kept_stopped.refuse_at_other_site(document.root, guest)
         if kept_stopped.is_kept_stopped(document.root, guest):
@@ -59,6 +60,9 @@ def snapshot_guest(
         images, frozen = GuestImages(host, document, guest), None
         if images.identity is not None and _may_freeze(host, guest) and has_agent(images.libvirt, images.identity):
             frozen = FrozenGuest(host, images.libvirt, images.identity, images.uri)
+        if images.identity is None:
+            # So that no other node writes to them between the volumes of two disks, or of two nodes.
+            held.enter_context(held_disks.hold_disks(host, parse_hard_disks(images.definition).values()))
         try:
             volumes = _prepare_volumes(host, cluster, images, kind)
             if images.disks:

@@ -22,6 +22,7 @@ from kvmha.operations import guest_watch
 from kvmha.operations.frame import operate
 from kvmha.policy.disk_snapshots import KEEP_LIMIT_PERCENT, join_parts
 from kvmha.policy.units import MIB
+from kvmha.pools import held_disks
 from kvmha.record import Record
 from kvmha.snapshots import snapshot_images
 from kvmha.snapshots.cluster_snapshots import find_node
@@ -63,7 +64,9 @@ def choose_snapshot(
         lost = f"{', '.join(chosen.missing)} (expected the same disks as then, none moved or removed)"
         raise UserError(f"{guest}: snapshot {snapshot.id} lacks {lost}")
     if nodes and node not in nodes:
-        raise UserError(f"{guest}: snapshot {snapshot.id} is not on {node} (first: kvmha migrate {guest} {nodes[0]})")
+        is_running = any(each.nodes for each in cluster.guests if each.name == guest)
+        remedy = f"first: kvmha migrate {guest} {nodes[0]}" if is_running else f"run the command on {nodes[0]}"
+        raise UserError(f"{guest}: snapshot {snapshot.id} is not on {node} ({remedy})")
     if listed.hosts[node] is not host:
         raise UserError(f"{guest}: runs on {node} (run the command there)")
     return snapshot
@@ -213,16 +216,19 @@ class _Restore:
 
     def _measure(self, sources: Mapping[str, _Source]) -> dict[str, int]:
         """Return by target the bytes that need room in the pools. Raises UserError if a pool lacks the room."""
-        sizes = {}
+        sizes, unknown = {}, {}
         for target, disk in self._replicated.items():
             parts = self._find_changes(target)
             sizes[disk] = sum(length for _, length in parts)
-            if self._note:
+            if self._note and disk.is_closed and self._operation.is_dry_run:
+                unknown[disk] = sizes.pop(disk)
+            elif self._note:
                 # What a failed restore has written has other blocks than the snapshot, and needs no room again.
-                sizes[disk] = _count_differences(self._host, sources[target], disk, parts)
+                with held_disks.hold(self._host, [disk.resource]):
+                    sizes[disk] = _count_differences(self._host, sources[target], disk, parts)
         if sizes:
             _check_room(self._host, self._cluster, sizes)
-        return {disk.target: size for disk, size in sizes.items()}
+        return {disk.target: size for disk, size in {**sizes, **unknown}.items()}
 
     def _stop_guest(self) -> tuple[GuestDisk, ...]:
         """Return the guest's disks once the cluster has stopped it; after an error the cluster may start it again."""

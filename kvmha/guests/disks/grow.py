@@ -82,7 +82,13 @@ def _refuse_foreign_storage(guest: GuestDisks, disk: Disk, image: GuestImage, si
         if not path and disk.image.protocol != "rbd":
             raise guest.refusal(disk.target, f"is {disk.image.label}", "grow it on its server, and with virsh")
         script = 'test ! -b "$0" || blockdev --getsize64 "$0"'
-        device = guest.pools.access.run(image.node, "sh", "-c", script, path, timeout=INFO_TIMEOUT_S).out.strip()
+        if image.closed_size:
+            device = str(image.closed_size)
+        else:
+            with guest.hold(image.node, *(() if disk.target in guest.running else (path,))):
+                device = guest.pools.access.run(
+                    image.node, "sh", "-c", script, path, timeout=INFO_TIMEOUT_S
+                ).out.strip()
     if device and not (disk.image.is_plain and int(device) == size):
         problem = f"is the device {path} of {format_size(int(device))}, which kvmha has not made"
         remedy = "grow the device on all nodes, and give its size" if disk.image.is_plain else "move it into a pool"

@@ -87,6 +87,7 @@ def cancel_move(host: Host, name: str, word: str, options: ChangeOptions) -> Dis
         if guest.operation.proceed():
             _end_switch(guest)
             guest.abandon(new)
+            guest.demote_closed(new.source)
     cancelled = f"its move {'would be' if options.is_dry_run else 'is'} cancelled"
     options.report(f"{name}: {target} stays {new.origin}: {cancelled}, and {new.name} is deleted after 7 days")
     return DiskOutcome(guest=name, target=target, result="cancelled", source=new.origin, left=new.source)
@@ -149,9 +150,9 @@ def _inspect(guest: GuestDisks, disk: Disk, image: GuestImage, size: int) -> tup
     # A running QEMU also reads disks that qemu-img does not.
     with contextlib.suppress(CommandError):
         # No snapshot's name begins with a slash.
-        if qemu_img.has_snapshots(image.query_info(), except_prefix="/"):
+        if not image.closed_size and qemu_img.has_snapshots(image.query_info(), except_prefix="/"):
             objections.append(f"{guest.name}: {disk.target} has snapshots, which stay behind in {name_source(disk)}")
-        needed = min(needed, image.query_required() or size)
+        needed = min(needed, image.closed_size or image.query_required() or size)
         if made is not None and made.kind == "drbd":
             needed = min(needed, max((use.used for use in guest.pools.storage(made.pool).query_use()), default=size))
     return objections, needed
@@ -217,8 +218,12 @@ def _move_closed(guest: GuestDisks, new: PoolDisk, bandwidth_mib_s: int) -> Pool
     """Copy a disk that QEMU does not have. The cluster may start the guest: the move then gives way."""
     watch, image = RunWatch(guest.live.root, guest.name), GuestImage(guest, guest.defined[new.target])
     new = _make(guest, new, image.node, must_be_empty=True)
+    guest.read()
     guest.options.report(f"{guest.name}: copying {new.target} to {new.pool} on {image.node}")
-    image.copy_to(guest.pools.storage(new.pool).image(new), new.size, bandwidth_mib_s)
+    image.copy_to(
+        guest.pools.storage(new.pool).image(new), new.size, bandwidth_mib_s,
+        lambda: mirror.refuse_new_actions(cib.query_document(guest.host).root, guest.name, watch),
+    )  # fmt: skip
     planned = _plan_switch(guest, new)
 
     def store(root: Element) -> None:
@@ -241,6 +246,7 @@ def _finish(guest: GuestDisks, new: PoolDisk) -> None:
         cib.apply_edit(guest.host, done)
     else:
         cib.apply_edit(guest.host, guest.plan_release(guest.xml, new.origin, done).apply)
+        guest.demote_closed(new.origin)
 
 
 def _report_running_settings(guest: GuestDisks, new: PoolDisk) -> None:

@@ -140,6 +140,8 @@ class HeldRole(DRBDPrimary):
                     break
                 if openers.has_guest(self.host, replica):
                     return
+                # The command that has begun them no longer holds the replica.
+                openers.end_copies(self, replica)
             else:
                 if wait:
                     self._warn(f"stays promoted until it is closed: {opened_by}")
