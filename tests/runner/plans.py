@@ -24,6 +24,7 @@ IN_A_NODE = (
     "tests/contract/test_drbd_constraints.py",
     "tests/contract/test_fence_topology_of_a_pair.py",
     "tests/contract/test_guest_order.py",
+    "tests/contract/test_held_disks.py",
     "tests/contract/test_held_guests.py",
     "tests/contract/test_metadata.py",
     "tests/contract/test_node_files.py",

@@ -70,7 +70,7 @@ def drbd_parts(description: ClusterDescription) -> Iterator[Part]:
 
 def guests_hold_disks(description: ClusterDescription) -> bool:
     """Tell whether guests promote their DRBD disks themselves, and no DRBDPrimary does."""
-    return description.replication.primary == "guest"
+    return description.replication.primary != "resource"
 
 
 def _drbd_device_part(disk: DrbdResource, description: ClusterDescription) -> Part:
@@ -277,13 +277,43 @@ def node_utilization(node: Node, *, is_counted: bool) -> dict[str, str]:
 
 
 def _disk_constraints(guest: Guest, description: ClusterDescription) -> Iterator[Constraint]:
-    is_held = guests_hold_disks(description)
-    for disk in guest.disks:
-        needed = drbd_clone_id(disk) if is_held else drbd_primary_id(disk)
-        yield Colocation(id=f"{guest.name}-with-{needed}", resource=guest.name, with_resource=needed, score="INFINITY")
-        yield _start_order(f"{needed}-then-{guest.name}", first=needed, then=guest.name)
-        if is_held:
-            yield from _replica_rules(f"{guest.name}-on-{disk}", guest.name, disk)
+    if guests_hold_disks(description):
+        for disk in guest.disks:
+            yield from _held_disk_constraints(guest.name, disk)
+        return
+    for primary in map(drbd_primary_id, guest.disks):
+        yield Colocation(
+            id=f"{guest.name}-with-{primary}", resource=guest.name, with_resource=primary, score="INFINITY"
+        )
+        yield _start_order(f"{primary}-then-{guest.name}", first=primary, then=guest.name)
+    yield from role_ties(guest.disks)
+
+
+def _held_disk_constraints(guest: str, disk: str) -> Iterator[Constraint]:
+    """Yield what ties a guest to a disk that it holds.
+
+    Without the order of the stops, Pacemaker stops a replica below a guest that it cannot stop, such as one whose
+    migration has failed, and so has the node fenced. That order has to stand before the symmetrical one: of two between
+    the same actions only the first counts (seen with 2.1.5; order_actions in 3.0.0).
+    """
+    clone = drbd_clone_id(disk)
+    yield Colocation(id=f"{guest}-with-{clone}", resource=guest, with_resource=clone, score="INFINITY")
+    yield Order(id=f"{guest}-stops-before-{clone}", first=guest, first_action="stop", then=clone, then_action="stop",
+                symmetrical="false")  # fmt: skip
+    yield _start_order(f"{clone}-then-{guest}", first=clone, then=guest)
+    yield from _replica_rules(f"{guest}-on-{disk}", guest, disk)
+
+
+def role_ties(disks: Iterable[str]) -> list[Colocation]:
+    """Return the constraints that keep the DRBDPrimary resources of one guest together.
+
+    Pacemaker would place the first one without a look at the others, and the guest might then run nowhere.
+    """
+    roles = sorted(map(drbd_primary_id, disks))
+    return [
+        Colocation(id=f"{role}-with-{roles[0]}", resource=role, with_resource=roles[0], score="INFINITY")
+        for role in roles[1:]
+    ]
 
 
 def _count_avoided(description: ClusterDescription) -> dict[str, int]:

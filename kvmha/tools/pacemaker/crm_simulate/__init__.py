@@ -284,7 +284,7 @@ def parse(xml: str, *, is_played: bool = True) -> Transition | None:
         return None
     transition = ElementTree.Element("transition") if transition is None else transition
     return Transition(
-        changes=tuple(_change(action) for action in ([] if actions is None else actions)),
+        changes=tuple(_change(each) for each in ([] if actions is None else actions) if not _is_only_listed(each)),
         steps=tuple(
             Step(
                 operation=action.get("op", ""),
@@ -305,6 +305,18 @@ def _without_status(xml: str) -> str:
         if 0 <= start < end:
             xml = xml[:start] + xml[end + len(part) + 3 :]
     return xml
+
+
+def _is_only_listed(element: Element) -> bool:
+    """Tell whether a stop is listed only because it is ordered after that of a resource which cannot be stopped.
+
+    So are the replicas of a guest that is blocked or unmanaged, although nothing is to stop them (seen with 2.1.5).
+    """
+    words = element.get("reason", "").split()
+    is_blocked_stop = (element.get("action"), element.get("blocked")) == ("stop", "true")
+    return (
+        is_blocked_stop and ":" in element.get("resource", "") and (words[:1], words[-1:]) == (["required"], ["stop"])
+    )
 
 
 def _change(element: Element) -> PlannedChange:

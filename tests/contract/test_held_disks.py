@@ -1,0 +1,205 @@
+"""What Pacemaker's scheduler makes of guests with two DRBD disks, by the configuration that kvmha renders."""
+
+from __future__ import annotations
+
+import copy
+
+import pytest
+
+from kvmha.description import cluster_yaml, render
+from kvmha.tools.pacemaker import cib, crm_simulate
+from kvmha.tools.pacemaker.cib import editor
+from tests.contract.test_aborted_migrations import KEY, last, of
+from tests.contract.test_drbd_constraints import HOST, STATE, Cluster, _tools  # noqa: F401
+
+NODE = "  - {{name: n{0}, addresses: [10.77.0.1{0}], {1} fencing: {{agent: fence_ipmilan}}}}\n"
+
+TO_N2 = '<rsc_location id="to-n2" rsc="db1" node="n2" score="INFINITY"/>'
+
+MOVE = ("db1 migrate_to n1", "db1 migrate_from n2", "db1 stop n1")
+
+
+def describe(guests, form="guest", *, memory="memory: 28000,", targets=("vda", "vdb")):
+    """Return a pair whose guests, given with their fields, each have disks in two volume groups."""
+    disks = [(f"{guest}-{target}", "ssd" if target == "vda" else "hdd") for guest in guests for target in targets]
+    text = f"cluster: demo\nnodes:\n{NODE.format(1, memory)}{NODE.format(2, memory)}"
+    text += f'replication: {{version: "8.4", primary: {form}}}\ndrbd:\n'
+    for number, (name, group) in enumerate(disks):
+        text += f"  - {{name: {name}, minor: {number}, disk: /dev/{group}/{name}, port: {7788 + number}}}\n"
+    text += "guests:\n"
+    for guest, fields in guests.items():
+        text += f"  - {{name: {guest}, memory: 1024, disks: [{guest}-vda, {guest}-vdb], {fields}}}\n"
+    return cluster_yaml.parse(text, "cluster.yaml")
+
+
+class Pair(Cluster):
+    """A described pair after a cold start; ``scores`` are those that are not the best, by node and disk."""
+
+    def __init__(self, folder, described, scores=()):
+        self.folder, self.path, self.described = folder, folder / "running.xml", described
+        states = ""
+        for number in (1, 2):
+            values = {disk.name: dict(scores).get((f"n{number}", disk.name), 10000) for disk in described.drbd}
+            pairs = "".join(
+                f'<nvpair id="n{number}-{name}" name="drbd-promotion-score-{name}" value="{value}"/>'
+                for name, value in values.items()
+                if value
+            )
+            states += STATE.format(number=number, name=f"n{number}", score=pairs)
+        text = render.render_cib(described).replace("<status/>", f"<status>{states}</status>")
+        self.path.write_text(text.replace("<cib ", '<cib have-quorum="1" dc-uuid="1" '))
+        self.simulated(self.path, "--save-output", str(self.path))
+
+    def changed(self, edit):
+        """Return this cluster with a change of its CIB, on which it has not acted yet."""
+        other = copy.copy(self)
+        other.path = self.folder / "changed.xml"
+        other.path.write_text(cib.load(self.path.read_text()).edited(edit).text)
+        return other
+
+    def then(self):
+        """Return this cluster as the last transition has left it."""
+        other = copy.copy(self)
+        other.path = (self.folder / "next.xml").replace(self.folder / "then.xml")
+        return other
+
+    def moved(self, to, *words):
+        return self.after(*words, edit=("crm_resource", "-r", "db1", "--move", "-N", to))
+
+
+def set_score(node, disk, score):
+    return ("crm_attribute", "-t", "status", "-N", node, "-n", f"drbd-promotion-score-{disk}", "-v", str(score))
+
+
+def standby(node, value="on"):
+    return ("crm_attribute", "-t", "nodes", "-N", node, "-n", "standby", "-v", value)
+
+
+def on_drbd(transition):
+    return [action for action in transition.actions if action.startswith("drbd-")]
+
+
+@pytest.fixture(scope="module")
+def pair(tmp_path_factory):
+    return Pair(tmp_path_factory.mktemp("cib"), describe({"db1": "prefers: n1"}))
+
+
+@pytest.mark.parametrize("form", ["guest", "resource"])
+@pytest.mark.parametrize(
+    ("scores", "node"),
+    [
+        ({}, "n1"),
+        ({("n1", "db1-vda"): 0, ("n2", "db1-vda"): 1000}, "n2"),
+        ({("n1", "db1-vdb"): 0, ("n2", "db1-vdb"): 1000}, "n2"),
+        ({("n1", "db1-vda"): 0, ("n2", "db1-vdb"): 0}, None),
+    ],
+)
+def test_a_guest_starts_where_all_its_disks_are_current(tmp_path, form, scores, node):
+    assert Pair(tmp_path, describe({"db1": "prefers: n1"}, form), scores).where().get("db1") == node
+
+
+@pytest.mark.parametrize("form", ["guest", "resource"])
+def test_so_does_one_without_a_priority_on_nodes_without_sizes(tmp_path, form):
+    assert "db1" in Pair(tmp_path, describe({"db1": "priority: 0"}, form, memory="")).where()
+
+
+@pytest.mark.parametrize("form", ["guest", "resource"])
+def test_a_guest_leaves_live_when_its_second_disk_fails(tmp_path, form):
+    cluster = Pair(tmp_path, describe({"db1": "prefers: n1"}, form))
+    assert cluster.after(edit=set_score("n1", "db1-vdb", 10)).of("db1") == list(MOVE)
+
+
+def test_the_tie_between_two_roles_is_added_without_an_action(tmp_path):
+    cluster = Pair(tmp_path, describe({"db1": "prefers: n2"}, "resource"))
+    untied = cluster.changed(
+        lambda root: editor.remove(root.find(".//rsc_colocation[@rsc='primary-db1-vdb'][@with-rsc='primary-db1-vda']"))
+    )
+    assert (untied.after().actions, cluster.after().actions) == ([], [])
+
+
+def test_a_move_is_three_actions_of_the_guest(pair):
+    assert pair.moved("n2").actions == list(MOVE)
+
+
+def test_a_standby_migrates_all_guests_before_their_replicas_stop(tmp_path):
+    guests = {"db1": "", "db2": "", "web1": "after: [db1]", "web2": "after: [db2, web1]"}
+    cluster = Pair(tmp_path, describe({name: f"prefers: n1, {fields}" for name, fields in guests.items()}))
+    leaving = cluster.on_standby("n1")
+    assert {name: leaving.words[name] for name in guests} == dict.fromkeys(guests, "Migrate")
+    for name in guests:
+        order = leaving.of(name, f"drbd-{name}-vda", f"drbd-{name}-vdb")
+        assert [action.split()[1] for action in order] == ["migrate_to", "migrate_from", "stop", "stop", "stop"]
+        assert order[2] == f"{name} stop n1"
+    assert cluster.then().after().actions == []
+
+
+def record(root, actions, rc="0"):
+    """Write the results of the actions of a move into a CIB."""
+    digest = last(root, "n1", "db1").get("op-digest")
+    for number, (name, task, node) in enumerate((action.split() for action in actions), start=100):
+        for monitor in of(root, node, name).findall(f"lrm_rsc_op[@id='{name}_monitor_10000']"):
+            of(root, node, name).remove(monitor)
+        key = KEY.format(number=number)
+        last(root, node, name).attrib.update(
+            {"operation": task, "operation_key": f"{name}_{task}_0", "call-id": str(number), "rc-code": rc,
+             "transition-key": key, "transition-magic": f"0:{rc};{key}", "op-digest": digest}
+        )  # fmt: skip
+        if task.startswith("migrate"):
+            last(root, node, name).attrib.update({"migrate_source": "n1", "migrate_target": "n2"})
+
+
+@pytest.mark.parametrize("done", [1, 2, 3])
+@pytest.mark.parametrize(
+    "why", [standby("n1"), ("cibadmin", "--create", "-o", "constraints", "-X", TO_N2)], ids=["standby", "move"]
+)
+def test_a_move_that_a_change_of_the_cluster_breaks_off_is_finished(pair, why, done):
+    rest = pair.changed(lambda root: record(root, MOVE[:done])).after(edit=why)
+    assert rest.of("db1") == list(MOVE[done:])
+    assert all(action.endswith(" stop n1") for action in rest.actions[len(MOVE) - done :])
+
+
+@pytest.mark.parametrize(
+    "why",
+    [(), standby("n1"), ("crm_attribute", "-t", "status", "-N", "n1", "-n", "shutdown", "-v", "1700000000")],
+    ids=["nothing", "standby", "shutdown"],
+)
+def test_a_guest_whose_migration_has_failed_runs_on_and_keeps_its_replicas(pair, why):
+    pair.moved("n2", "--op-fail", "db1_migrate_to_0@n1=1")
+    blocked = pair.then().after(edit=why)
+    assert (blocked.of("db1"), on_drbd(blocked), blocked.fenced) == ([], [], [])
+
+
+def test_the_replicas_of_such_a_guest_do_not_count_as_about_to_stop(pair):
+    pair.moved("n2", "--op-fail", "db1_migrate_to_0@n1=1")
+    assert crm_simulate.simulate(HOST, pair.then().path.read_text()).disruptions() == ()
+
+
+def test_the_peer_leaves_and_returns_without_an_action_on_the_guests_node(tmp_path):
+    cluster = Pair(tmp_path, describe({"db1": "prefers: n1", "web1": "prefers: n2"}))
+    for node in ("n2", "n1"):
+        cluster.on_standby(node)
+        back = cluster.then().after(edit=standby(node, "off"))
+        assert {action.partition(" ")[2] for action in back.actions} == {f"start {node}"}
+        assert not back.of("db1", "web1")
+        cluster = cluster.then()
+    assert {action.partition(" ")[2] for action in cluster.on_standby("n1").actions} == {"stop n1"}
+
+
+def test_a_lost_node_is_fenced_and_the_guest_starts_beside_replicas_that_stay(pair):
+    lost = pair.after("--node-fail", "n1")
+    assert (lost.fenced, lost.of("db1"), on_drbd(lost)) == (["n1"], ["db1 start n2"], [])
+
+
+def test_a_guest_is_restarted_around_a_replica_that_fails_below_it(pair):
+    failed = pair.after("--op-inject", "drbd-db1-vdb_monitor_10000@n1=1")
+    assert failed.actions == ["db1 stop n1", "drbd-db1-vdb stop n1", "drbd-db1-vdb start n1", "db1 start n1"]
+
+
+def test_the_replicas_of_a_stopped_guest_stop_with_their_node(pair):
+    pair.after(edit=("crm_resource", "-r", "db1", "--meta", "-p", "target-role", "-v", "Stopped"))
+    assert sorted(on_drbd(pair.then().on_standby("n1"))) == ["drbd-db1-vda stop n1", "drbd-db1-vdb stop n1"]
+
+
+def test_a_replica_that_fails_on_the_peer_leaves_the_guest_alone(pair):
+    failed = pair.after("--op-inject", "drbd-db1-vdb_monitor_10000@n2=1")
+    assert failed.actions == ["drbd-db1-vdb stop n2", "drbd-db1-vdb start n2"]
