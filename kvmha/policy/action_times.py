@@ -62,6 +62,13 @@ def time_of_decision(snapshot: ClusterSnapshot, after: TimeRange) -> TimeRange:
     return after.plus(timing.decision_time(snapshot.seconds("transition-delay")))
 
 
+def expected_start_s(resource: Resource) -> float | None:
+    """Return what a start takes, with the promotion of the disks that a guest holds; None for the usual time."""
+    if resource.start_s is None and resource.holds_disks:
+        return USUAL_S[GUEST, "start"] + USUAL_S[PRIMARY, "start"]
+    return resource.start_s
+
+
 def action_duration(resource: Resource | None, action: PlannedAction, bandwidth: float) -> TimeRange:
     """Return how long an action takes on a node with little else to do."""
     if not action.is_real:
@@ -70,10 +77,8 @@ def action_duration(resource: Resource | None, action: PlannedAction, bandwidth:
         return TimeRange(least_s=BRIEF_S, usual_s=BRIEF_S, most_s=20.0)
     if action.operation == "migrate_to":
         return _migration_duration(resource, bandwidth)
-    measured = {"start": resource.start_s, "stop": resource.stop_s}.get(action.operation)
+    measured = {"start": expected_start_s(resource), "stop": resource.stop_s}.get(action.operation)
     usual = USUAL_S.get((resource.kind, action.operation), OTHER_S) if measured is None else measured
-    if measured is None and resource.holds_disks:
-        usual += USUAL_S.get((PRIMARY, action.operation), 0.0)
     most = {"start": resource.start_timeout_s, "stop": resource.stop_timeout_s}.get(action.operation, 60.0)
     least = usual / 2 if measured is None else usual * 0.8
     return TimeRange(least_s=least, usual_s=usual, most_s=max(most, usual))

@@ -68,9 +68,8 @@ def predict_start_s(snapshot: ClusterSnapshot, after: Mapping[str, Sequence[str]
     answers_s: dict[str, float] = {}
     for wave in start_waves({name: after.get(name, ()) for name in guests}):
         for guest in (guests[name] for name in wave):
-            start_s = timing.start_time(guest.start_timeout_s, guest.start_s).usual_s
-            is_promotion_measured = guest.holds_disks and guest.start_s is not None
-            disks_s = replica_s + (0.0 if is_promotion_measured else promotion_s) if guest.disks else 0.0
+            start_s = timing.start_time(guest.start_timeout_s, action_times.expected_start_s(guest)).usual_s
+            disks_s = replica_s + (0.0 if guest.holds_disks else promotion_s) if guest.disks else 0.0
             runs_s = decided_s + disks_s + start_s
             others_s = [answers_s.get(other, 0.0) for other in after.get(guest.name, ())]
             answers_s[guest.name] = max([runs_s, *others_s]) + (guest.boot_s or 0.0)
