@@ -126,9 +126,11 @@ class DRBD(Agent):
 
     def _update_beside(self, resource: str, state: ReplicaState) -> ReplicaState:
         """Update the marks, constraints and notices of the replica, if a mark or a change says that it is needed."""
-        if mark := state_file.read(self.host, HELD_MARKS, resource):
-            self._watch_held_role(resource, state.replica, mark.get("opener", ""))
-        if self.host.exists(replica.dual_primary_mark(resource)):
+        is_migrating = self.host.exists(replica.dual_primary_mark(resource))
+        mark = state_file.read(self.host, HELD_MARKS, resource)
+        if mark and (is_migrating or not self._is_in_use(state.replica, mark.get("opener", ""))):
+            state = self._watch_held_role(resource, state)
+        if is_migrating:
             from kvmha.resources.drbd import dual_primary
 
             dual_primary.close(self)
@@ -152,13 +154,19 @@ class DRBD(Agent):
             state = state.replace(words={**state.words, **changes})
         return state
 
-    def _watch_held_role(self, resource: str, seen: replica.Replica, opener: str) -> None:
-        """See to a Primary role that a guest or a command holds, unless its last opener still has the device."""
+    def _is_in_use(self, seen: replica.Replica, opener: str) -> bool:
+        """Tell whether a held replica needs no care: its last opener still has the device, and its I/O goes on."""
         is_open = self.host.link(opener) in [f"/dev/drbd{minor}" for minor in seen.minors]
-        if not is_open or seen.suspended != "no" or self.env.is_probe:
-            from kvmha.resources.drbd.held_role import HeldRole
+        return is_open and seen.suspended == "no" and not self.env.is_probe
 
-            HeldRole(self.host, resource, self.env, timeout=self.time_left() * 0.7).watch(seen)
+    def _watch_held_role(self, resource: str, state: ReplicaState) -> ReplicaState:
+        """See to a Primary role that a guest or a command holds; return the state after that."""
+        from kvmha.resources.drbd.held_role import HeldRole
+
+        trouble = HeldRole(self.host, resource, self.env, timeout=self.time_left() * 0.6).watch(state.replica)
+        if not self.host.exists(state_file.path(HELD_MARKS, resource)):
+            return replica_state.gather_state(self, resource) or state
+        return state.replace(trouble=state.trouble or trouble)
 
     def _judge_unanswered(self, resource: str, error: CommandTimeout) -> int:
         """Return the exit code if drbdsetup does not answer: degraded for suspended_grace, as slow is not dead."""

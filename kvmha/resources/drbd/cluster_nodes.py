@@ -79,12 +79,20 @@ def _promoted_nodes(agent: Agent, resource: str, status: ClusterStatus) -> set[s
             return candidate.name in (instance, f"primary-{resource}")
         return candidate.name.partition(":")[0] == instance and candidate.role in PROMOTED_ROLES
 
-    ours = [candidate for candidate in status.resources if is_ours(candidate)]
+    nodes = {node for candidate in status.resources if is_ours(candidate) for node in candidate.nodes}
     is_plain = any(each.agent.endswith("kvmha:DRBD") and each.role == "Started" for each in status.resources)
-    if ours or not is_plain or sum(node.is_online for node in status.nodes) < 2:
-        return {node for candidate in ours for node in candidate.nodes}
+    if nodes or not is_plain or sum(node.is_online for node in status.nodes) < 2:
+        return nodes
+    return set(query_held(agent, resource))
+
+
+def query_held(agent: Agent, resource: str) -> dict[str, str]:
+    """Return by node the attribute of a role that a guest or a command holds. Raises CommandError if it is unknown."""
     limit = min(LIMIT, agent.time_left() / 2 + 0.1)
-    return set(attrd_updater.query_all(agent.host, HELD_ROLE_PREFIX + resource, timeout=limit) or ())
+    values = attrd_updater.query_all(agent.host, HELD_ROLE_PREFIX + resource, timeout=limit)
+    if values is None:
+        raise CommandError((attrd_updater.PROGRAM,), "does not reach the cluster")
+    return values
 
 
 def parse_node_map(text: str) -> list[tuple[str, str]]:

@@ -44,6 +44,14 @@ def demote_replica(agent: Agent, *, reserve: float = RESERVE) -> None:
         _record_role(agent, resource)
 
 
+def end_pending_promotion(agent: Agent, replica: Replica) -> None:
+    """Demote a replica that is not promoted: the kernel goes on with a promotion whose command was killed.
+
+    It makes one change of the role after the other, so this one comes last. Raises CommandTimeout.
+    """
+    _set_secondary(agent, replica)
+
+
 def _set_secondary(agent: Agent, replica: Replica, *, force: bool = False) -> str:
     """Make each device secondary; return the kernel's error, if any."""
     for argv in commands.secondary_argvs(replica, force=force):

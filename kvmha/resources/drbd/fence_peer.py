@@ -19,7 +19,15 @@ from kvmha.ocf.env import OcfEnv
 from kvmha.policy import dual_primary_rules, peer_fencing, promotion
 from kvmha.policy.peer_data import find_node_view, is_same_node
 from kvmha.policy.peer_fencing import CONSTRAIN, FENCE_PEER, FENCED, GIVE_UP, HANDLER_ERROR, OUTDATED, PeerFencingStep
-from kvmha.resources.drbd import cluster_nodes, dual_primary, openers, peer_data_store, replica_state, unfence_peer
+from kvmha.resources.drbd import (
+    cluster_nodes,
+    dual_primary,
+    held_mark,
+    openers,
+    peer_data_store,
+    replica_state,
+    unfence_peer,
+)
 from kvmha.resources.drbd.params import PARAMS
 from kvmha.tools import drbd
 from kvmha.tools.drbd import commands
@@ -145,6 +153,9 @@ def _has_guest(call: HandlerCall, resource: str, replica: Replica | None) -> boo
     """
     side = dual_primary.migration_side(call.host, resource)
     if side == dual_primary_rules.SOURCE and replica is not None:
+        if held_mark.is_marked(call.host, resource):
+            # Something else that has it open keeps such a replica promoted after the guest has left.
+            return openers.has_guest(call.host, replica)
         return bool(openers.describe_openers(call, replica))
     return side != dual_primary_rules.TARGET
 

@@ -1,7 +1,8 @@
 """The mark of a replica whose Primary role a guest or a command holds: a file on its node, and a private attribute.
 
 The file names a descriptor that had the device open, so that a monitor looks at one link and not at all processes. The
-attribute tells the other nodes that the replica is promoted, as no resource of the cluster does.
+attribute tells the other nodes that the replica is promoted, as no resource of the cluster does, and whether its guest
+is being migrated away.
 """
 
 from __future__ import annotations
@@ -9,6 +10,7 @@ from __future__ import annotations
 from kvmha import HELD_MARKS, HELD_ROLE_PREFIX
 from kvmha.host import CommandError
 from kvmha.ocf import state_file
+from kvmha.resources.drbd import replica_state
 from kvmha.tools.pacemaker import attrd_updater
 
 TYPE_CHECKING = False
@@ -18,6 +20,14 @@ if TYPE_CHECKING:
 
 LIMIT = 10.0
 """Seconds to write the attribute."""
+
+PROMOTED, MIGRATING = "1", "migrating"
+"""The values of the attribute; the second on the source, while migrate_to runs there."""
+
+
+def lock_path(resource: str) -> str:
+    """Return the file whose shared lock keeps a replica promoted while its device is closed."""
+    return f"{replica_state.LOCKS}/{resource}.held"
 
 
 def is_marked(host: Host, resource: str) -> bool:
@@ -36,20 +46,25 @@ def write(host: Host, resource: str, opener: str = "") -> None:
         state_file.write(host, HELD_MARKS, resource, {"opener": opener or "-"})
 
 
-def publish(host: Host, resource: str) -> None:
+def publish(agent: Agent, resource: str, value: str = PROMOTED) -> None:
     """Write the attribute. Raises CommandError."""
-    attrd_updater.write(host, HELD_ROLE_PREFIX + resource, "1", timeout=LIMIT)
+    attrd_updater.write(agent.host, HELD_ROLE_PREFIX + resource, value, timeout=_limit(agent))
 
 
 def try_to_publish(agent: Agent, resource: str) -> None:
     """Write the attribute, or log why not: DRBD's fencing keeps two replicas apart without it too."""
     try:
-        publish(agent.host, resource)
+        publish(agent, resource)
     except CommandError as error:
         agent.report.log(f"{resource}: cannot tell the cluster that it is promoted: {error}", warning=True)
 
 
-def remove(host: Host, resource: str) -> None:
+def remove(agent: Agent, resource: str) -> None:
     """Remove the attribute, and then the file. Raises CommandError, OSError."""
-    attrd_updater.write(host, HELD_ROLE_PREFIX + resource, "", timeout=LIMIT, ok=(0, attrd_updater.NO_CLUSTER))
-    state_file.remove(host, HELD_MARKS, resource)
+    allowed = (0, attrd_updater.NO_CLUSTER)
+    attrd_updater.write(agent.host, HELD_ROLE_PREFIX + resource, "", timeout=_limit(agent), ok=allowed)
+    state_file.remove(agent.host, HELD_MARKS, resource)
+
+
+def _limit(agent: Agent) -> float:
+    return min(LIMIT, agent.time_left() / 2 + 0.1)

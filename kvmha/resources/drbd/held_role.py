@@ -4,7 +4,8 @@ The promotion, the demotion and the time with two primaries are those of DRBDPri
 
 Invariant: a replica is never promoted here without its mark, and the mark goes only after the demotion. A marked
 replica is in use while its device is open, or while a process has its lock; whoever finds it unused demotes it. The
-clone's monitor looks too, so nothing stays promoted for a process that was killed.
+clone's monitor looks too, so nothing stays promoted for a process that was killed. Beside a promoted peer only an
+arriving guest gets the device, and only while migrate_to runs on that peer.
 """
 
 from __future__ import annotations
@@ -15,7 +16,9 @@ from kvmha.host import CommandError
 from kvmha.ocf import codes
 from kvmha.ocf.agent import OcfError
 from kvmha.ocf.env import OcfEnv
-from kvmha.resources.drbd import demote, dual_primary, held_mark, openers, promote, replica_state
+from kvmha.policy.dual_primary_rules import SOURCE, TARGET, has_promoted_peer
+from kvmha.resources.drbd import cluster_nodes, demote, dual_primary, held_mark, openers, promote, replica_state
+from kvmha.resources.drbd.held_mark import lock_path as lock_path
 from kvmha.resources.drbd.params import PARAMS
 from kvmha.resources.drbd.primary import DRBDPrimary
 
@@ -32,12 +35,13 @@ LIMIT = 60.0
 CLOSE_LIMIT = 3.0
 """Seconds for a device to be closed by what opens it for a moment: udev reads each device that was written."""
 
+LOCK_LIMIT = 1.0
+"""Seconds for a monitor to let go of the lock."""
+
+ATTRIBUTE_LIMIT = 5.0
+"""Seconds for an attribute to arrive from another node."""
+
 POLL = 0.2
-
-
-def lock_path(resource: str) -> str:
-    """Return the file whose shared lock keeps a replica promoted while its device is closed."""
-    return f"{replica_state.LOCKS}/{resource}.held"
 
 
 @contextlib.contextmanager
@@ -72,88 +76,203 @@ class HeldRole(DRBDPrimary):
     @contextlib.contextmanager
     def locked(self) -> Iterator[None]:
         """Keep the replica from being demoted."""
-        lock = self.host.lock(lock_path(self.resource), timeout=self.time_left() / 2, is_shared=True)
-        if lock is None:
-            raise OcfError(codes.ERR_GENERIC, f"{self.resource}: cannot promote: its demotion has not ended")
-        try:
+        with self._lock(lock_path(self.resource), self.time_left() / 2, is_shared=True) as is_locked:
+            if not is_locked:
+                raise OcfError(codes.ERR_GENERIC, f"{self.resource}: cannot promote: its demotion has not ended")
             yield
-        finally:
-            self.host.unlock(lock)
+
+    # ---------------------------------------------------------------- promotion
+
+    def check(self) -> None:
+        """Raise as ``promote`` would for a peer that may have newer data, and change nothing."""
+        promote.promote_replica(self, is_trial=True)
 
     def promote(self) -> None:
         """Promote the replica, under its lock. A command on a peer gets half of the time to let go of it."""
         held_mark.write(self.host, self.resource)
         dual_primary.close(self, now=True)
-        promote.promote_replica(self, peer_patience=self.time_left() / 2)
-        held_mark.try_to_publish(self, self.resource)
+        replica: Replica | None = promote.promote_replica(self, peer_patience=self.time_left() / 2).replica
+        self._publish()
+        # A migration may have left both nodes promoted, and DRBD then refuses nothing.
+        for _ in self.host.poll(self.time_left() / 2, POLL):
+            if replica is None or not has_promoted_peer(replica):
+                return
+            replica = self.read_replica()
+        raise OcfError(codes.ERR_GENERIC, f"{self.resource}: cannot be used here: another node is promoted too")
+
+    def take_over(self) -> None:
+        """Hold the role from now on, if the replica is promoted."""
+        replica = self.read_replica()
+        if replica is not None and replica.is_promoted:
+            with self.locked():
+                held_mark.write(self.host, self.resource)
+                self._publish()
+
+    def _publish(self) -> None:
+        """Tell the cluster that the replica is promoted and not migrating, unless migrate_to runs; under its lock."""
+        with self._lock(self._migration_lock, 0.0, is_shared=True) as is_over:
+            if is_over and held_mark.is_marked(self.host, self.resource):
+                held_mark.try_to_publish(self, self.resource)
+
+    # ---------------------------------------------------------------- migration
+
+    @contextlib.contextmanager
+    def migrating(self) -> Iterator[None]:
+        """Show on the source that migrate_to runs. The lock ends with the process, which the monitor then sees."""
+        with self._lock(self._migration_lock, self.time_left() / 2) as is_locked:
+            if not is_locked:
+                raise OcfError(codes.ERR_GENERIC, f"{self.resource}: an earlier migration has not ended")
+            yield
+
+    def allow_target(self) -> None:
+        """Allow two primaries on the source, and let the target promote; within ``migrating``."""
+        self._wait_for_single_opener()
+        self.migrate_to()
+        with self.locked():
+            held_mark.write(self.host, self.resource)
+            held_mark.publish(self, self.resource, held_mark.MIGRATING)
+
+    def _wait_for_single_opener(self) -> None:
+        """Raise OcfError if more than the guest has the device open: this node would stay promoted after it."""
+        replica = self.read_replica()
+        if replica is None:
+            return
+        for _ in self.host.poll(min(CLOSE_LIMIT, self.time_left() / 4), POLL):
+            if all(len(openers.find_openers(self.host, minor)) <= 1 for minor in replica.minors):
+                return
+        reason = f"{self.resource}: cannot allow two primaries: {openers.describe_openers(self, replica)}"
+        raise OcfError(codes.ERR_GENERIC, reason)
 
     def promote_as_target(self) -> None:
-        """Promote the replica beside the source of a migration, under its lock."""
+        """Promote the replica beside the source of a migration, under its lock; one that is promoted is judged too."""
+        source = self.env.migrate_source
+        # The guest's mark outlasts its migration.
+        tries = self.host.poll(min(ATTRIBUTE_LIMIT, self.time_left() / 4), POLL)
+        if not any(cluster_nodes.query_held(self, self.resource).get(source) == held_mark.MIGRATING for _ in tries):
+            reason = f"{self.resource}: the cluster is not migrating its guest (use kvmha migrate)"
+            raise OcfError(codes.ERR_GENERIC, reason)
         held_mark.write(self.host, self.resource)
         # First: if the two lose each other from now on, the source has to know that this node may write.
-        held_mark.publish(self.host, self.resource)
-        self.migrate_from()
+        held_mark.publish(self, self.resource)
+        self.promote_beside(source)
 
-    def take_over(self) -> bool:
-        """Tell whether the replica is promoted, and hold its role from now on if it is."""
-        replica = self.read_replica()
-        if replica is None or not replica.is_promoted:
+    def take_back(self, wait: float) -> None:
+        """Leave one primary after a migration that has failed, on whichever node the guest is; on the source."""
+        self.release(wait=0.0)
+        with self.locked():
+            self._publish()
+        for _ in self.host.poll(min(wait, self.time_left() / 2), POLL):
+            replica = self.read_replica()
+            if replica is None or not replica.is_promoted or not has_promoted_peer(replica):
+                break
+        dual_primary.close(self, now=True)
+
+    def _end_dead_migration(self) -> None:
+        """Take back on the source what a migrate_to that no longer runs has allowed."""
+        with self.locked(), self._lock(self._migration_lock, 0.0, is_shared=True) as is_over:
+            if is_over:
+                self._publish()
+                dual_primary.close(self, now=True)
+
+    def _is_given_up(self) -> bool:
+        """Tell on the target whether the source says that its migration is over; False if that is not known."""
+        try:
+            values = list(cluster_nodes.query_held(self, self.resource).values())
+        except CommandError:
             return False
-        held_mark.write(self.host, self.resource)
-        held_mark.try_to_publish(self, self.resource)
-        return True
+        return len(values) > 1 and held_mark.MIGRATING not in values
 
-    def watch(self, replica: Replica) -> None:
-        """Do a monitor's work for a marked replica that is probed or suspended, or whose last opener has gone."""
-        if self.env.is_probe:
-            if replica.is_promoted:
-                # The cluster forgets a node's attributes when Pacemaker stops there.
-                held_mark.try_to_publish(self, self.resource)
-        elif "fencing" in replica.suspended:
+    @property
+    def _migration_lock(self) -> str:
+        return f"{replica_state.LOCKS}/{self.resource}.migration"
+
+    # ------------------------------------------------------------------ monitor
+
+    def watch(self, replica: Replica) -> str:
+        """Do a monitor's work for a marked replica that is not simply in use; return what is wrong with it."""
+        if "fencing" in replica.suspended and not self.env.is_probe:
             self.resume_io(replica)
-        descriptor = openers.find_descriptor(self.host, replica)
-        if descriptor:
-            self._note_opener(descriptor)
-        elif replica.suspended == "no" and not dual_primary.awaits_guest(self.host, self.resource):
-            self.release(wait=0.0)
+        side = dual_primary.migration_side(self.host, self.resource)
+        try:
+            if self.env.is_probe and replica.is_promoted:
+                # The cluster forgets a node's attributes when Pacemaker stops there.
+                with self.locked():
+                    self._publish()
+            if side == SOURCE:
+                self._end_dead_migration()
+            # Over a path that is cut libvirt hears nothing of the end, and keeps the copy for hours.
+            elif (copies := openers.find_arriving(self.host, replica)) and self._is_given_up():
+                openers.end_arriving(self, replica, copies)
+            descriptor = openers.find_descriptor(self.host, replica)
+            if descriptor:
+                self._note_opener(descriptor)
+        except (OcfError, OSError) as error:
+            self._warn(str(error))
+            return ""
+        if not descriptor and replica.suspended == "no":
+            self.release(wait=0.0, spares_target=True)
+        if side != TARGET and has_promoted_peer(replica) and not openers.has_guest(self.host, replica):
+            opened_by = openers.describe_openers(self, replica)
+            return opened_by and f"stays promoted beside another node: {opened_by}"
+        return ""
 
-    def release(self, *, wait: float = CLOSE_LIMIT) -> None:
-        """Demote a marked replica unless it is in use. A failure is logged: the monitor tries again."""
+    def _note_opener(self, descriptor: str) -> None:
+        with self.locked():
+            if held_mark.is_marked(self.host, self.resource):
+                held_mark.write(self.host, self.resource, descriptor)
+
+    # ----------------------------------------------------------------- demotion
+
+    def release(self, *, wait: float = CLOSE_LIMIT, spares_target: bool = False) -> None:
+        """Demote a marked replica unless it is in use. A failure is logged: the monitor tries again.
+
+        With ``spares_target`` it is in use also from libvirt's hook until the arriving QEMU has opened it.
+        """
         if not held_mark.is_marked(self.host, self.resource):
             return
+        wait = min(wait, self.time_left() / 3)
         try:
-            lock = self.host.lock(lock_path(self.resource), timeout=0.0)
-            if lock is not None:
-                try:
-                    self._release(min(wait, self.time_left() / 2))
-                finally:
-                    self.host.unlock(lock)
+            with self._lock(lock_path(self.resource), min(wait, LOCK_LIMIT)) as is_free:
+                if is_free and held_mark.is_marked(self.host, self.resource) and not (spares_target and self._awaits()):
+                    self._release(wait)
         except (OcfError, CommandError, OSError) as error:
             self._warn(f"stays promoted: {error}")
 
+    def _awaits(self) -> bool:
+        return dual_primary.awaits_guest(self.host, self.resource) and not self._is_given_up()
+
     def _release(self, wait: float) -> None:
         replica = self.read_replica()
-        if replica is not None and replica.is_promoted:
-            for _ in self.host.poll(wait, POLL):
-                opened_by = openers.describe_openers(self, replica)
-                if not opened_by:
-                    break
-                if openers.has_guest(self.host, replica):
-                    return
-                # The command that has begun them no longer holds the replica.
-                openers.end_copies(self, replica)
-            else:
-                if wait:
-                    self._warn(f"stays promoted until it is closed: {opened_by}")
+        if replica is not None:
+            if not replica.is_promoted:
+                demote.end_pending_promotion(self, replica)
+            elif not self._wait_until_closed(replica, wait):
                 return
             demote.demote_replica(self, reserve=max(self.time_left() - CLOSE_LIMIT, 0.0))
         dual_primary.close(self, now=True)
-        held_mark.remove(self.host, self.resource)
+        held_mark.remove(self, self.resource)
 
-    def _note_opener(self, descriptor: str) -> None:
-        with contextlib.suppress(OSError, OcfError), self.locked():
-            if held_mark.is_marked(self.host, self.resource):
-                held_mark.write(self.host, self.resource, descriptor)
+    def _wait_until_closed(self, replica: Replica, wait: float) -> bool:
+        """Tell whether nothing has the device open; a guest is not waited for."""
+        for _ in self.host.poll(wait, POLL):
+            opened_by = openers.describe_openers(self, replica)
+            if not opened_by:
+                return True
+            if openers.has_guest(self.host, replica):
+                return False
+            # The command that has begun them no longer holds the replica.
+            openers.end_copies(self, replica)
+        if wait:
+            self._warn(f"stays promoted until it is closed: {opened_by}")
+        return False
+
+    @contextlib.contextmanager
+    def _lock(self, path: str, timeout: float, *, is_shared: bool = False) -> Iterator[bool]:
+        lock = self.host.lock(path, timeout=timeout, is_shared=is_shared)
+        try:
+            yield lock is not None
+        finally:
+            self.host.unlock(lock)
 
     def _warn(self, text: str) -> None:
         self.report.log(f"{self.resource}: {text}", warning=True)

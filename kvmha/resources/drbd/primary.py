@@ -67,7 +67,9 @@ class DRBDPrimary(Agent):
         replica = self.read_replica()
         if replica is None or not replica.is_promoted:
             return codes.NOT_RUNNING
-        if "fencing" in replica.suspended and not self.env.is_probe:
+        if self.env.is_probe:
+            self._end_hold()
+        elif "fencing" in replica.suspended:
             self.resume_io(replica)
         if replica.fails_io:
             raise OcfError(codes.ERR_GENERIC, f"{self.resource}: all I/O fails since it was demoted by force")
@@ -75,13 +77,27 @@ class DRBDPrimary(Agent):
 
     def start(self) -> int:
         """Promote DRBD here, if no other node may hold newer data or write."""
-        from kvmha.resources.drbd import dual_primary, held_mark, promote
+        from kvmha.resources.drbd import dual_primary, promote
 
+        self._end_hold()
         dual_primary.close(self, now=True)
         promote.promote_replica(self)
-        if held_mark.is_marked(self.host, self.resource):
-            held_mark.remove(self.host, self.resource)
         return codes.SUCCESS
+
+    def _end_hold(self) -> None:
+        """Take the role over from a guest or a command that holds it, whose end would demote the replica."""
+        from kvmha.host import CommandError
+        from kvmha.resources.drbd import held_mark
+
+        if not held_mark.is_marked(self.host, self.resource):
+            return
+        lock = self.host.lock(held_mark.lock_path(self.resource), timeout=self.time_left() / 3, is_shared=True)
+        try:
+            held_mark.remove(self, self.resource)
+        except CommandError as error:
+            self.report.log(f"{self.resource}: is still held by a guest or a command: {error}", warning=True)
+        finally:
+            self.host.unlock(lock)
 
     def stop(self) -> int:
         """Demote DRBD here, and check that it is demoted; then allow one primary only."""
@@ -124,23 +140,24 @@ class DRBDPrimary(Agent):
 
     def migrate_from(self) -> int:
         """Promote DRBD on the target of the migration, beside its source."""
-        from kvmha.resources.drbd import dual_primary, promote
-
         if not self.env.migrate_source:
             raise OcfError(codes.ERR_ARGS, "migrate_from: no source given (Pacemaker names it)")
         replica = self.read_replica()
-        if replica is not None and replica.is_promoted:
-            return codes.SUCCESS
-        source = dual_primary.open_for_source(self, self.env.migrate_source)
+        if replica is None or not replica.is_promoted:
+            self.promote_beside(self.env.migrate_source)
+        return codes.SUCCESS
+
+    def promote_beside(self, node: str) -> None:
+        """Allow two primaries, and promote DRBD beside the source of a migration. Raises OcfError."""
+        from kvmha.resources.drbd import dual_primary, promote
+
+        source = dual_primary.open_for_source(self, node)
         try:
             # A monitor that started a moment earlier, on either node, may revoke what was allowed just now.
-            promote.promote_replica(
-                self, beside=source, allow=lambda: dual_primary.open_for_source(self, self.env.migrate_source)
-            )
+            promote.promote_replica(self, beside=source, allow=lambda: dual_primary.open_for_source(self, node))
         except OcfError:
             dual_primary.close(self, now=True)
             raise
-        return codes.SUCCESS
 
     def validate_all(self) -> int:
         """Check that DRBD's tools are there."""

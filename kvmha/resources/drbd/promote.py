@@ -31,11 +31,17 @@ RESERVE = 3.0
 
 
 def promote_replica(
-    agent: Agent, *, beside: str = "", allow: Callable[[], object] | None = None, peer_patience: float = 0.0
-) -> None:
-    """Promote the replica. Raises OcfError with the reason if that is refused or fails.
+    agent: Agent,
+    *,
+    beside: str = "",
+    allow: Callable[[], object] | None = None,
+    peer_patience: float = 0.0,
+    is_trial: bool = False,
+) -> ReplicaState:
+    """Promote the replica, and return its state. Raises OcfError with the reason if that is refused or fails.
 
-    ``peer_patience`` is how long a connected peer that is promoted may take to be demoted.
+    ``peer_patience`` is how long a connected peer that is promoted may take to be demoted. A trial ends before DRBD is
+    asked.
     """
     resource = replica_state.resource_name(agent)
     started_at = agent.host.now()
@@ -50,7 +56,10 @@ def promote_replica(
         if not is_single_primary and _promoted_peers(state.replica):
             is_single_primary = _forbid_two_primaries(agent, resource)
         tried_at = agent.host.now()
-        reason = promotion_error(agent, state, beside) or _try_promote(agent, state, beside)
+        refusal = promotion_error(agent, state, beside)
+        if is_trial and not refusal:
+            return state
+        reason = refusal or _try_promote(agent, state, beside)
         if not reason:
             continue
         # In an attempt of many seconds DRBD may have lost its peer, and learned that it is off: the next one succeeds.
@@ -66,6 +75,7 @@ def promote_replica(
     if state.trouble:
         agent.report.log(f"{resource}: {state.trouble}", warning=True)
     promotion_score.update_score(agent, resource, peer_notice.update_notice(agent, resource, state))
+    return state
 
 
 def promotion_error(agent: Agent, state: ReplicaState, beside: str = "") -> str | None:

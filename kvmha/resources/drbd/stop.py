@@ -68,12 +68,24 @@ def _last_notice(agent: Agent, resource: str) -> str:
     return state_file.read(agent.host, replica_state.STATE_FILE, resource).get("told", "")
 
 
+def _remove_kept_mark(agent: Agent, resource: str) -> None:
+    """Remove a mark that a command's lock has kept: the peers would take their replicas for old."""
+    from kvmha.resources.drbd import held_mark
+
+    try:
+        if held_mark.is_marked(agent.host, resource):
+            held_mark.remove(agent, resource)
+    except (CommandError, OSError) as error:
+        agent.report.log(f"{resource}: {error}", warning=True)
+
+
 def _clean_up(agent: Agent, resource: str, *, notice: str) -> None:
     """Delete the score, and keep only the notice for the other nodes about a replica that is down."""
     if agent.host.exists(state_file.path(HELD_MARKS, resource)):
         from kvmha.resources.drbd.held_role import HeldRole
 
-        HeldRole(agent.host, resource, agent.env, timeout=agent.time_left() / 2).release()
+        HeldRole(agent.host, resource, agent.env, timeout=agent.time_left() / 2).release(wait=0.0)
+        _remove_kept_mark(agent, resource)
     stored_values = state_file.read(agent.host, replica_state.STATE_FILE, resource)
     if stored_values.get("score"):
         promotion_score.delete_score(agent, resource)

@@ -1,18 +1,19 @@
 """A guest's DRBD disks, whose Primary roles follow it inside its own actions (the parameter ``drbd_resources``).
 
 Invariant: a start promotes all disks or none. Two primaries are allowed only inside migrate_to, which takes that back
-whatever becomes of the migration. No stop fails for a disk: DRBD promotes no peer beside one that is still open.
+whatever becomes of the migration. No stop fails for a disk, or takes longer than its time for one: while a replica is
+promoted no other node starts the guest.
 """
 
 from __future__ import annotations
 
 import contextlib
 import functools
+import re
 
 from kvmha.host import CommandError
 from kvmha.ocf import codes
 from kvmha.ocf.agent import OcfError
-from kvmha.policy import dual_primary_rules
 from kvmha.resources.drbd import dual_primary, held_mark, openers
 from kvmha.resources.drbd.held_role import HeldRole
 from kvmha.tools.qemu import qemu_process
@@ -34,18 +35,33 @@ RELEASE_LIMIT = 20.0
 TARGET_LIMIT = 10.0
 """Seconds for the target of a failed migration to be demoted. After them the monitors of the replicas see to it."""
 
-POLL = 0.25
+LOOK_LIMIT = 5.0
+"""Seconds for the look at DRBD before a stop."""
+
+HOOK_PREFIX = "kvmha's hook: "
+"""What the hook writes before the reason of a refusal; libvirt passes that on behind a command line."""
+
+NOT_PROMOTED = r"'/dev/drbd[^']*': (Wrong medium type|Read-only file system)"
+"""QEMU's words for a device that is not promoted."""
 
 
 def for_each(host: Host, roles: Sequence[HeldRole], act: Callable[[HeldRole], object]) -> None:
-    """Do the same for all roles at one time, and raise the first error when all have ended."""
-    if len(roles) == 1:
-        act(roles[0])
-    elif roles:
+    """Do the same for all roles at one time; raise the first error when all have ended, or their time has."""
+    if roles:
         calls = [functools.partial(act, role) for role in roles]
         for answer in host.call_in_parallel(calls, what="DRBD", timeout=roles[0].time_left() + 1.0):
             if isinstance(answer, BaseException):
                 raise answer
+
+
+def explain_failure(reason: str, target: str) -> str:
+    """Return the reason of a failed migration with the target's refusal in place of libvirt's words around it."""
+    outcome, _, words = reason.partition(": libvirt says: ")
+    if HOOK_PREFIX in words:
+        return f"{outcome}: {target}: {words.rpartition(HOOK_PREFIX)[2]}"
+    if re.search(NOT_PROMOTED, words):
+        return f"{outcome}: {target} has not run kvmha's hook (upgrade kvmha, reload libvirtd)"
+    return reason
 
 
 class DrbdDisks:
@@ -64,6 +80,9 @@ class DrbdDisks:
                 for role in roles:
                     locks.enter_context(role.locked())
                 try:
+                    if len(roles) > 1:
+                        # A disk that is promoted without its peer is lost to that node, which may have the others.
+                        for_each(self._host, roles, HeldRole.check)
                     for_each(self._host, roles, HeldRole.promote)
                 except OcfError as error:
                     raise OcfError(codes.ERR_GENERIC, error.reason) from None
@@ -77,7 +96,7 @@ class DrbdDisks:
         unmarked = (resource for resource in self._named if not held_mark.is_marked(self._host, resource))
         self._try(unmarked, HeldRole.take_over)
 
-    def find_open(self, guest: GuestIdentity) -> list[str]:
+    def find_open(self, guest: GuestIdentity, limit: float = AGREEMENT_LIMIT) -> list[str]:
         """Return the resources that the guest holds and has open: its definition may have changed since its start.
 
         Raises CommandError.
@@ -86,7 +105,7 @@ class DrbdDisks:
 
         known = {*self._named, *held_mark.list_marked(self._host)}
         pids = qemu_process.find_processes(self._host, guest)
-        replicas = drbd.replicas(self._host, timeout=min(AGREEMENT_LIMIT, self._agent.time_left())) if pids else ()
+        replicas = drbd.replicas(self._host, timeout=min(limit, self._agent.time_left())) if pids else ()
         return [
             replica.resource
             for replica in replicas
@@ -97,9 +116,9 @@ class DrbdDisks:
     def released_after_stop(self, guest: GuestIdentity | None) -> Iterator[None]:
         """Demote the disks once the guest has stopped."""
         resources = list(self._named)
-        with contextlib.suppress(CommandError):
+        with contextlib.suppress(CommandError, OSError):
             if guest is not None and set(held_mark.list_marked(self._host)) - set(resources):
-                resources += self.find_open(guest)
+                resources += self.find_open(guest, min(LOOK_LIMIT, self._agent.time_left() / 10))
         yield
         self.take_over()
         self.release(dict.fromkeys(resources))
@@ -107,27 +126,22 @@ class DrbdDisks:
     @contextlib.contextmanager
     def two_primaries(self, resources: Sequence[str]) -> Iterator[None]:
         """Allow two primaries for a migration, in which the target's libvirt promotes them. Raises OcfError."""
-        self.take_over()
+        roles = self._make_roles(resources, min(AGREEMENT_LIMIT, self._agent.time_left() / 2))
         try:
-            roles = self._make_roles(resources, min(AGREEMENT_LIMIT, self._agent.time_left() / 2))
-            for_each(self._host, roles, HeldRole.migrate_to)
-            yield
-        except Exception:
-            self._try(resources, self._take_back)
-            raise
+            with contextlib.ExitStack() as locks:
+                for role in roles:
+                    locks.enter_context(role.migrating())
+                for_each(self._host, roles, HeldRole.allow_target)
+                yield
+        except (OcfError, CommandError, OSError) as error:
+            self._try(resources, lambda role: role.take_back(TARGET_LIMIT))
+            raise OcfError(codes.ERR_GENERIC, explain_failure(str(error), self._agent.env.migrate_target)) from None
         self.release(resources)
-
-    def _take_back(self, role: HeldRole) -> None:
-        """Leave one primary after a migration that has failed, on whichever node the guest is."""
-        role.release(wait=0.0)
-        for _ in self._host.poll(min(TARGET_LIMIT, role.time_left() / 2), POLL):
-            replica = role.read_replica()
-            if replica is None or not replica.is_promoted or not dual_primary_rules.has_promoted_peer(replica):
-                break
-        dual_primary.close(role, now=True)
 
     def end_migration(self) -> None:
         """Allow one primary only on the node on which the guest has arrived."""
+        # DRBD 9 with auto-promote needs no hook.
+        self.take_over()
         marked = (resource for resource in self._named if dual_primary.is_marked(self._host, resource))
         self._try(marked, dual_primary.close)
 
@@ -137,8 +151,9 @@ class DrbdDisks:
 
     def _try(self, resources: Iterable[str], act: Callable[[HeldRole], object]) -> None:
         """Do what the monitors of the replicas would do later, so that a failure is only logged."""
+        timeout = min(RELEASE_LIMIT, self._agent.time_left(1.0))
         try:
-            for_each(self._host, self._make_roles(resources, min(RELEASE_LIMIT, self._agent.time_left(1.0))), act)
+            for_each(self._host, self._make_roles(resources if timeout else (), timeout), act)
         except (OcfError, CommandError, OSError) as error:
             self._agent.report.log(f"DRBD: {error}", warning=True)
 

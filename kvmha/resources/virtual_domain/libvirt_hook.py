@@ -17,7 +17,7 @@ from kvmha.ocf.env import OcfEnv
 from kvmha.policy.dual_primary_rules import TARGET
 from kvmha.resources.drbd import dual_primary
 from kvmha.resources.drbd.held_role import HeldRole
-from kvmha.resources.virtual_domain.drbd_disks import for_each
+from kvmha.resources.virtual_domain.drbd_disks import HOOK_PREFIX, for_each
 from kvmha.tools.qemu import qemu_process
 
 TYPE_CHECKING = False
@@ -47,11 +47,11 @@ def run(arguments: list[str], xml: str, host: Host) -> int:
                 for_each(host, roles, HeldRole.promote_as_target)
         except (OcfError, CommandError, OSError) as error:
             _release(host, env, resources)
-            print(error, file=sys.stderr, flush=True)
+            print(f"{HOOK_PREFIX}{error}", file=sys.stderr, flush=True)
             return 1
     return 0
 
 
 def _release(host: Host, env: OcfEnv, resources: list[str]) -> None:
-    with contextlib.suppress(CommandError):
+    with contextlib.suppress(CommandError, OSError):
         for_each(host, [HeldRole(host, name, env, timeout=RELEASE_LIMIT) for name in resources], HeldRole.release)

@@ -107,8 +107,13 @@ def find_marked_guest(host: Host, resource: str) -> GuestIdentity | None:
 
 
 def parse_drbd_mark(xml: str) -> tuple[str, str, list[str]]:
-    """Return the resource of a migrating guest, the node that it comes from, and the DRBD resources that it holds."""
+    """Return the resource of a migrating guest, the node that it comes from, and the DRBD resources that it holds.
+
+    A mark that was copied from the definition of another guest does not count.
+    """
     element = _find_mark(xml)
+    if f"<uuid>{_attribute(element, 'uuid')}</uuid>" not in xml:
+        return "", "", []
     return _attribute(element, "name"), _attribute(element, "source"), _attribute(element, "drbd_resources").split()
 
 
