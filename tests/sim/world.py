@@ -49,6 +49,8 @@ class World(Parts):
         """Each is called with the world between two steps, if something has changed."""
         self.is_line_cut = False
         """Whether the nodes of one site have no link to those of the other."""
+        self.cut_paths = set()
+        """The programs, drbd or libvirt, that reach no other node while the cluster's own links are whole."""
         self._timers, self._counter, self._volumes, self._commands, self._watched = [], 0, 0, 0, -1
         self.threads, self.scheduler, self.thread, self._failure = [], None, None, None
 
@@ -241,9 +243,9 @@ class World(Parts):
         by_address = (node for node in self.nodes.values() if name in node.addresses)
         return self.nodes.get(name) or next(by_address, None) or self.nodes.get(name.partition(".")[0])
 
-    def can_reach(self, one, other):
-        """Tell whether two nodes are up, and have a link."""
-        if self.is_line_cut and one.site != other.site:
+    def can_reach(self, one, other, path=""):
+        """Tell whether two nodes are up, and have a link; with ``path`` one for that program."""
+        if (self.is_line_cut and one.site != other.site) or (path in self.cut_paths and one is not other):
             return False
         return one.is_up and other.is_up and (one is other or not (one.is_cut_off or other.is_cut_off))
 
@@ -257,6 +259,12 @@ class World(Parts):
         """Cut the line between the sites, or mend it."""
         self.is_line_cut = is_cut
         self.note(f"the line between the sites is {'cut' if is_cut else 'mended'}")
+        self.network_changed()
+
+    def cut_path(self, path, is_cut=True):
+        """Cut the network of one program, or mend it."""
+        self.cut_paths = self.cut_paths | {path} if is_cut else self.cut_paths - {path}
+        self.note(f"the path of {path} is {'cut' if is_cut else 'mended'}")
         self.network_changed()
 
     def network_changed(self):

@@ -95,9 +95,7 @@ class virConnect(Handle):
 
     def reach(self):
         """Wait until the daemon is heard; without a keepalive that may be for ever. Raises libvirtError."""
-        self.world.wait_until(
-            lambda: self._is_closed or (self.world.can_reach(self.process.node, self.node) and not self.daemon.is_stuck)
-        )
+        self.world.wait_until(lambda: self._is_closed or (self.daemon.hears(self.process) and not self.daemon.is_stuck))
         if self._is_closed or not self.daemon.is_running or self.daemon.starts != self._start:
             self._is_closed = True
             raise libvirtError("SYSTEM_ERROR", "End of file while reading data: Input/output error", "RPC")
@@ -112,7 +110,7 @@ def open(uri, *, is_read_only=False):
     if node is None:
         raise libvirtError("SYSTEM_ERROR", f"Unable to resolve address '{name}': Name or service not known", "RPC")
     fails = world.step(f"libvirt on {node.name}: open")
-    if not world.wait_until(lambda: world.can_reach(here, node), CONNECT_S):
+    if not world.wait_until(lambda: world.can_reach(here, node, "libvirt"), CONNECT_S):
         raise libvirtError("SYSTEM_ERROR", f"unable to connect to server at '{name}': Connection timed out", "RPC")
     if fails or not node.part(Libvirtd).is_running:
         raise libvirtError("SYSTEM_ERROR", f"Failed to connect socket to '{SOCKET}': Connection refused", "RPC")

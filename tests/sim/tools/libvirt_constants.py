@@ -26,6 +26,7 @@ GROUPS = {
     "ERR": {
         "AGENT_UNRESPONSIVE": 86, "AUTH_UNAVAILABLE": 94, "BLOCK_COPY_ACTIVE": 83, "CHECKPOINT_INCONSISTENT": 109,
         "CONFIG_UNSUPPORTED": 67, "INTERNAL_ERROR": 1, "INVALID_ARG": 8, "INVALID_CONN": 6, "MIGRATE_UNSAFE": 81,
+        "HOOK_SCRIPT_FAILED": 70,
         "NO_CONNECT": 5, "NO_DOMAIN": 42, "NO_DOMAIN_BACKUP": 104, "NO_DOMAIN_CHECKPOINT": 103,
         "NO_DOMAIN_METADATA": 80, "NO_NAME": 21, "NO_NETWORK": 43, "NO_NWFILTER": 62, "NO_SECRET": 66,
         "NO_STORAGE_POOL": 49, "NO_STORAGE_VOL": 50, "NO_SUPPORT": 3, "OPERATION_ABORTED": 78, "OPERATION_DENIED": 29,
@@ -34,7 +35,7 @@ GROUPS = {
     },
     "FROM": {
         "DOMAIN": 20, "NETWORK": 19, "NONE": 0, "NWFILTER": 33, "QEMU": 10, "REMOTE": 13, "RPC": 7, "SECRET": 30,
-        "STORAGE": 18,
+        "HOOK": 34, "STORAGE": 18,
     },
     "MIGRATE": {
         "ABORT_ON_ERROR": 4096, "AUTO_CONVERGE": 8192, "COMPRESSED": 2048, "LIVE": 1, "NON_SHARED_DISK": 64,
@@ -58,7 +59,7 @@ PREFIXES = {
     "OPERATION_ABORTED": "operation aborted", "OPERATION_DENIED": "operation forbidden",
     "OPERATION_FAILED": "operation failed", "OPERATION_INVALID": "Requested operation is not valid",
     "OPERATION_TIMEOUT": "Timed out during operation", "OPERATION_UNSUPPORTED": "Operation not supported",
-    "XML_ERROR": "XML error",
+    "HOOK_SCRIPT_FAILED": "Hook script execution failed", "XML_ERROR": "XML error",
 }  # fmt: skip
 """What libvirt writes before the message of an error (src/util/virerror.c)."""
 

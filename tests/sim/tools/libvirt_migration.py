@@ -65,19 +65,20 @@ class Outgoing:
     def prepare(self, target):
         """Start the copy on the target."""
         definition = target.daemon.read_definition(libvirt_xml.format_domain(self.qemu.definition, is_migratable=True))
-        hook = libvirt_hooks.start(target.node, "migrate", definition)
-        if hook is not None:
-            self.world.wait_until(lambda: not hook.is_alive)
+        try:
+            libvirt_hooks.migrate(target.node, definition)
+        finally:
             target.reach()
-            if hook.rc:
-                raise libvirtError("INTERNAL_ERROR", f"Hook script execution failed: {hook.err.text()}")
         self.arriving = target.daemon.add_domain(definition, must_be_inactive=True)
-        self.copy = self.arriving.launch(definition, is_incoming=True)
+        try:
+            self.copy = self.arriving.launch(definition, is_incoming=True)
+        finally:
+            libvirt_hooks.wait(target.node, self.domain.name)
         self.copy.job = Incoming()
         self.arriving.bind_to_client(self.world.process, ends_with_client=True)
 
     def _can_send(self):
-        return self.world.can_reach(self.qemu.node, self.copy.node)
+        return self.world.can_reach(self.qemu.node, self.copy.node, "libvirt")
 
     def perform(self, source):
         """Send the memory, and pause the guest."""
@@ -142,6 +143,7 @@ class Outgoing:
             target.reach()
             if self.copy.process.is_alive:
                 self.copy.quit("failed")
+                libvirt_hooks.wait(target.node, self.domain.name)
 
     def confirm(self, source):
         """End the source. If that fails the migration still succeeds, and leaves the guest paused there."""
@@ -150,6 +152,7 @@ class Outgoing:
             source.reach()
             if self.qemu.process.is_alive:
                 self.qemu.quit("migrated")
+                libvirt_hooks.wait(source.node, self.domain.name)
 
     def cancel(self):
         """Have the guest go on at the source."""

@@ -7,7 +7,7 @@ import time
 
 from tests.sim import programs
 from tests.sim.files import Link
-from tests.sim.tools import images, libvirt_xml
+from tests.sim.tools import images, libvirt_hooks, libvirt_xml
 from tests.sim.tools.libvirt_constants import libvirtError, refused_by_qemu
 from tests.sim.tools.qemu import AGENT_CHANNEL, MonitorSocket, Qemu
 
@@ -188,6 +188,7 @@ class Domain:
             reason = {"terminated": "shutdown"}.get(qemu.end_reason, qemu.end_reason)
             self.log(f"shutting down, reason={reason}")
             self.clean_up(reason)
+            libvirt_hooks.release(self.node, qemu.definition)
 
     def clean_up(self, reason):
         for path in (f"{STATUS_FOLDER}/{self.name}.xml", f"{STATUS_FOLDER}/{self.name}.pid", self.folder):
@@ -273,11 +274,14 @@ class Libvirtd:
         is_starting = self.is_running and (self.requests or any(domain.is_starting for domain in guests))
         return bool(is_starting) or any(domain.qemu.is_busy for domain in guests)
 
+    def hears(self, client):
+        return self.world.can_reach(client.node, self.node, "libvirt")
+
     def notice_lost_clients(self, _process=None):
         """Do what is due at the end of a connection. Over a dead link no end is seen: the client has no keepalive."""
         for domain in list(self.domains.values()):
             client = domain.client
-            if client and not client.is_alive and self.is_running and self.world.can_reach(client.node, self.node):
+            if client and not client.is_alive and self.is_running and self.hears(client):
                 domain.client = None
                 if domain.ends_with_client:
                     domain.qemu.quit("destroyed")

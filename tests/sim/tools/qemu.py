@@ -8,10 +8,9 @@ import json
 import signal
 from xml.etree.ElementTree import SubElement
 
-from kvmha import DUAL_PRIMARY_MARKS
 from tests.sim.files import File, Folder
 from tests.sim.programs import NotPlayed
-from tests.sim.tools import images, libvirt_hooks, libvirt_xml, nbd
+from tests.sim.tools import images, libvirt_xml, nbd
 from tests.sim.tools.libvirt_xml import find_path, find_target
 
 SHUTDOWN_S, FIRMWARE_S, FIRST_BOOT_S = 3.0, 1.0, 10.0
@@ -317,10 +316,6 @@ class Qemu:
     def _on_end(self, _process):
         if self.node.has_power:
             self._flush()
-        # Not by the node's Host: the process that runs just now may be the dead client of this guest.
-        marks = self.node.is_up and self.node.files.find(DUAL_PRIMARY_MARKS)
-        if marks and marks.names():
-            libvirt_hooks.start(self.node, "release", self.definition)
         self.end_reason = self.end_reason or ("crashed" if self.node.has_power else "power off")
         self._end_system(self.end_reason)
         job, self._job = self._job, None
