@@ -1,7 +1,7 @@
 """Make a bare host a member of the running cluster: in the place of a broken one, or as one more.
 
-Invariant: the host can be fenced, and has its replicas, before Pacemaker starts there. A mark on it tells a host that
-is joining from a member, which is never written over; so an interrupted run continues when it is started again.
+Invariant: the host can be fenced, and has each replica or a ban of it, before Pacemaker starts there. A mark tells
+a joining host from a member, which is never written over; so an interrupted run continues when it is started again.
 """
 
 from __future__ import annotations
@@ -210,7 +210,8 @@ class NodeJoin:
         if self._wanted.description.pools and hosts.announce(f"give {node} what it needs of the pools"):
             pools = ClusterPools(self._host, live, self._wanted.description, self._status, options.progress)
             try:
-                repair_node(pools, node, is_dry_run=False)
+                for problem in repair_node(pools, node).problems:
+                    options.warn(problem)
             except UserError as error:
                 raise apply_steps.ApplyError(f"{node} has its files, and has not joined: {error}") from None
         if not options.is_dry_run:

@@ -89,11 +89,12 @@ def repair(args: argparse.Namespace, host: Host) -> int:
     pools = open_pools(host, report.step)
     if pools.status.node(args.node) is None:
         raise no_such("node", args.node, (node.name for node in pools.status.nodes))
-    names = repair_node(pools, args.node, is_dry_run=args.dry_run)
-    if not names:
+    done = repair_node(pools, args.node, is_dry_run=args.dry_run)
+    if not (done.disks or done.waiting or done.problems):
         report.step(f"{args.node}: lacks no replica")
-    report.finish(node=args.node, disks=names)
-    return 0
+    code = _report(done.problems)
+    report.finish(node=args.node, disks=done.disks, waiting=done.waiting, problems=done.problems)
+    return code
 
 
 def print_users(_args: argparse.Namespace, host: Host) -> int:

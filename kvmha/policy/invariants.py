@@ -215,6 +215,8 @@ def check_admission(before: PlacementCluster, after: PlacementCluster, answer: A
     gone = (lacking - lacked) & running
     if was.is_protected:
         gone |= lacking - lacked
+    if len(was.plans) <= 1:
+        gone = set()
     if answer.is_admitted and gone and admission.count_stranded(becomes) >= admission.count_stranded(was):
         raise AssertionError(f"admitted, and {', '.join(sorted(gone))} would have no place any more")
     gone = lacking - lacked

@@ -6,7 +6,7 @@ Invariant: a pool is well only by a sample that is whole and not old. What an ol
 from __future__ import annotations
 
 from kvmha.policy.fencing_proof import format_age
-from kvmha.policy.formats import format_count
+from kvmha.policy.formats import format_bytes, format_count
 from kvmha.policy.pool_growth import DAY_S, HOUR_S
 from kvmha.policy.pools import FULL_PERCENT, PoolUse
 from kvmha.policy.protection import BAD, REDUCED, UNKNOWN, WELL
@@ -105,6 +105,7 @@ def is_due(samples: Sequence[PoolSample], *, now: float) -> bool:
 
 def judge_pool(sample: PoolSample, disks: Sequence[PoolDisk], *, now: float) -> PoolState:
     """Return the state of a pool with these disks."""
+    disks = [disk for disk in disks if not disk.is_left_over]
     unused = sum(bool(disk.unused_since) for disk in disks)
     problems = (*find_lack_of_room(sample, unused), *sample.problems, *_find_old_sample(sample, now))
     levels = {problem.level for problem in problems}
@@ -140,6 +141,14 @@ def find_lack_of_room(sample: PoolSample, unused_disks: int = 0) -> Iterator[Poo
     remedy = (MORE_METADATA if is_metadata else MORE_ROOM[sample.kind]).format(place=sample.place)
     prune = f", or kvmha pool prune for {format_count(unused_disks, 'unused disk')}" if unused_disks else ""
     yield PoolProblem(level=level, said=said, remedy=remedy + prune)
+
+
+def find_lack_for_new_host(use: PoolUse, unshared: int, place: str) -> Iterator[PoolProblem]:
+    """Yield a problem if replicas that take so many bytes without shared blocks fit only because they share some."""
+    if use.percent <= FULL_PERCENT < use.replace(used=unshared).percent:
+        sizes = f"up to {format_bytes(unshared)} of {format_bytes(use.size)}"
+        said = f"a new host would need {sizes}, as clones may not share their blocks there"
+        yield PoolProblem(level=REDUCED, said=said, remedy=MORE_ROOM["drbd"].format(place=place))
 
 
 def _judge_fill(fill: PoolFill) -> str:
@@ -178,6 +187,11 @@ def describe_pool(state: PoolState, *, now: float) -> str:
         growth = f"full in {format_time_left(state.full_in_s)}"
     age = format_age(now - (state.measured_at or 0))
     return f"{state.name}: {state.used_percent:.0f} % used, {growth}; measured {age}"
+
+
+def name_first(names: Sequence[str]) -> str:
+    """Return the first few of some names, and how many more there are."""
+    return ", ".join(names[:3]) + (f" and {len(names) - 3} more" if len(names) > 3 else "")
 
 
 def format_time_left(seconds: float) -> str:

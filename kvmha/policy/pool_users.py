@@ -1,6 +1,7 @@
 """Who uses the disks of pools, and what ``kvmha pool prune`` does with each.
 
-Invariant: a disk is unused only if every node has looked, and all that could name it was read on some node.
+Invariant: a disk is unused only if every node has looked, and all that could name it was read on some node. A node that
+is off keeps its own replica until it has looked.
 """
 
 from __future__ import annotations
@@ -18,6 +19,9 @@ if TYPE_CHECKING:
 
 USED, USED_AGAIN, NOT_KNOWN, UNUSED, KEPT, DELETE = "used", "used again", "not known", "unused", "kept", "delete"
 """What is found of a disk. Its seven days end if it is used again, begin if it is unused, and run while it is kept."""
+
+LEFT_OVER = "left over"
+"""A deleted disk whose last replica waits for its node."""
 
 
 class NodeUsers(Record):
@@ -43,6 +47,8 @@ class DiskUsers(Record):
     earliest: float
     latest: float
     """Of the nodes' clocks: one that is wrong shortens no disk's seven days."""
+    off: Mapping[str, str] = {}
+    """The nodes that are certainly off and have not answered, each with what to say of that."""
 
 
 def list_names(disk: PoolDisk) -> tuple[str, ...]:
@@ -85,8 +91,10 @@ def judge_disk(disk: PoolDisk, found: DiskUsers) -> str:
     """Return what is found of a disk."""
     if found.users.get(disk.name):
         return USED_AGAIN if disk.unused_since and disk.state != DELETING else USED
-    if found.unknown or disk.name not in found.users:
+    if found.unknown or disk.name not in found.users or not set(found.off) <= set(disk.nodes):
         return NOT_KNOWN
+    if disk.is_left_over and found.off:
+        return LEFT_OVER
     if disk.state == DELETING:
         return DELETE
     # A date before the disk was made is that of a clock which was wrong.

@@ -14,6 +14,9 @@ if TYPE_CHECKING:
 MAKING, MADE, READY, DELETING = "making", "made", "ready", "deleting"
 """The states of a disk: its name is taken; it is there, and a command still works on it; that has ended; it goes."""
 
+MISSING, TOO_SMALL = "missing", "too-small"
+"""What is wrong with the replica of a node that was absent when its disk was made, or grown."""
+
 REPLICA_WORK = "site"
 """The work of a disk that is part of a replica at a second site."""
 
@@ -67,6 +70,11 @@ class PoolDisk(Record):
     """Of the guest whose definition got it last, and whose data it has: a name may be another guest's by now."""
     order: str = ""
     """What the command that made it with its guest was told, and the state of its source, as digests."""
+
+    @property
+    def is_left_over(self) -> bool:
+        """Whether it is deleted but on one node, which was off. Its name, device and port stay taken until then."""
+        return self.state == DELETING and len(self.nodes) == 1
 
 
 class PoolUse(Record):

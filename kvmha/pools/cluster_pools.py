@@ -178,7 +178,11 @@ class ClusterPools:
         self.edit(root, disk, work="", unused_since=round(self.host.wall_clock()))
 
     def delete(self, disk: PoolDisk) -> None:
-        """Delete a disk that no definition names, and then its record."""
-        self.storage(disk.pool).delete(self.update(disk, state=pools.DELETING))
+        """Delete a disk that no definition names, and then its record; that stays for a node that is off."""
+        storage = self.storage(disk.pool)
+        storage.delete(self.update(disk, state=pools.DELETING))
+        if isinstance(storage, DrbdStorage) and storage.off in disk.nodes:
+            self.update(disk, nodes=(storage.off,), work="")
+            return
         cib.apply_edit(self.host, lambda root: pool_disks.remove(root, disk.name))
         del self.disks[disk.name]

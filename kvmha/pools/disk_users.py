@@ -10,6 +10,7 @@ from kvmha.host import CommandError
 from kvmha.policy import pool_users
 from kvmha.policy.guest_claims import STANDS_ON, WRITES, Claim
 from kvmha.policy.pool_users import NodeUsers
+from kvmha.pools import absent_nodes
 from kvmha.storage.claims import read_claims, with_aliases
 from kvmha.storage.disks import find_disks, read_chain
 from kvmha.stored_json import from_plain
@@ -48,11 +49,10 @@ def query_users(pools: ClusterPools, document: Document) -> DiskUsers:
     nodes = sorted({access.here, *(node.name for node in pools.status.nodes if not node.is_guest)})
     calls = [functools.partial(query, node) for node in nodes]
     answers = dict(zip(nodes, host.call_in_parallel(calls, what="kvmha", timeout=NODE_TIMEOUT_S + 5)))
-    return pool_users.combine(
-        {node: answer for node, answer in answers.items() if isinstance(answer, NodeUsers)},
-        [f"{node} cannot be asked: {answer}" for node, answer in answers.items() if not isinstance(answer, NodeUsers)],
-        now=host.wall_clock(),
-    )
+    found = {node: answer for node, answer in answers.items() if isinstance(answer, NodeUsers)}
+    silent = {node: f"{node} cannot be asked: {answer}" for node, answer in answers.items() if node not in found}
+    off = {node: silent.pop(node) for node in sorted(absent_nodes.list_off(pools.status) & silent.keys())}
+    return pool_users.combine(found, list(silent.values()), now=host.wall_clock()).replace(off=off)
 
 
 def find_users(host: Host, document: Document) -> NodeUsers:

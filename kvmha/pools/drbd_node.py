@@ -26,6 +26,9 @@ TIMEOUT_S, METADATA_TIMEOUT_S = 60.0, 600.0
 
 ATTEMPTS = 10
 
+SLOW_STEP = "did not terminate within"
+"""drbdadm gives each of its steps five seconds, which can be too few on a busy node."""
+
 FOLDER = "/etc/drbd.d"
 
 STATE_FOLDERS = ("/var/lib/kvmha/drbd", FENCE_MARKS, SPLIT_BRAIN_MARKS)
@@ -131,10 +134,14 @@ class DrbdNode:
 
     def query_replica(self, disk: PoolDisk) -> Replica | None:
         """Return the node's replica of a disk; None if it is not up."""
+        return self.query_replicas().get(disk.name)
+
+    def query_replicas(self) -> dict[str, Replica]:
+        """Return all replicas that are up on the node, by name."""
         # drbdsetup would load the module, and fails where there is none.
         script = f'test ! -e {drbd.LOADED} || exec "$@"'
         argv = ("sh", "-c", script, "sh", *drbd.events_argv(statistics=True))
-        return next((each for each in drbd.parse_events(self.run(*argv)) if each.resource == disk.name), None)
+        return {each.resource: each for each in drbd.parse_events(self.run(*argv))}
 
     def find_openers(self, disk: PoolDisk) -> list[str]:
         """Return what has a disk's device open."""
@@ -151,8 +158,11 @@ class DrbdNode:
             raise CommandError(("lvs",), f"shows a volume {name} that is not this disk's (rename it with lvrename)")
         return volume
 
-    def make_volumes(self, disk: PoolDisk, size: int) -> None:
-        """Make the volumes of a disk that are missing, and extend those that are too small for so many bytes."""
+    def make_volumes(self, disk: PoolDisk, size: int, *, base: PoolDisk | None = None) -> None:
+        """Make the volumes of a disk that are missing, and extend those that are too small for so many bytes.
+
+        With a ``base`` the data begin with its blocks, for new metadata by which DRBD compares and mends all of them.
+        """
         sizes = {data_volume(disk): size, metadata_volume(disk): size // BITMAP_RATIO * count_peers(disk) + MIB}
         self.query_volumes()
         volumes = {name: self.find_own_volume(disk, name) for name in sizes}
@@ -160,6 +170,11 @@ class DrbdNode:
             # They would tell of data that are gone.
             lvm.remove_volumes(self.host, [metadata_volume(disk)])
             volumes[metadata_volume(disk)] = None
+        shared = self.find_own_volume(base, data_volume(base)) if base is not None else None
+        # Beyond the disk's size DRBD would leave the data of a larger one.
+        if volumes[data_volume(disk)] is None and shared is not None and shared.size <= size:
+            lvm.create_clone(self.host, shared.name, data_volume(disk), [owner_tag(disk)])
+            volumes[data_volume(disk)] = self.query_volumes()[data_volume(disk)]
         # The bitmap has its room before the disk grows.
         for name, volume in reversed(volumes.items()):
             if volume is not None and volume.size < sizes[name]:
@@ -194,14 +209,28 @@ class DrbdNode:
 
     def bring_up(self, disk: PoolDisk) -> None:
         """Attach and connect a replica."""
+        self._run_again(commands.adjust_argv(disk.name), SLOW_STEP)
+
+    def bring_up_alone(self, disk: PoolDisk) -> None:
+        """Attach a replica, and do not connect it."""
+        self.run(*commands.LOAD)
+        for argv in commands.up_without_connect_argvs(disk.name, is_nine=not self.survey.version.startswith("8.")):
+            self._run_again(argv, SLOW_STEP)
+
+    def run_when_closed(self, *argv: str) -> None:
+        """Run a command that fails while udev reads a device which has just been promoted."""
+        self._run_again(argv, "held open", pause_s=1)
+
+    def _run_again(self, argv: tuple[str, ...], passing_error: str, *, pause_s: int = 0) -> None:
         for attempts_left in reversed(range(ATTEMPTS)):
             try:
-                self.run(*commands.adjust_argv(disk.name), timeout=METADATA_TIMEOUT_S)
+                self.run(*argv, timeout=METADATA_TIMEOUT_S)
                 return
             except CommandError as error:
-                # drbdadm gives each of its steps five seconds, which can be too few on a busy node.
-                if "did not terminate within" not in str(error) or not attempts_left:
+                if passing_error not in str(error) or not attempts_left:
                     raise
+            if pause_s:
+                self.run("sleep", str(pause_s))
 
     def take_down(self, disk: PoolDisk) -> None:
         """Take a replica out of the kernel, if it is there."""

@@ -13,7 +13,7 @@ from kvmha.tools.pacemaker.cib import editor, kept_stopped
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Callable, Iterator
 
     from kvmha.description.fields import ClusterDescription
     from kvmha.host import Host
@@ -48,7 +48,9 @@ def has_primary(root: Element, name: str) -> bool:
     return editor.find_element(root, drbd_primary_id(name)) is not None
 
 
-def start_on(host: Host, described: ClusterDescription, node: str, guest: str) -> None:
+def start_on(
+    host: Host, described: ClusterDescription, node: str, guest: str, also: Callable[[Element], None] | None = None
+) -> None:
     """Have the cluster run the one DRBD resource of a description, so that a node can use it. Raises CommandError.
 
     Nothing ties the guest to it yet: with the constraints in the same step, the scheduler would restart the guest.
@@ -64,6 +66,8 @@ def start_on(host: Host, described: ClusterDescription, node: str, guest: str) -
         for section in () if was_configured else ("resources", "constraints"):
             for element in wanted.findall(f"configuration/{section}/*"):
                 editor.find_or_add_section(root, section).append(copy.deepcopy(element))
+        if also is not None:
+            also(root)
         is_held = not has_primary(root, name)
         if not is_held:
             hold = {"id": _hold_id(name), "rsc": drbd_primary_id(name), "node": node, "score": "INFINITY"}

@@ -1,7 +1,8 @@
 """A pool of DRBD: each disk is a resource of its own, on a thin volume of each node with a replica.
 
 Invariant: replicas are declared equal only while the disk is MAKING and the cluster does not run it. Then all are empty
-volumes of pools that zero their blocks, or were captured together from replicas that were equal.
+volumes of pools that zero their blocks, or were captured together from replicas that were equal. A pair goes on while
+one node is absent: ``lone_replica`` has the steps, and ``replica_bans`` keeps that node from what it has missed.
 """
 
 from __future__ import annotations
@@ -16,9 +17,9 @@ from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.nodes.parallel import run_parallel
 from kvmha.policy import pools
-from kvmha.policy.pools import MADE, MAKING, READY, PoolUse
+from kvmha.policy.pools import MADE, MAKING, MISSING, READY, PoolUse
 from kvmha.policy.replica import IN_STEP
-from kvmha.pools import drbd_resources, held_disks
+from kvmha.pools import absent_nodes, drbd_resources, held_disks, lone_replica, replica_bans
 from kvmha.pools.disk_element import make_disk_element
 from kvmha.pools.drbd_node import DrbdNode, owner_tag
 from kvmha.pools.storage import PoolStorage
@@ -66,6 +67,25 @@ class DrbdStorage(PoolStorage):
         return self.pool.nodes or tuple(node for node in super().nodes if node not in self.pool.diskless)
 
     @functools.cached_property
+    def absent(self) -> str:
+        """The one node of a pair that is certainly off or drained; empty if the pool needs all its nodes now.
+
+        With more nodes DRBD has a quorum of its own, and without its fencing it never knows a peer to be outdated.
+        """
+        if len(self.nodes) != 2 or self.pool.diskless or self.described.replication.fencing == "dont-care":
+            return ""
+        absent = absent_nodes.list_absent(self.status) & set(self.nodes)
+        return absent.pop() if len(absent) == 1 else ""
+
+    @property
+    def off(self) -> str:
+        """That node, unless it is only drained."""
+        return self.absent if self.absent in absent_nodes.list_off(self.status) else ""
+
+    def _without_absent(self, *nodes: str) -> tuple[str, ...]:
+        return tuple(node for node in nodes if node != self.absent)
+
+    @functools.cached_property
     def parts(self) -> dict[str, DrbdNode]:
         """Each node's part of the pool."""
         names = (node.name for node in self.described.nodes)
@@ -83,9 +103,11 @@ class DrbdStorage(PoolStorage):
         return run_parallel(*(functools.partial(call, node) for node in nodes))
 
     def refuse_unready(self) -> None:
-        """Refuse unless the cluster can start DRBD on all nodes of the pool, and each has what that needs."""
-        nodes = (*self.nodes, *self.pool.diskless)
+        """Refuse unless the cluster can start DRBD on all nodes of the pool but an absent one, and they have all."""
+        nodes = self._without_absent(*self.nodes, *self.pool.diskless)
         problems = [problem for node in nodes if (problem := self._find_absence(node))]
+        if self.absent == self.access.here:
+            problems.append(f"{self.absent} is in standby, so its replicas are down (run the command on {nodes[0]})")
         try:
             problems = problems or [problem for problem in self.on_each(nodes, self.find_lack) if problem]
         except CommandError as error:
@@ -102,7 +124,9 @@ class DrbdStorage(PoolStorage):
     def _find_absence(self, name: str) -> str:
         node = self.status.node(name)
         if node is None or not node.is_online:
-            return f"{name} is away, and every disk has a replica there (bring it back first)"
+            if name not in absent_nodes.list_off(self.status):
+                return f"{name} is away, and may still run (see kvmha status)"
+            return f"{name} is away, and this pool does not go on without it (bring it back first)"
         if node.is_standby:
             return f"{name} is in standby, so its replicas are down (kvmha undrain {name})"
         return f"{name} is in maintenance (end it first)" if node.is_maintenance else ""
@@ -146,24 +170,27 @@ class DrbdStorage(PoolStorage):
         return tuple(self._query_online(query).values())
 
     def query_missing(self) -> dict[str, tuple[str, ...]]:
-        """Return the online nodes that lack replicas, each with the names of these disks."""
-        disks = pool_disks.read(cib.query_document(self.host).records).values()
+        """Return the online nodes that have lost replicas, each with the names of these disks; not banned ones."""
+        live = cib.query_document(self.host).records
+        disks = pool_disks.read(live).values()
         own = [disk for disk in disks if disk.pool == self.pool.name and disk.state in (MADE, READY)]
 
         def query(node: DrbdNode) -> tuple[str, ...]:
-            return tuple(disk.name for disk in own if node.name in disk.nodes and not node.has_replica(disk))
+            wanted = (disk for disk in own if node.name in {*disk.nodes} - replica_bans.read(live, disk).keys())
+            return tuple(disk.name for disk in wanted if not node.has_replica(disk))
 
         return {node: names for node, names in self._query_online(query).items() if names}
 
     def round_size(self, size: int) -> int:
         """Return a size in whole extents."""
-        extent = max(self.parts[node].volumes[self.thin_pool].extent_size for node in self.nodes)
+        extent = max(self.parts[node].volumes[self.thin_pool].extent_size for node in self._without_absent(*self.nodes))
         return -(-super().round_size(size) // extent) * extent
 
     def query_names(self) -> set[str]:
         """Return the names of the volumes and DRBD resources of all nodes, and those that the cluster's ids forbid."""
-        names = {name.partition("/")[2] for node in self.nodes for name in self.parts[node].volumes}
-        names.update(*(self.parts[node].survey.resources for node in (*self.nodes, *self.pool.diskless)))
+        nodes = self._without_absent(*self.nodes)
+        names = {name.partition("/")[2] for node in nodes for name in self.parts[node].volumes}
+        names.update(*(self.parts[node].survey.resources for node in (*nodes, *self.pool.diskless)))
         ids = (resource.name.partition(":")[0] for resource in self.status.resources)
         prefixes = (drbd_device_id(""), drbd_primary_id(""))
         names.update(each.removeprefix(prefix) for each in ids for prefix in prefixes if each.startswith(prefix))
@@ -171,7 +198,7 @@ class DrbdStorage(PoolStorage):
 
     def locate(self, disk: PoolDisk, others: Collection[PoolDisk], live: Cib) -> PoolDisk:
         """Return a new disk with a device and a port that no other resource has on any node."""
-        surveys = [self.parts[node].survey for node in (*self.nodes, *self.pool.diskless)]
+        surveys = [self.parts[node].survey for node in self._without_absent(*self.nodes, *self.pool.diskless)]
         known = (*map(pool_resources.drbd_resource, others), *self.described.drbd)
         minors = {each.minor for each in known}.union(*(survey.minors for survey in surveys))
         minor = pools.choose_minor(minors, pool_disks.read_highest_deleted(live))
@@ -197,10 +224,23 @@ class DrbdStorage(PoolStorage):
         """Make the replicas, and have the cluster run them; a DRBDPrimary on that node."""
         if node not in (*disk.nodes, *disk.diskless):
             raise UserError(f"{disk.name}: no replica on {node} (replicas: {', '.join(disk.nodes)})")
-        if disk.state == MAKING and not drbd_resources.is_configured(cib.query_document(self.host).root, disk.name):
-            self.report(f"{disk.name}: making its replicas on {', '.join(disk.nodes)}")
+        document, ban = cib.query_document(self.host), None
+        banned = replica_bans.read(document.records, disk)
+        is_configured = drbd_resources.is_configured(document.root, disk.name)
+        is_alone = self.absent in disk.nodes
+        if disk.state == MAKING and is_configured and (node in banned or (is_alone and self.absent not in banned)):
+            # It has no data yet, and this replica may never have seen the other one.
+            drbd_resources.remove(self.host, disk.name)
+            is_configured = False
+        if disk.state == MAKING and not is_configured:
+            self.report(f"{disk.name}: making its replicas on {', '.join(self._without_absent(*disk.nodes))}")
             self._make_replicas(disk)
-        drbd_resources.start_on(self.host, self.describe(disk), node, disk.guest)
+            if is_alone:
+                self.report(f"{disk.name}: {self.absent} gets its replica when it is back")
+                ban = functools.partial(replica_bans.write, disk=disk, node=self.absent, reason=MISSING)
+        elif node in banned:
+            raise UserError(f"{disk.name}: its replica on {node} has to catch up (kvmha pool repair {node})")
+        drbd_resources.start_on(self.host, self.describe(disk), node, disk.guest, ban)
 
     def bring(self, disk: PoolDisk, node: str) -> None:
         """Make a node the Primary, unless it is or a command can hold the disk there."""
@@ -209,7 +249,7 @@ class DrbdStorage(PoolStorage):
             self.make(disk, node)
 
     def _make_replicas(self, disk: PoolDisk) -> None:
-        rendered, nodes = self.render_resource(disk), (*disk.nodes, *disk.diskless)
+        rendered, nodes = self.render_resource(disk), self._without_absent(*disk.nodes, *disk.diskless)
 
         def prepare(node: DrbdNode) -> frozenset[str] | None:
             node.take_down(disk)
@@ -223,6 +263,11 @@ class DrbdStorage(PoolStorage):
 
         if len(set(self.on_each(nodes, prepare)) - {None}) > 1:
             raise CommandError((f"{disk.name}:",), "its volumes are not copies of one moment (clone the guest again)")
+        if self.absent in disk.nodes:
+            # An interrupted command may have left it up on a node that is only drained.
+            self.on_each({self.absent} - {self.off}, lambda node: node.take_down(disk))
+            self.on_each(nodes, lambda node: lone_replica.declare_current(node, disk))
+            return
         self.on_each(nodes, lambda node: node.bring_up(disk))
         first = self.parts[disk.nodes[0]]
         if not self._wait(first, disk, lambda replica: all(peer.agrees for peer in replica.peers)):
@@ -238,11 +283,29 @@ class DrbdStorage(PoolStorage):
         replicas = (node.query_replica(disk) for _ in self.host.poll(CONNECT_S, POLL_S))
         return any(replica is not None and replica.peers and condition(replica) for replica in replicas)
 
+    def _find_lone_node(self, disk: PoolDisk) -> str:
+        """Return the node whose replica of a disk is without the other one, which is absent or banned; or nothing."""
+        away = {self.absent, *replica_bans.read(cib.query_document(self.host).records, disk)}
+        present = [node for node in (*disk.nodes, *disk.diskless) if node not in away]
+        return present[0] if len(present) == 1 < len(disk.nodes) else ""
+
+    def _require_alone(self, disk: PoolDisk, node: str) -> Replica:
+        """Return the replica of that node. Raises CommandError unless it has the newest data."""
+        (replica,), seen = self.on_each([node], lambda part: part.query_replica(disk)), self.status.node(node)
+        has_score = seen is not None and held_disks.is_current_on(seen.attributes, [disk.name])
+        if replica is None or not lone_replica.is_alone(replica) or not has_score:
+            raise CommandError((f"{disk.name}:",), f"its replica on {node} may not be current (see kvmha drbd status)")
+        return replica
+
     def _require_in_step(self, disk: PoolDisk, *, must_be_equal: bool = False) -> list[Replica]:
-        """Return a disk's replicas. Raises CommandError unless all are connected and current.
+        """Return a disk's replicas. Raises CommandError unless all are connected and current, or one is alone.
 
         Replicas in which a verification has found differences are both, and their clone would not know of these.
         """
+        lone = self._find_lone_node(disk)
+        # A clone is made on each node that is there.
+        if lone and (self.absent or not must_be_equal):
+            return [self._require_alone(disk, lone)]
         replicas = self.on_each(disk.nodes, lambda node: node.query_replica(disk))
         for node, replica in zip(disk.nodes, replicas):
             if replica is None or not is_in_step(replica):
@@ -265,11 +328,12 @@ class DrbdStorage(PoolStorage):
         """Give each node a volume that shares the blocks of its replica of the origin."""
         if not set(disk.nodes) <= set(origin.nodes):
             raise UserError(f"{origin.name}: has replicas on {', '.join(origin.nodes)} only (clone it to another pool)")
-        if any(self.on_each(disk.nodes, lambda node: data_volume(disk) in node.query_volumes())):
+        nodes = self._without_absent(*disk.nodes)
+        if any(self.on_each(nodes, lambda node: data_volume(disk) in node.query_volumes())):
             self.delete(disk)
         tags = [owner_tag(disk), f"{CAPTURE_TAG}{os.urandom(6).hex()}"]
         self._require_in_step(origin, must_be_equal=True)
-        self.on_each(disk.nodes, lambda node: lvm.create_clone(node.host, data_volume(origin), data_volume(disk), tags))
+        self.on_each(nodes, lambda node: lvm.create_clone(node.host, data_volume(origin), data_volume(disk), tags))
 
     def settle(self, root: Element, disk: PoolDisk) -> None:
         """Let the Primary role follow its guest."""
@@ -284,21 +348,29 @@ class DrbdStorage(PoolStorage):
 
         if all(map(is_grown, replicas)):
             return
-        self.on_each(disk.nodes, lambda node: node.make_volumes(disk, size))
-        primary = next((node for node, each in zip(disk.nodes, replicas) if each.is_promoted), disk.nodes[0])
+        is_alone = len(replicas) < len(disk.nodes)
+        nodes = (self._find_lone_node(disk),) if is_alone else disk.nodes
+        for absent in set(disk.nodes) - set(nodes):
+            lone_replica.ban_smaller(self.host, disk, absent)
+        self.on_each(nodes, lambda node: node.make_volumes(disk, size))
+        primary = next((node for node, each in zip(nodes, replicas) if each.is_promoted), nodes[0])
         # DRBD 8.4 resizes only with a Primary.
         with held_disks.hold(self.host, [] if any(each.is_promoted for each in replicas) else [disk.name], primary):
-            argv = commands.resize_argv(disk.name)
+            argv = commands.resize_argv(disk.name, is_alone=is_alone)
             self.on_each([primary], lambda node: node.run(*argv, timeout=lvm.DELTA_TIMEOUT_S))
-        if not all(self.on_each((*disk.nodes, *disk.diskless), lambda node: self._wait(node, disk, is_grown))):
+        if not all(self.on_each((*nodes, *disk.diskless), lambda node: self._wait(node, disk, is_grown))):
             raise CommandError((f"{disk.name}:",), "DRBD does not take the new size (see dmesg)")
 
     def delete(self, disk: PoolDisk) -> None:
-        """Take a disk out of the cluster, and remove its files and volumes from all nodes."""
-        nodes, root = (*disk.nodes, *disk.diskless), cib.query_document(self.host).root
+        """Take a disk out of the cluster, and remove its files and volumes from all nodes but one that is off."""
+        nodes = [node for node in (*disk.nodes, *disk.diskless) if node != self.off]
+        root = cib.query_document(self.host).root
         # The cluster fences a node on which it cannot demote a device that is open.
         openers = self.on_each(nodes, lambda node: [f"{each} on {node.name}" for each in node.find_openers(disk)])
         users = [*drbd_resources.find_dependents(root, disk.name), *(each for found in openers for each in found)]
+        if self.off in disk.nodes:
+            replicas = filter(None, self.on_each(nodes, lambda node: node.query_replica(disk)))
+            users += [f"{self.off}, still connected" for each in replicas if any(peer.agrees for peer in each.peers)]
         if users:
             raise UserError(f"{disk.name}: in use by {', '.join(users)} (it was not deleted)")
         if drbd_resources.is_configured(root, disk.name):

@@ -10,13 +10,14 @@ import math
 
 from kvmha import alert
 from kvmha.admission import safety
+from kvmha.description.pool_resources import data_volume
 from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.policy import pool_growth, pool_state
-from kvmha.policy.pool_state import PoolFill, PoolProblem
+from kvmha.policy.pool_state import PoolFill, PoolProblem, name_first
 from kvmha.policy.pools import READY, PoolUse
 from kvmha.policy.protection import BAD, REDUCED, UNKNOWN
-from kvmha.pools import prune, stored_samples
+from kvmha.pools import prune, replica_bans, stored_samples
 from kvmha.pools.drbd_storage import DrbdStorage
 from kvmha.pools.live_pools import open_pools
 from kvmha.tools.ceph import health
@@ -49,7 +50,11 @@ REMEDIES = {
 
 
 def measure_pools(pools: ClusterPools) -> tuple[PoolSample, ...]:
-    """Return a new sample of each pool, and keep it on this node."""
+    """Return a new sample of each pool with the repairs that are due, and keep it on this node."""
+    return tuple(replica_bans.with_problems(each, pools.live, pools.disks.values()) for each in _take_samples(pools))
+
+
+def _take_samples(pools: ClusterPools) -> tuple[PoolSample, ...]:
     host, stored = pools.host, stored_samples.read_latest(pools.host)
     parts = [(storage, node) for storage in map(pools.storage, pools.names) for node in _list_parts(storage)]
     findings: list[list[Finding]] = [[] for _ in parts]
@@ -102,7 +107,7 @@ def _predict(history: Sequence[Point], use: PoolUse, now: float) -> PoolFill:
 def _measure(pools: ClusterPools, storage: PoolStorage, node: str) -> Iterator[Finding]:
     """Yield how full a part of a pool is, and what else is wrong with it. Raises CommandError."""
     if storage.pool.kind == "drbd":
-        yield from _measure_node(storage, node)
+        yield from _measure_node(pools, storage, node)
     elif storage.pool.kind == "rbd":
         yield from _find_ceph_problems(storage)
         yield from storage.query_use()
@@ -111,7 +116,7 @@ def _measure(pools: ClusterPools, storage: PoolStorage, node: str) -> Iterator[F
         yield from storage.query_use()
 
 
-def _measure_node(storage: PoolStorage, name: str) -> Iterator[Finding]:
+def _measure_node(pools: ClusterPools, storage: PoolStorage, name: str) -> Iterator[Finding]:
     node = storage.status.node(name)
     if node is None or not node.is_online:
         yield PoolProblem(level=REDUCED, said=f"{name} is offline", remedy=f"bring {name} back")
@@ -121,19 +126,23 @@ def _measure_node(storage: PoolStorage, name: str) -> Iterator[Finding]:
     part = DrbdStorage(storage.pool, storage.described, alone, storage.access, storage.report)
     lacking = part.query_missing().get(name)
     if lacking:
-        message = f"{name} has no replica of {_name_first(lacking)}"
+        message = f"{name} has no replica of {name_first(lacking)}"
         yield PoolProblem(level=REDUCED, said=message, remedy=f"kvmha pool repair {name}")
     for use in part.query_use():
         # Even an empty thin pool has metadata.
         if not use.metadata_percent:
             raise CommandError((part.thin_pool,), "is not active, so LVM does not tell how full it is")
         yield use
+        if name == next(each for each in storage.nodes if each in safety.list_online(storage.status, storage.nodes)):
+            own = (disk for disk in pools.disks.values() if disk.pool == storage.pool.name)
+            volumes = filter(None, (part.parts[name].volumes.get(data_volume(disk)) for disk in own))
+            yield from pool_state.find_lack_for_new_host(use, sum(each.used for each in volumes), part.thin_pool)
 
 
 def _find_ceph_problems(storage: PoolStorage) -> Iterator[PoolProblem]:
     word, findings = health.query_health(storage.host, storage.pool.user or "admin")
     if word != health.OK:
-        message = f"Ceph has {word}: {_name_first(findings)}"
+        message = f"Ceph has {word}: {name_first(findings)}"
         yield PoolProblem(level=REDUCED if word == health.WARNING else BAD, said=message, remedy="ceph health detail")
 
 
@@ -145,7 +154,7 @@ def _find_missing_files(pools: ClusterPools, storage: PoolStorage) -> Iterator[P
         raise CommandError((pools.access.here,), "sees none of its disks")
     if missing:
         remedy = "kvmha backup restore brings it back; kvmha pool prune forgets one that no guest has"
-        yield PoolProblem(level=REDUCED, said=f"no file of {_name_first(missing)}", remedy=remedy)
+        yield PoolProblem(level=REDUCED, said=f"no file of {name_first(missing)}", remedy=remedy)
 
 
 def _is_missing(host: Host, path: str) -> bool:
@@ -159,10 +168,6 @@ def _is_missing(host: Host, path: str) -> bool:
     return False
 
 
-def _name_first(names: Sequence[str]) -> str:
-    return ", ".join(names[:3]) + (f" and {len(names) - 3} more" if len(names) > 3 else "")
-
-
 def watch_pools(host: Host, warn: Callable[[str], None]) -> None:
     """Do what kvmha-pools.service does; nothing while no cluster runs here. Raises CommandError, UserError."""
     try:
@@ -171,7 +176,7 @@ def watch_pools(host: Host, warn: Callable[[str], None]) -> None:
         if pacemaker_errors.is_no_answer(error):
             return
         raise
-    samples = measure_pools(pools)
+    samples = _take_samples(pools)
     # Every node measures, and one tells.
     if safety.list_online(pools.status)[:1] == (pools.access.here,):
         alerted = tuple(_send_alert(host, sample) for sample in samples)

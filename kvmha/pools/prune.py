@@ -116,7 +116,10 @@ class Prune:
         if verdict == KEPT:
             self._report_kept(disk)
         elif verdict == NOT_KNOWN:
-            self.problems += [*found.unknown, f"{disk.name}: stays, as it is not known whether something uses it"]
+            stays = f"{disk.name}: stays, as it is not known whether something uses it"
+            self.problems += [*found.off.values(), *found.unknown, stays]
+        elif verdict == pool_users.LEFT_OVER:
+            self._pools.report(f"{disk.name}: deleted, but on {disk.nodes[0]}, which deletes it when it is back")
         elif verdict == USED and disk.state == DELETING:
             users = ", ".join(found.users[disk.name])
             self.problems.append(f"{disk.name}: may be half deleted, and {users} names it (take it out there)")

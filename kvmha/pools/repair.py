@@ -1,126 +1,258 @@
-"""Give a replaced host, or one that has lost its disks, all that it needs of the pools."""
+"""Give a node all that it needs of the pools: a new host, one that has lost its disks, or one that was absent."""
 
 from __future__ import annotations
 
+import contextlib
+
+from kvmha.description import primary_role
 from kvmha.description.pool_resources import data_volume
 from kvmha.description.resource_ids import drbd_clone_id, drbd_primary_id
 from kvmha.errors import UserError, no_such
 from kvmha.host import CommandError
+from kvmha.nodes.lock import HeldError
 from kvmha.operations.frame import operate
+from kvmha.policy import pool_users, repair_plan
+from kvmha.policy.cluster_snapshot import parse_score
 from kvmha.policy.formats import format_bytes
-from kvmha.policy.pools import MADE, READY
+from kvmha.policy.pools import DELETING, MADE, MISSING, READY, TOO_SMALL
+from kvmha.policy.repair_plan import MAKE, NO_ROOM, WAIT, LackingReplica
 from kvmha.policy.replica import DISKLESS
-from kvmha.pools import drbd_resources
+from kvmha.pools import disk_users, drbd_resources, replica_bans
 from kvmha.pools.drbd_storage import DrbdStorage
-from kvmha.tools.pacemaker import crm_resource
+from kvmha.record import Record
+from kvmha.tools.pacemaker import cib, crm_resource
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+
     from kvmha.policy.pools import PoolDisk
     from kvmha.pools.cluster_pools import ClusterPools
-    from kvmha.pools.drbd_node import DrbdNode
     from kvmha.tools.block.lvm import Volume
+    from kvmha.tools.pacemaker.cib import Element
 
 MOST_PERCENT = 95
 """How full a repair may leave a thin pool."""
 
 
-def repair_node(pools: ClusterPools, node: str, *, is_dry_run: bool) -> tuple[str, ...]:
-    """Return the names of the disks of which a node gets a replica. Raises UserError, CommandError.
+class Repair(Record):
+    """What a repair has done, or would do."""
 
-    DRBD copies their data once the cluster runs there. A replica that the node has is never touched.
+    disks: tuple[str, ...]
+    """Those whose replica is made or extended."""
+    waiting: tuple[str, ...]
+    """Those whose replica kvmha cluster watch makes later."""
+    problems: tuple[str, ...]
+
+
+def repair_node(pools: ClusterPools, node: str, *, is_dry_run: bool = False, is_background: bool = False) -> Repair:
+    """Make the replicas that a node lacks and has room for. Raises UserError, CommandError.
+
+    DRBD copies their data once the cluster runs there. The data of a replica that the node has are never touched. In
+    the background only banned replicas are made: of any other, a person has to say that it is lost.
     """
     nodes = [each.name for each in pools.described.nodes] if pools.described else []
     if pools.names and node not in nodes:
         raise no_such("node", node, nodes)
-    with operate(pools.host, "pool repair", details=node, is_dry_run=is_dry_run) as operation:
-        storages = [pools.storage(name) for name in pools.names]
-        plans = [(each, _plan(pools, each, node)) for each in storages if isinstance(each, DrbdStorage)]
-        names = tuple(disk.name for _storage, missing in plans for disk, _source in missing)
-        if not operation.proceed():
-            for name in names:
-                pools.report(f"{name}: would get a replica on {node}")
-            return names
-        for storage in storages:
-            storage.prepare_node(node)
-        for storage, missing in plans:
-            for disk, source in missing:
-                pools.report(f"{disk.name}: making a replica on {node}")
-                with pools.hold(disk.guest):
-                    _make_replica(storage, disk, source, node)
-            _start_replicas(pools, storage, node)
-    return names
+    with operate(
+        pools.host, "pool repair", details=node, is_dry_run=is_dry_run, is_background=is_background
+    ) as operation:
+        try:
+            storages = [pools.storage(name) for name in pools.names]
+            repairs = [
+                _PoolRepair(pools, each, node, is_background=is_background)
+                for each in storages
+                if isinstance(each, DrbdStorage)
+            ]
+            leftovers = _list_leftovers(pools, node)
+            is_idle = is_background and not (leftovers or any(each.list_names(MAKE) for each in repairs))
+            if not is_idle and operation.proceed():
+                for disk in leftovers:
+                    with pools.hold(disk.guest):
+                        pools.delete(disk)
+                    pools.report(f"{disk.name}: deleted on {node} too")
+                for storage in () if is_background else storages:
+                    storage.prepare_node(node)
+                for repair in repairs:
+                    repair.run()
+        finally:
+            if is_background and not operation.has_changed:
+                operation.drop_task()
+        made, waiting = (tuple(name for each in repairs for name in each.list_names(kind)) for kind in (MAKE, WAIT))
+        for name in made if is_dry_run else ():
+            pools.report(f"{name}: would get a replica on {node}")
+        for name in () if is_background else waiting:
+            pools.report(f"{name}: gets its replica on {node} by itself, when those before it are copied")
+        problems = tuple(problem for each in repairs for problem in each.list_problems())
+        operation.end(int(bool(problems) and not is_background))
+    return Repair(disks=made, waiting=waiting, problems=problems)
 
 
-def _list_disks(pools: ClusterPools, storage: DrbdStorage, node: str) -> list[PoolDisk]:
-    own = (disk for disk in pools.disks.values() if disk.pool == storage.pool.name and disk.state in (MADE, READY))
-    return [disk for disk in own if node in (*disk.nodes, *disk.diskless)]
-
-
-def _plan(pools: ClusterPools, storage: DrbdStorage, node: str) -> list[tuple[PoolDisk, Volume]]:
-    """Return the disks that a node lacks, each with a volume that has its data. Raises UserError."""
-    part, disks = storage.parts[node], _list_disks(pools, storage, node)
-    if not disks:
+def _list_leftovers(pools: ClusterPools, node: str) -> list[PoolDisk]:
+    """Return the disks that were deleted without a node, if nothing there names them either."""
+    own = [disk for disk in pools.disks.values() if disk.is_left_over and disk.nodes == (node,)]
+    seen = pools.status.node(node)
+    if not own or seen is None or not seen.is_online:
         return []
-    try:
-        if lack := storage.on_each([node], storage.find_lack)[0]:
-            raise UserError(f"pool {storage.pool.name}: {lack}")
-        lacking = (each for each in disks if each.name not in part.survey.resources or _needs_data(part, each))
-        missing = [(disk, _find_source(storage, disk, node)) for disk in lacking]
-    except CommandError as error:
-        raise UserError(f"pool {storage.pool.name}: {error}") from None
-    needed = sum(source.size * source.data_percent / 100 for disk, source in missing if _needs_data(part, disk))
-    if needed:
-        thin_pool = part.volumes[storage.thin_pool]
-        free = thin_pool.size * (MOST_PERCENT - thin_pool.data_percent) / 100
-        if needed > free:
-            sizes = f"need {format_bytes(round(needed))}, and {node} has room for {format_bytes(max(round(free), 0))}"
-            raise UserError(f"pool {storage.pool.name}: the replicas {sizes} (lvextend)")
-    return missing
+    found = disk_users.query_users(pools, cib.query_document(pools.host))
+    return [disk for disk in own if pool_users.judge_disk(disk, found) == pool_users.DELETE]
 
 
-def _needs_data(part: DrbdNode, disk: PoolDisk) -> bool:
-    return part.name in disk.nodes and not part.has_metadata(disk)
+class _PoolRepair:
+    """The repair of one node's part of a pool. It is planned when it is made, which raises UserError."""
 
+    def __init__(self, pools: ClusterPools, storage: DrbdStorage, node: str, *, is_background: bool) -> None:
+        self._pools, self._storage, self._node, self._part = pools, storage, node, storage.parts[node]
+        self._is_background = is_background
+        own = (each for each in pools.disks.values() if each.pool == storage.pool.name and each.state in (MADE, READY))
+        self._disks = {disk.name: disk for disk in own if node in (*disk.nodes, *disk.diskless)}
+        self._bans = {name: self._read_ban(disk) for name, disk in self._disks.items()}
+        self._verdicts: dict[str, str] = {}
+        self._lacking: dict[str, LackingReplica] = {}
+        if any(self._bans.values()) if is_background else self._disks:
+            try:
+                if lack := storage.on_each([node], storage.find_lack)[0]:
+                    raise UserError(f"pool {storage.pool.name}: {lack}")
+                self._plan()
+            except CommandError as error:
+                raise UserError(f"pool {storage.pool.name}: {error}") from None
 
-def _find_source(storage: DrbdStorage, disk: PoolDisk, node: str) -> Volume:
-    """Return the volume of another node's current replica. Raises UserError, CommandError."""
-    online = {each.name for each in storage.status.nodes if each.is_online} - {node}
-    for part in (storage.parts[other] for other in disk.nodes if other in online):
-        replica = part.query_replica(disk)
-        if replica is not None and replica.is_up_to_date:
-            return part.volumes[data_volume(disk)]
-    raise UserError(f"{disk.name}: no other node has current data (see kvmha drbd status)")
+    def list_names(self, verdict: str) -> list[str]:
+        """Return the disks with a verdict, in the order of the plan."""
+        return [name for name, its in self._verdicts.items() if its == verdict]
 
+    def list_problems(self) -> Iterator[str]:
+        """Yield which replicas do not fit."""
+        if names := self.list_names(NO_ROOM):
+            size, node = format_bytes(sum(self._lacking[name].used for name in names)), self._node
+            remedy = f"lvextend --size +SIZE {self._storage.thin_pool} there, then kvmha pool repair {node}"
+            yield f"pool {self._storage.pool.name}: {node} has no room for {', '.join(names)}: up to {size} ({remedy})"
 
-def _make_replica(storage: DrbdStorage, disk: PoolDisk, source: Volume, node: str) -> None:
-    rendered = storage.render_resource(disk)
+    # -------------------------------------------------------------------- plan
 
-    def make(part: DrbdNode) -> None:
+    def _read_ban(self, disk: PoolDisk) -> str:
+        return replica_bans.read(self._pools.live, disk).get(self._node, "")
+
+    def _needs_data(self, disk: PoolDisk) -> bool:
+        return self._node in disk.nodes and (self._bans[disk.name] == MISSING or not self._part.has_metadata(disk))
+
+    def _plan(self) -> None:
+        part, online = self._part, {each.name for each in self._storage.status.nodes if each.is_online}
+        self._replicas = part.query_replicas()
+        others = sorted({node for disk in self._disks.values() for node in disk.nodes} & online - {self._node})
+        self._sources = {
+            name: self._storage.parts[other].volumes[data_volume(self._disks[name])]
+            for other in others
+            for name, replica in self._storage.parts[other].query_replicas().items()
+            if name in self._disks and replica.is_up_to_date
+        }
+        usable = (name for name, ban in self._bans.items() if not ban and name in self._replicas)
+        self._current = {name for name in usable if self._replicas[name].is_up_to_date}
+        priorities, copying = self._read_priorities(), 0
+        for name, disk in self._disks.items():
+            source, ban = self._sources.get(name), self._bans[name]
+            if not self._needs_data(disk):
+                if ban or (name not in part.survey.resources and not self._is_background):
+                    self._verdicts[name] = MAKE
+                if source is not None and name not in self._current and self._node in disk.nodes:
+                    own = part.volumes[data_volume(disk)]
+                    # What it shares with its base may all be overwritten.
+                    copying += max(source.used - (0 if own.origin else own.used), 0)
+            elif source is None and not ban and not self._is_background:
+                raise UserError(f"{name}: no other node has current data (see kvmha drbd status)")
+            elif source is None and ban:
+                self._verdicts[name] = WAIT
+            elif source is not None and (ban or not self._is_background):
+                self._lacking[name] = self._describe(disk, source).replace(priority=priorities.get(name, float("-inf")))
+        if self._lacking:
+            thin_pool = part.volumes[self._storage.thin_pool]
+            room = thin_pool.size * MOST_PERCENT / 100 - thin_pool.used - copying
+            lacking = list(self._lacking.values())
+            self._verdicts |= repair_plan.plan_repair(lacking, room=room, current=self._current, is_copying=copying > 0)
+
+    def _describe(self, disk: PoolDisk, source: Volume) -> LackingReplica:
+        base = repair_plan.find_base(disk, [self._disks[name] for name in self._sources])
+        # Nothing would continue with one that is up without its disk, as it cannot be banned.
+        if base is None or (disk.name in self._replicas and base.name not in self._current):
+            return LackingReplica(name=disk.name, used=source.used)
+        return LackingReplica(name=disk.name, used=max(source.used, self._sources[base.name].used), base=base.name)
+
+    def _read_priorities(self) -> dict[str, float]:
+        """Return the priority of the guest of each disk that has one."""
+        live, priorities = self._pools.live, {}
+        for name, disks in primary_role.list_ties(live).items():
+            guest = live.resource(name)
+            priority = parse_score(live.effective(guest).meta.get("priority", "0")) if guest is not None else 0
+            priorities.update(dict.fromkeys(disks, float(priority or 0)))
+        return priorities
+
+    # --------------------------------------------------------------------- steps
+
+    def run(self) -> None:
+        """Ban the replicas that have to wait, and make the others."""
+        pools = self._pools
+        # A guest may run on a replica that is up without its disk.
+        later = [name for name in self._lacking if self._verdicts[name] != MAKE and name not in self._replicas]
+
+        def ban(root: Element) -> None:
+            for name in later:
+                replica_bans.write(root, self._disks[name], self._node, MISSING)
+
+        if any(self._bans[name] != MISSING for name in later):
+            cib.apply_edit(pools.host, ban)
+        for name in self.list_names(MAKE):
+            disk, self._verdicts[name] = self._disks[name], WAIT
+            with contextlib.suppress(*(HeldError,) * self._is_background), pools.hold(disk.guest):
+                # Another repair may have made it since the plan, and a command may have grown or deleted it.
+                now = pools.disks.get(name)
+                if now and now.id == disk.id and now.state != DELETING and self._read_ban(now) == self._bans[name]:
+                    self._make_replica(now)
+                    self._verdicts[name] = MAKE
+        if not self._is_background:
+            self._start_replicas()
+
+    def _make_replica(self, disk: PoolDisk) -> None:
+        pools, ban, source = self._pools, self._bans[disk.name], self._sources.get(disk.name)
+        is_extended = ban == TOO_SMALL and disk.name not in self._lacking
+        pools.report(f"{disk.name}: {'extending its' if is_extended else 'making a'} replica on {self._node}")
+        size = max(disk.size, disk.work_size, source.size if source else 0)
+        rendered = self._storage.render_resource(disk)
+        self._storage.on_each([self._node], lambda _part: self._make_volumes(disk, size, rendered))
+        if ban:
+            cib.apply_edit(pools.host, lambda root: replica_bans.remove(root, disk, self._node))
+
+    def _make_volumes(self, disk: PoolDisk, size: int, rendered: str) -> None:
+        part, ban = self._part, self._bans[disk.name]
+        if ban == MISSING:
+            # An interrupted command may have left one that calls itself UpToDate.
+            part.remove(disk, has_volumes=True)
         part.write_resource(disk, rendered)
-        if not _needs_data(part, disk):
+        part.query_volumes()
+        if not self._needs_data(disk):
+            if ban:
+                part.make_volumes(disk, size)
             return
         replica = part.query_replica(disk)
         if replica is not None and replica.volumes[0].disk != DISKLESS:
             # An interrupted repair has written them, and the cluster has attached them since.
             part.mark_metadata(disk)
         else:
-            part.make_volumes(disk, source.size)
+            base = self._lacking[disk.name].base if disk.name in self._lacking else ""
+            part.make_volumes(disk, size, base=self._disks[base] if base in self._current else None)
             part.create_metadata(disk)
 
-    storage.on_each([node], make)
-
-
-def _start_replicas(pools: ClusterPools, storage: DrbdStorage, node: str) -> None:
-    """Have a node that is online use its replicas, also those that an interrupted repair has made."""
-    status, part = storage.status.node(node), storage.parts[node]
-    if status is None or not status.is_online:
-        return
-    for disk in _list_disks(pools, storage, node):
-        replica = part.query_replica(disk)
-        if replica is None:
-            # Its probe may have answered "not installed", which no cleanup forgets.
-            for resource in (drbd_clone_id(disk.name), drbd_primary_id(disk.name)):
-                crm_resource.refresh(pools.host, resource, node=node, timeout=drbd_resources.TIMEOUT_S)
-        elif node in disk.nodes and replica.volumes[0].disk == DISKLESS:
-            part.bring_up(disk)
+    def _start_replicas(self) -> None:
+        """Have a node that is online use its replicas, also those that an interrupted repair has made."""
+        pools, node, part = self._pools, self._node, self._part
+        status = self._storage.status.node(node)
+        if status is None or not status.is_online:
+            return
+        unmade = (*self.list_names(WAIT), *self.list_names(NO_ROOM))
+        for disk in self._disks.values():
+            replica = part.query_replica(disk)
+            if replica is None:
+                # Its probe may have answered "not installed", which no cleanup forgets.
+                for resource in filter(pools.live.resource, (drbd_clone_id(disk.name), drbd_primary_id(disk.name))):
+                    crm_resource.refresh(pools.host, resource, node=node, timeout=drbd_resources.TIMEOUT_S)
+            elif node in disk.nodes and replica.volumes[0].disk == DISKLESS and disk.name not in unmade:
+                part.bring_up(disk)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from kvmha.errors import UserError
 from kvmha.policy import pool_state
 from kvmha.policy.protection import UNKNOWN, ProtectionPoint
-from kvmha.pools import stored_samples
+from kvmha.pools import replica_bans, stored_samples
 from kvmha.tools.pacemaker.cib import pool_disks
 
 TYPE_CHECKING = False
@@ -28,6 +28,7 @@ def with_pools(host: Host, status: ProtectionStatus, live: Cib, pools: Sequence[
         return status.replace(points=(*status.points, ProtectionPoint(name=POINT, level=UNKNOWN, said=str(error))))
     stored, now, in_use = stored_samples.read_latest(host), host.wall_clock(), {disk.pool for disk in disks.values()}
     samples = [stored_samples.find_sample(stored, pool) for pool in pools]
+    samples = [replica_bans.with_problems(each, live, disks.values()) for each in samples]
     states = stored_samples.judge_pools((each for each in samples if each.at or each.name in in_use), disks, now=now)
     points = [
         ProtectionPoint(

@@ -1,7 +1,7 @@
 """One run of kvmha cluster watch on this node.
 
-handlers/has-work writes what it sees of the configuration, standbys, carriers, shares and paused guests to SEEN, and no
-Python is started while that is the same as DONE. A run that is unfinished, fails or is killed leaves no DONE.
+handlers/has-work writes what it sees of the configuration, standbys, carriers, shares, paused guests and DRBD peers to
+SEEN, and no Python is started while that is the same as DONE. A run that is unfinished, fails or is killed leaves none.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from kvmha.migration.context import MigrationContext
 from kvmha.policy import disk_places
 from kvmha.policy.disk_places import DiskRecord
 from kvmha.tools.pacemaker.cib import disk_records, node_status, stale_history
-from kvmha.watch import blocked_guests, dead_moves, networks
+from kvmha.watch import blocked_guests, dead_moves, networks, replicas
 from kvmha.watch.quiet_edit import apply_when_quiet, is_quiet
 
 TYPE_CHECKING = False
@@ -62,6 +62,8 @@ def _run_steps(host: Host, say: Callable[[str], None]) -> list[str]:
     facts = facts_from_files(cib=text, nodes=nodes, now=host.wall_clock())
     steps: tuple[Callable[[], bool], ...] = (
         functools.partial(_note_standby, context),
+        functools.partial(replicas.outdate_absent_peers, context, say),
+        functools.partial(replicas.catch_up, context, say),
         functools.partial(apply_when_quiet, host, functools.partial(_tidy_up, context, facts)),
         functools.partial(networks.publish_and_rank, context, facts, say),
         functools.partial(_publish_files, context, facts),

@@ -90,13 +90,15 @@ def _newly_stranded(
 ) -> list[tuple[tuple[str, ...], StrandedGuest]]:
     """Return, by loss, the first guest that would have no place, and has one now.
 
-    A guest that does not run yet has one if the plan for that loss holds: then it is its coming that destroys it.
+    A guest that does not run yet has one if the plan for that loss holds: then it is its coming that destroys it. The
+    loss of all hosts that are there is no reason: its plan holds only while they are empty.
     """
     held_plans = {plan.lost for plan in was.plans if plan.holds}
     lacked = {stranded.guest for plan in was.plans for stranded in plan.stranded}
     running = {guest.name for guest in before.guests if guest.node}
+    available = {host.name for host in before.hosts if host.is_available}
     newly_stranded = []
-    for plan in becomes.plans:
+    for plan in (plan for plan in becomes.plans if not available <= set(plan.lost)):
         new = [
             stranded
             for stranded in plan.stranded

@@ -85,6 +85,11 @@ class Volume(Record):
     origin: str
     tags: tuple[str, ...]
 
+    @property
+    def used(self) -> int:
+        """Bytes that have blocks, also those that a thin volume shares with others."""
+        return round(self.size * self.data_percent / 100)
+
 
 class Delta(Record):
     """How a thin volume differs from an older one. Parts are start and length, in bytes."""

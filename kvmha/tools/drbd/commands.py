@@ -52,9 +52,9 @@ def declare_equal_argv(resource: str) -> tuple[str, ...]:
     return ("drbdadm", "new-current-uuid", "--clear-bitmap", f"{resource}/0")
 
 
-def resize_argv(resource: str) -> tuple[str, ...]:
-    """Use all of the disks below, whose new parts are equal on all nodes."""
-    return ("drbdadm", "--", "--assume-clean", "resize", resource)
+def resize_argv(resource: str, *, is_alone: bool = False) -> tuple[str, ...]:
+    """Use all of the disks below, whose new parts are equal; that of an absent peer must grow before it is up."""
+    return ("drbdadm", "--", "--assume-clean", *(("--assume-peer-has-space",) if is_alone else ()), "resize", resource)
 
 
 def invalidate_argv(resource: str, configuration: str = DEFAULT_CONFIGURATION) -> tuple[str, ...]:

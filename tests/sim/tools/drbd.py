@@ -148,12 +148,6 @@ def _find_disks(node, host):
     return disks
 
 
-def _measure(replica):
-    """Return the bytes that the disk below has for data."""
-    size = replica.lower.size
-    return size - (36 << 10) - -(-size // (128 << 20)) * 4096 if replica.lower is replica.metadata_disk else size
-
-
 def _attach(replica, resource):
     if replica.lower:
         raise Exit(10, f"{replica.minor}: Failure: (124) Device is attached to a disk (use detach first)")
@@ -166,7 +160,7 @@ def _attach(replica, resource):
     replica.lower, replica.metadata_disk, replica.disk_options = lower, metadata_disk, resource.options("disk")
     metadata.apply_activity_log()
     # A disk that has grown meanwhile is used when the peer is known to have grown too.
-    size = metadata.size or _measure(replica)
+    size = metadata.size or replica.capacity
     if not metadata.size:
         metadata.bitmap.add(0, size)
     disk = INCONSISTENT if not metadata.is_consistent else CONSISTENT if metadata.was_up_to_date else OUTDATED
@@ -222,6 +216,14 @@ def _allow_two_primaries(replica, value):
         side.change(net={**side.net, "allow-two-primaries": value})
 
 
+def _resize_alone(replica):
+    """Take all of the disk below without a connection; with one the option does nothing."""
+    _resize(replica)
+    if replica.peer is None:
+        replica.metadata.size = replica.capacity
+        replica.change(size=replica.metadata.size)
+
+
 def _resize(replica):
     drbd_connection.ping(replica)
     if replica.replication not in ("Off", "Established"):
@@ -233,7 +235,7 @@ def _resize(replica):
     sides = [side for side in (replica, replica.peer) if side.lower]
     if len(sides) < 2:
         raise NotPlayed("a resize without both disks")
-    size = min(map(_measure, sides))
+    size = min(side.capacity for side in sides)
     for side in sides:
         side.metadata.size = size
         side.change(size=size)
@@ -307,6 +309,7 @@ CHANGES = {
     ("invalidate",): _invalidate,
     ("new-current-uuid", "--clear-bitmap"): drbd_connection.declare_equal,
     ("resize", "--assume-clean"): _resize,
+    ("resize", "--assume-clean", "--assume-peer-has-space"): _resize_alone,
     ("verify",): drbd_connection.start_verify,
 }
 

@@ -86,7 +86,7 @@ def seek(replica):
         return
     own, other = replica.net["addresses"]
     node = replica.world.find_node(other[0])
-    if node is None or not replica.world.can_reach(replica.node, node):
+    if node is None or not replica.world.can_reach(replica.node, node, "drbd"):
         return
     for peer in node.part(type(replica.module)).replicas.values():
         if peer.connection == "Connecting" and peer.net["addresses"] == (other, own):
@@ -102,6 +102,9 @@ def _meet(one, other):
     if differs or (one.discards_data and other.discards_data):
         _give_up(one, other, "their settings differ")
         return
+    if one.lower and other.lower and not _agree_on_size(one, other):
+        _give_up(one, other, "the peer's disk is too small")
+        return
     verdict = _judge(one, other) if one.lower and other.lower else 0
     if isinstance(verdict, str) or are_two:
         _give_up(one, other, verdict if isinstance(verdict, str) else "both are primary")
@@ -116,6 +119,19 @@ def _meet(one, other):
         side.connections, side.discards_data = side.connections + 1, False
     one.world.note(f"{one.name}: {one.node.name} and {other.node.name} are connected")
     _join(one, other, verdict)
+
+
+def _agree_on_size(one, other):
+    """Let both sides use what both disks have room for, unless that is less than one with data has."""
+    size = min(one.capacity, other.capacity)
+    if any(side.size > size and side.disk >= OUTDATED for side in (one, other)):
+        return False
+    if one.size != other.size:
+        for side in (one, other):
+            if side.size < size:
+                side.metadata.bitmap.add(side.size, size)
+            side.size = side.metadata.size = size
+    return True
 
 
 def negotiate(replica):

@@ -58,13 +58,19 @@ class Replica:
         return "Connected" if self.peer else "Connecting" if self.net else "StandAlone"
 
     @property
+    def capacity(self):
+        """The bytes that the disk below has for data."""
+        size = self.lower.size
+        return size - (36 << 10) - -(-size // (128 << 20)) * 4096 if self.lower is self.metadata_disk else size
+
+    @property
     def fencing(self):
         return self.disk_options.get("fencing", "dont-care")
 
     @property
     def reaches_peer(self):
         """Whether it is connected indeed; it notices only after a while that it is not."""
-        return bool(self.peer) and self.peer.peer is self and self.world.can_reach(self.node, self.peer.node)
+        return bool(self.peer) and self.peer.peer is self and self.world.can_reach(self.node, self.peer.node, "drbd")
 
     @property
     def is_exposed(self):

@@ -48,6 +48,7 @@ def cluster(libvirts, monkeypatch):  # noqa: F811
     assert main(["guest", "add", "/root/web1.xml", "--stopped", "--override"], host) == 0
     for name, value in {"refuse_unready": None, "query_use": (), "query_names": set()}.items():
         monkeypatch.setattr(DrbdStorage, name, lambda _pool, value=value: value)
+    monkeypatch.setattr(DrbdStorage, "absent", "")
     monkeypatch.setattr(DrbdStorage, "round_size", lambda _pool, size: size)
     monkeypatch.setattr(DrbdStorage, "locate", lambda _pool, disk, *_: disk.replace(source="/dev/drbd101"))
     return host

@@ -54,8 +54,9 @@ MAINTENANCE = EMPTY.replace(
 @pytest.mark.parametrize(
     ("state", "message"),
     [
-        ({"is_online": False}, "n2 is away"),
-        ({"is_standby": True}, "n2 is in standby"),
+        ({"is_online": False, "is_unclean": True}, "n2 is away, and may still run"),
+        ({"is_online": False, "is_pending": True}, "n2 is away, and may still run"),
+        ({"is_online": False, "is_maintenance": True}, "n2 is away, and may still run"),
         ({"is_maintenance": True}, "n2 is in maintenance"),
         ({"configuration": MAINTENANCE}, "the cluster is in maintenance mode"),
         ({"survey": "n2\n\n\n"}, "n2 has no DRBD"),
@@ -70,6 +71,25 @@ def test_a_pool_that_cannot_give_a_disk_two_equal_replicas_is_refused(state, mes
     storage().refuse_unready()
     with pytest.raises(UserError, match=f"^pool fast: {message}"):
         storage(**state).refuse_unready()
+
+
+@pytest.mark.parametrize("state", [{"is_online": False}, {"is_standby": True}])
+def test_a_pair_goes_on_without_a_node_that_is_off_or_drained_unless_it_lacks_a_safeguard(state):
+    storage(lvs=(255, "", "no route to host"), **state).refuse_unready()
+    unfenced, with_quorum = storage(**state), storage(**state)
+    unfenced.described = DESCRIBED.replace(replication=DESCRIBED.replication.replace(fencing="dont-care"))
+    with_quorum.pool = with_quorum.pool.replace(diskless=("n3",))
+    for pool in (unfenced, with_quorum):
+        with pytest.raises(UserError, match=r"n2 is (away|in standby)"):
+            pool.refuse_unready()
+
+
+@pytest.mark.parametrize("doubt", [{"is_quorate": False}, {"is_fencing_on": False}])
+def test_a_node_that_is_not_seen_is_not_off_without_quorum_and_fencing(doubt):
+    pool = storage(is_online=False)
+    pool.status = pool.status.replace(**doubt)
+    with pytest.raises(UserError, match="n2 is away, and may still run"):
+        pool.refuse_unready()
 
 
 def test_a_new_disk_gets_what_neither_a_record_nor_a_file_of_a_node_has():

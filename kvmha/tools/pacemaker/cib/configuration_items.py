@@ -11,6 +11,7 @@ import re
 from kvmha.policy.cluster_snapshot import INFINITY
 from kvmha.policy.network_links import normalize_address
 from kvmha.policy.placement import node_attributes
+from kvmha.policy.pools import MISSING, TOO_SMALL
 from kvmha.policy.secret_names import is_secret
 from kvmha.record import Record
 from kvmha.tools.pacemaker.cib import records as cib
@@ -63,7 +64,7 @@ def items(configuration: cib.Cib) -> dict[str, Item]:
     ]  # fmt: skip
     all_items += [_node_item(node) for node in configuration.nodes]
     all_items += [_resource_item(resource) for resource in (*configuration.templates, *configuration.walk())]
-    all_items += [_location_item(location) for location in configuration.locations]
+    all_items += [_location_item(each) for each in configuration.locations if not _is_replica_ban(each)]
     all_items += [_colocation_item(colocation) for colocation in configuration.colocations]
     all_items += [_order_item(order) for order in configuration.orders]
     all_items += [_ticket_item(ticket) for ticket in configuration.tickets]
@@ -209,6 +210,11 @@ def operations_by_key(resource: cib.Resource) -> dict[str, cib.Operation]:
 
 
 # ---------------------------------------------------------------- constraints
+
+
+def _is_replica_ban(location: cib.Location) -> bool:
+    """Tell whether kvmha pool repair ends a constraint: it is no change by hand, and must never be overwritten."""
+    return location.id in (f"{location.resource}-on-{location.node}-{reason}" for reason in (MISSING, TOO_SMALL))
 
 
 def _location_item(constraint: cib.Location) -> Item:

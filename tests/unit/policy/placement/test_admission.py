@@ -42,6 +42,12 @@ def test_where_the_plan_is_lost_already_nothing_is_refused_on_its_account():
     assert judge_admission(there, with_guest(there, "c", 1, "n1")).is_admitted
 
 
+def test_the_last_host_takes_its_first_guest():
+    there = cluster({"n1": 8}, {})
+    assert judge_admission(there, with_guest(there, "c", 4, "n1")).reasons == ()
+    assert not judge_admission(there, with_guest(there, "c", 9, "n1")).is_admitted
+
+
 def test_a_guest_that_fits_nowhere_is_refused_with_the_reason():
     there = cluster({"n1": 8, "n2": 8}, {"a": ("n1", 6), "b": ("n2", 7)})
     reasons = [judge_admission(there, with_guest(there, "c", 4, node)).reasons[0].said for node in ("n1", "n2")]

@@ -1,0 +1,68 @@
+"""Which of the replicas that a node lacks are made now, and in which order.
+
+Invariant: the replicas that are being copied fit even if they share no block. A clone begins as a thin snapshot of the
+node's replica of its base, and how much of that DRBD has to overwrite shows only when it has ended.
+"""
+
+from __future__ import annotations
+
+from kvmha.record import Record
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Collection, Sequence
+
+    from kvmha.policy.pools import PoolDisk
+
+MAKE, WAIT, NO_ROOM = "make", "wait", "no room"
+"""WAIT is for the end of other copies: of its base, or of those that may take less room than is kept for them."""
+
+
+class LackingReplica(Record):
+    """A replica that a node lacks."""
+
+    name: str
+    used: int
+    """Bytes that it takes at most."""
+    priority: float = 0.0
+    base: str = ""
+    """The disk whose blocks it can share."""
+
+
+def find_base(disk: PoolDisk, others: Collection[PoolDisk]) -> PoolDisk | None:
+    """Return a clone's origin among the disks of its pool, or else the oldest clone of that origin.
+
+    None that is larger: what a disk gains when it grows has to be zeros.
+    """
+    if not disk.origin.startswith("/dev/drbd"):
+        return None
+    older = [each for each in others if each.minor < disk.minor and each.size <= disk.size]
+    return min((each for each in older if disk.origin in (each.source, each.origin)), key=lambda each: each.minor,
+               default=None)  # fmt: skip
+
+
+def plan_repair(
+    lacking: Sequence[LackingReplica], *, room: float, current: Collection[str], is_copying: bool
+) -> dict[str, str]:
+    """Return what becomes of each replica, by priority; a base comes before its clones.
+
+    ``room`` is what the copies that are under way leave at least. ``current`` are the node's replicas with all data.
+    """
+    by_name = {each.name: each for each in lacking}
+    ordered: dict[str, LackingReplica] = {}
+    for replica in sorted(lacking, key=lambda each: -each.priority):
+        line = [replica]
+        while line[-1].base in by_name:
+            line.append(by_name[line[-1].base])
+        ordered.update((each.name, each) for each in reversed(line))
+    verdicts: dict[str, str] = {}
+    for name, replica in ordered.items():
+        if replica.used > max(room, 0):
+            verdicts[name] = WAIT if is_copying else NO_ROOM
+            # What comes later must not take the room that this one waits for.
+            room = 0 if is_copying else room
+            continue
+        has_base = bool(replica.base) and verdicts.get(replica.base) != NO_ROOM
+        verdicts[name] = WAIT if has_base and replica.base not in current else MAKE
+        room, is_copying = room - replica.used, is_copying or has_base
+    return verdicts

@@ -1,0 +1,48 @@
+"""See to this node's DRBD replicas: let them go on without an absent peer, and catch up after its own absence."""
+
+from __future__ import annotations
+
+from kvmha.errors import UserError
+from kvmha.nodes.lock import HeldError
+from kvmha.pools import lone_replica, replica_bans
+from kvmha.pools.live_pools import open_pools
+from kvmha.pools.repair import repair_node
+from kvmha.tools.pacemaker.cib import pool_disks
+from kvmha.watch.quiet_edit import is_quiet
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from kvmha.migration.context import MigrationContext
+
+
+def outdate_absent_peers(context: MigrationContext, say: Callable[[str], None]) -> bool:
+    """Let the disks of stopped guests outlast a reboot of this node; tell whether none is left to see to."""
+    host, errors = context.host, []
+    parted = lone_replica.list_parted(host, context.document.records)
+    for name, peer in list(parted.items()):
+        try:
+            if lone_replica.outdate_peer(host, context.status, name, peer):
+                say(f"{name}: goes on without {parted.pop(name)}")
+        except UserError as error:
+            errors.append(str(error))
+    if errors:
+        raise UserError("; ".join(errors))
+    return not parted
+
+
+def catch_up(context: MigrationContext, say: Callable[[str], None]) -> bool:
+    """Do to this node's replicas what was done without it; tell whether nothing waits. Raises as ``repair_node``."""
+    live, node = context.document.records, context.status.node(context.here)
+    due = replica_bans.list_due(live, pool_disks.read(live).values())
+    if not any(name == context.here for name, _words, _disk in due) or node is None:
+        return True
+    if node.is_standby or node.is_maintenance:
+        return True
+    if not node.is_online or not is_quiet(context.host):
+        return False
+    try:
+        return not repair_node(open_pools(context.host, say), context.here, is_background=True).waiting
+    except HeldError:
+        return False
