@@ -90,7 +90,8 @@ def decide_peer_fencing(
     if node.is_promoted and replica.is_promoted:
         return _decide_dual_primary(node, may_shoot=may_shoot)
     if node.is_promoted:
-        return PeerFencingStep(act=GIVE_UP, code=PEER_IS_PRIMARY, reason=f"{node.name} is promoted")
+        # Not PEER_IS_PRIMARY, which outdates this disk: the peer may have died a moment ago, and it is the last one.
+        return PeerFencingStep(act=GIVE_UP, code=refusal, reason=f"{node.name} is promoted")
     return PeerFencingStep(act=CONSTRAIN, code=OUTDATED, reason=f"{node.name} is in the cluster and not promoted")
 
 

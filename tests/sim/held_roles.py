@@ -13,6 +13,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from kvmha import DUAL_PRIMARY_MARKS, HELD_ROLE_PREFIX
+from kvmha.policy.dual_primary_rules import PROMOTION_WAIT_S
 from kvmha.resources.drbd import held_mark
 from tests.sim import clusters, driver, faults, invariants
 from tests.sim.guests import END, STOP, own_records
@@ -82,6 +83,10 @@ def come_to_rest(world):
     world.settle()
     world.sleep(MONITORS_S)
     world.settle()
+    if any(node.host.list_names(DUAL_PRIMARY_MARKS) for node in world.nodes.values()):
+        # A target that was not connected at the end of its migration keeps its mark for so long.
+        world.sleep(PROMOTION_WAIT_S)
+        world.settle()
     check_rest(world)
 
 

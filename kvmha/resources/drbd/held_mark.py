@@ -51,12 +51,14 @@ def publish(agent: Agent, resource: str, value: str = PROMOTED) -> None:
     attrd_updater.write(agent.host, HELD_ROLE_PREFIX + resource, value, timeout=_limit(agent))
 
 
-def try_to_publish(agent: Agent, resource: str) -> None:
+def try_to_publish(agent: Agent, resource: str) -> bool:
     """Write the attribute, or log why not: DRBD's fencing keeps two replicas apart without it too."""
     try:
         publish(agent, resource)
     except CommandError as error:
         agent.report.log(f"{resource}: cannot tell the cluster that it is promoted: {error}", warning=True)
+        return False
+    return True
 
 
 def remove(agent: Agent, resource: str) -> None:

@@ -108,11 +108,12 @@ class HeldRole(DRBDPrimary):
                 held_mark.write(self.host, self.resource)
                 self._publish()
 
-    def _publish(self) -> None:
-        """Tell the cluster that the replica is promoted and not migrating, unless migrate_to runs; under its lock."""
+    def _publish(self) -> bool:
+        """Tell the cluster that the replica is not migrating, under its lock; False if that fails or is not so."""
         with self._lock(self._migration_lock, 0.0, is_shared=True) as is_over:
-            if is_over and held_mark.is_marked(self.host, self.resource):
-                held_mark.try_to_publish(self, self.resource)
+            if not is_over or not held_mark.is_marked(self.host, self.resource):
+                return is_over
+            return held_mark.try_to_publish(self, self.resource)
 
     # ---------------------------------------------------------------- migration
 
@@ -160,7 +161,9 @@ class HeldRole(DRBDPrimary):
         """Leave one primary after a migration that has failed, on whichever node the guest is; on the source."""
         self.release(wait=0.0)
         with self.locked():
-            self._publish()
+            if not self._publish():
+                # The monitor tries again while two primaries are allowed.
+                return
         for _ in self.host.poll(min(wait, self.time_left() / 2), POLL):
             replica = self.read_replica()
             if replica is None or not replica.is_promoted or not has_promoted_peer(replica):
@@ -170,8 +173,7 @@ class HeldRole(DRBDPrimary):
     def _end_dead_migration(self) -> None:
         """Take back on the source what a migrate_to that no longer runs has allowed."""
         with self.locked(), self._lock(self._migration_lock, 0.0, is_shared=True) as is_over:
-            if is_over:
-                self._publish()
+            if is_over and self._publish():
                 dual_primary.close(self, now=True)
 
     def _is_given_up(self) -> bool:

@@ -54,14 +54,13 @@ def for_each(host: Host, roles: Sequence[HeldRole], act: Callable[[HeldRole], ob
                 raise answer
 
 
-def explain_failure(reason: str, target: str) -> str:
-    """Return the reason of a failed migration with the target's refusal in place of libvirt's words around it."""
-    outcome, _, words = reason.partition(": libvirt says: ")
-    if HOOK_PREFIX in words:
-        return f"{outcome}: {target}: {words.rpartition(HOOK_PREFIX)[2]}"
-    if re.search(NOT_PROMOTED, words):
-        return f"{outcome}: {target} has not run kvmha's hook (upgrade kvmha, reload libvirtd)"
-    return reason
+def explain_failure(error: str, target: str) -> str:
+    """Return why the target has not promoted a disk, if libvirt's error is about that; else the error."""
+    if HOOK_PREFIX in error:
+        return f"{target}: {error.rpartition(HOOK_PREFIX)[2]}"
+    if re.search(NOT_PROMOTED, error):
+        return f"{target} has not run kvmha's hook (upgrade kvmha, reload libvirtd)"
+    return error
 
 
 class DrbdDisks:
@@ -135,7 +134,7 @@ class DrbdDisks:
                 yield
         except (OcfError, CommandError, OSError) as error:
             self._try(resources, lambda role: role.take_back(TARGET_LIMIT))
-            raise OcfError(codes.ERR_GENERIC, explain_failure(str(error), self._agent.env.migrate_target)) from None
+            raise OcfError(codes.ERR_GENERIC, str(error)) from None
         self.release(resources)
 
     def end_migration(self) -> None:

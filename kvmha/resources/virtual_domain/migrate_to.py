@@ -159,7 +159,14 @@ class GuestMigration:
                 return
             self._was_aborted = bool(control.abort_reason)
             self._was_refused = isinstance(error, MigrationRefused)
-            self._recover(control.abort_reason or str(error))
+            self._recover(control.abort_reason or self._explain(error))
+
+    def _explain(self, error: LibvirtError) -> str:
+        if not self.agent.may_hold_disks():
+            return str(error)
+        from kvmha.resources.virtual_domain import drbd_disks
+
+        return drbd_disks.explain_failure(str(error), self.target)
 
     # -------------------------------------------------------------------- before
 

@@ -50,7 +50,7 @@ def verdict(seen, node, *, is_quorate=True, why_stale=None, excluded=False, may_
             HERE.replace(is_promoted=True),
             {},
             GIVE_UP,
-            6,
+            1,
             id="promotion-while-the-peer-is-promoted",
         ),
         pytest.param(replica(disk="Inconsistent"), HERE, {}, GIVE_UP, 5, id="own-data-are-old"),
