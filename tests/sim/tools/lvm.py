@@ -300,3 +300,9 @@ def thin_delta(process):
             runs.append([kind, chunk, 1])
     parts = "".join(f'<{kind} begin="{begin}" length="{length}"/>\n' for kind, begin, length in runs)
     return f'<superblock data_block_size="{CHUNK // 512}">\n<diff>\n{parts}</diff>\n</superblock>\n'
+
+
+@program("thin_check")
+def thin_check(process):
+    """Only LVM calls it; kvmha looks whether it is installed."""
+    raise NotPlayed(process.argv)
