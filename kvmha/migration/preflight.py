@@ -6,6 +6,7 @@ from functools import partial
 
 from kvmha import decision_journal
 from kvmha.errors import UserError
+from kvmha.gather import node_report
 from kvmha.host import CommandError
 from kvmha.migration import disks, path_check, placement_check
 from kvmha.policy import cut_networks, migration_devices
@@ -26,7 +27,7 @@ from kvmha.tools.domain.claims import other_claims
 from kvmha.tools.domain.disks import parse_disks
 from kvmha.tools.domain.memory import GuestMemory, parse_memory
 from kvmha.tools.domain.start_needs import parse_start_needs
-from kvmha.tools.libvirt import LibvirtError, MigrationBlockers
+from kvmha.tools.libvirt import LibvirtError, MigrationBlockers, hook
 from kvmha.tools.linux import meminfo
 from kvmha.tools.pacemaker.cib import node_status
 
@@ -117,6 +118,7 @@ def gather_preflight(context: MigrationContext, guest: GuestResource, target: st
     libvirt = _gather_libvirt(context, guest, target, xml)
     return view.replace(
         there=libvirt,
+        missing_hook=hook.PATH if guest.holds_disks and _lacks_hook(context, target) else "",
         definition_error=_definition_error(guest, target) if not libvirt.silence else "",
         absent_files=disks.missing_files(context, xml, target, except_for=local_files),
         obstacles=(_none_on_error(lambda: _find_obstacles(guest, target, xml)) or ()) if not libvirt.silence else (),
@@ -158,6 +160,14 @@ def _gather_guest(context: MigrationContext, guest: GuestResource, source: str, 
         transport=guest.param("migration_transport"),
         limit_s=max(guest.timeout_s - migration_parameters.RESERVE_S, 1.0),
     )
+
+
+def _lacks_hook(context: MigrationContext, node: str) -> bool:
+    """Tell whether a node is known to lack kvmha's hook; if that is not known, the migration fails without harm."""
+    if node == context.here:
+        return not hook.is_installed(context.host)
+    report = node_report.query_reports(context.host, (node,)).get(node)
+    return report is not None and report.facts.has_libvirt_hook is False
 
 
 def _find_cut_nodes(context: MigrationContext, xml: str) -> dict[str, str]:

@@ -308,6 +308,12 @@ def _disk_reasons(view: PreflightContext) -> list[MigrationReason]:
     for path in view.absent_files:
         message = f"{view.target}: no {path} (put it there, or remove it from {view.guest.name}; eject a CD)"
         reasons.append(_make_refusal("disk-absent", message))
+    if view.missing_hook:
+        message = (
+            f"{view.target}: no {view.missing_hook}, which promotes the disks in a live migration (install kvmha there "
+            "again, then run kvmha cluster facts --publish)"
+        )
+        reasons.append(_reason("drbd-hook", FORBIDS, message))
     for disk in view.drbd:
         if not disk.is_connected:
             message = f"{disk.name}: not connected to {view.target}, so the two replicas would diverge"

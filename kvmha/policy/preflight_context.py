@@ -122,6 +122,8 @@ class PreflightContext(Record):
     """The source's."""
     there: LibvirtNode
     drbd: tuple[DrbdDisk, ...] = ()
+    missing_hook: str = ""
+    """The hook of libvirt that would promote the guest's disks on the target, if that is known to lack it."""
     local_files: dict[str, str] = {}  # noqa: RUF012 (as above)
     """The guest's disks that lie on a file system which one node at a time can have, and which that is."""
     definition_error: str = ""

@@ -96,7 +96,8 @@ def _judge_guest(
     decided = action_times.time_of_decision(snapshot, action_times.time_to_detect_loss(snapshot))
     fenced = decided.plus(timing.TimeRange(least_s=fencing.least_s, usual_s=fencing.usual_s, most_s=fencing.most_s))
     recovery = timing.predict_guest_back(
-        guest.name, fenced, boot_s=guest.boot_s, start_timeout_s=guest.start_timeout_s, start_s=guest.start_s,
+        guest.name, fenced, boot_s=guest.boot_s, start_timeout_s=guest.start_timeout_s,
+        start_s=action_times.expected_start_s(guest),
         lock_s=guest.lock_s,
     )  # fmt: skip
     usual = round(recovery.back.usual_s, 1)
