@@ -8,7 +8,7 @@ import functools
 from kvmha import check, decision_journal, facts
 from kvmha.admission import conflicts, definition, limits, node_objections, room_check, safety, same_things
 from kvmha.admission.author import find_author
-from kvmha.apply import apply_plan, apply_steps
+from kvmha.apply import apply_plan, apply_steps, conversion, drbd_ties
 from kvmha.apply.described import read_definitions
 from kvmha.description import cluster_yaml, pool_resources
 from kvmha.errors import UserError
@@ -68,7 +68,11 @@ def read_wanted(host: Host, path: str) -> WantedCluster:
     text = cluster_yaml.read_text(host, path)
     described = cluster_yaml.parse_complete(host, text, path)
     definitions = read_definitions(host, described, path, find_author(host))
-    return apply_plan.render_wanted(described).replace(text=text, definitions=definitions)
+    live, still_open = apply_plan.read_live_cib(host) if described.guests else None, set[str]()
+    if live is not None:
+        described, still_open = drbd_ties.keep_open_disks(host, described, cib.parse(live))
+    wanted = apply_plan.render_wanted(described)
+    return wanted.replace(text=text, definitions=definitions, still_open=tuple(sorted(still_open)))
 
 
 def plan_wanted(host: Host, wanted: WantedCluster, overwrite: Iterable[str]) -> ApplyPlan:
@@ -106,6 +110,8 @@ def find_refusal(host: Host, wanted: WantedCluster, plan: ApplyPlan, options: Ap
     reason = _missing_definitions(wanted, plan) or apply_steps.why_refused(plan, allows_restart=options.allows_restart)
     reason = reason or ("" if options.overrides_check else _find_other_drbd(host, wanted))
     try:
+        if plan.converts:
+            conversion.convert(host, wanted.description, options.progress, is_dry_run=True)
         with _claim_guests(host, plan, is_dry_run=True):
             reason = _admit(host, wanted, plan, options, reason)
         if not reason and wanted.definitions and plan.is_there:

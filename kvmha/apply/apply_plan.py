@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import functools
 
-from kvmha.apply import corosync_items
+from kvmha.apply import conversion, corosync_items, drbd_ties
 from kvmha.apply.backup_difference import find_difference
 from kvmha.apply.parameter_meaning import is_same_parameter
 from kvmha.description import node_files, primary_role, render
-from kvmha.description.configuration.resources import guests_hold_disks
 from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.record import Record
@@ -53,6 +52,8 @@ class WantedCluster(Record):
     """The description as it was written."""
     definitions: Mapping[str, StoredDefinition] = {}
     """By domain, the guests' definitions that the description brings."""
+    still_open: tuple[str, ...] = ()
+    """The DRBD resources that guests keep beyond the description, until their QEMU has let go."""
 
     @property
     def query_timeout_s(self) -> float:
@@ -87,10 +88,17 @@ class ApplyPlan(Record):
     """The CIB as it would be, before the cluster reacts to it."""
     backup: Difference | None = None
     """How the settings of backups differ, which are in no part of the cluster's configuration but the description."""
+    roles: Difference | None = None
+    """The conversion that comes first, or the ties between the roles of guests that are not described."""
+
+    @property
+    def converts(self) -> bool:
+        """Whether the cluster is converted first, as by kvmha drbd convert; the comparison is with the result."""
+        return self.roles == drbd_ties.CONVERSION
 
     def to_do(self) -> tuple[Difference, ...]:
         """Return all that applying would change."""
-        return (*self.comparison.to_do(), *((self.backup,) if self.backup is not None else ()))
+        return tuple(filter(None, (self.roles, *self.comparison.to_do(), self.backup)))
 
 
 def render_wanted(description: ClusterDescription) -> WantedCluster:
@@ -163,6 +171,10 @@ def make_plan(
     refuse_foreign(host, wanted)
     text = read_live_cib(host)
     before = cib.load(text or EMPTY_CIB)
+    converts = text is not None and drbd_ties.needs_conversion(wanted.description, before.records)
+    roles = drbd_ties.CONVERSION if converts else drbd_ties.find_untied_roles(wanted.description, before.records)
+    if converts:
+        before = before.edited(lambda root: conversion.edit(root, wanted.description))
     live = before.records
     comparison, backup = compare(host, wanted, live, overwrite), find_difference(wanted.description, live)
     _refuse_unknown_items(comparison, overwrite)
@@ -182,6 +194,7 @@ def make_plan(
         before=text,
         result=result,
         backup=backup,
+        roles=roles,
     )
 
 
@@ -227,6 +240,9 @@ def _find_disturbed(host: Host, before: str, result: str) -> tuple[PlannedChange
         if resource.is_fence_device
     }
     expected = {(change.action, change.subject) for change in crm_simulate.simulate(host, before).disruptions()}
+    # A role that joins the others of its guest, or that the guest takes over, interrupts nothing.
+    roles, held = primary_role.list_primaries(cib.parse(before)), primary_role.list_held(cib.parse(result)).values()
+    expected |= {("stop" if disk in held else "migrate", role) for role, disk in roles.items()}
     return tuple(
         change
         for change in crm_simulate.simulate(host, result).disruptions()
@@ -263,9 +279,7 @@ def apply_differences(
     merge.merge_differences(root, wanted.document.copy_tree(), in_cib)
     kept_stopped.cancel_removal(root, (item.id for item in comparison.wanted))
     definition_changes.write(root, wanted.definitions, chosen, applied_digests.read(live))
-    if wanted.description.uses_drbd:
-        is_held = guests_hold_disks(wanted.description)
-        primary_role.write(root, primary_role.GUEST if is_held else primary_role.RESOURCE)
+    drbd_ties.write(root, wanted.description, live, wanted.still_open)
     digests = differences.digests_after(comparison, live, {difference.item.id for difference in chosen})
     if digests != applied_digests.read(live):
         applied_digests.write(root, digests)

@@ -8,7 +8,7 @@ can simply be repeated.
 
 from __future__ import annotations
 
-from kvmha.apply import apply_plan, corosync_items, fence_trial, new_cluster
+from kvmha.apply import apply_plan, conversion, corosync_items, fence_trial, new_cluster
 from kvmha.description import cluster_yaml, stored_description
 from kvmha.description.configuration.fence_devices import SBD_DEVICE
 from kvmha.host import CommandError
@@ -60,6 +60,8 @@ class ApplyRun:
             new_cluster.set_up_cluster(self._host, self._wanted, self._report_progress)
             self._refuse_restarts()
         offline = self._require_quorum()
+        if plan.converts:
+            conversion.convert(self._host, self._wanted.description, self._report_progress)
         manual_steps = self._change_corosync(offline)
         self._change_fencing(_fencing_differences, self._list_devices())
         self._run_step("guests, addresses, and everything else that is new or changed", _other_differences)
@@ -117,6 +119,7 @@ class ApplyRun:
         """Raise ApplyError for restarts hidden while this node's cluster was stopped: guests of other nodes."""
         plan = apply_plan.make_plan(self._host, self._wanted, self._overwrite, self._predict_stranded)
         reason = why_refused(plan, allows_restart=self._allows_restart)
+        reason = reason or ("it has DRBDPrimary resources (run this again)" if plan.converts else "")
         if reason:
             raise ApplyError(f"the cluster was started, nothing else was changed: {reason}")
 

@@ -49,6 +49,7 @@ TEXTS: dict[str, Callable[[str], object]] = {
     **dict.fromkeys(("config", "backingfile", "snapshot", "drbdconf"), _read_path),
     **dict.fromkeys(("monitor_scripts", "copyindirs"), _read_paths),
     "domain": _read_domain,
+    "drbd_resources": lambda text: set(text.split()),
     "preferred_lft": _read_number,
     "adjust_master_score": lambda text: [_read_number(word) for word in text.split()],
     "node_map": lambda text: dict(pair.partition(":")[::2] for pair in text.split()),

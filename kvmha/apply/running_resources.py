@@ -9,10 +9,11 @@ from __future__ import annotations
 from collections import Counter
 
 from kvmha.apply.running_nodes import as_number, as_options, without_defaults
+from kvmha.description import primary_role
 from kvmha.description.configuration.settings import APART, PREFERENCE, PREFERENCE_OF_AVOIDED, PRIORITY
 from kvmha.description.fields.resources import ALERT, DRBD, FLOATING_IP, GUEST, MIGRATION, REPLICATION
 from kvmha.description.resource_ids import drbd_clone_id, drbd_device_id, drbd_primary_id
-from kvmha.facts.records import GUEST_AGENT, PRIMARY_AGENT
+from kvmha.facts.records import GUEST_AGENT
 from kvmha.host import CommandError
 from kvmha.policy.network_links import normalize_address
 from kvmha.policy.power_agents import POWER_ON_ALERT
@@ -46,7 +47,7 @@ def find_obstacle(resource: Resource) -> str:
     if resource.agent.startswith(("ocf:heartbeat:VirtualDomain", "ocf:heartbeat:IPaddr2", "ocf:linbit:drbd")):
         return "has a shell agent: kvmha adopt"
     if resource.agent == DRBD_AGENT:
-        return "cluster.yaml has DRBD as two resources: docs/drbd.md"
+        return "cluster.yaml has DRBD as the plain clone drbd-NAME-clone: docs/drbd.md"
     if resource.agent not in (GUEST_AGENT, ADDRESS_AGENT):
         return ""
     if resource.parent or resource.template:
@@ -62,7 +63,7 @@ def describe_resources(host: Host, live: Cib, nodes: Sequence[Values], left_out:
     """Return the fields migration, replication, drbd, guests, floating_ips and alerts, without some resources."""
     usable = [each for each in live.primitives() if each.id not in left_out and not find_obstacle(each)]
     guests = [resource for resource in usable if resource.agent == GUEST_AGENT]
-    replication, disks = _describe_drbd(host, live, nodes, usable)
+    replication, disks = _describe_drbd(host, live, nodes, left_out)
     transports = Counter(guest.params.get("migration_transport") or "tls" for guest in guests).most_common(1)
     transport = transports[0][0] if transports else "tls"
     limit = live.properties.get("migration-limit", "")
@@ -132,7 +133,9 @@ def _describe_guest(guest: Resource, places: _Places, transport: str, disks: Seq
     if options["migration_transport"] == transport:
         del options["migration_transport"]
     priority = guest.meta.get("priority", "")
-    primaries = places.list_colocated(guest.id, "INFINITY")
+    tied = [name for name in disks if name in primary_role.list_ties(places.live).get(guest.id, ())]
+    if others := sorted(set(options.pop(primary_role.PARAMETER, "").split()).difference(tied)):
+        options[primary_role.PARAMETER] = " ".join(others)
     # Of a definition that the cluster keeps, the sizes are read.
     sizes = {"memory": "hv_memory", "vcpu": "cpu"} if config else {}
     values = {
@@ -144,7 +147,7 @@ def _describe_guest(guest: Resource, places: _Places, transport: str, disks: Seq
         "apart_from": places.list_guests(guest.id, -APART),
         "never_with": places.list_guests(guest.id, "-INFINITY"),
         "after": [other for other in guest_order.list_named(places.live, guest.id) if other in places.guests],
-        "disks": [name for name in disks if drbd_primary_id(name) in primaries],
+        "disks": tied,
         "migrate": is_true(places.live.effective(guest).meta.get("allow-migrate", "false")),
         "options": as_options(options),
     }
@@ -173,13 +176,11 @@ def _describe_alerts(live: Cib) -> Iterator[Values]:
 
 
 def _describe_drbd(
-    host: Host, live: Cib, nodes: Sequence[Values], usable: Sequence[Resource]
+    host: Host, live: Cib, nodes: Sequence[Values], left_out: Collection[str]
 ) -> tuple[Values, list[Values]]:
-    """Return the field replication, and the DRBD resources that are a clone and a Primary role."""
-    named = {each.params.get("drbd_resource", ""): each for each in usable if each.agent == PRIMARY_AGENT}
-    devices = {
-        name: live.resource(drbd_device_id(name)) for name, each in named.items() if each.id == drbd_primary_id(name)
-    }
+    """Return the field replication, and the DRBD resources that are as cluster.yaml makes them."""
+    names = (name for name in primary_role.list_disks(live).values() if drbd_primary_id(name) not in left_out)
+    devices = {name: live.resource(drbd_device_id(name)) for name in names}
     if not devices:
         return {}, []
     try:

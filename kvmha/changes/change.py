@@ -6,8 +6,8 @@ import functools
 import json
 
 from kvmha.admission import definition as definitions
-from kvmha.changes import guest_fields, live_description, resource_change
-from kvmha.description import stored_description
+from kvmha.changes import guest_fields, live_description, open_disks, resource_change
+from kvmha.description import primary_role, stored_description
 from kvmha.description.configuration.resources import allowed_lock_s
 from kvmha.description.fields import Guest
 from kvmha.description.fields.resources import GUEST
@@ -52,6 +52,8 @@ class GuestChange(Record):
     """The definition that the cluster has of it already."""
     fields: Mapping[str, str] = {}
     """The fields of cluster.yaml that were given, by places such as backup.every, in YAML's form."""
+    still_open: tuple[str, ...] = ()
+    """The DRBD resources that the guest is tied to only until its QEMU has let go."""
     is_stopped: bool = False
     """A guest that the cluster does not have yet is not started."""
     also: tuple[Callable[[Element], None], ...] = ()
@@ -78,6 +80,8 @@ class GuestChange(Record):
         cib_definitions.write(root, {**stored, domain: self.stored})
         is_new = editor.find_element(root, self.name) is None
         self.resource.apply(root)
+        earlier = _find_guest(self.before, self.name) or self.guest
+        open_disks.write(root, add=self.still_open, remove=(*earlier.disks, *self.guest.disks))
         for edit in self.also:
             edit(root)
         if is_new and self.is_stopped:
@@ -125,11 +129,11 @@ def plan_addition(
     if has_resource and previous is not None and not definitions.is_same(host, new.xml, previous):
         remedy = f"kvmha guest edit {name} and kvmha guest set {name} change it"
         raise UserError(f"{name}: is there already, with another definition ({remedy})")
-    complete = _describe(host, live, described, name, assignments)
+    complete = describe_cluster(host, live, described, name, assignments)
     own = _find_guest(complete, name) or Guest(**{**defaults(GUEST), "name": name})
     if not has_resource:
         own = own.replace(memory=own.memory or new.memory_mib, vcpu=own.vcpu or new.vcpus)
-    change = _plan(host, complete, own, new, previous, assignments, source=source, author=author)
+    change = _plan(host, live, complete, own, new, previous, assignments, source=source, author=author)
     definitions.refuse_taken_uuid(definitions.list_uuids(stored), change.definition, source)
     return change if has_resource else change.replace(before=resource_change.without_guest(complete, name))
 
@@ -164,18 +168,14 @@ def plan_update(
         raise UserError(f"{source}: <name>: {new.name} (expected {known.name}; kvmha guest add makes another guest)")
     if new.uuid not in ("", known.uuid):
         raise UserError(f"{source}: <uuid>: {new.uuid} (expected {known.uuid}, which tells the guest from others)")
-    complete = _describe(host, live, described, name, assignments)
+    complete = describe_cluster(host, live, described, name, assignments)
     own = _find_guest(complete, name)
     assert own is not None, "it is a resource"
-    if released is not None:
-        # A description may lack disks that the guest is tied to.
-        own = own.replace(disks=tuple(dict.fromkeys((*own.disks, *_list_tied_disks(complete, live, name)))))
-        complete = resource_change.with_guest(complete, own)
     # A guest whose size the cluster does not know stays so.
     own = own.replace(
         memory=new.memory_mib if own.memory is not None else None, vcpu=new.vcpus if own.vcpu is not None else None
     )
-    return _plan(host, complete, own, new, previous, assignments, source=source, author=author, released=released)
+    return _plan(host, live, complete, own, new, previous, assignments, source=source, author=author, released=released)
 
 
 def read_kept_definition(document: Document, name: str) -> StoredDefinition:
@@ -195,13 +195,15 @@ def find_guest(live: Cib, name: str) -> Resource:
     return guests[name]
 
 
-def _describe(
-    host: Host, live: Cib, described: ClusterDescription | None, name: str, assignments: Collection[str]
+def describe_cluster(
+    host: Host, live: Cib, described: ClusterDescription | None, name: str, assignments: Collection[str] = ()
 ) -> ClusterDescription:
-    """Return the cluster before a change of these fields of a guest."""
+    """Return the cluster before a change of these fields of a guest, which has the disks that it is tied to."""
     base = live_description.describe(host, live) if described is None else described
-    complete = live_description.with_live_disks(live_description.with_live_guests(base, live), live, but=name)
+    complete = live_description.with_live_disks(live_description.with_live_guests(base, live), live)
     own, places = _find_guest(complete, name), guest_fields.assigned_places(assignments)
+    if own is not None and live.resource(name) is not None:
+        own = own.replace(disks=primary_role.list_ties(live).get(name, ()))
     return (
         resource_change.with_guest(complete, live_description.with_live_fields(own, live, places)) if own else complete
     )
@@ -212,14 +214,21 @@ def _find_guest(description: ClusterDescription, name: str) -> Guest | None:
 
 
 def _plan(
-    host: Host, description: ClusterDescription, own: Guest, new: Definition, previous: StoredDefinition | None,
-    assignments: Collection[str], *, source: str, author: Author, released: Collection[str] | None = None,
+    host: Host, live: Cib, description: ClusterDescription, own: Guest, new: Definition,
+    previous: StoredDefinition | None, assignments: Collection[str], *, source: str, author: Author,
+    released: Collection[str] | None = None,
 ) -> GuestChange:  # fmt: skip
     """Return the change to a checked definition, completed, with the fields that were given."""
     text, passwords = graphics_passwords.take_out(new.xml)
     text, notes = definitions.complete(host, text, previous.xml if previous is not None else "")
     new = definitions.parse(text, source)
-    own = _with_disks(own, new, description, released)
+    tied, recorded, named = own.disks, open_disks.read(live), _list_named_disks(new, description)
+    lost = released
+    if lost is None:
+        # A disk that no definition has named is there for another reason, such as one below a file system.
+        earlier = _list_named_disks(definitions.parse(previous.xml, own.name), description) if previous else ()
+        lost = recorded.union(earlier).difference(named)
+    own = own.replace(config=None, disks=tuple(disk for disk in dict.fromkeys((*tied, *named)) if disk not in lost))
     lock_s = guest_lock_s(host, text, parse_paths(text).values())
     if lock_s > allowed_lock_s(own) and not any(field.startswith("lock_time=") for field in assignments):
         assignments = (*assignments, f"lock_time={lock_s}")
@@ -230,6 +239,12 @@ def _plan(
     if guest.options.get("domain", guest.name) != new.name:
         raise UserError(f"{guest.name}: options.domain: {guest.options['domain']} (expected {new.name}, its <name>)")
     _refuse_other_size(new, guest)
+    still_open = recorded.intersection(guest.disks).difference(named)
+    if released is None:
+        disks, resource = tuple(dict.fromkeys((*guest.disks, *named))), live.resource(guest.name)
+        leaving = [disk for disk in tied if disk not in disks]
+        still_open = open_disks.find_open(host, resource, leaving, description.drbd) if resource else set()
+        guest = guest.replace(disks=(*disks, *sorted(still_open)))
     stored = previous
     if previous is None or (previous.xml, dict(previous.passwords)) != (text, passwords):
         stored = guest_definitions.StoredDefinition(
@@ -239,7 +254,7 @@ def _plan(
     assert stored is not None
     return GuestChange(
         definition=new, stored=stored, guest=guest, before=description, notes=notes, previous=previous,
-        fields=guest_fields.format_fields(assignments),
+        fields=guest_fields.format_fields(assignments), still_open=tuple(sorted(still_open)),
         after=resource_change.with_guest(description, guest),
     )  # fmt: skip
 
@@ -258,22 +273,10 @@ def _refuse_taken_name(live: Cib, name: str, domain: str, source: str) -> None:
     )
 
 
-def _list_tied_disks(description: ClusterDescription, live: Cib, name: str) -> tuple[str, ...]:
-    """Return the DRBD resources to whose Primary role the running configuration ties a guest."""
-    guest = _find_guest(live_description.with_live_guests(description.replace(guests=()), live), name)
-    return guest.disks if guest is not None else ()
-
-
-def _with_disks(
-    guest: Guest, new: Definition, description: ClusterDescription, released: Collection[str] | None
-) -> Guest:
-    """Return the guest with the DRBD resources that its definition names, and with ``released`` those it keeps."""
+def _list_named_disks(definition: Definition, description: ClusterDescription) -> tuple[str, ...]:
+    """Return the DRBD resources that a definition names."""
     resources = [(disk.minor, disk.name) for disk in description.drbd]
-    disks = tuple(dict.fromkeys(name for path in new.disks if (name := drbd_resource(path, resources))))
-    if released is not None:
-        kept = (name for name in dict.fromkeys((*guest.disks, *disks)) if name not in released)
-        return guest.replace(config=None, disks=tuple(kept))
-    return guest.replace(config=None, disks=disks or guest.disks)
+    return tuple(dict.fromkeys(name for path in definition.disks if (name := drbd_resource(path, resources))))
 
 
 def _refuse_other_size(new: Definition, guest: Guest) -> None:

@@ -37,13 +37,13 @@ MIGRATION_PARAMETERS = {"transport": "migration_transport", "suffix": "migration
 def with_live_guests(description: ClusterDescription, live: Cib) -> ClusterDescription:
     """Return a description with the guests that it lacks and the cluster runs."""
     described = {guest.name for guest in description.guests}
-    others = (guest for guest in _guests(live) if guest.name not in described)
+    others = (guest for guest in list_guests(live) if guest.name not in described)
     return description.replace(guests=(*description.guests, *others))
 
 
-def with_live_disks(description: ClusterDescription, live: Cib, *, but: str = "") -> ClusterDescription:
+def with_live_disks(description: ClusterDescription, live: Cib) -> ClusterDescription:
     """Return a description in which the guests that leave out ``disks`` have those that they are tied to."""
-    tied = {guest.name: guest.disks for guest in _guests(live) if guest.name != but}
+    tied = {guest.name: guest.disks for guest in list_guests(live)}
     guests = (guest.replace(disks=guest.disks or tied.get(guest.name, ())) for guest in description.guests)
     return description.replace(guests=tuple(guests))
 
@@ -83,8 +83,8 @@ def describe(host: Host, live: Cib) -> ClusterDescription:
     described = empty.replace(
         nodes=tuple(_node(node.name, address) for node in live.nodes if node.kind != "remote"),
         migration=migration,
-        drbd=tuple(_drbd_resources(host, live)),
-        guests=tuple(_guests(live)),
+        drbd=tuple(describe_resource(host, name) for name in primary_role.list_disks(live).values()),
+        guests=tuple(list_guests(live)),
     )
     described = primary_role.with_live_form(described, live)
     return pool_resources.with_pool_disks(described, pool_disks.read(live).values())
@@ -96,10 +96,9 @@ def _node(name: str, migration_address: str | None) -> Node:
     return Node(**values)
 
 
-def _drbd_resources(host: Host, live: Cib) -> Iterator[DrbdResource]:
-    """Yield the DRBD resources that are as cluster.yaml makes them."""
-    for name in primary_role.list_disks(live).values():
-        yield DrbdResource(name=name, minor=_minor(host, name), disk="", port=0, nodes=(), diskless=(), options={})
+def describe_resource(host: Host, name: str) -> DrbdResource:
+    """Return a DRBD resource as far as guests depend on it."""
+    return DrbdResource(name=name, minor=_minor(host, name), disk="", port=0, nodes=(), diskless=(), options={})
 
 
 def _minor(host: Host, resource: str) -> int:
@@ -108,7 +107,8 @@ def _minor(host: Host, resource: str) -> int:
     return int(number) if number.isdecimal() else -1
 
 
-def _guests(live: Cib) -> Iterator[Guest]:
+def list_guests(live: Cib) -> Iterator[Guest]:
+    """Yield what a configuration says of its guests."""
     ties = primary_role.list_ties(live)
     for resource in live.primitives():
         if resource.agent == GUEST_AGENT and not resource.parent:

@@ -6,11 +6,12 @@ described there. What neither of them mentions stays as it is.
 
 from __future__ import annotations
 
-from kvmha.description import render
+from kvmha.description import primary_role, render
 from kvmha.description.configuration import GUESTS_BEFORE_DEVICES
+from kvmha.description.configuration.resources import disk_constraints
 from kvmha.policy.placement import COUNTING_STRATEGIES
 from kvmha.tools.pacemaker import cib
-from kvmha.tools.pacemaker.cib import difference, editor, merge
+from kvmha.tools.pacemaker.cib import applied_digests, difference, editor, merge
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -50,9 +51,11 @@ class ResourceChange:
         self._wanted = cib.load(render.render_guests(after))
         live = cib.parse(render.render_guests(before))
         self.differences = difference.compare(self._wanted.records, live, (difference.ALL,)).to_do()
+        self._ties = _list_ties(before, name) ^ _list_ties(after, name)
 
     def apply(self, root: Element) -> None:
         """Make the difference in a configuration."""
+        before = cib.read_records(root) if self._ties else None
         # A constraint that stands there already is replaced: ids occur once.
         differences = [
             each.replace(live_id=each.item.id) if editor.find_element(root, each.item.id) is not None else each
@@ -61,6 +64,15 @@ class ResourceChange:
         merge.merge_differences(root, self._wanted.copy_tree(), differences)
         _start_before_devices(root, self._name)
         _drop_uncounted_utilization(root, self._name)
+        if before is not None and self._name in applied_digests.read(before):
+            # They follow from the definition. As changes by hand they would keep a later apply from following it.
+            names = (*self._ties, *([self._name] if editor.find_element(root, self._name) is not None else ()))
+            applied_digests.follow(root, before, names, only=(f"params.{primary_role.PARAMETER}",))
+
+
+def _list_ties(description: ClusterDescription, name: str) -> set[str]:
+    guests = (guest for guest in description.guests if guest.name == name)
+    return {constraint.id for guest in guests for constraint in disk_constraints(guest, description)}
 
 
 def _start_before_devices(root: Element, name: str) -> None:

@@ -26,7 +26,7 @@ from kvmha.tools.domain.screens import find_open_screens
 from kvmha.tools.drbd import drbd_conf
 from kvmha.tools.drbd import metadata as drbd_metadata
 from kvmha.tools.fencing import sbd
-from kvmha.tools.libvirt import libvirt_autostart
+from kvmha.tools.libvirt import hook, libvirt_autostart
 from kvmha.tools.linux import acpid, capacity
 from kvmha.tools.network import ip_address
 from kvmha.tools.pacemaker import booth_conf, guest_definitions, stonith_admin
@@ -97,6 +97,7 @@ def gather_node(
         sbd_header=try_query(why_unknown, "sbd_header", lambda: _read_sbd_header(host, settings or {})),
         drbd=drbd,
         drbd_max_peers=try_query(why_unknown, "drbd_max_peers", lambda: _query_max_peers(host, drbd or "")) or {},
+        has_libvirt_hook=hook.is_installed(host),
         booth=try_query(why_unknown, "booth", lambda: booth_conf.read(host)),
         memory_mib=try_query(why_unknown, "memory_mib", lambda: capacity.total_kib() // 1024),
         secret_files=secrets,

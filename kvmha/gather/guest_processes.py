@@ -145,7 +145,7 @@ def gather_runs(
 
 
 def _gather_run(host: Host, guest: str, params: Mapping[str, str], node: str, here: str) -> Run:
-    identity = _read_identity(host, params)
+    identity = read_identity(host, params)
     if node == here:
         pids = qemu_process.find_processes(host, identity)
         if len(pids) != 1:
@@ -169,7 +169,8 @@ def start_ticks(host: Host, pid: int) -> int:
     return int(text[text.rfind(")") + 1 :].split()[19])
 
 
-def _read_identity(host: Host, params: Mapping[str, str]) -> GuestIdentity:
+def read_identity(host: Host, params: Mapping[str, str]) -> GuestIdentity:
+    """Return who a guest is, by the parameters of its resource. Raises CommandError."""
     if params.get("domain"):
         return GuestIdentity(name=params["domain"], uuid="")
     try:

@@ -154,6 +154,8 @@ class NodeFacts(Record):
     """The node's DRBD configuration as `drbdadm dump` prints it; empty for none."""
     drbd_max_peers: Mapping[str, int] = {}
     """By device of DRBD 9, for how many peers its metadata have room; without those that cannot be read."""
+    has_libvirt_hook: bool | None = None
+    """Whether the node can be the target of a guest that holds DRBD disks; None from an earlier kvmha."""
     booth: str | None = None
     """The node's booth.conf, without anything secret; empty for none."""
     memory_mib: int | None = None
@@ -184,7 +186,7 @@ FORMATS = (1, 2)
 ADDED_FIELDS = (
     "lock_s", "claims", "is_judged", "has_endless_locks", "missing_boolean", "is_refused_to_root", "backups_lack",
     "unattended_upgrades", "alert_mistakes", "drbd_max_peers", "round_trips", "servers", "has_cockpit_machines",
-    "places", "secrets", "open_screens", "runs_with_open_screen",
+    "places", "secrets", "open_screens", "runs_with_open_screen", "has_libvirt_hook",
 )  # fmt: skip
 """What format 2 has more. A release that knows only format 1 takes facts with an unknown field for none at all."""
 

@@ -25,6 +25,7 @@ def add(subparsers: Any) -> None:
     _add_verify(verbs)
     _add_heal(verbs)
     _add_promote(verbs)
+    _add_convert(verbs)
 
 
 def _add_status(verbs: Any) -> None:
@@ -63,7 +64,7 @@ def _add_verify(verbs: Any) -> None:
     )
     verb.add_argument("resource", nargs="?", metavar="RESOURCE", help="the resource to compare, or --all")
     verb.add_argument("--all", action="store_true", dest="everything",
-                      help="all resources that are promoted on this node, and its share of those promoted nowhere")  # fmt: skip
+                      help="all that are promoted here, and a share of those promoted nowhere")  # fmt: skip
     verb.add_argument("--report", metavar="FILE",
                       help="write a page of HTML, with the SHA-256 of each side if it is not in use")  # fmt: skip
     verb.add_argument(
@@ -112,3 +113,15 @@ def _add_promote(verbs: Any) -> None:
         handler = run_late(f"drbd.hold.run_{step}")
         verb.add_argument(f"--{step}", action="store_const", dest="handler", const=handler, help=argparse.SUPPRESS)
     verb.set_defaults(handler=run_late("drbd.promote.run"))
+
+
+def _add_convert(verbs: Any) -> None:
+    verb = verbs.add_parser(
+        "convert",
+        help="have the guests hold their disks, in place of DRBDPrimary resources",
+        description="Convert the whole cluster in one step, while its guests run: each guest then promotes its own "
+        "disks, and a failed migration restarts nothing. All nodes must be online and upgraded. There is no way back. "
+        "Exit code 0: converted; 1: unfinished; 2: refused.",
+    )
+    add_change_options(verb)
+    verb.set_defaults(handler=run_late("drbd.convert.run"))

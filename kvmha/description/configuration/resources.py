@@ -136,6 +136,11 @@ def _drbd_timeouts(description: ClusterDescription) -> timing.DrbdTimeouts:
     )
 
 
+def promotion_time_s(description: ClusterDescription) -> int:
+    """Return how much longer the start of a guest may take that promotes its disks."""
+    return _drbd_timeouts(description).promote
+
+
 def guest_parts(description: ClusterDescription) -> Iterator[Part]:
     """Yield the guests; what keeps two of them apart, or in order, comes with the later one."""
     declared: set[str] = set()
@@ -148,7 +153,7 @@ def guest_parts(description: ClusterDescription) -> Iterator[Part]:
         ready = [constraint for other, constraint in waiting if other in declared]
         waiting = [(other, constraint) for other, constraint in waiting if other not in declared]
         constraints = (*_node_constraints(guest, description), *_base_score(guest, avoided),
-                       *_disk_constraints(guest, description),
+                       *disk_constraints(guest, description),
                        *_ticket_constraints(guest.name, guest.ticket, description), *ready,
                        *(_unlocked_guests_first(description) if guest is description.guests[-1] else ()))  # fmt: skip
         yield Part(title=f"guest {guest.name}", primitive=_guest_primitive(guest, description), constraints=constraints)
@@ -184,7 +189,7 @@ def _guest_primitive(guest: Guest, description: ClusterDescription) -> Resource:
         lock_s=allowed_lock_s(guest),
     )
     waits = {"description": WAIT_META} if guest.after else {}
-    promotion_s = _drbd_timeouts(description).promote if guest.disks and guests_hold_disks(description) else 0
+    promotion_s = promotion_time_s(description) if guest.disks and guests_hold_disks(description) else 0
     operations = [operation("start", times.start + promotion_s, **waits), operation("stop", times.stop),
                   operation("migrate_to", times.migrate_to).replace(on_fail=_migrate_to_on_fail(guest, description)),
                   operation("migrate_from", times.migrate_from),
@@ -276,7 +281,8 @@ def node_utilization(node: Node, *, is_counted: bool) -> dict[str, str]:
     return values
 
 
-def _disk_constraints(guest: Guest, description: ClusterDescription) -> Iterator[Constraint]:
+def disk_constraints(guest: Guest, description: ClusterDescription) -> Iterator[Constraint]:
+    """Yield what ties a guest to its DRBD disks."""
     if guests_hold_disks(description):
         for disk in guest.disks:
             yield from _held_disk_constraints(guest.name, disk)

@@ -11,13 +11,13 @@ import binascii
 import json
 import zlib
 
-from kvmha.tools.pacemaker.cib import own_properties
+from kvmha.tools.pacemaker import cib
+from kvmha.tools.pacemaker.cib import configuration_items, own_properties
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Collection, Iterable, Mapping
 
-    from kvmha.tools.pacemaker import cib
     from kvmha.tools.pacemaker.cib import Element
 
 PROPERTY = "kvmha-applied"
@@ -44,6 +44,28 @@ def read(live: cib.Cib) -> Digests:
         return {str(item): {str(key): str(value) for key, value in fields.items()} for item, fields in digests.items()}
     except (ValueError, AttributeError, binascii.Error, zlib.error):
         return {}
+
+
+def follow(root: Element, before: cib.Cib, names: Iterable[str], only: Collection[str] = ()) -> None:
+    """Have a change of these items count as applied, and not as made by hand; with ``only``, that of these fields."""
+    digests = read(before)
+    if not digests:
+        return
+    old, new = configuration_items.items(before), configuration_items.items(cib.read_records(root))
+    for name in names:
+        if name not in new:
+            digests.pop(name, None)
+        elif name not in old:
+            digests[name] = {field: digest(value) for field, value in new[name].fields.items()}
+        elif name in digests:
+            for field in only or {*old[name].fields, *new[name].fields}:
+                was, now = (
+                    digest(each.fields[field]) if field in each.fields else None for each in (old[name], new[name])
+                )
+                if digests[name].get(field) == was:
+                    digests[name].pop(field, None)
+                    digests[name].update({field: now} if now else {})
+    write(root, digests)
 
 
 def write(root: Element, digests: Mapping[str, Mapping[str, str]]) -> None:
