@@ -2,7 +2,7 @@
 
 Two nodes on kernels of their own, a cluster with fencing, one DRBD resource with ``fencing resource-and-stonith`` and
 the handler that comes with each agent: a shell script with ocf:linbit:drbd, and ours. Three setups in turn: each agent
-as a promotable clone, and ocf:kvmha:DRBD with ocf:kvmha:DRBDPrimary as the templates have it. No guest: what it needs
+as a promotable clone, and ocf:kvmha:DRBD with ocf:kvmha:DRBDPrimary (``primary: resource``). No guest: what it needs
 to boot is not the question. Processes cost about ten times what they do elsewhere on such nodes, for all three alike.
 """
 
@@ -98,12 +98,12 @@ class Way(Record):
     name: str
     provider: str = ""
     kind: str = ""
-    """Empty for the resources of the templates."""
+    """Empty for the resources that the cluster has."""
 
 
 SHELL = Way(key="shell", name="ocf:linbit:drbd, promotable clone", provider="linbit", kind="drbd")
 OURS = Way(key="ours", name="ocf:kvmha:DRBD, promotable clone", provider="kvmha", kind="DRBD")
-TEMPLATE = Way(key="template", name="ocf:kvmha:DRBD and DRBDPrimary, as in the templates")
+TEMPLATE = Way(key="template", name="ocf:kvmha:DRBD and DRBDPrimary")
 WAYS = (SHELL, OURS, TEMPLATE)
 
 AIM = 0.7

@@ -26,6 +26,16 @@ FORGET = "systemctl stop ssh; rm -rf /root/.ssh /etc/systemd/system/multi-user.t
 LIMIT = 120
 
 
+def allow_logins(lab, runners):
+    """Let root of the runners log in on all nodes."""
+    nodes = [node.name for node in lab.plan.nodes]
+    for runner in runners:
+        key = lab.run(runner, "sh", "-c", LOGIN, timeout=LIMIT).out
+        for node in nodes:
+            if node != runner:
+                lab.run(node, "sh", "-c", ADMIT, given=key, timeout=LIMIT)
+
+
 @contextlib.contextmanager
 def root_logins(lab, runners):
     """Let root of the runners log in on all nodes, for as long as the context lasts."""
@@ -33,15 +43,10 @@ def root_logins(lab, runners):
         # Its nodes know each other's keys from the beginning, and later tests rely on that.
         yield
         return
-    nodes = [node.name for node in lab.plan.nodes]
-    for runner in runners:
-        key = lab.run(runner, "sh", "-c", LOGIN, timeout=LIMIT).out
-        for node in nodes:
-            if node != runner:
-                lab.run(node, "sh", "-c", ADMIT, given=key, timeout=LIMIT)
+    allow_logins(lab, runners)
     try:
         yield
     finally:
-        for node in nodes:
-            if lab.leader(node):
-                lab.run(node, "sh", "-c", FORGET, timeout=LIMIT, ok=None)
+        for node in lab.plan.nodes:
+            if lab.leader(node.name):
+                lab.run(node.name, "sh", "-c", FORGET, timeout=LIMIT, ok=None)

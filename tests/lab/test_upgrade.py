@@ -6,8 +6,8 @@ import shutil
 
 import pytest
 
-from kvmha.host import Host
 from kvmha.lab import kvmha_package
+from tests.lab.earlier_release import build_release
 from tests.lab.test_guest_commands import NEW, new_definition, pids
 
 AGENTS = "/usr/lib/ocf/resource.d/kvmha"
@@ -45,10 +45,7 @@ def install(cluster, node, package):
 
 @pytest.fixture(scope="module")
 def earlier_package(checkout, tmp_path_factory):
-    folder = tmp_path_factory.mktemp("earlier")
-    script = 'git -C "$1" archive --output="$3/all.tar" "$2" && cd "$3" && tar -xf all.tar && ./dev deb'
-    Host().run("sh", "-c", script, "sh", str(checkout), EARLIER, str(folder), timeout=600)
-    return next(folder.glob("dist/kvmha_*.deb"))
+    return build_release(checkout, EARLIER, tmp_path_factory.mktemp("earlier"))
 
 
 @pytest.fixture

@@ -136,6 +136,7 @@ def guests_pair(uml_lab, request):
         pair.guest("Stopped", NFS_GUEST)
     if not pair.is_well():
         pair.restore()
+    pair.take_form("guest")
     pair.guest("Started")
     # A start that failed on the other node, for want of time, would keep the guest from there for all of the test.
     pair.run(pair.nodes[0], "crm_resource", "--cleanup", "--resource", GUEST)
@@ -153,7 +154,7 @@ def nfs_pair(uml_lab):
 
 @pytest.fixture
 def pair(uml_lab):
-    """The pair, well, without the guest: in most drills a writer in the node takes its place, which boots sooner."""
+    """The pair, well, without the guest: a DRBDPrimary has the role, for a writer in the node, which boots sooner."""
     pair = Pair(uml_lab, Host())
     status = pair.status()
     for guest in (GUEST, NFS_GUEST):
@@ -161,4 +162,6 @@ def pair(uml_lab):
             pair.guest("Stopped", guest)
     if not pair.is_well():
         pair.restore()
+    pair.take_form("resource")
+    pair.wait("the pair is well", pair.is_well)
     return pair

@@ -7,10 +7,13 @@ import re
 
 import pytest
 
+from kvmha.description import cluster_yaml, primary_role, render
 from kvmha.host import CommandError
+from kvmha.lab.cluster_setup import NODE_FOLDER
 from kvmha.lab.plan import VAGRANT, LabError
 from kvmha.tools import drbd
-from kvmha.tools.pacemaker import crm_mon
+from kvmha.tools.pacemaker import cib, crm_mon
+from kvmha.tools.pacemaker.cib import editor
 from tests.lab.quiet_lab import PATIENCE, query_at_rest
 
 RESOURCE, PRIMARY, CLONE, GUEST = "web1", "primary-web1", "drbd-web1", "web1"
@@ -26,7 +29,8 @@ KERNEL_LOG = ("_TRANSPORT=kernel", "_TRANSPORT=audit")
 HARMLESS_DENIAL = re.compile(r'name="/etc/ssl/openssl.cnf" pid=\d+ comm="swtpm" requested_mask="r"')
 """Of every guest with a TPM on Debian 12, with or without kvmha: swtpm goes on with OpenSSL's defaults."""
 
-STATE = re.compile(r"^ 0: cs:(\w+) ro:(\w+)/(\w+) ds:(\w+)/(\w+)", re.MULTILINE)
+STATE = r"^ *{minor}: cs:(\w+) ro:(\w+)/(\w+) ds:(\w+)/(\w+)"
+MINOR = re.compile(r"^\s*device\s+minor (\d+);", re.MULTILINE)
 
 
 class Replica:
@@ -66,12 +70,14 @@ class Pair:
         except (LabError, CommandError):
             return ""
 
-    def replica(self, node):
-        """Return a node's side of the resource; all empty if it has none, or cannot be asked."""
+    def replica(self, node, resource=RESOURCE):
+        """Return a node's side of a resource; all empty if it has none, or cannot be asked."""
         if not self.plan.drbd_modules:
-            found = STATE.search(self.ask(node, "cat", "/proc/drbd"))
+            minors = ["0"] if resource == RESOURCE else MINOR.findall(self.ask(node, "drbdsetup", "show", resource))
+            state = self.ask(node, "cat", "/proc/drbd")
+            found = re.search(STATE.format(minor=minors[0]), state, re.MULTILINE) if minors else None
             return Replica(*found.groups()) if found else Replica()
-        for own in json.loads(self.ask(node, "drbdsetup", "status", RESOURCE, "--json").strip() or "[]"):
+        for own in json.loads(self.ask(node, "drbdsetup", "status", resource, "--json").strip() or "[]"):
             for peer in (each for each in own["connections"] if each["name"] in self.nodes and own["devices"]):
                 volume, state = peer["peer_devices"][0], peer["connection-state"]
                 is_busy = state == "Connected" and volume["replication-state"] != "Established"
@@ -95,9 +101,9 @@ class Pair:
         found = [seen for seen in status.resources if seen.name == resource] if status else []
         return tuple(node for seen in found for node in seen.nodes if not seen.is_failed and not seen.pending)
 
-    def primaries(self):
+    def primaries(self, resource=RESOURCE):
         """Return the nodes on which the device may be written."""
-        return tuple(node for node in self.nodes if self.replica(node).role == "Primary")
+        return tuple(node for node in self.nodes if self.replica(node, resource).role == "Primary")
 
     def sides(self):
         """Return the node whose device is written, and the other one."""
@@ -119,10 +125,10 @@ class Pair:
             # Such a node has one processor, and a crm_mon can cost it a second: most is left to what is waited for.
             self.host.sleep(min(max(0.5, 2 * (self.host.now() - begun)), 3.0))
 
-    def is_in_step(self):
+    def is_in_step(self, resource=RESOURCE):
         """Tell whether both replicas are connected and alike."""
         return all((seen.connection, seen.disk, seen.peer_disk) == ("Connected", "UpToDate", "UpToDate")
-                   for seen in map(self.replica, self.nodes))  # fmt: skip
+                   for seen in (self.replica(node, resource) for node in self.nodes))  # fmt: skip
 
     def constraints(self):
         """Return the constraints by which a node keeps the others from being promoted."""
@@ -130,16 +136,20 @@ class Pair:
         return re.findall(r'<rsc_location id="(drbd-fence[^"]*)"', text)
 
     def is_well(self):
-        """Tell whether both nodes are online, the replicas alike, one of them primary, nothing to be repaired."""
+        """Tell whether both nodes are online, the replicas alike, the right one primary, nothing to be repaired."""
         # What is asked of the kernel comes first: crm_mon costs such a node a second, and it may be busy enough.
-        if not self.is_in_step() or len(self.primaries()) != 1:
+        if not self.is_in_step() or len(primaries := self.primaries()) > 1:
             return False
         status = self.status()
         return (
             status is not None
             and {node.name for node in status.nodes if node.is_online and not node.is_unclean} == set(self.members)
             and not any(seen.is_failed or seen.pending for seen in status.resources)
-            and len(self.places(PRIMARY, status)) == 1
+            and (
+                self.places(PRIMARY, status) == primaries != ()
+                if status.resource(PRIMARY)
+                else self.places(GUEST, status) == primaries
+            )
             and set(self.places(CLONE, status)) >= set(self.nodes)
             and not self.constraints()
         )
@@ -185,6 +195,21 @@ class Pair:
         wanted = 1 if role == "Started" else 0
         self.wait(f"{name} is {role}", lambda: len(self.places(name)) == wanted)
 
+    def take_form(self, form):
+        """Have the Primary role held by the "guest" or by a "resource". A change stops all guests."""
+        first = self.nodes[0]
+        if (self.wait("the cluster answers", self.status).resource(PRIMARY) is None) == (form == primary_role.GUEST):
+            return
+        described = cluster_yaml.parse(self.run(first, "cat", f"{NODE_FOLDER}/cluster.yaml").out, "cluster.yaml")
+        root = cib.load(render.render(primary_role.with_form(described, form))["cib.xml"]).copy_tree()
+        for guest in self.plan.guests:
+            self.guest("Stopped", guest.name)
+            editor.set_value(
+                root, editor.require_element(root, guest.name), "meta_attributes", "target-role", "Stopped"
+            )
+        self.run(first, "cibadmin", "--replace", "--scope", "configuration", "--xml-pipe", given=cib.format_tree(root))
+        self.settled()
+
     def new_denials(self):
         """Return what AppArmor has denied in the nodes since this was asked last, in all their boots."""
         argv = ("journalctl", "--quiet", "--output=cat", "--cursor-file=/var/tmp/denials")
@@ -212,9 +237,9 @@ dmsetup load data --table "0 $size error" && dmsetup resume data
 """Puts an error in the place of the data disk, from one moment to the next."""
 
 
-def allows_two(pair, node):
+def allows_two(pair, node, resource=RESOURCE):
     """Tell whether the kernel of a node allows two primaries."""
-    return drbd.parse_option(pair.run(node, *drbd.show_argv(RESOURCE)).out, "allow-two-primaries") == "yes"
+    return drbd.parse_option(pair.run(node, *drbd.show_argv(resource)).out, "allow-two-primaries") == "yes"
 
 
 def without_fencing(pair, node):

@@ -22,6 +22,8 @@ pools:
   - {name: other, drbd: pools/other, ports: 7810-7819}
 """
 
+CLONE_ROLE = ("crm_resource", "--resource", f"{CLONE}-clone", "--meta", "--set-parameter", "target-role", "-v")
+
 UNIT = "lab-pools.service"
 
 # The nodes have no disk to spare. The unit brings the file's pools back after a power cut.
@@ -86,20 +88,24 @@ def make_pools(pair):
     pair.run(pair.nodes[0], "kvmha", "cluster", "apply", DESCRIPTION, timeout=900)
 
 
-@contextlib.contextmanager
-def with_pools(pair):
-    """Give the pair pools for as long as the context lasts. All else rests: a node has one slow processor."""
-    first = pair.nodes[0]
-    role = ("crm_resource", "--resource", f"{CLONE}-clone", "--meta", "--set-parameter", "target-role", "-v")
+def give_pools(pair):
+    """Make the pools, and have all else rest: a node has one slow processor."""
     for guest in pair.plan.guests:
         pair.guest("Stopped", guest.name)
+    make_pools(pair)
+    pair.run(pair.nodes[0], *CLONE_ROLE, "Stopped")
+
+
+@contextlib.contextmanager
+def with_pools(pair):
+    """Give the pair pools for as long as the context lasts. All else rests."""
+    pair.take_form("guest")
     with root_logins(pair.lab, pair.members):
-        make_pools(pair)
-        pair.run(first, *role, "Stopped")
+        give_pools(pair)
         yield pair
     on_all(pair, REMOVE)
-    pair.run(first, "/usr/bin/python3", "-c", STORE)
-    pair.run(first, *role, "Started")
+    pair.run(pair.nodes[0], "/usr/bin/python3", "-c", STORE)
+    pair.run(pair.nodes[0], *CLONE_ROLE, "Started")
 
 
 def kvmha(pair, node, *words, ok=(0,)):

@@ -90,8 +90,8 @@ def test_after_a_shutdown_the_former_secondary_starts_alone_with_all_records(wri
     boot_alone(pair, alone, f"kvmha cluster start --without {dead}")
     result = start_without(pair, alone, dead, ok=0)
     assert "may hold newer data" in result["may_be_lost"][0]
-    assert pair.replica(alone).role == "Primary"
     check_records(pair, customer)
+    assert pair.replica(alone).role == "Primary"
 
 
 def test_after_a_power_cut_the_loss_has_to_be_accepted(written):

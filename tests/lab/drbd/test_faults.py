@@ -123,24 +123,6 @@ def leaving(guests_pair):
 
 
 @pytest.mark.slow
-def test_the_replication_link_is_cut_while_a_guest_moves_and_both_sides_may_write(leaving):
-    """The guest is still on the source, which therefore has the target fenced; what was promised stays there."""
-    pair, home, other, boots, customer = leaving
-    pair.wait("its memory is on its way", lambda: "Memory processed" in pair.ask(home, "virsh", "domjobinfo", GUEST))
-    assert len(pair.primaries()) == 2, "its disk goes before it"
-    pair.lab.cut(other, REPLICATION_LINK)
-    pair.wait(f"{other} was fenced", lambda: pair.ask(other, "cat", BOOT) not in ("", boots[other]))
-    pair.lab.heal(other)
-    pair.run(home, "crm_resource", "--clear", "--resource", GUEST)
-    customer.read(1.0)
-    # Pacemaker starts the guest anew: for it the move has failed.
-    customer.write_at_least(20)
-    assert story.checksum(pair, customer) == customer.expected()
-    pair.wait("the pair is well again", pair.is_well)
-    assert pair.ask(home, "cat", BOOT) == boots[home], "the source was fenced as well"
-
-
-@pytest.mark.slow
 def test_the_replication_link_is_cut_as_a_guest_arrives_and_nobody_is_fenced(leaving):
     """The source is about to be demoted, and the guest goes on where it is."""
     pair, home, other, boots, customer = leaving

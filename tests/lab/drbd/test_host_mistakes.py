@@ -84,6 +84,7 @@ table bridge cut {
 def hosts(uml_lab):
     """The pair, whose guest has disks on iSCSI, multipath and NFS in its definition."""
     pair = Pair(uml_lab, Host())
+    pair.take_form("guest")
     pair.guest("Started")
     before = pair.run(NODE, "cat", FILE).out
     with network_storage(pair), root_logins(uml_lab, (NODE,)):

@@ -11,7 +11,7 @@ import pytest
 
 from kvmha.lab.guest import parse_answer
 from tests.lab.drbd.conftest import NODES
-from tests.lab.drbd.pair import GUEST, PRIMARY, allows_two
+from tests.lab.drbd.pair import GUEST, allows_two
 from tests.lab.drbd.writer import Customer, say
 
 
@@ -49,7 +49,7 @@ def test_a_guest_on_drbd_moves_live_and_survives_a_power_cut(guests_pair):
 
         # The cluster makes sure that the host is really dead, promotes the disk at home, and starts the guest there.
         pair.wait("the guest runs at home again", lambda: pair.places(GUEST) == (home,))
-        assert pair.settled()[PRIMARY] == (home,)
+        assert pair.settled()[GUEST] == pair.primaries() == (home,)
         pair.wait("the guest answers", lambda: boot_of(pair))
         assert boot_of(pair) != boot, "a guest whose host died cannot have gone on"
 

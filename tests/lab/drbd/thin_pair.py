@@ -56,6 +56,7 @@ rm -rf /var/tmp/thin.img /etc/lvm/lvmlocal.conf /etc/systemd/system/{UNIT} {REPO
 def on_thin_volumes(pair):
     """Have the guest run on an empty thin volume for as long as the context lasts; two snapshots are kept."""
     first = pair.nodes[0]
+    pair.take_form("guest")
     # A second guest on the node's one processor would double the time of every boot.
     if pair.places(NFS_GUEST):
         pair.guest("Stopped", NFS_GUEST)

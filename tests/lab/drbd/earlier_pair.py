@@ -1,0 +1,46 @@
+"""A pair that a release set up whose disks all have a DRBDPrimary, with a guest on two disks; and its upgrade."""
+
+from __future__ import annotations
+
+import base64
+import json
+import sys
+from pathlib import Path
+
+from kvmha.description import cluster_yaml
+from kvmha.lab import cluster_setup, uml_cluster_setup
+from tests.lab.drbd.pair import Pair
+from tests.lab.drbd.pool_pair import give_pools
+from tests.lab.drbd.recorder import add_recorder
+from tests.lab.root_logins import allow_logins
+
+EARLIER = "29fb8672"
+
+RENDER = """\
+import json, sys
+sys.path.insert(0, sys.argv[1])
+from kvmha.description import cluster_yaml, render
+print(json.dumps(render.render(cluster_yaml.parse(sys.stdin.read(), "cluster.yaml"))))
+"""
+
+
+def set_up(lab, package):
+    """Bring a lab up with the package of ``build_release``, and with the files that this release renders."""
+    lab.up(lambda _phase, _text: None, package=str(package), bare=True)
+    text = cluster_setup.describe_cluster(lab.plan)
+    files = json.loads(lab.host.run(sys.executable, "-c", RENDER, str(package.parents[1]), given=text, timeout=120).out)
+    cluster_setup.prepare_nodes(lab, {"cluster.yaml": text, **files})
+    uml_cluster_setup.form_cluster(lab, cluster_yaml.parse(text, "cluster.yaml"), files, lambda _phase, _text: None)
+    lab.host.write(f"{lab.plan.folder}/formed", "")
+    pair = Pair(lab, lab.host)
+    allow_logins(lab, pair.members)
+    give_pools(pair)
+    add_recorder(pair)
+    return pair
+
+
+def install(pair, node, package):
+    """Install a package in a node."""
+    content = base64.b64encode(Path(package).read_bytes()).decode()
+    script = "base64 -d > /var/tmp/kvmha.deb && dpkg --install /var/tmp/kvmha.deb && sync"
+    pair.run(node, "sh", "-c", script, given=content, timeout=900)
