@@ -73,7 +73,8 @@ def find_disks(host: Host, guest: str, definition: str, without: Sequence[str] =
     disks = []
     for target, minor in minors.items():
         is_closed = minor not in by_minor or not by_minor[minor][0].is_promoted
-        if is_closed and (minor not in by_minor or not held_disks.query_closed(host, [paths[target]])):
+        can_be_held = is_closed and bool(held_disks.query_closed(host, [paths[target]]))
+        if is_closed and (not can_be_held or any(peer.role == PRIMARY for peer in by_minor[minor][0].peers)):
             raise UserError(f"{guest}: {target} is not primary on this node (run it where it is: kvmha drbd status)")
         replica, volume = by_minor[minor]
         if any(peer.role == PRIMARY for peer in replica.peers):

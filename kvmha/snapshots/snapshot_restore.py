@@ -111,8 +111,7 @@ class _Restore:
         self._host, self._operation = host, operation
         self._cluster = cluster = cluster_source.gather_live_snapshot(host)
         self._guest = guest = snapshot.guest
-        document = cib.query_document(host)
-        kept_stopped.refuse_at_other_site(document.root, guest)
+        document = operation.check_unfinished(cib.query_document(host))
         self._images = images = GuestImages(host, document, guest, as_defined=True)
         # Any node can write to a shared image.
         snapshot_images.hold_disks(operation, cluster if images.disks else None, guest)
@@ -157,10 +156,7 @@ class _Restore:
                 raise UserError(f"{self._guest}: {disk.target} is too small: {sizes}")
 
     def _read_image_sizes(self, in_pools: Collection[PoolDisk]) -> dict[str, int]:
-        """Return the bytes that each image keeps. Raises UserError while a command on a disk is unfinished."""
-        for disk in in_pools:
-            if disk.guest == self._guest and disk.work in ("grow", "move"):
-                raise UserError(f"{self._guest}: kvmha disk {disk.work} of {disk.target} has not ended (run it again)")
+        """Return the bytes that each image keeps."""
         # An interrupted restore may have left an image with the snapshot's size.
         recorded = {disk.source: disk.size for disk in in_pools}
         return {
@@ -216,19 +212,19 @@ class _Restore:
 
     def _measure(self, sources: Mapping[str, _Source]) -> dict[str, int]:
         """Return by target the bytes that need room in the pools. Raises UserError if a pool lacks the room."""
-        sizes, unknown = {}, {}
+        sizes = {}
         for target, disk in self._replicated.items():
             parts = self._find_changes(target)
             sizes[disk] = sum(length for _, length in parts)
-            if self._note and disk.is_closed and self._operation.is_dry_run:
-                unknown[disk] = sizes.pop(disk)
-            elif self._note:
-                # What a failed restore has written has other blocks than the snapshot, and needs no room again.
+            # What a failed restore has written has other blocks than the snapshot, and needs no room again.
+            if self._note and not (disk.is_closed and self._operation.is_dry_run):
                 with held_disks.hold(self._host, [disk.resource]):
-                    sizes[disk] = _count_differences(self._host, sources[target], disk, parts)
+                    sizes[disk] = _count_differences(self._host, sources[target], f"/dev/drbd{disk.minor}", parts)
+            elif self._note and thin_replicas.is_current(self._host, disk):
+                sizes[disk] = _count_differences(self._host, sources[target], self._origins[target].device, parts)
         if sizes:
             _check_room(self._host, self._cluster, sizes)
-        return {disk.target: size for disk, size in {**sizes, **unknown}.items()}
+        return {disk.target: size for disk, size in sizes.items()}
 
     def _stop_guest(self) -> tuple[GuestDisk, ...]:
         """Return the guest's disks once the cluster has stopped it; after an error the cluster may start it again."""
@@ -290,14 +286,14 @@ def _copy_parts(
             image.write_if_other(source.read(offset, size), offset)
 
 
-def _count_differences(host: Host, source: _Source, disk: ReplicatedDisk, parts: Sequence[tuple[int, int]]) -> int:
+def _count_differences(host: Host, source: _Source, path: str, parts: Sequence[tuple[int, int]]) -> int:
     """Return how many bytes of these parts would be written."""
-    device = host.open_to_read(f"/dev/drbd{disk.minor}")
+    device = host.open_to_read(path)
     try:
         return sum(
             size
             for offset, size in _split(parts)
-            if source.read(offset, size) != _read(device, disk.target, offset, size)
+            if source.read(offset, size) != _read(device, source.target, offset, size)
         )
     finally:
         host.close(device)

@@ -752,9 +752,9 @@ rename-running:
 
 start-half-restored:
   harm: guest start boots from disks that a restore has half written
-  file: guests/power.py
-  text: 'if note not in ("", kept_stopped.REMOVAL):'
-  instead: 'if False:'
+  file: policy/unfinished_work.py
+  text: ', "guest start", "guest restart"),'
+  instead: '),'
   tests:
     - unit/guests/test_power.py::test_a_half_restored_guest_is_not_started
 
@@ -914,6 +914,21 @@ prune-configuration-changed:
   tests:
     - sim/test_guards_of_disks.py::test_prune_keeps_a_disk_that_a_resource_has_named_since_it_looked
 
+prune-now-only-unused:
+  harm: pool prune --now deletes a disk although it is not known whether something uses it
+  file: pools/prune.py
+  text: ' and verdict in (UNUSED, KEPT)'
+  tests:
+    - sim/test_full_pools.py::test_a_disk_is_not_deleted_at_once_while_a_node_cannot_look
+
+thin-pool-device-empty:
+  harm: cluster setup makes a thin pool on a device that has got data since it was checked
+  file: apply/new_thin_pools.py
+  text: '[ "${{found%% *}}" = empty ] ||'
+  instead: 'true ||'
+  tests:
+    - unit/apply/test_new_thin_pools.py::test_the_device_is_checked_again_before_it_is_written
+
 prune-seven-days:
   harm: pool prune deletes a disk that was given up a moment ago
   file: policy/pool_users.py
@@ -967,7 +982,7 @@ backup-guest-started:
 backup-half-restored:
   harm: half restored disks become the newest backup
   file: guest_data/stopped_disks.py
-  text: 'if is_kept and not self._is_restore and not kept_stopped.is_at_other_site(root, self._guest):'
+  text: 'if not self._is_restore and (work := unfinished.find_obstacle(live, "backup run", self._guest)):'
   instead: 'if False:'
   tests:
     - unit/guest_data/test_stopped_disks.py::test_disks_that_are_being_restored_are_not_backed_up
@@ -1376,8 +1391,9 @@ repeated-clone-of-running:
 
 repeated-rename:
   harm: guest rename ends well, and has only finished the renaming of a guest that is gone
-  file: guests/rename.py
-  text: ' and live.records.resource(new) is not None'
+  file: operations/unfinished.py
+  text: 'if live.records.resource(guest) is not None:'
+  instead: 'if True:'
   tests:
     - sim/test_repeated_commands.py::test_an_unfinished_renaming_of_an_earlier_guest_is_not_taken_for_this_one
 
@@ -1524,3 +1540,27 @@ drill-standby-needs-quorum:
   instead: 'if False:'
   tests:
     - sim/test_drills.py
+
+stopped-replica-is-not-promoted:
+  harm: after a standby under a command's hold, the peer takes its replica for old, and the guest is stopped
+  file: resources/drbd/stop.py
+  text: '        _remove_kept_mark(agent, resource)'
+  instead: '        pass'
+  tests:
+    - sim/test_held_disks.py::test_a_standby_amid_a_command_moves_the_guest_live
+
+dry-run-promotes-nothing:
+  harm: a dry run promotes a stopped guest's disk, which holds up its start and outdates a peer that is away
+  file: pools/held_disks.py
+  text: 'if not held or is_dry_run():'
+  instead: 'if not held:'
+  tests:
+    - sim/test_held_disks.py::test_any_node_works_on_a_stopped_guest
+
+exclusion-outlasts-guest:
+  harm: the removal of a guest takes away the constraint that keeps a stale replica from promotion
+  file: guests/remove.py
+  text: '    _keep_drbd_exclusions(root, name)'
+  instead: '    pass'
+  tests:
+    - sim/test_held_disks.py::test_a_stale_replica_stays_excluded_until_its_disk_is_deleted

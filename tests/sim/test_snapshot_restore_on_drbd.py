@@ -164,6 +164,7 @@ def start_by_hand(world, node):
 
 def open_for_writing(world):
     stop(world)
+    assert world.run("n1", "drbdsetup", "primary", "100").rc == 0
     world.nodes["n1"].add_process(["/bin/dd"]).open_files.append(("/dev/drbd100", os.O_WRONLY))
 
 
@@ -184,9 +185,9 @@ def promote_both(world):
     assert world.run("n2", "drbdsetup", "primary", "100").rc == 0
 
 
-def demote(world):
+def promote_peer(world):
     stop(world)
-    assert world.run("n1", "drbdsetup", "secondary", "100").rc == 0
+    assert world.run("n2", "drbdsetup", "primary", "100").rc == 0
 
 
 def set_unmanaged(world):
@@ -223,7 +224,7 @@ REFUSALS = {
     "snapshot aa11 is not on n1 (first: kvmha migrate web1 n2)": lambda world: remove_snapshots(world, "n1"),
     "another command works on its disks": hold_lock,
     "vda is not a raw disk on DRBD": change_format,
-    "vda is not primary on this node": demote,
+    "vda is not primary on this node": promote_peer,
     "web1-vda is primary on two nodes": promote_both,
     "vda is not the same disk in the guest and in aa11": lambda world: setattr(snapshots(world, "n1")[0], "origin", ""),
     "vda is too small": lambda world: retag(world, "aa11", **{"size.vda": 17 * MIB}),

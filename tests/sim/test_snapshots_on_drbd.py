@@ -156,6 +156,12 @@ def open_image(world):
     return images.Image(world.nodes["n1"], next(path for path in guest.paths if path.startswith("/srv")), "qcow2")
 
 
+def write_while_stopped(world):
+    assert world.run("n1", "drbdsetup", "primary", "100").rc == 0
+    replica(world, "n1", VDA).write(LATER, b"since")
+    assert world.run("n1", "drbdsetup", "secondary", "100").rc == 0
+
+
 def test_both_parts_are_made_restored_and_removed_as_one():
     world = with_image()
     disks = (open_image(world), replica(world, "n1", VDA))
@@ -163,8 +169,8 @@ def test_both_parts_are_made_restored_and_removed_as_one():
     world.kvmha("n1", "snapshot create web1", rc=0)
     (row,) = list_snapshots(world)
     assert (sorted(row["disks"]), row["nodes"], row["missing"]) == (["vda", "vdb", "vdc"], ["n1", "n2"], [])
-    for disk in disks:
-        disk.write(LATER, b"since")
+    disks[0].write(LATER, b"since")
+    write_while_stopped(world)
     world.kvmha("n1", RESTORE, rc=0)
     assert ([open_image(world).records, disks[1].records], invariants.find_leftovers(world)) == (before, [])
     world.kvmha("n1", f"snapshot remove web1 {row['id']}", rc=0)
@@ -179,7 +185,7 @@ def test_one_part_alone_is_not_restored(lost):
         world.kvmha("n1", "disk remove web1 vdc", rc=0)
     for node in NODES if lost == "vda" else ():
         world.run(node, "lvremove", "--yes", *(each.name for each in snapshots(world, node)))
-    replica(world, "n1", VDA).write(LATER, b"since")
+    write_while_stopped(world)
     assert f"lacks {lost}" in world.kvmha("n1", RESTORE, rc=2).err
     assert replica(world, "n1", VDA).records[LATER] == b"since"
 

@@ -43,6 +43,7 @@ rm missing; echo $?; rm -f missing; rm -rf etc; install --directory --mode=750 d
 base64 --wrap=0; echo; base64 etc/hosts | base64 --decode | dd of=copy conv=fsync status=none; sha256sum <copy
 head -n 1 etc/hosts; head -c 4 etc/hosts; tail --lines=1 etc/hosts; printf 'a\na\nb c\n' | uniq | cut -d ' ' -f 2
 cmp -s - etc/hosts; echo $?; cat etc/hosts | cmp -s - etc/hosts; echo $?; cmp -s - missing; echo $?
+cmp --silent --bytes=2 /dev/zero etc/hosts; echo $?
 grep -qs n1 missing; echo $?; grep -E '^10|none' etc/hosts
 grep -qrE --exclude=hosts n1 etc; echo $?; grep -l 'n[0-9]' etc/*; grep -hs '^127[[:space:].]' etc/*
 grep -qF '(' etc/hosts

@@ -106,8 +106,11 @@ def run_uniq(call):
 
 
 def run_cmp(call):
-    _, (one, other) = call.parse_options("s")
+    options, (one, other) = call.parse_options("s,silent bytes=")
     try:
+        if one == "/dev/zero":
+            with open(call.path(other), "rb") as file:
+                return int(file.read(int(options["bytes"])) != bytes(int(options["bytes"])))
         return int(call.read(one) != call.read(other))
     except OSError:
         return 2

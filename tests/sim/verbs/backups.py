@@ -269,11 +269,6 @@ def restore_to_new_folder(world, _done):
     return world.kvmha("n1", f"backup restore web1 --as {FOLDER}")
 
 
-def restore_on_primary(world, _done):
-    (node,) = (node for node in pair.NODES if pair.replica(world, node, "web1-vda").role == "Primary")
-    return world.kvmha(node, RESTORE.line)
-
-
 FreezingCase = functools.partial(Case, then=check_guests_are_free)
 
 RESTORE = Case(
@@ -325,6 +320,6 @@ CASES = [
     FreezingCase("backup run web1", is_backed_up("web1"), pair_with_backup, name="DRBD", points=25),
     Case(
         "backup restore web1 --confirm web1", has_state(EARLY, web1=2), stopped_pair, name="DRBD",
-        orders={"web1": [REWIND]}, again=restore_on_primary, points=20,
+        orders={"web1": [REWIND]}, points=20,
     ),
 ]  # fmt: skip

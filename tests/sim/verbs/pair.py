@@ -10,7 +10,7 @@ from kvmha.policy.units import MIB
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import pool_disks
 from tests.sim import clusters, invariants
-from tests.sim.driver import Case, finish, start
+from tests.sim.driver import Case
 from tests.sim.guests import DROP, END, REWIND
 from tests.sim.pair import IMAGE, NODES, add_pools, edit_cib, pair, replica, snapshots
 from tests.sim.tools.drbd_replica import PRIMARY, UP_TO_DATE
@@ -31,12 +31,13 @@ def list_volumes(world, node):
 
 
 def is_replicated(world, *names):
-    """Tell whether both nodes have the same data of these disks, and know it; and whether one of them is primary."""
+    """Tell whether both nodes have the same data of these disks, and know it; and whether one is primary at most."""
     for name in names:
         one, other = sides = [replica(world, node, name) for node in NODES]
         if None in sides or not all(side.disk == side.peer_disk == UP_TO_DATE for side in sides):
             return False
-        if one.records != other.records or one.role == other.role or one.net["allow-two-primaries"] != "no":
+        are_both_primary = one.role == other.role == PRIMARY
+        if one.records != other.records or are_both_primary or one.net["allow-two-primaries"] != "no":
             return False
     return True
 
@@ -174,19 +175,12 @@ def find_snapshot():
     return list_snapshots(with_snapshot())[0]["id"]
 
 
-def restore_where_primary(world, _done):
-    """Do as the refusal on the other node says."""
-    node = next(node for node in NODES if replica(world, node, VDA).role == PRIMARY)
-    return finish(world, start(world, RESTORE, node))
-
-
 def _case(line, is_done, world=pair, **more):
     return Case(line, is_done, world, name="DRBD", **{"points": 25, **more})
 
 
 RESTORE = _case(
     "snapshot restore web1 --confirm web1", is_restored, with_snapshot, orders={"web1": [END, REWIND]},
-    again=restore_where_primary,
 )  # fmt: skip
 
 CASES = [

@@ -66,7 +66,7 @@ def test_disks_that_a_way_back_writes_no_longer_count_as_their_last_backup(home,
     mocker.patch.object(home_cluster.stored_disks, "restore_disk", side_effect=KeyboardInterrupt)
     mocker.patch.object(home_cluster.stored_disks, "read_firmware")
     mocker.patch.object(home_cluster.guest_disks, "refuse_locked")
-    home._find_disks = lambda *_, **__: [SimpleNamespace(target="vda", disk=None)]
+    home._find_disks = lambda *_, **__: [SimpleNamespace(target="vda", disk=SimpleNamespace(path=""))]
     with pytest.raises(KeyboardInterrupt):
         home.prepare_write(GUEST, 1.0, 2.0)()
     assert (kept_stopped.read_stop_note(root, GUEST), kept_stopped.read_last_backup(root, GUEST, NOTE)) == (NOTE, "")
