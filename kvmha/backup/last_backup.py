@@ -21,7 +21,7 @@ from kvmha.guest_data.guest_view import ViewError
 from kvmha.nodes import lock, own_name
 from kvmha.nodes.access import NodeAccess
 from kvmha.ocf import state_file
-from kvmha.operations import guest_watch
+from kvmha.operations import guest_watch, unfinished
 from kvmha.policy import backup_plan
 from kvmha.policy.backup_records import BackupRecord
 from kvmha.policy.claims import CHANGE, READ
@@ -96,7 +96,7 @@ def check_last(host: Host, guest: str) -> str:
     """Return the node that would make the last backup. Raises UserError for what the cluster has against it."""
     snapshot, document = _gather_settled(host, guest), cib.query_document(host)
     resource, root = _find_resource(snapshot, guest), document.root
-    _refuse_other_stop(root, guest)
+    unfinished.refuse(document, "site switch", guest)
     is_left = kept_stopped.is_at_other_site(root, guest)
     obstacles = {
         "not managed by the cluster (end its maintenance first": resource.nodes and not resource.is_managed,
@@ -126,11 +126,6 @@ def _gather_settled(host: Host, guest: str) -> ClusterSnapshot:
         if not is_busy and not any(node.is_pending for node in snapshot.nodes):
             break
     return snapshot
-
-
-def _refuse_other_stop(root: Element, guest: str) -> None:
-    if kept_stopped.is_kept_stopped(root, guest) and not kept_stopped.is_at_other_site(root, guest):
-        raise UserError(f"{guest}: a restore or its removal is under way, or has failed (finish that first)")
 
 
 def _find_resource(snapshot: ClusterSnapshot, guest: str) -> Resource:
@@ -292,7 +287,7 @@ def _back_up_paused(
 def _keep_stopped(host: Host, guest: str, note: str, check: Callable[[Element], None] = lambda _root: None) -> None:
     def edit(root: Element) -> None:
         check(root)
-        _refuse_other_stop(root, guest)
+        unfinished.refuse(cib.load(cib.format_tree(root)), "site switch", guest)
         kept_stopped.write_last_backup(root, guest, note, "")
 
     cib.apply_edit(host, edit)

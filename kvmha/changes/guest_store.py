@@ -133,6 +133,8 @@ class GuestStore:
             report(f"{name}: <{part}> can be read by root and the group haclient on every node")
         for kind in sorted(previous.passwords.keys() - planned.stored.passwords.keys()):
             report(f"{name}: {kind} without its password from its next start on (passwd of <graphics> sets one)")
+        if planned.still_open and planned.stored != previous:
+            report(f"{name}: stays tied to {', '.join(planned.still_open)} for as long as its QEMU has that open")
         if planned.stored != previous:
             self.report_limits(name, planned.stored.xml, previous.xml)
 
@@ -215,13 +217,14 @@ class GuestStore:
 
 @contextlib.contextmanager
 def claim_guests(
-    host: Host, options: ChangeOptions, *names: str, kind: str = CHANGE, details: str = "", remedy: str = SAME_COMMAND
-) -> Iterator[tuple[Operation, GuestStore]]:
+    host: Host, options: ChangeOptions, *names: str, kind: str = CHANGE, details: str = "", remedy: str = SAME_COMMAND,
+    order: str = "",
+) -> Iterator[tuple[Operation, GuestStore]]:  # fmt: skip
     """Be the frame of a command on these guests, and give the cluster as it is once they are claimed."""
     with operate(
         host, options.command, *names, kind=kind, details=details, remedy=remedy, is_dry_run=options.is_dry_run
     ) as operation:
-        yield operation, GuestStore(host, query_cluster(host), options)
+        yield operation, GuestStore(host, operation.check_unfinished(query_cluster(host), order=order), options)
         if operation.has_changed:
             # What a node has changed while it was cut off is dropped when it returns.
             safety.confirm_majority(host)

@@ -12,8 +12,10 @@ from kvmha.admission import safety
 from kvmha.changes.guest_store import query_cluster
 from kvmha.cli.output import print_table
 from kvmha.errors import no_such
-from kvmha.guests import console, first_boot, overview, undo
+from kvmha.guests import console, overview, undo
+from kvmha.operations import claims, unfinished
 from kvmha.policy import run_state
+from kvmha.policy.unfinished_work import describe
 from kvmha.record import plain
 from kvmha.tools.domain import differences
 
@@ -30,8 +32,8 @@ def list_guests(args: argparse.Namespace, host: Host) -> int:
     if args.json:
         print(json.dumps({"guests": plain(guests)}))
         return 0
-    for name, command in first_boot.read_notes(host).items():
-        print(f"{name}: never finished its first boot ({command})", file=sys.stderr)
+    for work in unfinished.list_left(unfinished.read_notes(host), claims.read_own(host)):
+        print(describe(work), file=sys.stderr)
     if not guests:
         print("no guests (kvmha guest add FILE adds one)")
         return 0

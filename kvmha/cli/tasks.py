@@ -11,6 +11,7 @@ from kvmha.errors import UserError
 from kvmha.nodes.access import NodeAccess
 from kvmha.operations import cluster_tasks, tasks
 from kvmha.policy.formats import format_duration
+from kvmha.policy.unfinished_work import describe
 from kvmha.record import plain
 
 TYPE_CHECKING = False
@@ -41,6 +42,9 @@ def run(args: argparse.Namespace, host: Host) -> int:
         print_table(COLUMNS, (_format_row(task, host.wall_clock()) for task in found.tasks))
     else:
         print("no tasks")
+    for work in () if args.json else found.unfinished:
+        since = f", since {_format_time(work.since)}" if work.since else ""
+        print(_printable(f"unfinished{since}: {describe(work)}"))
     sys.stdout.flush()
     for node, why in found.unreached.items():
         print(f"kvmha: {node}: cannot be asked, so its tasks are missing: {why}", file=sys.stderr)
@@ -53,9 +57,17 @@ def _format_row(task: tasks.Task, now: float) -> tuple[str, ...]:
     guests = ",".join(task.guests[:MOST_GUESTS]) + ",..." * (len(task.guests) > MOST_GUESTS)
     note = f"process {task.pid}" if is_running else task.remedy
     cells = (
-        time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(task.started_at)),
+        _format_time(task.started_at),
         "-" if until is None else format_duration(until - task.started_at), task.node, task.user,
         " ".join(filter(None, (task.verb, guests, task.details))), f"{task.result} ({note})" if note else task.result,
     )  # fmt: skip
-    # What somebody has typed must not drive the reader's terminal.
-    return tuple("".join(sign if sign.isprintable() else "?" for sign in cell) for cell in cells)
+    return tuple(map(_printable, cells))
+
+
+def _format_time(at: float) -> str:
+    return time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(at))
+
+
+def _printable(text: str) -> str:
+    """Return what somebody has typed so that it cannot drive the reader's terminal."""
+    return "".join(sign if sign.isprintable() else "?" for sign in text)

@@ -231,7 +231,7 @@ def claim_disks(host: Host, operation: Operation, guest: str) -> None:
 
     That needs no ssh, unless the record of a disk says that a command of another node may be at work on it.
     """
-    disks = pool_disks.read(cib.query_document(host).records).values()
+    disks = pool_disks.read(operation.check_unfinished(cib.query_document(host)).records).values()
     is_begun = any(disk.guest == guest and disk.work for disk in disks)
     operation.hold_disks_lock(guest, safety.list_online(safety.query_status(host)) if is_begun else ())
 

@@ -11,13 +11,12 @@ from kvmha.guest_data.disk_identity import identify_stopped
 from kvmha.guest_data.guest_files import read_stopped_guest_files
 from kvmha.guest_data.guest_view import DiskView, GuestView, ViewError, ViewInterruptedError
 from kvmha.host import CommandError
-from kvmha.operations import guest_watch
+from kvmha.operations import guest_watch, unfinished
 from kvmha.pools import held_disks
 from kvmha.storage import layers
 from kvmha.tools.domain import parse_identity
 from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.pacemaker import cib
-from kvmha.tools.pacemaker.cib import kept_stopped
 from kvmha.tools.qemu import qemu_nbd
 
 TYPE_CHECKING = False
@@ -99,12 +98,10 @@ class StartWatch:
         self._runs, self._next = guest_watch.RunWatch(self._read_cluster(), guest), host.now() + QUERY_INTERVAL
 
     def _read_cluster(self) -> Element:
-        root = cib.query_document(self._host).root
-        is_kept = kept_stopped.is_kept_stopped(root, self._guest)
-        if is_kept and not self._is_restore and not kept_stopped.is_at_other_site(root, self._guest):
-            reason = "a restore of its disks is under way, or has failed (restore them first: kvmha backup restore)"
-            raise ViewInterruptedError(self._guest, f"cannot be backed up: {reason}")
-        return root
+        live = cib.query_document(self._host)
+        if not self._is_restore and (work := unfinished.find_obstacle(live, "backup run", self._guest)):
+            raise ViewInterruptedError(self._guest, f"cannot be backed up: {work.said} ({work.remedy})")
+        return live.root
 
     def check(self, *, is_last: bool = False) -> None:
         """Raise ViewInterruptedError if there was a start, or a restore."""

@@ -88,7 +88,7 @@ def clone_guest(host: Host, order: CloneOrder, options: ChangeOptions) -> Clone:
         change.read_kept_definition(store.live, order.origin)
         guest = PoolGuest(operation, store, order.name, "clone", arguments, fields)
         guest.pools.storage(values.get("pool", ""))
-        origin.enter_context(guest.pools.hold(order.origin))
+        origin.enter_context(guest.pools.hold(order.origin, options.command))
         guest.hold_disks()
         wishes = (*seed.values(), *["--keep-identity"] * order.keeps_identity)
         guest.set_source(order.origin, query_stamp(store, order.origin), wishes)
@@ -125,9 +125,6 @@ class _Cloning:
         sources = {}
         for target, disk in self._origin.disks.items():
             source = self._guest.pools.find_by_source(disk.path or disk.image.name)
-            if source is not None and source.work:
-                problem = f"kvmha disk {source.work} was interrupted"
-                raise UserError(f"{self._origin.name}: {target}: {problem} (run it again first)")
             sources[target] = source if source is not None and source.pool in self._guest.pools.names else None
         return sources
 

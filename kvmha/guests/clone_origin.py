@@ -21,7 +21,7 @@ from kvmha.tools.domain import parse_identity
 from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.libvirt import safeguards
 from kvmha.tools.pacemaker import cib, crm_resource
-from kvmha.tools.pacemaker.cib import kept_stopped, node_status
+from kvmha.tools.pacemaker.cib import node_status
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -49,9 +49,6 @@ class Origin:
         self.params = store.live.records.effective(change.find_guest(store.live.records, name)).params
         self.access = NodeAccess(self.host, safety.own_node(self.host, store.status))
         self.disks = _list_written_disks(self.xml)
-        kept_stopped.refuse_at_other_site(store.live.root, name)
-        if kept_stopped.is_kept_stopped(store.live.root, name):
-            raise UserError(f"{name}: a restore or its removal is under way, or has failed (finish that first)")
         if not self.disks:
             raise UserError(f"{name}: has no disk to copy (kvmha guest show {name} --xml, and guest add, make another)")
         for target, disk in self.disks.items():

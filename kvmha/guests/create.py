@@ -16,6 +16,7 @@ from kvmha.firmware.state import GuestFirmware
 from kvmha.gather.guest_processes import libvirt_uri
 from kvmha.guests import FOLDER, first_boot, new_disk, new_guest
 from kvmha.host import CommandError
+from kvmha.operations import unfinished
 from kvmha.operations.frame import SAME_COMMAND
 from kvmha.operations.progress import Progress
 from kvmha.pools import held_disks
@@ -72,7 +73,7 @@ def create_guest(
             with new_disk.reserve(host, disk):
                 store.refuse(list(store.find_node_objections(planned, store.live.edited(planned.apply))))
         operation.note_change()
-        operation.remedy, load = first_boot.write_note(host, new.name, fields), store.describe_load()
+        operation.remedy, load = unfinished.write_note(host, new.name, fields), store.describe_load()
         try:
             options.report(f"{new.name}: writing {disk.path}")
             new_disk.fill(host, disk, new.image, Progress(host, options.report, f"{new.name}: writing").update)
@@ -84,7 +85,7 @@ def create_guest(
             host.write(path, virt_install.without_drive(machine), mode=0o600)
             operation.remedy = f"it is made, and kvmha guest add {path} adds it"
         finally:
-            first_boot.remove_note(host, new.name)
+            unfinished.remove_note(host, new.name)
         held_disks.release([disk.resource])
         store.read()
         planned, is_admitted = _plan_addition(store, new, machine), store.describe_load() == load

@@ -10,7 +10,6 @@ import email.mime.multipart
 import email.mime.text
 import hashlib
 import re
-import shlex
 
 import yaml
 
@@ -18,9 +17,7 @@ from kvmha.admission.definition import check_encoding
 from kvmha.admission.libvirt_access import LIBVIRT_URI
 from kvmha.description.yaml_reader import MERGE
 from kvmha.errors import UserError, cannot_read
-from kvmha.guests import FOLDER as NOTES
 from kvmha.host import CommandError
-from kvmha.operations import claims
 from kvmha.policy.guest import GuestIdentity
 from kvmha.tools.guest_images import xorriso
 from kvmha.tools.libvirt import Libvirt, LibvirtUnreachable, domain_log
@@ -29,14 +26,12 @@ from kvmha.tools.qemu import qemu_memory, qemu_process
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping
+    from collections.abc import Iterator, Mapping
 
     from kvmha.host import Host
 
 SEEDS = "/run/kvmha/first-boot"
 """Where seeds are: in memory, as passwords may be in them."""
-
-NOTE_SUFFIX = ".first-boot"
 
 POLL_S = 2.0
 
@@ -236,28 +231,3 @@ def _is_running(libvirt: Libvirt, identity: GuestIdentity) -> bool:
     except LibvirtUnreachable:
         return True
     return domain is not None and domain.is_active
-
-
-# ------------------------------------------------------------------------- what is left if this node dies meanwhile
-
-
-def write_note(host: Host, name: str, fields: Iterable[str]) -> str:
-    """Note that a claimed guest is being made; return the command that makes it again."""
-    command = shlex.join(("kvmha", "guest", "create", name, "--overwrite", *fields))
-    host.write(f"{NOTES}/{name}{NOTE_SUFFIX}", command, mode=0o600)
-    return command
-
-
-def remove_note(host: Host, name: str) -> bool:
-    """Forget a guest that was being made; tell whether there was one."""
-    path = f"{NOTES}/{name}{NOTE_SUFFIX}"
-    is_there = host.exists(path)
-    host.remove(path)
-    return is_there
-
-
-def read_notes(host: Host) -> dict[str, str]:
-    """Return the guests that never finished their first boot on this node, with the command that makes each again."""
-    names = [file.removesuffix(NOTE_SUFFIX) for file in host.list_names(NOTES) if file.endswith(NOTE_SUFFIX)]
-    busy = {name for claim in claims.read_own(host) if claim.verb == "guest create" for name in claim.guests}
-    return {name: host.read(f"{NOTES}/{name}{NOTE_SUFFIX}") for name in names if name not in busy}

@@ -17,11 +17,11 @@ from kvmha.policy import guest_state, run_state
 from kvmha.policy.claims import CONTROL
 from kvmha.record import Record
 from kvmha.tools.libvirt.disk_changes import SWITCH_URI
-from kvmha.tools.pacemaker.cib import kept_stopped
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
+    from kvmha.operations.frame import Operation
 
 RESUMABLE = ("user", "from snapshot", "ioerror")
 """libvirt's reasons for a pause that a person may end. The others belong to an operation, or to a failure."""
@@ -46,7 +46,7 @@ def pause_guest(host: Host, name: str, *, is_dry_run: bool) -> PauseChange:
     """Have a guest's processors stand still. Raises UserError, CommandError."""
     remedy = f"it may be paused: kvmha guest resume {name} lets it go on"
     with operate(host, "guest pause", name, kind=CONTROL, remedy=remedy, is_dry_run=is_dry_run) as operation:
-        guest = _ActiveGuest(host, name)
+        guest = _ActiveGuest(host, name, operation)
         if guest.run_state == run_state.WAITING:
             raise UserError(f"{name}: waits for other guests, and is resumed when they answer (pause it then)")
         if (guest.seen.state, guest.seen.reason) == ("paused", "user"):
@@ -65,7 +65,7 @@ def pause_guest(host: Host, name: str, *, is_dry_run: bool) -> PauseChange:
 def resume_guest(host: Host, name: str, *, is_dry_run: bool) -> PauseChange:
     """Have a guest go on that is paused, asleep, or waits for others. Raises UserError, CommandError."""
     with operate(host, "guest resume", name, kind=CONTROL, is_dry_run=is_dry_run) as operation:
-        guest = _ActiveGuest(host, name)
+        guest = _ActiveGuest(host, name, operation)
         seen, libvirt = guest.seen, guest.libvirt
         if seen.state in guest_state.AWAKE:
             return PauseChange(guest=name, result="unchanged", node=guest.node)
@@ -82,11 +82,10 @@ def resume_guest(host: Host, name: str, *, is_dry_run: bool) -> PauseChange:
 class _ActiveGuest:
     """A guest that has a process on one node, and with which the cluster does nothing now. Raises UserError."""
 
-    def __init__(self, host: Host, name: str) -> None:
-        live, status = query_cluster(host), safety.query_status(host)
+    def __init__(self, host: Host, name: str, operation: Operation) -> None:
+        live, status = operation.check_unfinished(query_cluster(host)), safety.query_status(host)
         configured = live.records.effective(find_guest(live.records, name))
         self.params, self.as_node = configured.params, configured.meta.get("remote-node", "")
-        kept_stopped.refuse_at_other_site(live.root, name)
         self.run_state, remark = gather_run_states(host, live, status).get(name, (run_state.STOPPED, ""))
         if self.run_state in REFUSALS:
             raise UserError(f"{name}: {REFUSALS[self.run_state].format(name=name)}")

@@ -17,7 +17,7 @@ from kvmha.facts.records import GUEST_AGENTS
 from kvmha.guest_data.running_guest import RunningGuest
 from kvmha.host import CommandError
 from kvmha.interruption import Undisturbed
-from kvmha.operations import guest_watch
+from kvmha.operations import guest_watch, unfinished
 from kvmha.operations.frame import UnfinishedError
 from kvmha.policy.claims import CONTROL, STOP
 from kvmha.record import Record
@@ -158,7 +158,6 @@ class GuestPower:
     def restart(self, *, is_forced: bool) -> PowerChange:
         """Have the cluster stop the guest, and start it on the same node from its current definition."""
         name = self._name
-        self._refuse_restore(self._live.root)
         if not self._is_wanted or not (self._nodes or move_constraint.has_restart(self._live.root, name)):
             raise UserError(f"{name}: does not run (kvmha guest start {name} starts it)")
         if not self._nodes:
@@ -209,13 +208,6 @@ class GuestPower:
         risk = "started here, it lacks all that it has written there, and runs twice unless that site is gone for good"
         self._store.refuse([f"{problem} ({way_back}); {risk}"])
 
-    def _refuse_restore(self, root: Element) -> None:
-        kept_stopped.refuse_at_other_site(root, self._name)
-        note = kept_stopped.read_stop_note(root, self._name)
-        if note not in ("", kept_stopped.REMOVAL):
-            remedy = "let kvmha backup restore or kvmha snapshot restore finish, or run it again"
-            raise UserError(f"{self._name}: {note} may be half written by a restore ({remedy})")
-
     def _refuse_unmanaged(self) -> None:
         """Raise UserError if the cluster would do nothing now, and all of it whenever the maintenance ends."""
         live, status = self._live.records, self._store.status
@@ -252,7 +244,9 @@ class GuestPower:
         # That stop was overridden, unless it has come since.
         if all(kept_stopped.is_at_other_site(each, self._name) for each in (self._live.root, root)):
             kept_stopped.cancel_stop(root, [self._name])
-        self._refuse_restore(root)
+        kept_stopped.refuse_at_other_site(root, self._name)
+        if kept_stopped.is_kept_stopped(root, self._name):
+            unfinished.refuse(cib.load(cib.format_tree(root)), "guest start", self._name)
         kept_stopped.cancel_removal(root, [self._name])
         move_constraint.end_restart(root, self._name)
         for role in (None, target_role.STARTED):

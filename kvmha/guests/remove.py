@@ -11,7 +11,8 @@ from kvmha.changes.change import find_guest, read_definitions
 from kvmha.changes.guest_store import claim_guests, query_cluster
 from kvmha.description import stored_description
 from kvmha.errors import UserError
-from kvmha.guests import FOLDER, first_boot, overview
+from kvmha.guests import FOLDER, overview
+from kvmha.operations import unfinished
 from kvmha.operations.frame import UnfinishedError, operate
 from kvmha.policy import firmware_copies
 from kvmha.policy.pool_users import is_named
@@ -83,11 +84,14 @@ def remove_guest(host: Host, name: str, options: ChangeOptions) -> Removal:
 
 def forget_unfinished(host: Host, name: str, options: ChangeOptions) -> bool:
     """Forget a guest that never finished its first boot, and tell whether it is one."""
-    if name not in first_boot.read_notes(host) or query_cluster(host).records.resource(name) is not None:
+    if (
+        all(work.guest != name for work in unfinished.read_notes(host))
+        or query_cluster(host).records.resource(name) is not None
+    ):
         return False
     with operate(host, options.command, name, is_dry_run=options.is_dry_run) as operation:
         if operation.proceed():
-            first_boot.remove_note(host, name)
+            unfinished.remove_note(host, name)
     return True
 
 

@@ -19,12 +19,14 @@ from kvmha.firmware.paths import NVRAM, find_local_paths, parse_paths
 from kvmha.firmware.state import GuestFirmware
 from kvmha.gather.guest_processes import libvirt_uri
 from kvmha.guests import renamed_definition
+from kvmha.operations import unfinished
+from kvmha.operations.unfinished import RENAMES
 from kvmha.policy import backup_records, firmware_copies
+from kvmha.policy.unfinished_work import RENAME
 from kvmha.record import Record
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import (
     editor,
-    kept_stopped,
     move_constraint,
     node_status,
     own_properties,
@@ -41,9 +43,6 @@ if TYPE_CHECKING:
     from kvmha.changes.guest_store import ChangeOptions, GuestStore
     from kvmha.host import Host
     from kvmha.tools.pacemaker.cib import Document, Element
-
-BLOCK = "kvmha-renames"
-"""The properties of the guests whose copies have not followed yet: by the new name, the old one and the time."""
 
 LONGEST_NAME = 200
 """libvirt and the agent make names of files of it."""
@@ -70,12 +69,10 @@ class Renaming(Record):
 
 def rename_guest(host: Host, old: str, new: str, options: ChangeOptions, copies: Copies) -> Renaming:
     """Rename a guest. Raises UserError, CommandError."""
-    with claim_guests(host, options, old, new) as (operation, store):
+    with claim_guests(host, options, old, new, order=old) as (operation, store):
         live = store.live
-        previous, _, at_text = own_properties.read(live.records, BLOCK).get(f"{BLOCK}-{new}", "").partition(" ")
-        # That guest may have been removed since, and its old name given to another.
-        is_continued = previous == old and live.records.resource(new) is not None
-        at = float(at_text) if is_continued else host.wall_clock()
+        begun = [work for work in operation.find_begun(live, RENAME) if (work.order, work.guest) == (old, new)]
+        is_continued, at = bool(begun), (begun[0].since if begun else None) or host.wall_clock()
         edit = functools.partial(_edit, store=store, old=old, new=new, at=at)
         after = live if is_continued else _check(store, old, new, edit, copies)
         renaming = Renaming(
@@ -105,8 +102,8 @@ def _is_domain_renamed(live: Document, after: Document, old: str, new: str) -> b
 
 
 def _note_unfinished(root: Element, name: str, note: str) -> None:
-    notes = {**own_properties.read(cib.read_records(root), BLOCK), f"{BLOCK}-{name}": note}
-    own_properties.write(root, BLOCK, {key: text for key, text in notes.items() if text})
+    notes = {**own_properties.read(cib.read_records(root), RENAMES), f"{RENAMES}-{name}": note}
+    own_properties.write(root, RENAMES, {key: text for key, text in notes.items() if text})
 
 
 def _check(store: GuestStore, old: str, new: str, edit: Callable[[Element], None], copies: Copies) -> Document:
@@ -174,19 +171,14 @@ def _copy_firmware(store: GuestStore, old: str, new_xml: str) -> None:
 def _refuse_busy(root: Element, old: str, new: str) -> None:
     """Raise UserError if the guest may start, or something is under way that knows it by its name."""
     live = cib.read_records(root)
-    unfinished = own_properties.read(live, BLOCK).get(f"{BLOCK}-{old}", "").partition(" ")[0]
+    unfinished.refuse(cib.load(cib.format_tree(root)), "guest rename", old)
     is_backed_up = any(backup_records.RUNNING + old in own for own in node_status.transient_attributes(root).values())
-    work = next((disk.work for disk in pool_disks.read(live).values() if disk.guest == old and disk.work), "")
-    kept_stopped.refuse_at_other_site(root, old)
     problems = {
         f"the name {new} is taken in the cluster (choose another one": editor.find_element(root, new) is not None,
-        "a restore or its removal is under way, or has failed (finish that": kept_stopped.is_kept_stopped(root, old),
         f"is not stopped on purpose (kvmha guest stop {old} comes first": not target_role.is_stopped(
             live, find_guest(live, old)
         ),
-        f"is still being renamed (kvmha guest rename {unfinished} {old} continues": unfinished,
         "is being backed up (wait for the end of that": is_backed_up,
-        f"a command has not finished the {work} of a disk (run it again": work,
         "has a constraint of kvmha migrate (start it, and migrate it again": move_constraint.held_node(root, old),
     }
     for problem in filter(problems.get, problems):

@@ -10,10 +10,12 @@ from kvmha.host import CommandError, CommandFailed
 from kvmha.nodes.access import LOGIN_TIMEOUT_S
 from kvmha.nodes.members import read_node_names
 from kvmha.nodes.parallel import run_parallel
-from kvmha.operations import claims, tasks
+from kvmha.operations import claims, tasks, unfinished
 from kvmha.operations.tasks import Task
+from kvmha.policy.unfinished_work import UnfinishedWork
 from kvmha.record import Record
 from kvmha.stored_json import from_plain
+from kvmha.tools.pacemaker import cib
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -31,6 +33,8 @@ class TaskList(Record):
     tasks: tuple[Task, ...]
     unreached: Mapping[str, str] = {}
     """Why a node could not be asked, by its name. Of its tasks only those are known that have a claim."""
+    unfinished: tuple[UnfinishedWork, ...] = ()
+    """What interrupted commands have left, however long ago, and whether their nodes answer or not."""
 
 
 def list_own(access: NodeAccess, guest: str, limit: int) -> TaskList:
@@ -38,20 +42,29 @@ def list_own(access: NodeAccess, guest: str, limit: int) -> TaskList:
     with contextlib.suppress(CommandError, OSError):
         claims.publish(access)
     # The claims have a task that a full disk has not taken.
-    own = (*tasks.read_own(access.host), *_as_tasks(claims.read_own(access.host)))
-    return TaskList(tasks=_select(own, guest, limit))
+    held = claims.read_own(access.host)
+    own = (*tasks.read_own(access.host), *_as_tasks(held))
+    noted = (work for work in unfinished.read_notes(access.host) if guest in ("", work.guest))
+    return TaskList(tasks=_select(own, guest, limit), unfinished=unfinished.list_left(noted, held))
 
 
 def gather(access: NodeAccess, guest: str, limit: int) -> TaskList:
     """Return all running tasks and the last ``limit`` others, of one guest or of all."""
     others = _list_other_nodes(access)
     answers = run_parallel(*(partial(_query, access, node, guest, limit) for node in others))
-    found = [task for answer in (list_own(access, guest, limit), *answers) for task in answer.tasks]
+    answers.insert(0, list_own(access, guest, limit))
+    found = [task for answer in answers for task in answer.tasks]
     unreached = {node: why for answer in answers for node, why in answer.unreached.items()}
-    if unreached:
-        with contextlib.suppress(CommandError):
-            found += _as_tasks(claim for claim in claims.query(access) if claim.node in unreached)
-    return TaskList(tasks=_select(found, guest, limit), unreached=unreached)
+    left = [work for answer in answers for work in answer.unfinished]
+    held: list[Claim] = []
+    with contextlib.suppress(CommandError, UserError):
+        if others:
+            held = claims.query(access)
+            left += unfinished.find(cib.query_document(access.host), [guest] if guest else None)
+    found += _as_tasks(claim for claim in held if claim.node in unreached)
+    return TaskList(
+        tasks=_select(found, guest, limit), unreached=unreached, unfinished=unfinished.list_left(left, held)
+    )
 
 
 def _list_other_nodes(access: NodeAccess) -> list[str]:

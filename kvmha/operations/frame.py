@@ -1,7 +1,7 @@
 """The frame of a command that changes something: claim, check, plan, do.
 
     with operate(host, "disk grow", guest, is_dry_run=is_dry_run) as operation:
-        plan = check_and_plan()
+        plan = check_and_plan(operation.check_unfinished(query_cluster(host)))
         if operation.proceed():
             do(plan)
 
@@ -25,7 +25,7 @@ from kvmha.host import CommandError
 from kvmha.interruption import InterruptibleByDefault
 from kvmha.nodes import lock
 from kvmha.nodes.access import NodeAccess
-from kvmha.operations import progress, tasks
+from kvmha.operations import progress, tasks, unfinished
 from kvmha.operations.claims import Claimant
 from kvmha.policy.claims import CHANGE, DRAIN, STOP, Claim
 from kvmha.policy.secret_names import hide_logins
@@ -35,6 +35,8 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
     from kvmha.host import Host
+    from kvmha.policy.unfinished_work import UnfinishedWork
+    from kvmha.tools.pacemaker.cib import Document
 
 CALLER = "KVMHA_TASK"
 """The variable by which a command tells another one that this is a step of it."""
@@ -63,7 +65,11 @@ class UnfinishedError(CommandError):
 class Operation:
     """A command within its frame."""
 
-    def __init__(self, host: Host, task: tasks.Task, outer: Operation | None, *, is_dry_run: bool) -> None:
+    def __init__(
+        self, host: Host, task: tasks.Task, outer: Operation | None, *, is_dry_run: bool, verb: str = "",
+        guests: tuple[str, ...] = (),
+    ) -> None:  # fmt: skip
+        self._verb, self._guests = verb, guests
         self._access, self._task, self._outer = NodeAccess(host, task.node), task, outer
         self._top: Operation = outer._top if outer is not None else self
         self._stack = contextlib.ExitStack()
@@ -75,6 +81,18 @@ class Operation:
         self.has_changed = False
         self.remedy = task.remedy
         """How to go on, or back, if the command ended now."""
+
+    def check_unfinished(self, live: Document, *, disk: str = "", order: str = "") -> Document:
+        """Raise UserError if a CIB, read under the claim, has unfinished work that refuses this command; return it.
+
+        ``disk`` is the target of a verb on one disk; ``order`` is as in the record that this command would leave.
+        """
+        unfinished.refuse(live, self._verb, *self._guests, disk=disk, order=order)
+        return live
+
+    def find_begun(self, live: Document, kind: str) -> tuple[UnfinishedWork, ...]:
+        """Return the work of a kind that an earlier command has left on the guests of this one, which continues it."""
+        return tuple(work for work in unfinished.find(live, self._guests) if work.kind == kind)
 
     def proceed(self, *, by_transaction: bool = False) -> bool:
         """End the plan, and tell whether to carry it out: not in a dry run. From here on something has changed.
@@ -240,7 +258,7 @@ def operate(
     """
     outer: Operation | None = running_command.operation.get()
     task = outer._task if outer else _make_task(host, verb, guests, details, remedy, is_background=is_background)
-    operation = Operation(host, task, outer, is_dry_run=is_dry_run)
+    operation = Operation(host, task, outer, is_dry_run=is_dry_run, verb=verb, guests=guests)
     with contextlib.ExitStack() as stack:
         stack.callback(running_command.operation.reset, running_command.operation.set(operation))
         if outer is None:

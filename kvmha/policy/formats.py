@@ -26,6 +26,12 @@ def format_bytes(size: int) -> str:
     return f"{round(size / (1 << 20))} MiB" if size >= 1 << 20 else f"{-(-size // 1024)} KiB"
 
 
+def format_size(size: int) -> str:
+    """Return a size as the commands take it, without rounding."""
+    letter, shift = next((each for each in zip("TGM", (40, 30, 20)) if size % (1 << each[1]) == 0), ("K", 10))
+    return f"{-(-size >> shift)}{letter}"
+
+
 def format_mib(mib: float) -> str:
     """Return an amount of memory: MiB below one GiB, else GiB with one digit."""
     return f"{mib:.0f} MiB" if abs(mib) < 1024 else f"{mib / 1024:.1f} GiB"

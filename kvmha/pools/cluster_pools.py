@@ -17,6 +17,7 @@ from kvmha.operations.frame import operate
 from kvmha.policy import pools
 from kvmha.policy.claims import READ
 from kvmha.policy.formats import format_bytes
+from kvmha.policy.pool_state import PRUNE_NOW
 from kvmha.policy.pools import MADE, MAKING, READY, PoolDisk
 from kvmha.pools.drbd_storage import DrbdStorage
 from kvmha.pools.folder_storage import FolderStorage
@@ -53,6 +54,7 @@ class ClusterPools:
         self.access = NodeAccess(host, own_name(host, (node.name for node in status.nodes)))
         self.disks = pool_disks.read(live)
         self._storages: dict[str, PoolStorage] = {}
+        self._sizes: dict[str, int] = {}
 
     @property
     def names(self) -> tuple[str, ...]:
@@ -80,11 +82,11 @@ class ClusterPools:
         return tuple(disk for disk in self.disks.values() if (disk.guest, disk.work) == (guest, work))
 
     @contextlib.contextmanager
-    def hold(self, guest: str) -> Iterator[None]:
+    def hold(self, guest: str, verb: str = "pool") -> Iterator[None]:
         """Keep changes from a guest and its disks, as a step of the command; ``disks`` is read again then."""
-        with operate(self.host, "pool", guest, kind=READ) as operation:
+        with operate(self.host, verb, guest, kind=READ) as operation:
             operation.hold_disks_lock(guest, list_members(self.status))
-            self.live = cib.query_document(self.host).records
+            self.live = operation.check_unfinished(cib.query_document(self.host)).records
             self.disks = pool_disks.read(self.live)
             yield
 
@@ -100,13 +102,16 @@ class ClusterPools:
             uses = storage.query_use()
         except CommandError as error:
             raise UserError(f"pool {storage.pool.name}: {error}") from None
+        if uses:
+            self._sizes[storage.pool.name] = min(use.size for use in uses)
         for use in uses:
             after = use.replace(used=use.used + needed).percent
             if after > pools.FULL_PERCENT:
                 more = f", and {after:.0f} % with {format_bytes(needed)} more" if needed else ""
                 raise UserError(
                     f"pool {storage.pool.name}: {use.percent:.0f} % full{f' on {use.node}' if use.node else ''}{more} "
-                    f"(expected {pools.FULL_PERCENT:.0f} % at most: see kvmha pool list)"
+                    f"(expected {pools.FULL_PERCENT:.0f} % at most: see kvmha pool list; "
+                    f"{PRUNE_NOW} deletes an unused disk)"
                 )
 
     def plan(
@@ -127,7 +132,17 @@ class ClusterPools:
             if (disk.pool, disk.target, disk.size, disk.origin) == (new.pool, target, size, origin):
                 return disk
         self.refuse_no_room(new.pool, needed)
-        return self._locate(new, self.live)
+        storage.check_new_disk()
+        planned = self._locate(new, self.live)
+        self.report_oversize(planned, size)
+        return planned
+
+    def report_oversize(self, disk: PoolDisk, size: int) -> None:
+        """Say it if a disk of this size is larger than its pool, which ``refuse_full`` has measured."""
+        room = self._sizes.get(disk.pool)
+        if room is not None and size > room:
+            problem = f"{format_bytes(size)} is more than all of the pool {disk.pool}, {format_bytes(room)}"
+            self.report(f"{disk.name}: {problem} (a guest that fills it stops all guests of the pool)")
 
     def _locate(self, disk: PoolDisk, live: Cib) -> PoolDisk:
         storage, others = self.storage(disk.pool), pool_disks.read(live)

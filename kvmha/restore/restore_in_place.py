@@ -10,7 +10,6 @@ from kvmha.record import Record
 from kvmha.repositories import repository, restore_checks, stored_disks
 from kvmha.repositories.stored_pieces import PieceReader, refuse_unreadable
 from kvmha.tools.pacemaker import cib
-from kvmha.tools.pacemaker.cib import kept_stopped
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -56,7 +55,6 @@ def restore_in_place(
     remedy = f"its disks may be half written, and the cluster keeps it stopped until they are restored: {order.command}"
     with operate(host, "backup restore", guest, details=backup.id, remedy=remedy, is_dry_run=is_dry_run) as operation:
         guest_disks.claim_disks(host, operation, guest)
-        kept_stopped.refuse_at_other_site(cib.query_document(host).root, guest)
         objections = tuple(f"{guest}: {text}" for text in _find_objections(host, restic, backup, targets))
         disks, is_whole = _find_disks(host, backup, targets, order), len(targets) == len(backup.disks)
         if objections and not order.override:

@@ -7,7 +7,6 @@ import functools
 import secrets
 
 from kvmha import system_log
-from kvmha.errors import UserError
 from kvmha.guest_data import snapshot_volumes, thin_replicas
 from kvmha.guest_data.freeze import FrozenGuest, has_agent
 from kvmha.guest_data.snapshot_create import NewSnapshot, SnapshotMaker
@@ -26,7 +25,6 @@ from kvmha.snapshots import snapshot_images
 from kvmha.snapshots.snapshot_images import GuestImages
 from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.pacemaker import cib
-from kvmha.tools.pacemaker.cib import kept_stopped
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -53,10 +51,7 @@ def snapshot_guest(
         host, "snapshot create", guest, kind=READ, remedy="the same command makes a new snapshot",
         is_dry_run=is_dry_run, is_background=kind == disk_snapshots.TIMER,
     ) as operation, contextlib.ExitStack() as held:  # fmt: skip
-        document = cib.query_document(host)
-        kept_stopped.refuse_at_other_site(document.root, guest)
-        if kept_stopped.is_kept_stopped(document.root, guest):
-            raise UserError(f"{guest}: a restore of its disks is under way, or has failed (restore them first)")
+        document = operation.check_unfinished(cib.query_document(host))
         images, frozen = GuestImages(host, document, guest), None
         if images.identity is not None and _may_freeze(host, guest) and has_agent(images.libvirt, images.identity):
             frozen = FrozenGuest(host, images.libvirt, images.identity, images.uri)

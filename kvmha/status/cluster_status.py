@@ -18,8 +18,16 @@ from kvmha.host import CommandError
 from kvmha.nodes import own_name
 from kvmha.nodes.access import NodeAccess
 from kvmha.nodes.parallel import run_parallel
-from kvmha.operations import claims
-from kvmha.policy import libvirt_point, protection, recovery_verdict, server_room_losses, stopped_resources, timing
+from kvmha.operations import claims, unfinished
+from kvmha.policy import (
+    libvirt_point,
+    protection,
+    recovery_verdict,
+    server_room_losses,
+    stopped_resources,
+    timing,
+    unfinished_work,
+)
 from kvmha.policy.claims import describe
 from kvmha.policy.formats import format_count
 from kvmha.policy.protection import BAD, NOT_ASKED, REDUCED, UNKNOWN, WELL, ProtectionPoint, drbd_roles
@@ -138,7 +146,7 @@ def _query_all(host: Host, scheduler: _Scheduler, answers: SchedulerAnswers, fol
         lambda: node_report.query_reports(host, _list_online(source)),
         lambda: power_status.gather_points(host, source),
         lambda: _local_drbd(host) if source.status is not None else (),
-        lambda: _commands(host) if source.status is not None else (),
+        lambda: _commands(host, source) if source.status is not None else (),
     )
     if answers.answering != libvirt.answered:
         answers.answering, answers.left_down = libvirt.answered, None
@@ -271,14 +279,16 @@ def _starting_resources(scheduler: _Scheduler, snapshot: ClusterSnapshot) -> fro
         return frozenset()
 
 
-def _commands(host: Host) -> tuple[ProtectionPoint, ...]:
-    """Return the commands that have claimed guests, if any have. None of them hinders a failover."""
+def _commands(host: Host, source: Source) -> tuple[ProtectionPoint, ...]:
+    """Return the commands that have claimed guests, and what interrupted ones have left. Neither hinders a failover."""
     try:
         held = claims.query(NodeAccess(host))
     except CommandError:
         return ()
     lines = [f"{', '.join(claim.guests)}: {describe(claim, host.wall_clock())}" for claim in held if claim.guests]
-    return (ProtectionPoint(name="commands", level=WELL, said="; ".join(lines)),) if lines else ()
+    left = unfinished.list_left((*unfinished.find(source.document), *unfinished.read_notes(host)), held)
+    points = {"commands": lines, "unfinished": [unfinished_work.describe(work) for work in left]}
+    return tuple(ProtectionPoint(name=name, level=WELL, said="; ".join(said)) for name, said in points.items() if said)
 
 
 def _local_alerts(host: Host) -> tuple[ProtectionPoint, ...]:

@@ -322,7 +322,7 @@ def test_what_is_against_it_changes_nothing(home):
         home.leave()
     del home.changes["is_managed"]
     kept_stopped.stop_resources(home.node.pacemaker.root, ["ledger"], note="vda")
-    with pytest.raises(UserError, match="a restore or its removal is under way"):
+    with pytest.raises(UserError, match="vda may be half written by a restore"):
         home.leave()
     last_backup.give_back(home.node, "ledger")
     assert home.note() == "vda"

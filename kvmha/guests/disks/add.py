@@ -8,9 +8,10 @@ from __future__ import annotations
 import functools
 
 from kvmha.errors import UserError
-from kvmha.guests.disks.guest_disks import ADD, LARGEST, REMOVE, DiskOutcome, claim_guest
+from kvmha.guests.disks.guest_disks import LARGEST, DiskOutcome, claim_guest
 from kvmha.policy.formats import format_bytes
 from kvmha.policy.pools import DELETING, READY
+from kvmha.policy.unfinished_work import ADD, REMOVE
 from kvmha.policy.units import MIB, parse_size
 from kvmha.pools import held_disks
 from kvmha.record import Record

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from kvmha.errors import UserError
-from kvmha.guests.disks.guest_disks import ADD, GROW, LARGEST, MOVE, DiskOutcome, claim_guest, format_size
+from kvmha.guests.disks.guest_disks import LARGEST, DiskOutcome, claim_guest
 from kvmha.guests.disks.images import INFO_TIMEOUT_S, GuestImage
 from kvmha.host import CommandError, CommandFailed
-from kvmha.policy.formats import format_bytes
+from kvmha.policy.formats import format_bytes, format_size
+from kvmha.policy.unfinished_work import GROW
 from kvmha.policy.units import parse_size
 from kvmha.storage import layers
 from kvmha.tools.domain.disk_elements import name_source
@@ -29,7 +30,7 @@ def grow_disk(host: Host, name: str, word: str, size_text: str, options: ChangeO
         raise UserError(f'{name}: not valid: "{size_text}" (expected a size such as 60G, or +10G)') from None
     with claim_guest(host, name, options, word, size_text) as guest:
         target = guest.find_target(word)
-        guest.refuse_unfinished(target, ADD, MOVE)
+        guest.operation.check_unfinished(guest.live, disk=target)
         disk = guest.find_disk(target)
         guest.refuse_jobs()
         guest.refuse_foreign_use(disk)
@@ -49,6 +50,7 @@ def grow_disk(host: Host, name: str, word: str, size_text: str, options: ChangeO
             _refuse_foreign_storage(guest, disk, image, size)
         elif made is not None and size > max(now, begun):
             guest.pools.refuse_no_room(made.pool)
+            guest.pools.report_oversize(made, size)
         if is_grown and made is not None:
             guest.pools.storage(made.pool).refuse_out_of_step(made)
         if not is_grown:

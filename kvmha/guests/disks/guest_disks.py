@@ -15,7 +15,7 @@ from kvmha.errors import UserError, no_such
 from kvmha.host import CommandError
 from kvmha.operations.frame import operate
 from kvmha.policy.guest import GuestIdentity
-from kvmha.policy.units import GIB, KIB, MIB, TIB
+from kvmha.policy.units import TIB
 from kvmha.pools import held_disks
 from kvmha.pools.cluster_pools import ClusterPools, list_members
 from kvmha.record import Record
@@ -39,13 +39,8 @@ if TYPE_CHECKING:
     from kvmha.tools.domain.disks import Disk
     from kvmha.tools.pacemaker.cib import Element
 
-ADD, GROW, MOVE, REMOVE = "add", "grow", "move", "remove"
-
 LARGEST = 1024 * TIB
 """Of a disk: DRBD has no larger ones."""
-
-FOR_WAY_BACK = ("disk add", "disk grow")
-"""What a guest that is at another site may need before it comes back."""
 
 
 class DiskOutcome(Record):
@@ -73,7 +68,7 @@ class GuestDisks:
     def read(self) -> None:
         """Ask the cluster and libvirt again."""
         host, name = self.host, self.name
-        self.live = query_cluster(host)
+        self.live = self.operation.check_unfinished(query_cluster(host))
         self.store = GuestStore(host, self.live, self.options)
         self.pools = ClusterPools(host, self.live.records, self.store.described, self.store.status, self.options.report)
         self.cluster = self.store.described or live_description.describe(host, self.live.records)
@@ -103,12 +98,8 @@ class GuestDisks:
             problem = "has failed (see kvmha status"
         elif move_constraint.moving_until(root, self.name) > self.host.wall_clock():
             problem = "is being migrated (wait for the end of that"
-        elif kept_stopped.is_at_other_site(root, self.name):
-            if not seen.nodes and self.options.command in FOR_WAY_BACK:
-                return ""
-            problem = f"has left for another site (first, at the standby: kvmha site back {self.name}"
-        elif kept_stopped.is_kept_stopped(root, self.name):
-            problem = "is being restored or removed (finish that first"
+        elif seen.nodes and kept_stopped.is_at_other_site(root, self.name):
+            problem = "has left for another site, and still runs here (wait for its stop"
         else:
             return seen.nodes[0] if seen.nodes else ""
         raise UserError(f"{self.name}: {problem})")
@@ -209,12 +200,6 @@ class GuestDisks:
         if job:
             remedy = "wait for its end, or see kvmha disk list" if busy else "wait for its end"
             raise UserError(f"{self.name}: a {job} is under way ({remedy})")
-
-    def refuse_unfinished(self, target: str, *works: str) -> None:
-        """Refuse a target on which one of these commands was interrupted, or the one that made the guest."""
-        for work in (*works, "create", "clone"):
-            if (disk := self.find_unfinished(work, target)) is not None:
-                raise self.refusal(target, f"has an unfinished {work}", f"{format_continuation(disk)} continues it")
 
     def refuse_foreign_use(self, disk: Disk) -> None:
         """Refuse a disk whose size and place are not this guest's business alone."""
@@ -331,22 +316,3 @@ def claim_guest(host: Host, name: str, options: ChangeOptions, *words: str) -> I
         change.read_kept_definition(query_cluster(host), name)
         operation.hold_disks_lock(name, list_members(safety.query_status(host)))
         yield GuestDisks(host, name, options, operation)
-
-
-def format_size(size: int) -> str:
-    """Return a size as the commands take it, without rounding."""
-    letter, unit = next((each for each in zip("TGM", (TIB, GIB, MIB)) if size % each[1] == 0), ("K", KIB))
-    return f"{-(-size // unit)}{letter}"
-
-
-def format_continuation(disk: PoolDisk) -> str:
-    """Return the command that continues an interrupted one."""
-    words = {
-        ADD: disk.name,
-        GROW: f"{disk.target} {format_size(disk.work_size)}",
-        MOVE: f"{disk.target} {disk.pool}",
-        REMOVE: disk.target,
-    }
-    if disk.work not in words:
-        return f"the same kvmha guest {disk.work}"
-    return f"kvmha disk {disk.work} {disk.guest} {words[disk.work]}"

@@ -12,13 +12,14 @@ from kvmha.admission import limits
 from kvmha.changes.old_configurations import MOVED
 from kvmha.errors import UserError
 from kvmha.guests.disks import mirror
-from kvmha.guests.disks.guest_disks import ADD, GROW, MOVE, DiskOutcome, claim_guest, format_size
+from kvmha.guests.disks.guest_disks import DiskOutcome, claim_guest
 from kvmha.guests.disks.images import GuestImage
 from kvmha.host import CommandError
 from kvmha.operations.frame import SAME_COMMAND
 from kvmha.operations.guest_watch import RunWatch
-from kvmha.policy.formats import format_bytes
+from kvmha.policy.formats import format_bytes, format_size
 from kvmha.policy.pools import DELETING, MAKING
+from kvmha.policy.unfinished_work import MOVE
 from kvmha.tools.domain import disk_elements, find_attribute
 from kvmha.tools.domain.disk_elements import name_source
 from kvmha.tools.libvirt.disk_changes import SWITCH_URI
@@ -47,7 +48,7 @@ def move_disk(
     options = options.replace(author=options.author.replace(name=f"{options.author.name}{MOVED}"))
     with claim_guest(host, name, options, word, pool) as guest:
         target, storage = guest.find_target(word), guest.pools.storage(pool)
-        guest.refuse_unfinished(target, ADD, GROW)
+        guest.operation.check_unfinished(guest.live, disk=target)
         new = guest.find_unfinished(MOVE, target)
         if new is not None and new.pool != storage.pool.name:
             raise guest.refusal(target, f"has an unfinished move to {new.pool}", "name that pool, or give --cancel")

@@ -10,10 +10,11 @@ from kvmha.changes import change
 from kvmha.changes.guest_store import query_cluster
 from kvmha.errors import UserError, no_such
 from kvmha.guests import overview
-from kvmha.guests.disks.guest_disks import REMOVE, format_continuation
 from kvmha.host import CommandError
+from kvmha.operations.unfinished import format_continuation
 from kvmha.policy.guest import GuestIdentity
 from kvmha.policy.pools import DELETING, KEPT_S, READY
+from kvmha.policy.unfinished_work import REMOVE
 from kvmha.record import Record
 from kvmha.tools import libvirt
 from kvmha.tools.domain import parse_identity

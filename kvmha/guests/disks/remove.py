@@ -5,8 +5,9 @@ from __future__ import annotations
 import functools
 
 from kvmha.changes import change
-from kvmha.guests.disks.guest_disks import ADD, GROW, MOVE, REMOVE, DiskOutcome, claim_guest
+from kvmha.guests.disks.guest_disks import DiskOutcome, claim_guest
 from kvmha.operations.frame import UnfinishedError
+from kvmha.policy.unfinished_work import ADD, REMOVE
 from kvmha.tools.domain import disk_elements
 from kvmha.tools.domain.disk_elements import FIXED_BUSES, name_source
 from kvmha.tools.libvirt import LibvirtError, LibvirtUnreachable
@@ -25,7 +26,7 @@ def remove_disk(host: Host, name: str, word: str, options: ChangeOptions, *, tim
     """Remove a disk, waiting so long for the guest. Raises UserError, CommandError."""
     with claim_guest(host, name, options, word) as guest:
         target = guest.find_target(word)
-        guest.refuse_unfinished(target, MOVE, GROW)
+        guest.operation.check_unfinished(guest.live, disk=target)
         guest.refuse_jobs()
         source = _find_half_removed(guest, target) or name_source(guest.find_disk(target))
         made, is_open = guest.pools.find_by_source(source), target in guest.running

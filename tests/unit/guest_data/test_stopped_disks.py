@@ -65,8 +65,8 @@ def test_disks_that_are_being_restored_are_not_backed_up(monkeypatch):
     monkeypatch.setattr(cib, "query", lambda _host, **_how: cib.format_tree(root))
     watch = StartWatch(FakeHost(), "web1")
     watch.check(is_last=True)
-    kept_stopped.stop_resources(root, ["web1"])
-    with pytest.raises(ViewInterruptedError, match="web1: cannot be backed up: a restore of its disks is under way"):
+    kept_stopped.stop_resources(root, ["web1"], note="vda")
+    with pytest.raises(ViewInterruptedError, match="web1: cannot be backed up: vda may be half written by a restore"):
         watch.check(is_last=True)
     with pytest.raises(ViewInterruptedError):
         StartWatch(FakeHost(), "web1")

@@ -7,6 +7,7 @@ import json
 import pytest
 
 from kvmha.guests import first_boot
+from kvmha.operations import unfinished
 from kvmha.tools.libvirt import domain_log
 from kvmha.tools.pacemaker import cib
 from tests.fakes import FakeLibvirt
@@ -114,7 +115,7 @@ def test_the_seed_is_there_for_the_first_boot_only(cluster, capsys):
     assert not [path for path in cluster.files if path.startswith("/run/kvmha/first-boot")]
     assert cluster.permissions["/run/kvmha/first-boot/web4.iso"] == 0o600
     assert "secret7" not in cib.format_tree(cluster.root)
-    assert first_boot.read_notes(cluster) == {}
+    assert not list(unfinished.read_notes(cluster))
 
 
 def test_addresses_alone_need_a_first_boot_too(cluster):
@@ -155,12 +156,12 @@ def test_a_first_boot_that_takes_too_long_is_ended(cluster, capsys):
 
 
 def test_what_a_dead_node_left_is_named_until_it_is_removed(cluster, capsys):
-    first_boot.write_note(cluster, "web4", ["memory=1024"])
+    unfinished.write_note(cluster, "web4", ["memory=1024"])
     assert run(cluster, "list") == 0
     message = "web4: never finished its first boot (kvmha guest create web4 --overwrite memory=1024)\n"
     assert capsys.readouterr().err == message
     assert run(cluster, "remove", "web4") == 0
-    assert first_boot.read_notes(cluster) == {}
+    assert not list(unfinished.read_notes(cluster))
 
 
 def test_a_guest_that_cannot_be_added_at_the_end_is_not_lost(cluster, capsys):

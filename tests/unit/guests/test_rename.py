@@ -123,7 +123,7 @@ def test_all_that_the_cluster_has_of_a_guest_follows_in_one_transaction(demo, co
         ("web1", "a b", None, 'not a name: "a b"'),
         ("web1", "", None, 'not a name: ""'),
         ("web1", "shop", lambda root: kept_stopped.stop_resources(root, ["web1"], note="vda"), "a restore"),
-        ("web1", "shop", lambda root: pool_disks.write(root, DISK.replace(work="move")), "the move of a disk"),
+        ("web1", "shop", lambda root: pool_disks.write(root, DISK.replace(work="move")), "an unfinished move"),
     ],
 )
 def test_what_is_refused_changes_nothing(demo, capsys, old, new, prepare, words):

@@ -44,6 +44,12 @@ def read_stop_note(root: Element, name: str) -> str:
     return "" if pair is None else str(pair.get("value"))
 
 
+def read_stop_notes(root: Element) -> dict[str, str]:
+    """Return the notes of all resources that ``stop_resources`` has stopped."""
+    pairs = root.iterfind(f"configuration/resources//nvpair[@name='{LEAVING}']")
+    return {pair.get("id", "").removesuffix(f"-{LEAVING}-{LEAVING}"): pair.get("value", "") for pair in pairs}
+
+
 def is_at_other_site(root: Element, name: str) -> bool:
     """Tell whether a guest is kept stopped for another site."""
     return read_stop_note(root, name).startswith(SITE)

@@ -1,0 +1,190 @@
+"""Find the unfinished work on guests. ``policy.unfinished_work`` has its record, and what it refuses.
+
+Each command writes its mark in the transaction that the mark guards, and in the form that older nodes and sites read.
+Here all of them become one record. A mark that cannot be read is left to the commands that need it, which refuse.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import shlex
+
+from kvmha.errors import UserError
+from kvmha.policy.claims import READ
+from kvmha.policy.formats import format_size
+from kvmha.policy.pool_users import is_named
+from kvmha.policy.site import RETURNING, TAKING
+from kvmha.policy.unfinished_work import (
+    ADD,
+    AWAY,
+    GROW,
+    MOVE,
+    NEW,
+    REMOVAL,
+    REMOVE,
+    RENAME,
+    RESTORE,
+    SWITCH,
+    UnfinishedWork,
+    describe,
+    is_refused,
+)
+from kvmha.tools.pacemaker.cib import guest_definitions, kept_stopped, own_properties, pool_disks, site_records
+from kvmha.tools.pacemaker.guest_definitions import DefinitionsError
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Collection, Iterable, Iterator
+
+    from kvmha.host import Host
+    from kvmha.policy.claims import Claim
+    from kvmha.policy.pools import PoolDisk
+    from kvmha.tools.pacemaker.cib import Document
+
+RENAMES = "kvmha-renames"
+"""The properties of the guests whose copies have not followed yet: by the new name, the old one and the time."""
+
+NOTES, NOTE_SUFFIX = "/var/lib/kvmha/guests", ".first-boot"
+"""Where a node notes a guest that it makes outside the pools: the cluster has nothing of that one yet."""
+
+MAKERS = {"create": "guest create", "clone": "guest clone", "import": "guest import", "restore": "backup restore"}
+"""By the work that the record of a disk names, the verb that makes a guest on it."""
+
+
+def find(live: Document, guests: Collection[str] | None = None) -> list[UnfinishedWork]:
+    """Return what the cluster knows of these guests, or of all; also the work of commands that still run."""
+    found: list[UnfinishedWork] = []
+    for read in (_read_stops, _read_renames, _read_disks, _read_replicas):
+        with contextlib.suppress(UserError, ValueError, DefinitionsError):
+            found += read(live)
+    return [work for work in found if guests is None or work.guest in guests]
+
+
+def find_obstacle(live: Document, verb: str, *guests: str, disk: str = "", order: str = "") -> UnfinishedWork | None:
+    """Return the work that refuses a command; the name of a guest that is not there yet is free."""
+    known = [guest for guest in guests if live.records.resource(guest) is not None]
+    return next((work for work in find(live, known) if is_refused(verb, work, disk=disk, order=order)), None)
+
+
+def refuse(live: Document, verb: str, *guests: str, disk: str = "", order: str = "") -> None:
+    """Raise UserError for such work. The frame does; so does a transaction, as older nodes know of no claim."""
+    if work := find_obstacle(live, verb, *guests, disk=disk, order=order):
+        raise UserError(describe(work))
+
+
+def list_left(found: Iterable[UnfinishedWork], held: Iterable[Claim]) -> tuple[UnfinishedWork, ...]:
+    """Return the work that waits for a person: no command has its guest."""
+    busy = {guest for claim in held if claim.kind != READ for guest in claim.guests}
+    return tuple(sorted((w for w in found if w.kind != AWAY and w.guest not in busy), key=lambda work: work.guest))
+
+
+def _read_stops(live: Document) -> Iterator[UnfinishedWork]:
+    for guest, note in kept_stopped.read_stop_notes(live.root).items():
+        if note.startswith(kept_stopped.SITE):
+            yield UnfinishedWork(
+                guest=guest, kind=AWAY, verb="site switch", said="is kept stopped, as it has left for another site",
+                remedy=f"kvmha site back {guest} at the standby returns it", order=note.removeprefix(kept_stopped.SITE),
+            )  # fmt: skip
+        elif note == kept_stopped.REMOVAL:
+            yield UnfinishedWork(
+                guest=guest, kind=REMOVAL, verb="guest remove", said="has an unfinished removal",
+                remedy=f"kvmha guest remove {guest} continues it; kvmha guest start {guest} gives it up",
+            )  # fmt: skip
+        else:
+            yield UnfinishedWork(
+                guest=guest, kind=RESTORE, verb="backup restore", said=f"{note} may be half written by a restore",
+                remedy=f"restore them first: kvmha backup restore {guest}, or kvmha snapshot restore {guest}",
+                disks=tuple(note.split(",")),
+            )  # fmt: skip
+
+
+def _read_renames(live: Document) -> Iterator[UnfinishedWork]:
+    for name, note in own_properties.read(live.records, RENAMES).items():
+        guest, (old, _, at) = name.removeprefix(f"{RENAMES}-"), note.partition(" ")
+        # That guest may have been removed since, and its old name given to another.
+        if live.records.resource(guest) is not None:
+            yield UnfinishedWork(
+                guest=guest, kind=RENAME, verb="guest rename", said="is still being renamed",
+                remedy=f"kvmha guest rename {old} {guest} continues", order=old, since=float(at),
+            )  # fmt: skip
+
+
+def _read_disks(live: Document) -> Iterator[UnfinishedWork]:
+    begun = [disk for disk in pool_disks.read(live.records).values() if disk.work in (ADD, GROW, MOVE, REMOVE, *MAKERS)]
+    stored = guest_definitions.read(live.root) if begun else {}
+    for disk in begun:
+        resource = live.records.resource(disk.guest)
+        own = stored.get(resource.params.get("domain", "")) if resource is not None else None
+        is_defined = own is not None and is_named(disk, own.xml)
+        if disk.work in MAKERS:
+            # Otherwise another guest has got the name since, and the disk is left to kvmha pool prune.
+            if resource is None or is_defined:
+                yield _describe_disk(disk)
+        # A disk whose removal was undone is whole.
+        elif resource is not None and not (disk.work == REMOVE and is_defined):
+            yield _describe_disk(disk)
+
+
+def _describe_disk(disk: PoolDisk) -> UnfinishedWork:
+    """Return the work that the record of a disk names."""
+    order = {ADD: disk.name, GROW: format_size(disk.work_size), MOVE: disk.pool}.get(disk.work, "")
+    ends = {
+        ADD: f"; kvmha disk remove {disk.guest} {disk.target} gives it up",
+        MOVE: f"; --cancel in the place of {disk.pool} gives it up",
+    }
+    kind, verb = (NEW, MAKERS[disk.work]) if disk.work in MAKERS else (disk.work, f"disk {disk.work}")
+    return UnfinishedWork(
+        guest=disk.guest, kind=kind, verb=verb, said=f"{disk.target} has an unfinished {disk.work}",
+        disks=(disk.target,), order=order or disk.order,
+        remedy=f"{format_continuation(disk)} continues it{ends.get(disk.work, '')}",
+        # Only these make their disk; the others find it there.
+        since=disk.made_at or None if disk.work in (MOVE, *MAKERS) else None,
+    )  # fmt: skip
+
+
+def format_continuation(disk: PoolDisk) -> str:
+    """Return the command that continues the work on a disk."""
+    words = {
+        ADD: disk.name,
+        GROW: f"{disk.target} {format_size(disk.work_size)}",
+        MOVE: f"{disk.target} {disk.pool}",
+        REMOVE: disk.target,
+    }
+    if disk.work not in words:
+        return f"the same kvmha {MAKERS.get(disk.work, disk.work)}"
+    return f"kvmha disk {disk.work} {disk.guest} {words[disk.work]}"
+
+
+def _read_replicas(live: Document) -> Iterator[UnfinishedWork]:
+    verbs = {TAKING: "site switch", RETURNING: "site back"}
+    replicas = site_records.read(live.records).replicas if own_properties.read(live.records, site_records.BLOCK) else {}
+    for guest, replica in replicas.items():
+        if verb := verbs.get(replica.state):
+            order = "--lost" if replica.state == TAKING and replica.is_after_loss else ""
+            yield UnfinishedWork(
+                guest=guest, kind=SWITCH, verb=verb, said=f"has an unfinished {verb}", order=order,
+                remedy=f"kvmha {verb} {guest} {order}".rstrip() + " continues it",
+            )  # fmt: skip
+
+
+def write_note(host: Host, guest: str, fields: Iterable[str]) -> str:
+    """Note on this node that a claimed guest is being made; return the command that makes it again."""
+    command = shlex.join(("kvmha", "guest", "create", guest, "--overwrite", *fields))
+    host.write(f"{NOTES}/{guest}{NOTE_SUFFIX}", command, mode=0o600)
+    return command
+
+
+def remove_note(host: Host, guest: str) -> None:
+    """Forget a guest that was being made."""
+    host.remove(f"{NOTES}/{guest}{NOTE_SUFFIX}")
+
+
+def read_notes(host: Host) -> Iterator[UnfinishedWork]:
+    """Yield the guests that this node has begun to make. Only root reads their fields."""
+    for file in (file for file in host.list_names(NOTES) if file.endswith(NOTE_SUFFIX)):
+        guest, command = file.removesuffix(NOTE_SUFFIX), "the same kvmha guest create with --overwrite"
+        with contextlib.suppress(OSError):
+            command = host.read(f"{NOTES}/{file}")
+        yield UnfinishedWork(
+            guest=guest, kind=NEW, verb="guest create", said="never finished its first boot", remedy=command
+        )
