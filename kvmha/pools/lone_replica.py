@@ -14,6 +14,7 @@ from kvmha.resources.drbd import peer_data_store
 from kvmha.tools import drbd
 from kvmha.tools.drbd import commands
 from kvmha.tools.pacemaker import cib
+from kvmha.tools.pacemaker.cib import pool_disks
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -76,9 +77,11 @@ def list_parted(host: Host, live: Cib) -> dict[str, str]:
     return parted
 
 
-def outdate_peer(host: Host, status: ClusterStatus, name: str, peer: str) -> bool:
-    """Promote a replica for a moment if its peer is absent, and tell whether it was. Raises CommandError, UserError."""
-    is_absent = any(is_same_node(peer, node) for node in absent_nodes.list_absent(status))
+def outdate_peer(host: Host, live: Cib, status: ClusterStatus, name: str, peer: str) -> bool:
+    """Promote a replica for a moment if its peer is absent or banned, and tell whether it was. Raises as ``hold``."""
+    disk = pool_disks.read(live).get(name)
+    away = absent_nodes.list_absent(status).union(replica_bans.read(live, disk) if disk is not None else ())
+    is_absent = any(is_same_node(peer, node) for node in away)
     if not is_absent or safety.own_node(host, status) not in _list_running(status, name, is_managed=True):
         return False
     with held_disks.hold(host, [name]):

@@ -23,7 +23,7 @@ def outdate_absent_peers(context: MigrationContext, say: Callable[[str], None]) 
     parted = lone_replica.list_parted(host, context.document.records)
     for name, peer in list(parted.items()):
         try:
-            if lone_replica.outdate_peer(host, context.status, name, peer):
+            if lone_replica.outdate_peer(host, context.document.records, context.status, name, peer):
                 say(f"{name}: goes on without {parted.pop(name)}")
         except UserError as error:
             errors.append(str(error))

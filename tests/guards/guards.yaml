@@ -945,6 +945,35 @@ pool-delete-open-device:
   tests:
     - sim/test_guards_of_disks.py::test_prune_keeps_a_replicated_disk_that_was_opened_since_it_looked
 
+pool-node-not-certainly-off:
+  harm: a disk is made, grown or deleted alone while the other host may still run
+  file: pools/absent_nodes.py
+  text: 'if not (status.has_majority and status.is_fencing_on):'
+  instead: 'if False:'
+  tests:
+    - unit/pools/test_drbd_storage.py::test_a_node_that_is_not_seen_is_not_off_without_quorum_and_fencing
+
+pool-lone-old-data:
+  harm: a guest is cloned from old data while the host with the newer ones is off
+  file: pools/drbd_storage.py
+  text: ' or not has_score'
+  tests:
+    - sim/test_week.py::test_old_data_are_not_cloned_while_the_host_with_the_newer_ones_is_off
+
+pool-void-replica:
+  harm: a returning host offers an empty replica as current
+  file: pools/repair.py
+  text: 'self._bans[disk.name] == MISSING or '
+  tests:
+    - sim/test_week.py::test_a_replica_that_an_interrupted_command_has_left_on_the_absent_host_is_made_again
+
+pool-leftover-in-use:
+  harm: the last replica of a disk is deleted although a guest of the returning host has it
+  file: pools/repair.py
+  text: ' if pool_users.judge_disk(disk, found) == pool_users.DELETE'
+  tests:
+    - sim/test_week.py::test_a_deleted_disk_stays_on_the_returning_host_if_that_has_a_guest_with_it
+
 pool-foreign-volume:
   harm: a pool overwrites or deletes a logical volume that it has not made
   file: pools/drbd_node.py

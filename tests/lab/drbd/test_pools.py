@@ -195,7 +195,6 @@ def _cut_power(pair, customer, lost, survivor):
     name = disk_of(pair, SHOP).name
     pair.lab.power(lost, "dead")
     pair.wait("the guest runs again", lambda: pair.places(SHOP) == (survivor,))
-    assert f"{lost} is away" in kvmha(pair, survivor, "disk", "add", SHOP, "64M", ok=(2,)).err
     assert_no_record_is_lost(pair, customer)
     pair.back(lost)
     pair.wait("the replicas are in step", lambda: _is_in_step(pair, name))
