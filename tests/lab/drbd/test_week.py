@@ -35,7 +35,8 @@ DISKS = ("base-vda", "copy-vda", "new-vda", "old-vda")
 EMPTY_HOST = f"""\
 set -e
 lvremove --yes pools/base-vda pools/base-vda.meta
-rm -rf /etc/drbd.d/base-vda.res /var/lib/kvmha/drbd/base-vda /var/lib/kvmha/drbd/{RESOURCE} {FOLDER}/"$0" {TPM_FOLDER}/"$0"
+rm -rf /etc/drbd.d/base-vda.res /var/lib/kvmha/drbd/base-vda /var/lib/kvmha/drbd/{RESOURCE}
+rm -rf {FOLDER}/"$0" {TPM_FOLDER}/"$0"
 drbdadm create-md --force "$@" {RESOURCE}
 """
 
