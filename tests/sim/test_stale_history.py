@@ -53,7 +53,7 @@ def test_a_migration_that_is_under_way_keeps_its_entry():
 
 
 def test_the_watch_changes_nothing_while_a_guest_is_half_moved():
-    world, codes = pair(), []
+    world, codes = pair("resource"), []
     probe_again(world, "drbd-web1-vda", "n2")
 
     def run_in_between(process, _name):
@@ -86,7 +86,10 @@ def test_also_for_a_change_by_hand_after_the_watch():
     assert "n2: reload-agent db1" in world.story()
 
 
-@pytest.mark.parametrize(("build", "stopped"), [(clusters.three_nodes, "VirtualDomain"), (pair, "DRBDPrimary")])
+@pytest.mark.parametrize(
+    ("build", "stopped"),
+    [(clusters.three_nodes, "VirtualDomain"), (pair, "VirtualDomain"), (lambda: pair("resource"), "DRBDPrimary")],
+)
 def test_a_guest_that_has_arrived_outlives_the_loss_of_its_source_in_the_stop(build, stopped):
     world = build()
 
