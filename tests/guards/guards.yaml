@@ -1546,6 +1546,21 @@ stop-after-migration-hidden:
   tests:
     - sim/test_stale_history.py::test_a_guest_that_has_arrived_outlives_the_loss_of_its_source_in_the_stop
 
+lone-promotion-allows-one-primary:
+  harm: a source that was lost early in a migration returns to a split brain that is none
+  file: resources/drbd/promote.py
+  text: 'and any(not peer.agrees for peer in state.replica.peers)'
+  instead: 'and False'
+  tests:
+    - sim/test_moves_on_drbd.py::test_replicas_meet_again_that_were_parted_before_the_hook_ran
+
+split-drill-needs-a-primary:
+  harm: the drill marks a replica that nobody has promoted, and DRBD copies it over its peer
+  file: drill/faults/storage.py
+  text: ' if any(peer.role == PRIMARY for peer in replica.peers)'
+  tests:
+    - unit/drill/faults/test_single_faults.py
+
 watch-waits-for-migration:
   harm: the watch aborts a transition in which a guest on DRBD is half moved, which restarts it
   file: watch/quiet_edit.py

@@ -8,14 +8,14 @@ import signal
 
 import pytest
 
-from tests.sim import driver, invariants
+from tests.sim import driver, faults, invariants
 from tests.sim.guests import END, REWIND, STOP
 from tests.sim.pair import NODES, pair, replica
 from tests.sim.test_status import Status
 from tests.sim.tools.libvirt_hooks import HOOK
 from tests.sim.tools.qemu import Habits
 from tests.sim.verbs import power
-from tests.sim.verbs.pair import VDA, VDB
+from tests.sim.verbs.pair import VDA, VDB, is_replicated
 
 
 def list_primaries(world):
@@ -105,6 +105,29 @@ def test_also_if_that_is_on_the_source():
 
     world.on_step = lose_target
     assert "web1: restarted on n1, its memory is lost" in world.kvmha("n1", "migrate web1 n2", rc=1).out
+
+
+@pytest.mark.parametrize("lost", ["n1", "drbd"])
+def test_replicas_meet_again_that_were_parted_before_the_hook_ran(lost):
+    """The source has allowed two primaries on the target too, which has no mark of that yet."""
+    world = pair("guest")
+
+    def cut(_process, name):
+        if "migrate web1: prepare" in name:
+            world.on_step = None
+            if lost == "drbd":
+                world.cut_path("drbd")
+            else:
+                invariants.excuse(world, world.nodes["n1"])
+                world.cut_off(world.nodes["n1"])
+        return False
+
+    world.on_step = cut
+    world.kvmha("n2", "migrate web1 n2")
+    world.sleep(60)
+    world.cut_path("drbd", is_cut=False)
+    faults.end_all(world)
+    assert is_replicated(world, VDA, VDB), world.story(70)
 
 
 def test_a_target_with_one_disk_out_of_step_is_refused():

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import contextlib
+
 from kvmha.host import CommandFailed, Completed
 from kvmha.ocf import codes
 from kvmha.ocf.agent import OcfError
@@ -59,6 +61,10 @@ def promote_replica(
         refusal = promotion_error(agent, state, beside)
         if is_trial and not refusal:
             return state
+        if not refusal and not is_single_primary and any(not peer.agrees for peer in state.replica.peers):
+            # The peer returns without that permission, and would not connect. No failover fails for it.
+            with contextlib.suppress(CommandFailed):
+                is_single_primary = _forbid_two_primaries(agent, resource)
         reason = refusal or _try_promote(agent, state, beside)
         if not reason:
             continue
