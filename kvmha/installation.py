@@ -1,4 +1,4 @@
-"""Link pip's copy of the agents, DRBD's handlers and systemd's units to where they are run from.
+"""Link pip's copy of the agents, DRBD's handlers and systemd's units to where they run; copy libvirt's hook.
 
 The agents run with the system's Python and without its search path (-IS), whatever Python pip put kvmha into.
 They look for the library in OCF's tree: resource.d/kvmha/AGENT finds lib/kvmha/kvmha.
@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 import kvmha
 from kvmha.errors import UserError
 from kvmha.record import Record
+from kvmha.tools.libvirt import hook
 from kvmha.tools.linux.useradd import add_service_user
 from kvmha.tools.systemd import systemctl
 
@@ -32,6 +33,11 @@ UNITS = Path("usr/local/lib/systemd/system")
 
 COMMAND = Path("usr/bin/kvmha")
 """What the units start."""
+
+HOOK = Path(hook.PATH).relative_to("/")
+"""A copy and no link: AppArmor judges the file that a link leads to, and lets libvirtd start none there."""
+
+HOOK_MARK = "\n# kvmha's hook:"
 
 COMPLETION = Path("usr/local/share/bash-completion/completions/kvmha")
 
@@ -57,6 +63,7 @@ class LinkChanges(Record):
     linked: dict[str, str]
     """The target of each link."""
     removed: tuple[str, ...]
+    copied: tuple[str, ...] = ()
 
 
 def check_system_python(host: Host) -> None:
@@ -79,7 +86,7 @@ def install(host: Host, root: Path, ocf: Path, *, is_dry_run: bool, report: Call
     links.update({root / HANDLERS / handler.name: handler for handler in shipped_files("handlers")})
     links[ocf / "lib/kvmha/kvmha"] = LIBRARY
     links.update(_service_links(root))
-    _check_foreign(links)
+    _check_foreign([*links, root / HOOK])
     targets = {link: Path("/", to.relative_to(root)) if root in to.parents else to for link, to in links.items()}
     changed = {link: to for link, to in targets.items() if not link.is_symlink() or Path(os.readlink(link)) != to}
     for link, target in changed.items():
@@ -88,6 +95,7 @@ def install(host: Host, root: Path, ocf: Path, *, is_dry_run: bool, report: Call
         else:
             _make_link(link, target)
         report(f"{'would link ' if is_dry_run else ''}{link} -> {target}")
+    copied = _copy_hook(host, root, is_dry_run=is_dry_run, report=report)
     if root / UNITS in {link.parent for link in links}:
         # Also without a new link: what the old ones lead to may have changed. Services belong to a boot.
         units = [link.name for link in links if link.parent.suffix == ".wants" and link.suffix != ".service"]
@@ -102,7 +110,29 @@ def install(host: Host, root: Path, ocf: Path, *, is_dry_run: bool, report: Call
                 start_units(host, units)
     if not changed:
         report(f"{ocf}: all links exist")
-    return LinkChanges(linked={str(link): str(target) for link, target in changed.items()}, removed=())
+    return LinkChanges(linked={str(link): str(target) for link, target in changed.items()}, removed=(), copied=copied)
+
+
+def _copy_hook(host: Host, root: Path, *, is_dry_run: bool, report: Callable[[str], None]) -> tuple[str, ...]:
+    """Put the hook in place, and have a running libvirt find it; return its path if it is new or changed."""
+    path, in_checkout = root / HOOK, LIBRARY.parent / "packaging/libvirt/kvmha"
+    text = (in_checkout if in_checkout.exists() else shipped_files("libvirt")[0]).read_text()
+    is_current = path.exists() and path.read_text() == text and os.access(path, os.X_OK)
+    if not is_current and is_dry_run:
+        _check_writable(path)
+    elif not is_current:
+        path.parent.mkdir(parents=True, exist_ok=True)
+        # libvirt would run a draft in its folder of hooks.
+        draft = path.parent.with_name(".kvmha.new")
+        draft.write_text(text)
+        draft.chmod(0o755)
+        draft.replace(path)
+    if not is_current:
+        report(f"{'would write' if is_dry_run else 'wrote'} {path}")
+    # Also for a hook that is there: an earlier run may have ended before this.
+    if not is_dry_run and is_running_system(root, host):
+        systemctl.reload_active(host, *hook.DAEMONS, timeout=SYSTEMD_TIMEOUT_S)
+    return () if is_current else (str(path),)
 
 
 def _make_link(link: Path, target: Path) -> None:
@@ -173,7 +203,7 @@ def remove(host: Host, root: Path, ocf: Path, *, is_dry_run: bool, report: Calla
     elif has_started_units:
         systemctl.disable(host, *(unit.name for unit in units), timeout=SYSTEMD_TIMEOUT_S)
     # These folders are for everybody.
-    shared = [root / COMMAND, root / COMPLETION, *sorted((root / UNITS).glob("*.*/kvmha*"))]
+    shared = [root / COMMAND, root / COMPLETION, root / HOOK, *sorted((root / UNITS).glob("*.*/kvmha*"))]
     links += [*units, *(link for link in shared if _is_ours(link))]
     for link in links:
         if is_dry_run:
@@ -201,9 +231,9 @@ def _check_foreign(links: Iterable[Path]) -> None:
 
 
 def _is_ours(link: Path) -> bool:
-    """Tell whether a path is a link that kvmha install-agents made, be it for a kvmha in another place."""
+    """Tell whether kvmha install-agents has made a link or the hook, be it for a kvmha in another place."""
     if not link.is_symlink():
-        return False
+        return link.match(str(HOOK)) and link.is_file() and HOOK_MARK in link.read_text(errors="replace")
     target = Path(os.readlink(link))
     # Packages link relatively, and their links are theirs.
     if not target.is_absolute():

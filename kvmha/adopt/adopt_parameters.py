@@ -277,6 +277,9 @@ def _guest_to_shell(translator: _Translator) -> None:
     if translator.params.get("domain"):
         reason = "the shell agent identifies a guest only by the file of its definition"
         translator.refusals.append(f"domain={translator.params['domain']}: {reason}")
+    if translator.params.get("drbd_resources"):
+        reason = "the shell agent promotes no disk, so the guest would not start again"
+        translator.refusals.append(f"drbd_resources={translator.params['drbd_resources']}: {reason}")
     _drop_unused_port(translator)
 
 

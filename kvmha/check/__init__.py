@@ -5,6 +5,7 @@ from __future__ import annotations
 from kvmha.check import (
     backups,
     drbd_configuration,
+    drbd_guests,
     drbd_resources,
     fence_device_placement,
     fence_race,
@@ -56,6 +57,7 @@ RULES: tuple[Rule, ...] = (
     *floating_ips.RULES,
     *drbd_configuration.RULES,
     *drbd_resources.RULES,
+    *drbd_guests.RULES,
     *server_rooms.RULES,
     *tickets.RULES,
     *node_setup.RULES,

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from kvmha.check.drbd_configuration import PING_INTERVAL_S, PING_TIMEOUT_DS, TIMEOUT_DS, net_number
+from kvmha.check.drbd_guests import list_disks
 from kvmha.check.remedies import set_timeout
 from kvmha.check.rule import CIB, ERROR, RING, WARNING, Problem, Rule
-from kvmha.facts.records import DRBD_AGENTS, PRIMARY_AGENT
+from kvmha.description import primary_role
+from kvmha.facts.records import DRBD_AGENTS, GUEST_AGENT, PRIMARY_AGENT
 from kvmha.policy import timing
 from kvmha.policy.formats import format_exact_seconds
 from kvmha.tools.pacemaker.cib import is_true
@@ -40,7 +42,7 @@ def _check_drbd_promoted_max(facts: Facts) -> Iterator[RuleResult]:
                 subject=clone.id,
                 message="both replicas stay promoted all the time, not only during a migration",
                 chain=f"promoted-max {most}",
-                yaml="the templates use ocf:kvmha:DRBDPrimary; render and apply them",
+                yaml="the templates use a clone that is not promotable; render and apply them",
                 by_hand=(f"pcs resource meta {clone.id} promoted-max=1   # while only one node is promoted",),
             )
 
@@ -87,16 +89,13 @@ def _check_drbd_promote_time(facts: Facts) -> Iterator[RuleResult]:
     ring = facts.ring
     if ring is None:
         return
-    for resource in facts.resources((*DRBD_AGENTS, PRIMARY_AGENT)):
-        operation = "start" if resource.agent == PRIMARY_AGENT else "promote"
+    for resource in facts.resources((*DRBD_AGENTS, PRIMARY_AGENT, GUEST_AGENT)):
+        operation = "promote" if resource.agent in DRBD_AGENTS else "start"
+        names = list_disks(resource) if resource.agent == GUEST_AGENT else [resource.params.get("drbd_resource", "")]
         clone = _find_clone(facts, resource)
-        if operation == "promote" and (clone is None or not clone.is_promotable):
+        if not names or (operation == "promote" and (clone is None or not clone.is_promotable)):
             continue
-        drbd = next(
-            (candidate for candidate in facts.drbd or () if candidate.name == resource.params.get("drbd_resource")),
-            None,
-        )
-        lost = peer_lost_s(drbd)
+        lost = max(peer_lost_s(next((each for each in facts.drbd or () if each.name == name), None)) for name in names)
         member = ring.totem.lost_ms / 1000.0
         least = max(lost, member) + HANDLER_S
         limit, is_set = facts.timeout_s(resource, operation)
@@ -117,6 +116,8 @@ def _check_drbd_loose(facts: Facts) -> Iterator[RuleResult]:
         return
     used = {colocation.with_resource for colocation in facts.cib.colocations}
     used |= {name for colocation in facts.cib.colocations for group in colocation.sets for name in group.resources}
+    # No guest has to hold a disk, such as one that a pool keeps; drbd-untied is about those that do.
+    used |= primary_role.list_held(facts.cib).keys()
     for resource in facts.resources(DRBD_AGENTS):
         if not {resource.id, resource.parent} & used:
             yield Problem(

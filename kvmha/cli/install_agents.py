@@ -21,8 +21,8 @@ def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None
         "install-agents",
         description="After pip install: link the agents and their library into OCF's tree, the programs that DRBD and "
         "Pacemaker's alerts call into /usr/lib/kvmha, and the services and timers into systemd's folder; start the "
-        "timers that the packages enable too. In a checkout: only agents, library and programs. Packages do not need "
-        "it. Existing links stay, and files of others are not changed.",
+        "timers that the packages enable too; copy libvirt's hook, and reload libvirt. In a checkout: no services and "
+        "timers. Packages do not need it. Existing links stay, and files of others are not changed.",
     )
     parser.add_argument("--root", type=Path, default=Path("/"), metavar="DIR",
                         help="work on the system in this folder, such as an image (default: /)")  # fmt: skip
@@ -45,5 +45,5 @@ def handler(args: argparse.Namespace, host: Host) -> int:
         changes = change(host, root, ocf, is_dry_run=args.dry_run, report=report.step)
     except PermissionError as error:
         raise UserError(f"{error.filename}: permission denied (run kvmha install-agents as root)") from None
-    report.finish(linked=changes.linked, removed=changes.removed)
+    report.finish(linked=changes.linked, removed=changes.removed, copied=changes.copied)
     return 0

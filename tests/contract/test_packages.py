@@ -107,6 +107,8 @@ def test_the_rpm_has_what_the_debian_package_has(checkout, tmp_path):
     assert page == rpm_files(checkout / f"dist/cockpit-kvmha-{version}-1.el9.noarch.rpm")
     assert "/usr/share/cockpit/kvmha/main.js" in page
     assert "LIBRARY/kvmha/cli/main.py" in rhel
+    hook = hashlib.sha256((checkout / "packaging/libvirt/kvmha").read_bytes()).hexdigest()
+    assert debian["/etc/libvirt/hooks/qemu.d/kvmha"] == (True, hook)
     assert unexplained(set(debian) - set(rhel), ONLY_DEBIAN) == []
     assert unexplained(set(rhel) - set(debian), ONLY_RPM) == []
     both = set(rhel) & set(debian)
@@ -157,6 +159,7 @@ def test_a_wheel_has_agents_and_services_to_link(pip_installation, tmp_path):
     agent = tmp_path / "usr/lib/ocf/resource.d/kvmha/VirtualDomain"
     assert '<resource-agent name="VirtualDomain"' in run(agent, "meta-data")
     assert (tmp_path / "usr/local/lib/systemd/system/timers.target.wants/kvmha-backup.timer").is_file()
+    assert (tmp_path / "etc/libvirt/hooks/qemu.d/kvmha").lstat().st_mode == 0o100755
     assert "kvmha cluster" in run(tmp_path / "usr/bin/kvmha", "cluster", "--help")
     assert run(*command).endswith("all links exist\n")
     run(*command, "--remove")

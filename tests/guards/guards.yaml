@@ -1608,3 +1608,27 @@ exclusion-outlasts-guest:
   instead: '    pass'
   tests:
     - sim/test_held_disks.py::test_a_stale_replica_stays_excluded_until_its_disk_is_deleted
+
+replica-stops-after-guest:
+  harm: a standby stops a replica below a guest whose migration has failed, and the node is fenced
+  file: description/configuration/resources.py
+  text: 'then=clone, then_action="stop",'
+  instead: 'then=clone, then_action="stop", kind="Optional",'
+  tests:
+    - contract/test_held_disks.py::test_a_guest_whose_migration_has_failed_runs_on_and_keeps_its_replicas
+
+tie-outlasts-definition:
+  harm: a guest is untied from a disk that its QEMU has open, and a standby gets its node fenced
+  file: changes/open_disks.py
+  text: 'return list_named(xml, resources).intersection(disks)'
+  instead: 'return set()'
+  tests:
+    - sim/test_conversion.py::test_a_tie_stays_until_qemu_has_let_go
+
+conversion-needs-all-nodes:
+  harm: a node of an earlier release starts a converted guest without promoting its disks
+  file: apply/conversion.py
+  text: '*_node_errors(host, status), '
+  instead: ''
+  tests:
+    - sim/test_conversion.py::test_nodes_that_are_not_ready_refuse_it

@@ -20,6 +20,8 @@ from tests.fakes import FakeHost
 
 LIBRARY = Path(kvmha.__file__).resolve().parent
 
+HOOK = "etc/libvirt/hooks/qemu.d/kvmha"
+
 
 def install(root: Path, *more: str) -> int:
     return main(["install-agents", "--root", str(root), *more])
@@ -39,7 +41,32 @@ def test_every_agent_and_handler_and_the_library_are_linked(tmp_path: Path, chec
     wanted = {f"usr/lib/ocf/resource.d/kvmha/{agent.name}": str(agent) for agent in (checkout / "agents").iterdir()}
     wanted.update({f"usr/lib/kvmha/{handler.name}": str(handler) for handler in (checkout / "handlers").iterdir()})
     wanted["usr/lib/ocf/lib/kvmha/kvmha"] = str(checkout / "kvmha")
+    wanted[HOOK] = (checkout / "packaging/libvirt/kvmha").read_text()
     assert tree(tmp_path) == wanted
+
+
+def test_the_hook_is_a_file_that_is_renewed_and_another_s_is_kept(tmp_path: Path) -> None:
+    install(tmp_path)
+    hook, wanted = tmp_path / HOOK, tree(tmp_path)
+    hook.write_text(f"{wanted[HOOK]}# of an earlier release\n")
+    hook.chmod(0o644)
+    assert install(tmp_path) == 0
+    assert (tree(tmp_path), hook.lstat().st_mode) == (wanted, 0o100755)
+    hook.write_text("an administrator's")
+    assert (install(tmp_path), install(tmp_path, "--remove")) == (2, 0)
+    assert tree(tmp_path) == {HOOK: "an administrator's"}
+
+
+def test_the_libvirt_that_runs_is_told_of_the_hook(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    host, reload = FakeHost(), ("systemctl", "reload", "virtqemud.service")
+    host.commands[systemctl.show_argv("libvirtd.service", "virtqemud.service")] = (
+        "Id=libvirtd.service\nActiveState=inactive\n\nId=virtqemud.service\nActiveState=active"
+    )
+    host.commands[reload] = ""
+    monkeypatch.setattr(installation, "is_running_system", lambda _root, _host: True)
+    monkeypatch.setattr(installation, "installed_files", lambda _folder: [])
+    installation.install(host, tmp_path, tmp_path / "ocf", is_dry_run=False, report=print)
+    assert host.ran[-1] == reload
 
 
 def test_a_second_time_changes_nothing(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:

@@ -98,6 +98,13 @@ def list_missing_mounts(host: Host, *, timeout: float) -> tuple[str, ...]:
     )
 
 
+def reload_active(host: Host, *units: str, timeout: float) -> None:
+    """Have those of these units that run read their configuration again. Raises CommandError."""
+    active = [unit.name for unit in query_units(host, *units, timeout=timeout) if unit.is_active]
+    if active:
+        host.run("systemctl", "reload", *active, timeout=timeout)
+
+
 def try_restart(host: Host, *units: str, timeout: float) -> None:
     """Restart those of these units that run. Raises CommandError."""
     host.run("systemctl", "try-restart", *units, timeout=timeout)

@@ -157,3 +157,9 @@ def test_the_way_back_refuses_what_the_shell_agent_cannot_know():
     found = adopt_parameters.to_shell("ocf:kvmha:VirtualDomain", {"domain": "web1", "on_paused": "failed"}, known)
     assert "domain=web1" in found.refusals[0]
     assert any(note.startswith("on_paused=failed") for note in found.notes)
+
+
+def test_a_guest_that_holds_drbd_disks_cannot_go_back():
+    params = {"config": "/etc/web1.xml", "drbd_resources": "r0"}
+    (refusal,) = adopt_parameters.to_shell("ocf:kvmha:VirtualDomain", params, frozenset({"config"})).refusals
+    assert refusal.startswith("drbd_resources=r0: ")

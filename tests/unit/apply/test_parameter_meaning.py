@@ -18,6 +18,7 @@ SPELLINGS = {
     "preferred_lft": ("00", "0", "forever"),
     "adjust_master_score": ("0  5 010 20", "0 5 10 20", "0 5 20 20"),
     "node_map": ("a:n1  b:n2", "b:n2 a:n1", "a:n2 b:n1"),
+    "drbd_resources": ("b  a", "a b", "a"),
     "shutdown_mode": ("agent, acpi", "agent,acpi", "acpi,agent"),
     **dict.fromkeys(("config", "backingfile", "snapshot", "drbdconf"), ("/a//./b/", "/a/b", "/a/c/../b")),
     **dict.fromkeys(("monitor_scripts", "copyindirs"), (" /a  //b", "/a /b", "/b /a")),

@@ -115,6 +115,21 @@ def drbd(old, new):
     return Change(drbd=((old, new),))
 
 
+NO_DISKS = ('<nvpair id="web1-disks" name="drbd_resources" value="r1"/>', "")
+
+
+def promote_within(seconds):
+    """Put a DRBDPrimary between the guest and its disk."""
+    primary = f"""<primitive id="primary-r1" class="ocf" provider="kvmha" type="DRBDPrimary">
+      <instance_attributes id="r1-options"><nvpair id="r1" name="drbd_resource" value="r1"/></instance_attributes>
+      <operations>
+        <op id="primary-r1-start" name="start" interval="0s" timeout="{seconds}s"/>
+        <op id="primary-r1-monitor" name="monitor" interval="10s" timeout="20s"/>
+      </operations>
+    </primitive>"""
+    return Change(cib=(NO_DISKS, ("</resources>", f"{primary}</resources>")))
+
+
 def booth(old, new):
     return Change(booth=((old, new),))
 
@@ -473,22 +488,19 @@ BREAKS = {
     "drbd-max-peers": ("drbd", fields(drbd_max_peers={"drbd1": 1}), fields(drbd_max_peers={"drbd2": 1}), ()),
     "drbd-verify": ("drbd", drbd("        verify-alg sha256;\n", ""), drbd("sha256", "crc32c"), ()),
     # DRBD notices after 10.5 s, corosync after 6.6 s; the handler takes 10 s.
-    "drbd-promote-time": (
+    "drbd-promote-time": ("drbd", promote_within(20), promote_within(21), ("drbd-convert",)),
+    "drbd-convert": ("drbd", promote_within(100), None, ()),
+    "drbd-hook": ("drbd", fields(has_libvirt_hook=False), fields(has_libvirt_hook=None), ()),
+    "drbd-untied": (
         "drbd",
-        cib(
-            'id="primary-r1-start" name="start" interval="0s" timeout="100s"',
-            'id="primary-r1-start" name="start" interval="0s" timeout="20s"',
-        ),
-        cib(
-            'id="primary-r1-start" name="start" interval="0s" timeout="100s"',
-            'id="primary-r1-start" name="start" interval="0s" timeout="21s"',
-        ),
+        cib('first-action="stop" then="drbd-r1-clone"', 'first-action="stop" then="web2"'),
+        None,
         (),
     ),
     "drbd-loose": (
         "drbd",
-        cib('rsc="primary-r1" with-rsc="drbd-r1-clone"', 'rsc="primary-r1" with-rsc="web2"'),
-        None,
+        Change(cib=(('with-rsc="drbd-r1-clone"', 'with-rsc="web2"'), ("drbd-r1-clone", "r1"), NO_DISKS)),
+        Change(cib=(('with-rsc="drbd-r1-clone"', 'with-rsc="web2"'), NO_DISKS)),
         (),
     ),
     # 3 + delay 5 + 49 of fence_ipmilan; 3 + 90 of the stop of web2.

@@ -38,6 +38,17 @@ def parse(pools, *disks):
         ("  - {name: a}", "pools[0]: no kind given (expected one of drbd, folder and rbd)"),
         ("  - {name: a, folder: /a, rbd: b}", "pools[0]: folder and rbd given (expected one of drbd, folder and rbd)"),
         ("  - {name: a, drbd: vg0/pool}", "pools[0].ports: missing (expected with drbd, such as 7800-7899)"),
+        ("  - {name: a, folder: /a, device: /dev/a}", "pools[0].device: only for drbd"),
+        (FAST.replace("}", ", devices: {n3: /dev/a}}"), "pools[0].devices.n3: no such node: n3"),
+        (FAST.replace("}", ", devices: {n1: sdb}}"), "pools[0].devices.n1: not a device: 'sdb'"),
+        (
+            FAST.replace("}", ", device: /dev/a}\ndrbd: [{name: b, minor: 1, disk: /dev/a, port: 7701}]"),
+            "used by a DRBD",
+        ),
+        (
+            FAST + "  - {name: b, drbd: vg0/b, ports: 7900-7901, device: /dev/a}",
+            "pools[1].drbd: another pool is in vg0",
+        ),
         ("  - {name: a, rbd: vms}", "pools[0].user: missing (expected with rbd, such as kvmha)"),
         ("  - {name: a, folder: /a, nodes: [n1]}", "pools[0].nodes: only for drbd (leave it out)"),
         ("  - {name: a, drbd: /dev/vg0/pool, ports: 1-2}", 'pools[0].drbd: not valid: "/dev/vg0/pool"'),
@@ -68,7 +79,7 @@ def test_a_disk_of_a_pool_is_a_drbd_resource_that_its_guest_needs_and_changes_no
     described = parse(FAST + "guests: [{name: web1}]\n", DISK)
     assert described.guests[0].disks == ("web1-vda",)
     assert "meta-disk /dev/vg0/web1-vda.meta;" in render.render(described)["drbd/web1-vda.res"]
-    assert 'id="web1-with-primary-web1-vda"' in render.render_cib(described)
+    assert 'id="web1-with-drbd-web1-vda-clone"' in render.render_cib(described)
     assert host_network.firewall_ports(described) == host_network.firewall_ports(parse(FAST))
 
 

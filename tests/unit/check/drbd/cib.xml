@@ -72,22 +72,10 @@
           </operations>
         </primitive>
       </clone>
-      <primitive id="primary-r1" class="ocf" provider="kvmha" type="DRBDPrimary">
-        <instance_attributes id="primary-r1-instance_attributes">
-          <nvpair id="primary-r1-resource" name="drbd_resource" value="r1"/>
-        </instance_attributes>
-        <meta_attributes id="primary-r1-meta_attributes">
-          <nvpair id="primary-r1-allow-migrate" name="allow-migrate" value="true"/>
-        </meta_attributes>
-        <operations>
-          <op id="primary-r1-start" name="start" interval="0s" timeout="100s"/>
-          <op id="primary-r1-stop" name="stop" interval="0s" timeout="60s"/>
-          <op id="primary-r1-monitor" name="monitor" interval="10s" timeout="20s"/>
-        </operations>
-      </primitive>
       <primitive id="web1" class="ocf" provider="kvmha" type="VirtualDomain">
         <instance_attributes id="web1-instance_attributes">
           <nvpair id="web1-config" name="config" value="/etc/kvmha/guests/web1.xml"/>
+          <nvpair id="web1-disks" name="drbd_resources" value="r1"/>
           <nvpair id="web1-transport" name="migration_transport" value="tls"/>
           <nvpair id="web1-suffix" name="migration_network_suffix" value="-mig"/>
         </instance_attributes>
@@ -127,10 +115,14 @@
       <rsc_location id="fence-n2-not-on-n2" rsc="fence-n2" node="n2" score="-INFINITY"/>
       <rsc_location id="web1-prefers-n1" rsc="web1" node="n1" score="100"/>
       <rsc_location id="web2-prefers-n2" rsc="web2" node="n2" score="100"/>
-      <rsc_colocation id="primary-r1-with-drbd" rsc="primary-r1" with-rsc="drbd-r1-clone" score="INFINITY"/>
-      <rsc_order id="drbd-r1-then-primary" first="drbd-r1-clone" then="primary-r1" kind="Mandatory"/>
-      <rsc_colocation id="web1-with-primary-r1" rsc="web1" with-rsc="primary-r1" score="INFINITY"/>
-      <rsc_order id="primary-r1-then-web1" first="primary-r1" then="web1" kind="Mandatory"/>
+      <rsc_colocation id="web1-with-r1" rsc="web1" with-rsc="drbd-r1-clone" score="INFINITY"/>
+      <rsc_order id="web1-stops-first" first="web1" first-action="stop" then="drbd-r1-clone" then-action="stop" symmetrical="false"/>
+      <rsc_order id="r1-then-web1" first="drbd-r1-clone" then="web1" kind="Mandatory"/>
+      <rsc_location id="web1-on-r1" rsc="web1">
+        <rule id="web1-on-r1-rule" score="-INFINITY">
+          <expression id="web1-on-r1-expr" operation="not_defined" attribute="drbd-promotion-score-r1"/>
+        </rule>
+      </rsc_location>
     </constraints>
     <fencing-topology>
       <fencing-level id="fl-n1-1" target="n1" index="1" devices="fence-n1"/>

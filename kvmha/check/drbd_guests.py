@@ -1,0 +1,109 @@
+"""Rules about guests that hold their DRBD disks, and about those that could."""
+
+from __future__ import annotations
+
+from kvmha import PROMOTION_SCORE_PREFIX
+from kvmha.check.rule import CIB, ERROR, NODES, NOTE, WARNING, Problem, Rule, Unknown, nodes_with
+from kvmha.description import primary_role
+from kvmha.facts.records import DESCRIPTION, GUEST_AGENT
+from kvmha.tools.libvirt import hook
+from kvmha.tools.pacemaker.cib import is_true
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from kvmha.check.rule import RuleResult
+    from kvmha.facts import Facts
+    from kvmha.tools.pacemaker.cib import Cib, Resource
+
+AREA = "drbd"
+
+
+def list_disks(guest: Resource) -> list[str]:
+    """Return the DRBD resources that a guest holds."""
+    return guest.params.get(primary_role.PARAMETER, "").split()
+
+
+def _check_drbd_convert(facts: Facts) -> Iterator[RuleResult]:
+    roles = primary_role.list_primaries(facts.cib) if facts.cib is not None and facts.source != DESCRIPTION else ()
+    for role in roles:
+        yield Problem(
+            subject=role,
+            message="the Primary role moves before its guest, so a migration that fails restarts the guest",
+            chain=primary_role.PRIMARY_AGENT,
+            by_hand=("kvmha drbd convert   # once all nodes are upgraded; the guests run on",),
+        )
+
+
+def _check_drbd_hook(facts: Facts) -> Iterator[RuleResult]:
+    if not any(map(list_disks, facts.resources((GUEST_AGENT,)))):
+        return
+    for node, unknown in nodes_with(facts, "has_libvirt_hook"):
+        if unknown:
+            yield unknown
+        elif node and not node.has_libvirt_hook:
+            yield Problem(
+                subject=node.node,
+                message="no guest on DRBD can migrate to this node: its libvirt lacks the hook that promotes the disks",
+                chain=f"{hook.PATH} is missing, or not executable",
+                by_hand=(f"install kvmha's package again on {node.node}, or after pip: kvmha install-agents",),
+            )
+
+
+def _check_drbd_untied(facts: Facts) -> Iterator[RuleResult]:
+    live = facts.cib
+    if live is None:
+        return
+    ties = primary_role.list_ties(live) if primary_role.find(live) == primary_role.GUEST else {}
+    in_sets = {name for each in live.colocations for one in each.sets for name in one.resources}
+    for guest in facts.resources((GUEST_AGENT,)):
+        named = list_disks(guest)
+        if named and (guest.parent or guest.id in in_sets):
+            yield Unknown(subject=guest.id, message="its constraints are those of a group or a set")
+            continue
+        lacking = [f"{disk}: {lack}" for disk in named for lack in _list_lacking(live, guest.id, disk)]
+        lacking += [f"{disk}: not in drbd_resources" for disk in ties.get(guest.id, ()) if disk not in named]
+        if lacking:
+            yield Problem(
+                subject=guest.id,
+                message="is not tied to a DRBD disk: it can start without the disk, or lose it while it runs",
+                chain="; ".join(lacking),
+                yaml=f"guests: name the resource under disks; kvmha cluster apply --overwrite {guest.id}",
+                by_hand=("add what is missing, as docs/drbd.md shows it",),
+            )
+
+
+def _list_lacking(live: Cib, guest: str, disk: str) -> Iterator[str]:
+    """Yield what a guest lacks of the constraints for a disk that it holds."""
+    replicas = (each for each in live.primitives() if each.agent == primary_role.REPLICA_AGENT)
+    clone = next((each.parent for each in replicas if each.params.get("drbd_resource") == disk), None)
+    if clone is None:
+        yield f"no clone of {primary_role.REPLICA_AGENT}"
+        return
+    colocated = (each for each in live.colocations if (each.resource, each.with_resource) == (guest, clone))
+    if not any(each.score.lstrip("+") == "INFINITY" for each in colocated):
+        yield f"no colocation with {clone}"
+    orders = [each for each in live.orders if {each.first, each.then} == {guest, clone} and each.kind != "Optional"]
+    if not any(each.first == clone and is_true(each.symmetrical or "true") for each in orders):
+        yield f"no symmetrical order after {clone}"
+    if not any((each.first, each.first_action) == (guest, "stop") for each in orders[:1]):
+        yield f"no order of its stop before that of {clone}, as the first order between the two"
+    rules = (rule for each in live.locations if each.resource == guest for rule in each.rules)
+    terms = (term.attributes for rule in rules if rule.score == "-INFINITY" for term in rule.expressions)
+    attribute = PROMOTION_SCORE_PREFIX + disk
+    if not any((term.get("operation"), term.get("attribute")) == ("not_defined", attribute) for term in terms):
+        yield f"no rule against nodes without {attribute}"
+
+
+RULES = (
+    Rule(id="drbd-untied", severity=ERROR, area=AREA, needs=(CIB,), find=_check_drbd_untied,
+         looks_at="That drbd_resources of a guest and its constraints name the same disks.",
+         why="The agent promotes the disks, and only the constraints keep the guest to current replicas."),
+    Rule(id="drbd-hook", severity=WARNING, area=AREA, needs=(CIB, NODES), find=_check_drbd_hook,
+         looks_at="kvmha's hook of libvirt on each node, if guests hold DRBD disks.",
+         why="The hook promotes the disks on the target of a migration."),
+    Rule(id="drbd-convert", severity=NOTE, area=AREA, needs=(CIB,), find=_check_drbd_convert,
+         looks_at="DRBDPrimary resources as cluster.yaml made them.",
+         why="A guest that holds its own disks runs on after a failed migration."),
+)  # fmt: skip
