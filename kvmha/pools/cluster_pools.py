@@ -197,7 +197,7 @@ class ClusterPools:
         storage = self.storage(disk.pool)
         storage.delete(self.update(disk, state=pools.DELETING))
         if isinstance(storage, DrbdStorage) and storage.off in disk.nodes:
-            self.update(disk, nodes=(storage.off,), work="")
+            self.update(disk, nodes=(storage.off,), work="", unused_since=0.0)
             return
         cib.apply_edit(self.host, lambda root: pool_disks.remove(root, disk.name))
         del self.disks[disk.name]
