@@ -49,6 +49,7 @@ def set_up(host: Host, path: str, options: ApplyOptions, certificates: Certifica
         certificate_plan = hosts.check(certificates)
         plan = None if is_new else admit(host, wanted, options)
         hosts.remove_placeholders()
+        hosts.make_thin_pools()
         hosts.install_files(certificate_plan)
         if is_new:
             _start_cluster(hosts, wanted)

@@ -8,7 +8,7 @@ import os
 import tarfile
 
 from kvmha import running_command
-from kvmha.apply import certificates, host_requirements, host_survey
+from kvmha.apply import certificates, host_requirements, host_survey, new_thin_pools
 from kvmha.apply.apply_steps import ApplyError
 from kvmha.apply.corosync_nodes import find_nodes
 from kvmha.apply.host_survey import BARE, FOREIGN, MEMBER
@@ -17,15 +17,17 @@ from kvmha.description import node_files, render
 from kvmha.errors import UserError
 from kvmha.gather import CIB_COPY
 from kvmha.nodes import lock
+from kvmha.policy import thin_layout
 from kvmha.record import Record
 from kvmha.tools.corosync import corosync_conf
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Iterable, Iterator
     from contextlib import AbstractContextManager
 
     from kvmha.apply.apply_description import ApplyOptions
+    from kvmha.apply.new_thin_pools import NewPool
     from kvmha.description.fields import ClusterDescription
     from kvmha.host import Host
 
@@ -91,6 +93,7 @@ class HostPreparation:
         programs = {name for node in self.shell.names for name in host_requirements.list_programs(description, node)}
         self.surveys = host_survey.survey_hosts(self.shell, {*programs, "pcs"})
         self._files = render.render(description, "cib")
+        self._new_pools: list[NewPool] = []
 
     def list_hosts(self, state: str) -> list[str]:
         """Return the hosts that are BARE, MEMBER or FOREIGN."""
@@ -116,12 +119,38 @@ class HostPreparation:
 
     def check(self, wanted: CertificateOptions) -> certificates.CertificatePlan:
         """Refuse hosts that lack something, and return which of them get a certificate."""
-        refuse(host_requirements.find_errors(self.shell, self.description, self.surveys))
+        refuse([*host_requirements.find_errors(self.shell, self.description, self.surveys), *self._check_thin_pools()])
         for warning in host_requirements.find_login_warnings(self.shell):
             self.options.warn(warning)
         return certificates.plan_certificates(
             self.shell.host, self.description, self.surveys, wanted.folder, replaces_all=wanted.replaces_all
         )
+
+    def _check_thin_pools(self) -> Iterator[str]:
+        """Yield what is wrong with the thin pools, warn, and note which are to be made."""
+        places = {pool.name: pool.drbd or "" for pool in self.description.pools}
+        for name, findings in host_requirements.inspect_thin_pools(self.shell, self.description, self.surveys).items():
+            for node, found in findings.items():
+                if found.problem:
+                    yield f"{node}: pool {name}: {found.problem}"
+                if found.layout and (warning := thin_layout.find_chunk_warning(places[name], found.layout.chunk_size)):
+                    self.options.warn(f"{node}: {warning} (docs/disks.md has the sizes for a new pool)")
+            new = [found.new for found in findings.values() if found.new]
+            self._new_pools += new
+            error = new_thin_pools.find_sector_error(findings)
+            # A cluster that lives with them already is not kept from other changes; its pool makes no more disks.
+            if error and not new and all(self.surveys[node].is_in_use for node in findings):
+                self.options.warn(f"pool {name}: {error}")
+            elif error:
+                yield f"pool {name}: {error}"
+
+    def make_thin_pools(self) -> None:
+        """Make the thin pools that ``check`` has found missing; in turn, as two hosts may reach one device."""
+        for new in self._new_pools:
+            if self.announce(new_thin_pools.describe(new)):
+                running_command.note_change()
+                for warning in new_thin_pools.make_pool(self.shell, new):
+                    self.options.warn(warning)
 
     def announce(self, step: str) -> bool:
         """Print a step, and tell whether it is to be taken."""

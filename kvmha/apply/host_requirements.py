@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import functools
+
+from kvmha.apply import new_thin_pools
 from kvmha.apply.apply_steps import ApplyError
 from kvmha.apply.host_survey import BARE
 from kvmha.description.configuration.settings import msgwait_s
@@ -9,7 +12,6 @@ from kvmha.host import CommandError
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy.network_links import normalize_address
 from kvmha.policy.peer_data import is_same_node
-from kvmha.tools.block import lvm
 from kvmha.tools.fencing import sbd
 
 TYPE_CHECKING = False
@@ -17,6 +19,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
 
     from kvmha.apply.host_survey import HostSurvey
+    from kvmha.apply.new_thin_pools import PoolFinding
     from kvmha.apply.root_shell import RootShell
     from kvmha.description.fields import ClusterDescription, Node, Pool
 
@@ -114,21 +117,18 @@ def _find_pool_problem(shell: RootShell, pool: Pool, survey: HostSurvey) -> str:
         user = ("--id", pool.user) if pool.user else ()
         failure = _find_failure(shell, survey.node, ("rbd", *user, "list", pool.rbd))
         return f"{failure} (expected ceph.conf and the user's keyring in /etc/ceph)" if failure else ""
-    if not pool.drbd or not _has_replicas(pool, survey.node) or "lvs" not in survey.programs:
-        return ""
-    group, _, name = pool.drbd.partition("/")
-    create = f"lvcreate --type thin-pool --extents 90%FREE --zero y --name {name} {group}"
-    try:
-        volume = lvm.query_volumes(shell.access.host_of(survey.node), group).get(pool.drbd)
-    except CommandError as error:
-        return f"cannot read the volume group {group}: {error} (vgcreate {group} DISK; then {create})"
-    if volume is None:
-        return f"no such thin pool: {pool.drbd} ({create})"
-    if not volume.is_thin_pool:
-        return f"{pool.drbd} is not a thin pool (name another one in cluster.yaml)"
-    if not volume.zeroes_blocks:
-        return f"{pool.drbd} does not zero its blocks, so replicas would differ (lvchange --zero y {pool.drbd})"
     return ""
+
+
+def inspect_thin_pools(
+    shell: RootShell, description: ClusterDescription, surveys: Mapping[str, HostSurvey]
+) -> dict[str, dict[str, PoolFinding]]:
+    """Return what the hosts that have LVM have of each pool of DRBD, by pool and node."""
+    findings = {}
+    for pool in (pool for pool in description.pools if pool.drbd):
+        nodes = (name for name in shell.names if _has_replicas(pool, name) and "lvs" in surveys[name].programs)
+        findings[pool.name] = shell.on_each(nodes, functools.partial(new_thin_pools.inspect_pool, shell, pool))
+    return findings
 
 
 def _find_failure(shell: RootShell, node: str, argv: Sequence[str]) -> str:

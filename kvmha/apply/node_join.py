@@ -104,6 +104,7 @@ class NodeJoin:
             hosts.remove_placeholders()
             if not hosts.options.is_dry_run:
                 self._shell.run(node, WRITE_MARK, self._mark)
+            hosts.make_thin_pools()
             hosts.install_files(certificate_plan)
             if not self._is_online(node):
                 self._prepare()

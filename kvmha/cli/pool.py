@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import sys
 
 from kvmha.cli import output
-from kvmha.errors import no_such
+from kvmha.errors import UserError, no_such
 from kvmha.policy import pool_state
 from kvmha.policy.formats import format_bytes
 from kvmha.policy.protection import WELL
@@ -63,18 +64,34 @@ def _format_row(state: PoolState) -> tuple[str, ...]:
 
 
 def prune(args: argparse.Namespace, host: Host) -> int:
-    """Delete the disks whose seven days are over."""
+    """Delete the disks whose seven days are over, or one now."""
+    from kvmha.cli.messages import check_confirmation, confirm
     from kvmha.operations.frame import operate
     from kvmha.pools.live_pools import open_pools
     from kvmha.pools.prune import Prune
 
+    if args.now and args.disk is None:
+        raise UserError("--now: no disk given (expected its name, as kvmha disk list shows it)")
+    if args.confirm is not None and not args.now:
+        raise UserError("--confirm: only with --now (leave it out)")
     report = output.start_report(args)
-    pruning = Prune(open_pools(host, report.step), is_dry_run=args.dry_run)
-    with operate(host, "pool prune", is_dry_run=args.dry_run) as operation:
+    pools = open_pools(host, report.step)
+    if args.disk is not None and args.disk not in pools.disks:
+        raise no_such("disk", args.disk, sorted(pools.disks))
+    only = pools.disks.get(args.disk)
+    if args.confirm is not None:
+        check_confirmation(args.disk, args.confirm)
+    elif only is not None and args.now and not args.dry_run:
+        with contextlib.redirect_stdout(sys.stderr if args.json else sys.stdout):
+            confirm(only.name, None, f"This deletes {only.name}, made for {only.guest}, with its snapshots, for good.")
+        pools = open_pools(host, report.step)
+    pruning = Prune(pools, is_dry_run=args.dry_run, only=only, is_now=args.now)
+    details = f"{args.disk or ''}{' --now' * args.now}"
+    with operate(host, "pool prune", details=details, is_dry_run=args.dry_run) as operation:
         pruning.run()
         operation.end(FAILED if pruning.problems else 0)
     if not (pruning.deleted or pruning.kept or pruning.problems):
-        report.step("no disk is unused")
+        report.step(f"{args.disk}: in use" if args.disk else "no disk is unused")
     code = _report(pruning.problems)
     report.finish(deleted=pruning.deleted, kept=pruning.kept, used_again=pruning.used_again, problems=pruning.problems)
     return code

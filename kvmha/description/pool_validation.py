@@ -9,7 +9,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
     from typing import Any
 
-FIELDS_BY_KIND = {"drbd": ("ports", "nodes", "diskless"), "folder": (), "rbd": ("user",)}
+FIELDS_BY_KIND = {"drbd": ("ports", "nodes", "diskless", "device", "devices"), "folder": (), "rbd": ("user",)}
 """The fields that only one kind of pool has; the first of them is required."""
 
 OWN_PORTS = {2224: "pcsd", 16509: "libvirt", 16514: "libvirt", 22: "ssh"}
@@ -38,3 +38,33 @@ def find_errors(values: dict[str, Any]) -> Iterator[tuple[str, str]]:
         if shared is not None:
             yield f"{place}.ports", f"port {shared} is used by {taken[shared]} (expected ports of its own)"
         taken.update(dict.fromkeys(ports, place))
+        if kinds == ["drbd"] and pool.get("drbd"):
+            yield from _device_errors(values, pool, place)
+
+
+def _device_errors(values: dict[str, Any], pool: dict[str, Any], place: str) -> Iterator[tuple[str, str]]:
+    """Yield where a pool's device is none, is of no node, or is meant for something else too."""
+    nodes = [node["name"].partition(".")[0] for node in values.get("nodes") or () if node.get("name")]
+    others = [each for each in values["pools"] if each is not pool]
+    taken = {each.get(field): "a DRBD resource" for each in values.get("drbd") or () for field in ("disk", "metadata")}
+    taken.update(dict.fromkeys((values.get("sbd") or {}).get("devices") or (), "sbd"))
+    by_node = pool.get("devices") or {}
+    for node in (node for node in by_node if node not in nodes):
+        yield f"{place}.devices.{node}", f"no such node: {node} (nodes: {', '.join(nodes)})"
+    paths = {node: path for node in nodes if (path := _find_device(pool, node))}
+    errors = {}
+    for node, path in paths.items():
+        where = f"{place}.devices.{node}" if node in by_node else f"{place}.device"
+        user = taken.get(path) or next((each.get("name") for each in others if _find_device(each, node) == path), "")
+        if not path.startswith("/dev/") or not path.isprintable():
+            errors[where] = f"not a device: {path!r} (expected a path such as /dev/disk/by-id/...)"
+        elif user:
+            errors[where] = f"{path} is used by {user} too (expected a device of its own)"
+    yield from errors.items()
+    group = pool["drbd"].partition("/")[0]
+    if paths and any((each.get("drbd") or "").partition("/")[0] == group for each in others):
+        yield f"{place}.drbd", f"another pool is in {group} (expected a volume group of its own for a device)"
+
+
+def _find_device(pool: dict[str, Any], node: str) -> str:
+    return str((pool.get("devices") or {}).get(node) or pool.get("device") or "")

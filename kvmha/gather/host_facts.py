@@ -7,6 +7,7 @@ from kvmha.gather.cluster import params_by_definition
 from kvmha.gather.host_memory import gather_guest_memory, gather_huge_pages
 from kvmha.gather.host_network import gather_bonds, gather_paths
 from kvmha.gather.host_storage import gather_guest_disks, mark_refused_disks, read_definitions
+from kvmha.gather.replica_disks import gather_replica_disks
 from kvmha.gather.write_latency import measure_write_latency
 from kvmha.policy.host_facts import HostFacts, Stall
 from kvmha.policy.node_facts import NodeFacts
@@ -60,10 +61,11 @@ def gather_host(host: Host, node: str, configuration: Facts, *, measures: bool =
     if latency is None:
         reason = why_unknown.get("write_latency", "").partition(": ")[2] or "add --measure"
         why_unknown["write_latency"] = f"write latency not measured: {reason}"
+    drbd = query("drbd", lambda: read_drbd_conf(host))
     return NodeFacts(
         node=node,
         uname=host.name(),
-        drbd=query("drbd", lambda: read_drbd_conf(host)),
+        drbd=drbd,
         host=HostFacts(
             disks=disks and mark_refused_disks(host, disks),
             running=None if "running" in why_unknown else tuple(sorted(pids)),
@@ -90,6 +92,7 @@ def gather_host(host: Host, node: str, configuration: Facts, *, measures: bool =
                 "unattended_upgrades", lambda: unattended_upgrades.find_active(host, timeout=PROCESSES_LIMIT)
             ),
             has_cockpit_machines=query("has_cockpit_machines", lambda: host.exists(COCKPIT_MACHINES)),
+            replica_disks=None if drbd is None else query("replica_disks", lambda: gather_replica_disks(host, drbd)),
             why_unknown=why_unknown,
         ),
     )

@@ -135,6 +135,16 @@ class WriteLatency(Record):
     sync_ms: float
 
 
+class ReplicaDisk(Record):
+    """The disk below a DRBD resource; sizes are bytes."""
+
+    resource: str
+    sector_size: int
+    thin_pool: str = ""
+    chunk_size: int = 0
+    """Of that thin pool, if it is in one."""
+
+
 class HostFacts(Record):
     """One host, as it was when it was looked at."""
 
@@ -170,11 +180,12 @@ class HostFacts(Record):
     has_cockpit_machines: bool | None = None
     why_unknown: Mapping[str, str] = {}
     """By the name of a field, why it is not known."""
+    replica_disks: tuple[ReplicaDisk, ...] | None = None
 
 
 INNER_KINDS: Mapping[str, type[Record]] = {
     "disks": GuestDisk, "layers": StorageLayer, "guest_memory": GuestMemory, "huge_pages": HugePagePool,
-    "paths": PeerPath, "bonds": Bond, "stalls": Stall, "write_latency": WriteLatency,
+    "paths": PeerPath, "bonds": Bond, "stalls": Stall, "write_latency": WriteLatency, "replica_disks": ReplicaDisk,
 }  # fmt: skip
 """The fields that are lists of records, for users of the library."""
 

@@ -36,6 +36,7 @@ MORE_ROOM = {
     "rbd": "add room to Ceph, or raise the quota of {place}",
 }
 MORE_METADATA = "lvextend --poolmetadatasize +SIZE {place} on each of its nodes"
+PRUNE_NOW = "kvmha pool prune NAME --now --confirm NAME"
 
 
 class PoolProblem(Record):
@@ -139,7 +140,7 @@ def find_lack_of_room(sample: PoolSample, unused_disks: int = 0) -> Iterator[Poo
     if level == BAD:
         said += ": a full pool stops all its guests"
     remedy = (MORE_METADATA if is_metadata else MORE_ROOM[sample.kind]).format(place=sample.place)
-    prune = f", or kvmha pool prune for {format_count(unused_disks, 'unused disk')}" if unused_disks else ""
+    prune = f", or {PRUNE_NOW} for {format_count(unused_disks, 'unused disk')}" if unused_disks else ""
     yield PoolProblem(level=level, said=said, remedy=remedy + prune)
 
 

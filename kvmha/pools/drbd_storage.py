@@ -16,7 +16,7 @@ from kvmha.description.resource_ids import drbd_device_id, drbd_primary_id
 from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.nodes.parallel import run_parallel
-from kvmha.policy import pools
+from kvmha.policy import pools, thin_layout
 from kvmha.policy.pools import MADE, MAKING, MISSING, READY, PoolUse
 from kvmha.policy.replica import IN_STEP
 from kvmha.pools import absent_nodes, drbd_resources, held_disks, lone_replica, replica_bans
@@ -24,14 +24,14 @@ from kvmha.pools.disk_element import make_disk_element
 from kvmha.pools.drbd_node import DrbdNode, owner_tag
 from kvmha.pools.storage import PoolStorage
 from kvmha.storage.copier import DiskImage
-from kvmha.tools.block import lvm
+from kvmha.tools.block import lvm, thin_pools
 from kvmha.tools.drbd import commands
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import is_true, pool_disks
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterable
+    from collections.abc import Callable, Collection, Iterable, Sequence
     from typing import TypeVar
     from xml.etree import ElementTree
 
@@ -142,15 +142,31 @@ class DrbdStorage(PoolStorage):
             return f"{name} lacks kvmha's global_common.conf for DRBD (kvmha cluster setup cluster.yaml writes it)"
         if name in self.pool.diskless:
             return ""
-        group, _, own_name = self.thin_pool.partition("/")
         thin_pool = node.volumes.get(self.thin_pool)
         if thin_pool is None or not thin_pool.is_thin_pool:
-            remedy = f"lvcreate --type thin-pool --extents 90%FREE --name {own_name} {group}"
-            return f"{name} has no thin pool {self.thin_pool} ({remedy})"
+            return f"{name} has no thin pool {self.thin_pool} ({thin_pools.format_remedy(node.host, self.thin_pool)})"
         if not thin_pool.zeroes_blocks:
             problem = f"{self.thin_pool} on {name} does not zero its blocks, so replicas would differ"
             return f"{problem} (lvchange --zero y {self.thin_pool})"
         return ""
+
+    def check_new_disk(self) -> None:
+        """Refuse nodes with different sectors, and warn of large chunks."""
+        self.check_layouts(self._without_absent(*self.nodes))
+
+    def check_layouts(self, nodes: Sequence[str]) -> None:
+        """Do so for these nodes. Raises UserError."""
+        group = self.thin_pool.partition("/")[0]
+        try:
+            answers = self.on_each(nodes, lambda node: thin_pools.query_layouts(node.host, group).get(self.thin_pool))
+        except CommandError as error:
+            raise UserError(f"pool {self.pool.name}: {error}") from None
+        layouts = {node: layout for node, layout in zip(nodes, answers) if layout is not None}
+        if problem := thin_layout.find_sector_error({node: each.sector_size for node, each in layouts.items()}):
+            raise UserError(f"pool {self.pool.name}: {problem} ({thin_layout.SECTOR_REMEDY})")
+        for node, layout in layouts.items():
+            if warning := thin_layout.find_chunk_warning(self.thin_pool, layout.chunk_size):
+                self.report(f"{node}: {warning} (see kvmha host check)")
 
     def _query_online(self, function: Callable[[DrbdNode], T]) -> dict[str, T]:
         """Return an answer of each online node with replicas, by node."""

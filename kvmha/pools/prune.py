@@ -34,10 +34,15 @@ class KeptDisk(Record):
 
 
 class Prune:
-    """One run, and what it has done; in a dry run, what it would do. A disk that fails holds up no other."""
+    """One run, and what it has done; in a dry run, what it would do. A disk that fails holds up no other.
 
-    def __init__(self, pools: ClusterPools, *, is_dry_run: bool) -> None:
-        self._pools, self._is_dry_run = pools, is_dry_run
+    With ``only`` it looks at that disk alone, which ``is_now`` spares its seven days and nothing else.
+    """
+
+    def __init__(
+        self, pools: ClusterPools, *, is_dry_run: bool, only: PoolDisk | None = None, is_now: bool = False
+    ) -> None:
+        self._pools, self._is_dry_run, self._only, self._is_now = pools, is_dry_run, only, is_now
         self.deleted: list[str] = []
         self.kept: list[KeptDisk] = []
         self.used_again: list[str] = []
@@ -50,16 +55,28 @@ class Prune:
         if not pools.disks:
             return
         found = disk_users.query_users(pools, cib.query_document(pools.host))
-        for disk in sorted(pools.disks.values(), key=lambda each: each.name):
+        if self._only is not None and self._is_now and (users := found.users.get(self._only.name)):
+            raise UserError(
+                f"{self._only.name}: in use by {', '.join(users)} (kvmha disk remove takes it from a guest)"
+            )
+        for disk in [self._only] if self._only else sorted(pools.disks.values(), key=lambda each: each.name):
             try:
-                if pool_users.judge_disk(disk, found) in (USED_AGAIN, UNUSED, DELETE):
+                if self._judge(disk, found) in (USED_AGAIN, UNUSED, DELETE):
                     with pools.hold(disk.guest):
                         self._prune(disk.name, found)
                 else:
                     self._report_unchanged(disk, found)
             except (CommandError, UserError) as error:
                 self.problems.append(f"{disk.name}: {error}")
+        if self._only is not None and self._is_now and not (self.deleted or self.problems):
+            self.problems.append(f"{self._only.name}: not deleted by this command (see kvmha disk list)")
         self.problems = list(dict.fromkeys(self.problems))
+
+    def _judge(self, disk: PoolDisk, found: DiskUsers) -> str:
+        verdict = pool_users.judge_disk(disk, found)
+        # The name may be another disk's by now.
+        is_meant = self._is_now and self._only is not None and self._only.id == disk.id
+        return DELETE if is_meant and verdict in (UNUSED, KEPT) else verdict
 
     def _prune(self, name: str, found: DiskUsers) -> None:
         """Change what is to be changed about a disk, on which no other command works."""
@@ -70,7 +87,7 @@ class Prune:
         # A command may have ended since the first look, and the deletion of another disk may have taken long.
         if not self._is_dry_run:
             found = disk_users.query_users(pools, document)
-        verdict = pool_users.judge_disk(disk, found)
+        verdict = self._judge(disk, found)
         if verdict == USED_AGAIN:
             self._change(disk, document.records, unused_since=0.0)
             self.used_again.append(name)

@@ -165,6 +165,7 @@ class _PoolRepair:
             elif source is not None and (ban or not self._is_background):
                 self._lacking[name] = self._describe(disk, source).replace(priority=priorities.get(name, float("-inf")))
         if self._lacking:
+            self._storage.check_layouts([self._node, *others])
             thin_pool = part.volumes[self._storage.thin_pool]
             room = thin_pool.size * MOST_PERCENT / 100 - thin_pool.used - copying
             lacking = list(self._lacking.values())

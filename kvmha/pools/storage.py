@@ -40,6 +40,9 @@ class PoolStorage(abc.ABC):
         """The nodes on which a guest with a disk of this pool can run."""
         return tuple(node.name for node in self.described.nodes)
 
+    def check_new_disk(self) -> None:  # noqa: B027
+        """Refuse a pool in which a new disk would not work, and say what makes one slow."""
+
     def round_size(self, size: int) -> int:
         """Return the size that a disk gets if so many bytes are asked for."""
         return -(-size // MIB) * MIB

@@ -19,7 +19,7 @@ from kvmha.migration.context import MigrationContext
 from kvmha.policy import disk_places
 from kvmha.policy.disk_places import DiskRecord
 from kvmha.tools.pacemaker.cib import disk_records, node_status, stale_history
-from kvmha.watch import blocked_guests, dead_moves, networks, replicas
+from kvmha.watch import blocked_guests, closed_disks, dead_moves, full_pools, networks, replicas
 from kvmha.watch.quiet_edit import apply_when_quiet, is_quiet
 
 TYPE_CHECKING = False
@@ -61,6 +61,7 @@ def _run_steps(host: Host, say: Callable[[str], None]) -> list[str]:
     nodes = tuple(node.replace(node=context.here) for node in gather_definitions(host, text))
     facts = facts_from_files(cib=text, nodes=nodes, now=host.wall_clock())
     steps: tuple[Callable[[], bool], ...] = (
+        functools.partial(full_pools.guard_thin_pools, context, say),
         functools.partial(_note_standby, context),
         functools.partial(replicas.outdate_absent_peers, context, say),
         functools.partial(replicas.catch_up, context, say),
@@ -68,6 +69,7 @@ def _run_steps(host: Host, say: Callable[[str], None]) -> list[str]:
         functools.partial(networks.publish_and_rank, context, facts, say),
         functools.partial(_publish_files, context, facts),
         functools.partial(dead_moves.remove_dead_moves, context, say),
+        functools.partial(closed_disks.untie_closed_disks, context, say),
         functools.partial(blocked_guests.resume_blocked_guests, context, say),
         functools.partial(networks.move_guest_away, context, facts, say),
     )

@@ -211,6 +211,19 @@ def test_what_a_shutdown_or_a_fencing_leaves_starts_the_timer(node, leave):
     assert node.list_started() == ["power"]
 
 
+@pytest.mark.parametrize(
+    ("numbers", "is_named"), [("94/100 94/100", False), ("95/100 1/100", True), ("1/100 95/100", True)]
+)
+def test_the_watch_sees_a_thin_pool_that_is_tight(node, numbers, is_named):
+    node.put("/sys/module/dm_thin_pool/parameters/no_space_timeout", "60\n")
+    node.answer(
+        dmsetup=f"echo 'vg0-pool-tpool: 0 12800 thin-pool 3 {numbers} - rw discard_passdown queue_if_no_space - 1'"
+    )
+    assert node.list_started(["watch"]) == ["watch"]
+    seen = (node.folder / "run/kvmha/watch.seen").read_text().splitlines()
+    assert ("60" in seen, "vg0-pool-tpool:" in seen) == (True, is_named)
+
+
 def test_the_watch_rests_until_a_carrier_or_the_configuration_changes(node):
     def is_started_once():
         is_started = bool(node.list_started(["watch"]))

@@ -94,7 +94,7 @@ def read_section(checkout, page, *titles):
 def read_description(checkout):
     """Return the page's cluster.yaml without the lines that the variant leaves out."""
     text = typed_page.files((checkout / "docs/getting-started.md").read_text())["cluster.yaml"]
-    return re.sub(r"(?m)^(replication|pools):.*\n", "", text)
+    return re.sub(r"(?m)^(replication|pools):.*\n( .*\n)*", "", text)
 
 
 @pytest.fixture(scope="module")
@@ -147,9 +147,9 @@ def kill_at_each_step(lab, log, *words):
 
 @pytest.mark.slow(guards=("setup-refuses-hosts",))
 @pytest.mark.usefixtures("installed")
-def test_hosts_without_the_thin_pool_are_refused_and_stay_as_they_are(bare):
+def test_hosts_without_the_pools_device_are_refused_and_stay_as_they_are(bare):
     output = run(bare, "n1", "kvmha cluster setup cluster.yaml", ok=(2,))
-    assert re.findall(r"(n\d): pool fast: .*vgcreate vg0", output) == ["n1", "n2"]
+    assert re.findall(r"(n\d): pool fast: .* is no block device", output) == ["n1", "n2"]
     for node in ("n1", "n2"):
         run(bare, node, f"cmp {CONF} {PLACEHOLDER} && systemctl is-active corosync && test ! -e /etc/pki/libvirt")
 

@@ -2,7 +2,16 @@
 
 from __future__ import annotations
 
-from kvmha.check.hosts import file_servers, machine, memory, network, storage_paths, storage_times, write_latency
+from kvmha.check.hosts import (
+    file_servers,
+    machine,
+    memory,
+    network,
+    replica_disks,
+    storage_paths,
+    storage_times,
+    write_latency,
+)
 from kvmha.check.rule import Report, Rule, run_rules
 
 TYPE_CHECKING = False
@@ -13,6 +22,7 @@ HOST_RULES: tuple[Rule, ...] = (
     *storage_times.RULES,
     *file_servers.RULES,
     *storage_paths.RULES,
+    *replica_disks.RULES,
     *write_latency.RULES,
     *network.RULES,
     *memory.RULES,

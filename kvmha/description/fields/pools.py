@@ -31,4 +31,11 @@ POOL = (
     Field(name="user", parse=parsers.ceph_name,
           help="With rbd: Ceph's user, without client.; its keyring is in /etc/ceph on every node.",
           expects="the name of a user of Ceph, such as kvmha"),
+    Field(name="device", parse=parsers.absolute_path,
+          help="With drbd: an empty disk or partition, of which `kvmha cluster setup` makes the volume group and the "
+          "thin pool on a node that lacks them. Name it by a path that stays, below /dev/disk.",
+          expects="the absolute path of a device"),
+    Field(name="devices", shape="options", default={},
+          help="With drbd: that device by node, where the paths differ.",
+          expects="names of nodes without their domain, each with the absolute path of a device"),
 )  # fmt: skip

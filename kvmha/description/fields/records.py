@@ -153,6 +153,12 @@ class Pool(Record):
     folder: str | None = None
     rbd: str | None = None
     user: str | None = None
+    device: str | None = None
+    devices: Mapping[str, str] = {}
+
+    def find_device(self, node: str) -> str:
+        """Return the device of which a node's thin pool is made; empty if none is named."""
+        return self.devices.get(node.partition(".")[0]) or self.device or ""
 
     @property
     def kind(self) -> str:

@@ -87,6 +87,12 @@ def read_identity(host: Host, name: str) -> str:
     return wwid.replace("naa.", "3", 1).replace("eui.", "2", 1) or _read(host, f"{BLOCK}/{name}/md/uuid")
 
 
+def read_sector_size(host: Host, name: str) -> int:
+    """Return the bytes of a device's logical sector; a partition has those of its disk. 0 if that is not known."""
+    sizes = (_read(host, f"{BLOCK}/{each}/queue/logical_block_size") for each in walk_down(host, name))
+    return int(next(filter(None, sizes), 0))
+
+
 def zoned_disks(host: Host) -> tuple[str, ...]:
     """Return the disks that are written in zones, as shingled ones are, with how they say it: ``sdb host-aware``."""
     models = ((name, _read(host, f"{BLOCK}/{name}/queue/zoned")) for name in host.list_names(BLOCK))

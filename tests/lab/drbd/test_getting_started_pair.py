@@ -68,7 +68,8 @@ def bare(request):
 
 
 def test_getting_started_leads_to_a_guest_on_drbd_that_grows_survives_a_power_cut_and_migrates(bare, checkout, request):
-    page = (checkout / "docs/getting-started.md").read_text().replace("/dev/sdb", "/dev/ubdb")
+    page = (checkout / "docs/getting-started.md").read_text()
+    page = re.sub(r"/dev/disk/by-id/[\w-]+", "/dev/ubdb", page)
     # The lab's image has no placeholder.
     page = re.sub(r"    remove the cluster of one host.*\n", "", page)
     # A migration reads all memory, and here each page of a process counts against the machine's vm.max_map_count.
@@ -89,6 +90,8 @@ def test_getting_started_leads_to_a_guest_on_drbd_that_grows_survives_a_power_cu
 
         type_section("3. Prepare the hosts")
         type_section("4. Set up the cluster")
+        columns = ("--noheadings", "--options", "chunk_size,zero,lv_profile,vg_tags", "vg0/pool")
+        assert pair.run("n2", "lvs", *columns).out.split() == ["64.00k", "zero", "kvmha"]
         type_line("every# systemctl is-active kvmha-survivor.timer && systemctl stop kvmha-survivor.timer")
         type_section("5. Create a guest")
         type_line("n2# kvmha disk grow web1 vda +8M")

@@ -8,7 +8,7 @@ import json
 from tests.sim.disk import Disk
 from tests.sim.files import Device, Link, error
 from tests.sim.programs import Exit, NotPlayed, program
-from tests.sim.tools.block_devices import is_open
+from tests.sim.tools.block_devices import LiveFile, is_open
 
 MAJOR, EXTENT, CHUNK = 253, 4 << 20, 64 << 10
 
@@ -21,7 +21,10 @@ class ThinPool:
 
     def __init__(self, name, size):
         self.name, self.size, self.zeroes_blocks, self.volumes = name, size, True, []
-        self.last_block, self.metadata_snapshot = 0, None
+        self.last_block, self.metadata_snapshot, self.sector_size = 0, None, 512
+
+    def format_sector_size(self):
+        return f"{self.sector_size}\n"
 
     @property
     def used(self):
@@ -71,8 +74,15 @@ class Lvm:
     def add_pool(self, name, size):
         """Do what an administrator does with vgcreate and lvcreate --type thin-pool."""
         self.pools[name] = ThinPool(name, size)
+        self._show_pools()
+
+    def _show_pools(self):
+        for minor, pool in enumerate(self.pools.values(), 1000):
+            sectors = LiveFile(pool.format_sector_size)
+            self.node.files.put(f"/sys/dev/block/{MAJOR}:{minor}/queue/logical_block_size", sectors)
 
     def boot(self):
+        self._show_pools()
         for volume in self.volumes.values():
             if not volume.is_skipped:
                 self.activate(volume)
@@ -164,6 +174,7 @@ def _describe(lvm, name):
             "segtype": "thin-pool", "lv_size": pool.size, "data_percent": _format_percent(pool.used, pool.size),
             "metadata_percent": "10.00", "zero": int(pool.zeroes_blocks), "pool_lv": "", "origin": "", "thin_id": "",
             "lv_tags": "", "lv_kernel_major": MAJOR, "lv_kernel_minor": 1000 + list(lvm.pools).index(name),
+            "chunk_size": CHUNK,
         }  # fmt: skip
     volume = lvm.volumes[name]
     device = volume.device
@@ -171,7 +182,7 @@ def _describe(lvm, name):
         "segtype": "thin", "lv_size": volume.size, "metadata_percent": "", "zero": int(volume.pool.zeroes_blocks),
         "data_percent": _format_percent(CHUNK * len(volume.blocks), volume.size) if device else "",
         "pool_lv": volume.pool.name.partition("/")[2], "origin": volume.origin.partition("/")[2],
-        "thin_id": volume.thin_id, "lv_tags": ",".join(sorted(volume.tags)),
+        "chunk_size": 0, "thin_id": volume.thin_id, "lv_tags": ",".join(sorted(volume.tags)),
         "lv_kernel_major": MAJOR if device else -1, "lv_kernel_minor": device.minor if device else -1,
     }  # fmt: skip
 
@@ -268,8 +279,18 @@ def _find_pool(process, path, suffix):
     raise NotPlayed(process.argv)
 
 
+def _format_status(pool):
+    """Return the kernel's line for a pool. The real one is out of space only once a write has found none."""
+    used, total = pool.used // CHUNK, pool.size // CHUNK
+    mode = "rw" if used < total else "out_of_data_space"
+    numbers = f"0 {pool.size // 512} thin-pool 1 102/1024 {used}/{total} - {mode}"
+    return f"{mapper_path(pool.name).rpartition('/')[2]}-tpool: {numbers} no_discard_passdown queue_if_no_space - 256\n"
+
+
 @program("dmsetup")
 def dmsetup(process):
+    if process.argv[1:] == ("status", "--noflush", "--target", "thin-pool"):
+        return "".join(map(_format_status, process.node.part(Lvm).pools.values()))
     if process.argv[1] != "message" or process.argv[-1] not in ("reserve_metadata_snap", "release_metadata_snap"):
         raise NotPlayed(process.argv)
     path, reserves = process.argv[2], process.argv[-1].startswith("reserve")
@@ -279,6 +300,7 @@ def dmsetup(process):
         raise Exit(1, f"device-mapper: message ioctl on {path.rpartition('/')[2]}  failed: {reason}")
     pool.metadata_snapshot = {volume.thin_id: dict(volume.blocks) for volume in pool.volumes} if reserves else None
     process.world.changed()
+    return ""
 
 
 @program("thin_delta")

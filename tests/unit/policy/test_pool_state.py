@@ -53,7 +53,8 @@ def test_a_pool_is_well_only_by_a_new_sample_with_room(measured, level, said):
 def test_the_remedy_is_for_what_is_full():
     assert judge_pool(sample(fill(9, metadata=85)), [DISK], now=NOW).remedy.startswith("lvextend --poolmetadatasize")
     assert judge_pool(sample(fill(85, metadata=9)), [DISK.replace(unused_since=1)], now=NOW).remedy == (
-        "lvextend --size +SIZE vg0/pool on each of its nodes, or kvmha pool prune for 1 unused disk"
+        "lvextend --size +SIZE vg0/pool on each of its nodes, or kvmha pool prune NAME --now --confirm NAME for 1 "
+        "unused disk"
     )
 
 

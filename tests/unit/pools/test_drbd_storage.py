@@ -12,7 +12,7 @@ from kvmha.host import CommandError
 from kvmha.nodes.access import NodeAccess
 from kvmha.pools import drbd_node
 from kvmha.pools.drbd_storage import DrbdStorage
-from kvmha.tools.block import lvm
+from kvmha.tools.block import lvm, thin_pools
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.crm_mon import ClusterStatus, NodeStatus
 from tests.fakes import FakeHost
@@ -20,6 +20,8 @@ from tests.unit.description.test_pools import DISK, parse
 from tests.unit.pools.test_records import EMPTY
 
 LVS = (Path(__file__).parents[2] / "contract/recorded/lvm-2.03.16/lvs-pools.json").read_text()
+
+GROUPS = '{"report": [{"vg": [{"vg_name":"pools", "vg_tags":"", "lv_count":"0", "vg_free":"8000000000000"}]}]}'
 
 DESCRIBED = parse("  - {name: fast, drbd: pools/fast, ports: 7800-7802}\n")
 
@@ -41,6 +43,7 @@ def storage(*, survey=SURVEY, lvs=LVS, configuration=EMPTY, **second):
         pool.parts[name].host = node = FakeHost()
         node.commands["sh", "-c", drbd_node.SURVEY] = answers[0]
         node.commands[(*lvm.LIST_ARGV[:-1], lvm.GROUP_COLUMNS, "--binary", "pools")] = answers[1]
+        node.commands[thin_pools.GROUPS_ARGV] = GROUPS
     return pool
 
 
@@ -62,7 +65,10 @@ MAINTENANCE = EMPTY.replace(
         ({"survey": "n2\n\n\n"}, "n2 has no DRBD"),
         ({"survey": SURVEY.replace("8.4.11", "9.2.16")}, "n2 has DRBD 9.2.16"),
         ({"survey": SURVEY.replace("fence-peer", "# fence-peer")}, "n2 lacks kvmha's global_common.conf"),
-        ({"lvs": LVS.replace('"lv_name":"fast"', '"lv_name":"slow"')}, "n2 has no thin pool pools/fast"),
+        (
+            {"lvs": LVS.replace('"lv_name":"fast"', '"lv_name":"slow"')},
+            "n2 has no thin pool pools/fast .* 64k .* 14902m ",
+        ),
         ({"lvs": LVS.replace('"zero":"1"', '"zero":"0"')}, "pools/fast on n2 does not zero its blocks"),
         ({"lvs": (5, "", '  Volume group "pools" not found')}, 'n2: lvs exited with 5: Volume group "pools" not'),
     ],

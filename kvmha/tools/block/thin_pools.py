@@ -1,0 +1,102 @@
+"""Thin pools themselves: how full the kernel has them, their layout, and the command that makes one (lvmthin(7))."""
+
+from __future__ import annotations
+
+import json
+
+from kvmha.host import CommandError
+from kvmha.policy import thin_layout
+from kvmha.policy.thin_layout import ThinLayout
+from kvmha.policy.thin_room import Space
+from kvmha.record import Record
+from kvmha.tools.block import block_device, dmsetup, lvm
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from kvmha.host import Host
+
+NO_SPACE_TIMEOUT, DEFAULT_TIMEOUT = "/sys/module/dm_thin_pool/parameters/no_space_timeout", "60"
+"""Seconds after which a full pool fails the writes that wait; with 0 never. It is read when a pool becomes full."""
+
+STATUS_TIMEOUT_S = 10.0
+
+LAYOUTS_ARGV = (*lvm.LIST_ARGV[:-1], "vg_name,lv_name,segtype,chunk_size,lv_kernel_major,lv_kernel_minor")
+GROUPS_ARGV = ("vgs", *lvm.LIST_ARGV[1:-1], "vg_name,vg_tags,lv_count,vg_free")
+
+
+class PoolSpace(Record):
+    """How full a thin pool is now."""
+
+    data: Space
+    metadata: Space
+    is_full: bool
+    """It allocates no more."""
+
+
+class Group(Record):
+    """A volume group."""
+
+    tags: tuple[str, ...]
+    volumes: int
+    free: int
+
+
+def query_spaces(host: Host, names: list[str]) -> dict[str, PoolSpace]:
+    """Return those of these pools, such as vg0/pool, that have active volumes. Starts no I/O. Raises CommandError."""
+    text = host.run(*dmsetup.THIN_POOLS_ARGV, timeout=STATUS_TIMEOUT_S).out
+    full, spaces = dmsetup.parse_full_thin_pools(text), {}
+    lines = {mapped: rest.split() for mapped, _, rest in (line.partition(": ") for line in text.splitlines())}
+    for name in names:
+        mapped = f"{name.replace('-', '--').replace('/', '-')}-tpool"
+        if len(words := lines.get(mapped, ())) >= 8:
+            metadata, data = (Space(used=int(a), total=int(b)) for a, b in (word.split("/") for word in words[4:6]))
+            spaces[name] = PoolSpace(data=data, metadata=metadata, is_full=mapped in full)
+    return spaces
+
+
+def query_layouts(host: Host, group: str = "") -> dict[str, ThinLayout]:
+    """Return the thin pools of a volume group, or of all, by their names with the group's. Raises CommandError."""
+    layouts = {}
+    for row in _query_rows(host, (*LAYOUTS_ARGV, *filter(None, [group])), "lv"):
+        if row["segtype"] == "thin-pool":
+            path = (
+                f"{block_device.BY_NUMBER}/{row['lv_kernel_major']}:{row['lv_kernel_minor']}/queue/logical_block_size"
+            )
+            sector = "0" if row["lv_kernel_major"] == "-1" else host.run("cat", path, timeout=lvm.TIMEOUT_S).out
+            layout = ThinLayout(chunk_size=int(row["chunk_size"]), sector_size=int(sector))
+            layouts[f"{row['vg_name']}/{row['lv_name']}"] = layout
+    return layouts
+
+
+def query_groups(host: Host) -> dict[str, Group]:
+    """Return the volume groups by name. Raises CommandError."""
+    return {
+        row["vg_name"]: Group(
+            tags=tuple(row["vg_tags"].split(",")), volumes=int(row["lv_count"]), free=int(row["vg_free"])
+        )
+        for row in _query_rows(host, GROUPS_ARGV, "vg")
+    }
+
+
+def _query_rows(host: Host, argv: tuple[str, ...], kind: str) -> list[dict[str, str]]:
+    try:
+        return list(json.loads(host.run(*argv, timeout=lvm.TIMEOUT_S).out)["report"][0][kind])
+    except (LookupError, ValueError) as error:
+        raise CommandError(argv, f"printed no list: {error}") from None
+
+
+def create_argv(name: str, free: int) -> tuple[str, ...]:
+    """Return the command that makes a pool, such as vg0/pool, in a volume group with so many free bytes."""
+    (group, _, own_name), (chunk, metadata) = name.partition("/"), thin_layout.choose_sizes(free)
+    return (
+        "lvcreate", "--type", "thin-pool", "--extents", "90%FREE", "--chunksize", f"{chunk >> 10}k",
+        "--poolmetadatasize", f"{metadata >> 20}m", "--zero", "y", "--name", own_name, group,
+    )  # fmt: skip
+
+
+def format_remedy(host: Host, name: str) -> str:
+    """Return how a node gets a pool that it lacks. Raises CommandError."""
+    group = query_groups(host).get(name.partition("/")[0])
+    if group is None:
+        return "name an empty disk as the pool's device in cluster.yaml, and kvmha cluster setup makes it"
+    return " ".join(create_argv(name, group.free))

@@ -1,0 +1,153 @@
+"""Pause the guests of a thin pool of this node just before it is full, and resume them when there is room.
+
+A pool that fills up between two runs lets its writes wait without a limit: an error would detach the replicas on all
+nodes. No guest is paused then: QEMU would wait for its writes, and hold a thread of libvirt meanwhile.
+
+Invariant: only a guest that was paused here is resumed.
+"""
+
+from __future__ import annotations
+
+from kvmha import alert
+from kvmha.errors import UserError
+from kvmha.ocf import state_file
+from kvmha.policy import guest_state, pool_state, pool_users, thin_room
+from kvmha.pools import measurement
+from kvmha.pools.live_pools import open_pools
+from kvmha.tools.block import thin_pools
+from kvmha.tools.libvirt import LibvirtError
+from kvmha.tools.pacemaker.cib import pool_disks
+from kvmha.tools.qemu import qemu_process
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from kvmha.migration.context import GuestResource, MigrationContext
+    from kvmha.policy.pools import PoolDisk
+    from kvmha.tools.block.thin_pools import PoolSpace
+
+STATE_FILE = "thin-pools"
+"""Of a pool that is tight: its used ``data`` and ``metadata`` ``at`` the last look, and whether it was ``full``."""
+
+PARTS = ("data", "metadata")
+
+SECOND_LOOK_S, OLD_S = 2.0, 120.0
+"""The wait for a second look, where the last one is older than that."""
+
+
+def guard_thin_pools(context: MigrationContext, say: Callable[[str], None]) -> bool:
+    """Do what the pools of this node need; tell whether none is tight. Raises CommandError, UserError, OSError."""
+    host = context.host
+    disks = [disk for disk in pool_disks.read(context.cib).values() if disk.kind == "drbd"]
+    if not disks or not host.exists(thin_pools.NO_SPACE_TIMEOUT):
+        return True
+    # Any other value is the administrator's.
+    if host.read(thin_pools.NO_SPACE_TIMEOUT).strip() == thin_pools.DEFAULT_TIMEOUT:
+        host.run("sh", "-c", 'echo 0 > "$0"', thin_pools.NO_SPACE_TIMEOUT, timeout=thin_pools.STATUS_TIMEOUT_S)
+        say("writes to a full thin pool now wait until there is room (no_space_timeout 0)")
+    spaces = thin_pools.query_spaces(host, sorted({disk.place for disk in disks}))
+    guards = [_PoolGuard(context, [disk for disk in disks if disk.place == place], say) for place in spaces]
+    has_changed = [guard.run(space) for guard, space in zip(guards, spaces.values())]
+    if any(has_changed):
+        # kvmha status shows the last sample.
+        measurement.measure_pools(open_pools(host, say))
+    if errors := [error for guard in guards for error in guard.errors]:
+        raise UserError("; ".join(errors))
+    return not any(space.data.is_tight or space.metadata.is_tight for space in spaces.values())
+
+
+class _PoolGuard:
+    """One look at a pool. A guest that libvirt does not pause or resume holds up no other."""
+
+    def __init__(self, context: MigrationContext, disks: list[PoolDisk], say: Callable[[str], None]) -> None:
+        self._context, self._host, self._disks, self._say = context, context.host, disks, say
+        self._place = disks[0].place
+        self.errors: list[str] = []
+
+    def run(self, space: PoolSpace) -> bool:
+        """Pause or resume the pool's guests; tell whether anything is new."""
+        host, place = self._host, self._place
+        last, is_tight = state_file.read(host, STATE_FILE, place), space.data.is_tight or space.metadata.is_tight
+        if not is_tight and not last:
+            return False
+        resumed = [guest for guest in self._list_guests() if self._resume(guest, space)]
+        if not is_tight:
+            if not self.errors:
+                state_file.remove(host, STATE_FILE, place)
+            return True
+        before = last
+        if host.now() - float(last.get("at", "-inf")) > OLD_S:
+            before = self._note(space)
+            host.sleep(SECOND_LOOK_S)
+            space = thin_pools.query_spaces(host, [place]).get(place, space)
+        elapsed_s = max(host.now() - float(before["at"]), SECOND_LOOK_S)
+        self._note(space)
+        if space.is_full:
+            if not last.get("full"):
+                self._alert("is full, and takes no more writes", "data" if not space.data.free else "metadata")
+            return not last.get("full")
+        for part in PARTS:
+            if thin_room.is_about_to_fill(getattr(space, part), used_before=int(before[part]), elapsed_s=elapsed_s):
+                paused = [guest.name for guest in self._list_guests() if self._pause(guest, space, part)]
+                if paused:
+                    self._alert(f"is nearly full; paused until there is room: {', '.join(paused)}", part)
+                    return True
+        return bool(resumed or not last or last.get("full"))
+
+    def _note(self, space: PoolSpace) -> dict[str, str]:
+        values = {part: str(getattr(space, part).used) for part in PARTS}
+        values.update(at=f"{self._host.now():.1f}", full="yes" if space.is_full else "")
+        state_file.write(self._host, STATE_FILE, self._place, values)
+        return values
+
+    def _list_guests(self) -> list[GuestResource]:
+        return [guest for guest in self._context.guests_on(self._context.here) if guest.identity.name]
+
+    def _pause(self, guest: GuestResource, space: PoolSpace, part: str) -> bool:
+        host = self._host
+        state, operation = qemu_process.read_operation(host, guest.identity) or (None, "")
+        # One that migrates would arrive paused, and without its note.
+        if state is None or state.state not in guest_state.AWAKE or (operation or "").startswith("migration"):
+            return False
+        status_xml = qemu_process.read_status_xml(host, guest.identity)
+        if not any(pool_users.is_named(disk, status_xml) for disk in self._disks):
+            return False
+        note = {"pid": str(state.pid), "pool": self._place, "part": part, "free": str(getattr(space, part).free)}
+        # Written first: a call that seems to fail may still pause it.
+        state_file.write(host, guest_state.NO_ROOM_FILE, guest.name, note)
+        try:
+            guest.libvirt(self._context.here).suspend(guest.identity)
+        except LibvirtError as error:
+            self.errors.append(f"{guest.name}: not paused, although {self._place} is nearly full: {error}")
+            return False
+        self._say(f"{guest.name}: paused, as the thin pool {self._place} is nearly full")
+        return True
+
+    def _resume(self, guest: GuestResource, space: PoolSpace) -> bool:
+        note = state_file.read(self._host, guest_state.NO_ROOM_FILE, guest.name)
+        if note.get("pool") != self._place:
+            return False
+        if not thin_room.has_room_again(getattr(space, note["part"]), free_at_pause=int(note["free"])):
+            return False
+        state = qemu_process.read_status(self._host, guest.identity)
+        is_ours = state is not None and (state.state, state.reason, str(state.pid)) == ("paused", "user", note["pid"])
+        if is_ours:
+            try:
+                guest.libvirt(self._context.here).resume(guest.identity)
+            except LibvirtError as error:
+                self.errors.append(f"{guest.name}: not resumed, although {self._place} has room: {error}")
+                return False
+            self._say(f"{guest.name}: resumed, as the thin pool {self._place} has room")
+        state_file.remove(self._host, guest_state.NO_ROOM_FILE, guest.name)
+        return is_ours
+
+    def _alert(self, problem: str, part: str) -> None:
+        name, here = self._disks[0].pool, self._context.here
+        remedy = (pool_state.MORE_ROOM["drbd"] if part == "data" else pool_state.MORE_METADATA).format(
+            place=self._place
+        )
+        sentence = f"pool {name}: {self._place} on {here} {problem} ({remedy}, or {pool_state.PRUNE_NOW})"
+        self._say(sentence)
+        message = alert.Alert(kind="pool-full", subject=name, sentence=sentence, facts={"node": here})
+        alert.send(self._host, message, seconds=measurement.ALERT_TIMEOUT_S)

@@ -1,0 +1,125 @@
+"""A thin pool that fills up under a guest on DRBD, the ways to make room, and pools that take no new disk."""
+
+from __future__ import annotations
+
+import pytest
+
+from kvmha.tools.block.thin_pools import NO_SPACE_TIMEOUT
+from tests.sim import invariants
+from tests.sim.guests import DROP
+from tests.sim.moments import held
+from tests.sim.pair import NODES, fill_pool, pair
+from tests.sim.tools.lvm import CHUNK, Lvm
+
+UNUSED = "web1-vdb"
+PRUNE = f"pool prune {UNUSED} --now --confirm {UNUSED}"
+
+
+def load_module(world, timeout="60"):
+    """Give the nodes the parameter of dm-thin-pool, without which the watch looks at no pool."""
+    for node in world.nodes.values():
+        node.files.put(NO_SPACE_TIMEOUT, f"{timeout}\n")
+    return world
+
+
+def write_chunks(world, count):
+    """Have another volume of n1's pool take more chunks."""
+    blocks = world.nodes["n1"].part(Lvm).volumes["vg0/other"].blocks
+    blocks.update({chunk: -chunk for chunk in range(len(blocks), len(blocks) + count)})
+
+
+def watch(world):
+    return world.kvmha("n1", "cluster watch", rc=0).out
+
+
+def find_qemu(world):
+    (qemu,) = invariants.find_qemus(world)
+    return qemu
+
+
+def tight_pair():
+    world = load_module(pair())
+    fill_pool(world, "n1", 97)
+    assert "paused" not in watch(world)
+    return world
+
+
+def test_a_guest_is_paused_before_its_pool_is_full_and_goes_on_when_there_is_room():
+    world = tight_pair()
+    qemu = find_qemu(world)
+    assert world.nodes["n1"].files.read(NO_SPACE_TIMEOUT) == b"0\n"
+    write_chunks(world, 25)
+    assert "pool fast: vg0/pool on n1 is nearly full; paused until there is room: web1" in watch(world)
+    world.settle()
+    watch(world)
+    assert (find_qemu(world), qemu.is_executing) == (qemu, False)
+    status = world.kvmha("n2", "status --json").out
+    assert "web1 is paused: the thin pool vg0/pool is nearly full" in status
+    assert "99 % used on n1" in world.kvmha("n1", "status --json").out
+
+    world.nodes["n1"].part(Lvm).pools["vg0/pool"].size *= 2
+    assert "web1: resumed" in watch(world)
+    assert (find_qemu(world), qemu.is_executing) == (qemu, True)
+    assert "% used on" not in world.kvmha("n1", "status").out
+
+
+def test_a_guest_that_an_administrator_has_paused_is_not_resumed():
+    world = tight_pair()
+    world.kvmha("n1", "guest pause web1", rc=0)
+    write_chunks(world, 25)
+    watch(world)
+    world.nodes["n1"].part(Lvm).pools["vg0/pool"].size *= 2
+    watch(world)
+    assert not find_qemu(world).is_executing
+
+
+def test_a_pool_that_has_filled_between_two_looks_is_named_once_and_pauses_nothing():
+    world = load_module(pair(), "300")
+    fill_pool(world, "n1", 100)
+    assert "pool fast: vg0/pool on n1 is full" in watch(world)
+    assert "is full" not in watch(world)
+    assert find_qemu(world).is_executing
+    assert world.nodes["n1"].files.read(NO_SPACE_TIMEOUT) == b"300\n"
+
+
+def test_an_unused_disk_is_deleted_at_once_only_if_that_is_confirmed():
+    world = pair()
+    assert "web1-vdb: in use by web1" in world.kvmha("n1", PRUNE, rc=2).err
+    world.guests.allow("web1", DROP)
+    world.kvmha("n1", "disk remove web1 vdb", rc=0)
+    for wrong in ("--now", f"{UNUSED} --now", f"{UNUSED} --now --confirm web1-vda", "x --now --confirm x"):
+        world.kvmha("n1", f"pool prune {wrong}", rc=2)
+    assert "kept until" in world.kvmha("n1", f"pool prune {UNUSED}", rc=0).out
+    assert "would be deleted" in world.kvmha("n1", f"pool prune {UNUSED} --now --dry-run", rc=0).out
+    for node in NODES:
+        pool = world.nodes[node].part(Lvm).pools["vg1/pool"]
+        pool.size = max(pool.used, CHUNK)
+    assert "pool prune NAME --now --confirm NAME" in world.kvmha("n1", "disk add web1 8M pool=slow", rc=2).err
+    assert f"{UNUSED}: deleted" in world.kvmha("n1", PRUNE, rc=0).out
+    assert [world.nodes[node].part(Lvm).pools["vg1/pool"].used for node in NODES] == [0, 0]
+
+
+def test_a_disk_is_not_deleted_at_once_while_a_node_cannot_look():
+    world = pair()
+    world.guests.allow("web1", DROP)
+    world.kvmha("n1", "disk remove web1 vdb", rc=0)
+    world.nodes["n2"].files.put("/etc/libvirt/qemu/other.xml", "<domain")
+    assert "not known whether something uses it" in world.kvmha("n1", PRUNE, rc=1).err
+
+
+def test_a_disk_that_a_command_is_making_is_not_deleted():
+    world = pair()
+    with held(world, "disk add web1 8M", "create-md") as add:
+        assert world.kvmha("n2", "pool prune web1-vdc --now --confirm web1-vdc").rc
+    assert add.done.rc == 0
+
+
+@pytest.mark.parametrize(
+    ("sector_size", "rc", "message"),
+    [(4096, 2, "512 bytes on n1, 4096 bytes on n2"), (512, 0, "2048.0 GiB is more than all of the pool fast")],
+)
+def test_what_is_against_a_new_disk_is_said(sector_size, rc, message):
+    world = pair()
+    world.nodes["n2"].part(Lvm).pools["vg0/pool"].sector_size = sector_size
+    done = world.kvmha("n1", "disk add web1 2T --dry-run", rc=rc)
+    assert (done.out + done.err).count(message) == 1
