@@ -46,7 +46,7 @@ def cluster(libvirts, monkeypatch):  # noqa: F811
     xml = XML.replace("type='file'", "type='block'").replace("file='/srv/web1.qcow2'", f"dev='{DISK.source}'")
     host.files |= {"/root/web1.xml": xml.encode(), "/proc/meminfo": b"MemTotal: 134217728 kB\n"}
     assert main(["guest", "add", "/root/web1.xml", "--stopped", "--override"], host) == 0
-    for name, value in {"refuse_unready": None, "query_use": (), "query_names": set()}.items():
+    for name, value in {"refuse_unready": None, "check_new_disk": None, "query_use": (), "query_names": set()}.items():
         monkeypatch.setattr(DrbdStorage, name, lambda _pool, value=value: value)
     monkeypatch.setattr(DrbdStorage, "absent", "")
     monkeypatch.setattr(DrbdStorage, "round_size", lambda _pool, size: size)
