@@ -144,8 +144,6 @@ def test_all_starts_and_each_guest_where_it_prefers_to_be(cib, wanted):
         place = starts.pop(guest.name)
         assert guest.prefers in (None, place)
         assert place in (guest.nodes or [node.name for node in wanted.nodes])
-        for disk in guest.disks:
-            assert starts.pop(f"primary-{disk}") == place
     for floating in wanted.floating_ips:
         place = starts.pop(floating.name)
         assert floating.prefers in (None, place)
@@ -167,12 +165,11 @@ def test_a_guest_on_standby_leaves_by_live_migration_and_its_address_goes_with_i
          env={"CIB_file": str(standby)})  # fmt: skip
     moves = {line.split()[1]: line.split() for line in transition("-x", str(standby), "-S")}
     assert moves[guest.name][0] == "Migrate"
-    assert {moves[f"primary-{disk}"][0] for disk in guest.disks} <= {"Migrate"}
     assert moves[floating.name][0] == "Move"
     assert moves[floating.name][-1] == moves[guest.name][-1]
 
 
-def test_a_guest_that_is_moved_goes_live_and_takes_the_right_to_write_its_disks_along(running, wanted):
+def test_a_guest_that_is_moved_goes_live(running, wanted):
     for guest in (guest for guest in wanted.guests if guest.migrate):
         home = re.search(rf"\* {guest.name}\t.*Started (\S+)", told("crm_simulate", "-x", str(running)))[1]
         target = next(name for name in guest.nodes or [node.name for node in wanted.nodes] if name != home)
@@ -181,11 +178,9 @@ def test_a_guest_that_is_moved_goes_live_and_takes_the_right_to_write_its_disks_
         told("crm_resource", "-r", guest.name, "--move", "-N", target, env={"CIB_file": str(moved)})
         lines = transition("-x", str(moved), "-S", "--save-output", str(after))
         found = {line.split()[1]: line.split() for line in lines}
-        ours = {guest.name, *(f"primary-{disk}" for disk in guest.disks)}
-        assert {found[name][-1] for name in ours} == {target}
+        assert found[guest.name][-1] == target
         # A guest that must not meet it may have to make room, and does so live as well.
-        live = [each for each in wanted.guests if each.migrate]
-        names = {name for each in live for name in (each.name, *(f"primary-{disk}" for disk in each.disks))}
+        names = {each.name for each in wanted.guests if each.migrate}
         assert {found[name][0] for name in names & found.keys()} == {"Migrate"}
         assert transition("-x", str(after), "-S") == []
 

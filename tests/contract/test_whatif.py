@@ -131,11 +131,10 @@ def test_an_event_is_judged_in_the_state_that_the_cluster_is_in_by_then(ask):
     assert [fates(answer, phase)["web1"]["before"] != ["n1"] for phase in range(3)] == [False, True, True]
 
 
-def test_standby_moves_a_guest_live_with_the_right_to_write_first(ask):
+def test_standby_moves_a_guest_live(ask):
     code, answer = ask("standby n2")
     assert (code, fates(answer)["web2"]["how"]) == (0, "moves live")
-    arrived = at(answer, "arrive", "primary-web2")["ends"]["usual_s"]
-    assert arrived <= at(answer, "move away", "web2")["begins"]["usual_s"]
+    assert at(answer, "move away", "web2")["ends"]["usual_s"] <= at(answer, "arrive", "web2")["begins"]["usual_s"]
 
 
 def test_a_lost_disk_makes_the_guest_leave_live(ask):

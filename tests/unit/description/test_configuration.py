@@ -332,12 +332,7 @@ def test_a_guest_runs_on_its_nodes_only():
 DISK = "drbd: [{name: d1, minor: 0, disk: /dev/d1, port: 7788, nodes: [n1, n2]%s}]\n"
 
 
-def with_roles(text):
-    return (
-        text.replace("replication: {", "replication: {primary: resource, ")
-        if "replication: {" in text
-        else text + "replication: {primary: resource}\n"
-    )
+ROLES = "replication: {primary: resource}\n"
 
 
 def test_a_guest_names_its_disks_whatever_its_options_say():
@@ -349,7 +344,7 @@ def test_a_guest_names_its_disks_whatever_its_options_say():
 
 
 def test_a_guest_follows_the_primary_role_of_its_disk():
-    found = made(with_roles(GUEST % ", disks: [d1]" + DISK % ""))
+    found = made(GUEST % ", disks: [d1]" + DISK % "" + ROLES)
     pairs = {(each.resource, each.with_resource) for each in found.constraints if isinstance(each, Colocation)}
     orders = {(each.first, each.then) for each in found.constraints if isinstance(each, Order) and each.first}
     assert pairs == {("primary-d1", "drbd-d1-clone"), ("web1", "primary-d1")}
@@ -371,7 +366,7 @@ def test_a_ticket_holds_a_guest_and_the_disk_that_it_writes_to():
   {here: a, nic: br0, cidr_netmask: 24, sites: [{name: a, address: 10.9.0.1}, {name: b, address: 10.9.1.1}],
    arbitrators: [10.9.2.1], tickets: [{name: t1, loss_policy: stop}]}
 """
-    constraints = made(with_roles(GUEST % ", disks: [d1], ticket: t1" + DISK % "" + booth)).constraints
+    constraints = made(GUEST % ", disks: [d1], ticket: t1" + DISK % "" + booth + ROLES).constraints
     needs = [each for each in constraints if each.id.endswith("-needs-booth")]
     assert [(each.resource, each.is_on_any_node) for each in needs] == [("primary-d1", True), ("web1", True)]
     found = [each for each in constraints if isinstance(each, Ticket)]

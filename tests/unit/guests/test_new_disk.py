@@ -32,9 +32,9 @@ def host():
 
 @pytest.fixture
 def described(checkout):
-    """The example of a pair, whose first DRBD resource is web4."""
+    """The example of a pair with DRBDPrimary resources, whose first DRBD resource is web4."""
     path = checkout / "cluster-templates/two-node/cluster.yaml"
-    example = cluster_yaml.parse(path.read_text(), str(path))
+    example = cluster_yaml.parse(path.read_text().replace("# primary: resource", "primary: resource"), str(path))
     return example.replace(drbd=(example.drbd[0].replace(name="web4", minor=7),))
 
 

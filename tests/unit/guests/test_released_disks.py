@@ -1,4 +1,4 @@
-"""The constraints of a guest to the Primary roles of DRBD, as its disks come and go."""
+"""The constraints of a guest to its DRBD disks, as they come and go."""
 
 from __future__ import annotations
 
@@ -29,9 +29,11 @@ def definition(source):
             "<target dev='vda'/></disk></devices></domain>")  # fmt: skip
 
 
+@pytest.mark.parametrize(("form", "needed"), [("guest", "drbd-{}-clone"), ("resource", "primary-{}")])
 @pytest.mark.parametrize("guests", ["", "guests: [{name: web1}]", "guests: [{name: web1, disks: [old]}]"])
-def test_a_guest_stays_tied_to_a_disk_until_that_is_released(guests):
-    bare, described = (cluster_yaml.parse(DESCRIPTION + text, "cluster.yaml") for text in ("", guests))
+def test_a_guest_stays_tied_to_a_disk_until_that_is_released(guests, form, needed):
+    head, old, new = f"{DESCRIPTION}replication: {{primary: {form}}}\n", needed.format("old"), needed.format("new")
+    bare, described = (cluster_yaml.parse(head + text, "cluster.yaml") for text in ("", guests))
     cluster = ClusterInMemory(render.render_cib(bare))
     root = cluster.root
 
@@ -46,9 +48,9 @@ def test_a_guest_stays_tied_to_a_disk_until_that_is_released(guests):
 
     empty = cib.load(cib.format_tree(root))
     change.plan_addition(cluster, empty, bare, definition("/dev/drbd1"), (), source="web1", author=AUTHOR).apply(root)
-    assert store("/dev/drbd2", ()) == {"primary-old", "primary-new"}
-    assert store("/dev/drbd2", ["old"]) == {"primary-new"}
-    assert store("/dev/vg0/other", ()) == {"primary-new"}
+    assert store("/dev/drbd2", ()) == {old, new}
+    assert store("/dev/drbd2", ["old"]) == {new}
+    assert store("/dev/vg0/other", ()) == {new}
     assert store("/dev/vg0/other", ["new"]) == set()
 
 
