@@ -44,11 +44,13 @@ def _read_things(host: Host, xml: str) -> NodeThings:
 
 
 def find_objections(
-    host: Host, name: str, xml: str, after: str, *, here: str, online: Collection[str], previous: str = ""
-) -> Iterator[str]:
+    host: Host, name: str, xml: str, after: str, *, here: str, online: Collection[str], previous: str = "",
+    planned: Collection[str] = (),
+) -> Iterator[str]:  # fmt: skip
     """Yield the disks and secrets of a guest that differ between its nodes in the configuration ``after``.
 
     Those of its ``previous`` definition are no objection. Other nodes are asked as far as root can log in there.
+    ``planned`` are the disks that a pool is about to make.
     """
     own, known = _read_things(host, xml), _read_things(host, previous) if previous else NodeThings()
     new_places = {path: place for path, place in own.places.items() if place and path not in known.places}
@@ -59,7 +61,7 @@ def find_objections(
     allowed, paths = facts.allowed_nodes(name), facts.mounts.leave_out(name, new_places)
     if len(allowed) < 2:
         return
-    in_pools = {disk.source for disk in pool_disks.read(cib.parse(after)).values()}
+    in_pools = {*planned, *(disk.source for disk in pool_disks.read(cib.parse(after)).values())}
     answers = {here: own} if here in allowed else {}
     # A pool looks at its storage itself, and of this node's own there is no more to learn.
     if labels or not answers or any(path not in in_pools and paths[path] != disk_places.OWN for path in paths):

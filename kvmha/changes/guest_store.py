@@ -82,7 +82,7 @@ class GuestStore:
         """Tell whether there is anything to change. Raises UserError if something is against it.
 
         ``objections`` are those that the command has found itself; ``future_files`` are those that it would make.
-        The nodes and the room are not asked again for a guest that ``is_admitted``.
+        The agent, the nodes and the room are not asked again for a guest that ``is_admitted``.
         """
         root = self.live.copy_tree()
         unstored = planned.apply(root)
@@ -179,8 +179,8 @@ class GuestStore:
                 )
             )
         yield from conflicts.find_objections(self.host, before.text, after.text, warn=options.report, name=name)
-        yield from safety.find_refused_options(self.host, (planned.guest,), before.records, after.records)
         if not is_admitted:
+            yield from safety.find_refused_options(self.host, (planned.guest,), before.records, after.records)
             yield from self.find_node_objections(planned, after, future_files)
         if planned.resource.differences and not is_admitted:
             yield from self.find_lacks_of_room(planned, after, future_files)
@@ -203,6 +203,8 @@ class GuestStore:
             self.host, name, planned.stored.xml, after.text,
             here=safety.own_node(self.host, self.status), online=safety.list_online(self.status),
             previous=planned.previous.xml if planned.previous and earlier.nodes == planned.guest.nodes else "",
+            # Only a new guest gets a file outside the pools.
+            planned=future_files if planned.previous else (),
         )  # fmt: skip
 
     def find_lacks_of_room(self, planned: GuestChange, after: Document, future_files: Collection[str]) -> Iterable[str]:

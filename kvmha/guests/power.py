@@ -21,7 +21,7 @@ from kvmha.operations import guest_watch, unfinished
 from kvmha.operations.frame import UnfinishedError
 from kvmha.policy.claims import CONTROL, STOP
 from kvmha.record import Record
-from kvmha.tools.pacemaker import cib, crm_resource, crm_simulate
+from kvmha.tools.pacemaker import cib, crm_resource, crm_simulate, rest
 from kvmha.tools.pacemaker.cib import kept_stopped, move_constraint, target_role
 
 TYPE_CHECKING = False
@@ -147,7 +147,8 @@ class GuestPower:
             self._wait_while_stopping()
             change = change.replace(ended=running.query_ending())
         # It may have been about to start.
-        crm_resource.wait_idle(self._host, timeout=self._timeout_s)
+        if rest.wait_briefly(self._host) is None:
+            crm_resource.wait_idle(self._host, timeout=self._timeout_s)
         seen = self._query()
         if seen is not None and seen.nodes:
             raise self._still_running_error()
@@ -224,11 +225,13 @@ class GuestPower:
     def _check_others(self, after: Document, verb: str) -> None:
         """Report what cannot run without the guest; another guest is an objection."""
         live, host = self._live.records, self._host
-        before, then = (
-            {change.subject.partition(":")[0] for change in changes if change.action in ("stop", "restart", "move")}
-            for changes in (crm_simulate.simulate(host, each.text).disruptions() for each in (self._live, after))
-        )
-        others = sorted(then - before - {self._name})
+
+        def list_stopping(document: Document) -> set[str]:
+            changes = crm_simulate.simulate(host, document.text).disruptions()
+            return {each.subject.partition(":")[0] for each in changes if each.action in ("stop", "restart", "move")}
+
+        then = list_stopping(after) - {self._name}
+        others = sorted(then - list_stopping(self._live)) if then else []
         guests = {resource.id for resource in live.primitives() if resource.agent in GUEST_AGENTS}
         self._store.refuse([f"{other}: {verb} with {self._name}" for other in others if other in guests])
         if others:

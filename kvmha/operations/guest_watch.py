@@ -10,8 +10,8 @@ from kvmha.admission.safety import query_status
 from kvmha.gather import cluster_source, stopped_resources
 from kvmha.policy.cluster_snapshot import REDUCED
 from kvmha.record import Record
-from kvmha.tools.pacemaker import cib, promotion_constraints
-from kvmha.tools.pacemaker.cib import node_status
+from kvmha.tools.pacemaker import cib, promotion_constraints, rest
+from kvmha.tools.pacemaker.cib import node_status, target_role
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -46,6 +46,15 @@ def wait_for_start(host: Host, guest: str, *, timeout: float, may_be_stopped: bo
 
     With ``may_be_stopped`` it is no error if the configuration keeps it stopped.
     """
+    # Only a good end is taken from the quick look: what a failure needs may still be on its way.
+    if (document := rest.wait_briefly(host)) is not None:
+        seen = query_status(host).resource(guest)
+        resource = document.records.resource(guest)
+        if seen is not None and resource is not None and not seen.is_failed and not seen.pending:
+            if seen.nodes:
+                return Start(node=seen.nodes[0])
+            if may_be_stopped and target_role.is_stopped(document.records, resource):
+                return Start()
     if may_be_stopped:
         down = stopped_resources.wait_for_stopped(host, timeout=timeout)
         reason = next((resource.said for resource in down if resource.name == guest), "")

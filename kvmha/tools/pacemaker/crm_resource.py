@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from kvmha.host import CommandFailed
-from kvmha.tools.pacemaker import crmadmin
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -48,15 +47,14 @@ def set_utilization(host: Host, resource: str, name: str, value: int, timeout: f
 def wait_idle(host: Host, *, timeout: float) -> None:
     """Wait until the cluster has nothing to do any more. Raises CommandError when that takes longer.
 
-    Its exit code is then 124.
+    Its exit code is then 124. It sleeps two seconds before each look, also before the first (wait_till_stable in
+    crm_resource_runtime.c, 2.1 and 3.0). That covers a change which is still on its way; ``rest`` is for any other.
 
     Since version 2.1.7 crm_resource also waits for what has begun, and Pacemaker keeps the record of a begun monitor
     whose first result is not 0 (pull requests 3256 and 3041 of ClusterLabs/pacemaker). Beside a guest that runs with a
     reduced service (190) it would wait in vain, with no action in its list; earlier versions look at that list alone.
     """
     until = host.now() + timeout
-    # crm_resource sleeps two seconds between its looks, and most transitions are shorter.
-    crmadmin.wait_while_at_work(host, timeout=min(timeout, WAIT_STEP_S))
     while True:
         step = max(min(until - host.now(), WAIT_STEP_S), 1.0)
         done = host.run(PROGRAM, "--wait", f"--timeout={int(step)}s", timeout=step + 10.0, ok=(0, TIMED_OUT))

@@ -15,10 +15,12 @@ PROGRAM = "crmadmin"
 
 DC_ARGV = (PROGRAM, "--dc_lookup", "--output-as=xml")
 
+IDLE = "S_IDLE"
+
 AT_WORK = ("S_POLICY_ENGINE", "S_TRANSITION_ENGINE")
 """The states in which it plans a transition, and carries it out."""
 
-POLL_S, ANSWER_TIMEOUT_S = 0.05, 2.0
+POLL_S, ANSWER_TIMEOUT_S = 0.2, 2.0
 
 BEGIN_S = 0.3
 """After a change the controller stays idle for the transition-delay, which is 250 ms in the templates."""
@@ -29,21 +31,24 @@ def status_argv(node: str) -> tuple[str, ...]:
     return (PROGRAM, f"--status={node}", "--output-as=xml")
 
 
-def wait_while_at_work(host: Host, *, timeout: float) -> None:
-    """Wait for the end of a transition that runs or is about to. That proves nothing: it also ends without answer."""
+def wait_until_idle(host: Host, *, timeout: float) -> bool:
+    """Wait for the end of a transition that runs or is about to; tell whether the controller has said that it is idle.
+
+    That proves nothing: a slow one may not have begun yet.
+    """
     if host.which(PROGRAM) is None:
-        return
+        return False
+    due_at = host.now() + BEGIN_S
     with contextlib.suppress(CommandError):
         node = _query(host, DC_ARGV, "node_name")
-        due_at = host.now() + BEGIN_S
+        host.sleep(max(due_at - host.now(), 0.0))
         for _ in host.poll(timeout, POLL_S) if node else ():
             began = host.now()
-            if _query(host, status_argv(node), "state") in AT_WORK:
-                due_at = began
-            elif began >= due_at:
-                return
-            # A slow node keeps two thirds of its time for the transition.
-            host.sleep(2 * (host.now() - began))
+            if (state := _query(host, status_argv(node), "state")) not in AT_WORK:
+                return state == IDLE
+            # A slow node keeps half of its time for the transition.
+            host.sleep(max(host.now() - began - POLL_S, 0.0))
+    return False
 
 
 def _query(host: Host, argv: tuple[str, ...], attribute: str) -> str:

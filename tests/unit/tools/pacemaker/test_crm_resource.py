@@ -36,11 +36,11 @@ def test_a_guest_whose_first_monitor_reported_a_reduced_service_is_not_waited_fo
     assert host.now() == begun + 10.0
 
 
-@pytest.mark.parametrize(("busy_s", "rc", "waited_s"),
-                         [(0.6, 0, 0.6), (99.0, 0, 10.0), (0.0, 0, 0.3), (99.0, 102, 0.0)],
+@pytest.mark.parametrize(("busy_s", "rc", "waited_s", "is_idle"),
+                         [(0.6, 0, 0.7, True), (99.0, 0, 10.3, False), (0.0, 0, 0.3, True), (99.0, 102, 0.3, False)],
                          ids=["short", "long", "none", "no-answer"])  # fmt: skip
-def test_crm_resource_is_asked_when_a_short_transition_has_ended(busy_s, rc, waited_s):
-    host, wait = FakeHost(), ("crm_resource", "--wait", "--timeout=10s")
+def test_the_controller_tells_when_a_short_transition_has_ended(busy_s, rc, waited_s, is_idle):
+    host = FakeHost()
     host.which, begun = lambda program: program, host.now()
 
     def answer():
@@ -48,9 +48,9 @@ def test_crm_resource_is_asked_when_a_short_transition_has_ended(busy_s, rc, wai
         state = "S_TRANSITION_ENGINE" if 0.24 < host.now() - begun < busy_s else "S_IDLE"
         return rc, f'<crmd node_name="n2" state="{state}" result="ok"/>', ""
 
-    host.commands |= {crmadmin.DC_ARGV: '<dc node_name="n2"/>', crmadmin.status_argv("n2"): answer, wait: ""}
-    crm_resource.wait_idle(host, timeout=600.0)
-    assert (host.ran[-1], host.now() - begun) == (wait, pytest.approx(waited_s, abs=0.06))
+    host.commands |= {crmadmin.DC_ARGV: '<dc node_name="n2"/>', crmadmin.status_argv("n2"): answer}
+    assert crmadmin.wait_until_idle(host, timeout=10.0) == is_idle
+    assert host.now() - begun == pytest.approx(waited_s, abs=0.06)
 
 
 def test_actions_to_come_are_waited_for():

@@ -1,0 +1,42 @@
+"""See that the cluster has come to rest after a change of its configuration, without the sleep of crm_resource."""
+
+from __future__ import annotations
+
+from kvmha.errors import UserError
+from kvmha.host import CommandError
+from kvmha.tools.pacemaker import cib, crm_simulate, crmadmin
+from kvmha.tools.pacemaker.cib import node_status
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from kvmha.host import Host
+
+WAIT_S, LOOKS = 10.0, 3
+"""For so long a transition is waited for, and for so many in a row. Beside more, two seconds do not count."""
+
+
+def wait_briefly(host: Host) -> cib.Document | None:
+    """Return the CIB once the controller is idle and the scheduler has nothing to do; None if that is not seen soon.
+
+    The caller then waits with ``crm_resource.wait_idle``, which asks the scheduler the same.
+    """
+    try:
+        for _ in range(LOOKS):
+            if not crmadmin.wait_until_idle(host, timeout=WAIT_S):
+                break
+            if is_at_rest(host, document := cib.query_document(host)):
+                return document
+    except (OSError, CommandError, UserError):
+        pass
+    return None
+
+
+def is_at_rest(host: Host, document: cib.Document) -> bool:
+    """Tell whether no action has begun in a CIB, and the scheduler plans none. Raises CommandError, UserError."""
+    # The record of a begun monitor stays if its first result is not 0.
+    results = node_status.operation_results(document.root)
+    if any(result.rc == node_status.PENDING and not result.interval_ms for result in results):
+        return False
+    with crm_simulate.temporary_folder() as folder:
+        # With a placement strategy even an empty transition has pseudo actions.
+        return not any(action.is_real for action in crm_simulate.transition(host, document.text, folder=folder).graph)
