@@ -72,6 +72,7 @@ def open_running_view(
     without: tuple[str, ...] = (),
     freeze: bool = True,
     reserve: int = RESERVE,
+    on_planned: Callable[[], None] = lambda: None,
 ) -> Iterator[tuple[GuestView, Callable[..., None]]]:
     """Give a view of a guest that runs on this node, and end it in any case.
 
@@ -80,15 +81,16 @@ def open_running_view(
 
     ``without`` are disks that are left out, by their targets. The caller makes sure that this node makes only one
     view at a time: what another process left is ended. A body that ends without an error says that the
-    view was stored; the next one may then count from it.
+    view was stored; the next one may then count from it. ``on_planned`` is called before the first change.
 
     Raises ViewError, ViewInterruptedError, LibvirtError.
     """
-    libvirt, folder = GuestBackup(host, uri, lambda: LONGEST), _find_folder(host, guest)
-    if _has_old_job(libvirt, guest, folder):
+    libvirt, folder, disks, has_old_job = check_running_view(host, guest, uri=uri, without=without, reserve=reserve)
+    on_planned()
+    if has_old_job:
         _abort(host, libvirt, guest)
-    _remove_old_scratch(host, folder)
-    disks = _find_disks(libvirt, guest, without)
+    for path in _list_old_scratch(folder):
+        host.remove(path)
     watch = _Watch(host, uri, guest, folder, disks, reserve)
     watch.check_room()
     tracker = ChangeTracker(host, uri, lambda: LONGEST, guest, base.checkpoint if base is not None else "")
@@ -110,15 +112,18 @@ def open_running_view(
             _clean_up(host, libvirt, guest, folder, tracker, is_stored=is_stored)
 
 
-def check_running_view(host: Host, guest: GuestIdentity, *, uri: str = URI, without: tuple[str, ...] = ()) -> None:
-    """Raise what ``open_running_view`` raises before it starts the job; change nothing."""
+def check_running_view(
+    host: Host, guest: GuestIdentity, *, uri: str = URI, without: tuple[str, ...] = (), reserve: int = RESERVE
+) -> tuple[GuestBackup, str, tuple[RunningDisk, ...], bool]:
+    """Check and plan a view; return libvirt, the guest's folder, its disks, and whether an old job is to be ended."""
     libvirt, folder = GuestBackup(host, uri, lambda: LONGEST), _find_folder(host, guest)
     has_old_job = _has_old_job(libvirt, guest, folder)
     disks = _find_disks(libvirt, guest, without)
     # The scratch files of an old job take room that the backup would get back.
-    if not has_old_job:
-        _Watch(host, uri, guest, folder, disks, RESERVE).check_room()
+    if not has_old_job and not _list_old_scratch(folder):
+        _Watch(host, uri, guest, folder, disks, reserve).check_room()
     definition_files(host, libvirt, guest)
+    return libvirt, folder, disks, has_old_job
 
 
 def _find_folder(host: Host, guest: GuestIdentity) -> str:
@@ -160,13 +165,12 @@ def _has_old_job(libvirt: GuestBackup, guest: GuestIdentity, folder: str) -> boo
     return socket is not None
 
 
-def _remove_old_scratch(host: Host, folder: str) -> None:
-    """Remove the scratch files that a power cut has left, also in the folders of other guests.
+def _list_old_scratch(folder: str) -> list[str]:
+    """Return the scratch files that a power cut has left, also in the folders of other guests.
 
     After a boot libvirt may give a guest the same folder again, and begins no job whose scratch file exists.
     """
-    for path in glob.glob(scratch_path(f"{glob.escape(os.path.dirname(folder))}/*", "*")):
-        host.remove(path)
+    return glob.glob(scratch_path(f"{glob.escape(os.path.dirname(folder))}/*", "*"))
 
 
 def _abort(host: Host, libvirt: GuestBackup, guest: GuestIdentity) -> None:

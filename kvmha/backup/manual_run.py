@@ -46,7 +46,7 @@ def back_up_guests(
     chosen, access = names or [name for name in all_names if settings.of_guest(name).every_s], NodeAccess(host)
     options = [*["--full"] * is_full, *["--override"] * override, *["--dry-run"] * is_dry_run]
     make = functools.partial(run.back_up_guest, request=BackupRequest(is_full=is_full, is_by_hand=True), say=say)
-    order = schedule.RunOrder(make=make, check=run.check_guest, override=override, is_dry_run=is_dry_run)
+    order = schedule.RunOrder(make=make, override=override, is_dry_run=is_dry_run)
     for guest in [guest for guest in snapshot.guests if guest.name in chosen]:
         node, obstacle = backup_plan.choose_node(snapshot, guest) if guest.nodes else (access.here, "")
         if obstacle:

@@ -11,7 +11,6 @@ import json
 
 from kvmha import system_log
 from kvmha.backup.backup_job import definition_files
-from kvmha.backup.schedule import InterruptedBackup
 from kvmha.errors import UserError
 from kvmha.gather import cluster_source
 from kvmha.guest_data import snapshot_volumes, thin_replicas
@@ -24,6 +23,7 @@ from kvmha.nodes import own_name
 from kvmha.policy import backup_plan
 from kvmha.policy.disk_snapshots import BACKUP, KEEP_LIMIT_PERCENT
 from kvmha.policy.stored_backups import Backup
+from kvmha.pools import held_disks
 from kvmha.record import plain
 from kvmha.repositories import cluster_records
 from kvmha.repositories.catalog import find_backups
@@ -59,14 +59,19 @@ ANSWERED_COST = ("bytes_read", "bytes_stored", "seconds")
 WATCH_INTERVAL_S, POOL_INTERVAL_S = 1.0, 30.0
 
 
+class InterruptedBackup(Exception):
+    """The cluster needed the node that read a backup for another one; it is made again as soon as it can be."""
+
+
 def back_up_by_peer(
     host: Host, guest: str, identity: GuestIdentity, uri: str, own: GuestBackupSettings,
     cluster_files: Callable[[bool], dict[str, bytes]], request: BackupRequest = USUAL, *, is_prepared: bool = False,
+    on_planned: Callable[[], None] = lambda: None,
 ) -> tuple[str, Backup, BackupCost] | None:  # fmt: skip
     """Have another node back up a guest that runs here; return that node and the backup, or None if no node can.
 
     ``cluster_files`` is told whether the file systems were frozen; ``is_prepared`` says that the repository's index was
-    just checked. Raises InterruptedBackup.
+    just checked; ``on_planned`` is called before the first change. Raises InterruptedBackup.
     """
     try:
         libvirt = GuestBackup(host, uri, lambda: thin_replicas.TIMEOUT_S)
@@ -76,6 +81,7 @@ def back_up_by_peer(
         maker, peers = prepared
         nodes, disks, files = maker.nodes, maker.disks, definition_files(host, libvirt, identity)
         frozen = FrozenGuest(host, libvirt, identity, uri) if own.freeze and has_agent(libvirt, identity) else None
+        on_planned()
         at = host.wall_clock()
         new = maker.create(guest, BACKUP, frozen)
         with _only_base([nodes[name] for name in new.nodes], guest, new.snapshot.id):
@@ -95,17 +101,9 @@ def back_up_by_peer(
         return None
     except (CommandError, UserError) as error:
         text = f"{guest}: its own node reads the disks for the backup: {error}"
-        system_log.write("kvmha", text, fields={"EVENT": "backup", "GUEST": guest, "NODE": own_name(host)})
+        if not held_disks.is_dry_run():
+            system_log.write("kvmha", text, fields={"EVENT": "backup", "GUEST": guest, "NODE": own_name(host)})
         return None
-
-
-def has_reader(host: Host, guest: str, identity: GuestIdentity, uri: str, own: GuestBackupSettings) -> bool:
-    """Tell whether ``back_up_by_peer`` would find a node that reads the disks; change nothing."""
-    libvirt = GuestBackup(host, uri, lambda: thin_replicas.TIMEOUT_S)
-    try:
-        return _prepare_snapshot(host, libvirt, guest, identity, own) is not None
-    except (CommandError, UserError):
-        return False
 
 
 def _prepare_snapshot(

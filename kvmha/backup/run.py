@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import contextlib
 import functools
 
 from kvmha import system_log
-from kvmha.backup.backup_job import URI, Base, check_running_view, open_running_view
-from kvmha.backup.peer_backup import CHECKPOINT, back_up_by_peer, has_reader
+from kvmha.backup.backup_job import URI, Base, open_running_view
+from kvmha.backup.peer_backup import CHECKPOINT, back_up_by_peer
 from kvmha.guest_data import live_cluster
-from kvmha.guest_data.stopped_disks import check_stopped_view, open_stopped_view
+from kvmha.guest_data.stopped_disks import open_stopped_view
 from kvmha.nodes import own_name
 from kvmha.operations.progress import say_nothing
 from kvmha.policy.backup_records import BackupRecord
@@ -46,6 +47,27 @@ def back_up_guest(
     paused after its shutdown. Raises ViewInterruptedError or InterruptedBackup if the cluster needed the guest or the
     node that reads; UserError, CommandError.
     """
+    return _back_up(host, settings, guest, request, say, paused)
+
+
+def check_guest(host: Host, settings: BackupSettings, guest: str) -> None:
+    """Run a backup until its first change, and raise what it raises until then."""
+    with contextlib.suppress(_PlannedError):
+        _back_up(host, settings, guest, USUAL, say_nothing, None, ends_after_plan=True)
+
+
+class _PlannedError(Exception):
+    """Ends a backup that has passed its checks."""
+
+
+def _back_up(
+    host: Host, settings: BackupSettings, guest: str, request: BackupRequest, say: Say, paused: Preparation | None,
+    *, ends_after_plan: bool = False,
+) -> BackupRecord:  # fmt: skip
+    def on_planned() -> None:
+        if ends_after_plan:
+            raise _PlannedError
+
     document = cib.query_document(host)
     own, repository = settings.of_guest(guest), open_repository(host, settings)
     refuse_missing_programs(host)
@@ -58,12 +80,25 @@ def back_up_guest(
     if identity is not None and may_peer_read:
         uri = live_cluster.find_params(document, guest).get("hypervisor") or URI
         result = back_up_by_peer(
-            host, guest, identity, uri, own, cluster_files, request, is_prepared=paused is not None
+            host,
+            guest,
+            identity,
+            uri,
+            own,
+            cluster_files,
+            request,
+            is_prepared=paused is not None,
+            on_planned=on_planned,
         )
     if result is None:
         # Only the very last one can be a base; whether it counts is seen when the view is stored.
-        last = next(reversed(find_backups(repository, guest)), None) if paused is None else paused.last
-        with _open_view(host, document, last, guest, identity, own) as (view, check):
+        last = paused.last if paused is not None else None
+        # The first backup makes its repository only after the plan.
+        if paused is None and not ends_after_plan:
+            last = next(reversed(find_backups(repository, guest)), None)
+        with _open_view(host, document, last, guest, identity, own, on_planned) as (view, check):
+            # The view of a stopped guest changes nothing.
+            on_planned()
             is_frozen = view.frozen or (paused is not None and paused.was_frozen)
             view = view.replace(guest=guest, frozen=is_frozen, files={**view.files, **cluster_files(is_frozen)})
             confirm = functools.partial(check, is_last=True)
@@ -84,20 +119,6 @@ def back_up_guest(
     )  # fmt: skip
 
 
-def check_guest(host: Host, settings: BackupSettings, guest: str) -> None:
-    """Raise what ``back_up_guest`` raises before it reads the disks; change nothing."""
-    document, own = cib.query_document(host), settings.of_guest(guest)
-    refuse_missing_programs(host)
-    identity, uri = (
-        live_cluster.find_running_guest(host, document, guest),
-        live_cluster.find_params(document, guest).get("hypervisor") or URI,
-    )
-    if identity is None:
-        check_stopped_view(host, guest, live_cluster.read_definition(host, document, guest), without=own.without)
-    elif not has_reader(host, guest, identity, uri, own):
-        check_running_view(host, identity, uri=uri, without=own.without)
-
-
 def _open_view(
     host: Host,
     document: Document,
@@ -105,6 +126,7 @@ def _open_view(
     guest: str,
     identity: GuestIdentity | None,
     own: GuestBackupSettings,
+    on_planned: Callable[[], None],
 ) -> OpenView:
     """Return the context with the guest's view, from its QEMU if that runs here. Raises UserError, CommandError."""
     params = live_cluster.find_params(document, guest)
@@ -114,4 +136,6 @@ def _open_view(
         return open_stopped_view(host, guest, definition, without=own.without, params=params, base=last_id)
     base = Base(id=last.id, checkpoint=last.checkpoint) if last is not None and last.checkpoint else None
     uri = params.get("hypervisor") or URI
-    return open_running_view(host, identity, uri=uri, base=base, without=own.without, freeze=own.freeze)
+    return open_running_view(
+        host, identity, uri=uri, base=base, without=own.without, freeze=own.freeze, on_planned=on_planned
+    )

@@ -6,6 +6,8 @@ import contextlib
 import time
 
 from kvmha.backup import node_work
+from kvmha.backup.peer_backup import InterruptedBackup
+from kvmha.backup.run import check_guest
 from kvmha.errors import UserError
 from kvmha.facts.records import GUEST_AGENTS
 from kvmha.gather import cluster_source
@@ -36,10 +38,6 @@ if TYPE_CHECKING:
     MakeBackup = Callable[[Host, BackupSettings, str], BackupRecord]
 
 
-class InterruptedBackup(Exception):
-    """The cluster needed the node that read a backup for another one; it is made again as soon as it can be."""
-
-
 class BackupOutcome(Record):
     """What came of one backup."""
 
@@ -57,8 +55,6 @@ class RunOrder(Record):
     """How a backup is asked for."""
 
     make: MakeBackup
-    check: Callable[[Host, BackupSettings, str], None] | None = None
-    """For a dry run: the checks with which ``make`` begins."""
     kind: str = READ
     """Of its claim."""
     override: bool = False
@@ -140,8 +136,7 @@ def _back_up(host: Host, operation: Operation, known: ClusterBackups, guest: str
         try:
             foreign = repository.refuse_foreign(host, known, guest, override=order.override)
             if not operation.proceed():
-                if order.check is not None:
-                    order.check(host, settings, guest)
+                check_guest(host, settings, guest)
                 return BackupOutcome(guest=guest)
             stack.enter_context(node_work.marked_backup(host, guest))
             if repository.is_first_backup(known):

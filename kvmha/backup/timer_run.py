@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from kvmha.host import Host
 
 
-ORDER = schedule.RunOrder(make=run.back_up_guest, check=run.check_guest, is_by_timer=True)
+ORDER = schedule.RunOrder(make=run.back_up_guest, is_by_timer=True)
 
 STEP_S = 60
 """Seconds between the moments at which a rest is tested; a window is open for that long at least."""

@@ -43,25 +43,20 @@ def open_stopped_view(
     watch = StartWatch(host, guest)
     identity, at = parse_identity(definition.encode()), host.wall_clock()
     _refuse_writers(host, guest)
-    read = (disk for target, disk in parse_hard_disks(definition).items() if target not in without)
-    with held_disks.hold_disks(host, read), serve_disks(host, guest, definition, without) as disks:
+    read = {target: disk for target, disk in parse_hard_disks(definition).items() if target not in without}
+    # A dry run promotes no replica, and so cannot open one.
+    sizes = held_disks.query_closed(host, (disk.path for disk in read.values())) if held_disks.is_dry_run() else {}
+    closed = tuple(target for target, disk in read.items() if disk.path in sizes)
+    with held_disks.hold_disks(host, read.values()), contextlib.ExitStack() as stack:
+        disks: tuple[DiskView, ...] = ()
+        if not closed or len(closed) < len(read):
+            disks = stack.enter_context(serve_disks(host, guest, definition, (*without, *closed)))
         try:
             files = read_stopped_guest_files(host, guest, params or {}, definition)
         except OSError as error:
             raise ViewError(guest, f"cannot read {error.filename}: {error.strerror}") from None
         # Nobody has noted whether it was shut down or switched off.
         yield GuestView(guest=guest, uuid=identity.uuid, disks=disks, files=files, base=base, at=at), watch.check
-
-
-def check_stopped_view(host: Host, guest: str, definition: str, *, without: tuple[str, ...] = ()) -> None:
-    """Raise what ``open_stopped_view`` raises of the cluster and the disks; change nothing."""
-    _refuse_writers(host, guest)
-    paths = {target: disk.path for target, disk in parse_hard_disks(definition).items() if target not in without}
-    sizes = held_disks.query_closed(host, paths.values())
-    closed = [target for target, path in paths.items() if path in sizes]
-    is_all_closed = bool(closed) and len(closed) == len(paths)
-    with contextlib.nullcontext() if is_all_closed else serve_disks(host, guest, definition, (*without, *closed)):
-        StartWatch(host, guest)
 
 
 def _refuse_writers(host: Host, guest: str) -> None:
