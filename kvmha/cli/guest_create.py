@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from kvmha.cli.change_options import make_options
+from kvmha.cli.messages import check_confirmation
 from kvmha.cli.output import ChangeReport, print_progress, start_report
 from kvmha.guests import clone, create
 from kvmha.record import plain
@@ -28,6 +29,7 @@ def run_verb(args: argparse.Namespace, host: Host) -> int:
         )  # fmt: skip
         made = clone.clone_guest(host, order, options)
         return _print_addition(made.addition, report, origin=args.origin, not_renewed=made.not_renewed)
+    check_confirmation(args.guest, args.guest if args.confirm is None else args.confirm)
     addition = create.create_guest(
         host, args.guest, args.fields, options, is_overwritten=args.overwrite, is_stopped=args.stopped,
         timeout_s=args.timeout * 60.0,

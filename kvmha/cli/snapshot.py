@@ -8,6 +8,7 @@ import time
 
 from kvmha.cli import output
 from kvmha.cli.backup_choice import confirm_loss
+from kvmha.cli.messages import check_confirmation
 from kvmha.cli.output import start_report
 from kvmha.gather import cluster_source
 from kvmha.nodes import own_name
@@ -99,6 +100,7 @@ def _format_row(listed: ListedSnapshot) -> tuple[str, ...]:
 
 def remove(args: argparse.Namespace, host: Host) -> int:
     """Remove a snapshot from all nodes, and from the guest's images."""
+    check_confirmation(args.guest, args.guest if args.confirm is None else args.confirm)
     cluster = cluster_source.gather_live_snapshot(host)
     listed = ClusterSnapshots(host, cluster, args.guest)
     if any(row.is_in_images and row.snapshot.id == args.id for row in listed.snapshots):

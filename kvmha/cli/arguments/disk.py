@@ -49,7 +49,7 @@ def add(subparsers: Any) -> None:
         "ever if kvmha has not made it.",
     )  # fmt: skip
     removing.add_argument(
-        "--timeout", metavar="SECONDS", type=seconds, default=30,
+        "--timeout", "--wait", metavar="SECONDS", type=seconds, default=30,
         help="how long to wait for the guest to release the disk (default: 30)",
     )  # fmt: skip
     for verb in (adding, moving, removing):

@@ -25,7 +25,8 @@ def add_verbs(verbs: Any) -> None:
     )
     parser.add_argument("guest", metavar="NAME")
     parser.add_argument("fields", metavar="field=value", nargs="+")
-    parser.add_argument("--overwrite", action="store_true", help="delete what is on the disk")
+    parser.add_argument("--overwrite", "--erase", action="store_true", help="delete what is on the disk")
+    parser.add_argument("--confirm", metavar="NAME", help="the guest's name again; not needed, but checked")
     _add_options(parser, "create", timeout_min=60)
     parser = verbs.add_parser(
         "clone",

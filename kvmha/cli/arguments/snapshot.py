@@ -57,6 +57,7 @@ def add(subparsers: Any) -> None:
     )
     remove.add_argument("guest", metavar="GUEST", help="the guest's name; it may have been removed since")
     remove.add_argument("id", metavar="ID", help="the snapshot")
+    remove.add_argument("--confirm", metavar="GUEST", help="the guest's name again; not needed, but checked")
     remove.set_defaults(handler=run_late("snapshot.remove"))
     for verb in (create, restore, remove):
         add_change_options(verb)

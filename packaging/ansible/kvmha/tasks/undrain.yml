@@ -6,5 +6,6 @@
   until: kvmha_undrain.rc != 1
   retries: 30
   delay: 10
-  changed_when: kvmha_undrain.rc == 0
+  changed_when: kvmha_undrain.rc == 0 and 'not in standby' not in kvmha_undrain.stdout
+  # 0.2.0 refuses a node that is not in standby.
   failed_when: kvmha_undrain.rc != 0 and 'not in standby' not in kvmha_undrain.stderr
