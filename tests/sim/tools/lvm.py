@@ -200,6 +200,17 @@ def lvs(process):
     return json.dumps({"report": [{"lv": rows}]})
 
 
+@program("vgs")
+def vgs(process):
+    """Each group is taken up by its pools."""
+    lvm, options, groups = _parse(process, ("--nosuffix",), ("--reportformat", "--units", "--options"))
+    if groups or options.get("--options") != ["vg_name,vg_tags,lv_count,vg_free"]:
+        raise NotPlayed(process.argv)
+    names = [name.partition("/")[0] for name in (*lvm.pools, *lvm.volumes)]
+    rows = [{"vg_name": g, "vg_tags": "", "lv_count": str(names.count(g)), "vg_free": "0"} for g in sorted({*names})]
+    return json.dumps({"report": [{"vg": rows}]})
+
+
 @program("lvcreate")
 def lvcreate(process):
     values = ("--virtualsize", "--addtag", "--name", "--setactivationskip", "--permission")
