@@ -7,12 +7,14 @@ import functools
 from kvmha.apply import new_thin_pools
 from kvmha.apply.apply_steps import ApplyError
 from kvmha.apply.host_survey import BARE
+from kvmha.description.configuration.resources import guests_hold_disks
 from kvmha.description.configuration.settings import msgwait_s
 from kvmha.host import CommandError
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy.network_links import normalize_address
 from kvmha.policy.peer_data import is_same_node
 from kvmha.tools.fencing import sbd
+from kvmha.tools.libvirt import hook
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -45,6 +47,9 @@ def list_programs(description: ClusterDescription, node: str) -> dict[str, str]:
         programs["corosync-qdevice"] = "corosync-qdevice"
     if _has_drbd(description, node):
         programs["drbdadm"] = "drbd-utils"
+        if guests_hold_disks(description):
+            # An earlier release lacks it, and its agent would start a guest without its disks.
+            programs[hook.PATH] = "kvmha of this release; after pip: kvmha install-agents"
     if any(_has_replicas(pool, node) for pool in description.pools):
         programs.update(lvs="lvm2", thin_check="thin-provisioning-tools")
     if any(pool.rbd for pool in description.pools):
