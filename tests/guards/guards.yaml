@@ -369,6 +369,78 @@ demote-needs-proof:
   tests:
     - unit/resources/drbd/test_roles.py::TestDemote::test_a_holder_that_does_not_is_named_before_the_time_is_up
 
+held-beside-a-primary:
+  harm: a start or a command writes to a replica beside a peer that is promoted too
+  file: resources/drbd/held_role.py
+  text: 'if replica is None or not has_promoted_peer(replica):'
+  instead: 'if True:'
+  tests:
+    - sim/test_held_roles.py::test_a_source_that_stays_open_is_reported_and_used_by_nobody_until_it_is_closed
+
+hook-needs-migration:
+  harm: the mark of an earlier migration has a second node promoted
+  file: resources/drbd/held_role.py
+  text: '.get(source) == held_mark.MIGRATING for _ in tries'
+  instead: '.get(source) for _ in tries'
+  tests:
+    - sim/test_held_roles.py::test_the_mark_of_an_earlier_migration_promotes_nothing
+
+hook-tells-first:
+  harm: the source takes a promoted target for one that cannot write, and does not fence it
+  file: resources/drbd/held_role.py
+  text: 'held_mark.publish(self, self.resource)'
+  instead: 'pass'
+  tests:
+    - unit/resources/drbd/test_held_role.py::test_the_source_hears_of_the_target_before_that_can_write
+
+migration-single-opener:
+  harm: the source stays promoted after a migration, for another process that has the device open
+  file: resources/drbd/held_role.py
+  text: 'self._wait_for_single_opener()'
+  instead: 'pass'
+  tests:
+    - sim/test_held_roles.py::test_a_disk_that_something_else_has_open_does_not_migrate
+
+window-ends-without-agent:
+  harm: two nodes stay promoted after migrate_to was killed
+  file: resources/drbd/held_role.py
+  text: 'if is_over and self._publish():'
+  instead: 'if False:'
+  tests:
+    - sim/test_held_roles.py::test_the_monitors_end_the_window_of_an_agent_that_is_killed_behind_a_cut_path
+
+window-ends-with-copy:
+  harm: a QEMU that waits on the target keeps two nodes promoted for hours
+  file: resources/drbd/held_role.py
+  text: 'openers.end_arriving(self, replica, copies)'
+  instead: 'pass'
+  tests:
+    - sim/test_held_roles.py::test_over_a_cut_path_the_target_ends_its_copy_and_is_demoted
+
+release-pending-promotion:
+  harm: a promotion whose command was killed ends after the stop, and nothing demotes the replica
+  file: resources/drbd/held_role.py
+  text: 'demote.end_pending_promotion(self, replica)'
+  instead: 'pass'
+  tests:
+    - unit/resources/drbd/test_held_role.py::test_the_mark_stays_while_the_demotion_has_no_answer
+
+start-judges-all-disks:
+  harm: a start that fails for one disk takes another from the only node that has all
+  file: resources/virtual_domain/drbd_disks.py
+  text: 'for_each(self._host, roles, HeldRole.check)'
+  instead: 'pass'
+  tests:
+    - sim/test_held_roles.py::test_a_start_that_has_old_data_of_one_disk_leaves_the_other_disk_to_the_peer
+
+start-all-or-none:
+  harm: a disk stays promoted after a start that failed for another
+  file: resources/virtual_domain/drbd_disks.py
+  text: 'self.release(self._named)'
+  instead: 'pass'
+  tests:
+    - sim/test_held_roles.py::test_a_start_that_can_promote_one_disk_only_leaves_none_promoted
+
 two-primaries-in-sync:
   harm: a guest migrates to a replica that still lacks data
   file: policy/dual_primary_rules.py
@@ -962,8 +1034,9 @@ pool-lone-old-data:
 
 pool-void-replica:
   harm: a returning host offers an empty replica as current
-  file: pools/repair.py
-  text: 'self._bans[disk.name] == MISSING or '
+  file: pools/drbd_storage.py
+  text: 'reason=MISSING'
+  instead: 'reason="too-small"'
   tests:
     - sim/test_week.py::test_a_replica_that_an_interrupted_command_has_left_on_the_absent_host_is_made_again
 
