@@ -44,7 +44,7 @@ TESTS = {
     "kvmha/repositories/": "backups/* site/* zoo/* contract/backup_* unit/backup/store lab/*backup* lab/disaster",
     "kvmha/resources/": "lab/acceptance lab/failover",
     "kvmha/resources/drbd/": "lab/drbd/agent lab/drbd/faults lab/drbd/power_cuts lab/drbd/story lab/drbd/tie_breaker "
-    "lab/drbd/failed_migrations",
+    "lab/drbd/failed_migrations sim/held_roles",
     "kvmha/resources/floating_ip/": "contract/floating_ip_drills lab/floating_ip*",
     "kvmha/resources/virtual_domain/": "zoo/* contract/stalled_ceph lab/virtual_domain lab/stop lab/start_checks "
     "lab/identity lab/health lab/needless_restarts lab/migration* lab/modular_libvirt lab/zoo lab/drbd/stock_*",

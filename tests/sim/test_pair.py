@@ -2,12 +2,9 @@
 
 from __future__ import annotations
 
-import pytest
-
 from tests.sim import clusters, faults, invariants
 from tests.sim.pair import NODES, apply, pair
 from tests.sim.verbs.pair import has_disks
-from tests.sim.violation import Violation
 
 
 def test_a_guest_on_drbd_gets_its_first_disk_on_nfs():
@@ -35,7 +32,6 @@ def test_a_disk_is_added_whose_peer_was_lost_while_it_was_made():
     assert has_disks(world, "web1", vda=16, vdb=8, vdc=12)
 
 
-@pytest.mark.xfail(raises=Violation, strict=True, reason="issue 67: a migration that fails restarts the guest")
 def test_a_guest_runs_on_after_a_migration_that_fails():
     world = pair()
     world.on_step = lambda _process, name: "migrate web1: memory" in name

@@ -41,8 +41,9 @@ def list_marked(host: Host) -> list[str]:
 
 
 def write(host: Host, resource: str, opener: str = "") -> None:
-    """Write the file, unless it is there and no ``opener`` is given. Raises OSError."""
-    if opener or not is_marked(host, resource):
+    """Write the file, unless it is there and no other ``opener`` is given. Raises OSError."""
+    noted = state_file.read(host, HELD_MARKS, resource).get("opener")
+    if noted is None or opener not in ("", noted):
         state_file.write(host, HELD_MARKS, resource, {"opener": opener or "-"})
 
 

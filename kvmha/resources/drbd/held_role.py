@@ -27,6 +27,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from kvmha.host import Host
+    from kvmha.ocf.report import Report
     from kvmha.policy.replica import Replica
 
 LIMIT = 60.0
@@ -72,6 +73,11 @@ class HeldRole(DRBDPrimary):
         params = {**replica_state.read_settings(host, resource), "drbd_resource": resource}
         super().__init__((env or OcfEnv(action="start", instance=resource)).replace(params=params, meta={}), host)
         self.deadline = self.started_at + timeout
+
+    @property
+    def report(self) -> Report:
+        """The log of this action, under a name that a cluster without DRBDPrimary has."""
+        return super().report.replace(agent="DRBD")
 
     @contextlib.contextmanager
     def locked(self) -> Iterator[None]:
@@ -196,10 +202,6 @@ class HeldRole(DRBDPrimary):
             self.resume_io(replica)
         side = dual_primary.migration_side(self.host, self.resource)
         try:
-            if self.env.is_probe and replica.is_promoted:
-                # The cluster forgets a node's attributes when Pacemaker stops there.
-                with self.locked():
-                    self._publish()
             if side == SOURCE:
                 self._end_dead_migration()
             # Over a path that is cut libvirt hears nothing of the end, and keeps the copy for hours.
@@ -208,6 +210,9 @@ class HeldRole(DRBDPrimary):
             descriptor = openers.find_descriptor(self.host, replica)
             if descriptor:
                 self._note_opener(descriptor)
+            elif self.env.is_probe and replica.is_promoted:
+                with self.locked():
+                    self._publish()
         except (OcfError, OSError) as error:
             self._warn(str(error))
             return ""
@@ -219,8 +224,9 @@ class HeldRole(DRBDPrimary):
         return ""
 
     def _note_opener(self, descriptor: str) -> None:
+        """Spare the next monitors their work, once the attribute is written: it is lost when Pacemaker stops here."""
         with self.locked():
-            if held_mark.is_marked(self.host, self.resource):
+            if self._publish() and held_mark.is_marked(self.host, self.resource):
                 held_mark.write(self.host, self.resource, descriptor)
 
     # ----------------------------------------------------------------- demotion

@@ -5,6 +5,7 @@ from __future__ import annotations
 from kvmha.host import CommandError
 from kvmha.ocf import codes, state_file
 from kvmha.policy import peer_data
+from kvmha.policy.dual_primary_rules import has_promoted_peer
 from kvmha.policy.replica import STANDALONE
 from kvmha.resources.drbd import peer_data_store, promotion_score, replica_state
 
@@ -42,6 +43,7 @@ def handle_notification(agent: Agent) -> int:
         elif notification == "pre-promote":
             _record_promotion(agent, resource, state)
         elif notification == "pre-start" or (notification == "post-start" and not _is_split(agent, resource)):
+            _forbid_two_primaries(agent, resource, state)
             _reconnect(agent, resource, state)
         if notification.startswith("post-"):
             promotion_score.update_score(agent, resource, state)
@@ -102,6 +104,18 @@ def _is_split(agent: Agent, resource: str) -> bool:
     from kvmha.resources.drbd import split_brain_mark
 
     return bool(split_brain_mark.split_peers(agent.host, resource))
+
+
+def _forbid_two_primaries(agent: Agent, resource: str, state: ReplicaState) -> None:
+    """Take back what the source of a migration has allowed here before it died: it returns without that permission.
+
+    The two would not connect, and count as parted from then on.
+    """
+    if agent.env.notification == "pre-start" and any(not peer.agrees for peer in state.replica.peers):
+        from kvmha.resources.drbd import dual_primary, promote
+
+        if not has_promoted_peer(state.replica) and not dual_primary.awaits_guest(agent.host, resource):
+            promote.forbid_two_primaries(agent, resource)
 
 
 def _reconnect(agent: Agent, resource: str, state: ReplicaState) -> None:

@@ -4,9 +4,9 @@ The device is up on every node with a replica: that is ocf:kvmha:DRBD, as a plai
 and DRBD is promoted there. Because it can migrate, Pacemaker itself starts and ends the time in which two nodes may
 write: migrate_to and migrate_from come before the guest's, and the stop on the source comes after the guest's.
 
-Invariant: stop returns 0 only if DRBD is not promoted on this node, or a guest holds the role in its place
-(``held_role``); two primaries are allowed only from migrate_to to the stop, or to the monitor that finds the permission
-left behind.
+Invariant: stop returns 0 only if DRBD is not promoted on this node, or if this resource has left the configuration and
+the role is held (``held_role``); two primaries are allowed only from migrate_to to the stop, or to the monitor that
+finds the permission left behind.
 """
 
 from __future__ import annotations
@@ -114,12 +114,12 @@ class DRBDPrimary(Agent):
         return codes.SUCCESS
 
     def _is_replaced(self, replica: Replica) -> bool:
-        """Tell whether this resource has left the configuration, and the role stays with the guest that has it open."""
+        """Tell whether this resource has left the configuration, and the role stays with whatever has it open."""
         from kvmha.host import CommandError
         from kvmha.resources.drbd import held_mark, openers
         from kvmha.tools.pacemaker import promotion_constraints
 
-        if not held_mark.is_marked(self.host, self.resource) and not openers.has_guest(self.host, replica):
+        if not held_mark.is_marked(self.host, self.resource) and not openers.describe_openers(self, replica):
             return False
         for _ in self.host.poll(self.time_left() / 2, 1.0):
             try:

@@ -56,7 +56,7 @@ def promote_replica(
         if state.replica.is_promoted and not reason:
             break
         if not is_single_primary and _promoted_peers(state.replica):
-            is_single_primary = _forbid_two_primaries(agent, resource)
+            is_single_primary = forbid_two_primaries(agent, resource)
         tried_at = agent.host.now()
         refusal = promotion_error(agent, state, beside)
         if is_trial and not refusal:
@@ -64,7 +64,7 @@ def promote_replica(
         if not refusal and not is_single_primary and any(not peer.agrees for peer in state.replica.peers):
             # The peer returns without that permission, and would not connect. No failover fails for it.
             with contextlib.suppress(CommandFailed):
-                is_single_primary = _forbid_two_primaries(agent, resource)
+                is_single_primary = forbid_two_primaries(agent, resource)
         reason = refusal or _try_promote(agent, state, beside)
         if not reason:
             continue
@@ -101,7 +101,7 @@ def _promoted_peers(replica: Replica) -> list[str]:
     return [peer.name for peer in replica.peers if peer.role == PRIMARY and peer.agrees]
 
 
-def _forbid_two_primaries(agent: Agent, resource: str) -> bool:
+def forbid_two_primaries(agent: Agent, resource: str) -> bool:
     """Allow one primary only, and return true: an interrupted migration may have left the permission for two.
 
     The source of a migration gives it to both nodes, and only a node that acts in the migration has a mark of it.

@@ -24,7 +24,8 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import NoReturn
 
-PROMOTION_LIMIT, RELEASE_LIMIT = 40.0, 15.0
+PROMOTION_LIMIT, RELEASE_LIMIT = 80.0, 30.0
+"""Seconds; a busy node of the lab took 14 to promote two disks."""
 
 
 def main() -> NoReturn:

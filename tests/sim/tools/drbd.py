@@ -98,7 +98,7 @@ def can_be_promoted(node, path, cib):
         return True
     replica = device.content
     exclusion = f"rsc_location[starts-with(@id, 'drbd-fence-{replica.name}-')]//expression[@value='{node.name}']"
-    is_current = replica.disk == replica.peer_disk == UP_TO_DATE
+    is_current = replica.reaches_peer and replica.disk == replica.peer_disk == UP_TO_DATE
     return is_current or (
         UP_TO_DATE in (replica.disk, replica.peer_disk) and not cib.xpath(f"configuration/constraints/{exclusion}")
     )

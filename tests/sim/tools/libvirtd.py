@@ -121,6 +121,7 @@ class Domain:
         except libvirtError:
             self.number = -1
             self.forget_if_unused()
+            libvirt_hooks.release(self.node, definition)
             raise
         definition = copy.deepcopy(definition)
         definition.set("id", str(self.number))

@@ -175,8 +175,8 @@ def attrd_updater(process):
         return "".join(lines)
     if "--private" not in process.argv:
         raise NotPlayed(process.argv)
-    members[node][name] = option(process, "--update")
-    return process.world.changed()
+    before, members[node][name] = members[node].get(name), option(process, "--update")
+    return process.world.changed() if before != members[node][name] else None
 
 
 @program("crm_resource")
