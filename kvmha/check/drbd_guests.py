@@ -7,7 +7,7 @@ from kvmha.check.rule import CIB, ERROR, NODES, NOTE, WARNING, Problem, Rule, Un
 from kvmha.description import primary_role
 from kvmha.facts.records import DESCRIPTION, GUEST_AGENT
 from kvmha.tools.libvirt import hook
-from kvmha.tools.pacemaker.cib import is_true
+from kvmha.tools.pacemaker.cib import Expression, is_true
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -90,7 +90,8 @@ def _list_lacking(live: Cib, guest: str, disk: str) -> Iterator[str]:
     if not any((each.first, each.first_action) == (guest, "stop") for each in orders[:1]):
         yield f"no order of its stop before that of {clone}, as the first order between the two"
     rules = (rule for each in live.locations if each.resource == guest for rule in each.rules)
-    terms = (term.attributes for rule in rules if rule.score == "-INFINITY" for term in rule.expressions)
+    parts = (part for rule in rules if rule.score == "-INFINITY" for part in rule.expressions)
+    terms = (part.attributes for part in parts if isinstance(part, Expression))
     attribute = PROMOTION_SCORE_PREFIX + disk
     if not any((term.get("operation"), term.get("attribute")) == ("not_defined", attribute) for term in terms):
         yield f"no rule against nodes without {attribute}"
