@@ -9,7 +9,7 @@ import pytest
 
 import kvmha.cli.disk  # noqa: F401 (before a fake takes the place of a class that it extends)
 from kvmha.cli.main import main
-from kvmha.description import render, stored_description
+from kvmha.description import primary_role, render, stored_description
 from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.pools import drbd_resources
@@ -99,7 +99,7 @@ def test_a_disk_that_is_being_made_stops_after_its_guest(guest, waits_for):
         own = (each for each in host.configuration.orders if each.then == "primary-x-vda" and each.first == guest)
         return [(each.first, each.first_action, each.then_action, each.kind) for each in own]
 
-    drbd_resources.start_on(host, storage().describe(X), "n1", guest)
+    drbd_resources.start_on(host, primary_role.with_form(storage().describe(X), primary_role.RESOURCE), "n1", guest)
     assert list_orders() == waits_for
     drbd_resources.release(host.root, X.name)
     assert "being-made" not in cib.format_tree(host.root)
