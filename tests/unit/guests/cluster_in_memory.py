@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import kvmha.changes.change  # noqa: F401 (its clients of libvirt derive from a class that fixtures replace)
 from kvmha.cli.main import main
 from kvmha.host import CommandFailed, Completed
 from kvmha.operations import tasks
