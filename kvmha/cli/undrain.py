@@ -6,7 +6,7 @@ import argparse
 
 from kvmha.cli.output import start_report
 from kvmha.migration.context import MigrationContext
-from kvmha.migration.drain import NotDrainedError, list_running, undrain
+from kvmha.migration.drain import undrain
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -17,14 +17,10 @@ def handler(args: argparse.Namespace, host: Host) -> int:
     """End the standby, and print what runs on the node then."""
     context = MigrationContext(host, is_dry_run=args.dry_run)
     node = context.check_node(args.node)
-    try:
-        running = undrain(context, node)
-        runs = f"runs {', '.join(running)}" if running else "nothing runs there yet"
-        result = "would end its standby" if args.dry_run else f"in use, {runs}"
-    except NotDrainedError:
-        running, result = list_running(context, node), "unchanged, not in standby"
+    running = undrain(context, node)
+    runs = f"runs {', '.join(running)}" if running else "nothing runs there yet"
     report = start_report(args)
     if not args.json:
-        report.step(f"{node}: {result}")
+        report.step(f"{node}: would end its standby" if args.dry_run else f"{node}: in use, {runs}")
     report.finish(node=node, runs=running)
     return 0

@@ -337,30 +337,21 @@ class Drain:
         abort_moves(self.context, self._running, self.reporter)
 
 
-class NotDrainedError(UserError):
-    """The node is not in standby."""
-
-
 def undrain(context: MigrationContext, node: str) -> tuple[str, ...]:
     """End the standby of a node, wait until the cluster is idle, and return the resources that run there then.
 
-    A dry run makes the check, and returns what runs there now. Raises NotDrainedError.
+    A dry run makes the check, and returns what runs there now. Raises UserError for a node that is not in standby.
     """
     # Right after a boot: crm_mon shows no standby of a node without a state, and a change could be lost.
     nodes = cib.parse(cib.query_joined(context.host, timeout=STANDBY_TIMEOUT_S)).nodes
     is_configured = any(member.name == node and cib.is_true(member.attributes.get("standby", "")) for member in nodes)
     status = context.status.node(node)
     if status is not None and not status.is_standby and not is_configured:
-        raise NotDrainedError(f"{node}: not in standby, nothing to undo")
+        raise UserError(f"{node}: not in standby, nothing to undo")
     with operate(context.host, "undrain", details=node, is_dry_run=context.is_dry_run) as operation:
         if operation.proceed():
             context.host.run(*crm_attribute.standby_argv(node, is_on=False), timeout=STANDBY_TIMEOUT_S)
             crm_resource.wait_idle(context.host, timeout=EMPTY_TIMEOUT_S)
-    return list_running(context, node)
-
-
-def list_running(context: MigrationContext, node: str) -> tuple[str, ...]:
-    """Return the resources that run on a node now."""
     configuration = cib.query_document(context.host).records
     running = [resource.name for resource in context.refresh().resources if node in resource.nodes]
     return tuple(sorted(name for name in running if configuration.resource(name)))

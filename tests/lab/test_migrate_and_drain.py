@@ -153,7 +153,7 @@ def test_a_node_is_drained_and_used_again(cluster):
         (("migrate", GUEST, "n9"), "no such node: n9"),
         (("migrate", GUEST, NODE), f"{GUEST}: already runs on {NODE}"),
         (("drain", "n9"), "no such node: n9"),
-        (("undrain", "n9"), "no such node: n9"),
+        (("undrain", TARGET), f"{TARGET}: not in standby"),
     ],
 )
 def test_bad_input_is_one_sentence_and_changes_nothing(cluster, words, said):

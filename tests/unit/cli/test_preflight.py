@@ -190,7 +190,7 @@ def test_huge_pages_of_the_usual_size_are_not_sought_in_ordinary_memory(host, li
 
 
 def test_a_node_that_is_drained_already_and_one_that_is_not(host, capsys):
-    assert (main(["undrain", "n2"], host), capsys.readouterr().out) == (0, "n2: unchanged, not in standby\n")
+    assert "not in standby" in refused(host, capsys, "undrain", "n2")
     host.commands[crm_mon.ARGV] = STATUS.format(online="true", standby="true")
     assert "already in standby (kvmha undrain n2 ends that)" in refused(host, capsys, "drain", "n2")
     root = cib.parse_tree(CIB)
@@ -288,6 +288,7 @@ def test_from_a_node_that_is_neither_source_nor_target_promotion_scores_tell_of_
 
 
 def test_a_dry_run_of_undrain_leaves_the_node_in_standby(host, capsys, monkeypatch):
+    assert "not in standby" in refused(host, capsys, "undrain", "n2", "--dry-run")
     host.commands[crm_mon.ARGV] = STATUS.format(online="true", standby="true")
     end_standby = crm_attribute.standby_argv("n2", is_on=False)
     host.commands[end_standby] = ""

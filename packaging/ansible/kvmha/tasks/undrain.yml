@@ -6,6 +6,5 @@
   until: kvmha_undrain.rc != 1
   retries: 30
   delay: 10
-  changed_when: kvmha_undrain.rc == 0 and 'not in standby' not in kvmha_undrain.stdout
-  # 0.2.0 refuses a node that is not in standby.
+  changed_when: kvmha_undrain.rc == 0
   failed_when: kvmha_undrain.rc != 0 and 'not in standby' not in kvmha_undrain.stderr
