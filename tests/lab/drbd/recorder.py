@@ -56,12 +56,13 @@ print(json.dumps([judge(name) for name in sys.argv[1:]]))
 """
 
 
-def add_recorder(pair):
+def add_recorder(pair, *fields):
     """Add the guest and its disks, and start it."""
     node, kernel = pair.nodes[0], f"(bytes(512) + bytes.fromhex('{CODE.hex()}')).ljust(16384, bytes(1))"
     on_all(pair, f"""python3 -IS -c "open('{PATH}', 'wb').write({kernel})" && sync""")
     pair.lab.write_file(node, "/root/recorder.xml", DOMAIN)
-    kvmha(pair, node, "guest", "add", "/root/recorder.xml", "--stopped", "shutdown_time=1", "options.force_stop=true")
+    fields = ("shutdown_time=1", "options.force_stop=true", *fields)
+    kvmha(pair, node, "guest", "add", "/root/recorder.xml", *fields, "--stopped")
     for pool in ("fast", "other"):
         kvmha(pair, node, "disk", "add", RECORDER, "16M", f"pool={pool}", "bus=virtio")
     kvmha(pair, node, "guest", "start", RECORDER)

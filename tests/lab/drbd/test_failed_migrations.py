@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import contextlib
+import re
+
 import pytest
 
 from kvmha.host import Host
@@ -15,6 +18,11 @@ pytestmark = pytest.mark.slow(rare="a migration on DRBD that fails; the simulati
 ENDLESS = ("options.migration_bandwidth=1", "options.migration_schedule=gentle", "options.migration_downtime=100")
 """The guest writes faster than that, and needs a pause of 500 ms."""
 
+SHORT_S = 130
+"""The timeout of a migration that is to reach it: on such nodes over a minute can pass until memory flows."""
+
+PARAMETER = ("crm_resource", "--resource", RECORDER, "--set-parameter")
+
 LOG, CODE = "/run/migrate.log", "/run/migrate.code"
 
 # A shell without job control has its children in the background ignore SIGINT.
@@ -26,7 +34,7 @@ BEGIN = (
 @pytest.fixture(scope="module")
 def recording(uml_lab):
     with with_pools(Pair(uml_lab, Host())) as pair:
-        add_recorder(pair)
+        add_recorder(pair, *ENDLESS)
         yield pair
         remove_with_disks(pair, RECORDER)
 
@@ -40,20 +48,33 @@ class Migration:
         self.qemus = find_qemus(pair)
         (self.source,) = self.qemus
         self.target = next(node for node in pair.nodes if node != self.source)
-        kvmha(pair, self.source, "guest", "set", RECORDER, *ENDLESS)
 
     def limit(self, seconds):
         """Set the timeout of migrate_to."""
         where = f"//primitive[@id='{RECORDER}']/operations/op[@name='migrate_to']"
-        change = ("--modify", "--xpath", where, "--xml-text", f'<op timeout="{seconds}s"/>')
-        self.pair.run(self.source, "cibadmin", *change)
+        operation = self.pair.run(self.source, "cibadmin", "--query", "--xpath", where).out
+        changed = re.sub(r'timeout="\w+"', f'timeout="{seconds}s"', operation)
+        self.pair.run(self.source, "cibadmin", "--modify", "--xml-text", changed)
 
     def begin(self, limit_s=600):
         """Type kvmha migrate, and wait until memory flows, with two primaries."""
         self.limit(limit_s)
+        # A libvirt that has ended for idleness takes longer to start here than the command waits.
+        self.pair.run(self.target, "virsh", "domcapabilities")
         command = ("kvmha", "migrate", RECORDER, self.target, "--no-probe")
         self.pair.run(self.source, "sh", "-c", BEGIN, "sh", *command)
         self.wait_for_memory()
+
+    @contextlib.contextmanager
+    def by_pacemaker(self, limit_s=600):
+        """The same by a constraint, which lasts as long as the context."""
+        self.limit(limit_s)
+        self.pair.run(self.source, "crm_resource", "--move", "--resource", RECORDER, "--node", self.target)
+        try:
+            self.wait_for_memory()
+            yield
+        finally:
+            self.pair.run(self.source, "crm_resource", "--clear", "--resource", RECORDER)
 
     def wait_for_memory(self):
         def flows():
@@ -89,7 +110,7 @@ def assert_well(pair, node, boot):
 
 def test_a_migration_that_is_given_up(recording):
     migration = Migration(recording)
-    migration.begin(limit_s=90)
+    migration.begin(limit_s=SHORT_S)
     code, said = migration.end()
     assert (code, f"runs on {migration.source}" in said) == (1, True)
     migration.assert_stayed()
@@ -107,39 +128,37 @@ def test_a_migration_that_is_ended_by_ctrl_c(recording):
 def test_a_migration_of_pacemakers_own_whose_path_is_cut(recording):
     """Corosync and DRBD have the other link."""
     pair, migration = recording, Migration(recording)
-    migration.limit(90)
-    pair.run(migration.source, "crm_resource", "--move", "--resource", RECORDER, "--node", migration.target)
-    try:
-        migration.wait_for_memory()
+    with migration.by_pacemaker(limit_s=SHORT_S):
         pair.lab.cut(migration.target, 0)
-        pair.wait("it fails", lambda: any(seen.is_failed for seen in pair.status().resources))
-        assert wait_for_records(pair) == migration.boot
-    finally:
-        pair.lab.heal(migration.target)
-        pair.run(migration.source, "crm_resource", "--clear", "--resource", RECORDER)
+        try:
+            pair.wait("it fails", lambda: pair.status().resource(RECORDER).is_failed)
+            assert wait_for_records(pair) == migration.boot
+            pair.wait(
+                "the target is demoted", lambda: {pair.primaries(disk) for disk in DISKS} == {(migration.source,)}
+            )
+        finally:
+            pair.lab.heal(migration.target)
     pair.wait("the target's copy has ended", lambda: find_qemus(pair) == migration.qemus)
     pair.run(migration.source, "crm_resource", "--cleanup", "--resource", RECORDER)
     migration.assert_stayed()
 
 
 def test_a_migration_during_which_the_cluster_changes(recording):
-    """The first change comes as the target promotes: with a DRBDPrimary, that restarts the guest."""
+    """With a DRBDPrimary, a change between the target's promotion and the guest's migration restarts the guest."""
     pair, migration = recording, Migration(recording)
     source = migration.source
-    changes = "for n in $(seq 1000); do crm_attribute --node $0 --name changing --update $n; sleep 3; done"
+    changes = "for n in $(seq 1000); do crm_attribute --node $0 --name changing --update $n; sleep 5; done"
     pair.run(source, "systemd-run", "--quiet", "--unit=changing", "sh", "-c", changes, source)
     try:
-        migration.begin()
-        pair.run(source, "virsh", "migrate-setspeed", RECORDER, "1000")
-        pair.run(source, "virsh", "migrate-setmaxdowntime", RECORDER, "2000", ok=None)
-        pair.wait("it has arrived", lambda: list(find_qemus(pair)) == [migration.target])
-        arrived = find_qemus(pair)
+        with migration.by_pacemaker():
+            (incoming,) = find_qemus(pair, nodes=[migration.target]).values()
+            pair.run(source, "virsh", "migrate-setmaxdowntime", RECORDER, "3000")
+            pair.wait("it has arrived", lambda: pair.places(RECORDER) == (migration.target,))
     finally:
         pair.run(source, "systemctl", "stop", "changing")
         pair.run(source, "crm_attribute", "--node", source, "--name", "changing", "--delete")
-    assert migration.end()[0] == 0
     assert_well(pair, migration.target, migration.boot)
-    assert find_qemus(pair) == arrived
+    assert find_qemus(pair) == {migration.target: incoming}
 
 
 def test_a_migration_whose_replication_link_is_cut(recording):
@@ -163,12 +182,10 @@ def test_a_standby_moves_four_guests_live_two_of_them_with_after(recording):
     boot = wait_for_records(pair)
     (source,) = find_qemus(pair)
     target = next(node for node in pair.nodes if node != source)
-    for name in others:
-        kvmha(pair, source, *create(pair, source, name, "8M"), f"prefers={source}", "options.force_stop=true")
-    kvmha(pair, source, "guest", "set", "one", f"after={RECORDER}")
-    kvmha(pair, source, "guest", "set", "two", "after=one")
-    usual = ("options.migration_bandwidth=0", "options.migration_schedule=default", "options.migration_downtime=1000")
-    kvmha(pair, source, "guest", "set", RECORDER, *usual)
+    for name, order in zip(others, ([f"after={RECORDER}"], [f"after={RECORDER}"], [])):
+        kvmha(pair, source, *create(pair, source, name, "8M"), f"prefers={source}", "options.force_stop=true", *order)
+    pair.run(source, *PARAMETER, "migration_bandwidth", "--parameter-value", "0")
+    pair.run(source, *PARAMETER, "migration_downtime", "--parameter-value", "2000")
     guests = (RECORDER, *others)
     assert {pair.settled()[name] for name in guests} == {(source,)}
 
@@ -182,5 +199,7 @@ def test_a_standby_moves_four_guests_live_two_of_them_with_after(recording):
         assert pair.run(target, "virsh", "domstate", "--reason", name).out.strip() == "running (migrated)"
     assert_well(pair, target, boot)
     assert [pair.primaries(f"{name}-vda") for name in others] == [(target,)] * 3
-    for name in ("two", "one", "three"):
+    pair.run(source, *PARAMETER, "migration_bandwidth", "--parameter-value", "1")
+    pair.run(source, *PARAMETER, "migration_downtime", "--parameter-value", "100")
+    for name in others:
         kvmha(pair, target, "guest", "remove", name)
