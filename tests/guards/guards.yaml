@@ -402,12 +402,12 @@ migration-single-opener:
     - sim/test_held_roles.py::test_a_disk_that_something_else_has_open_does_not_migrate
 
 window-ends-without-agent:
-  harm: two nodes stay promoted after migrate_to was killed
+  harm: two primaries stay allowed after migrate_to was killed
   file: resources/drbd/held_role.py
   text: 'if is_over and self._publish():'
   instead: 'if False:'
   tests:
-    - sim/test_held_roles.py::test_the_monitors_end_the_window_of_an_agent_that_is_killed_behind_a_cut_path
+    - sim/test_held_roles.py::test_they_take_its_permission_back_at_once_if_the_target_was_never_promoted
 
 window-ends-with-copy:
   harm: a QEMU that waits on the target keeps two nodes promoted for hours

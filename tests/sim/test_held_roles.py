@@ -10,6 +10,7 @@ from lxml import etree
 from kvmha import HELD_ROLE_PREFIX
 from kvmha.ocf import codes
 from kvmha.ocf.agent import OcfError
+from kvmha.policy.dual_primary_rules import PROMOTION_WAIT_S
 from kvmha.resources.drbd import held_role
 from tests.sim import driver, held_roles, invariants
 from tests.sim.guests import END, STOP
@@ -130,6 +131,15 @@ def test_the_monitors_end_the_window_of_an_agent_that_is_killed_behind_a_cut_pat
     move_by_constraint(stays)
     stays.sleep(held_roles.MONITORS_S)
     assert "n2: web1-vda is Primary" in stays.story()
+    held_roles.check_rest(stays)
+
+
+def test_they_take_its_permission_back_at_once_if_the_target_was_never_promoted(stays):
+    at_step(stays, "migrate web1: begin", lambda process: process.end())
+    began_at = stays.clock
+    move_by_constraint(stays)
+    assert "migrate_to web1: killed" in stays.story()
+    assert stays.clock - began_at < PROMOTION_WAIT_S
     held_roles.check_rest(stays)
 
 
