@@ -6,6 +6,7 @@ import json
 import re
 
 from kvmha.changes.guest_fields import FIXED, FROM_DEFINITION
+from kvmha.description import primary_role
 from kvmha.description.configuration.settings import APART, PRIORITY
 from kvmha.description.fields.resources import GUEST
 from kvmha.errors import UserError
@@ -72,6 +73,9 @@ def format_fields(values: Mapping[str, object]) -> tuple[dict[str, str], list[st
     fields, unknown = {}, []
     wanted = {name: value for name, value in values.items() if name not in (*FIXED, *FROM_DEFINITION)}
     for place, text in _format_group(wanted, GUEST):
+        if place == f"options.{primary_role.PARAMETER}":
+            # They are the origin's disks, which the new guest would promote. Its own follow from its definition.
+            continue
         if text is None:
             unknown.append(json.dumps(place[:60]))
         else:

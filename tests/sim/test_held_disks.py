@@ -16,6 +16,7 @@ from tests.sim.tools import images
 from tests.sim.tools.drbd import Drbd
 from tests.sim.tools.drbd_replica import PRIMARY
 from tests.sim.verbs.backups import EARLY, LATE, apply_settings, has_mark, read_backups, run, write_mark
+from tests.sim.verbs.conversion import read_cib
 from tests.sim.verbs.pair import VDA, VDB, has_disks
 from tests.sim.world import World
 
@@ -93,6 +94,7 @@ def test_a_new_guest_starts_on_another_node_than_that_of_the_command(line):
     kvmha(world, "n2", f"{line} prefers=n1")
     kvmha(world, "n2", "guest start web2")
     assert invariants.find_places(world) == {"web1": "n1", "web2": "n1"}
+    assert read_cib(world).resource("web2").params["drbd_resources"] == "web2-vda web2-vdb"
 
 
 def test_a_named_resource_becomes_the_disk_of_a_new_guest():
