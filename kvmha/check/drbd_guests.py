@@ -70,7 +70,7 @@ def _check_drbd_untied(facts: Facts) -> Iterator[RuleResult]:
                 message="is not tied to a DRBD disk: it can start without the disk, or lose it while it runs",
                 chain="; ".join(lacking),
                 yaml=f"guests: name the resource under disks; kvmha cluster apply --overwrite {guest.id}",
-                by_hand=("add what is missing, as docs/drbd.md shows it",),
+                by_hand=("add what is missing, as docs/drbd.md shows it; make the order of the starts again, last",),
             )
 
 

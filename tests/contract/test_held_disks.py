@@ -8,7 +8,7 @@ import pytest
 
 from kvmha.description import cluster_yaml, render
 from kvmha.tools.pacemaker import cib, crm_simulate
-from kvmha.tools.pacemaker.cib import editor
+from kvmha.tools.pacemaker.cib import difference, editor, merge, resource_name
 from tests.contract.test_aborted_migrations import KEY, last, of
 from tests.contract.test_drbd_constraints import HOST, STATE, Cluster, _tools  # noqa: F401
 
@@ -167,6 +167,33 @@ def test_a_guest_whose_migration_has_failed_runs_on_and_keeps_its_replicas(pair,
     pair.moved("n2", "--op-fail", "db1_migrate_to_0@n1=1")
     blocked = pair.then().after(edit=why)
     assert (blocked.of("db1"), on_drbd(blocked), blocked.fenced) == ([], [], [])
+
+
+def sort_as_crmsh(root, _wanted):
+    constraints = root.find("configuration/constraints")
+    constraints[:] = sorted(constraints.iterfind("*[@id]"), key=lambda each: each.get("id"))
+
+
+def remove_and_apply(root, wanted):
+    for order in root.findall(".//rsc_order[@first='web1']"):
+        editor.remove(order)
+    lacking = difference.compare(wanted.records, cib.read_records(root), (difference.ALL,)).to_do()
+    merge.merge_differences(root, wanted.copy_tree(), lacking)
+
+
+@pytest.mark.parametrize("edit", [sort_as_crmsh, remove_and_apply])
+def test_so_does_it_after_its_orders_were_written_again(tmp_path, edit):
+    cluster = Pair(tmp_path, describe({"web1": "prefers: n1"}))
+    cluster = cluster.changed(lambda root: edit(root, cib.load(render.render_cib(cluster.described))))
+    cluster.after("--op-fail", "web1_migrate_to_0@n1=1", edit=("crm_resource", "-r", "web1", "--move", "-N", "n2"))
+    assert on_drbd(cluster.then().after(edit=standby("n1"))) == []
+
+
+def test_the_constraints_of_a_renamed_guest_are_those_of_its_new_name():
+    described = describe({"db1": ""})
+    renamed = cib.load(render.render_cib(described)).edited(lambda root: resource_name.rename(root, "db1", "db9"))
+    wanted = render.render_cib(described.replace(guests=(described.guests[0].replace(name="db9"),)))
+    assert renamed.records.orders == cib.parse(wanted).orders
 
 
 def test_the_replicas_of_such_a_guest_do_not_count_as_about_to_stop(pair):

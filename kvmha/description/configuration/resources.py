@@ -300,11 +300,12 @@ def _held_disk_constraints(guest: str, disk: str) -> Iterator[Constraint]:
 
     Without the order of the stops, Pacemaker stops a replica below a guest that it cannot stop, such as one whose
     migration has failed, and so has the node fenced. That order has to stand before the symmetrical one: of two between
-    the same actions only the first counts (seen with 2.1.5; order_actions in 3.0.0).
+    the same actions only the first counts (seen with 2.1.5; order_actions in 3.0.0). Its id sorts first too, as
+    crmsh saves a configuration by ids.
     """
     clone = drbd_clone_id(disk)
     yield Colocation(id=f"{guest}-with-{clone}", resource=guest, with_resource=clone, score="INFINITY")
-    yield Order(id=f"{guest}-stops-before-{clone}", first=guest, first_action="stop", then=clone, then_action="stop",
+    yield Order(id=f"{clone}-stops-after-{guest}", first=guest, first_action="stop", then=clone, then_action="stop",
                 symmetrical="false")  # fmt: skip
     yield _start_order(f"{clone}-then-{guest}", first=clone, then=guest)
     yield from _replica_rules(f"{guest}-on-{disk}", guest, disk)

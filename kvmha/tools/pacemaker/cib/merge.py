@@ -100,6 +100,9 @@ def _replace_element(root: Element, item: Item, new: Element, old: Element | Non
         copied.set("id", old.get("id", ""))
         editor.find_parent(old).replace(old, copied)
         return
+    if (start_order := _find_start_order(root, copied)) is not None:
+        start_order.addprevious(copied)
+        return
     if item.kind in PARENTS:
         editor.find_or_add_section(root, PARENTS[item.kind]).append(copied)
         return
@@ -107,6 +110,16 @@ def _replace_element(root: Element, item: Item, new: Element, old: Element | Non
     # A member has been added together with its parent.
     if parent is not None and editor.find_element(root, item.id) is None:
         parent.append(copied)
+
+
+def _find_start_order(root: Element, new: Element) -> Element | None:
+    """Return the order whose reverse would hide a new order of two stops: Pacemaker heeds only the first of them."""
+    if new.tag != "rsc_order" or (new.get("first-action"), new.get("then-action")) != ("stop", "stop"):
+        return None
+    orders = root.iterfind("configuration/constraints/rsc_order[@first]")
+    return next(
+        (old for old in orders if (old.get("then"), old.get("first")) == (new.get("first"), new.get("then"))), None
+    )
 
 
 def _change_settings(root: Element, item: Item, fields: tuple[FieldChange, ...]) -> None:

@@ -31,7 +31,7 @@ def rename(root: Element, old: str, new: str) -> None:
             _set_id(root, constraint, order_id(constraint.get("then", ""), constraint.get("first", "")), ids)
         elif is_subject and name.startswith(f"{old}-"):
             _set_id(root, constraint, editor.unused_id(root, new + name[len(old) :]), ids)
-        elif is_object and name.endswith(f"-{old}"):
+        elif (is_object or is_subject) and name.endswith(f"-{old}"):
             _set_id(root, constraint, editor.unused_id(root, name[: -len(old)] + new), ids)
     for element in editor.find_configuration(root).iter("*"):
         for attribute in ("id-ref", "reference", *(("id",) if element.tag in REFERENCES else ())):
