@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 
 from kvmha import decision_journal, running_command
+from kvmha.description.resource_ids import drbd_device_id
 from kvmha.errors import UserError
 from kvmha.gather import update_record
 from kvmha.host import CommandError
@@ -155,6 +156,7 @@ def plan_drain(
         *(f"{stuck.guest}: no node can take it: {'; '.join(stuck.reasons)}" for stuck in plan.refusals),
         *placement_check.drain_refusals(context, node, is_forced=is_forced),
         *data_loss_errors(context, node),
+        *_find_kept_replicas(context, node),
     )
     if not context.is_dry_run:
         _record_plan(context.host, node, inputs, plan, refusals, is_forced=is_forced)
@@ -216,6 +218,19 @@ def _record_plan(
         guests=sorted(guest.guest for guest in inputs["movers"]),
         overridden=bool(refusals) and is_forced,
     )
+
+
+def _find_kept_replicas(context: MigrationContext, node: str) -> Iterator[str]:
+    """Yield the guests of other nodes that keep replicas up here: none stops before its guest can stop."""
+    here = {each.name.partition(":")[0] for each in context.status.resources if node in each.nodes}
+    for seen in context.status.resources:
+        resource = context.cib.resource(seen.name)
+        if resource is None or not seen.nodes or (seen.is_managed and not seen.is_blocked) or node in seen.nodes:
+            continue
+        disks = context.cib.effective(resource).params.get("drbd_resources", "").split()
+        if kept := [disk for disk in disks if drbd_device_id(disk) in here]:
+            state = f"blocked (kvmha guest start {seen.name} ends that)" if seen.is_failed else "not managed"
+            yield f"{seen.name}: the replicas of {', '.join(kept)} on {node} do not stop while it is {state}"
 
 
 def data_loss_errors(context: MigrationContext, node: str) -> list[str]:

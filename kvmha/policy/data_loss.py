@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kvmha.policy.peer_data import PARTED, WENT_ON, NodeView, PeerDataAccount, PeerKnowledge, find_node_view
-from kvmha.policy.promotion import why_peer_newer, why_peer_running
+from kvmha.policy.promotion import is_outrun, why_peer_newer, why_peer_running
 from kvmha.policy.replica import CONSISTENT, PRIMARY, UP_TO_DATE, Peer, Replica
 from kvmha.record import Record
 
@@ -25,7 +25,8 @@ def find_data_losses(
     replica: Replica, known: PeerDataAccount, nodes: tuple[NodeView, ...] | None, *, now: float
 ) -> tuple[DataLoss, ...]:
     """Return what may be lost if this replica is promoted now all the same, worst first for each peer."""
-    peer_losses = [_loss_from_peer(peer, known.of(peer.name), nodes, now) for peer in replica.peers if not peer.agrees]
+    away = [peer for peer in replica.peers if not peer.agrees and (replica.is_promoted or not is_outrun(peer, known))]
+    peer_losses = [_loss_from_peer(peer, known.of(peer.name), nodes, now) for peer in away]
     losses = [loss for loss in peer_losses if loss is not None]
     if any(peer.is_up_to_date for peer in replica.peers):
         return tuple(losses)

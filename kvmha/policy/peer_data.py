@@ -74,6 +74,9 @@ class PeerDataAccount(Record):
     peers: tuple[PeerKnowledge, ...] = ()
     accepted: float = 0.0
     """When an administrator accepted that data may be lost; 0 if nobody did, and once that has been made use of."""
+    is_resting: bool = False
+    """It went on without an outdated peer, and was demoted only because its user ended. That lasts for this life, until
+    the two meet; so long its data count as the ones in use, as those of a replica that stays promoted do."""
 
     def of(self, name: str) -> PeerKnowledge | None:
         """Return what is known of a peer, or None."""
@@ -109,7 +112,13 @@ def update_knowledge(
         since=known.since if known.role == replica.role else now,
         peers=peers,
         accepted=known.accepted if _is_still_accepted(known, replica, life) else 0.0,
+        is_resting=known.is_resting and known.life == life and any(map(is_left_behind, replica.peers)),
     )
+
+
+def is_left_behind(peer: Peer) -> bool:
+    """Tell whether a peer is away, and DRBD has kept that its disk is the older one."""
+    return not peer.agrees and bool(peer.volumes) and all(volume.disk in DISK_OLDER for volume in peer.volumes)
 
 
 def _is_still_accepted(account: PeerDataAccount, replica: Replica, life: str) -> bool:
@@ -241,10 +250,9 @@ def _standing_by_disks(before: PeerKnowledge, replica: Replica, peer: Peer) -> s
 
     It keeps that of a disk which it has outdated, and of half a resynchronisation.
     """
-    is_its_old = bool(peer.volumes) and all(volume.disk in DISK_OLDER for volume in peer.volumes)
     # Of two that were promoted it outdates one for the other, which goes on; that says nothing to one that does not.
     is_open = before.standing != AHEAD and (before.standing != PARTED or replica.is_promoted)
-    if is_its_old and is_open:
+    if is_left_behind(peer) and is_open:
         return BEHIND
     is_ours_old = any(volume.disk in DISK_OLDER for volume in replica.volumes)
     if is_ours_old and before.standing == EQUAL and not any(one.is_up_to_date for one in replica.peers):

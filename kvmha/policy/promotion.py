@@ -22,6 +22,7 @@ from kvmha.policy.peer_data import (
     PeerDataAccount,
     PeerKnowledge,
     find_node_view,
+    is_left_behind,
 )
 from kvmha.policy.replica import (
     CONSISTENT,
@@ -64,10 +65,17 @@ def why_stale(replica: Replica, known: PeerDataAccount, *, has_quorum: bool = Fa
     if has_quorum:
         return None
     for peer in replica.peers:
-        reason = None if peer.agrees or peer.is_client else why_peer_newer(peer, known.of(peer.name))
+        is_harmless = peer.agrees or peer.is_client or is_outrun(peer, known)
+        reason = None if is_harmless else why_peer_newer(peer, known.of(peer.name))
         if reason:
             return reason
     return None
+
+
+def is_outrun(peer: Peer, known: PeerDataAccount) -> bool:
+    """Tell whether a peer has parted from this replica, whose data were the ones in use until it came to rest."""
+    knowledge = known.of(peer.name)
+    return known.is_resting and is_left_behind(peer) and knowledge is not None and knowledge.standing == PARTED
 
 
 def why_peer_newer(peer: Peer, knowledge: PeerKnowledge | None) -> str | None:

@@ -1705,3 +1705,19 @@ conversion-needs-all-nodes:
   instead: ''
   tests:
     - sim/test_conversion.py::test_nodes_that_are_not_ready_refuse_it
+
+restore-leaves-origins-drbd:
+  harm: a restored guest promotes the DRBD disks of its origin, which then cannot start on another node
+  file: repositories/stored_fields.py
+  text: 'if place == f"options.{primary_role.PARAMETER}":'
+  instead: 'if False:'
+  tests:
+    - sim/test_held_disks.py::test_a_new_guest_starts_on_another_node_than_that_of_the_command
+
+rest-ends-with-its-life:
+  harm: after a reboot one side of a split brain is promoted, although the other may have gone on meanwhile
+  file: policy/peer_data.py
+  text: 'known.is_resting and known.life == life and '
+  instead: 'known.is_resting and '
+  tests:
+    - sim/test_moves_on_drbd.py::test_so_does_it_in_a_split_brain_where_it_has_run_until_that_node_reboots

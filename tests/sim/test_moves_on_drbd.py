@@ -8,14 +8,15 @@ import signal
 
 import pytest
 
+from kvmha.tools.pacemaker.cib.editor import require_element, set_value
 from tests.sim import driver, faults, invariants
 from tests.sim.guests import END, REWIND, STOP
-from tests.sim.pair import NODES, pair, replica
+from tests.sim.pair import NODES, edit_cib, pair, replica
 from tests.sim.test_status import Status
 from tests.sim.tools.libvirt_hooks import HOOK
 from tests.sim.tools.qemu import Habits
 from tests.sim.verbs import power
-from tests.sim.verbs.pair import VDA, VDB, is_replicated
+from tests.sim.verbs.pair import VDA, VDB, is_replicated, with_split_brain
 
 
 def list_primaries(world):
@@ -234,3 +235,32 @@ def test_a_loss_is_accepted_disk_by_disk_and_a_stopped_guest_lets_heal_discard_i
     world.kvmha("n2", "guest start web1", rc=0)
     world.settle()
     assert Status(world).amiss == []
+
+
+@pytest.mark.parametrize("node", NODES)
+def test_a_guest_starts_again_on_a_replica_that_was_disconnected_by_hand(node):
+    world = pair("guest")
+    world.run(node, "drbdadm", "disconnect", VDB)
+    world.settle()
+    world.guests.allow("web1", END)
+    assert "running on n1" in world.kvmha("n2", "guest restart web1", rc=0).out
+
+
+def test_so_does_it_in_a_split_brain_where_it_has_run_until_that_node_reboots():
+    world = with_split_brain()
+    world.guests.allow("web1", END, STOP)
+    world.kvmha("n1", "guest stop web1", rc=0)
+    world.settle()
+    assert f"kvmha drbd heal {VDA}" in world.kvmha("n1", f"drbd promote {VDA}", rc=1).out
+    world.kvmha("n2", f"drbd promote {VDA}", rc=0)
+    assert "running on n2" in world.kvmha("n1", "guest start web1 --override", rc=0).out
+    world.kvmha("n1", "guest stop web1", rc=0)
+    invariants.cut_power(world, world.nodes["n2"])
+    world.settle()
+    assert "since they parted" in world.kvmha("n2", f"drbd promote {VDA}", rc=1).out
+
+
+def test_a_guest_that_is_not_managed_refuses_the_drain_of_its_peer():
+    world = pair("guest")
+    edit_cib(world, lambda root: set_value(root, require_element(root, "web1"), "meta_attributes", "is-managed", "0"))
+    assert "do not stop while it is not managed" in world.kvmha("n1", "drain n2", rc=2).err

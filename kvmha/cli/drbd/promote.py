@@ -61,5 +61,8 @@ def explain(check: PromotionCheck) -> list[str]:
         return [
             f"{local.resource} on {local.node}: nothing prevents its promotion; the cluster promotes it when necessary"
         ]
-    lines.append("If the other node can be started again, do that instead: then nothing is lost.")
+    if any(loss.code == "split-brain" for loss in check.losses):
+        lines.append(f"If the other node runs or can be started, use kvmha drbd heal {local.resource} instead.")
+    else:
+        lines.append("If the other node can be started again, do that instead: then nothing is lost.")
     return lines

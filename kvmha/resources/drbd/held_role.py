@@ -17,7 +17,17 @@ from kvmha.ocf import codes
 from kvmha.ocf.agent import OcfError
 from kvmha.ocf.env import OcfEnv
 from kvmha.policy.dual_primary_rules import SOURCE, TARGET, has_promoted_peer
-from kvmha.resources.drbd import cluster_nodes, demote, dual_primary, held_mark, openers, promote, replica_state
+from kvmha.policy.peer_data import is_left_behind
+from kvmha.resources.drbd import (
+    cluster_nodes,
+    demote,
+    dual_primary,
+    held_mark,
+    openers,
+    peer_data_store,
+    promote,
+    replica_state,
+)
 from kvmha.resources.drbd.held_mark import lock_path as lock_path
 from kvmha.resources.drbd.params import PARAMS
 from kvmha.resources.drbd.primary import DRBDPrimary
@@ -256,9 +266,18 @@ class HeldRole(DRBDPrimary):
                 demote.end_pending_promotion(self, replica)
             elif not self._wait_until_closed(replica, wait):
                 return
+            else:
+                self._note_rest(replica)
             demote.demote_replica(self, reserve=max(self.time_left() - CLOSE_LIMIT, 0.0))
         dual_primary.close(self, now=True)
         held_mark.remove(self, self.resource)
+
+    def _note_rest(self, replica: Replica) -> None:
+        """Let a replica that went on alone be promoted again: a guest that crashes in a split brain has to start."""
+        if any(map(is_left_behind, replica.peers)):
+            with contextlib.suppress(OSError):
+                account = peer_data_store.read(self.host, self.resource)
+                peer_data_store.write(self.host, self.resource, account.replace(is_resting=True))
 
     def _wait_until_closed(self, replica: Replica, wait: float) -> bool:
         """Tell whether nothing has the device open; a guest is not waited for."""

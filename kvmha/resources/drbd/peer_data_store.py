@@ -17,6 +17,9 @@ FOLDER = "/var/lib/kvmha/drbd"
 UNKNOWN = "-"
 """Stands for an unknown life."""
 
+RESTING = "resting"
+"""The line for ``is_resting``."""
+
 
 def path(resource: str) -> str:
     """Return the path of a resource's file."""
@@ -53,7 +56,10 @@ def parse(text: str) -> PeerDataAccount:
                     missed=_parse_time(fields[6]) if fields[6:] else 0.0,
                 )
             )
-    return PeerDataAccount(life=life, role=role, since=since, peers=tuple(peers), accepted=accepted)
+    is_resting = RESTING in text.split("\n")
+    return PeerDataAccount(
+        life=life, role=role, since=since, peers=tuple(peers), accepted=accepted, is_resting=is_resting
+    )
 
 
 def write(host: Host, resource: str, account: PeerDataAccount) -> None:
@@ -68,7 +74,7 @@ def render(account: PeerDataAccount) -> str:
         f"peer {peer.name} {peer.standing} {peer.role or 'Unknown'} {peer.since:.3f} {peer.lost:.3f} {peer.missed:.3f}"
         for peer in account.peers
     ]
-    return "\n".join(lines) + "\n"
+    return "\n".join(lines + [RESTING] * account.is_resting) + "\n"
 
 
 def accept_loss(host: Host, resource: str, peers: tuple[str, ...], *, life: str, now: float) -> None:
