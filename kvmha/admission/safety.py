@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from kvmha.description import primary_role
 from kvmha.description.resource_ids import drbd_primary_id
 from kvmha.errors import UserError
 from kvmha.host import CommandError
@@ -79,6 +80,10 @@ def find_refused_options(host: Host, guests: Iterable[Guest], before: Cib, after
             refusal = crm_resource.validation_error(host, new.agent, dict(new.params), timeout=VALIDATION_TIMEOUT_S)
             if refusal is not None:
                 yield f"{guest.name}: options: its agent would not start it: {refusal}"
+            added = set(guest.options.get(primary_role.PARAMETER, "").split())
+            for other in (other for other in after.primitives() if other.id != guest.name):
+                for disk in sorted(added.intersection(primary_role.list_named(other))):
+                    yield f"{guest.name}: options.{primary_role.PARAMETER}: {disk} is a disk of {other.id} (remove it)"
 
 
 def find_disturbed(host: Host, name: str, before: str, after: str) -> tuple[str, ...]:

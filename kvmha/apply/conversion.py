@@ -249,7 +249,7 @@ def _change_guest(root: Element, live: Cib, name: str, disks: tuple[str, ...], d
     element, resource = editor.require_element(root, name), live.resource(name)
     assert resource is not None
     stale_history.remove_probe_copy(root, name)
-    named = {*disks, *resource.params.get(PARAMETER, "").split()}
+    named = {*disks, *primary_role.list_named(resource)}
     editor.set_value(root, element, "instance_attributes", PARAMETER, " ".join(sorted(named)))
     for start in element.iterfind("operations/op[@name='start']"):
         if milliseconds := parse_timeout_ms(start.get("timeout", "")):

@@ -15,14 +15,9 @@ if TYPE_CHECKING:
 
     from kvmha.check.rule import RuleResult
     from kvmha.facts import Facts
-    from kvmha.tools.pacemaker.cib import Cib, Resource
+    from kvmha.tools.pacemaker.cib import Cib
 
 AREA = "drbd"
-
-
-def list_disks(guest: Resource) -> list[str]:
-    """Return the DRBD resources that a guest holds."""
-    return guest.params.get(primary_role.PARAMETER, "").split()
 
 
 def _check_drbd_convert(facts: Facts) -> Iterator[RuleResult]:
@@ -37,7 +32,7 @@ def _check_drbd_convert(facts: Facts) -> Iterator[RuleResult]:
 
 
 def _check_drbd_hook(facts: Facts) -> Iterator[RuleResult]:
-    if not any(map(list_disks, facts.resources((GUEST_AGENT,)))):
+    if not any(map(primary_role.list_named, facts.resources((GUEST_AGENT,)))):
         return
     for node, unknown in nodes_with(facts, "has_libvirt_hook"):
         if unknown:
@@ -58,7 +53,7 @@ def _check_drbd_untied(facts: Facts) -> Iterator[RuleResult]:
     ties = primary_role.list_ties(live) if primary_role.find(live) == primary_role.GUEST else {}
     in_sets = {name for each in live.colocations for one in each.sets for name in one.resources}
     for guest in facts.resources((GUEST_AGENT,)):
-        named = list_disks(guest)
+        named = primary_role.list_named(guest)
         if named and (guest.parent or guest.id in in_sets):
             yield Unknown(subject=guest.id, message="its constraints are those of a group or a set")
             continue

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from kvmha.check.drbd_configuration import PING_INTERVAL_S, PING_TIMEOUT_DS, TIMEOUT_DS, net_number
-from kvmha.check.drbd_guests import list_disks
 from kvmha.check.remedies import set_timeout
 from kvmha.check.rule import CIB, ERROR, RING, WARNING, Problem, Rule
 from kvmha.description import primary_role
@@ -91,7 +90,8 @@ def _check_drbd_promote_time(facts: Facts) -> Iterator[RuleResult]:
         return
     for resource in facts.resources((*DRBD_AGENTS, PRIMARY_AGENT, GUEST_AGENT)):
         operation = "promote" if resource.agent in DRBD_AGENTS else "start"
-        names = list_disks(resource) if resource.agent == GUEST_AGENT else [resource.params.get("drbd_resource", "")]
+        is_guest = resource.agent == GUEST_AGENT
+        names = primary_role.list_named(resource) if is_guest else [resource.params.get("drbd_resource", "")]
         clone = _find_clone(facts, resource)
         if not names or (operation == "promote" and (clone is None or not clone.is_promotable)):
             continue

@@ -11,7 +11,7 @@ from kvmha.tools.pacemaker.cib import applied_digests, is_true, own_properties
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.description.fields import ClusterDescription
-    from kvmha.tools.pacemaker.cib import Cib, Element
+    from kvmha.tools.pacemaker.cib import Cib, Element, Resource
 
 GUEST, RESOURCE = "guest", "resource"
 
@@ -22,6 +22,11 @@ PROPERTY = "kvmha-drbd-primary"
 """The property, and the id of its block, that tells the form GUEST while the cluster has no disk."""
 
 REPLICA_AGENT, PRIMARY_AGENT = "ocf:kvmha:DRBD", "ocf:kvmha:DRBDPrimary"
+
+
+def list_named(guest: Resource) -> list[str]:
+    """Return the DRBD resources that a guest holds."""
+    return guest.params.get(PARAMETER, "").split()
 
 
 def list_primaries(live: Cib) -> dict[str, str]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 
 from kvmha import decision_journal, running_command
+from kvmha.description import primary_role
 from kvmha.description.resource_ids import drbd_device_id
 from kvmha.errors import UserError
 from kvmha.gather import update_record
@@ -100,7 +101,7 @@ def _list_users(context: MigrationContext, node: str) -> list[str]:
     users = {pair.resource for pair in context.cib.colocations if pair.with_resource in here}
     running = {each.name for each in context.status.resources if each.nodes}
     stopped = (each for each in context.cib.primitives() if each.id not in running)
-    users |= {each.id for each in stopped if context.cib.effective(each).params.get("drbd_resources")}
+    users |= {each.id for each in stopped if primary_role.list_named(context.cib.effective(each))}
     return sorted(users | {guest.name for guest in context.guests_on(node)})
 
 
@@ -227,7 +228,7 @@ def _find_kept_replicas(context: MigrationContext, node: str) -> Iterator[str]:
         resource = context.cib.resource(seen.name)
         if resource is None or not seen.nodes or (seen.is_managed and not seen.is_blocked) or node in seen.nodes:
             continue
-        disks = context.cib.effective(resource).params.get("drbd_resources", "").split()
+        disks = primary_role.list_named(context.cib.effective(resource))
         if kept := [disk for disk in disks if drbd_device_id(disk) in here]:
             state = f"blocked (kvmha guest start {seen.name} ends that)" if seen.is_failed else "not managed"
             yield f"{seen.name}: the replicas of {', '.join(kept)} on {node} do not stop while it is {state}"

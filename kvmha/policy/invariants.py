@@ -281,7 +281,9 @@ def check_promotion(replica: Replica, known: PeerDataAccount, scores: PromotionS
         for peer in replica.peers:
             knowledge = known.of(peer.name)
             standing = peer_data.UNSEEN if knowledge is None else knowledge.standing
-            assert peer.agrees or peer.is_client or standing in peer_data.HARMLESS, f"{peer.name} may hold newer data"
+            is_outrun = known.is_resting and standing == peer_data.PARTED and peer_data.is_left_behind(peer)
+            is_harmless = standing in peer_data.HARMLESS or is_outrun
+            assert peer.agrees or peer.is_client or is_harmless, f"{peer.name} may hold newer data"
 
 
 def check_split(judgement: SplitJudgement) -> None:

@@ -97,6 +97,11 @@ def test_a_new_guest_starts_on_another_node_than_that_of_the_command(line):
     assert read_cib(world).resource("web2").params["drbd_resources"] == "web2-vda web2-vdb"
 
 
+def test_no_option_gives_a_guest_the_disk_of_another():
+    line = f"guest create db1 memory=512M vcpu=1 disk=8M network=none image={IMAGE} options.drbd_resources={VDA}"
+    assert f"{VDA} is a disk of web1" in pair("guest").kvmha("n1", line, rc=2).err
+
+
 def test_a_named_resource_becomes_the_disk_of_a_new_guest():
     world = stopped()
     world.guests.allow("web1", DROP)
