@@ -19,7 +19,7 @@ CHANGE_NO_CLUSTER = {
 """They read, or write files for people on one machine."""
 
 STEPS_OF_OTHERS = {
-    "cluster watch", "pool at-node", "site answer", "fence power-on", "drill at-node strike", "drill at-node undo",
+    "pool at-node", "site answer", "fence power-on", "drill at-node strike", "drill at-node undo",
 }  # fmt: skip
 """Other verbs and services call them, and they run in the cases of those."""
 
