@@ -197,8 +197,8 @@ class ApplyRun:
     def _device_failures(self, devices: tuple[str, ...]) -> list[tuple[str, str]]:
         """Return the devices that do not run although they could, with the reasons."""
         status = crm_mon.query(self._host, timeout=self._wanted.query_timeout_s)
-        online = {node.name for node in status.nodes if node.is_online} if status else set()
-        # While one node of a pair is down, the device for the other has nowhere to run, and may work all the same.
+        online = {node.name for node in status.nodes if node.is_online and not node.is_standby} if status else set()
+        # While one node of a pair is down or drained, the device for the other has nowhere to run, and may still work.
         placed = tuple(name for name in devices if online - self._banned_nodes(name.replace(fence_trial.SUFFIX, "")))
         return fence_trial.device_failures(self._host, status, placed)
 

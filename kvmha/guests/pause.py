@@ -17,6 +17,7 @@ from kvmha.policy import guest_state, run_state
 from kvmha.policy.claims import CONTROL
 from kvmha.record import Record
 from kvmha.tools.libvirt.disk_changes import SWITCH_URI
+from kvmha.tools.qemu import qemu_process
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -50,6 +51,8 @@ def pause_guest(host: Host, name: str, *, is_dry_run: bool) -> PauseChange:
         if guest.run_state == run_state.WAITING:
             raise UserError(f"{name}: waits for other guests, and is resumed when they answer (pause it then)")
         if (guest.seen.state, guest.seen.reason) == ("paused", "user"):
+            if guest.waits_for_room() and operation.proceed():
+                guest.libvirt.mark_no_room(guest.identity)
             return PauseChange(guest=name, result="unchanged", node=guest.node)
         if guest.seen.state not in guest_state.AWAKE:
             raise UserError(f"{name}: is {run_state.describe_state(guest.seen)} (expected a guest that runs)")
@@ -58,6 +61,8 @@ def pause_guest(host: Host, name: str, *, is_dry_run: bool) -> PauseChange:
         if guest.as_node:
             raise UserError(f"{name}: is the node {guest.as_node} of the cluster, which restarts it when it is silent")
         if operation.proceed():
+            if guest.waits_for_room():
+                guest.libvirt.mark_no_room(guest.identity)
             guest.libvirt.suspend(guest.identity)
     return PauseChange(guest=name, result="paused", node=guest.node)
 
@@ -106,3 +111,7 @@ class _ActiveGuest:
         if domain is None or not domain.is_active:
             raise UserError(f"{name}: libvirt on {self.node} does not run it (see kvmha status)")
         self.identity, self.seen = domain.identity, domain.seen
+
+    def waits_for_room(self) -> bool:
+        """Tell whether kvmha cluster watch has paused it for a full pool, and would resume it."""
+        return bool(qemu_process.parse_no_room_mark(self.libvirt.live_definition(self.identity) or ""))

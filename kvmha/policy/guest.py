@@ -4,6 +4,9 @@ from __future__ import annotations
 
 from kvmha.record import Record
 
+NO_ROOM_MARK = "kvmha-pool:paused"
+"""In the metadata of a guest that is paused for a thin ``pool``, with the ``free`` blocks of its tight ``part``."""
+
 GUEST_MARK = "kvmha-guest:resource"
 """The element of a domain's metadata that names the resource whose guest it is, from its first move on."""
 

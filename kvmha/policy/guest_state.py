@@ -30,9 +30,6 @@ RESUMED_FILE = "VirtualDomain-resumed"
 STAYED_FILE = "VirtualDomain-stayed"
 """The state file with the process that an I/O error has kept from migrating, and that was never handed over."""
 
-NO_ROOM_FILE = "VirtualDomain-no-room"
-"""The state file with the ``pid`` that is paused for a thin ``pool``, and the ``free`` blocks of its tight ``part``."""
-
 STOP_ORDER_FILE = "VirtualDomain-stop-order"
 """The state file of a guest that was shut down from inside: ``at`` which moment the cluster was told to stop it."""
 

@@ -306,8 +306,9 @@ def _disk_reasons(view: PreflightContext) -> list[MigrationReason]:
         message = f"{path}: {view.target} has another disk there, or none (--copy-disks takes a file along)"
         reasons.append(_make_refusal("disk-local", message))
     for path in view.absent_files:
-        message = f"{view.target}: no {path} (put it there, or remove it from {view.guest.name}; eject a CD)"
-        reasons.append(_make_refusal("disk-absent", message))
+        remedy = f"put it there, or remove it from {view.guest.name}; eject a CD"
+        remedy = "its replica is missing or down there: see kvmha status" if path.startswith("/dev/drbd") else remedy
+        reasons.append(_make_refusal("disk-absent", f"{view.target}: no {path} ({remedy})"))
     if view.missing_hook:
         message = (
             f"{view.target}: no {view.missing_hook}, which promotes the disks in a live migration (install kvmha there "

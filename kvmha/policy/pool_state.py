@@ -144,10 +144,10 @@ def find_lack_of_room(sample: PoolSample, unused_disks: int = 0) -> Iterator[Poo
     yield PoolProblem(level=level, said=said, remedy=remedy + prune)
 
 
-def find_lack_for_new_host(use: PoolUse, unshared: int, place: str) -> Iterator[PoolProblem]:
-    """Yield a problem if replicas that take so many bytes without shared blocks fit only because they share some."""
-    if use.percent <= FULL_PERCENT < use.replace(used=unshared).percent:
-        sizes = f"up to {format_bytes(unshared)} of {format_bytes(use.size)}"
+def find_lack_for_new_host(use: PoolUse, needed: int, place: str) -> Iterator[PoolProblem]:
+    """Yield a problem if the pool is not too full, but would be with the bytes that a new host needs for it."""
+    if use.percent <= FULL_PERCENT < use.replace(used=needed).percent:
+        sizes = f"up to {format_bytes(needed)} of {format_bytes(use.size)}"
         said = f"a new host would need {sizes}, as clones may not share their blocks there"
         yield PoolProblem(level=REDUCED, said=said, remedy=MORE_ROOM["drbd"].format(place=place))
 

@@ -1,7 +1,7 @@
 """Who uses the disks of pools, and what ``kvmha pool prune`` does with each.
 
 Invariant: a disk is unused only if every node has looked, and all that could name it was read on some node. A node that
-is off keeps its own replica until it has looked.
+is off keeps its own replica until it has looked, and cannot use a DRBD disk of which it has no part.
 """
 
 from __future__ import annotations
@@ -91,9 +91,10 @@ def judge_disk(disk: PoolDisk, found: DiskUsers) -> str:
     """Return what is found of a disk."""
     if found.users.get(disk.name):
         return USED_AGAIN if disk.unused_since and disk.state != DELETING else USED
-    if found.unknown or disk.name not in found.users or not set(found.off) <= set(disk.nodes):
+    unasked = found.off.keys() & disk.diskless if disk.kind == "drbd" else found.off
+    if found.unknown or disk.name not in found.users or unasked:
         return NOT_KNOWN
-    if disk.is_left_over and found.off:
+    if disk.is_left_over and disk.nodes[0] in found.off:
         return LEFT_OVER
     if disk.state == DELETING:
         return DELETE

@@ -10,7 +10,7 @@ from kvmha.record import Record
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Collection, Sequence
+    from collections.abc import Collection, Mapping, Sequence
 
     from kvmha.policy.pools import PoolDisk
 
@@ -39,6 +39,21 @@ def find_base(disk: PoolDisk, others: Collection[PoolDisk]) -> PoolDisk | None:
     older = [each for each in others if each.minor < disk.minor and each.size <= disk.size]
     return min((each for each in older if disk.origin in (each.source, each.origin)), key=lambda each: each.minor,
                default=None)  # fmt: skip
+
+
+def estimate_room(disks: Collection[PoolDisk], used: Mapping[str, int], pool_used: int) -> int:
+    """Return the bytes that a repair of all disks needs at most; ``used`` are those of each, shared ones included.
+
+    A clone that follows its origin shares what it shares now, but begins only if all its data would fit.
+    """
+    shared, copied = [0], 0
+    for disk in (disk for disk in disks if disk.origin.startswith("/dev/drbd")):
+        base = find_base(disk, disks)
+        if base is not None and base.source == disk.origin:
+            shared.append(max(used[disk.name], used[base.name]))
+        else:
+            copied += used[disk.name]
+    return min(sum(used.values()), pool_used + copied + max(shared))
 
 
 def plan_repair(

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from kvmha.description.fields import ClusterDescription
     from kvmha.host import Host
     from kvmha.tools.pacemaker.cib import Element
-    from kvmha.tools.pacemaker.crm_mon import ClusterStatus
+    from kvmha.tools.pacemaker.crm_mon import ClusterStatus, ResourceStatus
 
 TIMEOUT_S, WAIT_S, POLL_S = 60.0, 900.0, 2.0
 
@@ -87,6 +87,11 @@ def start_on(
     _wait_until_usable(host, described, node, is_held=is_held)
 
 
+def find_devices(status: ClusterStatus, name: str) -> list[ResourceStatus]:
+    """Return the instances of a disk's clone."""
+    return [each for each in status.resources if each.name.partition(":")[0] == drbd_device_id(name)]
+
+
 def is_usable(status: ClusterStatus, name: str, node: str, *, is_held: bool) -> bool:
     """Tell whether a node is the Primary of a disk; for one that ``is_held``, whether it can become that."""
     if is_held:
@@ -108,8 +113,7 @@ def _wait_until_usable(host: Host, described: ClusterDescription, node: str, *, 
         is_ready = is_usable(status, name, node, is_held=is_held)
         peers = (each for each in status.nodes if each.name in replicas and each.is_online and not each.is_standby)
         # After a cleanup the device counts as stopped until it is probed, and a guest that is tied to it would restart.
-        devices = (each for each in status.resources if each.name.partition(":")[0] == drbd_device_id(name))
-        is_probed = any(node in each.nodes and not each.pending for each in devices)
+        is_probed = any(node in each.nodes and not each.pending for each in find_devices(status, name))
         if is_ready and is_probed and all(held_disks.is_current_on(each.attributes, [name]) for each in peers):
             break
         calm_since = None if any(each.pending for each in status.resources) else calm_since or host.now()

@@ -180,8 +180,7 @@ class DrbdStorage(PoolStorage):
             volume = node.volumes.get(self.thin_pool)
             if volume is None or not volume.is_thin_pool:
                 raise CommandError(("lvs",), f"shows no thin pool {self.thin_pool}")
-            used = round(volume.size * volume.data_percent / 100)
-            return PoolUse(size=volume.size, used=used, metadata_percent=volume.metadata_percent, node=node.name)
+            return PoolUse(size=volume.size, used=volume.used, metadata_percent=volume.metadata_percent, node=node.name)
 
         return tuple(self._query_online(query).values())
 
@@ -322,6 +321,11 @@ class DrbdStorage(PoolStorage):
         # A clone is made on each node that is there.
         if lone and (self.absent or not must_be_equal):
             return [self._require_alone(disk, lone)]
+        if lone:
+            (other,) = set(disk.nodes) - {lone}
+            raise CommandError(
+                (f"{disk.name}:",), f"its replica on {other} has to catch up (kvmha pool repair {other})"
+            )
         replicas = self.on_each(disk.nodes, lambda node: node.query_replica(disk))
         for node, replica in zip(disk.nodes, replicas):
             if replica is None or not is_in_step(replica):

@@ -4,12 +4,11 @@ from __future__ import annotations
 
 from kvmha.admission import safety
 from kvmha.description import primary_role
-from kvmha.description.resource_ids import drbd_device_id
 from kvmha.host import CommandError
 from kvmha.policy.peer_data import EQUAL, is_same_node
 from kvmha.policy.pools import TOO_SMALL
 from kvmha.policy.replica import CONNECTED, DISK_OLDER
-from kvmha.pools import absent_nodes, held_disks, replica_bans
+from kvmha.pools import absent_nodes, drbd_resources, held_disks, replica_bans
 from kvmha.resources.drbd import peer_data_store
 from kvmha.tools import drbd
 from kvmha.tools.drbd import commands
@@ -55,7 +54,7 @@ def ban_smaller(host: Host, disk: PoolDisk, absent: str) -> None:
 
 
 def _list_running(status: ClusterStatus, name: str, *, is_managed: bool = False) -> set[str]:
-    devices = (each for each in status.resources if each.name.partition(":")[0] == drbd_device_id(name))
+    devices = drbd_resources.find_devices(status, name)
     return {node for each in devices if each.is_managed or not is_managed for node in each.nodes}
 
 

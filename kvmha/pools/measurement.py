@@ -13,7 +13,7 @@ from kvmha.admission import safety
 from kvmha.description.pool_resources import data_volume
 from kvmha.errors import UserError
 from kvmha.host import CommandError
-from kvmha.policy import pool_growth, pool_state
+from kvmha.policy import pool_growth, pool_state, repair_plan
 from kvmha.policy.pool_state import PoolFill, PoolProblem, name_first
 from kvmha.policy.pools import READY, PoolUse
 from kvmha.policy.protection import BAD, REDUCED, UNKNOWN
@@ -134,9 +134,11 @@ def _measure_node(pools: ClusterPools, storage: PoolStorage, name: str) -> Itera
             raise CommandError((part.thin_pool,), "is not active, so LVM does not tell how full it is")
         yield use
         if name == next(each for each in storage.nodes if each in safety.list_online(storage.status, storage.nodes)):
-            own = (disk for disk in pools.disks.values() if disk.pool == storage.pool.name)
-            volumes = filter(None, (part.parts[name].volumes.get(data_volume(disk)) for disk in own))
-            yield from pool_state.find_lack_for_new_host(use, sum(each.used for each in volumes), part.thin_pool)
+            own = [disk for disk in pools.disks.values() if disk.pool == storage.pool.name]
+            volumes = part.parts[name].volumes if own else {}
+            used = {disk.name: volumes[data_volume(disk)].used for disk in own if data_volume(disk) in volumes}
+            needed = repair_plan.estimate_room([disk for disk in own if disk.name in used], used, use.used)
+            yield from pool_state.find_lack_for_new_host(use, needed, part.thin_pool)
 
 
 def _find_ceph_problems(storage: PoolStorage) -> Iterator[PoolProblem]:

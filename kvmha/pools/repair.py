@@ -49,7 +49,8 @@ def repair_node(pools: ClusterPools, node: str, *, is_dry_run: bool = False, is_
     """Make the replicas that a node lacks and has room for. Raises UserError, CommandError.
 
     DRBD copies their data once the cluster runs there. The data of a replica that the node has are never touched. In
-    the background only banned replicas are made: of any other, a person has to say that it is lost.
+    the background only banned replicas are made: of any other, a person has to say that it is lost. There, a pool or a
+    disk that fails holds up no other.
     """
     nodes = [each.name for each in pools.described.nodes] if pools.described else []
     if pools.names and node not in nodes:
@@ -57,35 +58,48 @@ def repair_node(pools: ClusterPools, node: str, *, is_dry_run: bool = False, is_
     with operate(
         pools.host, "pool repair", details=node, is_dry_run=is_dry_run, is_background=is_background
     ) as operation:
+        errors: list[str] | None = [] if is_background else None
         try:
-            storages = [pools.storage(name) for name in pools.names]
-            repairs = [
-                _PoolRepair(pools, each, node, is_background=is_background)
-                for each in storages
-                if isinstance(each, DrbdStorage)
-            ]
+            storages, repairs = [pools.storage(name) for name in pools.names], []
+            for each in (each for each in storages if isinstance(each, DrbdStorage)):
+                with _noting(errors):
+                    repairs.append(_PoolRepair(pools, each, node, is_background=is_background))
             leftovers = _list_leftovers(pools, node)
             is_idle = is_background and not (leftovers or any(each.list_names(MAKE) for each in repairs))
             if not is_idle and operation.proceed():
                 for disk in leftovers:
-                    with pools.hold(disk.guest):
+                    with _noting(errors), pools.hold(disk.guest):
                         pools.delete(disk)
-                    pools.report(f"{disk.name}: deleted on {node} too")
+                        pools.report(f"{disk.name}: deleted on {node} too")
                 for storage in () if is_background else storages:
                     storage.prepare_node(node)
                 for repair in repairs:
-                    repair.run()
+                    repair.run(errors)
+            if errors:
+                raise UserError("; ".join(errors))
         finally:
             if is_background and not operation.has_changed:
                 operation.drop_task()
         made, waiting = (tuple(name for each in repairs for name in each.list_names(kind)) for kind in (MAKE, WAIT))
         for name in made if is_dry_run else ():
             pools.report(f"{name}: would get a replica on {node}")
-        for name in () if is_background else waiting:
+        sourceless = {name for each in repairs for name in each.sourceless}
+        for name in () if is_background else (name for name in waiting if name not in sourceless):
             pools.report(f"{name}: gets its replica on {node} by itself, when those before it are copied")
         problems = tuple(problem for each in repairs for problem in each.list_problems())
         operation.end(int(bool(problems) and not is_background))
     return Repair(disks=made, waiting=waiting, problems=problems)
+
+
+@contextlib.contextmanager
+def _noting(errors: list[str] | None) -> Iterator[None]:
+    """Add an error to a list, and go on; without a list, raise it."""
+    try:
+        yield
+    except (CommandError, UserError) as error:
+        if errors is None:
+            raise
+        errors.append(str(error))
 
 
 def _list_leftovers(pools: ClusterPools, node: str) -> list[PoolDisk]:
@@ -109,6 +123,8 @@ class _PoolRepair:
         self._bans = {name: self._read_ban(disk) for name, disk in self._disks.items()}
         self._verdicts: dict[str, str] = {}
         self._lacking: dict[str, LackingReplica] = {}
+        self.sourceless: list[str] = []
+        """The disks that wait for a node with their data."""
         if any(self._bans.values()) if is_background else self._disks:
             try:
                 if lack := storage.on_each([node], storage.find_lack)[0]:
@@ -122,7 +138,10 @@ class _PoolRepair:
         return [name for name, its in self._verdicts.items() if its == verdict]
 
     def list_problems(self) -> Iterator[str]:
-        """Yield which replicas do not fit."""
+        """Yield which replicas have no source, or do not fit."""
+        if self.sourceless:
+            problem = f"no other node that is online has current data of {', '.join(self.sourceless)}"
+            yield f"pool {self._storage.pool.name}: {problem} (bring it back; {self._node} then catches up by itself)"
         if names := self.list_names(NO_ROOM):
             size, node = format_bytes(sum(self._lacking[name].used for name in names)), self._node
             remedy = f"lvextend --size +SIZE {self._storage.thin_pool} there, then kvmha pool repair {node}"
@@ -162,6 +181,7 @@ class _PoolRepair:
                 raise UserError(f"{name}: no other node has current data (see kvmha drbd status)")
             elif source is None and ban:
                 self._verdicts[name] = WAIT
+                self.sourceless.append(name)
             elif source is not None and (ban or not self._is_background):
                 self._lacking[name] = self._describe(disk, source).replace(priority=priorities.get(name, float("-inf")))
         if self._lacking:
@@ -189,21 +209,23 @@ class _PoolRepair:
 
     # --------------------------------------------------------------------- steps
 
-    def run(self) -> None:
+    def run(self, errors: list[str] | None) -> None:
         """Ban the replicas that have to wait, and make the others."""
         pools = self._pools
         # A guest may run on a replica that is up without its disk.
-        later = [name for name in self._lacking if self._verdicts[name] != MAKE and name not in self._replicas]
+        unmade = (name for name in self._lacking if self._verdicts[name] != MAKE and name not in self._replicas)
+        # A ban that has ended since the plan must not come back: another repair has made that replica.
+        later = [name for name in unmade if self._bans[name] != MISSING]
 
         def ban(root: Element) -> None:
             for name in later:
                 replica_bans.write(root, self._disks[name], self._node, MISSING)
 
-        if any(self._bans[name] != MISSING for name in later):
+        if later:
             cib.apply_edit(pools.host, ban)
         for name in self.list_names(MAKE):
             disk, self._verdicts[name] = self._disks[name], WAIT
-            with contextlib.suppress(*(HeldError,) * self._is_background), pools.hold(disk.guest):
+            with _noting(errors), contextlib.suppress(*(HeldError,) * self._is_background), pools.hold(disk.guest):
                 # Another repair may have made it since the plan, and a command may have grown or deleted it.
                 now = pools.disks.get(name)
                 if now and now.id == disk.id and now.state != DELETING and self._read_ban(now) == self._bans[name]:

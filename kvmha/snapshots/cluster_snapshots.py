@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kvmha.errors import UserError, no_such
-from kvmha.guest_data import snapshot_volumes, thin_replicas
+from kvmha.guest_data import removed_snapshots, snapshot_volumes, thin_replicas
 from kvmha.host import CommandError, CommandMissing
 from kvmha.nodes import own_name
 from kvmha.operations.frame import operate
@@ -47,14 +47,14 @@ class ClusterSnapshots:
         self.problems: list[str] = []
         self._by_key: dict[tuple[str, str], ListedSnapshot] = {}
         """By guest and id: a copy of an image has the same snapshots."""
+        document = cib.query_document(host)
         for name, node in sorted(self.hosts.items()):
             try:
-                self._add_volumes(name, node)
+                self._add_volumes(name, node, removed_snapshots.read(document.records, name))
             except CommandMissing:
                 continue
             except CommandError as error:
                 self.problems.append(f"{name}: cannot list its snapshots: {error}")
-        document = cib.query_document(host)
         for resource in (resource for resource in cluster.guests if guest in ("", resource.name)):
             try:
                 for stored in self._find_in_images(document, resource).values():
@@ -64,9 +64,9 @@ class ClusterSnapshots:
                 self.problems.append(f"{resource.name}: cannot list the snapshots in its images: {reason}")
         self.snapshots = sorted(self._by_key.values(), key=lambda listed: listed.snapshot.at)
 
-    def _add_volumes(self, name: str, node: Host) -> None:
+    def _add_volumes(self, name: str, node: Host, removed: set[str]) -> None:
         for stored in snapshot_volumes.find_snapshots(node, self._guest).values():
-            if stored.snapshot.is_complete:
+            if stored.snapshot.is_complete and stored.snapshot.id not in removed:
                 key = stored.snapshot.guest, stored.snapshot.id
                 nodes = (*(self._by_key[key].nodes if key in self._by_key else ()), name)
                 expected = frozenset(filter(None, [stored.image]))
@@ -116,6 +116,9 @@ class ClusterSnapshots:
                 if stored is not None and operation.proceed():
                     images.remove(stored)
                 on_removed(())
+            away = [node.name for node in self._cluster.members if node.name not in self.hosts]
+            if away and listed.nodes and operation.proceed():
+                removed_snapshots.note(host, name, away)
             for node in listed.nodes:
                 if operation.proceed():
                     snapshot_volumes.remove_by_id(self.hosts[node], name)

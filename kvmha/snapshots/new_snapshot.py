@@ -90,7 +90,9 @@ def _prepare_volumes(host: Host, cluster: ClusterSnapshot, images: GuestImages, 
     disks = thin_replicas.find_disks(host, guest, images.definition, without)
     # Without thin volumes here nothing could be restored, and the other nodes need not be asked.
     thin_replicas.find_volumes(host, disks)
-    maker = SnapshotMaker(host, thin_replicas.node_hosts(host, cluster), disks)
+    drained = {node.name for node in cluster.members if node.is_standby}
+    hosts = thin_replicas.node_hosts(host, cluster).items()
+    maker = SnapshotMaker(host, {name: node for name, node in hosts if node is host or name not in drained}, disks)
     if kind == disk_snapshots.TIMER and own_name(host) not in maker.origins:
         # This node's snapshots say what is due: the others would get a new one every minute, and lose their old ones.
         raise CommandError((f"{guest}:",), f"no snapshot made: {'; '.join(maker.problems)}")

@@ -13,7 +13,7 @@ from kvmha.tools.qemu import qemu_process
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterable
 
     from kvmha.migration.context import GuestResource, MigrationContext
 
@@ -46,5 +46,10 @@ def _may_go_on(guest: GuestResource, here: str) -> bool:
     is_left_alone = guest.param("on_ioerror") in (guest_state.RUNNING, guest_state.DEGRADED)
     if is_left_alone and not any(guest.libvirt(here).disk_errors(guest.identity).values()):
         return False
-    copies = (guest.libvirt(node).domain(guest.identity) for node in guest.nodes if node != here)
-    return not any(copy is not None and copy.is_active for copy in copies)
+    return not has_copy_on(guest, (node for node in guest.nodes if node != here))
+
+
+def has_copy_on(guest: GuestResource, nodes: Iterable[str]) -> bool:
+    """Tell whether one of these nodes has a process of a guest. Raises LibvirtError."""
+    copies = (guest.libvirt(node).domain(guest.identity) for node in nodes)
+    return any(copy is not None and copy.is_active for copy in copies)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from kvmha.errors import UserError
+from kvmha.guest_data import removed_snapshots
 from kvmha.nodes.lock import HeldError
 from kvmha.pools import lone_replica, replica_bans
 from kvmha.pools.live_pools import open_pools
@@ -30,6 +31,16 @@ def outdate_absent_peers(context: MigrationContext, say: Callable[[str], None]) 
     if errors:
         raise UserError("; ".join(errors))
     return not parted
+
+
+def remove_snapshots(context: MigrationContext, say: Callable[[str], None]) -> bool:
+    """Remove the snapshots that were removed without this node; tell whether none is left. Raises CommandError."""
+    ids = removed_snapshots.read(context.document.records, context.here)
+    if ids and not is_quiet(context.host):
+        return False
+    for name in removed_snapshots.remove(context.host, context.here, ids) if ids else ():
+        say(f"snapshot {name} removed on {context.here} too")
+    return True
 
 
 def catch_up(context: MigrationContext, say: Callable[[str], None]) -> bool:

@@ -64,6 +64,7 @@ def _run_steps(host: Host, say: Callable[[str], None]) -> list[str]:
         functools.partial(full_pools.guard_thin_pools, context, say),
         functools.partial(_note_standby, context),
         functools.partial(replicas.outdate_absent_peers, context, say),
+        functools.partial(replicas.remove_snapshots, context, say),
         functools.partial(replicas.catch_up, context, say),
         functools.partial(apply_when_quiet, host, functools.partial(_tidy_up, context, facts)),
         functools.partial(networks.publish_and_rank, context, facts, say),

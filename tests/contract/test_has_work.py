@@ -14,6 +14,7 @@ from kvmha.apply.apply_plan import EMPTY_CIB
 from kvmha.description import stored_description
 from kvmha.host import Host
 from kvmha.policy import backup_records, disk_snapshots, pool_state
+from kvmha.policy.guest import NO_ROOM_MARK
 from kvmha.policy.pool_state import PoolProblem, PoolSample
 from kvmha.pools import stored_samples
 from kvmha.tools.pacemaker import cib
@@ -239,6 +240,8 @@ def test_the_watch_rests_until_a_carrier_or_the_configuration_changes(node):
     node.put("/run/libvirt/qemu/web1.xml", "<domstatus state='running' reason='booted' pid='1394'>\n")
     assert not is_started_once()
     node.put("/run/libvirt/qemu/web1.xml", "<domstatus state='paused' reason='ioerror' pid='1394'>\n")
+    assert is_started_once()
+    node.put("/run/libvirt/qemu/db1.xml", f"<domstatus state='paused' reason='user'>\n<{NO_ROOM_MARK} free='1'/>\n")
     assert is_started_once()
     node.answer(cibadmin="""echo '<nvpair id="status-2-standby" name="standby" value="on"/>'""")
     assert is_started_once()

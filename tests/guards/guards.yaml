@@ -248,7 +248,7 @@ storage-full-no-cold-move:
 blocked-guest-has-copy:
   harm: a blocked guest is resumed while the target of its migration has a copy
   file: watch/blocked_guests.py
-  text: 'return not any(copy is not None and copy.is_active for copy in copies)'
+  text: 'return not has_copy_on(guest, (node for node in guest.nodes if node != here))'
   instead: 'return True'
   tests:
     - sim/test_needless_restarts.py::test_a_guest_that_a_standby_has_blocked_goes_on_when_there_is_room
@@ -992,6 +992,14 @@ prune-now-only-unused:
   text: ' and verdict in (UNUSED, KEPT)'
   tests:
     - sim/test_full_pools.py::test_a_disk_is_not_deleted_at_once_while_a_node_cannot_look
+
+paused-for-room-has-copy:
+  harm: a guest that waits for room is resumed although a migration has left it on another node too
+  file: watch/full_pools.py
+  text: 'if _may_have_copy(context, guest):'
+  instead: 'if False:'
+  tests:
+    - sim/test_full_pools.py::test_a_paused_guest_that_a_migration_has_left_on_two_nodes_is_resumed_on_neither
 
 thin-pool-device-empty:
   harm: cluster setup makes a thin pool on a device that has got data since it was checked

@@ -79,11 +79,12 @@ def edit_cib(world, edit):
 
 
 @clusters.stored
-def empty_pair(form=""):
+def empty_pair(form="", nodes=NODES):
     """Return n1 and n2 with the pools fast and slow, and no guest. ``form`` is ``replication.primary``, if any."""
     world = World()
     pools = POOLS.replace('"8.4"', f'"8.4", primary: {form}') if form else POOLS
-    text = f"cluster: demo\n{clusters.add_hosts(world, NODES)}{pools}"
+    pools = pools if nodes == NODES else pools.replace("99}", "99, nodes: [n1, n2]}")
+    text = f"cluster: demo\n{clusters.add_hosts(world, nodes)}{pools}"
     common = render.render(cluster_yaml.parse(text, "cluster.yaml"))["drbd/global_common.conf"]
     for node in world.nodes.values():
         add_pools(node)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kvmha.tools.block.thin_pools import NO_SPACE_TIMEOUT
-from tests.sim import invariants
+from tests.sim import clusters, invariants
 from tests.sim.guests import DROP
 from tests.sim.moments import held
 from tests.sim.pair import NODES, fill_pool, pair
@@ -44,6 +44,15 @@ def tight_pair():
     return world
 
 
+@clusters.stored
+def paused_pair():
+    world = tight_pair()
+    write_chunks(world, 25)
+    assert "web1: paused" in watch(world)
+    world.settle()
+    return world
+
+
 def test_a_guest_is_paused_before_its_pool_is_full_and_goes_on_when_there_is_room():
     world = tight_pair()
     qemu = find_qemu(world)
@@ -71,6 +80,36 @@ def test_a_guest_that_an_administrator_has_paused_is_not_resumed():
     world.nodes["n1"].part(Lvm).pools["vg0/pool"].size *= 2
     watch(world)
     assert not find_qemu(world).is_executing
+
+
+def test_a_guest_that_an_administrator_pauses_after_the_watch_is_not_resumed():
+    world = paused_pair()
+    world.kvmha("n2", "guest pause web1", rc=0)
+    world.nodes["n1"].part(Lvm).pools["vg0/pool"].size *= 2
+    watch(world)
+    assert not find_qemu(world).is_executing
+
+
+def test_a_paused_guest_that_is_moved_goes_on_where_there_is_room():
+    world = paused_pair()
+    world.run("n2", "crm_attribute", "--node", "n1", "--name", "standby", "--update", "on")
+    world.settle()
+    assert not find_qemu(world).is_executing
+    assert "web1: resumed" in world.kvmha("n2", "cluster watch", rc=0).out
+    assert (invariants.find_places(world), find_qemu(world).is_executing) == ({"web1": "n2"}, True)
+    world.kvmha("n2", "guest pause web1", rc=0)
+    assert "resumed" not in world.kvmha("n2", "cluster watch", rc=0).out
+
+
+def test_a_paused_guest_that_a_migration_has_left_on_two_nodes_is_resumed_on_neither():
+    world = paused_pair()
+    world.on_step = lambda _process, name: "migrate web1: confirm" in name
+    world.run("n2", "crm_attribute", "--node", "n1", "--name", "standby", "--update", "on")
+    world.sleep(30)
+    world.nodes["n1"].part(Lvm).pools["vg0/pool"].size *= 2
+    for node in NODES:
+        world.kvmha(node, "cluster watch", rc=0)
+    assert [qemu.is_executing for qemu in invariants.find_qemus(world)] == [False, False]
 
 
 def test_a_pool_that_has_filled_between_two_looks_is_named_once_and_pauses_nothing():

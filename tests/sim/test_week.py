@@ -14,10 +14,10 @@ from tests.sim import clusters, invariants
 from tests.sim.driver import check_end, run_watch
 from tests.sim.guests import DROP, END, STOP
 from tests.sim.moments import held
-from tests.sim.pair import edit_cib, pair, replica
+from tests.sim.pair import edit_cib, empty_pair, pair, replica, snapshots
 from tests.sim.tools import images
 from tests.sim.tools.drbd_replica import UP_TO_DATE
-from tests.sim.tools.lvm import CHUNK, Lvm
+from tests.sim.tools.lvm import CHUNK, Lvm, ThinVolume
 from tests.sim.verbs.cluster import DESCRIPTION
 from tests.sim.verbs.pair import list_volumes, read_disks
 from tests.sim.week import FIELDS, bring_back, catch_up, describe_pools, lose, set_up_pair, wipe, without_n2
@@ -86,12 +86,13 @@ def test_a_drained_host_catches_up_when_it_is_undrained(form):
     world = pair(form)
     run(world, "drain n2")
     assert "run the command on n1" in world.kvmha("n2", "disk add web1 8M", rc=2).err
-    run(world, "disk add web1 8M", "disk grow web1 vda 24M")
+    run(world, "disk add web1 8M", "disk grow web1 vda 24M", "snapshot create web1", "cluster apply /root/cluster.yaml")
     assert "location of drbd-" not in world.kvmha("n1", "cluster diff /root/cluster.yaml").out, (
         "--overwrite would end it"
     )
     run(world, "undrain n2")
     assert replica(world, "n2", "web1-vda") is replica(world, "n2", "web1-vdc") is None
+    assert "on n2 has to catch up" in world.kvmha("n1", "guest clone web1 web2 --keep-identity", rc=2).err
     catch_up(world)
     assert not list_failures(world)
     assert len(replica(world, "n2", "web1-vdc").lower.blocks) == len(replica(world, "n1", "web1-vdc").lower.blocks)
@@ -152,6 +153,66 @@ def test_a_deleted_disk_stays_on_the_returning_host_if_that_has_a_guest_with_it(
     assert "web1-vdb" not in (*list_volumes(world, "n2"), *read_disks(world))
 
 
+def test_a_snapshot_that_was_removed_without_a_host_does_not_come_back_with_it():
+    world = pair()
+    name = json.loads(world.kvmha("n1", "snapshot create web1 --json", rc=0).out)["created"][0]["id"]
+    lose(world, "n2")
+    run(world, f"snapshot remove web1 {name}")
+    assert "snapshots" not in world.kvmha("n1", "cluster diff /root/cluster.yaml").out
+    bring_back(world, "n2")
+    assert snapshots(world, "n2")
+    assert name not in world.kvmha("n2", "snapshot list web1").out
+    run_watch(world)
+    assert not snapshots(world, "n2")
+
+
+@pytest.mark.slow(rare="a pool on two of three nodes")
+def test_a_third_node_works_on_a_pair_of_which_one_is_off_and_is_not_needed_itself():
+    world = empty_pair("guest", ("n1", "n2", "n3"))
+    invariants.watch(world)
+    lose(world, "n2")
+    run(world, f"guest create web1 {FIELDS} prefers=n1", "disk add web1 8M")
+    world.guests.allow("web1", STOP, DROP)
+    run(world, "guest stop web1", "disk move web1 vdb slow", "guest start web1", node="n3")
+    bring_back(world, "n2")
+    catch_up(world)
+    lose(world, "n3")
+    run(world, "pool prune web1-vdb --now --confirm web1-vdb")
+
+
+@pytest.mark.slow(rare="the first boot on a disk that the command holds")
+def test_a_guest_has_its_first_boot_on_the_last_host():
+    world = without_n2()
+    world.nodes["n1"].files.put("/root/user-data", "#cloud-config\nhostname: db1\n")
+    world.guests.allow("db1", END)
+    run(world, f"guest create db1 {FIELDS} user-data=/root/user-data")
+    bring_back(world, "n2")
+    catch_up(world)
+    run(world, "migrate db1 n2")
+
+
+def test_a_repair_says_that_the_only_replica_is_on_a_host_that_is_off():
+    world = without_n2()
+    world.guests.allow("web1", STOP, END)
+    run(world, "disk add web1 4M", "guest stop web1")
+    bring_back(world, "n2")
+    lose(world, "n1")
+    done = world.kvmha("n2", "pool repair n2", rc=1)
+    assert ("online has current data of web1-vdc" in done.err, done.out) == (True, "")
+
+
+def test_a_replica_that_cannot_be_made_holds_up_no_other():
+    world = without_n2()
+    lvm = world.nodes["n2"].part(Lvm)
+    foreign = lvm.volumes["vg0/web1-vdc"] = ThinVolume("vg0/web1-vdc", lvm.pools["vg0/pool"], 8 * MIB, ())
+    run(world, "disk add web1 8M", "disk grow web1 vdb 12M")
+    bring_back(world, "n2")
+    assert "vg0/web1-vdc that is not this disk's" in world.kvmha("n2", "cluster watch", rc=1).err
+    world.settle()
+    assert lvm.volumes["vg0/web1-vdc"] is foreign
+    assert replica(world, "n2", "web1-vdb").size == 12 * MIB
+
+
 # ---------------------------------------------------------------------------------------------------- a new host
 
 DATA_CHUNKS = 100
@@ -189,6 +250,8 @@ def replace_disks(world, chunks):
 def test_clones_share_their_blocks_on_a_new_host_and_the_pool_warns_that_they_may_not():
     world = with_clones()
     assert "new host" not in world.kvmha("n1", "pool list", rc=0).out
+    resize_pool(world, "n1", 450)
+    assert "new host" not in world.kvmha("n1", "pool list", rc=0).out, "only one clone at a time needs all its room"
     resize_pool(world, "n1", 360)
     (problem,) = json.loads(world.kvmha("n1", "pool list --json", rc=1).out)[0]["problems"]
     assert problem["said"].startswith("a new host would need up to 2")

@@ -9,7 +9,7 @@ in the same way, and apart: one that no plan covers takes nothing from the prote
 
 from __future__ import annotations
 
-from kvmha.policy.placement.host_fit import reasons_against
+from kvmha.policy.placement.host_fit import location_score, reasons_against
 from kvmha.policy.placement.hosts_and_guests import (
     MEMORY_UNKNOWN,
     NPlusOne,
@@ -19,6 +19,7 @@ from kvmha.policy.placement.hosts_and_guests import (
     format_mib,
 )
 from kvmha.policy.placement.loss_plans import PlacementIndex, has_plan, plan_losses, plan_server_room_losses
+from kvmha.policy.replica import UP_TO_DATE
 from kvmha.record import Record
 
 ADMIT, REFUSE = "admit", "refuse"
@@ -60,7 +61,7 @@ def judge_admission(before: PlacementCluster, after: PlacementCluster) -> Admiss
     held_plans = {plan.lost for plan in losses_before.plans if plan.holds}
     lacked = {plan.lost for plan in losses_before.plans} - held_plans
     repaired = [plan.lost for plan in losses_after.plans if plan.holds and plan.lost in lacked]
-    destroyed = _newly_stranded(before, losses_before, losses_after)
+    destroyed = _newly_stranded(before, after, losses_before, losses_after)
     reasons = [_stranded_reason(lost, stranded) for lost, stranded in destroyed]
     is_better = count_stranded(losses_after) < count_stranded(losses_before)
     # What nobody knows is said, and forbids nothing: no plan that holds can rest on it.
@@ -78,7 +79,8 @@ def _server_room_reasons(before: PlacementCluster, after: PlacementCluster) -> l
     if len(was.plans) != len(becomes.plans) or count_stranded(becomes) < count_stranded(was):
         return []
     rooms = {hosts: room for room, hosts in after.server_rooms.items()}
-    return [_stranded_reason(lost, stranded, rooms[lost]) for lost, stranded in _newly_stranded(before, was, becomes)]
+    destroyed = _newly_stranded(before, after, was, becomes)
+    return [_stranded_reason(lost, stranded, rooms[lost]) for lost, stranded in destroyed]
 
 
 def count_stranded(loss_plans: NPlusOne) -> int:
@@ -86,12 +88,13 @@ def count_stranded(loss_plans: NPlusOne) -> int:
 
 
 def _newly_stranded(
-    before: PlacementCluster, was: NPlusOne, becomes: NPlusOne
+    before: PlacementCluster, after: PlacementCluster, was: NPlusOne, becomes: NPlusOne
 ) -> list[tuple[tuple[str, ...], StrandedGuest]]:
     """Return, by loss, the first guest that would have no place, and has one now.
 
     A guest that does not run yet has one if the plan for that loss holds: then it is its coming that destroys it. The
-    loss of all hosts that are there is no reason: its plan holds only while they are empty.
+    loss of all hosts that are there is no reason: its plan holds only while they are empty. Nor is the loss of the
+    last host of a guest that is to start.
     """
     held_plans = {plan.lost for plan in was.plans if plan.holds}
     lacked = {stranded.guest for plan in was.plans for stranded in plan.stranded}
@@ -105,9 +108,21 @@ def _newly_stranded(
             if stranded.guest not in lacked
             and not stranded.is_unknown
             and (stranded.guest in running or plan.lost in held_plans)
+            and (stranded.guest in running or not _is_last_host(after, stranded.guest, plan.lost))
         ]
         newly_stranded += [(plan.lost, new[0])] if new else []
     return newly_stranded
+
+
+def _is_last_host(cluster: PlacementCluster, name: str, lost: tuple[str, ...]) -> bool:
+    """Tell whether a guest is meant to have other hosts than these, and all of them are away or lack its data."""
+    guest = next(guest for guest in cluster.guests if guest.name == name)
+    others = [host for host in cluster.hosts if host.name not in lost]
+    if guest.replicas is not None:
+        # The ban of a replica that is behind looks like any other.
+        return not any(host.is_available and guest.replicas.get(host.name) == UP_TO_DATE for host in others)
+    allowed = [host for host in others if location_score(guest, host.name) >= 0]
+    return bool(allowed) and not any(host.is_available for host in allowed)
 
 
 def _stranded_reason(lost: tuple[str, ...], stranded: StrandedGuest, server_room: str = "") -> PlacementReason:

@@ -93,13 +93,11 @@ class VirtualDomain(Agent):
             # Somebody else started it. From here on its definition may go away, as after a start.
             self.record_running(guest)
         if (status.state, status.reason) == ("paused", "user"):
-            from kvmha.ocf import state_file
             from kvmha.resources.virtual_domain import site_departure
 
             if site_departure.is_under_way(self):
                 return codes.SUCCESS
-            note = state_file.read(self.host, guest_state.NO_ROOM_FILE, self.env.instance)
-            if note.get("pid") == str(status.pid):
+            if note := qemu_process.parse_no_room_mark(qemu_process.read_status_xml(self.host, guest)):
                 problem = f"the thin pool {note['pool']} is nearly full (it goes on by itself when there is room)"
                 return self.degraded(f"{guest.label} is paused: {problem}")
             wait = self.find_wait(guest)

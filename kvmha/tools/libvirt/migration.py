@@ -5,7 +5,7 @@ What later migrations of a guest need to know is kept in the metadata of the run
 
 from __future__ import annotations
 
-from kvmha.policy.guest import GUEST_MARK
+from kvmha.policy.guest import GUEST_MARK, NO_ROOM_MARK
 from kvmha.record import Record
 from kvmha.tools.libvirt.connection import Connection, LibvirtError, find_domain
 from kvmha.tools.libvirt.states import BACKUP, MIGRATION_OPERATIONS, guest_state, job_name
@@ -36,6 +36,8 @@ URI = "urn:kvmha:moves:1"
 KEY = "kvmha"
 
 ELEMENT = "moves"
+
+NO_ROOM_URI = "urn:kvmha:no-room:1"
 
 MARK_URI = "urn:kvmha:guest:1"
 
@@ -257,17 +259,24 @@ class GuestMigration(Connection):
 
         qemu_process.find_marked_guest and parse_drbd_mark read it.
         """
+        disks = {"drbd_resources": " ".join(drbd), "source": source} if drbd else {}
+        self._write_mark(guest, GUEST_MARK, MARK_URI, {"name": resource, "uuid": guest.uuid, **disks})
+
+    def mark_no_room(self, guest: GuestIdentity, **values: str) -> None:
+        """Give a running guest NO_ROOM_MARK, which moves with it and ends with it; without values, remove that."""
+        self._write_mark(guest, NO_ROOM_MARK, NO_ROOM_URI, values)
+
+    def _write_mark(self, guest: GuestIdentity, mark: str, uri: str, values: dict[str, str]) -> None:
         from xml.sax.saxutils import quoteattr
 
-        disks = f" drbd_resources={quoteattr(' '.join(drbd))} source={quoteattr(source)}" if drbd else ""
+        key, _, element = mark.partition(":")
+        text = f"<{element} {' '.join(f'{name}={quoteattr(value)}' for name, value in values.items())}/>"
 
         def act(libvirt: Any, connection: Any) -> None:
             domain = find_domain(libvirt, connection, guest)
             if domain is not None:
-                key, _, element = GUEST_MARK.partition(":")
-                text = f"<{element} name={quoteattr(resource)} uuid={quoteattr(guest.uuid)}{disks}/>"
                 kind, where = libvirt.VIR_DOMAIN_METADATA_ELEMENT, libvirt.VIR_DOMAIN_AFFECT_LIVE
-                domain.setMetadata(kind, text, key, MARK_URI, where)
+                domain.setMetadata(kind, text if values else None, key if values else None, uri, where)
 
         self._call(act, limit=NOTE_LIMIT)
 
@@ -335,12 +344,11 @@ def _migration_parameters(libvirt: Any, order: Migration) -> dict[str, Any]:
 
 
 def remove_mark(xml: str) -> str:
-    """Return a definition without its mark, as it was before the guest moved."""
+    """Return a definition without its marks, as it was before the guest moved or was paused."""
     import re
 
-    if f"<{GUEST_MARK} " not in xml:
-        return xml
-    return re.sub(r"\s*<metadata>\s*</metadata>", "", re.sub(rf"\s*<{GUEST_MARK} [^>]*/>", "", xml))
+    bare, count = re.subn(rf"\s*<({GUEST_MARK}|{NO_ROOM_MARK}) [^>]*/>", "", xml)
+    return re.sub(r"\s*<metadata>\s*</metadata>", "", bare) if count else xml
 
 
 def remove_note(xml: str) -> str:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.policy.guest import GUEST_MARK, GuestIdentity, GuestState
+from kvmha.policy.guest import GUEST_MARK, NO_ROOM_MARK, GuestIdentity, GuestState
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -117,8 +117,14 @@ def parse_drbd_mark(xml: str) -> tuple[str, str, list[str]]:
     return _attribute(element, "name"), _attribute(element, "source"), _attribute(element, "drbd_resources").split()
 
 
-def _find_mark(text: str) -> str:
-    start = text.find(f"<{GUEST_MARK} ")
+def parse_no_room_mark(xml: str) -> dict[str, str]:
+    """Return what NO_ROOM_MARK says; nothing for a guest without it."""
+    element = _find_mark(xml, NO_ROOM_MARK)
+    return {name: _attribute(element, name) for name in ("pool", "part", "free")} if element else {}
+
+
+def _find_mark(text: str, mark: str = GUEST_MARK) -> str:
+    start = text.find(f"<{mark} ")
     return text[start : text.find(">", start)] if start >= 0 else ""
 
 

@@ -164,6 +164,9 @@ def starts_and_ends(bench):
     bench.product.mark_resource(WEB1, "resource")
     bench.product.disable_restart(WEB1)
     yield "marked", bench.product.has_run(WEB1), bench.read_files(), re.findall(r"<on_.*", domain.XMLDesc(0))
+    for values in ({"pool": "vg0/pool", "part": "data", "free": "7"}, {}):
+        bench.product.mark_no_room(WEB1, **values)
+        assert qemu_process.parse_no_room_mark(qemu_process.read_status_xml(bench.host, WEB1)) == values
     yield (
         "defined",
         ask(daemon.defineXML, xml),

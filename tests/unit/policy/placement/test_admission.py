@@ -48,6 +48,20 @@ def test_the_last_host_takes_its_first_guest():
     assert not judge_admission(there, with_guest(there, "c", 9, "n1")).is_admitted
 
 
+def test_so_does_the_last_one_that_a_guest_can_have():
+    there = cluster({"n1": 8, "n2": 8, "n3": 8}, {})
+    away = there.replace(hosts=tuple(host.replace(is_available=host.name != "n2") for host in there.hosts))
+
+    def is_admitted(before, **fields):
+        guest = GuestDemand(name="c", memory_mib=4, overhead_mib=0, node="n1", **fields)
+        return judge_admission(before, before.replace(guests=(guest,))).is_admitted
+
+    assert is_admitted(away, replicas={"n1": "UpToDate"})
+    assert is_admitted(there, replicas={"n1": "UpToDate"}, scores={"n2": -1_000_000, "n3": -1_000_000})
+    assert is_admitted(away, scores={"n3": -1_000_000})
+    assert not is_admitted(there, scores={"n2": -1_000_000, "n3": -1_000_000})
+
+
 def test_a_guest_that_fits_nowhere_is_refused_with_the_reason():
     there = cluster({"n1": 8, "n2": 8}, {"a": ("n1", 6), "b": ("n2", 7)})
     reasons = [judge_admission(there, with_guest(there, "c", 4, node)).reasons[0].said for node in ("n1", "n2")]

@@ -1,0 +1,50 @@
+"""The snapshots that were removed while a node was away. That node removes its volumes of them when it is back."""
+
+from __future__ import annotations
+
+import contextlib
+
+from kvmha.guest_data import snapshot_volumes
+from kvmha.host import CommandMissing
+from kvmha.tools.pacemaker import cib
+from kvmha.tools.pacemaker.cib import own_properties
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Collection
+
+    from kvmha.host import Host
+    from kvmha.tools.pacemaker.cib import Cib, Element
+
+BLOCK = "kvmha-removed-snapshots"
+"""Has a property for each such node, with the ids."""
+
+
+def read(live: Cib, node: str) -> set[str]:
+    """Return the ids of the snapshots that are removed, and that a node may still have."""
+    return set(own_properties.read(live, BLOCK).get(f"{BLOCK}-{node}", "").split())
+
+
+def _write(root: Element, node: str, ids: Collection[str]) -> None:
+    values = {**own_properties.read(cib.read_records(root), BLOCK), f"{BLOCK}-{node}": " ".join(sorted(ids))}
+    own_properties.write(root, BLOCK, {name: text for name, text in values.items() if text})
+
+
+def note(host: Host, snapshot_id: str, nodes: Collection[str]) -> None:
+    """Leave the removal of a snapshot to these nodes. Raises CommandError."""
+
+    def edit(root: Element) -> None:
+        for node in nodes:
+            _write(root, node, read(cib.read_records(root), node) | {snapshot_id})
+
+    cib.apply_edit(host, edit)
+
+
+def remove(host: Host, node: str, ids: set[str]) -> list[str]:
+    """Remove such snapshots from this node, and then their note; return those that it had. Raises CommandError."""
+    own = {}
+    with contextlib.suppress(CommandMissing):
+        own = {name: stored for name, stored in snapshot_volumes.find_snapshots(host).items() if name in ids}
+    snapshot_volumes.remove_snapshots(host, own.values())
+    cib.apply_edit(host, lambda root: _write(root, node, read(cib.read_records(root), node) - ids))
+    return sorted(own)
