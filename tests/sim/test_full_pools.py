@@ -105,7 +105,7 @@ def test_a_paused_guest_that_a_migration_has_left_on_two_nodes_is_resumed_on_nei
     world = paused_pair()
     world.on_step = lambda _process, name: "migrate web1: confirm" in name
     world.run("n2", "crm_attribute", "--node", "n1", "--name", "standby", "--update", "on")
-    world.sleep(30)
+    world.sleep(150)
     world.nodes["n1"].part(Lvm).pools["vg0/pool"].size *= 2
     for node in NODES:
         world.kvmha(node, "cluster watch", rc=0)
