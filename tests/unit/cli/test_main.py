@@ -149,7 +149,7 @@ def test_a_time_has_its_unit_or_that_of_the_option(line: str, value: float) -> N
 def test_what_is_no_time_is_refused_with_examples(capsys: pytest.CaptureFixture[str]) -> None:
     with pytest.raises(SystemExit):
         main(["disk", "remove", "a", "vdb", "--timeout", "2x"])
-    assert "--timeout: not a time: 2x (expected a whole number, or 90s, 5m, 2h)" in capsys.readouterr().err
+    assert "--timeout/--wait: not a time: 2x (expected a whole number, or 90s, 5m, 2h)" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize(
