@@ -40,7 +40,7 @@ DOMAIN = f"""\
 """
 
 # Prints for each volume the boot, the number of its records, and those that are missing. The second reading finds what
-# was written behind the first.
+# was written behind the first. A new boot begins at the first sector again.
 READ = """\
 import json, mmap, os, struct, sys
 def read(name):
@@ -51,7 +51,9 @@ def judge(name):
     records = read(name)
     boot = records[0][1]
     count = max(number + 1 for number, record in enumerate(records) if record == (number, boot))
-    return boot, count, [number for number, record in enumerate(read(name)[:count]) if record != (number, boot)]
+    again = read(name)
+    gaps = [number for number, record in enumerate(again[:count]) if record != (number, boot)]
+    return (boot, count, gaps) if again[0][1] == boot else judge(name)
 print(json.dumps([judge(name) for name in sys.argv[1:]]))
 """
 

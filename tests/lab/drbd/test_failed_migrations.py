@@ -98,9 +98,9 @@ class Migration:
 
 def assert_well(pair, node, boot):
     """Assert that the guest writes on a node since that boot, that only this node may, and that nothing is lost."""
+    pair.wait("the replicas are in step", lambda: all(pair.is_in_step(disk) for disk in DISKS))
     pair.wait("one primary is left", lambda: all(pair.primaries(disk) == (node,) for disk in DISKS))
     pair.wait("one is allowed", lambda: not any(allows_two(pair, n, disk) for n in pair.nodes for disk in DISKS))
-    pair.wait("the replicas are in step", lambda: all(pair.is_in_step(disk) for disk in DISKS))
     assert pair.settled()[RECORDER] == (node,)
     assert wait_for_records(pair) == boot
     for disk in DISKS:
