@@ -273,7 +273,7 @@ class PacemakerMove:
             return self._is_running(self._source_libvirt)
         # Once a Primary role has set out, the cluster restarts a guest that does not follow it.
         roles = (self.context.status.resource(name) for name in self.guest.primary_roles)
-        return nodes == (self.source,) and all(role and role.nodes == nodes and not role.pending for role in roles)
+        return all(role and role.nodes == nodes == (self.source,) and not role.pending for role in roles)
 
     def check_timeout(self) -> bool:
         """End the move if it takes longer than the cluster may; return whether it is over."""
