@@ -288,7 +288,7 @@ def _commands(host: Host, source: Source) -> tuple[ProtectionPoint, ...]:
     lines = [f"{', '.join(claim.guests)}: {describe(claim, host.wall_clock())}" for claim in held if claim.guests]
     left = unfinished.list_left((*unfinished.find(source.document), *unfinished.read_notes(host)), held)
     points = {"commands": lines, "unfinished": [unfinished_work.describe(work) for work in left]}
-    return tuple(ProtectionPoint(name=name, level=WELL, said="; ".join(said)) for name, said in points.items() if said)
+    return tuple(ProtectionPoint(name=name, level=WELL, said="; ".join(text)) for name, text in points.items() if text)
 
 
 def _local_alerts(host: Host) -> tuple[ProtectionPoint, ...]:

@@ -9,7 +9,7 @@ import sys
 import pytest
 
 from kvmha.apply.parameter_meaning import TABLES, is_same_parameter
-from kvmha.description import cluster_yaml, render
+from kvmha.description import cluster_yaml, primary_role, render
 from kvmha.host import Host
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import difference
@@ -50,8 +50,8 @@ def find_restarts(release, path, folder):
     """Return what today's kvmha would change by a restart in what the release has made of a description."""
     argv = (sys.executable, "-m", "kvmha", "cluster", "render", str(path), "--out", str(folder))
     Host().run("env", f"--chdir={release}", *argv, timeout=120)
-    wanted = cib.parse(render.render_cib(cluster_yaml.read(Host(), str(path))))
     live = cib.parse((folder / "cib.xml").read_text())
+    wanted = cib.parse(render.render_cib(primary_role.with_live_form(cluster_yaml.read(Host(), str(path)), live)))
     changes = difference.compare(wanted, live, ("all",), is_same_parameter=is_same_parameter).to_do()
     return [
         (each.item.id, each.act, change)

@@ -239,7 +239,7 @@ class GuestMigration:
             raise OcfError(error.code, reason) from None
         saved_state.before_stop(self.agent, self.guest, self.libvirt)
         env = self.agent.env
-        here = env.migrate_source or env.node or self.host.name()
+        here = env.migrate_source or env.node
         try:
             self.libvirt.mark_resource(self.guest, env.instance.partition(":")[0], drbd=drbd_resources, source=here)
         except LibvirtError as error:

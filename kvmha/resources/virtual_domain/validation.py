@@ -25,6 +25,11 @@ def parameter_errors(agent: VirtualDomain) -> list[str]:
     errors = [*_identity_errors(agent), *_save_errors(agent), *_image_errors(agent), *_probe_errors(agent)]
     scripts = agent.param("monitor_scripts").split()
     errors += [f'monitor_scripts="{script}" is not an absolute path' for script in scripts if script[0] != "/"]
+    errors += [
+        f'drbd_resources="{name}" is not the name of a DRBD resource (expected names, separated by spaces)'
+        for name in agent.param("drbd_resources").split()
+        if "/" in name or "," in name or name.startswith("-")
+    ]
     return [*errors, *shutdown_mode_errors(agent.param("shutdown_mode")), *migration_parameters.parameter_errors(agent)]
 
 

@@ -32,6 +32,7 @@ MAY_USE_HOST_NAME = {
     "cli/backup_restore.py",
     "cli/guest_console.py",
     "gather/host_facts.py",
+    "gather/replica_disks.py",
     "guests/console.py",
     "guests/create.py",
     "guests/first_boot.py",

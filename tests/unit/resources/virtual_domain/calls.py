@@ -22,6 +22,7 @@ WRONG_GUEST = {
     "memory_check": "2",
     "overlay_check": "never",
     "start_resources": "maybe",
+    "drbd_resources": "/dev/drbd0",
     "backingfile": "base.qcow2",
     "stateless": "so",
     "copyindirs": "etc",
