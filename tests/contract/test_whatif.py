@@ -371,8 +371,8 @@ def test_the_status_of_a_saved_cib_names_what_was_never_proven(files, capsys):
     said = json.loads(capsys.readouterr().out)
     assert {point["name"]: point["level"] for point in said["points"]} == {
         "nodes": "well", "quorum": "well", "fencing": "reduced", "room": "well", "disks": "well", "actions": "well",
-        # Without cluster.yaml the check takes 1 Gbit/s, for which the timeouts of migrations are too short.
-        "check": "bad",
+        # Without cluster.yaml the check assumes 1 Gbit/s, for which the timeouts of migrations are too short.
+        "check": "reduced",
     }  # fmt: skip
     assert [guest["name"] for guest in said["guests"]] == ["web1", "web2", "db1", "licence1"]
 
