@@ -151,12 +151,20 @@ service-restarts-end:
     - sim/test_needless_restarts.py::test_restarts_that_do_not_help_end_also_across_nodes
 
 storage-full:
-  harm: guests lose their power because their storage is full
+  harm: guests lose their power because a storage is full of which only QEMU knows that
   file: resources/virtual_domain/io_error.py
   text: 'errors = self._libvirt.disk_errors(self._guest)'
   instead: 'errors: dict[str, bool] = {}'
   tests:
-    - sim/test_needless_restarts.py::test_a_guest_waits_for_its_storage_and_goes_on_by_itself
+    - unit/resources/virtual_domain/test_service_check.py::test_where_only_qemu_knows_of_the_room_it_repeats_its_write
+
+storage-full-here:
+  harm: a guest loses its power because its thin pool or file system is full
+  file: resources/virtual_domain/io_error.py
+  text: 'if lack := storage_faults.find_lack_of_room(self._agent, disks):'
+  instead: 'if lack := "":'
+  tests:
+    - unit/resources/virtual_domain/test_service_check.py::test_a_guest_waits_for_room_in_its_thin_pool
 
 storage-full-without-libvirt:
   harm: a guest on a full storage loses its power because libvirt is away
