@@ -1641,7 +1641,7 @@ lone-promotion-allows-one-primary:
   text: 'and any(not peer.agrees for peer in state.replica.peers)'
   instead: 'and False'
   tests:
-    - sim/test_moves_on_drbd.py::test_replicas_meet_again_that_were_parted_before_the_hook_ran
+    - unit/resources/drbd/test_held_role.py::test_a_promotion_without_the_peer_takes_back_a_permission_for_two
 
 split-drill-needs-a-primary:
   harm: the drill marks a replica that nobody has promoted, and DRBD copies it over its peer

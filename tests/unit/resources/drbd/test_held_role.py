@@ -86,6 +86,14 @@ def test_the_clones_parameters_hold_for_the_role(host, drbd, act):
         assert drbd.role == "Primary"
 
 
+def test_a_promotion_without_the_peer_takes_back_a_permission_for_two(host, drbd, act):
+    drbd.lose_peer()
+    act("monitor", meta=PLAIN_CLONE, stale_data_guard="false")
+    drbd.shown = "net { allow-two-primaries yes; }"
+    with held_role.hold(host, "r0"):
+        assert (drbd.role, drbd.shown) == ("Primary", "net { allow-two-primaries no; }")
+
+
 def test_the_mark_stays_while_the_demotion_has_no_answer(host, drbd, logged):
     held_mark.write(host, "r0")
     drbdsetup = drbd._drbdsetup
