@@ -53,8 +53,11 @@ def declare_equal_argv(resource: str) -> tuple[str, ...]:
 
 
 def resize_argv(resource: str, *, is_alone: bool = False) -> tuple[str, ...]:
-    """Use all of the disks below, whose new parts are equal; that of an absent peer must grow before it is up."""
-    return ("drbdadm", "--", "--assume-clean", *(("--assume-peer-has-space",) if is_alone else ()), "resize", resource)
+    """Use all of the disks below, whose new parts are equal; that of an absent peer must grow before it is up.
+
+    Without a connection 8.4.11 refuses --assume-clean (153), so the new part is compared when the peer is back.
+    """
+    return ("drbdadm", "--", "--assume-peer-has-space" if is_alone else "--assume-clean", "resize", resource)
 
 
 def invalidate_argv(resource: str, configuration: str = DEFAULT_CONFIGURATION) -> tuple[str, ...]:

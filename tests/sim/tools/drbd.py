@@ -217,11 +217,13 @@ def _allow_two_primaries(replica, value):
 
 
 def _resize_alone(replica):
-    """Take all of the disk below without a connection; with one the option does nothing."""
-    _resize(replica)
-    if replica.peer is None:
-        replica.metadata.size = replica.capacity
-        replica.change(size=replica.metadata.size)
+    """Take all of the disk below without a connection; the new part counts as changed."""
+    drbd_connection.ping(replica)
+    if replica.peer is not None:
+        raise NotPlayed("a resize with a peer that copies the new part")
+    replica.metadata.bitmap.add(replica.size, replica.capacity)
+    replica.metadata.size = replica.capacity
+    replica.change(size=replica.metadata.size)
 
 
 def _resize(replica):
@@ -309,7 +311,7 @@ CHANGES = {
     ("invalidate",): _invalidate,
     ("new-current-uuid", "--clear-bitmap"): drbd_connection.declare_equal,
     ("resize", "--assume-clean"): _resize,
-    ("resize", "--assume-clean", "--assume-peer-has-space"): _resize_alone,
+    ("resize", "--assume-peer-has-space"): _resize_alone,
     ("verify",): drbd_connection.start_verify,
 }
 
