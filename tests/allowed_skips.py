@@ -19,6 +19,7 @@ ALLOWED = (
     ("tests/contract/test_templates.py", "this example", "the other examples have it"),
     ("tests/contract/test_xstate.py", "processor has no", "it is about processors with AMX"),
     ("tests/contract/test_floating_ip_drills.py", "needs a kernel", "tests/lab/test_floating_ip_links.py has its own"),
+    ("tests/", "no usable KVM", "a virtual machine may have none; docs/tested.md says what has run"),
     ("tests/lab/", "gets no packages of", "packages for a node come from this machine's own Debian release"),
     ("tests/lab/test_migration_drills.py", "this kernel ends no|no control group", "options of the machine's kernel"),
     ("tests/lab/drbd/", "needs three nodes with DRBD 9|DRBD 8.4 only", "KVMHA_TEST_DRBD_MODULE chooses the version"),

@@ -61,10 +61,10 @@ def missing():
 class PrivateLibvirt:
     """The daemon; within ``entered`` this process sees its files where libvirt has them."""
 
-    def __init__(self, folder, prepare=""):
+    def __init__(self, folder, prepare="", has_own_qemu=False):
         """``prepare`` is a script that runs first, in its name spaces and its folder."""
-        self.folder = str(folder)
-        for path, text in {**FILES, **PROBED}.items():
+        self.folder, self._probed = str(folder), {} if has_own_qemu else PROBED
+        for path, text in {**FILES, **self._probed}.items():
             Host().write(f"{folder}/{path}", text)
         argv = ["unshare", "--net", "--mount", "--propagation", "private", "sh", "-c", START, "sh", self.folder]
         argv.append(prepare)
@@ -98,7 +98,7 @@ class PrivateLibvirt:
         self.daemon.wait(30)
         os.close(self._outside)
         for path in Path(self.folder).glob("cache/qemu/capabilities/*.xml"):
-            PROBED[str(path.relative_to(self.folder))] = path.read_text()
+            self._probed[str(path.relative_to(self.folder))] = path.read_text()
 
     def virsh(self, *words, ok=True):
         """Run virsh(1); return what it printed."""
