@@ -23,7 +23,6 @@ from kvmha.tools.pacemaker import cib, crm_mon
 from kvmha.tools.pacemaker.cib import editor, move_constraint, own_properties
 from tests.conftest import CHECKOUT
 from tests.private_libvirt import PrivateLibvirt
-from tests.unit.guests.cluster_in_memory import ClusterInMemory
 from tests.zoo.animals import FOLDER
 
 ADDRESS = "10.77.0.1"
@@ -60,36 +59,70 @@ nodes:
 backup: {{repository: {FOLDER}/repository, password_file: {FOLDER}/password}}
 """
 
+STATUS = """<pacemaker-result><summary><current_dc with_quorum="true"/></summary><nodes>\
+<node name="n1" online="true" unclean="false" type="member"/><node name="n2" online="false" unclean="false" \
+type="member"/></nodes><resources>{resources}</resources></pacemaker-result>"""
 
-class Pacemaker(ClusterInMemory):
-    """It has the real agent start and stop the guests whenever somebody waits for it. n2 is off.
+PROBED = """<cib><node_state uname="{node}"><lrm><lrm_resources>\
+<lrm_resource id="{name}" class="ocf" provider="kvmha" type="VirtualDomain">\
+<lrm_rsc_op id="{name}_last_0" operation="monitor" rc-code="0"/></lrm_resource></lrm_resources></lrm></node_state>\
+<configuration/></cib>"""
 
-    It also stops them when somebody asks for its status.
+
+class Pacemaker:
+    """It has the real agent start and stop the guests on n1 whenever somebody waits for it. n2 is off.
+
+    It also stops them when somebody asks for its status. It decides nothing: tests/sim has the real scheduler.
     """
 
     def __init__(self):
-        super().__init__(render.render_cib(cluster_yaml.parse(DESCRIPTION, "cluster.yaml")))
+        self.root = cib.parse_tree(render.render_cib(cluster_yaml.parse(DESCRIPTION, "cluster.yaml")))
         stored_description.write(self.root, DESCRIPTION)
         own_properties.write(self.root, "by-corosync", {"cluster-name": "demo"})
-        self.states["n2"] = (False, False)
         self.running = {}
         """The parameters with which each guest was started."""
+        self.on_patch, self._draft = lambda: None, ""
 
-    def read(self, path):
-        return Path(path).read_text()
+    @property
+    def configuration(self):
+        return cib.parse(cib.format_tree(self.root))
+
+    def run(self, *argv, **_how):
+        return Completed(argv=argv, rc=int(argv[0] == "crm_diff"), out=self._answer(argv) or "", err="")
 
     def _answer(self, argv):
-        if argv[:2] == ("crm_resource", "--wait"):
-            self.settle()
+        if argv == ("cibadmin", "--query") or argv[:3] == ("cibadmin", "--query", "--xpath"):
+            return cib.format_tree(self.root)
         if argv == crm_mon.ARGV:
             self._stop_unwanted()
-        if argv[:3] == ("cibadmin", "--query", "--xpath"):
-            argv = argv[:2]
-        return super()._answer(argv)
+            return self._crm_mon()
+        if argv[0] == "crm_simulate":
+            return "<pacemaker-result><actions/><transition/></pacemaker-result>"
+        if argv[0] == "crm_diff":
+            self._draft = Path(argv[4]).read_text()
+            return "a patch"
+        if argv[0] == "cibadmin":
+            self.root = cib.parse_tree(self._draft)
+            self.on_patch()
+        elif argv[:2] == ("crm_resource", "--wait"):
+            self.settle()
+        elif argv[:2] == ("crm_resource", "--refresh"):
+            self._probe(argv[3])
+        else:
+            assert argv[:2] == ("crm_resource", "--validate"), f"nobody scripted {argv}"
+        return None
+
+    def _probe(self, name):
+        self.root.find("status")[:] = [cib.parse_tree(PROBED.format(node=node, name=name))[0] for node in ("n1", "n2")]
 
     def _crm_mon(self):
-        with mock.patch.dict(self.failing, dict.fromkeys(self._banned(), "restarts")):
-            return super()._crm_mon()
+        resources = ""
+        for each in self.configuration.primitives():
+            if each.meta.get("target-role") == "Stopped" or each.id in self._banned():
+                resources += f'<resource id="{each.id}" active="false" role="Stopped"></resource>'
+            else:
+                resources += f'<resource id="{each.id}" active="true" role="Started"><node name="n1"/></resource>'
+        return STATUS.format(resources=resources)
 
     def _banned(self):
         """Return the guests that a restart keeps from all nodes."""
