@@ -18,7 +18,7 @@ from kvmha.repositories.catalog import is_finished
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import site_records
 from kvmha.tools.pacemaker.cib_names import CIB_FILE
-from kvmha.tools.restic import format_time
+from kvmha.tools.restic import NotRemovedError, format_time
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -97,8 +97,16 @@ def choose_all_old(
 def remove_backups(restic: Restic, backups: Sequence[Backup], why: str, notes: Sequence[str] = ()) -> None:
     """Remove backups with their notes, and some more notes; their data stay until a prune. Raises ResticError."""
     snapshots = [*(backup.id for backup in backups), *(mark for backup in backups for mark in backup.marks), *notes]
-    if snapshots:
-        restic.forget(*snapshots)
+    try:
+        if snapshots:
+            restic.forget(*snapshots)
+    except NotRemovedError as error:
+        _log_removed(restic, [backup for backup in backups if backup.id not in error.left], why)
+        raise
+    _log_removed(restic, backups, why)
+
+
+def _log_removed(restic: Restic, backups: Sequence[Backup], why: str) -> None:
     for backup in backups:
         reason = why if is_finished(backup) else "it was not finished"
         made_at = format_time(backup.at).partition(".")[0]

@@ -14,7 +14,7 @@ from kvmha.record import Record
 from kvmha.repositories import cluster_records
 from kvmha.repositories.catalog import Catalog, find_backups, protect_backup
 from kvmha.repositories.store import name_cluster
-from kvmha.tools.restic import RepositoryMissingError, Restic, ResticError
+from kvmha.tools.restic import QUERY_LIMIT, RepositoryMissingError, Restic, ResticError
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -120,7 +120,7 @@ def is_first_backup(known: ClusterBackups) -> bool:
 
 def refuse_unwritable(restic: Restic) -> None:
     """Raise ResticError if a repository does not take the lock that every change needs."""
-    if not restic.can_lock():
+    if not restic.can_lock(QUERY_LIMIT):
         raise ResticError(f"{restic.repository}: cannot be locked (it may be full or read-only)")
 
 

@@ -317,7 +317,7 @@ copy-disks-guest-started:
   text: 'if not self._is_guest_stopped() or watch.has_run(cib.query_document(self.host).root):'
   instead: 'if False:'
   tests:
-    - unit/migration/test_disk_copy.py::test_a_guest_that_was_started_meanwhile_is_not_moved
+    - sim/test_disk_copy.py::test_a_guest_that_was_started_meanwhile_is_not_moved
 
 copy-disks-checksum:
   harm: a guest moves to a damaged copy of its disk
@@ -325,7 +325,7 @@ copy-disks-checksum:
   text: 'if (sent.size, sent.digest) != (file.size, digest):'
   instead: 'if False:'
   tests:
-    - unit/migration/test_disk_copy.py::test_a_copy_that_is_another_is_no_copy
+    - sim/test_disk_copy.py::test_a_copy_that_is_another_is_no_copy
 
 # ---------------------------------------------------------------------------------------------------------- DRBD
 
@@ -813,6 +813,14 @@ create-disk-of-another:
   instead: 'if False:'
   tests:
     - unit/guests/test_new_disk.py::test_a_disk_of_another_guest_is_never_overwritten
+
+forget-looks-afterwards:
+  harm: a backup that the server has kept is called removed
+  file: tools/restic/repository.py
+  text: 'if name[:ID_LENGTH] in present):'
+  instead: 'if False):'
+  tests:
+    - unit/tools/test_restic.py::test_what_was_removed_is_looked_for_afterwards
 
 remove-still-running:
   harm: the cluster forgets a guest that still runs

@@ -20,6 +20,7 @@ from kvmha.tools.restic.answers import (
 from kvmha.tools.restic.errors import (
     PROGRAM,
     IncompleteBackupError,
+    NotRemovedError,
     RepositoryDamagedError,
     RepositoryLockedError,
     RepositoryMissingError,
@@ -37,6 +38,7 @@ __all__ = [
     "FUSE_PROGRAM",
     "ID_LENGTH",
     "IncompleteBackupError",
+    "NotRemovedError",
     "PROGRAM",
     "PRUNE_LIMIT",
     "QUERY_LIMIT",

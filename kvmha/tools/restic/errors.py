@@ -34,8 +34,25 @@ class RepositoryDamagedError(ResticError):
     """Data in the repository are lost, or are not what was stored."""
 
 
+class NotRemovedError(ResticError):
+    """Snapshots are still there after their removal."""
+
+    def __init__(self, left: tuple[str, ...], reason: str) -> None:
+        more = f" and {len(left) - 1} more" if len(left) > 1 else ""
+        super().__init__(f"snapshot {left[0]}{more}: not removed ({reason or 'the server may be append-only'})")
+        self.left = left
+
+
 class IncompleteBackupError(ResticError):
     """A file was not read, or one that was taken for unchanged lacks its data in the repository."""
+
+
+def parse_refused_removal(warnings: str) -> str:
+    """Return why a run that ended with 0 has left a file that it should remove, or nothing."""
+    lines = [line.strip() for line in warnings.splitlines()]
+    left = [line for line in lines if line.startswith("unable to remove ")]
+    reasons = [line for line in lines if line.startswith("Remove(<")]
+    return [*left, *reasons][-1] if left else ""
 
 
 def parse_error(code: int, errors: str) -> ResticError:

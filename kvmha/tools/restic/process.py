@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import math
 import os
+import re
 import select
 import tempfile
 
@@ -41,6 +42,15 @@ EXIT_LIMIT = 30.0
 
 READ_ONLY = "read-only file system"
 
+LOCK_REFUSED = re.compile(r"Save\(<lock/\w+>\) returned error, retrying after \S+ (.*)")
+"""What restic prints before the reason of any backend. 0.14 goes on trying for a minute, 0.17 and later for 15."""
+
+LOCK_RETRY_S = 4.0
+"""Seconds for which restic may try again to write its lock."""
+
+LOCK_RENEWAL_S = 300.0
+"""When restic first renews its lock. A run that has come so far is left to its own patience."""
+
 
 def watch_nothing() -> None:
     """Be the ``watch`` of a run that nothing ends early."""
@@ -61,7 +71,9 @@ class ResticRunner:
     ) -> None:
         """One that ``is_read_only`` is another site's: it is never locked, and its locks are never removed."""
         self._host, self.is_read_only = host, is_read_only
-        self._lock_options: tuple[str, ...] = ("--no-lock",) if is_read_only else ()
+        self._no_lock_within = math.inf if is_read_only else 0.0
+        """Seconds for which a lock was asked in vain; nobody waits as long again."""
+        self._had_lock = False
         self._long_ids: dict[str, str] = {}
         self.repository, self.password_file = repository, password_file
         self.can_lose_writes = repository.startswith("sftp:")
@@ -109,9 +121,11 @@ class ResticRunner:
         def run() -> str:
             return "\n".join(self._lines(*words, source=source, timeout=timeout, **how))
 
-        return self._without_dead_locks(run, source)
+        return self._without_dead_locks(run, source, min(timeout, QUERY_LIMIT))
 
-    def _without_dead_locks(self, run: Callable[[], T], source: ResticRunner | None = None) -> T:
+    def _without_dead_locks(
+        self, run: Callable[[], T], source: ResticRunner | None = None, timeout: float = QUERY_LIMIT
+    ) -> T:
         """Return what a call returns. If the repository is locked, the locks of dead runs are removed, and only those.
 
         restic calls a run dead whose process is gone, or whose lock was not renewed for half an hour.
@@ -121,7 +135,7 @@ class ResticRunner:
         except RepositoryLockedError:
             for repository in (self, source):
                 if repository is not None and not repository.is_read_only:
-                    list(repository._lines("unlock", timeout=QUERY_LIMIT))
+                    list(repository._lines("unlock", timeout=timeout))
             return run()
 
     def _lines(self, *words: str, is_text: bool = False, **how: Any) -> Generator[str, None, None]:
@@ -143,8 +157,12 @@ class ResticRunner:
         given: str = "",
         timeout: float,
         watch: Callable[[], object] = watch_nothing,
+        on_warnings: Callable[[str], object] | None = None,
     ) -> Iterator[bytes]:
-        """Yield what restic prints. Raises ResticError once it has failed, and whatever ``watch`` raises."""
+        """Yield what restic prints. Raises ResticError once it has failed, and whatever ``watch`` raises.
+
+        ``on_warnings`` gets the standard error of a run that has ended with 0.
+        """
         environment = dict(self._environment)
         if source is not None:
             environment = {**source._environment, **environment}
@@ -152,7 +170,8 @@ class ResticRunner:
             environment["RESTIC_FROM_PASSWORD_FILE"] = source.password_file
         argv = (*prefix, PROGRAM, "--cache-dir", self._cache, "--cleanup-cache", *words)
         timeout = min(timeout, max((source or self).deadline - self._host.now(), 0.0))
-        deadline = self._host.now() + timeout
+        begun, refused_at = self._host.now(), math.inf
+        deadline = begun + timeout
         with tempfile.NamedTemporaryFile(prefix="kvmha-restic-") as errors:
             log = "" if with_errors else errors.name
             pid, fd = self._host.start_streaming(*argv, env=self._with_keepalive(environment), given=given, log=log)
@@ -163,12 +182,17 @@ class ResticRunner:
                 while True:
                     watch()
                     if self._host.now() > deadline:
-                        last = f" ({_last_words(errors.name)})"
+                        last = f" ({_last_line(errors.name)[-160:]})"
                         raise CommandTimeout((PROGRAM,), f"did not end within {timeout:g} s{last}")
                     if not poll.poll(WATCH_INTERVAL * 1000):
-                        if READ_ONLY in _last_words(errors.name):
+                        last, now = _last_line(errors.name), self._host.now()
+                        if READ_ONLY in last:
                             # restic would go on trying for a quarter of an hour.
                             raise ResticError(f"the repository is on a {READ_ONLY}")
+                        refusal = LOCK_REFUSED.search(last) if now - begun < LOCK_RENEWAL_S else None
+                        refused_at = min(refused_at, now) if refusal else math.inf
+                        if refusal and now - refused_at > LOCK_RETRY_S:
+                            raise ResticError(f"cannot write a lock to the repository: {refusal[1][-160:]}")
                         continue
                     chunk = os.read(fd, 1 << 20)
                     if not chunk:
@@ -180,12 +204,15 @@ class ResticRunner:
                 if code is None:
                     self._host.end(pid)
             if code:
-                with open(errors.name, encoding="utf-8", errors="replace") as file:
-                    raise parse_error(code or -1, file.read())
+                raise parse_error(code, _read(errors.name))
+            if on_warnings:
+                on_warnings(_read(errors.name))
 
 
-def _last_words(path: str) -> str:
-    """Return the end of the last line of a file."""
+def _read(path: str) -> str:
     with open(path, encoding="utf-8", errors="replace") as file:
-        lines = file.read().split("\n")
-    return next((line.strip()[-160:] for line in reversed(lines) if line.strip()), "")
+        return file.read()
+
+
+def _last_line(path: str) -> str:
+    return _read(path).strip().rpartition("\n")[2].strip()

@@ -18,7 +18,15 @@ from kvmha.tools.restic.answers import (
     parse_nanoseconds,
     parse_snapshots,
 )
-from kvmha.tools.restic.errors import PROGRAM, RepositoryDamagedError, RepositoryLockedError, ResticError, parse_error
+from kvmha.tools.restic.errors import (
+    PROGRAM,
+    NotRemovedError,
+    RepositoryDamagedError,
+    RepositoryLockedError,
+    ResticError,
+    parse_error,
+    parse_refused_removal,
+)
 from kvmha.tools.restic.process import EXIT_LIMIT, QUERY_LIMIT, WATCH_INTERVAL, ResticRunner, watch_nothing
 
 TYPE_CHECKING = False
@@ -36,6 +44,9 @@ DATA_LIMIT = 7 * 86_400.0
 """Seconds for what moves data: a first backup or copy of terabytes takes days."""
 
 PRUNE_LIMIT = 24 * 3600.0
+
+LOCK_LIMIT = 15.0
+"""Seconds after which a reader does without a lock, where a server neither takes nor refuses it."""
 
 
 MOUNTED = b"Now serving the repository"
@@ -127,12 +138,22 @@ class Restic(ResticRunner):
         return Differences(old=frozenset(before), new=frozenset(after), bytes_added=added)
 
     def forget(self, *snapshots: str) -> None:
-        """Remove snapshots; their data stays until the next ``prune``. It needs the repository for itself."""
-        self._run("forget", *snapshots, timeout=PRUNE_LIMIT)
+        """Remove snapshots; their data stays until the next ``prune``. It needs the repository for itself.
+
+        Raises NotRemovedError for those that are still there: 0.17 and 0.18 end with 0 when the server has refused.
+        """
+        warnings: list[str] = []
+        self._run("forget", *snapshots, timeout=PRUNE_LIMIT, on_warnings=warnings.append)
+        present = {name[:ID_LENGTH] for name in self._run("--no-lock", "list", "snapshots").split()}
+        if left := tuple(name for name in snapshots if name[:ID_LENGTH] in present):
+            raise NotRemovedError(left, parse_refused_removal("".join(warnings)))
 
     def prune(self) -> None:
         """Remove the data that no snapshot needs. Nobody else can write to the repository meanwhile."""
-        self._run("prune", timeout=PRUNE_LIMIT)
+        warnings: list[str] = []
+        self._run("prune", timeout=PRUNE_LIMIT, on_warnings=warnings.append)
+        if reason := parse_refused_removal("".join(warnings)):
+            raise ResticError(f"unused data were not removed ({reason})")
 
     def verify(self, part: int = 1, parts: int = 1, *, watch: Callable[[], object] = watch_nothing) -> None:
         """Check the repository's structure, and read one of so many parts of its data. Raises RepositoryDamagedError.
@@ -249,36 +270,34 @@ class Restic(ResticRunner):
         """
         words = ("restore", snapshot, "--target", folder, *_repeat("--include", only), *_repeat("--exclude", without))
         prefix = ("setpriv", "--pdeathsig", "KILL") if os.geteuid() == 0 else ()
-        try:
-            self._run(*self._lock_options, *words, prefix=prefix, timeout=DATA_LIMIT, watch=watch)
-        except ResticError:
-            if self._lock_options or self.can_lock():
-                raise
-            self._lock_options = ("--no-lock",)
-            self._run(*self._lock_options, *words, prefix=prefix, timeout=DATA_LIMIT, watch=watch)
+        if self._had_lock or self.can_lock():
+            try:
+                self._run(*words, prefix=prefix, timeout=DATA_LIMIT, watch=watch)
+                return
+            except ResticError:
+                if self.can_lock():
+                    raise
+        self._run("--no-lock", *words, prefix=prefix, timeout=DATA_LIMIT, watch=watch)
 
     def read_file(self, snapshot: str, path: str) -> bytes:
         """Return one file of a snapshot."""
         return b"".join(self._chunks("--no-lock", "dump", snapshot, path, timeout=QUERY_LIMIT))
 
-    def can_lock(self) -> bool:
-        """Tell whether the repository takes a lock: one that is full or read-only does not.
+    def can_lock(self, timeout: float = LOCK_LIMIT) -> bool:
+        """Tell whether the repository takes a lock within so many seconds: one that is full or read-only does not.
 
         Raises RepositoryLockedError while a living run cleans it up: what others read then may vanish.
         """
-        if self.is_read_only:
+        if timeout <= self._no_lock_within:
             return False
         try:
-            self._run("list", "snapshots")
+            self._run("list", "snapshots", timeout=timeout)
+            self._had_lock, self._no_lock_within = True, 0.0
         except RepositoryLockedError:
             raise
-        except ResticError:
-            return False
-        return True
-
-    def _read_options(self) -> tuple[str, ...]:
-        """Return the options to read data with: a lock, so that nobody cleans up meanwhile, if there can be one."""
-        return () if self.can_lock() else ("--no-lock",)
+        except (ResticError, CommandTimeout):
+            self._had_lock, self._no_lock_within = False, timeout
+        return self._had_lock
 
     @contextlib.contextmanager
     def mounted(
@@ -289,7 +308,8 @@ class Restic(ResticRunner):
         Gives a command that starts another one where they can be seen. Whatever ends this process ends the mount.
         ``over`` is that command of an earlier mount, which the new one covers for files that are opened from now on.
         """
-        options = self._read_options() if has_lock else ("--no-lock",)
+        has_lock = has_lock and self.can_lock()
+        options = () if has_lock else ("--no-lock",)
         argv = (
             *ending_with_us(), *(over or ("unshare", "--mount", "--propagation", "slave", "--")),
             PROGRAM, "--cache-dir", self._cache, *options, "mount", "--host", host, folder,
@@ -303,7 +323,7 @@ class Restic(ResticRunner):
             os.close(fd)
             # It was killed, and has left its lock.
             with contextlib.suppress(CommandError):
-                list(self._lines("unlock", timeout=EXIT_LIMIT) if has_lock and not self.is_read_only else ())
+                list(self._lines("unlock", timeout=EXIT_LIMIT) if has_lock else ())
 
     def _wait_for_mount(self, fd: int) -> None:
         deadline, output = self._host.now() + QUERY_LIMIT, b""

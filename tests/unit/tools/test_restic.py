@@ -71,3 +71,26 @@ def test_snapshots_are_listed_by_age():
     out = f"[{entry % ('2026-12-21T14:50:14Z', 'e86c4ca5')},{entry % ('2026-12-20T14:50:14Z', 'afb24d40')}]"
     assert [snapshot.id for snapshot in restic.parse_snapshots(out)] == ["afb24d40", "e86c4ca5"]
     assert restic.parse_snapshots("null") == ()
+
+
+class RefusedRestic(restic.Restic):
+    """restic 0.18 where a server has kept one file: it warns, and ends with 0."""
+
+    WARNINGS = (
+        "Remove(<snapshot/e86c4ca558>) failed: unexpected HTTP response (403): 403 Forbidden\n"
+        "unable to remove snapshot/e86c4ca5582a35e3f from the repository\n"
+    )
+
+    def _run(self, *words, on_warnings=lambda _text: None, **_how):
+        on_warnings(self.WARNINGS)
+        return "e86c4ca5582a35e3f\n" if "list" in words else ""
+
+
+def test_what_was_removed_is_looked_for_afterwards():
+    repository = RefusedRestic(None, "rest:http://nas/", "/password")
+    repository.forget("afb24d40")
+    with pytest.raises(restic.NotRemovedError, match=r"snapshot e86c4ca5: not removed .*403 Forbidden") as refused:
+        repository.forget("afb24d40", "e86c4ca5")
+    assert refused.value.left == ("e86c4ca5",)
+    with pytest.raises(ResticError, match=r"unused data were not removed .*403 Forbidden"):
+        repository.prune()

@@ -1,0 +1,118 @@
+"""The real restic against a server that refuses, in restic's REST protocol. The versions differ much in that."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import threading
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+import pytest
+
+from kvmha import system_log
+from kvmha.backup import removal
+from kvmha.repositories.repository import refuse_unwritable
+from kvmha.repositories.stored_disks import restore_disk
+from kvmha.tools.restic import Restic, ResticError
+from tests.backup_workplace import MIB, Workplace, missing_parts
+
+pytestmark = pytest.mark.timeout(240)
+
+SILENT = 0
+
+
+class Handler(BaseHTTPRequestHandler):
+    """Serves a folder. ``server.refusals`` has a status, or SILENT, by method and the beginning of a path."""
+
+    def answer(self):
+        body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        request, (kind, _, name) = f"{self.command} {self.path}", self.path[1:].partition("/")
+        path = self.server.folder / kind / (name[:2] if kind == "data" else "") / name
+        status = next((status for words, status in self.server.refusals.items() if request.startswith(words)), 200)
+        content = b""
+        if status == SILENT:
+            self.server.ended.wait()
+            return
+        if status != 200:
+            pass
+        elif path.is_dir():
+            files = (file for file in path.rglob("*") if file.is_file())
+            content = json.dumps([{"name": file.name, "size": file.stat().st_size} for file in files]).encode()
+        elif self.command == "POST":
+            path.parent.mkdir(exist_ok=True)
+            path.write_bytes(body)
+        elif not path.exists():
+            status = 404
+        elif self.command == "DELETE":
+            path.unlink()
+        else:
+            first, _, last = self.headers.get("Range", "bytes=0-").removeprefix("bytes=").partition("-")
+            content = path.read_bytes()[int(first) : int(last) + 1 if last else None]
+        self.send_response(status)
+        self.send_header("Content-Type", "application/vnd.x.restic.rest.v2")
+        self.send_header("Content-Length", str(len(content)))
+        self.end_headers()
+        with contextlib.suppress(ConnectionError):
+            self.wfile.write(b"" if self.command == "HEAD" else content)
+
+    do_GET = do_HEAD = do_POST = do_DELETE = answer
+
+    def log_message(self, *_words):
+        pass
+
+
+@pytest.fixture
+def place(tmp_path):
+    """A workplace with a backup. ``served`` is its repository through the server, which has ``refusals``."""
+    if missing := ", ".join(missing_parts()):
+        pytest.skip(f"needs {missing}")
+    place = Workplace(tmp_path)
+    place.write(0, os.urandom(MIB))
+    place.backup, _cost = place.back_up()
+    with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
+        server.folder, server.ended = tmp_path / "repository", threading.Event()
+        server.refusals = place.refusals = {}
+        address = f"rest:http://127.0.0.1:{server.server_port}/"
+        place.served = Restic(place.host, address, place.restic.password_file, cache=str(tmp_path / "cache"))
+        threading.Thread(target=server.serve_forever).start()
+        yield place
+        server.ended.set()
+        server.shutdown()
+
+
+def assert_restored(place):
+    target = place.folder / "restored"
+    target.write_bytes(bytes(place.size))
+    restore_disk(place.host, place.served, place.backup, "vda", str(target))
+    assert place.digest(target) == place.digest()
+
+
+@pytest.mark.parametrize("status", [500, SILENT], ids=["fails", "is silent"])
+def test_a_restore_and_a_mount_do_without_a_lock_that_the_server_does_not_take(place, status):
+    place.refusals["POST /"] = status
+    assert_restored(place)
+    (place.folder / "mount").mkdir()
+    with place.served.mounted(str(place.folder / "mount"), host="web1") as launcher:
+        path = f"{place.folder}/mount/ids/{place.backup.id}/domain.xml"
+        assert place.host.run(*launcher, "cat", path, timeout=60).out == "<domain/>"
+
+
+def test_a_restore_goes_on_when_the_server_stops_taking_locks_and_a_change_is_refused(place):
+    assert place.served.can_lock()
+    place.refusals["POST /"] = 500
+    with pytest.raises(ResticError, match=r"cannot write a lock to the repository: .*500"):
+        place.served.prune()
+    assert_restored(place)
+    place.refusals.clear()
+    refuse_unwritable(place.served)
+
+
+@pytest.mark.slow(guards=("forget-looks-afterwards",))
+def test_a_backup_that_the_server_keeps_is_not_called_removed(place, monkeypatch):
+    journal = []
+    monkeypatch.setattr(system_log, "write", lambda _tag, text, **_how: journal.append(text))
+    place.refusals["DELETE /snapshots"] = 403
+    with pytest.raises(ResticError, match="403"):
+        removal.remove_backups(place.served, [place.backup], "it is asked for")
+    assert (place.backups(), journal) == ([place.backup.id], [])
