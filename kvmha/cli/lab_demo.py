@@ -40,11 +40,11 @@ def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None
 
 def run(args: argparse.Namespace, host: Host) -> int:
     """Run the demonstration; return 0 only if all was recovered and no guest ran twice."""
-    from kvmha.lab.demo import Demo
+    from kvmha.lab.demo import CORES, Demo
     from kvmha.lab.lab import Lab, load_plan
     from kvmha.lab.plan import make_plan
 
-    lab = Lab(host, make_plan(args.name, nodes=args.nodes, suite=args.suite))
+    lab = Lab(host, make_plan(args.name, nodes=args.nodes, suite=args.suite).with_cores(CORES))
     was_there = load_plan(host, args.name) is not None
     if args.dry_run:
         report = ChangeReport(is_json=args.json, is_dry_run=True)

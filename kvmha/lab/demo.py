@@ -21,6 +21,9 @@ if TYPE_CHECKING:
 GUEST = "web1"
 """The guest that moves; the floating IP follows it."""
 
+CORES = 2
+"""Of each guest. With more than one, QEMU adds features to the processor, as it does for most real guests."""
+
 READY_TIMEOUT_S = 120.0
 MIGRATION_TIMEOUT_S = 120.0
 RECOVERY_TIMEOUT_S = 180.0

@@ -165,6 +165,7 @@ def domain_xml(
     if ignore_acpi:
         command_line += " kvmha.ignore_acpi"
     tcg = "" if kvm else f"<tcg><tb-cache unit='MiB'>{code_mib}</tb-cache></tcg>"
+    topology = f"<topology sockets='1' cores='{guest.cores}' threads='1'/>" if guest.cores > 1 else ""
     namespace, arguments = "", ""
     if not kvm and suite == "bookworm":
         namespace = " xmlns:qemu='http://libvirt.org/schemas/domain/qemu/1.0'"
@@ -187,7 +188,7 @@ def domain_xml(
   <name>{guest.name}</name>
   <uuid>{guest.uuid}</uuid>
   <memory unit='MiB'>{memory_mib}</memory>
-  <vcpu>1</vcpu>
+  <vcpu>{guest.cores}</vcpu>
   <os>
     <type arch='x86_64' machine='pc'>hvm</type>{LOADER if guest.is_uefi else ""}
     <kernel>{FOLDER}/vmlinuz</kernel>
@@ -195,7 +196,7 @@ def domain_xml(
     <cmdline>{command_line}</cmdline>
   </os>
   <features><acpi/><apic/>{tcg}</features>
-  <cpu mode='custom' match='exact' check='none'><model fallback='forbid'>{CPU_MODEL}</model></cpu>
+  <cpu mode='custom' match='exact' check='none'><model fallback='forbid'>{CPU_MODEL}</model>{topology}</cpu>
   <clock offset='utc'/>
   <on_poweroff>destroy</on_poweroff>
   <on_reboot>restart</on_reboot>

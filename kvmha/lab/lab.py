@@ -156,7 +156,8 @@ class Lab:
         """Raise LabError if the lab that is there cannot become the one that is asked for."""
         name = self.plan.name
         remedy = f"kvmha lab down --name {name} removes it"
-        if existing != self.plan:
+        # Guests keep the cores that they were made with.
+        if existing.with_cores(1) != self.plan.with_cores(1):
             kind = f"{len(existing.nodes)} nodes ({existing.kernel}) of {existing.suite}"
             raise LabError(f"lab {name}: exists already, with {kind} ({remedy})")
         if not self.is_up():

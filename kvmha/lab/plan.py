@@ -80,6 +80,7 @@ class GuestPlan(Record):
     """Its disk on the NFS server, if it has one."""
     is_uefi: bool = False
     """It boots by UEFI, and has a TPM."""
+    cores: int = 1
 
 
 class LabPlan(Record):
@@ -121,6 +122,10 @@ class LabPlan(Record):
     def has_kernels(self) -> bool:
         """Tell whether every node has a kernel of its own, and with it DRBD."""
         return self.kernel != CONTAINER
+
+    def with_cores(self, cores: int) -> LabPlan:
+        """Return the plan with guests of so many cores."""
+        return self.replace(guests=tuple(guest.replace(cores=cores) for guest in self.guests))
 
     def node(self, name: str) -> NodePlan:
         """Return the node or server of that name. Raises LabError."""

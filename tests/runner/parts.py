@@ -23,7 +23,8 @@ def weigh_all(checkout):
     labless, patient, alone = plans.group_files(files)
     seconds |= {file: -(-seconds[file] // BESIDE) for file in labless}
     places = {**_spread(labless, seconds), **_spread(patient, seconds)}
-    return {file: seconds[file] for file in (*sorted(places, key=places.get), *alone)}
+    seconds[plans.DEBIAN_13] = table[plans.DEBIAN_13]
+    return {file: seconds[file] for file in (*sorted(places, key=places.get), *alone, plans.DEBIAN_13)}
 
 
 def _spread(files, seconds):

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import sys
 
+from kvmha.lab.image import locate_image
+from tests.lab.stories import STORIES
 from tests.runner.stages import Stage
 
 ALL = "not soak and not vagrant"
@@ -12,6 +14,12 @@ SLOW = f"slow and {ALL}"
 
 GUARDS = "tests/guards"
 """Stands for ./dev guards among the files of --all."""
+
+DEBIAN_13 = "tests/lab/stories.py"
+"""Stands among them for the stories on nodes of Debian 13, and the tests of backups with its restic."""
+
+WITH_RESTIC = ("tests/backups", "tests/site", "tests/unit/backup/test_store.py")
+WITH_RESTIC_SLOW = "tests/backups/test_refusing_servers.py"
 
 QUICK, SYSTEM, CONTAINERS, DRBD = KINDS = ("quick", "system", "containers", "drbd")
 SYSTEM_FOLDERS = ("tests/backups/", "tests/disks/", "tests/site/", "tests/zoo/", "tests/lab/scheduler/")
@@ -64,6 +72,7 @@ LINT = Stage("lint", (*LOWER_PRIORITY, "./dev", "lint"))
 PACKAGE = Stage("package", ("./dev", "deb"))
 # Whichever test needs it first waits for it. The few slow tests that need Debian 13's build that one.
 IMAGE = Stage("image", (sys.executable, "-m", "kvmha", "lab", "image", "--suite", "bookworm"))
+IMAGE_13 = Stage("debian-13-image", (*IMAGE.argv[:-1], "trixie"))
 
 
 def kind_of(file):
@@ -123,7 +132,26 @@ def plan_changed(files, touched):
 
 def plan_all(files):
     """Return the run of all tests of these files."""
-    return [[[IMAGE], [PACKAGE]], *_arrange(files, ALL, "", ("-p", "tests.runner.seconds"))]
+    others = _arrange([file for file in files if file != DEBIAN_13], ALL, "", ("-p", "tests.runner.seconds"))
+    return [[[IMAGE], [PACKAGE]], *others, *(_plan_debian_13() if DEBIAN_13 in files else ())]
+
+
+def _plan_debian_13():
+    """Return the steps for Debian 13. In the tests' own mounts, its restic lies over that of this machine."""
+    stories = [f"tests/{story}".partition("::") for story in STORIES]
+    stories = [(file, name) for file, _, name in stories if kind_of(file) == CONTAINERS]
+    pytest = (sys.executable, "-m", "pytest", "--strict-skips", "-m")
+    chosen = ("-k", " or ".join(name for _, name in stories), *dict.fromkeys(file for file, _ in stories))
+    mount = (
+        "sh",
+        "-c",
+        'mount --bind "$0" /usr/bin/restic && exec "$@"',
+        f"{locate_image('trixie').root}/usr/bin/restic",
+    )
+    with_restic = (*LOWER_PRIORITY, *OWN_PROCESSES, *mount, *pytest)
+    on_nodes = Stage("debian-13-stories", ("env", "KVMHA_TEST_SUITE=trixie", *pytest, DEFAULT, *chosen))
+    backups = Stage("debian-13-restic", (*with_restic, DEFAULT, *WITH_RESTIC))
+    return [[[IMAGE_13]], [[on_nodes], [backups, Stage("debian-13-refusals", (*with_restic, SLOW, WITH_RESTIC_SLOW))]]]
 
 
 def _arrange(files, marks, prefix, options=()):

@@ -20,7 +20,9 @@ def list_work(plan):
     """Count what a plan runs: each file with its marks, and each other command."""
     work = Counter()
     for stage in (stage for step in plan for queue in step for stage in queue):
-        if "--strict-skips" in stage.argv:
+        if stage.name.startswith("debian-13"):
+            work["debian-13", stage.name] += 1
+        elif "--strict-skips" in stage.argv:
             at = stage.argv.index("--strict-skips")
             work.update((file, stage.argv[at - 1]) for file in stage.argv[at + 1 :])
         elif stage not in (plans.IMAGE, plans.PACKAGE):
@@ -42,9 +44,17 @@ def test_the_parts_together_are_exactly_all(checkout, files, count):
     chosen = parts.split(parts.weigh_all(checkout), count)
     together = sum((list_work(plans.plan_all(part)) for part in chosen), Counter())
     assert (len(chosen), all(chosen)) == (count, True)
-    assert together == list_work(plans.plan_all([plans.GUARDS, *files]))
+    assert together == list_work(plans.plan_all([plans.GUARDS, plans.DEBIAN_13, *files]))
     assert set(together.values()) == {1}
-    assert {file for file, _marks in together} == {*files, "guards", "lint"}
+    assert {file for file, _marks in together} == {*files, "guards", "lint", "debian-13"}
+
+
+def test_one_part_has_the_stories_on_debian_13_and_the_backups_with_its_restic(checkout):
+    stages = {stage.name: stage.argv for step in plans.plan_all([plans.DEBIAN_13]) for queue in step for stage in queue}
+    assert {"KVMHA_TEST_SUITE=trixie", "tests/lab/test_migrate_and_drain.py"} <= {*stages["debian-13-stories"]}
+    assert any("/trixie-" in word for word in stages["debian-13-restic"])
+    paths = (word for argv in stages.values() for word in argv if word.startswith("tests/"))
+    assert [path for path in paths if not (checkout / path).exists()] == []
 
 
 def test_the_default_run_has_each_file(files):
