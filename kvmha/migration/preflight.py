@@ -12,6 +12,9 @@ from kvmha.migration import disks, path_check, placement_check
 from kvmha.policy import cut_networks, migration_devices
 from kvmha.policy.guest_claims import ON_NODE, REMEDIES, SAME_ON_NODE
 from kvmha.policy.migration_preflight import (
+    LESS,
+    MORE,
+    SAME,
     ClusterNode,
     LibvirtNode,
     MigratingGuest,
@@ -19,6 +22,7 @@ from kvmha.policy.migration_preflight import (
     SchedulerPlacement,
     judge_migration,
 )
+from kvmha.policy.processors import CpuComparison
 from kvmha.resources.virtual_domain import migration_parameters, target_definition
 from kvmha.tools.domain import DomainXmlError
 from kvmha.tools.domain import devices as domain_devices
@@ -26,6 +30,7 @@ from kvmha.tools.domain import needs as domain_needs
 from kvmha.tools.domain.claims import other_claims
 from kvmha.tools.domain.disks import parse_disks
 from kvmha.tools.domain.memory import GuestMemory, parse_memory
+from kvmha.tools.domain.processor import has_unlisted_ht
 from kvmha.tools.domain.start_needs import parse_start_needs
 from kvmha.tools.libvirt import LibvirtError, MigrationBlockers, hook
 from kvmha.tools.linux import meminfo
@@ -159,6 +164,7 @@ def _gather_guest(context: MigrationContext, guest: GuestResource, source: str, 
         keeps_running=guest.on_fail == "block" or not guest.has_primary_role,
         transport=guest.param("migration_transport"),
         limit_s=max(guest.timeout_s - migration_parameters.RESERVE_S, 1.0),
+        has_unlisted_ht=bool(xml) and has_unlisted_ht(xml),
     )
 
 
@@ -215,6 +221,8 @@ def _gather_libvirt(context: MigrationContext, guest: GuestResource, node: str, 
     except LibvirtError as error:
         return LibvirtNode(silence=str(error))
     page_sizes = tuple(_huge_pages_mib(context.host, xml))
+    is_compared = xml and len(guest.nodes) == 1
+    changes = _none_on_error(lambda: libvirt.compare_cpu(xml, guest.libvirt(guest.source))) if is_compared else None
 
     def has_copy() -> bool:
         copy = libvirt.domain(guest.identity)
@@ -225,7 +233,8 @@ def _gather_libvirt(context: MigrationContext, guest: GuestResource, node: str, 
         qemu_version=qemu,
         free_mib=_none_on_error(libvirt.free_memory_mib),
         free_pages_mib=_none_on_error(lambda: libvirt.free_pages_mib(page_sizes)) or {},
-        cpu=_none_on_error(lambda: libvirt.compare_cpu(xml)) if xml else None,
+        cpu=None if changes is None else LESS if changes.lacks else MORE if changes.adds else SAME,
+        cpu_changes=changes or CpuComparison(),
         machine_missing=(_none_on_error(lambda: libvirt.missing_machine_type(xml)) or "") if xml else "",
         has_copy=_none_on_error(has_copy),
         bridges=_none_on_error(libvirt.links),

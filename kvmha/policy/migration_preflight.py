@@ -35,6 +35,7 @@ from kvmha.policy.preflight_context import (
     PreflightContext,
     SchedulerPlacement,
 )
+from kvmha.policy.processors import format_features
 
 __all__ = [
     "BACKUP", "LESS", "LOGIN_REFUSALS", "MORE", "RETURNS", "SAME", "STEAL_LIMIT", "TOLD", "TOUCHES", "ClusterNode",
@@ -52,6 +53,10 @@ RETURNS = "returns"
 """The code of what makes a move by itself pointless; it is none where its node is drained."""
 
 TOLD = (ALLOWS, DEPENDS)
+
+QEMU_HT, LIBVIRT_HT = 10_000_000, 11_010_000
+"""The first QEMU that reports the feature ht by a guest's topology, and the first libvirt that overlooks it in a guest
+from an older one (libvirt's NEWS). Before that, such a migration ends with "extra features: ht"."""
 
 
 def judge_migration(view: PreflightContext) -> Preflight:
@@ -216,16 +221,7 @@ def _target_reasons(view: PreflightContext) -> list[MigrationReason]:
     if view.definition_error:
         reasons.append(_make_refusal("definition", f"{target} {view.definition_error}"))
     reasons += [_make_refusal("start-needs", f"{target} {obstacle}") for obstacle in view.obstacles]
-    if there.cpu == LESS:
-        reasons.append(
-            _reason(
-                "cpu-incompatible",
-                FORBIDS,
-                f"{target}: its processor lacks features that the guest has, according to libvirt",
-            )
-        )
-    elif there.cpu is None:
-        reasons.append(_reason("cpu-unknown", DEPENDS, f"{target}: its processor could not be compared"))
+    reasons += _processor_reasons(view)
     if there.machine_missing:
         message = f"{target}: QEMU does not have the machine type {there.machine_missing}"
         reasons.append(_make_refusal("machine-missing", message))
@@ -236,6 +232,36 @@ def _target_reasons(view: PreflightContext) -> list[MigrationReason]:
         if ours and theirs and theirs < ours:
             message = f"{target}: {name} is older: {_format_version(theirs)}, and here {_format_version(ours)}"
             reasons.append(_reason(code, DEPENDS, message, ours=ours, theirs=theirs))
+    return reasons
+
+
+def _processor_reasons(view: PreflightContext) -> list[MigrationReason]:
+    there, target, changes = view.there, view.target, view.there.cpu_changes
+    remedy = f"kvmha guest set {view.guest.name} cpu=cluster gives it what all nodes have, from its next start on"
+    reasons = []
+    if there.cpu == LESS:
+        names = f": {format_features(changes.lacks)}" if changes.lacks else ""
+        message = f"{target}: its processor lacks features that the guest has{names} ({remedy})"
+        reasons.append(_reason("cpu-incompatible", FORBIDS, message))
+    elif changes.adds:
+        message = (
+            f"{target}: its processor has more features, {format_features(changes.adds)}, and a guest with its "
+            f"host's own processor migrates safely only between equal ones ({remedy})"
+        )
+        reasons.append(_reason("cpu-differs", FORBIDS, message))
+    elif changes.other_vendor:
+        message = f"{target}: its processor is of another vendor, {changes.other_vendor}: not every guest survives that"
+        reasons.append(_reason("cpu-vendor", DEPENDS, message))
+    elif there.cpu is None:
+        reasons.append(_reason("cpu-unknown", DEPENDS, f"{target}: its processor could not be compared"))
+    ours, theirs, libvirt = view.here.qemu_version, there.qemu_version, there.version
+    if view.guest.has_unlisted_ht and ours and theirs and libvirt and ours < QEMU_HT <= theirs and libvirt < LIBVIRT_HT:
+        message = (
+            f"{target}: libvirt {_format_version(libvirt)} takes no guest with several cores from QEMU "
+            f"{_format_version(ours)}, because its QEMU adds the feature ht (after one start there, it migrates "
+            "among upgraded nodes)"
+        )
+        reasons.append(_reason("cpu-ht", FORBIDS, message))
     return reasons
 
 

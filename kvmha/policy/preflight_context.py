@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from kvmha.policy.migration_path import MigrationPath
+from kvmha.policy.processors import CpuComparison
 from kvmha.record import Record
 
 TYPE_CHECKING = False
@@ -64,6 +65,8 @@ class MigratingGuest(Record):
     transport: str = ""
     limit_s: float | None = None
     """The time that a move of it has."""
+    has_unlisted_ht: bool = False
+    """It has several cores or threads in a socket, and libvirt checks its features, of which ht is none."""
 
 
 class LibvirtNode(Record):
@@ -85,6 +88,8 @@ class LibvirtNode(Record):
     moves: int | None = None
     """Migrations that are under way there."""
     steal_percent: float | None = None
+    cpu_changes: CpuComparison = CpuComparison()
+    """What is behind ``cpu``."""
 
 
 class DrbdDisk(Record):

@@ -25,6 +25,7 @@ from kvmha.tools.libvirt.migration import (
 )
 from kvmha.tools.libvirt.node import NodeQueries
 from kvmha.tools.libvirt.node_files import CopyCancelled, CopyResult, Folder, NodeFiles
+from kvmha.tools.libvirt.processors import ProcessorQueries
 from kvmha.tools.libvirt.start_objects import StartObjects
 from kvmha.tools.libvirt.states import BACKUP, REASONS, SHUTDOWN_MODES, STATES, guest_state, is_waiting_for_memory
 
@@ -99,7 +100,7 @@ class Size(Record):
     """The most that it may take, as virsh dominfo has it under "Max memory"."""
 
 
-class Libvirt(NodeQueries, NodeFiles, GuestMigration, StartObjects):
+class Libvirt(NodeQueries, ProcessorQueries, NodeFiles, GuestMigration, StartObjects):
     """A hypervisor."""
 
     def domain(self, guest: GuestIdentity, limit: float = CALL_LIMIT) -> Domain | None:

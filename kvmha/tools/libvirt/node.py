@@ -1,4 +1,4 @@
-"""What libvirt knows of its node and a migration needs: versions, free memory, CPU, machine types, networks."""
+"""What libvirt knows of its node and a migration needs: versions, free memory, machine types, networks."""
 
 from __future__ import annotations
 
@@ -9,9 +9,6 @@ from kvmha.tools.libvirt.states import MIGRATION_OPERATIONS, guest_state, is_wai
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any
-
-COMPARISONS = {0: "incompatible", 1: "identical", 2: "superset"}
-"""virCPUCompareResult; anything else is an error."""
 
 ALL_CELLS = -1
 """Instead of the number of a NUMA cell, of which a node may have several."""
@@ -68,28 +65,9 @@ class NodeQueries(Connection):
 
         return self._call(query)
 
-    def compare_cpu(self, definition: str) -> str | None:
-        """Return how the node's processor, with its QEMU, compares to that of a running guest: of COMPARISONS, or None.
-
-        None is for a guest without a model of its own, and for a libvirt that does not compare.
-        """
-        arch, machine, kind, cpu = _cpu_of(definition)
-        if not cpu:
-            return None
-
-        def query(libvirt: Any, connection: Any) -> str | None:
-            try:
-                return COMPARISONS.get(connection.compareHypervisorCPU(None, arch, machine, kind, cpu, 0))
-            except libvirt.libvirtError as error:
-                if error.get_error_code() in (libvirt.VIR_ERR_NO_SUPPORT, libvirt.VIR_ERR_CONFIG_UNSUPPORTED):
-                    return None
-                raise
-
-        return self._call(query, limit=PROBE_LIMIT)
-
     def missing_machine_type(self, definition: str) -> str:
         """Return the guest's machine type if the node's QEMU does not have it, else nothing."""
-        arch, machine, kind, _ = _cpu_of(definition)
+        arch, machine, kind = _machine_of(definition)
 
         def query(libvirt: Any, connection: Any) -> str:
             try:
@@ -106,7 +84,7 @@ class NodeQueries(Connection):
         """Return the versioned machine type that the node's QEMU takes for the definition's; nothing if it has none."""
         from xml.etree import ElementTree
 
-        arch, machine, kind, _ = _cpu_of(definition)
+        arch, machine, kind = _machine_of(definition)
 
         def query(_libvirt: Any, connection: Any) -> str:
             return str(connection.getDomainCapabilities(None, arch or None, machine or None, kind, 0))
@@ -172,15 +150,12 @@ def _proofs_kib(libvirt: Any, connection: Any) -> int:
     return sum(statistics.get("balloon.rss", 0) for _domain, statistics in answers)
 
 
-def _cpu_of(definition: str) -> tuple[str, str, str, str]:
-    """Return architecture, machine type, kind of virtualisation and the processor's element of a definition."""
-    from xml.etree import ElementTree
-
+def _machine_of(definition: str) -> tuple[str, str, str]:
+    """Return architecture, machine type and kind of virtualisation of a definition."""
     from kvmha.tools.domain import parse_tree
 
     domain = parse_tree(definition)
-    system, cpu = domain.find("os/type"), domain.find("cpu")
+    system = domain.find("os/type")
     if system is None:
-        return "", "", "", ""
-    text = ElementTree.tostring(cpu, encoding="unicode") if cpu is not None and len(cpu) else ""
-    return system.get("arch", ""), system.get("machine", ""), domain.get("type", ""), text
+        return "", "", ""
+    return system.get("arch", ""), system.get("machine", ""), domain.get("type", "")

@@ -13,6 +13,7 @@ from tests.sim.programs import NotPlayed
 from tests.sim.system_calls import current
 from tests.sim.tools import libvirt_xml
 from tests.sim.tools.libvirt_constants import CONSTANTS, libvirtError
+from tests.sim.tools.libvirt_processors import Processor, baseline
 from tests.sim.tools.libvirtd import SOCKET, Libvirtd, StartRequest
 from tests.sim.tools.qemu import format_argv
 
@@ -168,7 +169,6 @@ answer(
     getHostname=lambda connection: connection.node.name,
     getInfo=lambda _connection: ["x86_64", MEMORY_KIB // 1024, CPUS, 2400, 1, 1, CPUS, 1],
     getFreePages=lambda _connection, sizes, cell, _count, _flags: {cell: dict.fromkeys(sizes, 0)},
-    compareHypervisorCPU=lambda _connection, *_description: 2,
     listAllNetworks=lambda _connection, _flags: [],
     listAllSecrets=lambda _connection, _flags: [],
     networkLookupByName=_refuse("NO_NETWORK", "NETWORK", "network with matching name"),
@@ -190,12 +190,18 @@ def listAllInterfaces(connection, _flags):
 
 
 @call(virConnect)
-def getDomainCapabilities(_connection, _emulator, _arch, machine, _kind, _flags):
+def getDomainCapabilities(connection, _emulator, _arch, machine, _kind, _flags):
     exact = libvirt_xml.find_machine(machine or "pc")
     if not exact:
         message = f"the machine '{machine}' is not supported by emulator '{libvirt_xml.EMULATOR}'"
         raise libvirtError("INVALID_ARG", message)
-    return f"<domainCapabilities>\n  <machine>{exact}</machine>\n</domainCapabilities>\n"
+    cpu = connection.node.part(Processor).format_capabilities()
+    return f"<domainCapabilities>\n  <machine>{exact}</machine>\n  {cpu}\n</domainCapabilities>\n"
+
+
+@call(virConnect)
+def baselineHypervisorCPU(_connection, _emulator, _arch, _machine, _kind, cpus, flags):
+    return baseline(cpus, expands=bool(flags & VIR.CONNECT_BASELINE_CPU_EXPAND_FEATURES))
 
 
 @call(virConnect)

@@ -5,7 +5,7 @@ from __future__ import annotations
 GROUPS = {
     "CONNECT": {
         "GET_ALL_DOMAINS_STATS_NOWAIT": 1 << 29, "LIST_DOMAINS_ACTIVE": 1, "LIST_NETWORKS_ACTIVE": 2,
-        "LIST_STORAGE_POOLS_ACTIVE": 2,
+        "LIST_STORAGE_POOLS_ACTIVE": 2, "BASELINE_CPU_EXPAND_FEATURES": 1,
     },
     "DOMAIN": {
         "AFFECT_LIVE": 1, "BLOCK_JOB_ABORT_PIVOT": 2, "BLOCK_RESIZE_BYTES": 1, "CONTROL_OCCUPIED": 2,
@@ -35,7 +35,7 @@ GROUPS = {
     },
     "FROM": {
         "DOMAIN": 20, "NETWORK": 19, "NONE": 0, "NWFILTER": 33, "QEMU": 10, "REMOTE": 13, "RPC": 7, "SECRET": 30,
-        "HOOK": 34, "STORAGE": 18,
+        "CPU": 31, "HOOK": 34, "STORAGE": 18,
     },
     "MIGRATE": {
         "ABORT_ON_ERROR": 4096, "AUTO_CONVERGE": 8192, "COMPRESSED": 2048, "LIVE": 1, "NON_SHARED_DISK": 64,

@@ -13,6 +13,7 @@ from kvmha.migration import placement_check, preflight
 from kvmha.migration.context import MigrationContext
 from kvmha.policy import placement, update_run
 from kvmha.policy.migration_preflight import SchedulerPlacement
+from kvmha.policy.processors import CpuComparison
 from kvmha.policy.update_run import NodeUpdate, UpdateRun
 from kvmha.resources.virtual_domain import migration_parameters
 from kvmha.tools.network import network_path
@@ -176,7 +177,7 @@ def test_huge_pages_of_the_usual_size_are_not_sought_in_ordinary_memory(host, li
     xml = MOVABLE.replace("<os>", "<memory unit='GiB'>16</memory><memoryBacking><hugepages/></memoryBacking><os>")
     libvirt.trouble.clear()
     answers = {
-        "free_memory_mib": 4096.0, "free_pages_mib": {2048: 16384.0}, "compare_cpu": "identical",
+        "free_memory_mib": 4096.0, "free_pages_mib": {2048: 16384.0}, "compare_cpu": CpuComparison(),
         "missing_machine_type": "", "links": None, "active_networks": (), "count_migrations": 0, "live_definition": xml,
     }  # fmt: skip
     for name, answer in answers.items():
@@ -317,7 +318,7 @@ def test_a_dry_run_prints_its_plan_as_json_and_records_no_prediction(host, libvi
     )
     libvirt.trouble.clear()
     answers = {
-        "free_memory_mib": 4096.0, "free_pages_mib": {}, "compare_cpu": "identical", "missing_machine_type": "",
+        "free_memory_mib": 4096.0, "free_pages_mib": {}, "compare_cpu": CpuComparison(), "missing_machine_type": "",
         "links": None, "active_networks": (), "count_migrations": 0, "live_definition": xml, "read_file": xml.encode(),
     }  # fmt: skip
     for name, answer in answers.items():

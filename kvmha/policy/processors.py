@@ -1,0 +1,88 @@
+"""The processors of nodes and guests: whether a guest keeps its own on another node, and what all nodes have.
+
+Invariant: models and features are libvirt's names, and libvirt says which features a model has.
+"""
+
+from __future__ import annotations
+
+from kvmha.record import Record
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Collection, Iterable
+
+KVM, EMULATED = "kvm", "qemu"
+"""The types of a domain."""
+
+CUSTOM, HOST_MODEL, PASSTHROUGH, MAXIMUM = "custom", "host-model", "host-passthrough", "maximum"
+
+UNCHECKED_MODES = (PASSTHROUGH, MAXIMUM)
+"""The guest has whatever its present host has, also after a migration, which neither libvirt nor QEMU checks."""
+
+NEVER_MIGRATES = "invtsc"
+"""A host-model lists it, and only a guest that asks for it gets it."""
+
+MOST_NAMES = 8
+
+
+class Cpu(Record):
+    """The element ``<cpu>`` of a definition, without its topology."""
+
+    mode: str = CUSTOM
+    model: str = ""
+    vendor: str = ""
+    required: tuple[str, ...] = ()
+    disabled: tuple[str, ...] = ()
+
+
+class NodeProcessor(Record):
+    """What the libvirt of a node can give a guest."""
+
+    kind: str
+    """KVM or EMULATED."""
+    libvirt_version: int
+    host_model: Cpu
+    features: tuple[str, ...]
+    """All those of its host-model."""
+    models: tuple[str, ...] = ()
+    """Those whose names it knows; it may lack features of them."""
+    machines: tuple[str, ...] = ()
+    """The newest machine type of each chipset."""
+
+
+class CpuComparison(Record):
+    """What would change of a running guest's processor on another node."""
+
+    lacks: tuple[str, ...] = ()
+    """Features; also ``the model NAME`` and ``the vendor NAME``."""
+    adds: tuple[str, ...] = ()
+    """Features that would appear in a guest with one of the UNCHECKED_MODES."""
+    other_vendor: str = ""
+    """The target's, if the guest runs on a processor of another one."""
+
+
+def compare(guest: Cpu, features: Collection[str], source: NodeProcessor, target: NodeProcessor) -> CpuComparison:
+    """Return what changes for a guest; ``features`` are all those of its named model.
+
+    Only what the source has counts: a running guest also has features that QEMU derives from its topology or its
+    model, such as ht and topoext, and that no host-model lists.
+    """
+    here, there = set(source.features), set(target.features)
+    if "vmx" in here & there and not all(any(name.startswith("vmx-") for name in each) for each in (here, there)):
+        # One of the two libvirts is too old to name the parts of nested virtualisation.
+        here, there = ({name for name in each if not name.startswith("vmx-")} for each in (here, there))
+    is_named, is_unchecked = guest.mode == CUSTOM, guest.mode in UNCHECKED_MODES
+    used = here.intersection(features) if is_named else here - {NEVER_MIGRATES}
+    ours, theirs = source.host_model.vendor, target.host_model.vendor
+    other_vendor = theirs if ours != theirs and source.kind == KVM else ""
+    lacks = [f"the vendor {ours}"] if other_vendor and (guest.vendor or not is_named) else []
+    lacks += [f"the model {guest.model}"] * (is_named and guest.model in set(source.models) - set(target.models))
+    adds = there - here - {NEVER_MIGRATES} if is_unchecked else ()
+    return CpuComparison(lacks=(*lacks, *sorted(used - there)), adds=tuple(sorted(adds)), other_vendor=other_vendor)
+
+
+def format_features(features: Iterable[str]) -> str:
+    """Return the first names for a message, and the number of the others."""
+    names = tuple(features)
+    more = f" and {len(names) - MOST_NAMES} more" if len(names) > MOST_NAMES else ""
+    return ", ".join(names[:MOST_NAMES]) + more

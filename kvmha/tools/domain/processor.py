@@ -1,0 +1,53 @@
+"""The processor and the machine type of a definition (libvirt's formatdomain, "CPU model and topology")."""
+
+from __future__ import annotations
+
+import html
+
+from kvmha.policy.processors import CUSTOM, Cpu
+from kvmha.tools.domain import parse_number, parse_tree
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from xml.etree.ElementTree import Element
+
+
+def parse_cpu(xml: str) -> Cpu:
+    """Return the processor of a definition; it has no model if QEMU chooses that. Raises DomainXmlError."""
+    return read_cpu(parse_tree(xml).find("cpu"))
+
+
+def read_cpu(element: Element | None) -> Cpu:
+    """Return what an element ``<cpu>`` says, or the host-model of the domain capabilities."""
+    if element is None:
+        return Cpu()
+    policies = {each.get("name", ""): each.get("policy", "require") for each in element.findall("feature")}
+    return Cpu(
+        mode=element.get("mode", CUSTOM),
+        model=(element.findtext("model") or "").strip(),
+        vendor=(element.findtext("vendor") or "").strip(),
+        required=tuple(name for name, policy in policies.items() if policy in ("require", "force")),
+        disabled=tuple(name for name, policy in policies.items() if policy in ("disable", "forbid")),
+    )
+
+
+def format_cpu(cpu: Cpu) -> str:
+    """Return a processor as an element of its own."""
+    return f"<cpu mode='{cpu.mode}'>{''.join(_format_parts(cpu))}</cpu>"
+
+
+def _format_parts(cpu: Cpu) -> list[str]:
+    parts = [f"<model fallback='forbid'>{html.escape(cpu.model)}</model>"] if cpu.model else []
+    parts += [f"<vendor>{html.escape(cpu.vendor)}</vendor>"] if cpu.vendor else []
+    for policy, names in (("require", cpu.required), ("disable", cpu.disabled)):
+        parts += [f"<feature policy='{policy}' name='{html.escape(name)}'/>" for name in names]
+    return parts
+
+
+def has_unlisted_ht(xml: str) -> bool:
+    """Tell whether a running guest has several threads in a socket, and a checked list of features without ht."""
+    cpu = parse_tree(xml).find("cpu[@check='full']")
+    topology = None if cpu is None else cpu.find("topology")
+    if topology is None or "ht" in read_cpu(cpu).required:
+        return False
+    return any(parse_number(topology.get(level, "1")) > 1 for level in ("dies", "clusters", "cores", "threads"))

@@ -1,0 +1,106 @@
+"""What processor and machine types the libvirt of a node can give a guest."""
+
+from __future__ import annotations
+
+from kvmha.tools.libvirt.connection import Connection
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+    from typing import Any
+    from xml.etree.ElementTree import Element
+
+    from kvmha.policy.processors import Cpu, CpuComparison, NodeProcessor
+
+ARCH = "x86_64"
+
+CHIPSETS = ("pc", "q35")
+
+PROBE_LIMIT = 30.0
+"""Seconds for one question: QEMU may have to be asked for its abilities first."""
+
+
+class ProcessorQueries(Connection):
+    """Questions that change nothing. A connection that is read-only may not put them."""
+
+    def processor(self, kind: str = "") -> NodeProcessor | None:
+        """Return what guests of a type can have; by default under KVM, if the node has it.
+
+        None is for a node that does not run such guests, or whose libvirt has no model for its processor.
+        """
+        from kvmha.policy.processors import EMULATED, KVM, NodeProcessor
+        from kvmha.tools.domain.processor import read_cpu
+
+        def query(libvirt: Any, connection: Any, kind: str) -> NodeProcessor | None:
+            answers = (_query_capabilities(libvirt, connection, chipset, kind) for chipset in CHIPSETS)
+            found = [answer for answer in answers if answer is not None]
+            host_model = read_cpu(found[0].find("cpu/mode[@name='host-model']") if found else None)
+            if not host_model.model:
+                return None
+            return NodeProcessor(
+                kind=kind,
+                libvirt_version=connection.getLibVersion(),
+                host_model=host_model,
+                features=_expand(libvirt, connection, kind, host_model),
+                models=tuple(sorted(each.text or "" for each in found[0].findall("cpu/mode[@name='custom']/model"))),
+                machines=tuple(answer.findtext("machine") or "" for answer in found),
+            )
+
+        def query_best(libvirt: Any, connection: Any) -> NodeProcessor | None:
+            return query(libvirt, connection, kind or KVM) or (None if kind else query(libvirt, connection, EMULATED))
+
+        return self._call(query_best, limit=PROBE_LIMIT)
+
+    def baseline(self, kind: str, cpus: Sequence[Cpu]) -> Cpu:
+        """Return the model that these host-models have in common; this node's has to be among them.
+
+        Raises LibvirtError, also for two vendors and for a name that only a later libvirt knows.
+        """
+        return self._call(lambda _libvirt, connection: _baseline(connection, kind, cpus, 0), limit=PROBE_LIMIT)
+
+    def compare_cpu(self, definition: str, source: ProcessorQueries | None = None) -> CpuComparison | None:
+        """Return what a guest that runs on ``source``, by default here, would lose on this node. Raises LibvirtError.
+
+        None is for a guest whose definition names no processor, and for a libvirt that has no model of its node's.
+        """
+        from kvmha.policy import processors
+        from kvmha.tools.domain import parse_tree
+        from kvmha.tools.domain.processor import parse_cpu
+
+        source, cpu, kind = source or self, parse_cpu(definition), parse_tree(definition).get("type", "")
+        is_named = cpu.mode == processors.CUSTOM
+        if is_named and not cpu.model:
+            return None
+        here, there = source.processor(kind), self.processor(kind)
+        if here is None or there is None:
+            return None
+        return processors.compare(cpu, source.list_features(kind, cpu) if is_named else (), here, there)
+
+    def list_features(self, kind: str, cpu: Cpu) -> tuple[str, ...]:
+        """Return the features of a named model; those that this node lacks may be left out. Raises LibvirtError."""
+        return self._call(lambda libvirt, connection: _expand(libvirt, connection, kind, cpu), limit=PROBE_LIMIT)
+
+
+def _query_capabilities(libvirt: Any, connection: Any, chipset: str, kind: str) -> Element | None:
+    from xml.etree import ElementTree
+
+    try:
+        return ElementTree.fromstring(connection.getDomainCapabilities(None, ARCH, chipset, kind, 0))
+    except libvirt.libvirtError as error:
+        if error.get_error_code() in (libvirt.VIR_ERR_INVALID_ARG, libvirt.VIR_ERR_CONFIG_UNSUPPORTED):
+            return None
+        raise
+
+
+def _expand(libvirt: Any, connection: Any, kind: str, cpu: Cpu) -> tuple[str, ...]:
+    expanded = _baseline(connection, kind, (cpu,), libvirt.VIR_CONNECT_BASELINE_CPU_EXPAND_FEATURES)
+    return tuple(sorted(expanded.required))
+
+
+def _baseline(connection: Any, kind: str, cpus: Sequence[Cpu], flags: int) -> Cpu:
+    from xml.etree import ElementTree
+
+    from kvmha.tools.domain.processor import format_cpu, read_cpu
+
+    answer = connection.baselineHypervisorCPU(None, ARCH, None, kind, [format_cpu(cpu) for cpu in cpus], flags)
+    return read_cpu(ElementTree.fromstring(answer))
