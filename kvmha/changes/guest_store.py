@@ -18,6 +18,7 @@ from kvmha.operations import guest_watch
 from kvmha.operations.frame import SAME_COMMAND, UNCHANGED, operate
 from kvmha.policy.claims import CHANGE
 from kvmha.record import Record
+from kvmha.tools.domain.accelerator import EMULATED, is_emulated
 from kvmha.tools.pacemaker import cib, crm_resource
 from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
 from kvmha.tools.pacemaker.pacemaker_errors import no_answer_error
@@ -58,6 +59,7 @@ class GuestStore:
 
     def __init__(self, host: Host, live: Document, options: ChangeOptions) -> None:
         self.host, self.options = host, options
+        self._warned: set[str] = set()
         for message in self.read(live):
             options.report(message)
 
@@ -67,6 +69,12 @@ class GuestStore:
         safety.refuse_without_majority(self.host, self.status)
         self.described, unread = read_description(self.host, self.live)
         return unread
+
+    def warn_once(self, message: str) -> None:
+        """Warn of something that a command may find several times."""
+        if message not in self._warned:
+            self._warned.add(message)
+            self.options.warn(message)
 
     def describe_load(self) -> object:
         """Return a value that is another one once a node or a guest has changed, or a guest has moved."""
@@ -96,6 +104,8 @@ class GuestStore:
         self.refuse((*objections, *self._find_objections(planned, after, future_files, is_admitted)))
         if unstored:
             self.options.report(unstored)
+        if is_emulated(planned.stored.xml) and not (planned.previous and is_emulated(planned.previous.xml)):
+            self.warn_once(f"{planned.name}: {EMULATED} (kvmha cluster check --live has the remedy)")
         return True
 
     def refuse(self, objections: Sequence[str]) -> None:

@@ -17,8 +17,8 @@ from kvmha.policy.guest import GuestIdentity
 from kvmha.policy.node_facts import REFUSED, GuestDefinition, NodeFacts
 from kvmha.tools import alert_conf
 from kvmha.tools.corosync import corosync_cmapctl, corosync_conf, corosync_quorumtool
+from kvmha.tools.domain import accelerator, parse_identity
 from kvmha.tools.domain import needs as domain_needs
-from kvmha.tools.domain import parse_identity
 from kvmha.tools.domain.claims import disk_claims, other_claims
 from kvmha.tools.domain.disks import parse_disks
 from kvmha.tools.domain.memory import parse_memory
@@ -70,7 +70,7 @@ def gather_node(
     watchdog = try_query(why_unknown, "has_watchdog", lambda: sbd.find_watchdog(host))
     try_query(why_unknown, "corosync_conf", lambda: _test_corosync_conf(host))
     kept, secrets = query_kept_definitions(host, guests), read_secret_files(host, secret_files)
-    definitions = tuple(_with_running_screens(host, read_definition(host, path, kept)) for path in guests)
+    definitions = tuple(_with_running_state(host, read_definition(host, path, kept)) for path in guests)
     drbd = try_query(why_unknown, "drbd", lambda: read_drbd_conf(host))
     return NodeFacts(
         node=node,
@@ -98,6 +98,7 @@ def gather_node(
         drbd=drbd,
         drbd_max_peers=try_query(why_unknown, "drbd_max_peers", lambda: _query_max_peers(host, drbd or "")) or {},
         has_libvirt_hook=hook.is_installed(host),
+        has_kvm=host.exists(accelerator.DEVICE),
         booth=try_query(why_unknown, "booth", lambda: booth_conf.read(host)),
         memory_mib=try_query(why_unknown, "memory_mib", lambda: capacity.total_kib() // 1024),
         secret_files=secrets,
@@ -168,17 +169,21 @@ def read_definition(host: Host, path: str, kept: Mapping[str, bytes] | None = No
     return GuestDefinition(
         path=path, name=identity.name, uuid=identity.uuid, memory_mib=memory.mib or None, digest=_digest(text),
         claims=claims, open_screens=find_open_screens(xml),
+        is_emulated=accelerator.is_emulated(xml),
         needs=named.replace(
             huge_pages={str(page or DEFAULT_PAGE_KIB): _mib_up(kib) for page, kib in sorted(memory.huge_pages.items())}
         ),
     )  # fmt: skip
 
 
-def _with_running_screens(host: Host, definition: GuestDefinition) -> GuestDefinition:
-    """Return a definition with whether its guest listens now: a change of that waits for its next start."""
+def _with_running_state(host: Host, definition: GuestDefinition) -> GuestDefinition:
+    """Return a definition with whether its guest listens and is emulated now: a change waits for its next start."""
     running = qemu_process.parse_definition(qemu_process.read_status_xml(host, GuestIdentity(name=definition.name)))
     try:
-        return definition.replace(runs_with_open_screen=bool(running and find_open_screens(running)))
+        return definition.replace(
+            runs_with_open_screen=bool(running and find_open_screens(running)),
+            runs_emulated=bool(running and accelerator.is_emulated(running)),
+        )
     except ValueError:
         return definition
 

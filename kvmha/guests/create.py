@@ -5,7 +5,7 @@ from __future__ import annotations
 import functools
 
 from kvmha.admission import definition, safety
-from kvmha.changes import change, live_description
+from kvmha.changes import change, live_description, node_offers
 from kvmha.changes.addition import Addition, add_planned
 from kvmha.changes.guest_store import claim_guests
 from kvmha.changes.pool_guest import DiskOrder, PoolGuest, refuse_known_guest
@@ -14,7 +14,7 @@ from kvmha.errors import UserError
 from kvmha.firmware.paths import NVRAM, find_local_paths, parse_paths
 from kvmha.firmware.state import GuestFirmware
 from kvmha.gather.guest_processes import libvirt_uri
-from kvmha.guests import FOLDER, first_boot, new_disk, new_guest
+from kvmha.guests import FOLDER, first_boot, installer, new_disk, new_guest
 from kvmha.host import CommandError
 from kvmha.operations import unfinished
 from kvmha.operations.frame import SAME_COMMAND
@@ -40,9 +40,6 @@ if TYPE_CHECKING:
 PACKAGES = {virt_install.PROGRAM: "virtinst", qemu_img.PROGRAM: "qemu-utils", xorriso.PROGRAM: "xorriso"}
 """What is started here, and the Debian package that has it."""
 
-DEFAULT_OS = {"image": "linux2022", "iso": "generic"}
-"""What a machine is made for: a disk image has Linux; an installer may lack the drivers of virtio."""
-
 WOULD_BOOT = "would boot once outside the cluster, until it powers itself off"
 
 
@@ -64,7 +61,7 @@ def create_guest(
         described = store.described or live_description.describe(host, store.live.records)
         described = live_description.with_live_guests(described, store.live.records)
         disk = new_disk.find_disk(host, new, described, store.status, store.live.text, is_overwritten=is_overwritten)
-        machine = _make_machine(host, new, disk.path, disk.image_format, is_file=disk.is_file)
+        machine = _make_fitting_machine(store, new, disk.path, disk.image_format, is_file=disk.is_file)
         planned = _plan_addition(store, new, machine)
         store.check(planned, future_files=() if disk.is_there else (disk.path,))
         if not operation.proceed(by_transaction=True):
@@ -124,7 +121,7 @@ def _create_in_pool(
     image_format, image_size = new_disk.read_image(host, new)
     new_disk.refuse_larger_image(new, image_size, new.pool_size)
     needed = new_disk.measure_data(host, new.image, image_format) if new.image else 0
-    machine = _make_machine(host, new, virt_install.STAND_IN, "raw", is_file=True)
+    machine = _make_fitting_machine(guest.store, new, virt_install.STAND_IN, "raw", is_file=True)
     (target,) = parse_hard_disks(machine)
     guest.plan([DiskOrder(target=target, size=new.pool_size, pool=new.pool, needed=needed)])
     planned = guest.check(virt_install.without_drive(machine))
@@ -181,11 +178,30 @@ def _refuse_unusable_node(host: Host, new: NewGuest) -> None:
         first_boot.refuse_no_memory(host, new.name, new.memory_mib)
 
 
+def _make_fitting_machine(store: GuestStore, new: NewGuest, path: str, image_format: str, *, is_file: bool) -> str:
+    """Return the definition for the guest's system and its nodes. Raises UserError."""
+    if new.iso and not new.os:
+        new = new.replace(os=_choose_os(store, new))
+    xml = _make_machine(store.host, new, path, image_format, is_file=is_file)
+    return node_offers.fit_to_nodes(store, new.name, xml, new.fields, is_windows=virt_install.is_windows(xml))
+
+
+def _choose_os(store: GuestStore, new: NewGuest) -> str:
+    guessed = installer.guess(store.host, new.iso)
+    # libosinfo takes the installer of Windows 10 for that of 11, which needs UEFI.
+    is_overruled = guessed == installer.WINDOWS and new.firmware == "bios"
+    if not is_overruled and (detected := installer.detect(store.host, new.iso)):
+        return detected
+    other = "os=generic if it finds no disk" if guessed == installer.LINUX else "os=win11 for UEFI and a TPM"
+    store.options.report(f"{new.name}: its installer is taken for {guessed} (os= names another system; {other})")
+    return guessed
+
+
 def _make_machine(host: Host, new: NewGuest, path: str, image_format: str, *, is_file: bool) -> str:
     """Return the definition with what stays the same at every start, and a CD drive. Raises UserError."""
     argv = virt_install.make_argv(
         new.name, memory_mib=new.memory_mib, vcpus=new.vcpus, network=new.network,
-        osinfo=new.os or DEFAULT_OS["image" if new.image else "iso"], firmware=new.firmware,
+        osinfo=new.os or installer.LINUX, firmware=new.firmware,
         has_secure_boot=new.has_secure_boot, has_tpm=new.has_tpm,
     )  # fmt: skip
     try:

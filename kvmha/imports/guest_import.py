@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 
 from kvmha.admission import definition
-from kvmha.changes import arrival_files, change, guest_fields
+from kvmha.changes import arrival_files, change, guest_fields, node_offers
 from kvmha.changes.addition import Addition
 from kvmha.changes.guest_networks import parse_networks
 from kvmha.changes.guest_store import GuestStore, query_cluster
@@ -106,7 +106,7 @@ class _Import:
         values, fields = guest_fields.split_arguments(self._name, words, ("pool", "network"))
         self._pool, self._networks = values.get("pool", ""), parse_networks(self._name, values.get("network", ""))
         self.guest = ImportedGuest(operation, store, self._name, fields)
-        self._converts = False
+        self._fields, self._converts = fields, False
         self._files: Mapping[str, bytes] = {}
         self._stamp = self._xml = ""
         self._machine = self._identify()
@@ -177,7 +177,8 @@ class _Import:
             machine = vmware_devices.choose_devices(machine, devices, is_converted=self._converts)
         machine, kind = node_fit.with_machine_type(self._host, machine)
         self._machine = machine.with_notes(left_out=[f"the snapshot {name}" for name in machine.snapshots])
-        self._xml = imported_definition.render(machine, kind)
+        xml, store = imported_definition.render(machine, kind), self.guest.store
+        self._xml = node_offers.fit_to_nodes(store, self._name, xml, self._fields, is_windows=machine.is_windows)
 
     def _read_firmware(self) -> dict[str, bytes]:
         machine, files = self._source.machine, {}

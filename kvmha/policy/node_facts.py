@@ -79,6 +79,10 @@ class GuestDefinition(Record):
     """The types of its screens that listen on a port, and have no password in its text."""
     runs_with_open_screen: bool = False
     """The guest runs on this node, and such a screen listens now."""
+    is_emulated: bool = False
+    """It does without KVM."""
+    runs_emulated: bool = False
+    """The guest runs on this node, without KVM."""
 
 
 class SecretFile(Record):
@@ -156,6 +160,8 @@ class NodeFacts(Record):
     """By device of DRBD 9, for how many peers its metadata have room; without those that cannot be read."""
     has_libvirt_hook: bool | None = None
     """Whether the node can be the target of a guest that holds DRBD disks; None from an earlier kvmha."""
+    has_kvm: bool | None = None
+    """None from an earlier kvmha."""
     booth: str | None = None
     """The node's booth.conf, without anything secret; empty for none."""
     memory_mib: int | None = None
@@ -187,6 +193,7 @@ ADDED_FIELDS = (
     "lock_s", "claims", "is_judged", "has_endless_locks", "missing_boolean", "is_refused_to_root", "backups_lack",
     "unattended_upgrades", "alert_mistakes", "drbd_max_peers", "round_trips", "servers", "has_cockpit_machines",
     "places", "secrets", "open_screens", "runs_with_open_screen", "has_libvirt_hook",
+    "has_kvm", "is_emulated", "runs_emulated",
 )  # fmt: skip
 """What format 2 has more. A release that knows only format 1 takes facts with an unknown field for none at all."""
 

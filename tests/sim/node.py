@@ -51,6 +51,7 @@ class Node(Parts):
         for path in ("/etc", "/root", "/srv", "/sys", "/var/lib", "/var/log", "/var/tmp", "/var/cache"):
             self.files.make_folders(path)
         self.files.put("/dev/null", Null())
+        self.files.put("/dev/kvm", Null())
         self.files.put("/var/run", Link("/run"))
         self.files.put("/proc", ProcessTable(self))
         self.files.put("/proc/sys/kernel/hostname", f"{name}\n")

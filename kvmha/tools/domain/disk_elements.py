@@ -30,6 +30,9 @@ IDE_DISKS = 4
 STORAGE_SETTINGS = ("cache", "discard")
 """The attributes of ``<driver>`` that belong to the storage, and not to the guest's device."""
 
+NATIVE = "native"
+"""The kernel's own asynchronous I/O. It suits devices; QEMU would stand still whenever a file has to grow."""
+
 
 class Mirror(Record):
     """Where a running guest's disk is being copied to."""
@@ -39,6 +42,14 @@ class Mirror(Record):
     """Its number among the guest's images."""
     is_ready: bool
     """All is copied, and what the guest writes goes to both."""
+
+
+def make_driver(disk_type: str, image_format: str) -> Element:
+    """Return the ``<driver>`` of a new disk: past the host's cache, with discards, and on a device with NATIVE I/O."""
+    driver = ElementTree.Element("driver", name="qemu", type=image_format, cache="none", discard="unmap")
+    if disk_type == "block":
+        driver.set("io", NATIVE)
+    return driver
 
 
 def name_source(disk: Disk) -> str:
@@ -134,7 +145,9 @@ def replace_storage(xml: str, target: str, storage: Element) -> str:
     for disk in text.find("devices/disk"):
         children = {child.path[-1]: child for child in text.children(disk)}
         if "target" in children and children["target"].attributes.get("dev") == target:
-            for name in STORAGE_SETTINGS:
+            # Another kind of I/O is the administrator's choice, and works on any storage.
+            follows = children["driver"].attributes.get("io", NATIVE) == NATIVE
+            for name in (*STORAGE_SETTINGS, *["io"] * follows):
                 if value := find_attribute(storage, "driver", name):
                     text.set_attribute(children["driver"], name, value)
                 else:

@@ -34,7 +34,7 @@ def render(machine: Machine, domain_type: str) -> str:
         for name, value in machine.smbios.items():
             _add(system, "entry", value, name=name)
     _add_firmware(domain, machine)
-    _add_processor(domain, machine, is_enlightened=machine.is_windows and domain_type == "kvm")
+    _add_processor(domain, machine)
     _Devices(_add(domain, "devices"), machine).add_all()
     if machine.has_native_hotplug:
         numbers = {str(index): bus.slot_number for index, bus in enumerate(machine.buses) if bus.slot_number}
@@ -61,7 +61,7 @@ def _add_firmware(domain: Element, machine: Machine) -> None:
         _add(settings, "smbios", mode="sysinfo")
 
 
-def _add_processor(domain: Element, machine: Machine, *, is_enlightened: bool) -> None:
+def _add_processor(domain: Element, machine: Machine) -> None:
     features = _add(domain, "features")
     for name in ("acpi", "apic") if machine.has_acpi else ("apic",):
         _add(features, name)
@@ -72,11 +72,6 @@ def _add_processor(domain: Element, machine: Machine, *, is_enlightened: bool) -
         _add(processor, "topology", sockets=machine.sockets, cores=machine.cores, threads=1)
     clock = _add(domain, "clock", offset="localtime" if machine.has_local_time else "utc")
     _add(clock, "timer", name="rtc", tickpolicy="catchup")
-    if is_enlightened:
-        hyperv = _add(features, "hyperv")
-        for name in ("relaxed", "vapic", "spinlocks"):
-            _add(hyperv, name, state="on", retries=8191 if name == "spinlocks" else None)
-        _add(clock, "timer", name="hypervclock", present="yes")
     # A guest that sleeps is no use to a cluster.
     power = _add(domain, "pm")
     for name in ("suspend-to-mem", "suspend-to-disk"):

@@ -7,6 +7,7 @@ import uuid as uuids
 from xml.etree import ElementTree
 
 from kvmha.tools.domain import parse_tree
+from kvmha.tools.domain.disk_elements import NATIVE
 from kvmha.tools.domain.disks import parse_disks, read_disk
 from kvmha.tools.domain.screens import without_listeners
 from kvmha.tools.domain.text import DomainText
@@ -61,7 +62,8 @@ def with_storage(xml: str, disks: Mapping[str, ElementTree.Element | None]) -> s
         disk = ElementTree.Element("disk", new.attrib)
         disk.extend((*new, *(part for part in old if part.tag not in STORAGE_PARTS)))
         for driver, before in zip(disk.findall("driver"), old.findall("driver")):
-            driver.attrib = {**before.attrib, **driver.attrib}
+            kept = {name: value for name, value in before.attrib.items() if (name, value) != ("io", NATIVE)}
+            driver.attrib = {**kept, **driver.attrib}
         text.replace(place, _format(disk))
     return text.text
 

@@ -15,10 +15,24 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from xml.etree.ElementTree import Element
 
-SLOTS = 16
+GIB = 1024
+"""In MiB."""
 
-MOST_ADDED_MIB = 256 * 1024
-"""The room takes addresses, of which some processors have no more than 512 GiB."""
+LEAST_SLOTS, SLOTS = 4, 16
+
+MOST_ADDED_MIB = 256 * GIB
+
+FEWEST_BITS, MODEL_BITS = 36, 40
+"""The bits of an address on old processors, such as a Xeon E3 up to v2; and those that QEMU gives a named model."""
+
+SMALL_MIB = 8 * GIB
+"""The room of a guest up to this size stays within FEWEST_BITS: a later node, or a second site, may be an old one."""
+
+OTHER_ADDRESSES_MIB = 36 * GIB
+"""What lies below 4 GiB, and the 32 GiB that q35 and OVMF keep for PCI above the room (QEMU's pc_max_used_gpa)."""
+
+AMD_HOLE_MIB = 1012 * GIB
+"""A guest that reaches it on a processor of AMD needs more than MODEL_BITS."""
 
 LEAST_VCPU_ROOM, MOST_VCPU_ROOM = 16, 128
 
@@ -50,8 +64,35 @@ def parse_room(xml: str) -> Room:
     )  # fmt: skip
 
 
-def _choose_most_memory(mib: int) -> int:
-    return min(8 * mib, mib + MOST_ADDED_MIB)
+def _count_addresses_mib(bits: int) -> int:
+    """Return the addresses for a guest's memory and its room; each slot takes 1 GiB of them besides its module."""
+    return min(1 << (bits - 20), AMD_HOLE_MIB) - OTHER_ADDRESSES_MIB
+
+
+def _set_memory_room(text: DomainText, mib: int, bits: int) -> None:
+    """Give a guest with this memory the room that such addresses reach: first fewer slots, then less, then none."""
+    addresses = _count_addresses_mib(bits)
+    most = min(8 * mib, mib + MOST_ADDED_MIB, addresses - LEAST_SLOTS * GIB)
+    if most > mib:
+        text.set_value("maxMemory", str(most), slots=str(min(SLOTS, (addresses - most) // GIB)), unit="MiB")
+    else:
+        for element in text.find("maxMemory"):
+            text.remove(element)
+
+
+def is_addressable(xml: str, bits: int) -> bool:
+    """Tell whether addresses of that many bits reach all of a definition's room for memory."""
+    domain = parse_tree(xml)
+    slots = parse_number(find_attribute(domain, "maxMemory", "slots"))
+    return size_kib(domain.find("maxMemory")) // 1024 + slots * GIB <= _count_addresses_mib(bits)
+
+
+def with_addressable_room(xml: str, bits: int) -> str:
+    """Return a new guest's definition with no more room for memory than addresses of that many bits reach."""
+    text = DomainText(xml)
+    if not is_addressable(xml, bits):
+        _set_memory_room(text, parse_room(xml).memory_mib, bits)
+    return text.text
 
 
 def _choose_most_vcpus(count: int) -> int:
@@ -62,7 +103,7 @@ def with_room(xml: str) -> str:
     """Return a definition that has neither a topology nor NUMA cells with room for more memory and processors."""
     text, room = DomainText(xml), parse_room(xml)
     most = _choose_most_vcpus(room.vcpus)
-    text.set_value("maxMemory", str(_choose_most_memory(room.memory_mib)), slots=str(SLOTS), unit="MiB")
+    _set_memory_room(text, room.memory_mib, FEWEST_BITS if room.memory_mib <= SMALL_MIB else MODEL_BITS)
     text.set_value("vcpu", str(most), current=str(room.vcpus))
     # Cores, as Windows for desktops uses two sockets at most.
     inner = (
@@ -105,7 +146,9 @@ def set_memory(xml: str, mib: int) -> str:
         text.set_attribute(cell, "unit", "MiB")
     # QEMU refuses slots without room.
     if text.find("maxMemory") and size_kib(domain.find("maxMemory")) <= mib * 1024:
-        text.set_value("maxMemory", str(_choose_most_memory(mib)), unit="MiB")
+        # It may be on an old processor, unless it is too large for one even without room.
+        may_be_old = is_addressable(xml, FEWEST_BITS) and mib <= _count_addresses_mib(FEWEST_BITS) + 2 * GIB
+        _set_memory_room(text, mib, FEWEST_BITS if may_be_old else MODEL_BITS)
     text.set_value("memory", str(mib), unit="MiB")
     if text.find("currentMemory"):
         text.set_value("currentMemory", str(mib), unit="MiB")

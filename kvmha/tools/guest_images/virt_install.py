@@ -4,6 +4,9 @@ from __future__ import annotations
 
 from xml.etree import ElementTree
 
+from kvmha.tools.domain.disk_elements import make_driver
+from kvmha.tools.domain.proof_definition import AGENT
+
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
@@ -50,19 +53,42 @@ def _boot_options(firmware: str, has_secure_boot: bool | None) -> tuple[str, ...
 
 
 def make_definition(host: Host, argv: tuple[str, ...], disk: str, *, disk_format: str, is_file: bool) -> str:
-    """Return what such a command prints, with this disk. Raises CommandError."""
+    """Return what such a command prints, with this disk and the guest agent's channel. Raises CommandError."""
     domain = _parse(host.run(*argv, timeout=TIMEOUT_S).out)
     device = domain.find("devices/disk[@device='disk']")
     assert device is not None, "the command names a disk"
     device.set("type", "file" if is_file else "block")
-    for tag, attributes in (
-        ("driver", {"name": "qemu", "type": disk_format, "cache": "none", "discard": "unmap"}),
-        ("source", {"file" if is_file else "dev": disk}),
-    ):
-        for element in device.findall(tag):
+    source = ElementTree.Element("source", {"file" if is_file else "dev": disk})
+    for new in (make_driver(device.get("type", ""), disk_format), source):
+        for element in device.findall(new.tag):
             device.remove(element)
-        device.insert(0, ElementTree.Element(tag, attributes))
+        device.insert(0, new)
+    # virt-install leaves it out for a system that gets its driver later, as Windows.
+    for devices in domain.findall("devices") if domain.find(f".//target[@name='{AGENT}']") is None else ():
+        channel = ElementTree.SubElement(devices, "channel", type="unix")
+        ElementTree.SubElement(channel, "target", type="virtio", name=AGENT)
     return _format(domain)
+
+
+def detect_os(host: Host, iso: str) -> str:
+    """Return the value of --osinfo for an installer that libosinfo knows, or nothing. Raises CommandError."""
+    # In a real libvirt it would make a storage pool of the image's folder.
+    argv = (
+        PROGRAM, "--connect", "test:///default", "--name", "detect", "--memory", "64", "--disk", "none",
+        "--network", "none", "--cdrom", iso, "--osinfo", "detect=on,require=off", "--dry-run", "--print-xml", "1",
+    )  # fmt: skip
+    system = _parse_os(host.run(*argv, timeout=TIMEOUT_S).out)
+    return system and f"id={system}"
+
+
+def is_windows(xml: str) -> bool:
+    """Tell whether virt-install has made a definition for Windows."""
+    return _parse_os(xml).startswith("http://microsoft.com/win")
+
+
+def _parse_os(xml: str) -> str:
+    system = _parse(xml).find(f"metadata/{{{LIBOSINFO}}}libosinfo/{{{LIBOSINFO}}}os")
+    return "" if system is None else system.get("id", "")
 
 
 def with_installer(xml: str, iso: str) -> str:

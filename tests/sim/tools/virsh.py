@@ -64,6 +64,9 @@ SCREENS = {
 def virt_install(process):
     """Print a machine for Linux with BIOS, whatever the system is."""
     options = dict(zip(process.argv, process.argv[1:]))
+    if "--cdrom" in options:
+        # It knows no installer.
+        return '<domain type="test"/>\n'
     if "--print-xml" not in process.argv or "--boot" in options or options.get("--tpm", "none") != "none":
         raise NotPlayed(" ".join(process.argv))
     drawn, bridge = process.world.draw(process, 19), options["--network"].partition("bridge=")[2]

@@ -346,6 +346,8 @@ BREAKS = {
     "network-cut": ("three", cut_network("eth1 has no carrier"), None, ()),
     "secret-differs": ("three", secrets("one", "another"), secrets("one", "one"), ()),
     "open-screen": ("three", definitions(open_screens=("vnc",)), definitions(), ()),
+    "no-kvm": ("three", fields(has_kvm=False), fields(has_kvm=None), ()),
+    "emulated-guest": ("three", definitions(is_emulated=True), definitions(), ()),
     "autostart": ("three", fields(autostarted=("web1",)), fields(autostarted=("router",)), ()),
     "migration-network": (
         "three",

@@ -120,6 +120,7 @@ def _node(name: str, drbd: str, settings: dict[str, str], booth: str) -> NodeFac
         drbd=drbd,
         drbd_max_peers={"drbd1": 2} if drbd else {},
         has_libvirt_hook=True,
+        has_kvm=True,
         booth=booth,
         memory_mib=16384,
         servers=(),

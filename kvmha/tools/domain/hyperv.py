@@ -1,0 +1,51 @@
+"""Hyper-V's features for Windows, which without them uses emulated timers and interrupts (QEMU's hyperv.rst)."""
+
+from __future__ import annotations
+
+from xml.etree import ElementTree
+
+from kvmha.tools.domain import parse_tree
+from kvmha.tools.domain.disk_elements import format_element
+from kvmha.tools.domain.text import DomainText
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Collection
+
+FEATURES = (
+    "relaxed", "vapic", "spinlocks", "vpindex", "runtime", "synic", "stimer", "reset", "frequencies", "tlbflush", "ipi",
+)  # fmt: skip
+"""What Proxmox or virt-install 5 gives Windows on any processor, and what migrates."""
+
+OLDEST = ("relaxed", "vapic", "spinlocks")
+"""What a node is taken to offer whose libvirt, before 9.0, does not tell."""
+
+CLOCK = "relaxed"
+"""libvirt does not tell whether a node has Hyper-V's clock. A KVM that has this feature has the clock too."""
+
+NEEDS = {
+    "synic": ("vpindex",), "stimer": ("vpindex", "synic", CLOCK), "tlbflush": ("vpindex",), "ipi": ("vpindex",),
+    "evmcs": ("vapic",),
+}  # fmt: skip
+
+
+def choose_features(wanted: Collection[str], offered: Collection[str]) -> list[str]:
+    """Return those of the wanted features with which QEMU starts on a node."""
+    return [name for name in wanted if all(each in offered for each in (name, *NEEDS.get(name, ())))]
+
+
+def with_features(xml: str, offered: Collection[str]) -> str:
+    """Return a new guest's definition with those of FEATURES, and of its own, that are offered; and with the clock."""
+    text, own = DomainText(xml), [each.tag for each in parse_tree(xml).findall("features/hyperv/*")]
+    hyperv = ElementTree.Element("hyperv")
+    for name in choose_features(dict.fromkeys((*FEATURES, *own)), offered):
+        ElementTree.SubElement(hyperv, name, {"state": "on", **({"retries": "8191"} if name == "spinlocks" else {})})
+    timers = [each for each in text.find("clock/timer") if each.attributes.get("name") in ("hpet", "hypervclock")]
+    for element in (*text.find("features/hyperv"), *timers):
+        text.remove(element)
+    text = DomainText(text.text)
+    if len(hyperv):
+        text.insert_into(text.find("features")[0], format_element(hyperv))
+    clock = '<timer name="hypervclock" present="yes"/>' if CLOCK in offered else ""
+    text.insert_into(text.find("clock")[0], f'<timer name="hpet" present="no"/>{clock}')
+    return text.text
