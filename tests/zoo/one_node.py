@@ -156,8 +156,8 @@ class Pacemaker:
             self.running[name] = wanted[name]
             self.call_agent(name, "start")
 
-    def call_agent(self, name, action, *, code=0):
-        params = {**self.running[name], "peer_check": "false", "CRM_meta_on_node": "n1", "CRM_meta_timeout": "120000"}
+    def call_agent(self, name, action, *, code=0, node="n1"):
+        params = {**self.running[name], "peer_check": "false", "CRM_meta_on_node": node, "CRM_meta_timeout": "120000"}
         params["CRM_meta_interval"] = "10000" if action == "monitor" else "0"
         for text in self.root.xpath("//primitive[@id=$n]//op[@name=$op]/@description", n=name, op=action):
             params["CRM_meta_description"] = text
