@@ -7,6 +7,7 @@ import json
 
 from kvmha.facts import facts_from_files
 from kvmha.gather.secret_files import read_guest_secrets
+from kvmha.host import CommandTimeout
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy import disk_places
 from kvmha.record import Record, plain
@@ -52,7 +53,16 @@ def find_objections(
     Those of its ``previous`` definition are no objection. Other nodes are asked as far as root can log in there.
     ``planned`` are the disks that a pool is about to make.
     """
-    own, known = _read_things(host, xml), _read_things(host, previous) if previous else NodeThings()
+
+    def read() -> tuple[NodeThings, NodeThings]:
+        return _read_things(host, xml), _read_things(host, previous) if previous else NodeThings()
+
+    try:
+        # A storage whose server is away never answers.
+        own, known = host.call_with_timeout(read, what="storage", timeout=2 * TIMEOUT_S)
+    except CommandTimeout as error:
+        yield f"{name}: not known whether its disks are shared: on {here}, {error}"
+        return
     new_places = {path: place for path, place in own.places.items() if place and path not in known.places}
     labels = [label for label in own.secrets if label not in known.secrets]
     if not new_places and not labels:

@@ -107,7 +107,9 @@ class NodeJoin:
             hosts.make_thin_pools()
             hosts.install_files(certificate_plan)
             if not self._is_online(node):
-                self._prepare()
+                # Where corosync runs already, Pacemaker may be about to start resources.
+                if not any(each.name == node and each.is_pending for each in self._status.nodes):
+                    self._prepare()
                 self._start()
             if hosts.options.is_dry_run:
                 hosts.announce("apply the description")
@@ -115,7 +117,7 @@ class NodeJoin:
             new_cluster.wait_for_nodes(self._host, (node,), patience=self._wanted.description.timing.patience)
             result = cluster_setup.apply_and_prove(hosts, self._wanted)
             self._shell.run(node, f"rm -f {JOIN_MARK}")
-        if any(each.name == node and each.is_standby for each in self._status.nodes):
+        if any(each.name == node and each.is_standby and not each.is_pending for each in self._status.nodes):
             hosts.options.warn(f"{node}: in standby, as the old host was (kvmha undrain {node})")
         if self._verb == ADD and self._is_waiting_for_all():
             hosts.options.warn(
@@ -130,7 +132,8 @@ class NodeJoin:
         return "WaitForAll" in flags and not self._wanted.description.quorum.wait_for_all
 
     def _is_online(self, name: str) -> bool:
-        return any(node.name == name and node.is_online for node in self._status.nodes)
+        """Tell whether a node's Pacemaker has joined; with corosync alone it is online, and pending."""
+        return any(node.name == name and node.is_online and not node.is_pending for node in self._status.nodes)
 
     # ------------------------------------------------------------------ checks
 

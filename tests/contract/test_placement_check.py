@@ -18,7 +18,7 @@ SHOWN = """\
 </resources></pacemaker-result>"""
 
 
-class Cluster(Host):
+class ScriptedNode(Host):
     """A machine with the real scheduler, and a cluster that is written down."""
 
     def __init__(self, text):
@@ -35,7 +35,7 @@ class Cluster(Host):
 
 
 def foretold(*, constraints="", meta="", others="", at="n2"):
-    host = Cluster(
+    host = ScriptedNode(
         cluster(is_given_up=False, is_standby=False)
         .replace("<constraints/>", f"<constraints>{constraints}</constraints>")
         .replace("</resources>", f"{others}</resources>")

@@ -505,7 +505,7 @@ apply-restart-needs-leave:
   text: 'if plan.disturbed and not allows_restart:'
   instead: 'if False:'
   tests:
-    - unit/apply/test_apply_steps.py::test_a_restart_is_refused_unless_it_is_allowed
+    - sim/test_apply.py::test_a_restart_is_refused_unless_it_is_allowed
 
 apply-fence-device-tried:
   harm: cluster apply relies on a fence device that does not work
@@ -513,7 +513,7 @@ apply-fence-device-tried:
   text: 'raise ApplyError(f"fencing does not work ({reasons}); {consequence}")'
   instead: 'pass'
   tests:
-    - unit/apply/test_apply_steps.py::test_a_fence_device_that_does_not_start_keeps_guests_away
+    - sim/test_apply.py::test_a_fence_device_that_does_not_start_keeps_guests_away
 
 apply-foreign-cluster:
   harm: cluster apply overwrites the configuration of another cluster
@@ -521,7 +521,7 @@ apply-foreign-cluster:
   text: 'if name and name != wanted.description.cluster:'
   instead: 'if False:'
   tests:
-    - unit/apply/test_apply_steps.py::test_a_node_of_another_cluster_is_left_alone
+    - sim/test_apply.py::test_a_node_of_another_cluster_is_left_alone
 
 apply-check-errors:
   harm: cluster apply stores a configuration that the checks call unsafe
@@ -529,7 +529,7 @@ apply-check-errors:
   text: 'if errors and not options.overrides_check:'
   instead: 'if False:'
   tests:
-    - unit/apply/test_apply_steps.py::test_errors_of_the_check_and_lack_of_room_each_need_their_own_option
+    - sim/test_apply.py::test_errors_of_the_check_and_lack_of_room_each_need_their_own_option
 
 apply-keeps-by-hand:
   harm: cluster apply undoes what an administrator has changed by hand
@@ -545,7 +545,15 @@ setup-refuses-hosts:
   text: 'if lines:'
   instead: 'if False:'
   tests:
-    - unit/apply/test_node_join.py::test_a_member_is_never_written_over
+    - sim/test_node_join.py::test_a_member_is_never_written_over
+
+node-add-needs-members:
+  harm: node add begins while a member runs corosync alone, and cannot finish
+  file: apply/node_join.py
+  text: 'node.is_online and not node.is_pending for'
+  instead: 'node.is_online for'
+  tests:
+    - sim/test_node_join.py::test_a_third_node_comes_last_and_needs_both_members
 
 adopt-lost-node:
   harm: a guest whose node is lost during its adoption stays down in maintenance

@@ -11,11 +11,10 @@ from kvmha.cli.main import main
 from kvmha.description import cluster_yaml, render
 from kvmha.tools import drbd
 from kvmha.tools.corosync import corosync_conf
-from kvmha.tools.pacemaker import cib
-from tests.unit.apply.test_apply_steps import NOTHING, RESTART, ClusterInMemory, made, no_checks, password
+from kvmha.tools.drbd import drbd_conf
+from kvmha.tools.pacemaker import crm_simulate
+from tests.unit.apply.scripted_node import NOTHING, RESTART, node_with
 from tests.unit.tools.pacemaker.cib.test_difference import YAML
-
-__all__ = ["made", "no_checks", "password"]
 
 PATH = "/root/first.yaml"
 
@@ -73,30 +72,25 @@ BY_HAND = f"""\
 </configuration><status/></cib>"""
 
 
-class RunningCluster(ClusterInMemory):
-    """A cluster to which no description was applied."""
+def node_by_hand(configuration=BY_HAND):
+    host = node_with(configuration, CONF_OF_PCS)
+    for name in ("n1", "n2"):
+        host.commands["getent", "ahosts", name] = f"127.0.1.1 STREAM {name}\n10.0.0.{name[1:]} STREAM\n"
+    return host
 
-    def __init__(self, conf, configuration, dump=""):
-        super().__init__()
-        self.files[corosync_conf.PATH], self.files[drbd.MODULE_VERSION] = conf.encode(), b"8.4.11\n"
-        self.root, self.dump = cib.parse_tree(configuration), dump
 
-    def _answer(self, argv, given):
-        if argv[0] == "getent":
-            return 0, f"127.0.1.1 STREAM {argv[-1]}\n10.0.0.{argv[-1][1:]} STREAM\n"
-        return (0, self.dump) if argv[0] == "drbdadm" else super()._answer(argv, given)
-
-    def read_described(self):
-        return cluster_yaml.parse(self.read(PATH), PATH, needs_secrets=True)
+def read_described(host):
+    return cluster_yaml.parse(host.read(PATH), PATH, needs_secrets=True)
 
 
 @pytest.fixture
 def rendered():
-    """A cluster as the rendered scripts make it."""
-    original = cluster_yaml.parse(WITH_DRBD, "")
-    files = render.render(original)
-    dump = files["drbd/global_common.conf"] + files["drbd/r2.res"]
-    return RunningCluster(files["corosync.conf"], files["cib.xml"], dump)
+    """A node with what the rendered scripts make."""
+    files = render.render(cluster_yaml.parse(WITH_DRBD, ""))
+    host = node_with(files["cib.xml"], files["corosync.conf"])
+    host.files[drbd.MODULE_VERSION] = b"8.4.11\n"
+    host.commands[drbd_conf.dump_argv()] = files["drbd/global_common.conf"] + files["drbd/r2.res"]
+    return host
 
 
 def describe(host, capsys, *words, code=0):
@@ -106,8 +100,8 @@ def describe(host, capsys, *words, code=0):
 
 def test_a_cluster_of_the_templates_is_described_without_a_difference(rendered, capsys):
     result = describe(rendered, capsys, PATH)
-    assert (result["not_described"], result["additions"], rendered.changes) == ([], [], 0)
-    original, described = cluster_yaml.parse(WITH_DRBD, ""), rendered.read_described()
+    assert (result["not_described"], result["additions"]) == ([], [])
+    original, described = cluster_yaml.parse(WITH_DRBD, ""), read_described(rendered)
     assert described.replication == original.replication
     assert described.drbd == (original.drbd[0].replace(nodes=("n1", "n2")),)
     assert apply_plan.render_wanted(described).corosync == rendered.read(corosync_conf.PATH)
@@ -124,7 +118,7 @@ def test_passwords_are_in_the_file_and_nowhere_else(rendered, capsys):
 
 
 def test_what_a_cluster_by_hand_has_beyond_the_description_is_named(capsys):
-    host = RunningCluster(CONF_OF_PCS, BY_HAND)
+    host = node_by_hand()
     result = describe(host, capsys, PATH)
     assert set(result["not_described"]) == {
         "corosync.conf: node n1.ring0_addr, node n2.ring0_addr",
@@ -135,7 +129,7 @@ def test_what_a_cluster_by_hand_has_beyond_the_description_is_named(capsys):
         "primitive web4 (is in g)",
         "location of web2: score INFINITY on n2",
     }
-    described = host.read_described()
+    described = read_described(host)
     assert [(node.addresses, node.fencing[0].options["plug"]) for node in described.nodes] == [
         (("10.0.0.1",), "3"),
         (("10.0.0.2",), "4"),
@@ -146,19 +140,15 @@ def test_what_a_cluster_by_hand_has_beyond_the_description_is_named(capsys):
 
 
 def test_a_guest_that_the_description_would_restart_is_left_out(capsys):
-    host = RunningCluster(CONF_OF_PCS, BY_HAND)
-    host.simulated = lambda given: RESTART if 'value="tls"' in given else NOTHING
+    host = node_by_hand()
+    # The scheduler is asked about the cluster as it is, and as described: first with web1, then without.
+    host.commands[crm_simulate.ARGV] = iter((NOTHING, RESTART, NOTHING, NOTHING)).__next__
     result = describe(host, capsys, PATH)
     assert "primitive web1 (apply would restart it: resource definition change)" in result["not_described"]
-    assert ([guest.name for guest in host.read_described().guests], result["errors"]) == (["web2"], [])
+    assert ([guest.name for guest in read_described(host).guests], result["errors"]) == (["web2"], [])
 
 
 def test_a_node_without_fencing_is_to_be_corrected(capsys):
-    result = describe(RunningCluster(CONF_OF_PCS, BY_HAND.replace(";n2:4", "")), capsys, code=1)
+    result = describe(node_by_hand(BY_HAND.replace(";n2:4", "")), capsys, code=1)
     assert [error.partition(" (")[0] for error in result["errors"]] == ["nodes[1].fencing: missing"]
     assert "geheim" not in result["text"]
-
-
-def test_a_cluster_that_has_a_description_gets_no_second_one(made, capsys):
-    assert main(["cluster", "describe", PATH], made) == 2
-    assert "kvmha cluster show" in capsys.readouterr().err

@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
+import json
+
 import pytest
 
 from kvmha.cli.main import main
-from kvmha.description import cluster_yaml, description_text, render, stored_description
+from kvmha.description import cluster_yaml, description_text, node_files, render, stored_description
 from kvmha.errors import UserError
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import editor
-from tests.unit.apply.test_apply_steps import made, no_checks, password
-
-__all__ = ["made", "no_checks", "password"]
+from tests.unit.apply.scripted_node import PATH, node_after, node_without_cluster, run_verb
+from tests.unit.tools.pacemaker.cib.test_difference import YAML
 
 ALERT = """\
 alerts:
@@ -21,32 +22,76 @@ alerts:
     options: {smtp_pwd: SECRET2, routing_key: SECRET3, smtp_url: "smtps://u:SECRET/4@mail.example.org"}
 floating_ips:"""
 
+WITH_ALERT = YAML.replace("floating_ips:", ALERT)
 
-def test_no_token_or_login_is_printed(made, capsys):
-    made.describe("floating_ips:", ALERT)
-    assert (made.kvmha("apply", "--dry-run"), made.kvmha("apply")) == (1, 0)
-    assert stored_description.is_same(cluster_yaml.parse(made.text, ""), stored_description.read(made.live()))
-    for number in "123":
-        made.describe(f"SECRET{number}", f"SECRET{number}b")
-    made.describe("SECRET/4", "SECRET/4b")
-    assert (made.kvmha("diff"), made.kvmha("diff", "--json"), made.kvmha("apply", "--dry-run")) == (1, 1, 1)
+
+def read_stored(host):
+    return stored_description.read(cib.parse(cib.query(host)))
+
+
+def read_diff(host, capsys):
+    capsys.readouterr()
+    run_verb(host, "diff", "--json")
+    return json.loads(capsys.readouterr().out)
+
+
+def test_without_a_cluster_it_says_what_would_make_one(capsys):
+    assert run_verb(node_without_cluster(), "diff") == 1
+    out = capsys.readouterr().out
+    assert "no cluster on this node: it would be set up" in out
+    assert "pcs cluster setup demo n1 addr=10.0.0.1 n2 addr=10.0.0.2 transport knet" in out
+
+
+def test_files_that_resources_need_are_named_where_the_node_has_others(capsys):
+    text = YAML.replace("prefers: n2", 'prefers: n2, service: {probe: "tcp://10.0.0.8:80"}')
+    assert read_diff(node_after(described=text), capsys)["files"] == []
+    text += "drbd:\n  - {name: d1, disk: /dev/vg0/d1, minor: 1, port: 7789}\n"
+    host = node_after(described=text)
+    paths = read_diff(host, capsys)["files"]
+    assert "/etc/drbd.d/d1.res" in paths
+    assert run_verb(host, "diff") == 1
+    assert f"files that differ on this node: {', '.join(paths)} (kvmha cluster setup" in capsys.readouterr().out
+    description = cluster_yaml.parse(text, "")
+    files = render.render(description)
+    host.files.update({each.path: files[each.source].encode() for each in node_files.list_drbd_files(description)})
+    assert read_diff(host, capsys)["files"] == []
+
+
+def test_differences_as_json_without_passwords(capsys):
+    def slow_down(root):
+        editor.set_value(root, editor.find_element(root, "web1"), "instance_attributes", "migration_speed", "7")
+
+    assert run_verb(node_after(edit=slow_down, described=YAML.replace("geheim-1", "neu")), "diff", "--json") == 1
+    out = capsys.readouterr().out
+    found = json.loads(out)
+    assert [each["id"] for each in found["to_do"]] == ["fence-n1"]
+    assert [(each["id"], each["kept"][0]["live"]) for each in found["by_hand"]] == [("web1", "7")]
+    assert "neu" not in out
+    assert "geheim" not in out
+
+
+def test_no_token_or_login_is_printed(capsys):
+    host = node_after(WITH_ALERT, described=WITH_ALERT.replace("SECRET", "SECRETb"))
+    assert stored_description.is_same(cluster_yaml.parse(WITH_ALERT, ""), read_stored(host))
+    for node in (node_after(described=WITH_ALERT), host):
+        assert (run_verb(node, "diff"), run_verb(node, "diff", "--json")) == (1, 1)
     printed = capsys.readouterr().out
     assert "recipient https://chat.example.org/..." in printed
-    assert main(["cluster", "show"], made) == 0
+    assert main(["cluster", "show"], host) == 0
     shown = capsys.readouterr().out
     assert "SECRET" not in printed + shown
     assert "ops@example.org" in shown
     with pytest.raises(UserError, match=r"recipients\[0\]: hidden"):
-        cluster_yaml.parse_complete(made, shown, "shown.yaml")
+        cluster_yaml.parse_complete(host, shown, "shown.yaml")
 
 
-def test_what_an_earlier_kvmha_has_stored_in_the_clear_is_not_shown(made, capsys, monkeypatch):
+def test_what_an_earlier_kvmha_has_stored_in_the_clear_is_not_shown(capsys, monkeypatch):
+    text = WITH_ALERT + "backup: {repository: 'rest:https://u:SECRET/5@nas/'}\n"
     with monkeypatch.context() as earlier:
         earlier.setattr(description_text, "hide_secrets", lambda text: text)
-        text = made.text.replace("floating_ips:", ALERT)
-        stored_description.write(made.root, text + "backup: {repository: 'rest:https://u:SECRET/5@nas/'}\n")
-    assert stored_description.read(made.live()).backup is not None
-    assert main(["cluster", "show"], made) == 0
+        host = node_after(edit=lambda root: stored_description.write(root, text))
+    assert read_stored(host).backup is not None
+    assert main(["cluster", "show"], host) == 0
     assert "SECRET" not in capsys.readouterr().out
 
 
@@ -60,36 +105,36 @@ def test_what_an_earlier_kvmha_has_stored_in_the_clear_is_not_shown(made, capsys
         ("alerts: [{name: web1-prefers-n1, path: /bin/x}]", "make the same id in the cluster: web1-prefers-n1"),
     ],
 )
-def test_what_would_harm_is_refused(made, more, message):
+def test_what_would_harm_is_refused(more, message):
     with pytest.raises(UserError, match=message):
-        render.render(cluster_yaml.parse(f"{made.text}\n{more}\n", "cluster.yaml"))
+        render.render(cluster_yaml.parse(f"{YAML}\n{more}\n", "cluster.yaml"))
 
 
-def test_a_guest_of_guest_add_takes_one_line(made, capsys):
+def test_a_guest_of_guest_add_takes_one_line(capsys):
     text = (
         '<cib><configuration><primitive id="db7" class="ocf" provider="kvmha" type="VirtualDomain"/>'
         '<rsc_location id="db7-prefers-n1" rsc="db7" node="n1" score="100"/>'
         '<rsc_order id="primary-db7-vda-then-db7" first="fence-n1" then="db7"/></configuration></cib>'
     )
     guest, *constraints = cib.parse_tree(text).find("configuration")
-    editor.find_or_add_section(made.root, "resources").append(guest)
-    editor.find_or_add_section(made.root, "constraints").extend(constraints)
-    editor.set_value(made.root, guest, "instance_attributes", "definition", "cluster")
-    assert made.kvmha("diff") == 0
+
+    def add_guest(root):
+        editor.find_or_add_section(root, "resources").append(guest)
+        editor.find_or_add_section(root, "constraints").extend(constraints)
+        editor.set_value(root, guest, "instance_attributes", "definition", "cluster")
+
+    assert run_verb(node_after(edit=add_guest), "diff") == 0
     assert capsys.readouterr().out == "guests that are not in the description, kept: db7\n"
 
 
-def test_a_cluster_by_hand_gets_a_draft_and_a_word_on_its_own_fence_devices(made, capsys):
-    text = cib.format_tree(made.root).replace("fence-n", "ipmi-n").replace("kvmha-applied", "other")
-    made.root = cib.parse_tree(text)
-    device = editor.find_element(made.root, "ipmi-n1")
-    for name, value in (("ip", "10.9.9.1"), ("password", "SECRET")):
-        editor.set_value(made.root, device, "instance_attributes", name, value)
-    assert main(["cluster", "show", "--draft"], made) == 0
+def test_a_cluster_by_hand_gets_a_draft_and_a_word_on_its_own_fence_devices(capsys):
+    host = node_after(YAML.replace("10.0.9.1", "10.9.9.1").replace("geheim-1", "SECRET"))
+    host.commands[cib.query_argv()] = cib.query(host).replace("fence-n", "ipmi-n").replace("kvmha-applied", "other")
+    assert main(["cluster", "show", "--draft"], host) == 0
     draft = capsys.readouterr().out
     assert "SECRET" not in draft
-    nodes = [(node.name, node.addresses) for node in cluster_yaml.parse(made.text, "").nodes]
-    made.describe(made.text, draft.replace(": ...", ": SECRET"))
-    assert [(node.name, node.addresses) for node in cluster_yaml.parse(made.text, "").nodes] == nodes
-    assert made.kvmha("diff") == 1
+    host.write(PATH, draft.replace(": ...", ": SECRET"))
+    drafted, original = (cluster_yaml.parse(text, "").nodes for text in (host.read(PATH), YAML))
+    assert [(node.name, node.addresses) for node in drafted] == [(node.name, node.addresses) for node in original]
+    assert run_verb(host, "diff") == 1
     assert "ipmi-n1 has the same address as the new fence-n1" in capsys.readouterr().out

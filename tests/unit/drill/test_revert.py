@@ -7,9 +7,8 @@ import pytest
 from kvmha.drill import revert
 from kvmha.nodes.access import NodeAccess
 from kvmha.outages.drill_records import DrillOrder
-from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import move_constraint
-from tests.unit.tools.pacemaker.test_orphaned_moves import world  # noqa: F401
+from tests.unit.tools.pacemaker.test_orphaned_moves import ScriptedNode, with_move
 
 
 @pytest.mark.parametrize(
@@ -21,8 +20,7 @@ from tests.unit.tools.pacemaker.test_orphaned_moves import world  # noqa: F401
         (DrillOrder(drill="migrate", node="n1", guest="web2"), ("web1",)),
     ],
 )
-def test_only_the_constraints_of_the_drill_s_guests_are_removed(world, order, left):  # noqa: F811
-    settings = move_constraint.MigrationSettings()
-    world.change(None, lambda root: move_constraint.add(root, "web1", "n2", until=2_000_000_000, settings=settings))
-    revert.revert_fault(NodeAccess(world, "n1"), order)
-    assert move_constraint.constrained_resources(cib.parse_tree(world.text)) == left
+def test_only_the_constraints_of_the_drill_s_guests_are_removed(monkeypatch, order, left):
+    host = ScriptedNode(with_move("web1"), monkeypatch)
+    revert.revert_fault(NodeAccess(host, "n1"), order)
+    assert move_constraint.constrained_resources(host.edited()) == left

@@ -41,8 +41,8 @@ class Files:
         self.host.remove(path)
 
 
-class Cluster:
-    """Nodes with one configuration."""
+class ScriptedHosts:
+    """Three hosts for the copies of one guest's firmware, with the one property that these read and write."""
 
     def __init__(self, monkeypatch):
         self.hosts = {name: FakeHost() for name in ("n1", "n2", "n3")}
@@ -88,7 +88,7 @@ class Cluster:
 
 @pytest.fixture
 def cluster(monkeypatch):
-    return Cluster(monkeypatch)
+    return ScriptedHosts(monkeypatch)
 
 
 def test_a_new_guest_starts_with_nothing(cluster):

@@ -22,8 +22,8 @@ PRIMARY = """
 FENCE = "drbd-fence-r1-n1-n2"
 
 
-class Cluster:
-    """Two nodes and their configuration; n1 is this one, promoted and cut off from n2."""
+class ScriptedNode:
+    """What the handler is answered on n1, which is promoted and cut off from n2."""
 
     def __init__(self, host: FakeHost) -> None:
         self.host = host
@@ -122,8 +122,8 @@ def host() -> FakeHost:
 
 
 @pytest.fixture
-def cluster(host: FakeHost) -> Cluster:
-    return Cluster(host)
+def cluster(host: FakeHost) -> ScriptedNode:
+    return ScriptedNode(host)
 
 
 @pytest.fixture

@@ -21,66 +21,59 @@ STATUS = """<crm_mon><summary><current_dc present="true" with_quorum="true"/></s
 <resources><resource id="web1" active="true" managed="true"><node name="n1"/></resource></resources></crm_mon>"""
 
 
-class World(FakeHost):
-    """A node of a cluster whose configuration is one document; what it is told to do is kept."""
+def with_move(guest, **settings):
+    """Return the CIB with what a killed move of a guest leaves."""
+    root = cib.parse_tree(CIB)
+    move_constraint.add(root, guest, "n2", until=2_000_000_000, settings=move_constraint.MigrationSettings(**settings))
+    return cib.format_tree(root)
 
-    def __init__(self):
+
+class ScriptedNode(FakeHost):
+    """It always shows the same CIB and status. What it is told, and the edits that it is given, are only noted."""
+
+    def __init__(self, text, monkeypatch):
         super().__init__()
-        self.text = CIB
-        self.told = []
+        self.commands.update({cib.query_argv(): text, crm_mon.ARGV: STATUS})
+        self.told, self.edits = [], []
+        monkeypatch.setattr(cib, "apply_edit", lambda _host, edit: self.edits.append(edit))
 
     def run(self, *argv, **options):
-        if argv == cib.query_argv():
-            self.commands[argv] = self.text
-        elif argv == crm_mon.ARGV:
-            self.commands[argv] = STATUS
-        else:
+        if argv not in (cib.query_argv(), crm_mon.ARGV):
             self.commands[argv] = ""
             self.told.append(" ".join(argv))
         return super().run(*argv, **options)
 
-    def change(self, _host, edit):
-        root = cib.parse_tree(self.text)
-        edit(root)
-        self.text = cib.format_tree(root)
-
-
-@pytest.fixture
-def world(monkeypatch):
-    made = World()
-    monkeypatch.setattr(cib, "apply_edit", made.change)
-    return made
+    def edited(self):
+        root = cib.parse_tree(cib.query(self))
+        for edit in self.edits:
+            edit(root)
+        return root
 
 
 GUESTS = [("web1",), ("web1", "web2")]
 
 
 @pytest.mark.parametrize("guests", GUESTS)
-def test_the_constraint_of_a_killed_move_goes_and_an_administrator_s_stays(world, guests):
-    settings = move_constraint.MigrationSettings(allow_migrate="true", on_fail="block")
-    world.change(None, lambda root: move_constraint.add(root, "web1", "n2", until=2_000_000_000, settings=settings))
-    remove_orphaned_moves(world, guests, timeout=300)
-    assert move_constraint.constrained_resources(cib.parse_tree(world.text)) == ()
-    assert "on-fail" not in world.text
-    assert "cli-ban-web1-on-n3" in world.text
-    first, refreshed = world.told[0], [words for words in world.told if "--refresh" in words]
+def test_the_constraint_of_a_killed_move_goes_and_an_administrator_s_stays(monkeypatch, guests):
+    host = ScriptedNode(with_move("web1", allow_migrate="true", on_fail="block"), monkeypatch)
+    remove_orphaned_moves(host, guests, timeout=300)
+    root = host.edited()
+    assert move_constraint.constrained_resources(root) == ()
+    assert "on-fail" not in cib.format_tree(root)
+    assert "cli-ban-web1-on-n3" in cib.format_tree(root)
+    first, refreshed = host.told[0], [words for words in host.told if "--refresh" in words]
     assert first.startswith("crm_resource --wait"), "a guest that is half over is stopped where its constraint goes"
     assert [words.rpartition(" ")[2] for words in refreshed] == ["n2", "n1"], "the node that runs it comes last"
 
 
 @pytest.mark.parametrize("guests", GUESTS)
-def test_where_no_move_was_killed_the_cluster_is_told_nothing(world, guests):
-    remove_orphaned_moves(world, guests, timeout=300)
-    assert (world.text, world.told) == (CIB, [])
+def test_where_no_move_was_killed_the_cluster_is_told_nothing(monkeypatch, guests):
+    host = ScriptedNode(CIB, monkeypatch)
+    remove_orphaned_moves(host, guests, timeout=300)
+    assert (host.edits, host.told) == ([], [])
 
 
-def test_a_move_that_somebody_else_makes_of_another_guest_is_left_alone(world):
-    world.change(
-        None,
-        lambda root: move_constraint.add(
-            root, "web2", "n2", until=2_000_000_000, settings=move_constraint.MigrationSettings()
-        ),
-    )
-    before = world.text
-    remove_orphaned_moves(world, ("web1",), timeout=300)
-    assert (world.text, world.told) == (before, [])
+def test_a_move_that_somebody_else_makes_of_another_guest_is_left_alone(monkeypatch):
+    host = ScriptedNode(with_move("web2"), monkeypatch)
+    remove_orphaned_moves(host, ("web1",), timeout=300)
+    assert (host.edits, host.told) == ([], [])
