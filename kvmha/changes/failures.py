@@ -40,11 +40,7 @@ def list_failed(live: Document, status: ClusterStatus, name: str) -> tuple[str, 
 
 def find_node(root: Element, seen: ResourceStatus | None) -> str:
     """Return the node of a resource, or nothing. After a failed migration the cluster has it on the target too."""
-    if seen is None or not seen.nodes:
-        return ""
-    failed = move_constraint.failed_operations(root, seen.name)
-    sources = [each.node for each in failed if each.operation == "migrate_to" and each.node in seen.nodes]
-    return (*sources, *seen.nodes)[0]
+    return move_constraint.find_running_node(root, seen.name, seen.nodes) if seen is not None else ""
 
 
 def find_start_errors(root: Element, name: str) -> list[str]:

@@ -14,7 +14,7 @@ from kvmha.errors import UserError
 from kvmha.migration import disk_report
 from kvmha.migration.context import MigrationContext
 from kvmha.migration.disk_copy import DiskCopyError, recover_disk_copy
-from kvmha.migration.migrate import plan_migration, predict_planned, run_migration
+from kvmha.migration.migrate import plan_migration, predict_planned, recover_failed_move, run_migration
 from kvmha.migration.pacemaker_move import STAYED
 from kvmha.migration.preflight import VERDICTS
 from kvmha.operations.frame import operate
@@ -49,7 +49,9 @@ def handler(args: argparse.Namespace, host: Host) -> int:
 def _migrate(args: argparse.Namespace, host: Host, target: str | None, operation: Operation) -> int:
     reporter = TerminalReporter(host, is_quiet=args.json)
     context = MigrationContext(host, is_dry_run=args.dry_run)
-    if recover_disk_copy(context, args.guest, may_change=not args.dry_run, report=reporter.progress):
+    may_change = not args.dry_run
+    was_copying = recover_disk_copy(context, args.guest, may_change=may_change, report=reporter.progress)
+    if was_copying or recover_failed_move(context, args.guest, may_change=may_change):
         operation.note_reverted()
         context = MigrationContext(host)
     context.measures_path = args.measure_path

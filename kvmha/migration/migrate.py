@@ -7,12 +7,15 @@ from kvmha.errors import UserError
 from kvmha.interruption import Undisturbed
 from kvmha.migration import disks, guest_check, placement_check
 from kvmha.migration.disk_copy import DiskCopy
-from kvmha.migration.pacemaker_move import MOVED, PacemakerMove
+from kvmha.migration.pacemaker_move import CLEANUP_TIMEOUT_S, MOVED, PacemakerMove
 from kvmha.migration.prediction import predict_for_guest
 from kvmha.migration.preflight import choose_target
 from kvmha.migration.supervision import run_move
 from kvmha.policy import migration_devices, migration_preflight
 from kvmha.record import Record
+from kvmha.tools.pacemaker import cib
+from kvmha.tools.pacemaker.cib import move_constraint
+from kvmha.tools.pacemaker.orphaned_moves import remove_orphaned_moves
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -44,6 +47,25 @@ class MigrationResult(Record):
     checks: tuple[CheckResult, ...] = ()
     was_interrupted: bool = False
     disk_copy: DiskCopy | None = None
+
+
+def recover_failed_move(context: MigrationContext, name: str, *, may_change: bool) -> bool:
+    """Clear a failed migration that its command has left behind; return whether there was one.
+
+    Until then the cluster has the guest on both nodes. Raises UserError if ``may_change`` is not set, CommandError.
+    """
+    root, status = context.document.root, context.status.resource(name)
+    if status is None or len(status.nodes) < 2 or status.pending:
+        return False
+    has_failed = any(each.operation == "migrate_to" for each in move_constraint.failed_operations(root, name))
+    if not has_failed or name not in move_constraint.constrained_resources(root):
+        return False
+    if not may_change:
+        raise UserError(f"{name}: an earlier migration has failed (without --dry-run that is cleared first)")
+    # With its score the constraint would have the cluster try again.
+    cib.apply_edit(context.host, lambda live: move_constraint.zero_scores(live, name))
+    remove_orphaned_moves(context.host, (name,), timeout=CLEANUP_TIMEOUT_S)
+    return True
 
 
 def plan_migration(

@@ -28,9 +28,10 @@ def remove_orphaned_moves(host: Host, guests: Iterable[str], *, timeout: float) 
     # Without its constraint the cluster would stop a guest that is half over.
     crm_resource.wait_idle(host, timeout=timeout)
     status = crm_mon.query(host, timeout=CLUSTER_TIMEOUT_S)
-    for guest in sorted(ours & set(move_constraint.constrained_resources(cib.parse_tree(cib.query(host))))):
+    root = cib.parse_tree(cib.query(host))
+    for guest in sorted(ours & set(move_constraint.constrained_resources(root))):
         resource = status.resource(guest) if status is not None else None
         nodes = [node.name for node in status.nodes if node.is_online] if status is not None else []
-        runs_on = resource.nodes[0] if resource is not None and resource.nodes else ""
+        runs_on = move_constraint.find_running_node(root, guest, resource.nodes) if resource is not None else ""
         crm_resource.refresh_after_migration(host, guest, nodes, runs_on=runs_on, timeout=CLEANUP_TIMEOUT_S)
         cib.apply_edit(host, partial(move_constraint.remove, resource=guest))

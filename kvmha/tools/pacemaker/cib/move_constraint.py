@@ -268,6 +268,12 @@ def constrained_resources(root: Element) -> tuple[str, ...]:
     return tuple(sorted({constraint.get("rsc", "") for constraint in _all_constraints(root)}))
 
 
+def find_running_node(root: Element, resource: str, nodes: tuple[str, ...]) -> str:
+    """Return which of a resource's nodes runs it, or nothing: after a failed migration its target is listed too."""
+    failed = failed_operations(root, resource)
+    return (*(each.node for each in failed if each.operation == "migrate_to" and each.node in nodes), *nodes, "")[0]
+
+
 def failed_operations(root: Element, resource: str) -> tuple[FailedOperation, ...]:
     """Return the failed operations of a resource that are recorded of any node, the migrations first."""
     by_call = {}
