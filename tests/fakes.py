@@ -432,13 +432,9 @@ class FakeLibvirt:
         self.saving: float | None = 5.0
         """Seconds that a save of a guest's memory takes, None for one that never ends."""
         self.orders: list[Migration] = []
-        self.carries_mib_s = 80.0
-        """What its stream carries."""
         self.free_bytes = 10 * 1024**3
         self.sender = host
         """The machine whose files are sent here."""
-        self.spoils = False
-        """A file that is sent here comes out as another."""
         self.uri = ""
         self.own_name = "n2.example.org"
         self.elsewhere: dict[str, FakeLibvirt] = {}
@@ -847,7 +843,7 @@ class FakeLibvirt:
             raise LibvirtError(f"says: storage volume '{path}' exists already")
         on_created()
         data = self.sender.read_bytes(self.sender.open_files[fd])
-        self.host.files[path] = data[:-1] + b"?" if self.spoils else data
+        self.host.files[path] = data
         watch()
         on_progress(len(data))
         return CopyResult(size=len(data), sent=len(data), digest=hashlib.sha256(data).hexdigest())
@@ -865,15 +861,6 @@ class FakeLibvirt:
         uuid = "3f1f9a52-0c1b-4b6f-9d3e-5f7c2f6b1a01"
         found = self.host.files.get(path, f"<domain><name>web1</name><uuid>{uuid}</uuid></domain>".encode())
         return found if isinstance(found, bytes) else None
-
-    def digest_file(self, path: str, *, on_progress: Callable[[int], None], watch: Callable[[], object]) -> str:
-        self._enter("digest_file", limit=None)
-        watch()
-        return hashlib.sha256(self.host.read_bytes(path)).hexdigest()
-
-    def measure_path_mib_s(self, mib: int = 32) -> float:
-        self._enter("measure_path_mib_s")
-        return self.carries_mib_s
 
     def remove_file(self, path: str) -> None:
         self._enter("remove_file")

@@ -139,11 +139,14 @@ class World(Parts):
                 return
             process = current.process = thread.process
             self.thread, thread.greenlet.parent = thread, self.scheduler
-            sys.stdin, sys.stdout, sys.stderr = process.streams
+            sys.stdin, sys.stdout, sys.stderr = streams = process.streams
             sys.argv, os.environ = list(process.argv), process.env
             try:
                 thread.greenlet.switch()
             finally:
+                if process.streams is streams:
+                    # What it has redirected stays so for its next turn.
+                    process.streams = (sys.stdin, sys.stdout, sys.stderr)
                 sys.stdin, sys.stdout, sys.stderr, sys.argv, os.environ = own
                 current.process = self.thread = None
             self.threads.remove(thread)

@@ -94,7 +94,9 @@ class Systemctl:
 
     def kill(self, name):
         unit, number = self._require(name, "kill"), signal.Signals["SIG" + self.options["signal"].removeprefix("SIG")]
-        if name in DAEMONS:
+        if (name, number) == ("corosync.service", signal.SIGKILL):
+            self.process.node.part(DAEMONS[name]).stop()
+        elif name in DAEMONS:
             if (name, number) != ("pacemaker.service", signal.SIGKILL) or "kill-who" in self.options:
                 raise NotPlayed(" ".join(self.process.argv))
             self.manager.kill_pacemaker()

@@ -1,4 +1,4 @@
-"""kvmha update: what people read of a plan."""
+"""kvmha update: what people read of a plan, and of an update that has stopped."""
 
 from __future__ import annotations
 
@@ -6,11 +6,14 @@ import pytest
 
 from kvmha.cli.main import main
 from kvmha.cli.update_lines import plan_lines
+from kvmha.policy import update_run
 from kvmha.policy.drain_plan import DrainMove
 from kvmha.policy.drill_gates import Gate
 from kvmha.policy.package_updates import PackageUpdate
 from kvmha.policy.update_plan import NodeUpdatePlan
+from kvmha.policy.update_run import NodeUpdate, UpdateRun
 from kvmha.tools.pacemaker import crm_mon
+from kvmha.update import cluster_record, handover
 from kvmha.update import plan as update_plan
 from tests.fakes import FakeHost
 
@@ -77,3 +80,45 @@ def test_a_node_that_does_not_exist_and_a_machine_without_a_cluster_are_refused(
     node.commands[crm_mon.ARGV] = (crm_mon.DISCONNECTED, "", "")
     assert main(["update", "plan"], node) == 2
     assert "no cluster answers on this node" in capsys.readouterr().err
+
+
+def unfinished(phase, state=update_run.STOPPED):
+    nodes = (NodeUpdate(node="n2", phase=phase, began_at=1000.0),)
+    return UpdateRun(began_at=1000.0, runner="n3", state=state, nodes=nodes)
+
+
+@pytest.mark.parametrize(
+    ("phase", "standby", "message"),
+    [
+        (update_run.WAITING, (), "n2 stays in use"),
+        (update_run.DRAINING, (), "n2 stays in use"),
+        (update_run.DRAINING, ("n2",), "n2 is out of use"),
+        (update_run.RETURNING, ("n2",), "n2 is out of use"),
+        (update_run.RETURNING, (), "n2 is updated, and its guests run"),
+    ],
+)
+def test_a_node_that_was_left_in_standby_is_told_in_every_phase(node, mocker, capsys, phase, standby, message):
+    mocker.patch.object(cluster_record, "read", return_value=unfinished(phase))
+    for name in standby:
+        node.commands[crm_mon.ARGV] = node.commands[crm_mon.ARGV].replace(f'"{name}"', f'"{name}" standby="true"')
+    assert main(["update", "status"], node) == 0
+    assert message in capsys.readouterr().out
+
+
+def test_the_last_node_in_standby_is_to_run_guests_again(node, mocker, capsys):
+    """The one that ran the update has failed, and no other is there to go on."""
+    mocker.patch.object(cluster_record, "read", return_value=unfinished(update_run.INSTALLING, update_run.RUNNING))
+    node.commands[crm_mon.ARGV] = (
+        '<pacemaker-result><nodes><node name="n2" online="true" standby="true" type="member"/><node name="n3" '
+        'online="false" type="member"/></nodes><resources/></pacemaker-result>'
+    )
+    assert main(["update", "status"], node) == 0
+    assert "no guest runs: kvmha undrain n2 lets them start there" in " ".join(capsys.readouterr().out.split())
+
+
+def test_an_update_that_finishes_meanwhile_was_not_stopped(node, mocker, capsys):
+    records = [unfinished(update_run.RETURNING, state) for state in (update_run.RUNNING, update_run.FINISHED)]
+    mocker.patch.object(cluster_record, "read", side_effect=records)
+    mocker.patch.object(handover, "is_running", return_value=False)
+    assert main(["update", "status"], node) == 0
+    assert ": finished" in capsys.readouterr().out

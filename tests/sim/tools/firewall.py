@@ -1,0 +1,55 @@
+"""nft, as far as a drill cuts all links of a node with it; and what the drill partition waits by."""
+
+from __future__ import annotations
+
+from kvmha.drill.faults import NFT_TABLE
+from tests.sim.programs import Exit, NotPlayed, program
+
+
+class Firewall:
+    """The table of a drill on one node, which a boot forgets."""
+
+    def __init__(self, node):
+        self.node, self.has_table = node, False
+
+    def load(self, rules):
+        if not all(f'{way}ifname "eth0" drop;' in rules for way in "io"):
+            raise NotPlayed(f"nft: rules that do not cut all links:\n{rules}")
+        self.has_table = True
+        self.node.world.cut_off(self.node)
+
+    def delete(self):
+        if not self.has_table:
+            raise Exit(1, "Error: Could not process rule: No such file or directory")
+        self.has_table = False
+        self.node.world.cut_off(self.node, False)
+
+    def power_off(self):
+        if self.has_table:
+            self.delete()
+
+
+@program("nft")
+def nft(process):
+    firewall = process.node.part(Firewall)
+    if process.argv[1:] == ("-f", "-"):
+        return firewall.load(process.read_input())
+    if process.argv[1:] != ("delete", "table", "inet", NFT_TABLE):
+        raise NotPlayed(" ".join(process.argv))
+    return firewall.delete()
+
+
+@program("date")
+def date(process):
+    if process.argv[1:] != ("+%s.%N",):
+        raise NotPlayed(" ".join(process.argv))
+    return f"{process.world.wall_clock():.9f}\n"
+
+
+@program("awk")
+def awk(process):
+    """Print the seconds until a moment."""
+    if "left = at - now;" not in process.argv[-1]:
+        raise NotPlayed(" ".join(process.argv))
+    values = dict(word.split("=") for word in process.argv[2:-1:2])
+    return f"{max(float(values['at']) - float(values['now']), 0):.3f}"
