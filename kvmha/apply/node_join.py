@@ -6,7 +6,15 @@ a joining host from a member, which is never written over; so an interrupted run
 
 from __future__ import annotations
 
-from kvmha.apply import apply_description, apply_plan, apply_steps, cluster_setup, corosync_nodes, new_cluster
+from kvmha.apply import (
+    apply_description,
+    apply_plan,
+    apply_steps,
+    cluster_setup,
+    corosync_nodes,
+    new_cluster,
+    node_processor,
+)
 from kvmha.apply import new_cluster_by_ssh as by_ssh
 from kvmha.apply.host_preparation import HostPreparation, refuse
 from kvmha.apply.host_survey import BARE, JOIN_MARK, MEMBER
@@ -101,6 +109,9 @@ class NodeJoin:
             refuse(self._cluster_errors(path))
             certificate_plan = hosts.check(certificates)
             plan = cluster_setup.admit(self._host, self._wanted, hosts.options)
+            live = cib.query_document(self._host, timeout=self._wanted.query_timeout_s).records
+            for warning in node_processor.find_warnings(self._shell, self._wanted.description, live, node):
+                hosts.options.warn(warning)
             hosts.remove_placeholders()
             if not hosts.options.is_dry_run:
                 self._shell.run(node, WRITE_MARK, self._mark)

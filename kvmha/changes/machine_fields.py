@@ -6,6 +6,7 @@ import re
 
 from kvmha.errors import UserError
 from kvmha.policy import units
+from kvmha.policy.cluster_processor import EXPECTED_CPU, EXPECTED_MACHINE
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -30,10 +31,12 @@ EXPECTED = {
     "firmware": "bios or uefi",
     "secure-boot": "true or false",
     "tpm": "true or false",
+    "cpu": EXPECTED_CPU,
+    "machine": EXPECTED_MACHINE,
 }
 """The fields that become the guest's machine, and what is right for each."""
 
-OF_CLONE = ("pool", "memory", "vcpu", "network", "user-data", "network-config")
+OF_CLONE = ("pool", "memory", "vcpu", "cpu", "machine", "network", "user-data", "network-config")
 """Those that a clone can be given."""
 
 

@@ -10,7 +10,7 @@ import hashlib
 
 from kvmha.facts.records import KEPT
 from kvmha.gather.backup_programs import find_missing_programs
-from kvmha.gather.missing_files import add_missing_files
+from kvmha.gather.missing_files import JUDGE_LIMIT, LIBVIRT_FOLDER, URI, add_missing_files
 from kvmha.gather.secret_files import read_secret_files
 from kvmha.host import CommandError, CommandFailed
 from kvmha.policy.guest import GuestIdentity
@@ -22,11 +22,13 @@ from kvmha.tools.domain import needs as domain_needs
 from kvmha.tools.domain.claims import disk_claims, other_claims
 from kvmha.tools.domain.disks import parse_disks
 from kvmha.tools.domain.memory import parse_memory
+from kvmha.tools.domain.processor import parse_cpu
 from kvmha.tools.domain.screens import find_open_screens
 from kvmha.tools.drbd import drbd_conf
 from kvmha.tools.drbd import metadata as drbd_metadata
 from kvmha.tools.fencing import sbd
 from kvmha.tools.libvirt import hook, libvirt_autostart
+from kvmha.tools.libvirt.processors import ProcessorQueries
 from kvmha.tools.linux import acpid, capacity
 from kvmha.tools.network import ip_address
 from kvmha.tools.pacemaker import booth_conf, guest_definitions, stonith_admin
@@ -39,6 +41,7 @@ if TYPE_CHECKING:
     from typing import Any
 
     from kvmha.host import Completed, Host
+    from kvmha.policy.processors import NodeProcessor
     from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
 
 TIMEOUT = 20.0
@@ -99,12 +102,22 @@ def gather_node(
         drbd_max_peers=try_query(why_unknown, "drbd_max_peers", lambda: _query_max_peers(host, drbd or "")) or {},
         has_libvirt_hook=hook.is_installed(host),
         has_kvm=host.exists(accelerator.DEVICE),
+        guest_processor=try_query(why_unknown, "guest_processor", lambda: _query_processor(host, definitions)),
         booth=try_query(why_unknown, "booth", lambda: booth_conf.read(host)),
         memory_mib=try_query(why_unknown, "memory_mib", lambda: capacity.total_kib() // 1024),
         secret_files=secrets,
         backups_lack=find_missing_programs(host) if secrets else (),
         alert_mistakes=alert_conf.find_mistakes(host),
         why_unknown=why_unknown,
+    )
+
+
+def _query_processor(host: Host, definitions: Iterable[GuestDefinition]) -> NodeProcessor | None:
+    models = {each.cpu.model for each in definitions if each.cpu is not None}
+    return (
+        ProcessorQueries(host, URI, lambda: JUDGE_LIMIT / 2).processor(models=models)
+        if host.exists(LIBVIRT_FOLDER)
+        else None
     )
 
 
@@ -169,7 +182,7 @@ def read_definition(host: Host, path: str, kept: Mapping[str, bytes] | None = No
     return GuestDefinition(
         path=path, name=identity.name, uuid=identity.uuid, memory_mib=memory.mib or None, digest=_digest(text),
         claims=claims, open_screens=find_open_screens(xml),
-        is_emulated=accelerator.is_emulated(xml),
+        is_emulated=accelerator.is_emulated(xml), cpu=parse_cpu(xml),
         needs=named.replace(
             huge_pages={str(page or DEFAULT_PAGE_KIB): _mib_up(kib) for page, kib in sorted(memory.huge_pages.items())}
         ),

@@ -49,7 +49,7 @@ class NodeReport(Record):
 def publish_report(host: Host, node: NodeFacts) -> None:
     """Leave this node's facts in the cluster, without those that change by themselves. Raises CommandError."""
     # What a start lacks has a report of its own; claims and needs are those of the reader's definitions.
-    definitions = tuple(each.replace(needs=None, claims=(), missing=()) for each in node.definitions or ())
+    definitions = tuple(each.replace(needs=None, cpu=None, claims=(), missing=()) for each in node.definitions or ())
     node = node.replace(
         runtime=None, expected_votes=None, round_trips=(), servers=None, secret_files=None, definitions=definitions
     )

@@ -6,6 +6,7 @@ import contextlib
 
 from kvmha import gather
 from kvmha.facts import add_description, facts_from_files
+from kvmha.gather import node_processors
 from kvmha.gather.cluster import params_by_definition
 from kvmha.gather.cluster_source import list_secret_files, read_applied_description
 from kvmha.gather.host_facts import gather_host
@@ -66,6 +67,7 @@ def publish(host: Host, name: str | None, *, is_dry_run: bool = False) -> None:
         # DRBD's configuration is for the report alone, and need not be valid here.
         publish_missing_files(host, name, cib, facts_from_files(cib=cib, nodes=(node.replace(drbd=None),)))
         publish_report(host, node)
+        node_processors.remember(host, configuration.node_names)
 
 
 def try_publish(host: Host, name: str, cib: str, facts: Facts) -> None:

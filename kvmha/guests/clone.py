@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 
 from kvmha.admission import definition
-from kvmha.changes import change, guest_fields, guest_networks, machine_fields
+from kvmha.changes import change, guest_fields, guest_networks, guest_processor, machine_fields
 from kvmha.changes.addition import Addition
 from kvmha.changes.guest_store import claim_guests
 from kvmha.changes.pool_guest import DiskOrder, PoolGuest
@@ -93,18 +93,26 @@ def clone_guest(host: Host, order: CloneOrder, options: ChangeOptions) -> Clone:
         wishes = (*seed.values(), *["--keep-identity"] * order.keeps_identity)
         guest.set_source(order.origin, query_stamp(store, order.origin), wishes)
         added = guest.find_added()
-        return Clone(addition=added) if added else _Cloning(guest, order, values, seed).run(origin.close)
+        return Clone(addition=added) if added else _Cloning(guest, order, values, fields, seed).run(origin.close)
 
 
 class _Cloning:
     """A clone that has passed all checks. Raises UserError for any other."""
 
-    def __init__(self, guest: PoolGuest, order: CloneOrder, values: Mapping[str, str], seed: Mapping[str, str]) -> None:
+    def __init__(
+        self,
+        guest: PoolGuest,
+        order: CloneOrder,
+        values: Mapping[str, str],
+        fields: Sequence[str],
+        seed: Mapping[str, str],
+    ) -> None:
         self._guest, self._order, self._seed = guest, order, seed
         self._host, self._options, self._name = guest.host, guest.options, guest.name
         self._origin = Origin(guest.store, order.origin)
         self._networks = guest_networks.parse_networks(self._name, values.get("network", ""))
         machine = with_networks(new_machine.as_clone(self._origin.xml, self._name), self._networks)
+        machine = guest_processor.set_values(guest.store, self._name, machine, values, fields)
         self._machine = set_sizes(self._name, machine, values)
         self._variables = self._origin.read_variables()
         self._sources = self._find_sources()

@@ -5,7 +5,7 @@ from __future__ import annotations
 import functools
 
 from kvmha.admission import definition, safety
-from kvmha.changes import change, live_description, node_offers
+from kvmha.changes import change, guest_processor, live_description, node_offers
 from kvmha.changes.addition import Addition, add_planned
 from kvmha.changes.guest_store import claim_guests
 from kvmha.changes.pool_guest import DiskOrder, PoolGuest, refuse_known_guest
@@ -182,7 +182,9 @@ def _make_fitting_machine(store: GuestStore, new: NewGuest, path: str, image_for
     """Return the definition for the guest's system and its nodes. Raises UserError."""
     if new.iso and not new.os:
         new = new.replace(os=_choose_os(store, new))
-    xml = _make_machine(store.host, new, path, image_format, is_file=is_file)
+    chipset = guest_processor.choose_chipset(store, new.processor)
+    xml = _make_machine(store.host, new, path, image_format, is_file=is_file, chipset=chipset)
+    xml = guest_processor.fit_new_guest(store, new.name, xml, new.processor, new.fields)
     return node_offers.fit_to_nodes(store, new.name, xml, new.fields, is_windows=virt_install.is_windows(xml))
 
 
@@ -197,13 +199,15 @@ def _choose_os(store: GuestStore, new: NewGuest) -> str:
     return guessed
 
 
-def _make_machine(host: Host, new: NewGuest, path: str, image_format: str, *, is_file: bool) -> str:
+def _make_machine(host: Host, new: NewGuest, path: str, image_format: str, *, is_file: bool, chipset: str = "") -> str:
     """Return the definition with what stays the same at every start, and a CD drive. Raises UserError."""
     argv = virt_install.make_argv(
         new.name, memory_mib=new.memory_mib, vcpus=new.vcpus, network=new.network,
         osinfo=new.os or installer.LINUX, firmware=new.firmware,
         has_secure_boot=new.has_secure_boot, has_tpm=new.has_tpm,
     )  # fmt: skip
+    # Secure Boot has named its own.
+    argv += ("--machine", chipset) if chipset and "--machine" not in argv else ()
     try:
         xml = virt_install.make_definition(host, argv, path, disk_format=image_format, is_file=is_file)
     except CommandError as error:

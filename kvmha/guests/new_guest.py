@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from kvmha.changes import guest_processor
 from kvmha.changes.guest_fields import split_arguments
 from kvmha.changes.machine_fields import EXPECTED, not_valid, parse_memory, parse_vcpus
 from kvmha.errors import UserError
@@ -10,7 +11,7 @@ from kvmha.record import Record
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Iterable, Mapping
 
 REQUIRED = ("memory", "vcpu", "disk", "network")
 
@@ -43,6 +44,8 @@ class NewGuest(Record):
     pool_size: int = 0
     """Bytes, if the disk is a new one in a pool."""
     pool: str = ""
+    processor: Mapping[str, str] = {}
+    """Its cpu and its machine, as far as they are given."""
 
     @property
     def has_seed(self) -> bool:
@@ -54,6 +57,7 @@ def parse(name: str, assignments: Iterable[str]) -> NewGuest:
     """Return the guest that the arguments describe. Raises UserError."""
     values, fields = split_arguments(name, assignments, EXPECTED)
     _refuse_combination(name, values)
+    guest_processor.refuse_bad_values(name, values)
     size = _parse_size(name, "size", values["size"]) if "size" in values else None
     firmware, has_secure_boot = values.get("firmware", ""), _boolean(name, "secure-boot", values)
     if firmware not in ("", "bios", "uefi"):
@@ -63,6 +67,7 @@ def parse(name: str, assignments: Iterable[str]) -> NewGuest:
     return NewGuest(
         firmware="uefi" if has_secure_boot else firmware, has_secure_boot=has_secure_boot,
         has_tpm=_boolean(name, "tpm", values),
+        processor={field: values[field] for field in guest_processor.FIELDS if field in values},
         name=name, memory_mib=parse_memory(name, values["memory"]), vcpus=parse_vcpus(name, values["vcpu"]),
         pool_size=_parse_pool_size(name, values), pool=values.get("pool", ""),
         disk=values["disk"], network=values["network"], image=values.get("image", ""), iso=values.get("iso", ""),

@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 
 from kvmha.admission import definition
-from kvmha.changes import arrival_files, change, guest_fields, node_offers
+from kvmha.changes import arrival_files, change, guest_fields, guest_processor, node_offers
 from kvmha.changes.addition import Addition
 from kvmha.changes.guest_networks import parse_networks
 from kvmha.changes.guest_store import GuestStore, query_cluster
@@ -17,6 +17,7 @@ from kvmha.firmware.paths import NVRAM
 from kvmha.host import CommandError
 from kvmha.imports import node_fit, source_disks, sources, trial_boot
 from kvmha.imports.imported_disks import ImportedGuest
+from kvmha.imports.processor_fit import fit_processor
 from kvmha.operations.frame import operate
 from kvmha.policy import vmware_devices
 from kvmha.policy.backup_records import ProofRecord
@@ -37,6 +38,8 @@ if TYPE_CHECKING:
     from kvmha.imports.sources import Source
     from kvmha.operations.frame import Operation
     from kvmha.policy.foreign_machine import Machine
+
+OWN_FIELDS = ("pool", "network", *guest_processor.FIELDS)
 
 
 class ImportOrder(Record):
@@ -102,8 +105,11 @@ class _Import:
         names = [word.partition("=")[2] for word in order.arguments if word.startswith("name=")]
         self._name = names[0] if names else definition.resource_name(source.machine.name)
         words = [word for word in order.arguments if not word.startswith("name=")]
-        guest_fields.split_arguments(self._name, order.arguments, ("pool", "network", "name"))
-        values, fields = guest_fields.split_arguments(self._name, words, ("pool", "network"))
+        guest_fields.split_arguments(self._name, order.arguments, (*OWN_FIELDS, "name"))
+        values, fields = guest_fields.split_arguments(self._name, words, OWN_FIELDS)
+        self._processor = {field: values[field] for field in guest_processor.FIELDS if field in values}
+        guest_processor.refuse_bad_values(self._name, values)
+        self._nodes: guest_processor.GuestNodes | None = None
         self._pool, self._networks = values.get("pool", ""), parse_networks(self._name, values.get("network", ""))
         self.guest = ImportedGuest(operation, store, self._name, fields)
         self._fields, self._converts = fields, False
@@ -176,8 +182,11 @@ class _Import:
         if devices:
             machine = vmware_devices.choose_devices(machine, devices, is_converted=self._converts)
         machine, kind = node_fit.with_machine_type(self._host, machine)
-        self._machine = machine.with_notes(left_out=[f"the snapshot {name}" for name in machine.snapshots])
         xml, store = imported_definition.render(machine, kind), self.guest.store
+        self._nodes = self._nodes or guest_processor.GuestNodes(store, self._name, kind, self._fields)
+        xml, changed = fit_processor(self._nodes, machine, xml, self._processor, store.warn_once)
+        snapshots = [f"the snapshot {name}" for name in machine.snapshots]
+        self._machine = machine.with_notes(left_out=snapshots, changed=changed)
         self._xml = node_offers.fit_to_nodes(store, self._name, xml, self._fields, is_windows=machine.is_windows)
 
     def _read_firmware(self) -> dict[str, bytes]:

@@ -106,6 +106,8 @@ class Machine(Record):
     cores: int = 1
     vcpus: int = 0
     """Those that are plugged in; 0 for all."""
+    cpu: str = ""
+    """Its processor as the field cpu would name it; empty for that of its host."""
     chipset: str = "q35"
     version: str = ""
     """Of QEMU's machine type; empty for the newest."""

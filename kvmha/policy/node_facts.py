@@ -8,6 +8,7 @@ from __future__ import annotations
 from kvmha.policy.guest_claims import Claim
 from kvmha.policy.guest_needs import GuestNeeds
 from kvmha.policy.host_facts import HostFacts
+from kvmha.policy.processors import Cpu, NodeProcessor
 from kvmha.record import Record, plain
 
 TYPE_CHECKING = False
@@ -83,6 +84,7 @@ class GuestDefinition(Record):
     """It does without KVM."""
     runs_emulated: bool = False
     """The guest runs on this node, without KVM."""
+    cpu: Cpu | None = None
 
 
 class SecretFile(Record):
@@ -162,6 +164,8 @@ class NodeFacts(Record):
     """Whether the node can be the target of a guest that holds DRBD disks; None from an earlier kvmha."""
     has_kvm: bool | None = None
     """None from an earlier kvmha."""
+    guest_processor: NodeProcessor | None = None
+    """What its libvirt can give guests."""
     booth: str | None = None
     """The node's booth.conf, without anything secret; empty for none."""
     memory_mib: int | None = None
@@ -193,7 +197,7 @@ ADDED_FIELDS = (
     "lock_s", "claims", "is_judged", "has_endless_locks", "missing_boolean", "is_refused_to_root", "backups_lack",
     "unattended_upgrades", "alert_mistakes", "drbd_max_peers", "round_trips", "servers", "has_cockpit_machines",
     "places", "secrets", "open_screens", "runs_with_open_screen", "has_libvirt_hook",
-    "has_kvm", "is_emulated", "runs_emulated",
+    "has_kvm", "is_emulated", "runs_emulated", "cpu", "guest_processor",
 )  # fmt: skip
 """What format 2 has more. A release that knows only format 1 takes facts with an unknown field for none at all."""
 

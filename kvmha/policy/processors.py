@@ -9,7 +9,7 @@ from kvmha.record import Record
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable
+    from collections.abc import Iterable, Mapping
 
 KVM, EMULATED = "kvm", "qemu"
 """The types of a domain."""
@@ -48,6 +48,8 @@ class NodeProcessor(Record):
     """Those whose names it knows; it may lack features of them."""
     machines: tuple[str, ...] = ()
     """The newest machine type of each chipset."""
+    model_features: Mapping[str, tuple[str, ...]] = {}
+    """The features of the models that it was asked for and knows."""
 
 
 class CpuComparison(Record):
@@ -61,18 +63,32 @@ class CpuComparison(Record):
     """The target's, if the guest runs on a processor of another one."""
 
 
-def compare(guest: Cpu, features: Collection[str], source: NodeProcessor, target: NodeProcessor) -> CpuComparison:
-    """Return what changes for a guest; ``features`` are all those of its named model.
+def list_features(cpu: Cpu, of_model: Iterable[str]) -> set[str]:
+    """Return the features of a named processor whose model has these."""
+    return {*of_model, *cpu.required}.difference(cpu.disabled)
+
+
+def list_comparable(first: NodeProcessor, second: NodeProcessor) -> tuple[set[str], set[str]]:
+    """Return the features of two nodes; without the parts of nested virtualisation if one libvirt cannot name them."""
+    one, other = set(first.features), set(second.features)
+    if first.libvirt_version != second.libvirt_version and "vmx" in one & other:
+        parts = [{name for name in each if name.startswith("vmx-")} for each in (one, other)]
+        if not all(parts):
+            return one - parts[0], other - parts[1]
+    return one, other
+
+
+def compare(guest: Cpu, source: NodeProcessor, target: NodeProcessor) -> CpuComparison:
+    """Return what changes for a guest; the source has been asked for its model.
 
     Only what the source has counts: a running guest also has features that QEMU derives from its topology or its
     model, such as ht and topoext, and that no host-model lists.
     """
-    here, there = set(source.features), set(target.features)
-    if "vmx" in here & there and not all(any(name.startswith("vmx-") for name in each) for each in (here, there)):
-        # One of the two libvirts is too old to name the parts of nested virtualisation.
-        here, there = ({name for name in each if not name.startswith("vmx-")} for each in (here, there))
+    here, there = list_comparable(source, target)
     is_named, is_unchecked = guest.mode == CUSTOM, guest.mode in UNCHECKED_MODES
-    used = here.intersection(features) if is_named else here - {NEVER_MIGRATES}
+    used = (
+        here & list_features(guest, source.model_features.get(guest.model, ())) if is_named else here - {NEVER_MIGRATES}
+    )
     ours, theirs = source.host_model.vendor, target.host_model.vendor
     other_vendor = theirs if ours != theirs and source.kind == KVM else ""
     lacks = [f"the vendor {ours}"] if other_vendor and (guest.vendor or not is_named) else []

@@ -26,8 +26,11 @@ POINT = "check"
 
 RENEW = "kvmha cluster facts --publish there"
 
-WARNINGS = frozenset(("start-timeout", "monitor-timeout", "monitor-slow", "on-fail-idle", "cold-start"))
-"""The warnings and notes that count too, as reduced: with each of them a guest may stay down."""
+WARNINGS = frozenset((
+    "start-timeout", "monitor-timeout", "monitor-slow", "on-fail-idle", "cold-start", "cpu-lacking", "cpu-of-host",
+))  # fmt: skip
+"""The warnings and notes that count too, as reduced: with each of them a guest may stay down, or has to
+be restarted for a maintenance."""
 
 KEEPS_TIME = frozenset((
     # The prediction counts them itself, node by node.
@@ -35,7 +38,7 @@ KEEPS_TIME = frozenset((
     "same-port-or-device", "guest-too-large",
     # They do their harm at another time than after the loss of a node.
     "stop-timeout", "migrate-timeout", "arrive-timeout", "shutdown-order", "cold-start", "conf-differs", "alert-conf",
-    "same-address", "address-of-node", "network-cut",
+    "same-address", "address-of-node", "network-cut", "cpu-of-host",
 ))  # fmt: skip
 
 SAID_BY = {

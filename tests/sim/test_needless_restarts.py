@@ -179,7 +179,7 @@ def test_the_first_apply_after_an_upgrade_changes_the_probe_and_restarts_nothing
         is_asked = params.pop("service_probe", None)
         return {**params, "monitor_scripts": f"/etc/kvmha/probes/{guest.name}"} if is_asked else params
 
-    world, render_params = clusters.three_nodes(), resources._guest_params
+    world, render_params = clusters.three_nodes(), resources.guest_params
     world.part(Services).guests = {WEB: "web1"}
     for node in world.nodes.values():
         node.files.put("/etc/kvmha/probes/web1", "#!/bin/sh\nexit 0\n", 0o755)
@@ -187,7 +187,7 @@ def test_the_first_apply_after_an_upgrade_changes_the_probe_and_restarts_nothing
     guests = f"guests:\n  - {{name: web1, prefers: n1, service: {{probe: 'tcp://{WEB}:80'}}}}\n  - {{name: db1}}\n"
     files.put("/root/cluster.yaml", files.read("/root/cluster.yaml").decode() + guests)
     with monkeypatch.context() as earlier:
-        earlier.setattr(resources, "_guest_params", render_as_before)
+        earlier.setattr(resources, "guest_params", render_as_before)
         world.kvmha("n1", "cluster apply /root/cluster.yaml --overwrite all", rc=0)
     assert not before or world.run("n1", *before.split()).rc == 0
     world.settle()

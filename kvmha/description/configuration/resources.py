@@ -203,7 +203,7 @@ def _guest_primitive(guest: Guest, description: ClusterDescription) -> Resource:
     # Fence devices have the priority 0: where things queue up, the guests of a lost node come before them.
     priority = PRIORITY if guest.priority is None else guest.priority
     return Resource(
-        id=guest.name, agent="ocf:kvmha:VirtualDomain", params=_guest_params(guest, description),
+        id=guest.name, agent="ocf:kvmha:VirtualDomain", params=guest_params(guest, description),
         operations=tuple(operations),
         meta={"allow-migrate": "true" if guest.migrate else "false", "priority": str(priority),
               **_stickiness(guest, description)},
@@ -237,7 +237,7 @@ def _migrate_to_on_fail(guest: Guest, description: ClusterDescription) -> str:
     return "block" if guest.migrate and can_stay and description.migration.given_up == "stay" else ""
 
 
-def _guest_params(guest: Guest, description: ClusterDescription) -> dict[str, str]:
+def guest_params(guest: Guest, description: ClusterDescription) -> dict[str, str]:
     """Return the agent's parameters: from the guest's fields, overridden by its options."""
     params = {"config": guest.config} if guest.config else {"domain": guest.name, "definition": "cluster"}
     if description.migration.transport:

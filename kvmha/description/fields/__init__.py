@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from kvmha.description import parsers
 from kvmha.description.fields.backup import BACKUP, SNAPSHOTS
+from kvmha.description.fields.new_guests import NEW_GUESTS
 from kvmha.description.fields.nodes import LINKS, NETWORK, NODE, QUORUM, SBD, TIMING
 from kvmha.description.fields.pools import POOL
 from kvmha.description.fields.power import POWER
@@ -23,6 +24,7 @@ from kvmha.description.fields.records import (
     Hosts,
     Migration,
     Network,
+    NewGuests,
     Node,
     Pool,
     Power,
@@ -117,10 +119,13 @@ CLUSTER = (
     Field(name="power", shape="fields", inner=POWER, make=Power, optional=True,
           help="The UPS whose low battery shuts the cluster down.",
           expects="the field ups"),
+    Field(name="new_guests", shape="fields", inner=NEW_GUESTS, make=NewGuests, optional=True,
+          help="What guest create and guest import give a guest. No guest that exists is changed.",
+          expects="the fields cpu and machine"),
 )  # fmt: skip
 
 __all__ = [
     "CLUSTER", "LINKS", "Alert", "Backup", "Booth", "ClusterDescription", "DrbdResource", "FenceDevice", "FloatingIP",
     "Guest", "GuestBackup", "Hosts", "Migration", "Network", "Node", "Pool", "Quorum", "QuorumDevice", "Replication",
-    "Sbd", "Service", "Site", "Snapshots", "Ticket", "Timing",
+    "Sbd", "Service", "Site", "Snapshots", "Ticket", "Timing", "NewGuests",
 ]  # fmt: skip

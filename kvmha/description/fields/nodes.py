@@ -71,7 +71,8 @@ NODE = (
           help="Where the node reaches guests' disks that are not on DRBD: folders, volume groups, devices, pools.",
           expects="a list of paths or pools, such as [/srv/guests, /dev/vg0]"),
     Field(name="cpu", shape="values", parse=parsers.offer,
-          help="CPU models and features of the node, by libvirt's names, as far as guests' definitions name them.",
+          help="CPU models and features of the node, by libvirt's names, as far as guests' definitions name them. "
+          "A name that no node lists is not counted.",
           expects="a list of models and features, such as [Skylake-Server, aes]"),
     Field(name="room", parse=parsers.cluster_name,
           help="The server room that the node stands in; on all nodes or on none. Nodes of one room are lost "

@@ -320,6 +320,13 @@ class Power(Record):
     warning_time: int | None
 
 
+class NewGuests(Record):
+    """The processor and the machine type of guests that are created or imported; None is what all nodes have."""
+
+    cpu: str | None = None
+    machine: str | None = None
+
+
 class ClusterDescription(Record):
     """The whole cluster.yaml."""
 
@@ -344,6 +351,7 @@ class ClusterDescription(Record):
     pools: tuple[Pool, ...] = ()
     site: SiteSettings | None = None
     power: Power | None = None
+    new_guests: NewGuests | None = None
 
     @property
     def ups_by_node(self) -> dict[str, str]:

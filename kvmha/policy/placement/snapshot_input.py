@@ -51,11 +51,18 @@ def cluster_from_snapshot(snapshot: ClusterSnapshot) -> PlacementCluster:
     paired = _guest_colocations(snapshot)
     disks = _disk_states(snapshot)
     kinds = node_attributes.announced_kinds(snapshot)
+    hosts = tuple(_host_capacity(node) for node in snapshot.members)
+    demands = (
+        _guest_demand(snapshot, guest, scores.get(guest.name, {}), paired.get(guest.name, ((), ())), disks, kinds)
+        for guest in guests
+    )
+    # A guest of guest create names dozens of features, and nodes declare only those in which they differ.
+    declared = {name for host in hosts for name in host.features or ()}
     return PlacementCluster(
-        hosts=tuple(_host_capacity(node) for node in snapshot.members),
+        hosts=hosts,
         guests=tuple(
-            _guest_demand(snapshot, guest, scores.get(guest.name, {}), paired.get(guest.name, ((), ())), disks, kinds)
-            for guest in guests
+            each.replace(features=tuple(name for name in each.features if name in declared)) if each.features else each
+            for each in demands
         ),
         utilization=_utilization_names(snapshot) if counts else (),
         server_rooms=list_dispensable(snapshot),

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import html
 
-from kvmha.policy.processors import CUSTOM, Cpu
+from kvmha.policy.processors import CUSTOM, UNCHECKED_MODES, Cpu
 from kvmha.tools.domain import parse_number, parse_tree
+from kvmha.tools.domain.text import DomainText
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -42,6 +43,38 @@ def _format_parts(cpu: Cpu) -> list[str]:
     for policy, names in (("require", cpu.required), ("disable", cpu.disabled)):
         parts += [f"<feature policy='{policy}' name='{html.escape(name)}'/>" for name in names]
     return parts
+
+
+def set_cpu(xml: str, cpu: Cpu) -> str:
+    """Return a definition with this processor, and the topology that it had."""
+    if cpu == parse_cpu(xml):
+        return xml
+    text = DomainText(xml)
+    if not text.find("cpu"):
+        text.insert_after((text.find("os") or text.find("name"))[0], "<cpu/>")
+        text = DomainText(text.text)
+    element = text.find("cpu")[0]
+    for name in ("mode", "match", "check", "migratable"):
+        text.remove_attribute(element, name)
+    for child in text.children(element):
+        # libvirt passes the host's cache and address size on only with its processor.
+        is_of_host = child.attributes.get("mode") == "passthrough" and cpu.mode not in UNCHECKED_MODES
+        if child.path[-1] in ("model", "vendor", "feature") or is_of_host:
+            text.remove(child)
+    text = DomainText(text.text)
+    text.set_attribute(text.find("cpu")[0], "mode", cpu.mode)
+    text = DomainText(text.text)
+    if cpu.model:
+        text.insert_into(text.find("cpu")[0], "\n    ".join(_format_parts(cpu)))
+    return text.text
+
+
+def set_machine(xml: str, machine: str) -> str:
+    """Return a definition with this machine type."""
+    text = DomainText(xml)
+    for element in text.find("os/type") if machine else ():
+        text.set_attribute(element, "machine", machine)
+    return text.text
 
 
 def has_unlisted_ht(xml: str) -> bool:

@@ -6,7 +6,7 @@ from kvmha.tools.libvirt.connection import Connection
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Collection, Sequence
     from typing import Any
     from xml.etree.ElementTree import Element
 
@@ -23,12 +23,13 @@ PROBE_LIMIT = 30.0
 class ProcessorQueries(Connection):
     """Questions that change nothing. A connection that is read-only may not put them."""
 
-    def processor(self, kind: str = "") -> NodeProcessor | None:
+    def processor(self, kind: str = "", models: Collection[str] = ()) -> NodeProcessor | None:
         """Return what guests of a type can have; by default under KVM, if the node has it.
 
-        None is for a node that does not run such guests, or whose libvirt has no model for its processor.
+        The answer has the features of those ``models`` that libvirt knows. None is for a node that does not run such
+        guests, or whose libvirt has no model for its processor.
         """
-        from kvmha.policy.processors import EMULATED, KVM, NodeProcessor
+        from kvmha.policy.processors import EMULATED, KVM, NodeProcessor, list_features
         from kvmha.tools.domain.processor import read_cpu
 
         def query(libvirt: Any, connection: Any, kind: str) -> NodeProcessor | None:
@@ -37,13 +38,15 @@ class ProcessorQueries(Connection):
             host_model = read_cpu(found[0].find("cpu/mode[@name='host-model']") if found else None)
             if not host_model.model:
                 return None
+            known = sorted(each.text or "" for each in found[0].findall("cpu/mode[@name='custom']/model"))
             return NodeProcessor(
                 kind=kind,
                 libvirt_version=connection.getLibVersion(),
                 host_model=host_model,
-                features=_expand(libvirt, connection, kind, host_model),
-                models=tuple(sorted(each.text or "" for each in found[0].findall("cpu/mode[@name='custom']/model"))),
+                features=tuple(sorted(list_features(host_model, _expand(libvirt, connection, host_model.model)))),
+                models=tuple(known),
                 machines=tuple(answer.findtext("machine") or "" for answer in found),
+                model_features={name: _expand(libvirt, connection, name) for name in known if name in models},
             )
 
         def query_best(libvirt: Any, connection: Any) -> NodeProcessor | None:
@@ -56,7 +59,13 @@ class ProcessorQueries(Connection):
 
         Raises LibvirtError, also for two vendors and for a name that only a later libvirt knows.
         """
-        return self._call(lambda _libvirt, connection: _baseline(connection, kind, cpus, 0), limit=PROBE_LIMIT)
+        from kvmha.tools.domain.processor import format_cpu
+
+        texts = [format_cpu(cpu) for cpu in cpus]
+        return self._call(
+            lambda _libvirt, connection: _parse(connection.baselineHypervisorCPU(None, ARCH, None, kind, texts, 0)),
+            limit=PROBE_LIMIT,
+        )
 
     def compare_cpu(self, definition: str, source: ProcessorQueries | None = None) -> CpuComparison | None:
         """Return what a guest that runs on ``source``, by default here, would lose on this node. Raises LibvirtError.
@@ -68,17 +77,16 @@ class ProcessorQueries(Connection):
         from kvmha.tools.domain.processor import parse_cpu
 
         source, cpu, kind = source or self, parse_cpu(definition), parse_tree(definition).get("type", "")
-        is_named = cpu.mode == processors.CUSTOM
-        if is_named and not cpu.model:
+        if cpu.mode == processors.CUSTOM and not cpu.model:
             return None
-        here, there = source.processor(kind), self.processor(kind)
-        if here is None or there is None:
+        here, there = source.processor(kind, (cpu.model,)), self.processor(kind)
+        if here is None or there is None or (cpu.mode == processors.CUSTOM and cpu.model not in here.model_features):
             return None
-        return processors.compare(cpu, source.list_features(kind, cpu) if is_named else (), here, there)
+        return processors.compare(cpu, here, there)
 
-    def list_features(self, kind: str, cpu: Cpu) -> tuple[str, ...]:
-        """Return the features of a named model; those that this node lacks may be left out. Raises LibvirtError."""
-        return self._call(lambda libvirt, connection: _expand(libvirt, connection, kind, cpu), limit=PROBE_LIMIT)
+    def list_model_features(self, model: str) -> tuple[str, ...]:
+        """Return the features of a model that this libvirt knows. Raises LibvirtError."""
+        return self._call(lambda libvirt, connection: _expand(libvirt, connection, model))
 
 
 def _query_capabilities(libvirt: Any, connection: Any, chipset: str, kind: str) -> Element | None:
@@ -92,15 +100,15 @@ def _query_capabilities(libvirt: Any, connection: Any, chipset: str, kind: str) 
         raise
 
 
-def _expand(libvirt: Any, connection: Any, kind: str, cpu: Cpu) -> tuple[str, ...]:
-    expanded = _baseline(connection, kind, (cpu,), libvirt.VIR_CONNECT_BASELINE_CPU_EXPAND_FEATURES)
-    return tuple(sorted(expanded.required))
+def _expand(libvirt: Any, connection: Any, model: str) -> tuple[str, ...]:
+    """Return the features of a model; the baseline of the hypervisor would leave out those that this node lacks."""
+    cpu = f"<cpu><arch>{ARCH}</arch><model>{model}</model></cpu>"
+    return _parse(connection.baselineCPU([cpu], libvirt.VIR_CONNECT_BASELINE_CPU_EXPAND_FEATURES)).required
 
 
-def _baseline(connection: Any, kind: str, cpus: Sequence[Cpu], flags: int) -> Cpu:
+def _parse(text: str) -> Cpu:
     from xml.etree import ElementTree
 
-    from kvmha.tools.domain.processor import format_cpu, read_cpu
+    from kvmha.tools.domain.processor import read_cpu
 
-    answer = connection.baselineHypervisorCPU(None, ARCH, None, kind, [format_cpu(cpu) for cpu in cpus], flags)
-    return read_cpu(ElementTree.fromstring(answer))
+    return read_cpu(ElementTree.fromstring(text))

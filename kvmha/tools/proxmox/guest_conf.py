@@ -104,9 +104,13 @@ def _read_cpu(conf: ConfFile, machine: Machine) -> Machine:
     sockets = parse_number("sockets", conf.take("sockets", conf.take("smp", "1")), 1, MOST_VCPUS)
     cores = parse_number("cores", conf.take("cores", "1"), 1, MOST_VCPUS // sockets)
     vcpus = parse_number("vcpus", conf.take("vcpus", "0"), 0, sockets * cores)
-    model = conf.take_options("cpu", "cputype").pop("cputype", "kvm64")
-    machine = machine.replace(sockets=sockets, cores=cores, vcpus=vcpus)
-    return machine.with_notes(changed=[f"cpu: host-model, was {model}"])
+    options = conf.take_options("cpu", "cputype")
+    model, flags = options.pop("cputype", "kvm64"), [flag for flag in options.pop("flags", "").split(";") if flag]
+    of_hyperv = [flag for flag in flags if flag[1:].startswith("hv-")]
+    # Proxmox gives its kvm64 what 64-bit Windows needs.
+    cpu = ",".join((model, *["+lahf_lm"] * (model == "kvm64"), *(flag for flag in flags if flag not in of_hyperv)))
+    machine = machine.replace(sockets=sockets, cores=cores, vcpus=vcpus, cpu="" if model in ("host", "max") else cpu)
+    return machine.with_notes(left_out=[f"{flag} of cpu" for flag in of_hyperv])
 
 
 def _read_identity(conf: ConfFile, machine: Machine) -> Machine:

@@ -200,8 +200,13 @@ def getDomainCapabilities(connection, _emulator, _arch, machine, _kind, _flags):
 
 
 @call(virConnect)
-def baselineHypervisorCPU(_connection, _emulator, _arch, _machine, _kind, cpus, flags):
+def baselineCPU(_connection, cpus, flags):
     return baseline(cpus, expands=bool(flags & VIR.CONNECT_BASELINE_CPU_EXPAND_FEATURES))
+
+
+@call(virConnect)
+def baselineHypervisorCPU(connection, _emulator, _arch, _machine, _kind, cpus, flags):
+    return baselineCPU(connection, cpus, flags)
 
 
 @call(virConnect)

@@ -23,17 +23,10 @@ class Processor:
     def __init__(self, _node):
         self.model, self.vendor, self.more = "Westmere", "Intel", {"hypervisor", "pclmuldq"}
 
-    @property
-    def features(self):
-        return MODELS[self.model] | self.more
-
     def format_capabilities(self):
         """Return the element ``<cpu>`` of the domain capabilities."""
         host_model = _format(self.model, self.vendor, self.more, ())
-        models = "".join(
-            f"<model usable='{'yes' if features - {'svm'} <= self.features else 'no'}'>{name}</model>"
-            for name, features in MODELS.items()
-        )
+        models = "".join(f"<model>{name}</model>" for name in MODELS)
         modes = (("host-model", host_model), ("custom", models))
         inner = "".join(f"<mode name='{name}' supported='yes'>{text}</mode>" for name, text in modes)
         return f"<cpu>{inner}</cpu>"
