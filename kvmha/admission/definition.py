@@ -10,7 +10,7 @@ import shlex
 import unicodedata
 import uuid
 
-from kvmha.admission import libvirt_access
+from kvmha.admission import device_addresses, libvirt_access
 from kvmha.errors import UserError, cannot_read
 from kvmha.host import CommandError
 from kvmha.record import Record
@@ -101,15 +101,16 @@ def resource_name(domain: str) -> str:
 def complete(host: Host, xml: str, known: str = "") -> tuple[str, tuple[str, ...]]:
     """Return a definition with what libvirt would invent again at every start, and a note on each such thing.
 
-    It comes from ``known``, an earlier definition of the guest, as far as that has it.
+    It comes from ``known``, an earlier definition of the guest, as far as that has it. Addresses get no note.
     """
-    return domain_text.complete(
+    text, notes = domain_text.complete(
         xml,
         domain_text.read_identity(known) if known else domain_text.Identity(),
         uuid=lambda: str(uuid.uuid4()),
         mac=lambda: ":".join((MAC_PREFIX, *(f"{byte:02x}" for byte in secrets.token_bytes(3)))),
         machine=lambda: _exact_machine_type(host, xml),
     )
+    return device_addresses.keep(host, text, known), notes
 
 
 def is_same(host: Host, xml: str, known: StoredDefinition) -> bool:

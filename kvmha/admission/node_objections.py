@@ -7,7 +7,7 @@ import functools
 import shlex
 
 from kvmha.admission import definition as definitions
-from kvmha.admission import libvirt_access, other_nodes
+from kvmha.admission import host_devices, libvirt_access, other_nodes
 from kvmha.admission.other_nodes import OtherNode
 from kvmha.errors import UserError
 from kvmha.gather.missing_files import STORAGE_LIMIT, find_missing_files, find_missing_objects
@@ -49,7 +49,7 @@ def find_objections(
     """
     own = _query_here(host, new, params, here) if here in nodes else None
     asked = [node for node in nodes if node != here and node not in unreachable]
-    others = other_nodes.query(host, asked, params, new.xml)
+    others = [_add_devices(host, here, node, new, warn) for node in other_nodes.query(host, asked, params, new.xml)]
     answers = (*filter(None, (own,)), *others)
     if is_changed:
         yield from _judge(name, new, [node for node in answers if not node.silence])
@@ -106,6 +106,16 @@ def _query_here(host: Host, new: Definition, params: Mapping[str, str], here: st
         return node.replace(verdict=libvirt.judge_definition(new.xml))
     except CommandError as error:
         return node.replace(silence=str(error))
+
+
+def _add_devices(host: Host, here: str, node: OtherNode, new: Definition, warn: Callable[[str], object]) -> OtherNode:
+    """Return another node's answer with the devices that it lacks."""
+    try:
+        missing = () if node.silence else host_devices.find_missing(host, here, node.node, new.xml)
+    except CommandError as error:
+        warn(f"{node.node}: its devices are not checked: {error} (kvmha status names them once the guest is added)")
+        return node
+    return node.replace(missing=(*node.missing, *missing))
 
 
 def _judge(name: str, new: Definition, nodes: Sequence[OtherNode]) -> Iterator[str]:

@@ -19,6 +19,7 @@ from kvmha.tools.domain.disks import Disk, Image
 from kvmha.tools.domain.start_needs import parse_start_needs
 from kvmha.tools.libvirt.connection import LibvirtError, LibvirtUnreachable
 from kvmha.tools.libvirt.start_objects import StartObjects
+from kvmha.tools.linux import usb_devices
 from kvmha.tools.pacemaker import cib as cib_reader
 from kvmha.tools.pacemaker.cib import is_true, node_status
 from kvmha.tools.pacemaker.crm_attribute import Attribute
@@ -126,7 +127,7 @@ def find_missing_objects(host: Host, libvirt: StartObjects, xml: str, params: Ma
 
 
 def find_missing_files(host: Host, xml: str, base: str = "", *others: str, made: str = "") -> tuple[str, ...]:
-    """Return the files and links that a start from this definition needs and this node lacks.
+    """Return the files, devices and links that a start from this definition needs and this node lacks.
 
     ``base`` is the image on top of which the start makes the image ``made``; ``others`` are needed as well.
     """
@@ -140,6 +141,7 @@ def find_missing_files(host: Host, xml: str, base: str = "", *others: str, made:
     missing = [file for file in files if file not in ("", made) and _is_missing(host, file)]
     links = host.list_names("/sys/class/net") if needs.links else ()
     missing += [f"bridge {name}" for name in needs.links if links and name not in links]
+    missing += usb_devices.find_missing(needs.usb_devices, usb_devices.read(host) if needs.usb_devices else ())
     return tuple(dict.fromkeys(name.encode(errors="surrogateescape").decode(errors="replace") for name in missing))
 
 

@@ -15,7 +15,7 @@ from kvmha.guests import FOLDER, overview, resize
 from kvmha.operations.frame import SAME_COMMAND
 from kvmha.policy.claims import CONTROL
 from kvmha.record import Record
-from kvmha.tools.domain import differences, sizes
+from kvmha.tools.domain import addresses, differences, sizes
 from kvmha.tools.guest_images import virt_xml
 from kvmha.tools.pacemaker import cib
 
@@ -153,7 +153,8 @@ def edit_definition(host: Host, name: str, options: ChangeOptions) -> Update:
     try:
         with claim_guests(host, options, name, kind=CONTROL) as (operation, store):
             now = change.read_definitions(store.live.root).get(definition.parse(before, name).name)
-            if now != kept:
+            # Addresses that were added meanwhile are no change, and the text inherits them.
+            if now is None or now.replace(xml=kept.xml) != kept or now.xml != addresses.inherit(kept.xml, now.xml):
                 raise change.ChangedMeanwhile(name, now)
             update = store_definition(operation, store, name, text, source=name)
     except UserError as error:

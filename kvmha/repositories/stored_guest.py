@@ -24,7 +24,7 @@ from kvmha.record import Record
 from kvmha.repositories import stored_fields
 from kvmha.repositories.cluster_files import DESCRIPTION, FACTS, NEXT_DEFINITION, RESOURCE
 from kvmha.repositories.restore_checks import AS_GUEST_SEES
-from kvmha.tools.domain import new_machine, parse_identity, parse_tree
+from kvmha.tools.domain import addresses, new_machine, parse_identity, parse_tree
 from kvmha.tools.domain import text as domain_text
 from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.domain.proof_definition import AGENT
@@ -212,6 +212,7 @@ def _choose_definition(backup: Backup, files: Mapping[str, bytes], live: str) ->
     )[0]  # fmt: skip
     if parse_identity(xml.encode()).uuid != str(uuids.UUID(uuid)):
         raise _unusable(backup, "its definition has two UUIDs")
+    xml = addresses.inherit(xml, live)
     if backup.made_as:
         text = domain_text.DomainText(xml)
         text.set_value("name", backup.guest)

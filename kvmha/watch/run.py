@@ -1,7 +1,8 @@
 """One run of kvmha cluster watch on this node.
 
-handlers/has-work writes what it sees of the configuration, standbys, carriers, shares, paused guests and DRBD peers to
-SEEN, and no Python is started while that is the same as DONE. A run that is unfinished, fails or is killed leaves none.
+handlers/has-work writes what it sees of the configuration, standbys, carriers, devices, shares, paused guests and DRBD
+peers to SEEN, and no Python is started while that is the same as DONE. A run that is unfinished, fails or is killed
+leaves none.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ from kvmha.migration.context import MigrationContext
 from kvmha.policy import disk_places
 from kvmha.policy.disk_places import DiskRecord
 from kvmha.tools.pacemaker.cib import disk_records, node_status, stale_history
-from kvmha.watch import blocked_guests, closed_disks, dead_moves, full_pools, networks, replicas
+from kvmha.watch import addresses, blocked_guests, closed_disks, dead_moves, full_pools, networks, replicas
 from kvmha.watch.quiet_edit import apply_when_quiet, is_quiet
 
 TYPE_CHECKING = False
@@ -73,6 +74,7 @@ def _run_steps(host: Host, say: Callable[[str], None]) -> list[str]:
         functools.partial(closed_disks.untie_closed_disks, context, say),
         functools.partial(blocked_guests.resume_blocked_guests, context, say),
         functools.partial(networks.move_guest_away, context, facts, say),
+        functools.partial(addresses.record_addresses, context, say),
     )
     errors, is_done = [], not _is_under_way(context)
     for step in steps:

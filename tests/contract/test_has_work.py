@@ -44,7 +44,7 @@ class Node:
     def __init__(self, checkout, folder):
         self.folder, self.root = folder, cib.parse_tree(CONFIGURATION)
         text = (checkout / "handlers/has-work").read_text()
-        self.put("/has-work", re.sub(r"(?<=[ =])/(etc|var|run|proc|sys)/", rf"{folder}/\1/", text))
+        self.put("/has-work", re.sub(r"(?<=[ =])/(etc|var|run|proc|sys|dev(?=/bus))/", rf"{folder}/\1/", text))
         self.answer(systemctl="", crm_node="echo n1", crmadmin="echo 'Designated Controller is: n2'", lvs="")
         self.answer(crm_attribute="exit 105", cibadmin="exit 105", **{"corosync-quorumtool": "echo n1 n2"})
         stored_description.write(self.root, PLAIN)
@@ -237,6 +237,14 @@ def test_the_watch_rests_until_a_carrier_or_the_configuration_changes(node):
     assert is_started_once()
     node.root.set("epoch", "99")
     assert is_started_once()
+    for device in (
+        "/sys/bus/usb/devices/1-1",
+        "/dev/bus/usb/001/002",
+        "/sys/bus/pci/devices/0",
+        "/sys/bus/mdev/devices/0",
+    ):
+        node.put(device, "")
+        assert is_started_once()
     node.put("/run/libvirt/qemu/web1.xml", "<domstatus state='running' reason='booted' pid='1394'>\n")
     assert not is_started_once()
     node.put("/run/libvirt/qemu/web1.xml", "<domstatus state='paused' reason='ioerror' pid='1394'>\n")

@@ -30,8 +30,10 @@ backup: {{repository: {SHARED}/repository, password_file: /etc/kvmha/backup.key}
 DOMAIN = """\
 <domain type='kvm'><name>{name}</name><uuid>{uuid}</uuid><memory unit='MiB'>1024</memory><vcpu>2</vcpu>
 <os><type arch='x86_64' machine='pc-q35-7.2'>hvm</type></os><features><acpi/></features>
-<devices>{disks}</devices></domain>
-"""
+<devices>{disks}PORTS</devices></domain>
+""".replace(
+    "PORTS", "<controller type='pci' model='pcie-root'/>" + "<controller type='pci' model='pcie-root-port'/>" * 6
+)
 
 DISK = """<disk type='file' device='disk'><driver name='qemu' type='{image_format}' cache='none'/>\
 <source file='{path}'/><target dev='{target}' bus='virtio'/></disk>"""

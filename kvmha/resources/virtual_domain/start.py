@@ -104,8 +104,21 @@ class GuestStart:
                 warning=True,
             )
         firmware.put_in_place(agent, definition)
-        self._launch(definition)
+        try:
+            self._launch(definition)
+        except LibvirtError as error:
+            self._blame_devices(definition, error)
+            raise
         return self._record_start(guest)
+
+    def _blame_devices(self, definition: Definition, error: LibvirtError) -> None:
+        """Raise OcfError if libvirt has refused a start, and this node lacks devices that the guest needs."""
+        if "hostdev" in definition.xml and not isinstance(error, LibvirtUnreachable):
+            from kvmha.resources.virtual_domain import host_devices
+
+            if missing := host_devices.find_missing(self.host, definition.xml):
+                lack = f"{self.agent.env.node or 'this node'} has no {', '.join(missing)}"
+                raise OcfError(codes.ERR_GENERIC, f"{definition.guest.name}: {lack}; {error}") from None
 
     def _query_cluster_and_definition(self) -> tuple[ClusterAnswer | None, Definition]:
         """Return the cluster's answer about its nodes, and the definition: both at one time if the cluster keeps it."""

@@ -126,6 +126,8 @@ def _name_part(element: Element) -> str:
         domain = parse_tree("<domain><devices/></domain>")
         domain[0].append(element)
         return " ".join((tag, *find_host_devices(domain)))
+    if tag == "controller" and element.get("index", "0") != "0":
+        return f"controller {element.get('type')} index {element.get('index')}"
     kind = element.get("type") or element.get("model") or find_attribute(element, "model", "type")
     if tag == "input":
         kind += f" {element.get('bus', 'usb' if kind == 'tablet' else 'ps2')}"

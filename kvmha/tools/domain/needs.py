@@ -6,6 +6,7 @@ from kvmha.policy import normalize
 from kvmha.policy.guest_needs import GuestNeeds
 from kvmha.tools.domain import parse_number, parse_tree
 from kvmha.tools.domain.disks import read_disks
+from kvmha.tools.domain.host_devices import list_host_devices, name_source
 from kvmha.tools.domain.memory import parse_vcpus
 
 TYPE_CHECKING = False
@@ -26,7 +27,7 @@ def parse(xml: str) -> GuestNeeds:
     return GuestNeeds(
         vcpus=parse_vcpus(xml),
         features=_unique(_features(domain)),
-        devices=_unique(find_host_devices(domain)),
+        devices=_unique(find_host_devices(domain, is_needed=True)),
         networks=_unique(_networks(domain)),
         storage=_unique(_storage(domain)),
         tries_network_first=_tries_network_first(domain),
@@ -76,20 +77,9 @@ def _features(domain: Element) -> Iterator[str]:
             yield feature.get("name", "")
 
 
-def find_host_devices(domain: Element) -> Iterator[str]:
-    """Yield the devices that a guest gets of its host, as ``GuestNeeds.devices`` names them."""
-    for device in (*domain.findall("devices/hostdev"), *domain.findall("devices/interface[@type='hostdev']")):
-        address = device.find("source/address")
-        vendor, product = device.find("source/vendor"), device.find("source/product")
-        if vendor is not None and product is not None:
-            yield ":".join(f"{parse_number(element.get('id', '')):04x}" for element in (vendor, product))
-        elif address is not None and address.get("uuid"):
-            yield normalize.normalize_device(address.get("uuid", ""))
-        elif address is not None and address.get("bus") and address.get("slot") is not None:
-            domain_, bus, slot, function = (
-                parse_number(address.get(name, "")) for name in ("domain", "bus", "slot", "function")
-            )
-            yield f"{domain_:04x}:{bus:02x}:{slot:02x}.{function:x}"
+def find_host_devices(domain: Element, *, is_needed: bool = False) -> Iterator[str]:
+    """Yield the devices that a guest gets of its host; ``is_needed`` leaves out those that it starts without."""
+    return filter(None, map(name_source, list_host_devices(domain, is_needed=is_needed)))
 
 
 def _networks(domain: Element) -> Iterator[str]:

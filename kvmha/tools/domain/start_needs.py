@@ -1,4 +1,4 @@
-"""What a node must have before libvirt can start a guest there: files, links, pools, secrets, networks.
+"""What a node must have before libvirt can start a guest there: files, devices, links, pools, secrets, networks.
 
 A file is found by its kind and not by its element: every absolute path of a definition counts, unless it is known to be
 the guest's own text, or to be made by the start.
@@ -11,7 +11,7 @@ import re
 from kvmha.record import Record
 from kvmha.tools.domain import QEMU_ARGUMENTS, parse_tree
 from kvmha.tools.domain.disks import Image, Secret, read_disks, read_secret
-from kvmha.tools.domain.needs import find_host_devices
+from kvmha.tools.domain.host_devices import UsbDevice, list_device_paths, list_usb_devices
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -41,8 +41,6 @@ FILE_VALUE = re.compile(r"""(?:^|[,{])\s*"?(?:file|filename|romfile|file\.filena
 ELSEWHERE = re.compile(r"^/dev/drbd|/channel/(target/)?domain-")
 """Paths that a replica brings, and those that libvirt generates at each start."""
 
-PCI_ADDRESS = re.compile(r"[0-9a-f]{4}:[0-9a-f]{2}:[0-9a-f]{2}\.[0-7]")
-
 
 class StartNeeds(Record):
     """Each is named once, in the definition's order."""
@@ -56,6 +54,7 @@ class StartNeeds(Record):
     secrets: tuple[Secret, ...] = ()
     networks: tuple[str, ...] = ()
     filters: tuple[str, ...] = ()
+    usb_devices: tuple[UsbDevice, ...] = ()
 
     @property
     def needs_libvirt(self) -> bool:
@@ -69,7 +68,7 @@ def parse_start_needs(xml: str) -> StartNeeds:
     images = [image for disk in read_disks(domain) if not disk.is_optional for image in disk.images]
     paths = [path for image in images for path in (image.path, image.config)]
     paths += [*_host_paths(domain), *_argument_files(domain)]
-    paths += [f"/sys/bus/pci/devices/{name}" for name in find_host_devices(domain) if PCI_ADDRESS.fullmatch(name)]
+    paths += list_device_paths(domain)
     secrets = (read_secret(parent) for tag in ("auth", "encryption") for parent in domain.findall(f"devices//{tag}"))
     return StartNeeds(
         files=_unique(path for path in paths if path.startswith("/") and not ELSEWHERE.search(path)),
@@ -85,6 +84,7 @@ def parse_start_needs(xml: str) -> StartNeeds:
             each.get("network", "") for each in domain.findall("devices/interface[@type='network']/source")
         ),
         filters=_unique(each.get("filter", "") for each in domain.findall("devices/interface/filterref")),
+        usb_devices=tuple(list_usb_devices(domain)),
     )
 
 

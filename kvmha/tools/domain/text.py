@@ -79,6 +79,10 @@ class DomainText:
             if element.path[:-1] == parent.path and parent.start < element.start < parent.end
         ]
 
+    def list_devices(self) -> list[_Element]:
+        """Return the elements directly inside ``devices``."""
+        return [element for element in self._elements if element.path[:-1] == ("domain", "devices")]
+
     def set_value(self, path: str, value: str, **attributes: str | None) -> None:
         """Set an element's text and attributes (None removes one); a missing element comes behind the name."""
         elements = self.find(path)
@@ -139,6 +143,14 @@ class DomainText:
         children = self.children(element)
         indentation = self._line_start(children[0]) if children else ""
         self._edits.append((element.inner, element.inner, f"{indentation}{new}"))
+
+    def append(self, element: _Element, new: Sequence[str]) -> None:
+        """Put new elements behind all others inside this one."""
+        children = self.children(element)
+        if children:
+            self.insert_after(children[-1], self._line_start(children[-1]).join(new))
+        else:
+            self.insert_into(element, "".join(new))
 
     def _line_start(self, element: _Element) -> str:
         """Return the line break and the spaces before an element; nothing if it does not begin a line."""

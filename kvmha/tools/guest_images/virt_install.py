@@ -112,6 +112,7 @@ def with_seed(xml: str, iso: str) -> str:
     own, drive = domain.find("devices/disk[@device='disk']/target"), _find_drive(domain)
     assert own is not None, "the machine has a disk"
     drive.set("device", "disk")
+    drive[:] = [part for part in drive if part.tag != "address"]
     for element in drive.findall("target"):
         element.attrib.update(dev=f"{own.get('dev', '')[:-1]}b", bus=own.get("bus", ""))
     drive.insert(0, ElementTree.Element("driver", {"name": "qemu", "type": "raw"}))

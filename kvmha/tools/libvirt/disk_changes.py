@@ -54,7 +54,7 @@ class DiskChanges(MemoryBitmaps, GuestBackup):
         return self._change(guest, lambda _libvirt, domain: int(domain.blockInfo(target)[0]))
 
     def attach(self, guest: GuestIdentity, disk: str) -> None:
-        """Plug a ``<disk>`` in."""
+        """Plug a ``<disk>`` in, or its ``<controller>``."""
         self._change(guest, lambda libvirt, domain: domain.attachDeviceFlags(disk, libvirt.VIR_DOMAIN_AFFECT_LIVE))
 
     def request_detach(self, guest: GuestIdentity, target: str) -> None:

@@ -61,10 +61,15 @@ class StartObjects(Connection):
         from kvmha.tools.domain.disks import read_disks
 
         domain = parse_tree(xml)
-        # With such a card the daemon of libvirt 9.0 dies in this call, and it would open the host's TPM.
+        # With such a card the daemon of libvirt 9.0 dies in this call, and it would open the host's TPM. It refuses
+        # each PCI device here, as only a real start chooses the driver.
         for devices in domain.findall("devices"):
-            for path in ("interface[@type='hostdev']", "tpm/backend[@type='passthrough']/.."):
+            for path in ("interface[@type='hostdev']", "tpm/backend[@type='passthrough']/..", "hostdev[@type='pci']"):
                 devices[:] = [device for device in devices if device not in devices.findall(path)]
+        # Only a real start looks for a USB device; find_missing_files does that too.
+        for source in domain.findall("devices/hostdev[@type='usb']/source"):
+            if source.find("address") is None and source.find("vendor") is not None:
+                ElementTree.SubElement(source, "address", bus="1", device="1")
 
         def query(libvirt: Any, connection: Any) -> Verdict:
             try:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from xml.etree.ElementTree import Element, SubElement
 
 from tests.sim.programs import NotPlayed
-from tests.sim.tools import images, libvirt_xml
+from tests.sim.tools import images, libvirt_addresses, libvirt_xml
 from tests.sim.tools.libvirt import VIR, call, virDomain
 from tests.sim.tools.libvirt_constants import libvirtError, refused_by_qemu
 from tests.sim.tools.libvirt_xml import find_path, find_target
@@ -208,6 +208,8 @@ def _plug_disk(domain, disk):
     libvirt_xml.complete_disk(disk)
     libvirt_xml.refuse_same_targets([*domain.definition.findall("devices/disk"), disk])
     domain.daemon.check_disk(disk)
+    if libvirt_addresses.is_played(domain.definition) and disk.find("target").get("bus") == "virtio":
+        libvirt_addresses.plug(domain.definition, disk)
     try:
         domain.qemu.add_disk(disk)
     except images.ImageError as error:

@@ -1,4 +1,4 @@
-"""Definitions as libvirt reads, completes and writes them. It adds no controllers and no addresses here."""
+"""Definitions as libvirt reads, completes and writes them."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from xml.etree.ElementTree import Element, SubElement, TreeBuilder
 from xml.parsers import expat
 from xml.sax.saxutils import escape
 
+from tests.sim.tools import libvirt_addresses
 from tests.sim.tools.libvirt_constants import libvirtError
 
 EMULATOR = "/usr/bin/qemu-system-x86_64"
@@ -113,6 +114,8 @@ def read_domain(xml, seed):
     for disk in devices.findall("disk"):
         complete_disk(disk)
     refuse_same_targets(devices.findall("disk"))
+    if libvirt_addresses.is_played(domain):
+        libvirt_addresses.assign(domain)
     return domain
 
 

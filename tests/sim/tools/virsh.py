@@ -37,7 +37,8 @@ MACHINE = """\
     <disk type="file" device="cdrom">
       <target dev="sda" bus="sata"/>
       <readonly/>
-    </disk>{card}
+    </disk>
+    <controller type="pci" model="pcie-root"/>{ports}{card}
     <channel type="unix">
       <source mode="bind"/>
       <target type="virtio" name="org.qemu.guest_agent.0"/>
@@ -53,6 +54,9 @@ CARD = """
       <mac address="52:54:00:{mac}"/>
       <model type="virtio"/>
     </interface>"""
+
+PORTS = 9
+"""virt-install gives 14."""
 
 SCREENS = {
     "vnc": '<graphics type="vnc" port="-1"/>',
@@ -73,7 +77,7 @@ def virt_install(process):
     return MACHINE.format(
         name=options["--name"], uuid=uuid.UUID(bytes=drawn[:16], version=4), kib=int(options["--memory"]) * 1024,
         vcpus=options["--vcpus"], card=bridge and CARD.format(bridge=bridge, mac=drawn[16:].hex(":")),
-        screen=SCREENS[options["--graphics"]],
+        screen=SCREENS[options["--graphics"]], ports='\n    <controller type="pci" model="pcie-root-port"/>' * PORTS,
     )  # fmt: skip
 
 

@@ -116,6 +116,10 @@ class LibvirtInMemory:
         self.calls.append(self._answer(f"set_vcpus {guest.name} {count}"))
         return True
 
+    def define(self, _xml):
+        """Choose no addresses: tests/sim/test_addresses.py has those."""
+        raise libvirt.LibvirtError("says: this one defines nothing")
+
     def undefine(self, name):
         self.calls.append(self._answer(f"undefine {name}"))
 

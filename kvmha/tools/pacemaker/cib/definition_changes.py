@@ -10,7 +10,7 @@ import hashlib
 
 from kvmha.errors import UserError
 from kvmha.record import plain
-from kvmha.tools.pacemaker import guest_definitions
+from kvmha.tools.pacemaker import cib, guest_definitions
 from kvmha.tools.pacemaker.cib import applied_digests, own_properties
 from kvmha.tools.pacemaker.cib import guest_definitions as cib_definitions
 
@@ -18,7 +18,6 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
-    from kvmha.tools.pacemaker import cib
     from kvmha.tools.pacemaker.cib import Element
     from kvmha.tools.pacemaker.cib.applied_digests import Digests
     from kvmha.tools.pacemaker.cib.configuration_items import Item
@@ -67,6 +66,22 @@ def _fingerprint(definition: StoredDefinition) -> str:
 
 def _digest(definition: StoredDefinition) -> str:
     return applied_digests.digest(_fingerprint(definition))
+
+
+def reword(root: Element, texts: Mapping[str, str]) -> None:
+    """Give guests, by resource, definitions that mean the same: no new revisions, and no changes by hand."""
+    live = cib.read_records(root)
+    stored, before = cib_definitions.read(root), applied_digests.read(live)
+    digests = dict(before)
+    for resource in filter(None, map(live.resource, texts)):
+        old = stored[resource.params["domain"]]
+        new = stored[resource.params["domain"]] = old.replace(xml=texts[resource.id])
+        if digests.get(resource.id, {}).get(FIELD) == _digest(old):
+            digests[resource.id] = {**digests[resource.id], FIELD: _digest(new)}
+    if texts:
+        cib_definitions.write(root, stored)
+    if digests != before:
+        applied_digests.write(root, digests)
 
 
 def find_newly_kept(differences: Iterable[Difference]) -> tuple[Item, ...]:
