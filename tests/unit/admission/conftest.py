@@ -1,3 +1,3 @@
-"""A cluster and its libvirts, in memory."""
+"""A fixed CIB, and libvirts in memory."""
 
 from tests.unit.guests.conftest import guest_cluster, libvirts  # noqa: F401

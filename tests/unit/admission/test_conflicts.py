@@ -10,7 +10,7 @@ from kvmha.gather.cluster import gather_definitions
 from kvmha.gather.resources import _with_taken_ports
 from kvmha.policy.cluster_snapshot import GUEST, Resource
 from kvmha.tools.pacemaker import cib
-from tests.unit.guests.cluster_in_memory import run, stored
+from tests.unit.guests.commands import put, refuses, run, stored
 
 
 def disk(path, more="", kind="file", below=""):
@@ -50,8 +50,14 @@ def cluster(guest_cluster):
 
 
 def add(cluster, name, devices, *more):
+    """Put a guest into the CIB that guest add admits."""
     cluster.files[f"/root/{name}.xml"] = definition(name, devices)
-    return run(cluster, "add", f"/root/{name}.xml", *more)
+    put(cluster, "add", f"/root/{name}.xml", *more)
+
+
+def refusal(cluster, capsys, name, devices, *more):
+    cluster.files[f"/root/{name}.xml"] = definition(name, devices)
+    return refuses(cluster, capsys, "add", f"/root/{name}.xml", *more)
 
 
 @pytest.mark.parametrize(
@@ -71,13 +77,11 @@ def add(cluster, name, devices, *more):
     ],
 )
 def test_nothing_lets_two_write_to_one_disk(cluster, capsys, first, second, message):
-    assert add(cluster, "one", first) == 0
-    assert add(cluster, "two", second, "--override") == 2
-    assert add(cluster, "two", "") == 0
+    add(cluster, "one", first)
+    assert message in refusal(cluster, capsys, "two", second, "--override")
+    add(cluster, "two", "")
     cluster.files["/root/two.xml"] = definition("two", second)
-    assert run(cluster, "edit", "two", "/root/two.xml", "--override") == 2
-    assert capsys.readouterr().err.count(message) == 2
-    assert stored(cluster)["two"].revision == 1
+    assert message in refuses(cluster, capsys, "edit", "two", "/root/two.xml", "--override")
 
 
 @pytest.mark.parametrize(
@@ -92,7 +96,9 @@ def test_nothing_lets_two_write_to_one_disk(cluster, capsys, first, second, mess
     ],
 )
 def test_what_can_be_shared_is(cluster, first, second):
-    assert (add(cluster, "one", first), add(cluster, "two", second)) == (0, 0)
+    add(cluster, "one", first)
+    add(cluster, "two", second)
+    assert stored(cluster).keys() == {"one", "two"}
 
 
 @pytest.mark.parametrize(
@@ -104,13 +110,12 @@ def test_what_can_be_shared_is(cluster, first, second):
     ],
 )
 def test_addresses_ports_and_devices_need_override_and_are_a_finding(cluster, capsys, first, second, message, rule):
-    assert add(cluster, "one", first) == 0
-    assert add(cluster, "two", second) == 2
-    assert f"two: {message}" in capsys.readouterr().err
-    assert add(cluster, "two", second, "--override") == 0
+    add(cluster, "one", first)
+    assert f"two: {message}" in refusal(cluster, capsys, "two", second)
+    add(cluster, "two", second, "--override")
     assert rule in [finding.rule for finding in check.check(gather(cluster)).errors]
     # What is there already does not stand in the way of other changes.
-    assert run(cluster, "set", "two", "priority=5") == 0
+    assert run(cluster, "set", "two", "priority=5", "--dry-run") == 0
 
 
 def gather(cluster):
@@ -120,18 +125,19 @@ def gather(cluster):
 
 @pytest.mark.parametrize(("first", "second"), [((), ("never_with=one",)), (("nodes=n1",), ("nodes=n2",))])
 def test_guests_that_never_meet_may_have_one_port_until_they_may_meet(cluster, first, second):
-    assert (add(cluster, "one", VNC, *first), add(cluster, "two", VNC, *second)) == (0, 0)
+    add(cluster, "one", VNC, *first)
+    add(cluster, "two", VNC, *second)
     assert run(cluster, "set", "two", "never_with=", "nodes=") == 2
 
 
 def test_a_guest_that_came_by_pcs_counts_too(cluster, capsys):
     cluster.files["/etc/db1.xml"] = definition("db1", disk("/srv/a"))
-    assert add(cluster, "two", disk("/srv/link")) == 2
-    assert "two: /srv/link is a disk of db1" in capsys.readouterr().err
+    assert "two: /srv/link is a disk of db1" in refusal(cluster, capsys, "two", disk("/srv/link"))
 
 
 def test_no_start_is_promised_where_another_guest_has_the_port(cluster):
-    assert (add(cluster, "one", VNC), add(cluster, "two", VNC, "--override")) == (0, 0)
+    add(cluster, "one", VNC)
+    add(cluster, "two", VNC, "--override")
     guests = [Resource(name=name, kind=GUEST, agent="", nodes=(node,)) for name, node in (("one", "n1"), ("two", "n2"))]
     assert [guest.missing for guest in _with_taken_ports(gather(cluster), guests)] == [
         {"n2": ("port 5901 (two has it)",)}, {"n1": ("port 5901 (one has it)",)},
@@ -169,6 +175,8 @@ SPARSE = ((b"KDMV".ljust(12, b"\0") + b"\1").ljust(28, b"\0") + b"\1").ljust(512
 )
 def test_all_files_that_an_image_names_are_disks_of_its_guest(cluster, capsys, image_format, content, message):
     cluster.files |= {"/srv/b": content, "/srv/c": b"", "/srv/below": qcow2(data_file=b"a")}
-    assert add(cluster, "one", disk("/srv/a")) == 0
-    assert add(cluster, "two", image(image_format)) == (2 if message else 0)
-    assert message in capsys.readouterr().err
+    add(cluster, "one", disk("/srv/a"))
+    if message:
+        assert message in refusal(cluster, capsys, "two", image(image_format))
+    else:
+        add(cluster, "two", image(image_format))

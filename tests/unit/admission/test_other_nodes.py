@@ -10,7 +10,7 @@ from kvmha.policy.guest import GuestIdentity, GuestState
 from kvmha.tools.libvirt import Domain, Folder, LibvirtUnreachable, PersistentDomain
 from kvmha.tools.libvirt.start_objects import Verdict
 from tests.fakes import FakeHost
-from tests.unit.guests.cluster_in_memory import XML
+from tests.unit.guests.commands import XML
 
 DEVICES = """<disk type='file'><source file='/srv/cd.iso' startupPolicy='optional'/><target dev='sda'/></disk>
 <disk type='network'><source protocol='rbd' name='a'><auth><secret type='ceph' uuid='6f1c'/></auth></source></disk>

@@ -10,7 +10,9 @@ from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import difference
 from tests.unit.backup.test_cluster_records import DESCRIPTION
 from tests.unit.description.test_backup_settings import FULL, stored
-from tests.unit.guests.cluster_in_memory import CLUSTER
+from tests.unit.fixed_cib import (
+    CLUSTER,
+)
 
 
 def test_what_applying_would_change_is_named_field_by_field():

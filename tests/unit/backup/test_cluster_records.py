@@ -18,7 +18,9 @@ from kvmha.policy.backup_upkeep import PRUNE_S
 from kvmha.policy.cluster_snapshot import ClusterSnapshot, Node
 from kvmha.repositories import cluster_records, repository
 from kvmha.tools.libvirt import LibvirtUnreachable
-from tests.unit.guests.cluster_in_memory import ClusterInMemory
+from tests.unit.fixed_cib import (
+    WritableCib,
+)
 
 DESCRIPTION = """\
 cluster: demo
@@ -36,8 +38,8 @@ def _no_other_cluster(monkeypatch):
     monkeypatch.setattr(repository, "refuse_foreign", lambda *_args, **_how: [])
 
 
-class Cluster(ClusterInMemory):
-    """The cluster with a section backup, and the transient attributes of n1."""
+class Cluster(WritableCib):
+    """n1 with a section backup in its CIB, its transient attributes, and its lock."""
 
     def __init__(self, text: str = DESCRIPTION) -> None:
         super().__init__()
@@ -45,6 +47,7 @@ class Cluster(ClusterInMemory):
         self.marks: dict[str, str] = {}
         self.is_locked = False
         """Whether this node's lock for backups is held."""
+        self.answers["crm_attribute"] = self._set_mark
 
     def lock(self, path, *, timeout):
         if path != node_work.LOCK:
@@ -60,15 +63,12 @@ class Cluster(ClusterInMemory):
     def wall_clock(self):
         return 5000.0
 
-    def _answer(self, argv):
-        if argv[0] != "crm_attribute":
-            return super()._answer(argv)
+    def _set_mark(self, argv):
         name = argv[argv.index("--name") + 1]
         if "--update" in argv:
             self.marks[name] = argv[argv.index("--update") + 1]
         else:
             self.marks.pop(name, None)
-        return 0, ""
 
 
 @pytest.fixture(autouse=True)

@@ -11,7 +11,7 @@ import yaml
 
 from kvmha.cli.main import main
 from kvmha.host import Host
-from tests.unit.guests.cluster_in_memory import XML, run
+from tests.unit.guests.commands import XML, put
 
 NOTE = "graphics vnc: reached by virtctl vnc, without its port or password"
 
@@ -19,7 +19,7 @@ NOTE = "graphics vnc: reached by virtctl vnc, without its port or password"
 @pytest.fixture
 def cluster(guest_cluster, monkeypatch):
     """A cluster with the guest web1; the folder is on this machine."""
-    assert run(guest_cluster, "add", "/root/web1.xml") == 0
+    put(guest_cluster, "add", "/root/web1.xml")
     real = Host()
     for name in ("exists", "list_names", "write", "remove"):
         monkeypatch.setattr(guest_cluster, name, getattr(real, name))

@@ -1,17 +1,20 @@
-"""What the tests of the verbs of kvmha guest have: a cluster and its libvirts, in memory."""
+"""What the tests of the verbs of kvmha guest have: a fixed CIB, and libvirts in memory."""
 
 from __future__ import annotations
 
 import pytest
 
-from tests.unit.guests.cluster_in_memory import XML, ClusterInMemory
+from tests.unit.fixed_cib import (
+    FixedCib,
+)
+from tests.unit.guests.commands import XML
 from tests.unit.guests.libvirt_in_memory import libvirts  # noqa: F401
 
 
 @pytest.fixture
 def guest_cluster(libvirts):  # noqa: F811
     """A cluster whose other node has everything."""
-    host = ClusterInMemory()
+    host = FixedCib()
     host.files |= {
         "/root/web1.xml": XML.encode(),
         "/srv/web1.qcow2": b"QFI",

@@ -14,7 +14,7 @@ from kvmha.status import guest_waits
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import difference, guest_order, guest_part
 from tests.fakes import FakeHost
-from tests.unit.guests.cluster_in_memory import run
+from tests.unit.guests.commands import put, take_out
 
 DESCRIPTION = """\
 cluster: demo
@@ -79,21 +79,23 @@ def test_a_backup_knows_the_field_from_the_resource_alone():
         assert set(stored_fields.parse_resource(part, name).fields["after"]) == set(named)
 
 
-@pytest.mark.parametrize("argv", [("set", "web1", "after="), ("remove", "db1")])
-def test_nothing_is_left_of_it_in_a_cluster_without_a_description(guest_cluster, argv):
-    assert run(guest_cluster, "add", "/root/web1.xml") == 0
-    assert run(guest_cluster, "set", "web1", "after=db1") == 0
-    assert run(guest_cluster, "set", "web1", "priority=5") == 0
+@pytest.mark.parametrize(
+    "end", [lambda host: put(host, "set", "web1", "after="), lambda host: take_out(host, "db1")], ids=["set", "remove"]
+)
+def test_nothing_is_left_of_it_in_a_cluster_without_a_description(guest_cluster, end):
+    put(guest_cluster, "add", "/root/web1.xml")
+    put(guest_cluster, "set", "web1", "after=db1")
+    put(guest_cluster, "set", "web1", "priority=5")
     assert guest_order.read_after(guest_cluster.configuration)["web1"] == ("db1",)
     assert guest_cluster.root.xpath("//op[@name='start']/@description") == ["kvmha-after"]
-    assert run(guest_cluster, *argv) == 0
+    end(guest_cluster)
     left = cib.format_tree(guest_cluster.root.find("configuration"))
     assert ("-after" in left, "-stops-before" in left) == (False, False)
 
 
 def test_the_order_of_an_earlier_version_goes_when_the_field_is_set_anew(guest_cluster):
-    assert run(guest_cluster, "add", "/root/web1.xml") == 0
-    assert run(guest_cluster, "set", "web1", "after=db1") == 0
+    put(guest_cluster, "add", "/root/web1.xml")
+    put(guest_cluster, "set", "web1", "after=db1")
     written = guest_cluster.configuration.orders
     constraints = guest_cluster.root.find("configuration/constraints")
     constraints.remove(constraints.find("*[@id='web1-stops-before-db1']"))
@@ -101,7 +103,8 @@ def test_the_order_of_an_earlier_version_goes_when_the_field_is_set_anew(guest_c
     order.set("first-action", "start")
     del order.attrib["symmetrical"]
     assert guest_cluster.configuration.orders != written
-    assert [run(guest_cluster, "set", "web1", field) for field in ("after=", "after=db1")] == [0, 0]
+    for field in ("after=", "after=db1"):
+        put(guest_cluster, "set", "web1", field)
     assert guest_cluster.configuration.orders == written
 
 

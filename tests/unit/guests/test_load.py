@@ -8,7 +8,7 @@ import pytest
 
 from kvmha.guests import console, load
 from kvmha.tools.libvirt.statistics import parse
-from tests.unit.guests.cluster_in_memory import run
+from tests.unit.guests.commands import run
 from tests.unit.tools.libvirt.test_statistics import ANSWER
 
 

@@ -14,7 +14,10 @@ from kvmha.host import ending_with_us
 from kvmha.tools.pacemaker.crm_mon import ClusterStatus, ResourceStatus
 from kvmha.tools.qemu import qemu_img
 from tests.fakes import FakeHost
-from tests.unit.guests.cluster_in_memory import CLUSTER, XML
+from tests.unit.fixed_cib import (
+    CLUSTER,
+)
+from tests.unit.guests.commands import XML
 
 IMAGE, DEVICE = "/img/debian.qcow2", "/dev/drbd7"
 

@@ -8,7 +8,10 @@ from kvmha.admission.author import Author
 from kvmha.changes import change, resource_change
 from kvmha.description import cluster_yaml, render
 from kvmha.tools.pacemaker import cib
-from tests.unit.guests.cluster_in_memory import UUID, ClusterInMemory
+from tests.unit.fixed_cib import (
+    FixedCib,
+)
+from tests.unit.guests.commands import UUID
 
 DESCRIPTION = """\
 cluster: demo
@@ -34,7 +37,7 @@ def definition(source):
 def test_a_guest_stays_tied_to_a_disk_until_that_is_released(guests, form, needed):
     head, old, new = f"{DESCRIPTION}replication: {{primary: {form}}}\n", needed.format("old"), needed.format("new")
     bare, described = (cluster_yaml.parse(head + text, "cluster.yaml") for text in ("", guests))
-    cluster = ClusterInMemory(render.render_cib(bare))
+    cluster = FixedCib(render.render_cib(bare))
     root = cluster.root
 
     def store(source, released):
@@ -58,7 +61,7 @@ def test_a_guest_on_drbd_waits_for_no_locks_although_the_description_leaves_its_
     bare, described = (
         cluster_yaml.parse(DESCRIPTION + text, "cluster.yaml") for text in ("", "guests: [{name: web1}]")
     )
-    cluster = ClusterInMemory(render.render_cib(bare))
+    cluster = FixedCib(render.render_cib(bare))
     second = definition("/dev/drbd2").replace("web1", "web2").replace(UUID[:8], "0badc0de")
     for description, xml in ((bare, definition("/dev/drbd1")), (described, second)):
         document = cib.load(cib.format_tree(cluster.root))

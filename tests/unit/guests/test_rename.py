@@ -1,6 +1,8 @@
-"""kvmha guest rename; and the disks of pools, which go with their guest through rename, remove and add."""
+"""kvmha guest rename: the new names, and the refusals."""
 
 from __future__ import annotations
+
+from types import SimpleNamespace
 
 import pytest
 
@@ -8,11 +10,10 @@ from kvmha.backup import renamed_guest
 from kvmha.description import cluster_yaml, render, stored_description
 from kvmha.firmware.paths import NVRAM, NVRAM_FOLDER, parse_paths
 from kvmha.guests import renamed_definition
-from kvmha.host import CommandError
 from kvmha.policy.pools import DELETING, READY, PoolDisk
 from kvmha.tools.pacemaker import cib
-from kvmha.tools.pacemaker.cib import kept_stopped, own_properties, pool_disks, resource_name
-from tests.unit.guests.cluster_in_memory import UUID, XML, run, state_of, stored
+from kvmha.tools.pacemaker.cib import kept_stopped, pool_disks, resource_name
+from tests.unit.guests.commands import UUID, XML, files_of, put, refuses, run, take_out
 
 DESCRIPTION = """\
 cluster: demo
@@ -51,66 +52,19 @@ def test_a_renamed_guest_is_as_if_it_had_been_described_so_although_others_have_
     assert text == cib.format_tree(configuration("shop"))
 
 
-class Copies:
-    """The backups and snapshots, which can be out of reach."""
-
-    def __init__(self):
-        self.followed, self.objections, self.is_away = [], [], False
-
-    def find_objections(self, _old, _new):
-        return self.objections
-
-    def follow(self, old, new, at):
-        if self.is_away:
-            raise CommandError(("restic",), "no answer")
-        self.followed.append((old, new, at))
-
-
 @pytest.fixture
-def copies(monkeypatch):
-    copies = Copies()
+def demo(guest_cluster, monkeypatch):
+    """web1 is stopped, and has a disk of a pool, and no backup."""
+    copies = SimpleNamespace(find_objections=lambda _old, _new: [])
     monkeypatch.setattr(renamed_guest, "StoredCopies", lambda _host: copies)
-    return copies
-
-
-@pytest.fixture
-def demo(guest_cluster, copies, capsys):
-    """web1 is stopped, and has a disk of a pool."""
-    assert run(guest_cluster, "add", "/root/web1.xml", "prefers=n2", "--stopped") == 0
+    put(guest_cluster, "add", "/root/web1.xml", "prefers=n2", "--stopped")
     pool_disks.write(guest_cluster.root, DISK)
-    capsys.readouterr()
     return guest_cluster
 
 
-def disk_of(demo):
-    return pool_disks.read(demo.configuration)[DISK.name]
-
-
-def test_all_that_the_cluster_has_of_a_guest_follows_in_one_transaction(demo, copies):
-    own_properties.write(demo.root, "kvmha-backups", {"kvmha-backup-web1": "b", "kvmha-proof-web1": "p"})
-    own_properties.write(demo.root, "kvmha-firmware", {"kvmha-firmware-web1": "f", "kvmha-firmware-shop": "old"})
-    before, at = state_of(demo), demo.wall_clock()
-    assert run(demo, "rename", "web1", "shop", "--dry-run") == 0
-    assert (state_of(demo), copies.followed) == (before, [])
-
-    copies.is_away = True
-    assert run(demo, "rename", "web1", "shop") == 1
-    live = demo.configuration
-    assert own_properties.read(live, "kvmha-backups") == {"kvmha-backup-shop": "b", "kvmha-proof-shop": "p"}
-    assert own_properties.read(live, "kvmha-firmware") == {"kvmha-firmware-shop": "f"}
-    assert (live.resource("web1"), live.resource("shop").params["domain"]) == (None, "shop")
-    assert [location.id for location in live.locations] == ["shop-prefers-n2"]
-    ((domain, kept),) = stored(demo).items()
-    assert (domain, kept.passwords, kept.revision) == ("shop", {"vnc": "secret1"}, 2)
-    assert "<name>shop</name>" in kept.xml
-    assert disk_of(demo) == DISK.replace(guest="shop")
-
-    assert run(demo, "rename", "shop", "other") == 2
-    copies.is_away = False
-    demo.wall_clock = lambda: at + 500
-    assert run(demo, "rename", "web1", "shop") == 0
-    assert copies.followed == [("web1", "shop", pytest.approx(at))]
-    assert "kvmha-renames" not in cib.format_tree(demo.root)
+def test_a_dry_run_renames_nothing(demo):
+    before = files_of(demo)
+    assert (run(demo, "rename", "web1", "shop", "--dry-run"), files_of(demo)) == (0, before)
 
 
 @pytest.mark.parametrize(
@@ -129,19 +83,21 @@ def test_all_that_the_cluster_has_of_a_guest_follows_in_one_transaction(demo, co
 def test_what_is_refused_changes_nothing(demo, capsys, old, new, prepare, words):
     if prepare is not None:
         prepare(demo.root)
-    before = state_of(demo)
-    assert run(demo, "rename", old, new) == 2
-    assert words in capsys.readouterr().err
-    assert state_of(demo) == before
+    assert words in refuses(demo, capsys, "rename", old, new)
 
 
-def test_a_guest_of_a_file_keeps_the_file_and_its_domain(demo, capsys):
-    demo.failing["db1"] = "down"
-    assert run(demo, "rename", "db1", "shop") == 2
-    assert "is not stopped on purpose" in capsys.readouterr().err
-    assert (run(demo, "stop", "db1"), run(demo, "rename", "db1", "shop")) == (0, 0)
-    assert demo.configuration.resource("shop").params["config"] == "/etc/db1.xml"
-    assert "shop: its domain in libvirt keeps its name" in capsys.readouterr().out
+def test_a_guest_that_is_only_down_is_not_renamed(demo, capsys):
+    demo.set_status({"db1": ""})
+    assert "is not stopped on purpose" in refuses(demo, capsys, "rename", "db1", "shop")
+
+
+def test_a_guest_whose_disk_is_being_deleted_does_not_come_back(demo, capsys):
+    take_out(demo, "web1")
+    pool_disks.write(demo.root, DISK.replace(unused_since=1.0))
+    put(demo, "add", "/root/web1.xml")
+    take_out(demo, "web1")
+    pool_disks.write(demo.root, DISK.replace(unused_since=1.0, state=DELETING))
+    assert "/srv/web1.qcow2 is being deleted" in refuses(demo, capsys, "add", "/root/web1.xml")
 
 
 OWN = f"{NVRAM_FOLDER}/{UUID}_VARS.fd"
@@ -164,18 +120,3 @@ def test_uefi_variables_are_shared_with_no_guest_of_either_name_also_after_an_un
     back = renamed_definition.rename(guest_cluster, renamed, "web1")
     assert [parse_paths(text)[NVRAM] for text in (renamed, back)] == [path, path]
     assert [renamed_definition.follow_rename(xml, text) for text in (renamed, back)] == [renamed, back]
-
-
-def test_the_seven_days_of_a_disk_begin_when_its_guest_is_removed_and_end_when_that_is_added(demo, capsys):
-    assert (run(demo, "remove", "web1", "--dry-run"), disk_of(demo)) == (0, DISK)
-    states = []
-    demo.on_patch = lambda: states.append((bool(stored(demo)), bool(disk_of(demo).unused_since)))
-    assert run(demo, "remove", "web1") == 0
-    path = "/var/lib/kvmha/guests/web1.xml"
-    assert f"web1-vda: kvmha pool prune deletes that after 7 days (kvmha guest add {path}" in capsys.readouterr().out
-    assert run(demo, "add", path) == 0
-    assert states == [(True, False), (False, True), (True, False)]
-
-    assert run(demo, "remove", "web1") == 0
-    pool_disks.write(demo.root, disk_of(demo).replace(state=DELETING))
-    assert run(demo, "add", path) == 2

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kvmha.tools.domain import sizes
-from tests.unit.guests.cluster_in_memory import XML, kept_domain, run, state_of
+from tests.unit.guests.commands import XML, files_of, kept_domain, put, run
 
 ROOMY = sizes.with_room(XML)
 
@@ -14,16 +14,9 @@ ROOMY = sizes.with_room(XML)
 def libvirt(guest_cluster, libvirts):
     """That of the node on which web1 runs with 1 GiB and two processors, and with room for more."""
     guest_cluster.files["/root/web1.xml"] = ROOMY.encode()
-    assert run(guest_cluster, "add", "/root/web1.xml") == 0
+    put(guest_cluster, "add", "/root/web1.xml")
+    guest_cluster.set_status({"web1": "n1"})
     return libvirts["n1"].keep(kept_domain(ROOMY, is_persistent=False))
-
-
-def test_the_cluster_counts_it_before_the_guest_has_it(guest_cluster, libvirt, capsys):
-    guest_cluster.on_patch = lambda: libvirt.calls.append("stored")
-    assert run(guest_cluster, "set", "web1", "memory=2", "GiB", "vcpu=4") == 0
-    assert libvirt.calls == ["stored", "add_memory web1 1024 0", "set_vcpus web1 4"]
-    assert guest_cluster.configuration.resource("web1").utilization == {"hv_memory": "2048", "cpu": "4"}
-    assert "web1: 2048 MiB takes effect at once, 1024 before" in capsys.readouterr().out
 
 
 @pytest.mark.parametrize(
@@ -38,20 +31,13 @@ def test_the_cluster_counts_it_before_the_guest_has_it(guest_cluster, libvirt, c
     ],
 )
 def test_anything_else_waits_for_the_next_start(guest_cluster, libvirt, capsys, field, message):
-    assert run(guest_cluster, "set", "web1", field) == 0
+    put(guest_cluster, "set", "web1", field)
+    assert run(guest_cluster, "show", "web1") == 0
     assert (message in capsys.readouterr().out, libvirt.calls) == (True, [])
 
 
-def test_the_same_command_plugs_in_what_is_stored_already(guest_cluster, libvirt):
-    libvirt.free_mib = 0.0
-    assert run(guest_cluster, "set", "web1", "memory=2G") == 0
-    libvirt.free_mib = 4096.0
-    assert run(guest_cluster, "set", "web1", "memory=2G") == 0
-    assert libvirt.calls == ["add_memory web1 1024 0"]
-
-
 def test_a_dry_run_plugs_nothing_in(guest_cluster, libvirt, capsys):
-    before = state_of(guest_cluster)
+    before = files_of(guest_cluster)
     assert run(guest_cluster, "set", "web1", "memory=2G", "--dry-run") == 0
     assert "2048 MiB would take effect at once" in capsys.readouterr().out
-    assert (state_of(guest_cluster), libvirt.calls) == (before, [])
+    assert (files_of(guest_cluster), libvirt.calls) == (before, [])

@@ -17,7 +17,9 @@ from kvmha.operations import claims, tasks
 from kvmha.operations.frame import UnfinishedError, operate
 from kvmha.policy.claims import CHANGE, CONTROL, DRAIN, MIGRATE, READ, STOP
 from kvmha.tools.pacemaker import cib
-from tests.unit.guests.cluster_in_memory import ClusterInMemory
+from tests.unit.fixed_cib import (
+    WritableCib,
+)
 
 
 class Machine(Host):
@@ -122,7 +124,7 @@ def test_a_refusal_says_that_nothing_was_changed_only_if_that_is_so(host):
 
 
 def test_a_transaction_of_a_step_is_a_change():
-    cluster = ClusterInMemory()
+    cluster = WritableCib()
 
     def then(_operation):
         with operate(cluster, "step", "web1"):

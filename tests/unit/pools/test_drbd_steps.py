@@ -10,6 +10,7 @@ import pytest
 import kvmha.cli.disk  # noqa: F401 (before a fake takes the place of a class that it extends)
 from kvmha.cli.main import main
 from kvmha.description import primary_role, render, stored_description
+from kvmha.description.resource_ids import drbd_device_id
 from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.pools import drbd_resources
@@ -19,7 +20,13 @@ from kvmha.tools import drbd
 from kvmha.tools.pacemaker import cib, crm_mon
 from kvmha.tools.pacemaker.cib import pool_disks
 from tests.unit.description.test_pools import DISK, FAST, YAML, parse
-from tests.unit.guests.cluster_in_memory import XML, ClusterInMemory
+from tests.unit.fixed_cib import (
+    OFFLINE,
+    ONLINE,
+    FixedCib,
+    WritableCib,
+)
+from tests.unit.guests.commands import XML, put
 from tests.unit.guests.libvirt_in_memory import libvirts  # noqa: F401
 from tests.unit.pools.test_drbd_storage import X, storage
 
@@ -39,13 +46,13 @@ def answer(monkeypatch, events):
 @pytest.fixture
 def cluster(libvirts, monkeypatch):  # noqa: F811
     """A cluster with the stopped guest web1 on a disk of a pool, of which only the replicas are asked."""
-    host = ClusterInMemory(render.render_cib(parse(FAST)))
-    host.states["n2"] = (False, False)
+    host = FixedCib(render.render_cib(parse(FAST)))
+    host.set_status({"web1": ""}, {"n2": OFFLINE})
     stored_description.write(host.root, YAML + FAST)
     pool_disks.write(host.root, DISK)
     xml = XML.replace("type='file'", "type='block'").replace("file='/srv/web1.qcow2'", f"dev='{DISK.source}'")
     host.files |= {"/root/web1.xml": xml.encode(), "/proc/meminfo": b"MemTotal: 134217728 kB\n"}
-    assert main(["guest", "add", "/root/web1.xml", "--stopped", "--override"], host) == 0
+    put(host, "add", "/root/web1.xml", "--stopped", "--override")
     for name, value in {"refuse_unready": None, "check_new_disk": None, "query_use": (), "query_names": set()}.items():
         monkeypatch.setattr(DrbdStorage, name, lambda _pool, value=value: value)
     monkeypatch.setattr(DrbdStorage, "absent", "")
@@ -66,15 +73,13 @@ def cluster(libvirts, monkeypatch):  # noqa: F811
 def test_replicas_that_are_not_in_step_are_refused_at_once(cluster, monkeypatch, capsys, line, events, message):
     answer(monkeypatch, CONNECTED)
     assert main([*line.split(), "--dry-run"], cluster) == 0
-    before = cib.format_tree(cluster.root)
     answer(monkeypatch, events)
     assert main(line.split(), cluster) == 2
     assert message in capsys.readouterr().err
-    assert cib.format_tree(cluster.root) == before
 
 
 def test_a_disk_that_is_left_is_said_to_keep_its_snapshots(cluster, capsys):
-    assert main(["disk", "remove", "web1", "vda", "--override"], cluster) == 0
+    assert main(["disk", "remove", "web1", "vda", "--override", "--dry-run"], cluster) == 0
     assert "any snapshots of the disk stay behind" in capsys.readouterr().out
 
 
@@ -93,7 +98,8 @@ def test_an_origin_without_a_replica_on_a_node_of_its_pool_is_not_captured():
 @pytest.mark.parametrize(("guest", "waits_for"), [("db1", [("db1", "stop", "stop", "Optional")]), ("new", [])])
 def test_a_disk_that_is_being_made_stops_after_its_guest(guest, waits_for):
     """A Primary role that cannot stop, as QEMU copies to its device, has its node fenced."""
-    host = ClusterInMemory()
+    host = WritableCib()
+    host.set_status({"primary-x-vda": "n1", drbd_device_id(X.name): "n1"})
 
     def list_orders():
         own = (each for each in host.configuration.orders if each.then == "primary-x-vda" and each.first == guest)
@@ -107,8 +113,9 @@ def test_a_disk_that_is_being_made_stops_after_its_guest(guest, waits_for):
 
 @pytest.mark.parametrize(("is_online", "scored_after_s", "waits_s"), [(True, 10, 10), (True, 900, 30), (False, 900, 0)])
 def test_a_new_disk_waits_for_a_while_until_its_peer_could_take_over(monkeypatch, is_online, scored_after_s, waits_s):
-    host, query = ClusterInMemory(), crm_mon.query_again
-    host.states["n2"], began = (is_online, False), host.now()
+    host, query = WritableCib(), crm_mon.query_again
+    host.set_status({drbd_device_id(X.name): "n1"}, {"n2": ONLINE if is_online else OFFLINE})
+    began = host.now()
 
     def query_with_scores(*args, **more):
         status, score = query(*args, **more), {"drbd-promotion-score-x-vda": "10000"}

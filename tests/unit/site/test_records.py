@@ -17,7 +17,11 @@ from kvmha.tools.pacemaker.cib import own_properties, site_records
 from kvmha.tools.pacemaker.cib_names import CIB_FILE
 from tests.fakes import FakeHost
 from tests.unit.backup.test_cluster_records import DESCRIPTION
-from tests.unit.guests.cluster_in_memory import CLUSTER, ClusterInMemory
+from tests.unit.fixed_cib import (
+    CLUSTER,
+    FixedCib,
+    WritableCib,
+)
 
 WEB1 = '<primitive id="web1" class="ocf" provider="kvmha" type="VirtualDomain"/>'
 TAKEN = [Taken(guest=name, uuid=name, turn=7) for name in ("db1", "web1")]
@@ -26,7 +30,7 @@ TAKEN = [Taken(guest=name, uuid=name, turn=7) for name in ("db1", "web1")]
 @pytest.fixture
 def damaged(mocker):
     """Return a home with db1 and web1, of which db1 has a damaged record."""
-    host = ClusterInMemory(CLUSTER.replace("<resources>", f"<resources>{WEB1}"))
+    host = WritableCib(CLUSTER.replace("<resources>", f"<resources>{WEB1}"))
     stored_description.write(host.root, DESCRIPTION + "site: {standby: lyon, hosts: [b1]}\n")
     own_properties.write(host.root, absences.BLOCK, {f"{absences.PREFIX}db1": "{"})
     mocker.patch.object(home_cluster, "read_definition", return_value="")
@@ -53,7 +57,7 @@ def test_no_step_of_a_switch_takes_a_damaged_record_for_an_empty_one(damaged):
 
 @pytest.mark.parametrize("is_running", [True, False])
 def test_a_removal_from_a_named_repository_knows_the_replicas_of_this_cluster(mocker, is_running):
-    host, replica = ClusterInMemory(), Replica(guest="web1", uuid="u", backup="ab12")
+    host, replica = FixedCib(), Replica(guest="web1", uuid="u", backup="ab12")
     assert removal.read_pulled(host, has_cluster=False) == {}
     site_records.write(host.root, SiteState(replicas={"web1": replica}))
     host.write(CIB_FILE, CLUSTER if is_running else cib.format_tree(host.root))
@@ -63,7 +67,7 @@ def test_a_removal_from_a_named_repository_knows_the_replicas_of_this_cluster(mo
 
 
 def test_such_a_removal_is_refused_while_a_record_is_damaged():
-    host = ClusterInMemory()
+    host = FixedCib()
     own_properties.write(host.root, site_records.BLOCK, {"kvmha-replica-web1": "{"})
     host.write(CIB_FILE, CLUSTER)
     with pytest.raises(UserError, match="cannot tell which backups the replicas need"):

@@ -13,7 +13,7 @@ from kvmha.resources.virtual_domain import VirtualDomain, start_wait
 from kvmha.tools.pacemaker import cib, crm_mon
 from kvmha.tools.pacemaker.cib import editor, kept_stopped, target_role
 from tests.fakes import REFUSES
-from tests.unit.guests.cluster_in_memory import ClusterInMemory
+from tests.unit.fixed_cib import format_status
 from tests.unit.resources.virtual_domain.calls import CONFIG, OTHER, UUID, call, reason
 
 PROBE, OWN_PROBE = "/etc/kvmha/probes/db1", "/etc/kvmha/probes/web1"
@@ -34,11 +34,11 @@ class World:
     """web1 on n1, after a db1 that runs there and does not answer yet."""
 
     def __init__(self, host, libvirt):
-        self.host, self.libvirt, self.cluster = host, libvirt, ClusterInMemory(CIB)
+        self.host, self.libvirt, self.root = host, libvirt, cib.parse_tree(CIB)
         self.is_answering, self.is_watched, self.watchers, self.published = False, False, 0, []
         host.files[PROBE] = b""
-        host.commands[cib.query_argv()] = lambda: cib.format_tree(self.cluster.root)
-        host.commands[crm_mon.ARGV] = self.cluster._crm_mon
+        host.commands[cib.query_argv()] = lambda: cib.format_tree(self.root)
+        host.commands[crm_mon.ARGV] = format_status({"db1": "n1", "web1": "n1"})
         host.commands[PROBE,] = lambda: (int(not self.is_answering), "", "")
         host.commands[(*ATTRIBUTE, "--delete")] = lambda: self.published.append("")
         host.commands[(*ATTRIBUTE, "--update", "1000 db1")] = lambda: self.published.append("db1")
@@ -72,7 +72,7 @@ class World:
         self.is_answering = True
 
     def remove_service(self):
-        editor.remove(editor.require_element(self.cluster.root, "db1-s"))
+        editor.remove(editor.require_element(self.root, "db1-s"))
         return self.libvirt.run_guest("db1", OTHER, pid=99)
 
     @property
@@ -114,9 +114,9 @@ def test_it_waits_for_five_minutes_at_most(world, log):
     [
         World.answer,
         World.remove_service,
-        lambda world: target_role.write(world.cluster.root, "db1", "Stopped"),
-        lambda world: kept_stopped.stop_resources(world.cluster.root, ["db1"], note="site:west"),
-        lambda world: editor.remove(editor.require_element(world.cluster.root, "web1-after-db1")),
+        lambda world: target_role.write(world.root, "db1", "Stopped"),
+        lambda world: kept_stopped.stop_resources(world.root, ["db1"], note="site:west"),
+        lambda world: editor.remove(editor.require_element(world.root, "web1-after-db1")),
     ],
     ids=["answers", "runs without a service", "stopped on purpose", "at the other site", "no longer named"],
 )
@@ -136,7 +136,7 @@ def test_a_guest_without_the_field_asks_nobody(world):
 
 def test_a_guest_that_has_no_node_yet_is_waited_for(world):
     world.answer()
-    world.cluster.failing["db1"] = "no room"
+    world.host.commands[crm_mon.ARGV] = format_status({"db1": "", "web1": "n1"})
     assert world.start() == PAUSED
 
 
@@ -155,7 +155,7 @@ def test_a_guest_agent_is_waited_for_after_a_recent_start(world, monkeypatch, ch
     monkeypatch.setattr(type(world.libvirt), "live_definition", lambda *_arguments: xml)
     history = f'<lrm_resource id="db1"><lrm_rsc_op operation="start" last-rc-change="{started_at}"/></lrm_resource>'
     status = f"<status><node_state><lrm><lrm_resources>{history}</lrm_resources></lrm></node_state></status>"
-    world.host.commands[cib.query_argv()] = cib.format_tree(world.cluster.root).replace("<status/>", status)
+    world.host.commands[cib.query_argv()] = cib.format_tree(world.root).replace("<status/>", status)
     assert world.start() == state
 
 
