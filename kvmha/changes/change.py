@@ -171,6 +171,8 @@ def plan_update(
     complete = describe_cluster(host, live, described, name, assignments)
     own = _find_guest(complete, name)
     assert own is not None, "it is a resource"
+    own = live_description.with_live_sizes(own, live)
+    complete = resource_change.with_guest(complete, own)
     # A guest whose size the cluster does not know stays so.
     own = own.replace(
         memory=new.memory_mib if own.memory is not None else None, vcpu=new.vcpus if own.vcpu is not None else None

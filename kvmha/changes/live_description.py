@@ -65,6 +65,15 @@ def with_live_fields(guest: Guest, live: Cib, places: Iterable[tuple[str, ...]])
     return guest
 
 
+def with_live_sizes(guest: Guest, live: Cib) -> Guest:
+    """Return a described guest with the memory and vcpu that its resource counts, where it leaves them out."""
+    resource = live.resource(guest.name)
+    if resource is None:
+        return guest
+    now = _guest(live, resource, guest.disks)
+    return guest.replace(memory=guest.memory or now.memory, vcpu=guest.vcpu or now.vcpu)
+
+
 def describe(host: Host, live: Cib) -> ClusterDescription:
     """Return a running cluster as far as guests depend on it; migrations go the way that most of its guests go."""
     values = {**defaults(CLUSTER), "cluster": live.properties.get("cluster-name", ""), "nodes": ()}
