@@ -579,6 +579,14 @@ change-waits-for-fencing:
   tests:
     - unit/cli/test_guest.py::test_nothing_is_changed_without_quorum_or_before_a_fencing
 
+change-counts-size:
+  harm: a guest has grown, and the cluster promises room that its nodes do not have
+  file: changes/change.py
+  text: 'own = live_description.with_live_sizes(own, live)'
+  instead: 'pass'
+  tests:
+    - unit/cli/test_guest_set.py::test_the_cluster_counts_a_new_size_that_the_description_leaves_out
+
 change-disturbs-others:
   harm: the change of one guest restarts or stops another
   file: changes/guest_store.py
