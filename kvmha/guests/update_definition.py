@@ -7,7 +7,7 @@ import os
 import shlex
 
 from kvmha.admission import definition, safety
-from kvmha.changes import change
+from kvmha.changes import change, guest_processor
 from kvmha.changes.guest_store import claim_guests, query_cluster
 from kvmha.changes.machine_fields import join_units, parse_memory, parse_vcpus
 from kvmha.errors import UserError
@@ -81,14 +81,15 @@ def _query_update(host: Host, name: str, *, is_changed: bool) -> Update:
 
 
 def set_values(host: Host, name: str, changes: Sequence[str], options: ChangeOptions) -> Update:
-    """Change sizes, fields, and what virt-xml can change."""
+    """Change sizes, processor, machine type, fields, and what virt-xml can change."""
     start = next((number for number, text in enumerate(changes) if text.startswith("-")), len(changes))
     assignments, virt_options = changes[:start], changes[start:]
     if not changes:
         raise UserError(f"{name}: nothing to set (expected memory=4G, vcpu=4, or -- and options of virt-xml)")
     pairs = [(assignment, *assignment.partition("=")[::2]) for assignment in join_units(assignments)]
     values = {field: value for _assignment, field, value in pairs if field in SIZES}
-    fields = [assignment for assignment, field, _value in pairs if field not in SIZES]
+    processor = {field: value for _assignment, field, value in pairs if field in guest_processor.FIELDS}
+    fields = [assignment for assignment, field, _value in pairs if field not in (*SIZES, *processor)]
     foreign = [option for option in virt_options if option.partition("=")[0] in virt_xml.DOMAIN_OPTIONS]
     if foreign or (virt_options and not virt_options[0].startswith("--")):
         raise UserError(
@@ -98,6 +99,7 @@ def set_values(host: Host, name: str, changes: Sequence[str], options: ChangeOpt
     details = " ".join((*(field for _assignment, field, _value in pairs), *virt_options[:1])).partition("=")[0]
     with claim_guests(host, options, name, kind=CONTROL, details=details) as (operation, store):
         xml = set_sizes(name, change.read_kept_text(store.live, name), values)
+        xml = guest_processor.set_values(store, name, xml, processor, fields)
         xml = virt_xml.change(host, xml, virt_options) if virt_options else xml
         update = store_definition(operation, store, name, xml, source=name, assignments=fields)
         if not values or not update.guest.node:

@@ -1761,3 +1761,11 @@ rest-ends-with-its-life:
   instead: 'known.is_resting and '
   tests:
     - sim/test_moves_on_drbd.py::test_so_does_it_in_a_split_brain_where_it_has_run_until_that_node_reboots
+
+passthrough-unequal:
+  harm: a guest with its host's own processor migrates to a poorer one, and dies of an instruction there
+  file: policy/processors.py
+  text: 'else here - {NEVER_MIGRATES}'
+  instead: 'else set()'
+  tests:
+    - unit/policy/test_processors.py::test_only_what_the_source_has_and_the_target_lacks_counts

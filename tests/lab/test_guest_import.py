@@ -12,6 +12,8 @@ import pytest
 
 from kvmha.firmware import copies
 from kvmha.lab.guest import CPU_MODEL, ODD_KIB, ODD_MEMORY
+from kvmha.policy.processors import Cpu
+from kvmha.tools.domain.processor import set_cpu
 from kvmha.tools.domain.slot_numbers import NAMESPACE
 from tests import foreign_guests
 from tests.foreign_guests import CONF, FIRMWARE, MAC, OVF, UUID, VMX, qemu_img, to_vmdk, write_ova, write_raw
@@ -151,7 +153,7 @@ def fit_for_emulation(cluster, folder, name):
     xml = kvmha(cluster, "n1", "guest", "show", name, "--xml").out
     if 'type="kvm"' in xml:
         return
-    xml = xml.replace('<cpu mode="host-model" />', f"<cpu check='none'><model>{CPU_MODEL}</model></cpu>")
+    xml = set_cpu(xml, Cpu(model=CPU_MODEL))
     odd = ODD_MEMORY.format(kib=256 * 1024 + ODD_KIB)
     if NAMESPACE in xml:
         xml = xml.replace("</qemu:commandline>", odd.replace("<qemu:commandline>", ""))

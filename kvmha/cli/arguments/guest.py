@@ -193,9 +193,9 @@ def _add_changes(verbs: Any) -> tuple[argparse.ArgumentParser, ...]:
         "set",
         help="change a guest's memory, processors or other settings",
         description="Change a guest. memory (such as 4G; a bare number is MiB) and vcpu change its definition: at once "
-        "where they grow and it has room for that, otherwise from its next start on; "
-        "other fields are those of guests[] in cluster.yaml. Options after -- are those of virt-xml: kvmha guest set "
-        "web1 -- --add-device --disk /srv/data.qcow2",
+        "where they grow and it has room for that, otherwise from its next start on. cpu and machine, as for create, "
+        "change it from its next start on; other fields are those of guests[] in cluster.yaml. Options after -- are "
+        "those of virt-xml: kvmha guest set web1 -- --add-device --disk /srv/data.qcow2",
     )
     setter.add_argument("guest", metavar="GUEST")
     setter.add_argument("changes", metavar="field=value", nargs="*")

@@ -17,6 +17,7 @@ import pytest
 from kvmha.drill.node_observer import NodeObserver
 from kvmha.host import Host
 from kvmha.policy.guest import GuestIdentity
+from kvmha.policy.processors import Cpu
 from kvmha.tools.domain.disk_elements import find_mirror
 from kvmha.tools.libvirt import Libvirt, connection, domain_log
 from kvmha.tools.libvirt.disk_changes import DiskChanges
@@ -25,7 +26,7 @@ from kvmha.tools.qemu import qemu_nbd, qemu_process
 from tests import private_libvirt
 from tests.sim.contract.test_qemu_img import Images
 from tests.sim.contract.two_hosts import assert_same, attempt, run_played
-from tests.sim.tools import images, qemu
+from tests.sim.tools import images, libvirt_processors, qemu
 from tests.sim.tools.libvirt_constants import CONSTANTS
 from tests.sim.tools.shell_agent import PATH as SHELL_AGENT
 from tests.sim.tools.shell_agent import SETTINGS
@@ -202,6 +203,12 @@ def nodes_and_files(bench):
     for name in ("networkLookupByName", "storagePoolLookupByName", "nwfilterLookupByName"):
         yield name, ask(getattr(daemon, name), "none")
     yield "node", daemon.getLibVersion(), "lo" in product.links(), product.free_pages_mib((2048,))
+    yield "models", {name: sorted(product.list_model_features(name)) for name in libvirt_processors.MODELS}
+    own = product.processor("qemu")
+    yield "processor", own.machines, set(libvirt_processors.MODELS) <= set(own.models), "sse2" in own.features
+    older = Cpu(model="Nehalem", vendor="Intel", required=("hypervisor",))
+    yield "baseline", product.baseline("qemu", (older.replace(model="Westmere"), older))
+    yield "two vendors", attempt(product.baseline, "qemu", (older, Cpu(model="qemu64", vendor="AMD")))
     yield "no folder", product.read_folder(os.path.dirname(path)), product.read_file(path, limit=10.0)
     product.write_secret_file(path, b"secret", limit=60.0)
     yield (

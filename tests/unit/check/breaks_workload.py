@@ -6,9 +6,10 @@ from kvmha.policy.cut_networks import CutNetworks
 from kvmha.policy.disk_places import OWN, SHARED
 from kvmha.policy.guest_claims import ADDRESS, ON_NODE, READS, SHARES, WRITES, Claim
 from kvmha.policy.node_facts import REFUSED, STORAGE_SERVER, GuestDefinition, SecretFile, Server, SystemdUnit
+from kvmha.policy.processors import Cpu
 from tests.unit.check.breaks_fencing import location, prop
 from tests.unit.check.breaks_ring import cib, fields
-from tests.unit.check.examples import UNITS, Change
+from tests.unit.check.examples import PROCESSOR, UNITS, Change
 
 DEFAULTS = '      <meta_attributes id="rsc-defaults">\n'
 
@@ -72,6 +73,11 @@ def definitions(**first):
     second = GuestDefinition(path="/etc/kvmha/guests/web2.xml", name="web2", memory_mib=2048, digest="web2-digest",
                         uuid="00000000-0000-0000-0000-000000000002")  # fmt: skip
     return fields(definitions=(GuestDefinition(**{**known, **first}), second))
+
+
+def older_processor(**cpu):
+    """Give n2 a processor without aes, and web1 this one."""
+    return fields(**definitions(cpu=Cpu(**cpu)).fields, guest_processor=PROCESSOR.replace(features=("sse2",)))
 
 
 def cut_network(reason):
@@ -348,6 +354,9 @@ BREAKS = {
     "open-screen": ("three", definitions(open_screens=("vnc",)), definitions(), ()),
     "no-kvm": ("three", fields(has_kvm=False), fields(has_kvm=None), ()),
     "emulated-guest": ("three", definitions(is_emulated=True), definitions(), ()),
+    "cpu-lacking": ("three", older_processor(model="Westmere"), older_processor(model="Nehalem"), ("cpu-unequal",)),
+    "cpu-of-host": ("three", older_processor(mode="host-model"), older_processor(), ("cpu-unequal",)),
+    "cpu-unequal": ("three", older_processor(), definitions(cpu=Cpu(mode="host-passthrough")), ()),
     "autostart": ("three", fields(autostarted=("web1",)), fields(autostarted=("router",)), ()),
     "migration-network": (
         "three",

@@ -10,6 +10,7 @@ from pathlib import Path
 from kvmha.facts import LIVE, facts_from_files
 from kvmha.facts.from_files import ring_facts
 from kvmha.policy.node_facts import GuestDefinition, LinkAddress, NodeFacts, SystemdUnit, Watchdog
+from kvmha.policy.processors import Cpu, NodeProcessor
 from kvmha.record import Record
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.fencing import sbd
@@ -30,6 +31,11 @@ UNITS = (
     ),
     SystemdUnit(name="libvirtd.service", is_installed=True, is_enabled=True),
 )
+
+PROCESSOR = NodeProcessor(
+    kind="kvm", libvirt_version=9_000_000, host_model=Cpu(model="Westmere", vendor="Intel"), features=("aes", "sse2"),
+    models=("Nehalem", "Westmere"), model_features={"Nehalem": ("sse2",), "Westmere": ("aes", "sse2")},
+)  # fmt: skip
 
 
 class Change(Record):
@@ -121,6 +127,7 @@ def _node(name: str, drbd: str, settings: dict[str, str], booth: str) -> NodeFac
         drbd_max_peers={"drbd1": 2} if drbd else {},
         has_libvirt_hook=True,
         has_kvm=True,
+        guest_processor=PROCESSOR,
         booth=booth,
         memory_mib=16384,
         servers=(),

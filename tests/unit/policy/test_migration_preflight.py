@@ -18,6 +18,7 @@ from kvmha.policy.migration_preflight import (
     SchedulerPlacement,
     judge_migration,
 )
+from kvmha.policy.processors import CpuComparison
 
 N1, N2 = ClusterNode(name="n1", is_online=True), ClusterNode(name="n2", is_online=True)
 WELL = PreflightContext(
@@ -28,6 +29,8 @@ WELL = PreflightContext(
     here=LibvirtNode(version=9000000, qemu_version=7002000),
     there=LibvirtNode(version=9000000, qemu_version=7002000, free_mib=8192.0, cpu="identical", has_copy=False),
 )
+
+DEBIAN_13 = {"version": 11003000, "qemu_version": 10000002}
 
 
 def changed(*, guest=None, there=None, here=None, **view):
@@ -85,6 +88,9 @@ def test_where_all_is_well_it_moves_live_and_nothing_is_said():
         (changed(there={"has_copy": True}), REFUSED, "copy-there", "n2: already has a copy of web1"),
         (changed(there={"has_copy": None}), REFUSED, "copy-unknown", "n2: not known whether it already has a copy"),
         (changed(there={"cpu": "incompatible"}), COLD, "cpu-incompatible", "n2: its processor lacks"),
+        (changed(there={"cpu": "superset", "cpu_changes": CpuComparison(adds=("avx2",))}), COLD, "cpu-differs", "avx2"),
+        (changed(there={"cpu_changes": CpuComparison(other_vendor="AMD")}), LIVE, "cpu-vendor", "AMD"),
+        (changed(guest={"has_unlisted_ht": True}, there=DEBIAN_13), COLD, "cpu-ht", "libvirt 11.3.0 takes no guest"),
         (changed(there={"cpu": None}), LIVE, "cpu-unknown", "could not be compared"),
         (changed(there={"machine_missing": "pc-q35-9.1"}), REFUSED, "machine-missing", "pc-q35-9.1"),
         (changed(there={"qemu_version": 6002000}), LIVE, "qemu-older", "6.2.0, and here 7.2.0"),
@@ -219,6 +225,13 @@ def test_what_speaks_against_a_move_is_told(view, verdict, code, said):
 )
 def test_what_the_target_provably_has_is_not_mentioned(device, there):
     assert judge_migration(changed(guest={"devices": (device,)}, there=there)).reasons == ()
+
+
+@pytest.mark.parametrize(
+    ("here", "there"), [({}, {}), (DEBIAN_13, DEBIAN_13), ({}, {**DEBIAN_13, "version": 11010000})]
+)
+def test_several_cores_migrate_within_a_release_and_to_a_mended_libvirt(here, there):
+    assert judge_migration(changed(guest={"has_unlisted_ht": True}, here=here, there=there)).reasons == ()
 
 
 def test_a_disk_on_drbd_that_is_current_there_is_shared():
