@@ -14,7 +14,7 @@ from kvmha import system_log
 from kvmha.backup import removal
 from kvmha.repositories.repository import refuse_unwritable
 from kvmha.repositories.stored_disks import restore_disk
-from kvmha.tools.restic import Restic, ResticError
+from kvmha.tools.restic import RepositoryDamagedError, Restic, ResticError
 from tests.backup_workplace import MIB, Workplace, missing_parts
 
 pytestmark = pytest.mark.timeout(240)
@@ -106,6 +106,14 @@ def test_a_restore_goes_on_when_the_server_stops_taking_locks_and_a_change_is_re
     assert_restored(place)
     place.refusals.clear()
     refuse_unwritable(place.served)
+
+
+def test_a_backup_that_is_gone_has_no_files_and_an_empty_index_is_damaged(place):
+    assert (place.served.list_files("12345678"), place.served.is_index_damaged()) == ({}, False)
+    next(place.folder.glob("repository/index/*")).write_bytes(b"")
+    assert place.restic.is_index_damaged()
+    with pytest.raises(RepositoryDamagedError):
+        place.restic.verify()
 
 
 @pytest.mark.slow(guards=("forget-looks-afterwards",))

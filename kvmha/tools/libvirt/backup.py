@@ -46,6 +46,10 @@ for _ in $(seq 300); do
 done
 """
 
+SETS_SPEED_IN_BACKUP = 9_000_000
+"""The last libvirt that is known to set the speed of a backup's job. 11.3 waits in vain for the end of the backup
+(qemuDomainBlockJobSetSpeed needs a kind of job that qemuBackupBegin does not allow)."""
+
 PREFIX = "kvmha-backup"
 """What the names of a job's socket and scratch files begin with."""
 
@@ -113,10 +117,14 @@ class GuestBackup(Libvirt):
 
         libvirt names a job that was aborted until it has handled QEMU's event, and the server gives newer data
         meanwhile. So QEMU is asked: it takes a speed only for a job that runs, and 0 is the speed that it has.
+        A newer libvirt is asked by the monitor, which it logs as a taint.
         """
 
         def query(libvirt: Any, domain: Any) -> bool:
             try:
+                if domain.connect().getLibVersion() > SETS_SPEED_IN_BACKUP:
+                    running = _list_running_jobs(domain)
+                    return all(any(name.startswith(f"backup-{disk.target}-") for name in running) for disk in disks)
                 for disk in disks:
                     domain.blockJobSetSpeed(disk.target, 0, 0)
             except libvirt.libvirtError:
@@ -197,6 +205,17 @@ class GuestBackup(Libvirt):
             return int(json.loads(libvirt_qemu.qemuAgentCommand(domain, command, AGENT_TIMEOUT, 0))["return"])
 
         return self._on_domain(guest, act, limit=AGENT_LIMIT) or 0
+
+
+def _list_running_jobs(domain: Any) -> list[str]:
+    """Return the names of QEMU's block jobs that have not begun to end."""
+    import json
+
+    import libvirt_qemu
+
+    jobs = json.loads(libvirt_qemu.qemuMonitorCommand(domain, '{"execute":"query-block-jobs"}', 0)).get("return", ())
+    # QEMU pauses a job for a moment whenever it drains a disk.
+    return [job["device"] for job in jobs if job["status"] in ("running", "paused")]
 
 
 def thaw_later_argv(uri: str, uuid: str, seconds: int) -> tuple[str, ...]:

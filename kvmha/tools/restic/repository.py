@@ -67,6 +67,9 @@ FINDING = re.compile(r"[Pp]ack (ID|\w{8}).*\S[^:]$|blob \w{8}|invalid data")
 NOT_COMPARED = "error: "
 """What ``diff`` prints for a folder that it cannot read; it ends with 0 all the same."""
 
+NO_SUCH_SNAPSHOT = "no matching ID found"
+"""With it ``ls`` of 0.18 fails, where that of 0.14 warns and ends with 0."""
+
 COPIED = re.compile(r"(\d+)\.\d+% +\d+ / \d+ packs copied")
 LONG_ID = re.compile(r'"id":"([0-9a-f]{64})"')
 
@@ -99,12 +102,16 @@ class Restic(ResticRunner):
         return ("--no-cache",) if self.can_lose_writes and not self.is_read_only else ()
 
     def list_files(self, snapshot: str, *folders: str) -> dict[str, StoredFile]:
-        """Return the files of a snapshot by path; with folders only those that lie in them directly."""
+        """Return the files of a snapshot by path, none if it is gone; with folders those that lie in them directly."""
         files: dict[str, StoredFile] = {}
-        for line in self._lines("--no-lock", "ls", snapshot, *folders, timeout=QUERY_LIMIT):
-            node = parse_message(line)
-            if node.get("type") == "file":
-                files[node["path"]] = StoredFile(size=node.get("size", 0), stamp=parse_nanoseconds(node["mtime"]))
+        try:
+            for line in self._lines("--no-lock", "ls", snapshot, *folders, timeout=QUERY_LIMIT):
+                node = parse_message(line)
+                if node.get("type") == "file":
+                    files[node["path"]] = StoredFile(size=node.get("size", 0), stamp=parse_nanoseconds(node["mtime"]))
+        except ResticError as error:
+            if NO_SUCH_SNAPSHOT not in str(error):
+                raise
         return files
 
     def list_differences(self, old: str, new: str, *, watch: Callable[[], object] = watch_nothing) -> set[str]:
