@@ -44,17 +44,23 @@ def keep(host: Host, xml: str, known: str) -> str:
     running = read_running(host, guest) or (_query_running(host, guest) if known else "")
     if known and not addresses.is_complete(known):
         # First the guest as it is without the change.
-        known = _ask_libvirt(host, addresses.inherit(known, running), running)
+        known = _ask_libvirt(host, record(host, known, running), running)
         xml = addresses.inherit(xml, known)
     xml = _ask_libvirt(host, addresses.inherit(xml, running), running)
-    # libvirt leaves one port free only in a definition without controllers.
-    if known and addresses.has_free_port(known) and _has_only_taken_ports(xml):
-        xml = _ask_libvirt(host, addresses.add_port(xml), running)
-    return xml
+    return _with_free_port(host, xml, running) if known and addresses.has_free_port(known) else xml
 
 
-def _has_only_taken_ports(xml: str) -> bool:
-    return addresses.ROOT_PORT in xml and addresses.is_complete(xml) and not addresses.has_free_port(xml)
+def record(host: Host, xml: str, running: str) -> str:
+    """Return a definition that was stored without addresses with those that its guest runs with."""
+    recorded = addresses.inherit(xml, running)
+    # libvirt has left one port free at each start, as it does only in a definition that names none.
+    return recorded if addresses.ROOT_PORT in xml else _with_free_port(host, recorded, running)
+
+
+def _with_free_port(host: Host, xml: str, running: str) -> str:
+    """Return a definition with one more PCIe root port if it has some, and none for the next disk that is plugged."""
+    is_full = addresses.ROOT_PORT in xml and addresses.is_complete(xml) and not addresses.has_free_port(xml)
+    return _ask_libvirt(host, addresses.add_port(xml), running) if is_full else xml
 
 
 def read_running(host: Host, guest: GuestIdentity) -> str:

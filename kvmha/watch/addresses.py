@@ -51,18 +51,19 @@ def record_addresses(context: MigrationContext, say: Callable[[str], None]) -> b
     return is_done and len(names) == len(due)
 
 
-def _find_due(host: Host, root: Element, names: Iterable[str]) -> dict[str, str]:
-    """Return by guest the definitions that gain addresses, with those."""
+def _find_due(host: Host, root: Element, names: Iterable[str]) -> dict[str, tuple[str, str]]:
+    """Return by guest the definitions that would gain addresses, each with what the guest runs with."""
     live, stored, due = cib.read_records(root), read_definitions(root), {}
     for resource in filter(None, map(live.resource, names)):
         kept = stored.get(resource.params.get("domain", ""))
         if kept is not None and not addresses.is_complete(kept.xml):
             running = device_addresses.read_running(host, parse_identity(kept.xml.encode()))
-            if (xml := addresses.inherit(kept.xml, running)) != kept.xml:
-                due[resource.id] = xml
+            if addresses.inherit(kept.xml, running) != kept.xml:
+                due[resource.id] = kept.xml, running
     return due
 
 
 def _record(host: Host, names: Iterable[str], root: Element) -> None:
-    definition_changes.reword(root, _find_due(host, root, names))
+    due = _find_due(host, root, names)
+    definition_changes.reword(root, {name: device_addresses.record(host, *texts) for name, texts in due.items()})
     safety.refuse_too_large(host, cib.read_records(root), cib.format_tree(root))

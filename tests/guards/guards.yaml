@@ -1762,6 +1762,22 @@ rest-ends-with-its-life:
   tests:
     - sim/test_moves_on_drbd.py::test_so_does_it_in_a_split_brain_where_it_has_run_until_that_node_reboots
 
+addresses-inherited:
+  harm: a removed card moves the others, and the guest is without its network after its next start
+  file: admission/device_addresses.py
+  text: 'known = _ask_libvirt(host, record(host, known, running), running)'
+  instead: 'known = _ask_libvirt(host, known, "")'
+  tests:
+    - sim/test_addresses.py::test_the_first_change_of_a_guest_without_addresses_moves_nothing
+
+stand-in-without-disks:
+  harm: whoever deletes a left stand-in with its storage deletes the disks of a guest
+  file: tools/domain/stand_in.py
+  text: '("source", "backingStore", "auth",'
+  instead: '("auth",'
+  tests:
+    - unit/tools/domain/test_addresses.py::test_the_stand_in_has_nothing_that_could_be_deleted_with_it
+
 passthrough-unequal:
   harm: a guest with its host's own processor migrates to a poorer one, and dies of an instruction there
   file: policy/processors.py

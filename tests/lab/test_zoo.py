@@ -22,7 +22,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(7200)]
 class InLab:
     """The place of a keeper. Guests start on the first node, and migrate to the one that loses its power."""
 
-    program = "kvmha"
+    program, python = "kvmha", "python3"
 
     def __init__(self, cluster, folder, ceph):
         self.cluster, self.folder, self.nodes, self.doomed = cluster, folder, cluster.nodes, cluster.nodes[1]
@@ -114,6 +114,8 @@ def place(cluster, folder, tmp_path):
         finally:
             for animal in ANIMALS:
                 clear_away(lab, animal)
+            for node in cluster.nodes:
+                cluster.run(node, "sh", "-c", "[ ! -e /sys/bus/zoo ] || umount /sys/bus", ok=None)
             lab.sh(f"crm_attribute --node {lab.doomed} --name standby --delete")
             for guest in cluster.guests:
                 lab.start(guest)

@@ -145,6 +145,7 @@ def test_the_watch_records_what_a_guest_runs_with_and_that_is_no_change():
     assert "unchanged" in run(world, "guest take gw --dry-run")
     assert "addresses" not in watch(world)
     assert restart(world) == running
+    assert "next start" not in run(world, "disk add gw 9M pool=one")
 
 
 def test_the_watch_leaves_a_claimed_guest_for_its_next_run():

@@ -27,10 +27,15 @@ POOLS = f"pools: [{{name: nas, folder: {FOLDER}/nas}}]\n"
 
 NO_SNAPSHOT = "is not a raw disk on DRBD, a qcow2 image or an RBD image"
 
+SAME_STICK = "the device fffe:ea60"
+
 ENCRYPTED = {
     "clone": "libvirt encrypts it, and would not encrypt the copy",
     "disk move": "vda is encrypted, and its copy would not be",
 }
+
+OWN_USB = "[ -e /sys/bus/zoo ] || { mount -t tmpfs none /sys/bus; mkdir -p /sys/bus/zoo /sys/bus/usb/devices; }"
+"""libvirt needs a USB bus also for a stick that may be missing, and is not to see the machine's."""
 
 SECRET = "--object secret,id=key,file=passphrase"
 
@@ -185,6 +190,10 @@ ANIMALS = (
     with_qcow2(
         "virtiofs", "virtiofs", "devices/filesystem/driver[@type='virtiofs']", make="mkdir files",
         refused={"migrate": "/files is a folder of its host, passed through (virtiofs)"},
+    ),
+    with_qcow2(
+        "stick", "a USB stick that may be missing", "devices/hostdev/source/vendor[@id='0xfffe']", on_nodes=OWN_USB,
+        refused={"migrate": "is a USB device of its host", **dict.fromkeys(("restore new", "clone"), SAME_STICK)},
     ),
     with_qcow2(
         "ignition", "an Ignition file, as Terraform gives it", "{*}commandline/{*}arg[@value='-fw_cfg']",

@@ -1,6 +1,7 @@
 """Take one guest of the zoo through each operation, as its administrator types them.
 
-After each, its disks have the SHA-256 of what was written to them, and it runs with all that its definition names.
+After each, its disks have the SHA-256 of what was written to them, it runs with all that its definition names, and
+no device has moved.
 The place is a private libvirt with a played cluster, or a lab: it runs scripts and kvmha, and stops and starts guests.
 """
 
@@ -16,7 +17,7 @@ from xml.etree import ElementTree
 
 from kvmha.tools.domain.memory import parse_memory
 from tests.lab.small_guests import BOOT_SECTOR, diskless_definition
-from tests.zoo.animals import FOLDER, NAMED_LATER
+from tests.zoo.animals import FOLDER, NAMED_LATER, SAME_STICK
 from tests.zoo.copies import Copies
 from tests.zoo.restores import Restores
 
@@ -26,6 +27,17 @@ VARIABLE, VARIABLE_AT = "kept", 0x40100
 """Stands for a UEFI variable, in a part of their file that the firmware does not use."""
 
 FIELDS = ("options.force_stop=true", "backup.freeze=no")
+
+COMPARE_CPU = """\
+import sys
+from kvmha.admission.libvirt_access import connect
+from kvmha.host import Host
+from kvmha.policy.guest import GuestIdentity
+from kvmha.policy.processors import CpuComparison
+libvirt = connect(Host(), timeout=200)
+answer = libvirt.compare_cpu(libvirt.live_definition(GuestIdentity(name=sys.argv[1])))
+print(answer == CpuComparison() or answer)
+"""
 
 VIRTCTL = """\
 #!/bin/sh
@@ -49,6 +61,19 @@ def clear_away(place, animal):
         place.kvmha(("guest", "remove", animal.name + end), None, {})
 
 
+def read_addresses(domain):
+    """Return the numbers in the address of each device, by a name that stays: target, MAC address, index or count."""
+    found = {}
+    for device in domain.findall("devices/*[address]"):
+        target, mac = device.find("target[@dev]"), device.find("mac")
+        own = target.get("dev") if device.tag == "disk" else mac.get("address") if mac is not None else ""
+        own = f"{device.get('type')} {device.get('index')}" if device.tag == "controller" else own
+        name = f"{device.tag} {own or sum(each.startswith(f'{device.tag} ') for each in found)}"
+        values = (item for item in device.find("address").attrib.items() if item[0] not in ("type", "multifunction"))
+        found[name] = {key: int(value, 0) for key, value in values if int(value, 0)}
+    return found
+
+
 class Keeper(Copies, Restores):
     """One guest, and what its disks must hold."""
 
@@ -57,7 +82,7 @@ class Keeper(Copies, Restores):
         self.domain = shlex.quote(ElementTree.fromstring(animal.xml).findtext("name"))
         self.memory_mib = parse_memory(animal.xml).mib
         self.pattern, self.has_variable, self.added = 0x40, False, ""
-        self.disks, self.gone_marks = dict(animal.disks), ()
+        self.disks, self.gone_marks, self.addresses = dict(animal.disks), (), {}
         for node in place.nodes:
             place.sh(animal.on_nodes, node)
         # QEMU times its making of a LUKS key, and gives up if the kernel has counted no tick meanwhile.
@@ -75,12 +100,15 @@ class Keeper(Copies, Restores):
         (self.place.folder / f"{self.name}.xml").write_text(self.animal.xml)
         done = self.kvmha("guest", "add", f"{FOLDER}/{self.name}.xml", *FIELDS, *self.place.fields(self.animal))
         limits = [reason for operation, reason in self.animal.refused.items() if operation not in NAMED_LATER]
+        # No second guest has its stick yet.
+        limits = [reason for reason in limits if reason != SAME_STICK]
         assert [reason for reason in limits if reason not in done.out] == []
         assert bool(limits) == ("cannot" in done.out or " only " in done.out), done.out
         assert int(self.running().findtext("memory")) == self.memory_mib * 1024
         differences = self.kvmha("guest", "take", self.name, "--dry-run").out
         assert differences == f"{self.name}: unchanged\ndry run: nothing was changed\n", differences
         self.stored = self.show()
+        self.check_processor()
         self.write()
 
     def set(self):
@@ -382,11 +410,26 @@ class Keeper(Copies, Restores):
         marks = (*animal.marks, *animal.own_marks, *animal.disk_marks)
         assert {mark for mark in marks if running.find(mark) is None} == set(self.gone_marks)
         assert {disk.get("dev") for disk in running.findall("devices/disk[@device='disk']/target")} == set(self.content)
+        self.check_addresses(running)
         if self.has_variable:
             path = running.findtext("os/nvram")
             assert (
                 self.sh(f"dd if={path} bs=1 skip={VARIABLE_AT} count={len(VARIABLE)} status=none | cat -v") == VARIABLE
             )
+
+    def check_addresses(self, running):
+        """Each device is where it has been since it came, also in a copy, and the definition says so."""
+        now = read_addresses(running)
+        assert {name: self.addresses.get(name, place) for name, place in now.items()} == now
+        cards = [[place for name, place in each.items() if "interface" in name] for each in (self.addresses, now)]
+        assert cards[0] in ([], cards[1])
+        assert now.items() <= read_addresses(ElementTree.fromstring(self.show())).items()
+        self.addresses = now
+
+    def check_processor(self):
+        """It has two cores, and its own node could take it."""
+        assert self.running().findtext("vcpu") == "2"
+        assert self.sh(f"{self.place.python} -c {shlex.quote(COMPARE_CPU)} {self.domain}").strip() == "True"
 
     def check_backup(self):
         self.kvmha("backup", "restore", self.name, "--as", f"{FOLDER}/restored")

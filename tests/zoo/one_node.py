@@ -195,6 +195,8 @@ class OneNode(Host):
     )
     """kvmha in a process of its own, which can only read the played cluster."""
 
+    python = f"env PYTHONPATH={CHECKOUT} {sys.executable}"
+
     def __init__(self, libvirt):
         self.folder, self.pacemaker = Path(FOLDER), Pacemaker()
         self._network = os.readlink(f"/proc/{libvirt.daemon.pid}/ns/net")

@@ -16,6 +16,8 @@ class Restores:
         second.name = second.domain = f"{self.name}-old"
         networks = {source.get("bridge") for source in self.running().findall("devices/interface/source")}
         argv = ("backup", "restore", self.name, "--new", second.name, *(f"network={name}" for name in networks))
+        if self.is_refused("restore new", *argv, *self.place.fields(self.animal)):
+            return
         second.take_restored(self.ask(*argv, *self.permit_plain(*argv), *self.place.fields(self.animal)))
         second.gone_marks = (*second.gone_marks, *self.animal.own_marks)
         second.check_guest()

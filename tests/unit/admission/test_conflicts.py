@@ -29,7 +29,8 @@ def card(mac):
 ON_TOP = "<backingStore type='file'><format type='raw'/><source file='/srv/a'/></backingStore>"
 RBD = "<disk type='network'><source protocol='rbd' name='vms/a'><host name='{}'/></source><target dev='vdb'/></disk>"
 VNC = "<graphics type='vnc' port='5901' autoport='no'/>"
-USB = "<hostdev type='usb'><source><vendor id='0x1d6b'/><product id='0x0104'/></source></hostdev>"
+USB = """<hostdev type='usb'><source startupPolicy='optional'><vendor id='0x1d6b'/><product id='0x0104'/></source>
+</hostdev>"""
 
 
 def definition(name, devices):

@@ -7,7 +7,7 @@
   </metadata>
   <memory>32768</memory>
   <currentMemory>32768</currentMemory>
-  <vcpu>1</vcpu>
+  <vcpu current='2'>2</vcpu>
   <os>
     <type arch='x86_64' machine='q35'>hvm</type>
     <boot dev='hd'/>
@@ -16,6 +16,9 @@
     <acpi/>
     <tcg><tb-cache unit='MiB'>16</tb-cache></tcg>
   </features>
+  <cpu>
+    <topology sockets='1' cores='2' threads='1'/>
+  </cpu>
   <clock offset='utc'>
     <timer name='rtc' tickpolicy='catchup'/>
     <timer name='pit' tickpolicy='delay'/>

@@ -1,7 +1,7 @@
 <domain type='qemu'>
   <name>uefi</name>
   <memory unit='MiB'>128</memory>
-  <vcpu placement='static'>1</vcpu>
+  <vcpu placement='static' current='2'>2</vcpu>
   <os>
     <type arch='x86_64' machine='q35'>hvm</type>
     <loader readonly='yes' type='pflash'>/usr/share/OVMF/OVMF_CODE_4M.fd</loader>
@@ -11,6 +11,9 @@
     <acpi/>
     <tcg><tb-cache unit='MiB'>16</tb-cache></tcg>
   </features>
+  <cpu>
+    <topology sockets='1' cores='2' threads='1'/>
+  </cpu>
   <clock offset='localtime'/>
   <devices>
     <disk type='file' device='disk'>

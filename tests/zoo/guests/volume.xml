@@ -6,7 +6,7 @@
     </cockpit_machines:data>
   </metadata>
   <memory unit='MiB'>32</memory>
-  <vcpu>1</vcpu>
+  <vcpu current='2'>2</vcpu>
   <os>
     <type arch='x86_64' machine='pc'>hvm</type>
   </os>
@@ -14,6 +14,9 @@
     <acpi/>
     <tcg><tb-cache unit='MiB'>16</tb-cache></tcg>
   </features>
+  <cpu>
+    <topology sockets='1' cores='2' threads='1'/>
+  </cpu>
   <devices>
     <disk type='volume' device='disk'>
       <driver name='qemu' type='qcow2' cache='none'/>
