@@ -127,7 +127,10 @@ class NodeJoin:
                 return cluster_setup.SetupResult(plan=plan)
             new_cluster.wait_for_nodes(self._host, (node,), patience=self._wanted.description.timing.patience)
             result = cluster_setup.apply_and_prove(hosts, self._wanted)
-            self._shell.run(node, f"rm -f {JOIN_MARK}")
+            if lost := self._list_awaited(result):
+                hosts.options.warn(f"{', '.join(lost)}: lost meanwhile (run this again when all nodes are online)")
+            else:
+                self._shell.run(node, f"rm -f {JOIN_MARK}")
         if any(each.name == node and each.is_standby and not each.is_pending for each in self._status.nodes):
             hosts.options.warn(f"{node}: in standby, as the old host was (kvmha undrain {node})")
         if self._verb == ADD and self._is_waiting_for_all():
@@ -136,6 +139,13 @@ class NodeJoin:
                 "their corosync is restarted (reboot one after the other when it suits: kvmha drain)"
             )
         return result
+
+    def _list_awaited(self, result: SetupResult) -> list[str]:
+        """Return the offline nodes if something is left to do: corosync's times are changed on all nodes or none."""
+        if result.applied is None or not result.applied.manual_steps:
+            return []
+        status = crm_mon.query_again(self._host, timeout=self._wanted.query_timeout_s)
+        return [node.name for node in status.nodes if node.name in self._others and not node.is_online]
 
     def _is_waiting_for_all(self) -> bool:
         """Tell whether wait_for_all holds and is not described. corosync 3.1.7 reads it only when it starts."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 
 from kvmha.tools.pacemaker.cib import editor
-from tests.sim import invariants
+from tests.sim import faults, invariants
 from tests.sim.clusters import SHARED
 from tests.sim.described import DIFF, by_hand, describe, live, put_config, read_description, unchanged
 from tests.sim.moments import held
@@ -102,6 +102,16 @@ def test_a_run_that_has_started_only_corosync_on_the_new_host_is_continued():
         replace.command.end()
     by_hand(world, "n2", "systemctl start corosync")
     assert "standby" not in world.kvmha("n1", line, rc=0).err
+    assert cluster.is_set_up(world)
+
+
+def test_a_run_that_loses_a_member_is_continued_when_that_is_back():
+    world, line = cluster.third_host(), f"node add n3 {DESCRIPTION}"
+    with held(world, line, "^ssh .*systemctl start", "^crm_mon") as add:
+        faults.inject(world, faults.POWER, world.nodes["n2"], add.command)
+    assert "n2: lost meanwhile (run this again when all nodes are online)" in add.done.err
+    faults.end_all(world)
+    world.kvmha("n1", line, rc=0)
     assert cluster.is_set_up(world)
 
 
