@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import json
+
 from kvmha.policy.units import MIB
-from kvmha.tools.domain import disk_elements, find_attribute
+from kvmha.tools.domain import disk_elements, find_attribute, parse_tree
 from kvmha.tools.libvirt.backup import GuestBackup
 from kvmha.tools.libvirt.connection import LibvirtError
 from kvmha.tools.libvirt.memory_bitmaps import MemoryBitmaps
@@ -91,13 +93,25 @@ class DiskChanges(MemoryBitmaps, GuestBackup):
         libvirt opens a copy with the settings of the disk that is copied, and QEMU finds no holes in a device.
         """
         nodes = {node["node-name"]: node for node in self._execute(guest, "query-named-block-nodes", flat=True)}
-        node = nodes.get(f"libvirt-{index}-format")
+        storage = f"libvirt-{index}-storage"
+        node = nodes.get(f"libvirt-{index}-format") or nodes.get(storage)
         if node is None:
-            raise LibvirtError(f"has no node for the format of image {index}")
+            raise LibvirtError(f"has no node for the image {index}")
+        # QEMU wants all options again that the node was opened with.
+        source: dict[str, object]
+        if node["node-name"] != storage:
+            source = {"file": storage, **({"backing": None} if node["drv"] == "qcow2" else {})}
+        elif node["file"].startswith("json:"):
+            # From libvirt 10 on, a raw image has no node for its format.
+            source = json.loads(node["file"].removeprefix("json:"))
+        else:
+            path = f"devices/disk/mirror/source[@index='{index}']/../../driver"
+            aio = find_attribute(parse_tree(self.query_running(guest)), path, "io")
+            source = {"filename": node["file"], **({"aio": aio} if aio else {})}
         options = {
-            "driver": node["drv"], "node-name": node["node-name"], "file": f"libvirt-{index}-storage",
+            **source, "driver": node["drv"], "node-name": node["node-name"],
+            "discard": "unmap", "detect-zeroes": "unmap",
             "cache": {"direct": node["cache"]["direct"], "no-flush": node["cache"]["no-flush"]},
-            "discard": "unmap", "detect-zeroes": "unmap", **({"backing": None} if node["drv"] == "qcow2" else {}),
         }  # fmt: skip
         self._execute(guest, "blockdev-reopen", options=[options])
 
