@@ -14,7 +14,7 @@ from kvmha.lab import container
 
 PORT = 8080
 
-SOURCE = "deb [trusted=yes] http://{address}:{port} ./\n"
+SOURCE = "deb [trusted=yes] http://{address}:{port} {suite}\n"
 
 CONTROL = """\
 Package: {name}
@@ -68,7 +68,7 @@ class Archive:
 
 
 @contextlib.contextmanager
-def served(lab, folder: Path):
+def served(lab, folder: Path, suite: str = "./"):
     """Serve a folder in the lab's network, and have all nodes install from there alone."""
     address = lab.plan.watch_address
     server = ("-m", "http.server", "--bind", address, "--directory", str(folder), str(PORT))
@@ -81,7 +81,7 @@ def served(lab, folder: Path):
             "the archive is not served"
         )
         for node in lab.plan.nodes:
-            lab.write_file(node.name, "/etc/apt/sources.list", SOURCE.format(address=address, port=PORT))
+            lab.write_file(node.name, "/etc/apt/sources.list", SOURCE.format(address=address, port=PORT, suite=suite))
         yield
     finally:
         lab.host.end(pid)
@@ -99,6 +99,10 @@ set -e
 export DEBIAN_FRONTEND=noninteractive
 apt-get --yes --quiet purge $(dpkg-query --show --showformat='${db:Status-Status} ${Package}\\n' "$@" 2>/dev/null |
     sed -n 's/^installed //p')
+"""
+
+ASK_NOTHING = """\
+set -e
 echo 'APT::Get::Assume-Yes "true"; Dpkg::Options { "--force-confold"; "--force-unsafe-io"; };' \\
     >/etc/apt/apt.conf.d/99lab
 echo 'debconf debconf/frontend select Noninteractive' | debconf-set-selections
@@ -124,6 +128,7 @@ def as_installed(lab, folder: Path, *packages: str):
     nodes = [node.name for node in lab.plan.nodes]
     for node in nodes:
         lab.run(node, "sh", "-c", PURGE, "sh", *BROUGHT, timeout=900)
+        lab.run(node, "sh", "-c", ASK_NOTHING, timeout=60)
         assert not lab.run(node, "which", "virsh", "libvirtd", "pacemakerd", "restic", timeout=60, ok=None).out
         for path, text in container.FILES.items():
             lab.write_file(node, path, text)
