@@ -29,7 +29,7 @@ for pair in etc:/etc/libvirt lib:/var/lib/libvirt cache:/var/cache/libvirt log:/
 done
 # libvirt locks a guest's console there.
 mkdir -p /run/lock
-exec libvirtd
+exec libvirtd ${listens:+--listen}
 """
 
 DOMAIN = """\
@@ -62,7 +62,7 @@ class PrivateLibvirt:
     """The daemon; within ``entered`` this process sees its files where libvirt has them."""
 
     def __init__(self, folder, prepare="", has_own_qemu=False):
-        """``prepare`` is a script that runs first, in its name spaces and its folder."""
+        """``prepare`` is a script that runs first, in its name spaces and its folder; it may set ``listens``."""
         self.folder, self._probed = str(folder), {} if has_own_qemu else PROBED
         for path, text in {**FILES, **self._probed}.items():
             Host().write(f"{folder}/{path}", text)

@@ -18,7 +18,7 @@ from kvmha.operations import guest_watch
 from kvmha.operations.frame import SAME_COMMAND, UNCHANGED, operate
 from kvmha.policy.claims import CHANGE
 from kvmha.record import Record
-from kvmha.tools.domain.accelerator import EMULATED, is_emulated
+from kvmha.tools.domain.accelerator import DEVICE, EMULATED, is_emulated
 from kvmha.tools.pacemaker import cib, crm_resource
 from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
 from kvmha.tools.pacemaker.pacemaker_errors import no_answer_error
@@ -105,7 +105,8 @@ class GuestStore:
         if unstored:
             self.options.report(unstored)
         if is_emulated(planned.stored.xml) and not (planned.previous and is_emulated(planned.previous.xml)):
-            self.warn_once(f"{planned.name}: {EMULATED} (kvmha cluster check --live has the remedy)")
+            cause = "" if self.host.exists(DEVICE) else f"{self.host.name()} has no {DEVICE}: "
+            self.warn_once(f"{planned.name}: {EMULATED} ({cause}kvmha cluster check --live has the remedy)")
         return True
 
     def refuse(self, objections: Sequence[str]) -> None:

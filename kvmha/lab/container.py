@@ -17,10 +17,15 @@ if TYPE_CHECKING:
 # no help on any machine, and a cgroup per node keeps the systemds of the nodes out of each other's way. nspawn has an
 # option for the network namespace, but mounts the node's /sys before it enters that: /sys/class/net would be ours.
 # With --keep-unit it ends with 133 when its node reboots, so that its parent starts it again (systemd-nspawn(1)).
+# A node has a /dev/kvm of its own: it gives that to its group kvm, whose number is not the machine's.
 BOOT = """\
 set -e
-root=$1 layers=$2 upper=$3 work=$4 group=$5 netns=$6 firmware=$7
-shift 7
+root=$1 layers=$2 upper=$3 work=$4 group=$5 netns=$6 firmware=$7 devices=$8
+shift 8
+if [ -n "$devices" ]; then
+    mount -t tmpfs -o mode=700 none "$devices"
+    cp -a /dev/kvm "$devices"
+fi
 mount -t cgroup2 none /sys/fs/cgroup
 mkdir -p "/sys/fs/cgroup/$group"
 echo $$ > "/sys/fs/cgroup/$group/cgroup.procs"
@@ -55,17 +60,18 @@ WRITABLE = {"SYSTEMD_NSPAWN_API_VFS_WRITABLE": "network"}
 
 def start(host: Host, plan: LabPlan, node: NodePlan, base: NodeBase, *, env: dict[str, str]) -> None:
     """Let a node that is plugged in boot; ``env`` marks its processes as those of the lab."""
-    for name in ("root", "upper", "work"):
+    for name in ("root", "upper", "work", "devices"):
         os.makedirs(f"{node.folder}/{name}", exist_ok=True)
     # A backup shows a guest's disk by FUSE.
     optional = ["/dev/fuse"] if host.exists("/dev/fuse") else []
-    devices = [f"--bind={path}" for path in ("/dev/net/tun", *optional, *(["/dev/kvm"] if base.kvm else []))]
+    own = f"{node.folder}/devices" if base.kvm else ""
+    devices = [f"--bind={path}" for path in ("/dev/net/tun", *optional, *([f"{own}/kvm:/dev/kvm"] if own else []))]
     # fmt: off
     host.start(
         "unshare", "--mount", "--propagation", "slave",
         "sh", "-c", BOOT, "kvmha-lab-node",
         f"{node.folder}/root", ":".join(base.layers), f"{node.folder}/upper", f"{node.folder}/work", node.netns,
-        network.netns_path(node.netns), _firmware(host, plan),
+        network.netns_path(node.netns), _firmware(host, plan), own,
         "--quiet", "--register=no", "--keep-unit", f"--directory={node.folder}/root", f"--machine={node.netns}",
         f"--hostname={plan.host_name(node)}", *devices, "--capability=all", "--link-journal=no",
         "--resolv-conf=off", "--timezone=off", "--boot",

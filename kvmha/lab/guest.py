@@ -295,12 +295,17 @@ def _copy_entry(image: Image, path: str) -> initramfs.Entry:
     return initramfs.file_entry(name, _read(image.root + path), mode=mode, changed=changed)
 
 
+def has_whole_kvm(host: Host) -> bool:
+    """Tell whether KVM stands on the processor's own virtualisation; a /dev/kvm without that boots no stock Linux."""
+    return host.exists("/dev/kvm") and not {"vmx", "svm"}.isdisjoint(host.read("/proc/cpuinfo").split())
+
+
 def _test_boot(host: Host, image: Image, folder: str, progress: Progress) -> None:
     """Boot the guest, by KVM if that works, and write down how. Raises LabError if it boots in neither way.
 
     /dev/kvm may be there, and open, and yet hang at the guest's first instruction, where the machine is itself a guest.
     """
-    for accelerator in (["kvm"] if host.exists("/dev/kvm") else []) + ["tcg"]:
+    for accelerator in (["kvm"] if has_whole_kvm(host) else []) + ["tcg"]:
         progress("guest", f"booting one by {accelerator}")
         if _boots(host, image, folder, accelerator):
             host.write(f"{folder}/accelerator", accelerator)
@@ -319,7 +324,7 @@ def _boots(host: Host, image: Image, folder: str, accelerator: str) -> bool:
     script = 'mount --bind "$1" "$2/mnt" && mount --bind /dev "$2/dev" && shift && exec chroot "$@"'
     argv = isolated_argv("sh", "-c", script, "kvmha-lab", folder, image.root, *qemu)
     try:
-        done = host.run(*argv, timeout=10.0 if accelerator == "kvm" else 60.0, ok=None)
+        done = host.run(*argv, timeout=30.0 if accelerator == "kvm" else 60.0, ok=None)
     except CommandTimeout:
         return False
     return BOOTED in done.out

@@ -55,7 +55,6 @@ def test_disks_of_a_running_guest_come_grow_move_and_go(vm7, images, monkeypatch
     assert (vm7.pid, vm7.is_paused) == (pid, False)
 
     vm7.sh("qemu-img create -q -f qcow2 cloud.qcow2 8M; qemu-io -c 'write -q -P 7 1M 1M' cloud.qcow2")
-    # The machine is played: only the labs have virt-install.
     machine = private_libvirt.DOMAIN.format(name="db1", uuid=uuid.uuid4(), disks=disk_xml("none.img"))
     monkeypatch.setattr(create, "_refuse_missing_programs", lambda *_args: None)
     monkeypatch.setattr(create, "_make_machine", lambda *_args, **_more: machine)

@@ -190,6 +190,11 @@ def listAllInterfaces(connection, _flags):
 
 
 @call(virConnect)
+def getCapabilities(_connection):
+    return "<capabilities><host><cpu><maxphysaddr mode='emulate' bits='46'/></cpu></host></capabilities>"
+
+
+@call(virConnect)
 def getDomainCapabilities(connection, _emulator, _arch, machine, _kind, _flags):
     exact = libvirt_xml.find_machine(machine or "pc")
     if not exact:

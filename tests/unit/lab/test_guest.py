@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+from types import SimpleNamespace
 from xml.etree import ElementTree
 
-from kvmha.lab.guest import AGENT_CHANNEL, INIT, domain_xml
+import pytest
+
+from kvmha.lab.guest import AGENT_CHANNEL, INIT, domain_xml, has_whole_kvm
 from kvmha.lab.plan import make_plan
 
 
@@ -26,3 +29,12 @@ def test_a_guest_with_an_agent_has_the_channel_by_which_its_init_knows_to_start_
 def test_an_error_of_its_disk_pauses_the_guest():
     disk = devices(disk="/srv/a.img").find("disk")
     assert (disk.find("source").get("file"), disk.find("driver").get("error_policy")) == ("/srv/a.img", "stop")
+
+
+@pytest.mark.parametrize(
+    ("has_device", "flags", "is_whole"),
+    [(True, "fpu vmx", True), (True, "svm lm", True), (True, "fpu hypervisor", False), (False, "vmx", False)],
+)
+def test_kvm_is_tried_only_on_the_processors_own_virtualisation(has_device, flags, is_whole):
+    host = SimpleNamespace(exists=lambda _path: has_device, read=lambda _path: f"flags\t\t: {flags}\n")
+    assert has_whole_kvm(host) == is_whole

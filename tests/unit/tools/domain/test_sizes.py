@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from xml.etree import ElementTree
+
 import pytest
 
 from kvmha.tools.domain import differences, sizes
@@ -84,3 +86,24 @@ def test_memory_that_came_later_is_no_difference():
     assert differences.describe_differences(stored, GROWN) == []
     assert differences.find_dropped(stored, [ROOMY], GROWN) == []
     assert differences.describe_differences(ROOMY, GROWN) == ["memory: 1024 MiB -> 2048 MiB"]
+
+
+def count_addresses_gib(xml):
+    """Return where the addresses of a q35 end at most: 4 GiB, the room, 1 GiB for each slot, and 32 GiB for PCI."""
+    most = ElementTree.fromstring(xml).find("maxMemory")
+    return 4 + int(most.text) / 1024 + int(most.get("slots")) + 32
+
+
+@pytest.mark.parametrize(
+    ("gib", "most_gib", "bits"), [(1, 8, 36), (4, 24, 36), (8, 24, 36), (16, 128, 40), (900, 972, 40)]
+)
+def test_the_room_can_be_addressed(gib, most_gib, bits):
+    xml = sizes.with_room(PLAIN.replace("'GiB'>1<", f"'GiB'>{gib}<"))
+    assert sizes.parse_room(xml).most_memory_mib == most_gib * 1024
+    assert count_addresses_gib(xml) <= 2 ** (bits - 30)
+
+
+def test_a_guest_that_outgrows_its_room_stays_within_36_bits_while_it_can():
+    assert count_addresses_gib(sizes.set_memory(ROOMY, 12 * 1024)) <= 64
+    assert "maxMemory" not in sizes.set_memory(ROOMY, 28 * 1024)
+    assert sizes.parse_room(sizes.set_memory(ROOMY, 32 * 1024)).most_memory_mib == 256 * 1024
