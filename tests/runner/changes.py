@@ -29,7 +29,7 @@ TESTS = {
     "kvmha/incidents/": "lab/incidents",
     "kvmha/lab/": "lab/lab lab/debian_13 lab/failover",
     "kvmha/metrics/": "lab/metrics lab/monitoring",
-    "kvmha/migration/": "lab/*migrat* lab/balance",
+    "kvmha/migration/": "lab/*migrat* lab/balance zoo/unequal_hosts",
     "kvmha/nodes/": "lab/apply_by_ssh lab/log_and_page lab/logins",
     "kvmha/ocf/": "lab/acceptance",
     "kvmha/operations/": "sim/meetings disks/* lab/claims",

@@ -112,8 +112,9 @@ class Pair:
         return arguments
 
 
-@pytest.fixture(scope="module")
-def pair(tmp_path_factory):
+@contextlib.contextmanager
+def start_pair(tmp_path_factory, lacks=()):
+    """Give both hosts; the processor of n2 ``lacks`` these features."""
     missing = [kvm.missing(), *backup_workplace.missing_parts()]
     missing += [f"{name} is not installed" for name in ("virt-install", "xorriso") if Host().which(name) is None]
     if any(missing):
@@ -127,10 +128,16 @@ def pair(tmp_path_factory):
         stored_description.write(node.pacemaker.root, one_node.DESCRIPTION + POOLS)
         keeper.furnish(node.folder)
         backup_workplace.Workplace(node.folder)
-        second = kvm.KvmHost(tmp_path_factory.mktemp("n2"), 2, prepare=SECOND)
+        second = kvm.KvmHost(tmp_path_factory.mktemp("n2"), 2, lacks, prepare=SECOND)
         stack.callback(second.end)
         node.sh(CABLE.format(pid=second.daemon.pid))
         yield Pair(node, second)
+
+
+@pytest.fixture(scope="module")
+def pair(tmp_path_factory):
+    with start_pair(tmp_path_factory) as started:
+        yield started
 
 
 def list_hyperv(xml):
