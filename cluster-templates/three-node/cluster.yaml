@@ -244,3 +244,6 @@ snapshots: {every: 30m, keep: 4, images: no}
 
 # With a UPS that NUT watches, the cluster shuts down before the battery is empty: see power.md.
 # power: {ups: ups@nas, login: {user: monitor, password: secret}, warning_time: 300}
+
+# New guests get the processor and the machine type that all nodes have, or these: see new-guests.md.
+# new_guests: {cpu: x86-64-v3, machine: pc-q35-7.2}
