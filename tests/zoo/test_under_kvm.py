@@ -131,6 +131,8 @@ def start_pair(tmp_path_factory, lacks=()):
         second = kvm.KvmHost(tmp_path_factory.mktemp("n2"), 2, lacks, prepare=SECOND)
         stack.callback(second.end)
         node.sh(CABLE.format(pid=second.daemon.pid))
+        # A new libvirt probes its QEMU at the first question, for longer than a preflight waits.
+        node.sh("virsh domcapabilities; virsh -c qemu+tcp://n2/system domcapabilities")
         yield Pair(node, second)
 
 
@@ -157,6 +159,19 @@ def test_a_created_guest_on_a_device(pair):
             assert '"aio":"native"' in pair.take_through("kvm1")
         finally:
             pair.kvmha("guest", "remove", "kvm1")
+
+
+@pytest.mark.slow(rare="tests/disks moves disks without native I/O")
+def test_a_disk_with_native_io_moves_to_a_file_while_its_guest_runs(pair):
+    with one_node.loop_device(pair.node.folder) as device:
+        pair.create("kvm7", "memory=128M", f"disk={device}", IMAGE)
+        try:
+            pair.node.start("kvm7")
+            pair.kvmha("disk", "move", "kvm7", "vda", "nas")
+            pair.node.sh("qemu-img compare -U boot.raw nas/kvm7-vda.*.qcow2")
+            assert "native" not in pair.read_xml("kvm7")
+        finally:
+            pair.node.stop("kvm7")
 
 
 def test_libvirt_tells_what_a_node_offers(pair):
