@@ -27,7 +27,7 @@ WRITE_IMAGE = (
     f"hashlib.shake_128(b'week').digest({8 * MIB - len(HALT)}))"
 )
 
-FIELDS = ("memory=32M", "vcpu=1", "disk=16M", "network=none", "image=/var/tmp/week.raw", "shutdown_time=1")
+FIELDS = ("memory=32M", "vcpu=1", "disk=16M", "network=none", "image=/var/tmp/week.raw", "options.force_stop=true")
 
 DISKS = ("base-vda", "copy-vda", "new-vda", "old-vda")
 
