@@ -202,13 +202,28 @@ def _add_devices(xml: str, devices: Iterable[str]) -> str:
 
 
 def drop_stale(xml: str, known: str) -> str:
-    """Return a definition without the address that a disk had in an earlier one, on another bus."""
+    """Return a definition without the addresses of an earlier one whose chipset, or bus of a disk, it has left."""
+    xml = _drop_other_chipset(xml) if known and _is_q35(parse_tree(xml)) != _is_q35(parse_tree(known)) else xml
     text = DomainText(xml)
     earlier = parse_tree(known).findall("devices/disk[address]") if known else []
     for disk, element in zip(parse_tree(xml).findall("devices/disk"), text.find("devices/disk")):
         same = [old for old in earlier if _read_part(old, "address") == _read_part(disk, "address")]
         is_own = [_read_part(old, "source") == _read_part(disk, "source") for old in same]
         if any(is_own) and all(disk_bus(old) != disk_bus(disk) for old, own in zip(same, is_own) if own):
+            text.remove(next(child for child in text.children(element) if child.path[-1] == "address"))
+    return text.text
+
+
+def _drop_other_chipset(xml: str) -> str:
+    """Return a definition without its PCI layout if the root of that is not its chipset's."""
+    text, domain = DomainText(xml), parse_tree(xml)
+    if domain.find(f"devices/controller[@model='{'pci-root' if _is_q35(domain) else 'pcie-root'}']") is None:
+        return xml
+    for device, element in zip(domain.findall("devices/*"), text.list_devices()):
+        is_built_in = device.get("type") in ("pci", "ide", "sata") or device.get("model") == "piix3-uhci"
+        if device.tag == "controller" and is_built_in:
+            text.remove(element)
+        elif find_attribute(device, "address", "type") == "pci":
             text.remove(next(child for child in text.children(element) if child.path[-1] == "address"))
     return text.text
 

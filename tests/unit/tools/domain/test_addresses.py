@@ -84,6 +84,12 @@ def test_another_chipset_inherits_nothing():
     assert addresses.inherit(text, KNOWN) == text
 
 
+def test_a_change_of_the_chipset_leaves_the_layout_to_libvirt():
+    new = addresses.drop_stale(KNOWN.replace("q35", "i440fx"), KNOWN)
+    assert "'pci'" not in new
+    assert [len(buses(new, tag)) for tag in ("interface", "disk", "controller")] == [2, 2, 1]
+
+
 @pytest.mark.parametrize("devices", ["", "<devices/>"])
 def test_a_definition_without_devices_gets_the_controllers(devices):
     text = f"<domain><name>a</name><os><type machine='q35'/></os>{devices}</domain>"
