@@ -44,9 +44,9 @@ def keep(host: Host, xml: str, known: str) -> str:
     running = read_running(host, guest) or (_query_running(host, guest) if known else "")
     if known and not addresses.is_complete(known):
         # First the guest as it is without the change.
-        known = _ask_libvirt(host, record(host, known, running), running)
+        known = _let_libvirt_choose(host, record(host, known, running), running)
         xml = addresses.inherit(xml, known)
-    xml = _ask_libvirt(host, addresses.inherit(xml, running), running)
+    xml = _let_libvirt_choose(host, addresses.inherit(xml, running), running)
     return _with_free_port(host, xml, running) if known and addresses.has_free_port(known) else xml
 
 
@@ -60,7 +60,7 @@ def record(host: Host, xml: str, running: str) -> str:
 def _with_free_port(host: Host, xml: str, running: str) -> str:
     """Return a definition with one more PCIe root port if it has some, and none for the next disk that is plugged."""
     is_full = addresses.ROOT_PORT in xml and addresses.is_complete(xml) and not addresses.has_free_port(xml)
-    return _ask_libvirt(host, addresses.add_port(xml), running) if is_full else xml
+    return _let_libvirt_choose(host, addresses.add_port(xml), running) if is_full else xml
 
 
 def read_running(host: Host, guest: GuestIdentity) -> str:
@@ -81,7 +81,7 @@ def _query_running(host: Host, guest: GuestIdentity) -> str:
     return ""
 
 
-def _ask_libvirt(host: Host, xml: str, running: str) -> str:
+def _let_libvirt_choose(host: Host, xml: str, running: str) -> str:
     """Return a definition with libvirt's choice for what it lacks; as it is if there is no answer."""
     if addresses.is_complete(xml):
         return xml

@@ -27,6 +27,7 @@ def asked(mocker):
     context = SimpleNamespace(guest=lambda _name: guest, check_node=lambda name: name)
     mocker.patch.object(migrate, "MigrationContext", return_value=context)
     mocker.patch.object(migrate, "recover_disk_copy", return_value=False)
+    mocker.patch.object(migrate, "recover_failed_move", return_value=False)
     mocker.patch.object(migrate, "format_result", return_value="web1: migrated")
     result = SimpleNamespace(was_interrupted=False, is_well=True, move=None, disk_copy=None, checks=())
     run = mocker.patch.object(migrate, "run_migration", return_value=result)
