@@ -11,7 +11,7 @@ import contextlib
 
 from kvmha.admission import libvirt_access
 from kvmha.host import CommandError
-from kvmha.tools.domain import addresses, parse_identity, stand_in
+from kvmha.tools.domain import addresses, disk_order, parse_identity, stand_in
 from kvmha.tools.pacemaker import cib, crm_mon
 from kvmha.tools.qemu import qemu_process
 
@@ -46,7 +46,8 @@ def keep(host: Host, xml: str, known: str) -> str:
         # First the guest as it is without the change.
         known = _let_libvirt_choose(host, record(host, known, running), running)
         xml = addresses.inherit(xml, known)
-    xml = _let_libvirt_choose(host, addresses.inherit(xml, running), running)
+    xml = addresses.inherit(xml, running)
+    xml = _let_libvirt_choose(host, disk_order.place_new_disks(xml, running) if known else xml, running)
     return _with_free_port(host, xml, running) if known and addresses.has_free_port(known) else xml
 
 

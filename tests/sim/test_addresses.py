@@ -126,6 +126,15 @@ def test_a_disk_is_not_given_the_slot_of_a_card_that_leaves_at_the_next_start():
     assert restart(world) == before
 
 
+def test_a_new_disk_stays_behind_the_boot_disk_although_a_card_has_left_a_slot_before_that():
+    world = added()
+    run(world, "guest edit gw /root/second.xml")
+    restart(world)
+    assert "next start" not in run(world, HOT_PLUGGED)
+    after = restart(world)
+    assert after["vda"] < after["vdb"]
+
+
 @pytest.mark.parametrize("line", ["guest add /root/gw.xml prefers=n2", "guest edit gw /root/gw.xml"])
 def test_the_same_file_again_changes_nothing(line):
     world = added()

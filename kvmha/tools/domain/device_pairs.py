@@ -65,10 +65,12 @@ def _read_keys(device: Element) -> tuple[object, object, object]:
 def _has_traits(partner: Element, device: Element) -> bool:
     """Tell whether a partner has all that a device says of itself, where its keys do not tell."""
     if device.tag == "controller":
-        index = device.get("index")
-        if index is not None:
-            return parse_number(index) == parse_number(partner.get("index", ""))
-        return device.get("model") in (None, partner.get("model"))
+        index, has_model = device.get("index"), device.get("model") in (None, partner.get("model"))
+        if index is None:
+            return has_model
+        # Where a bus can be depends on its model: piix3-uhci has one place only.
+        is_other_bus = device.get("type") in ("pci", "usb") and not has_model
+        return parse_number(index) == parse_number(partner.get("index", "")) and not is_other_bus
     if device.tag in ("disk", "interface", "hostdev"):
         return True
     return all(find_attribute(device, *trait) in ("", find_attribute(partner, *trait)) for trait in TRAITS)

@@ -8,6 +8,7 @@ from xml.etree import ElementTree
 
 from kvmha.tools.domain import parse_tree
 from kvmha.tools.domain.disk_elements import NATIVE
+from kvmha.tools.domain.disk_order import place_new_disks
 from kvmha.tools.domain.disks import parse_disks, read_disk
 from kvmha.tools.domain.screens import without_listeners
 from kvmha.tools.domain.text import DomainText
@@ -117,7 +118,7 @@ def with_seed_alone(xml: str, iso: str) -> str:
         else:
             text.insert_into(card, "<link state='down'/>")
     taken = {disk.target for disk in parse_disks(xml)}
-    # libvirt gives addresses in the order of the targets, so the guest's own disks keep their names.
+    # It comes last, so the guest's own disks keep their names.
     target = next(name for name in (f"vdz{letter}" for letter in "zyxwvu") if name not in taken)
     disk = ElementTree.Element("disk", type="file", device="disk")
     ElementTree.SubElement(disk, "driver", name="qemu", type="raw")
@@ -125,7 +126,7 @@ def with_seed_alone(xml: str, iso: str) -> str:
     ElementTree.SubElement(disk, "target", dev=target, bus="virtio")
     ElementTree.SubElement(disk, "readonly")
     text.insert_after(text.find("devices/disk")[-1], _format(disk))
-    return text.text
+    return place_new_disks(text.text)
 
 
 def _format(element: ElementTree.Element) -> str:

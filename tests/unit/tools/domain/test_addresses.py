@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.tools.domain import addresses, needs, parse_tree, stand_in
+from kvmha.tools.domain import addresses, disk_order, needs, new_machine, parse_tree, stand_in
 from kvmha.tools.domain.differences import describe_differences
 from kvmha.tools.domain.host_devices import UsbDevice
 from kvmha.tools.domain.start_needs import parse_start_needs
@@ -77,6 +77,25 @@ def test_controllers_without_an_index_are_those_of_the_donor_in_their_order():
     assert addresses.list_controllers(parse_tree(new)).keys() == addresses.list_controllers(parse_tree(KNOWN)).keys()
     assert len(parse_tree(new).findall("devices/controller")) == 9
     assert addresses.inherit(text, new) == new
+
+
+@pytest.mark.parametrize(
+    "controller", ["type='usb' index='0' model='piix3-uhci'", "type='pci' index='7' model='pcie-to-pci-bridge'"]
+)
+def test_a_bus_of_another_model_does_not_get_the_place_of_the_old_one(controller):
+    text = f"<controller {controller}/>"
+    assert text in addresses.inherit(domain(text), KNOWN)
+
+
+def test_a_new_disk_and_a_seed_do_not_come_before_the_boot_disk_where_a_card_was():
+    less = KNOWN.replace(card(1, at(1)), "")
+    more = less.replace("</devices>", f"{disk('/c', 'vdc')}{disk('/d', 'vdd')}</devices>")
+    assert buses(disk_order.place_new_disks(more), "disk") == [3, 4, 7, None]
+    assert buses(new_machine.with_seed_alone(less, "/seed"), "disk") == [3, 4, 7]
+    assert disk_order.place_new_disks(more, less.replace(port(7), "")) == more
+    root = "<controller type='pci' index='0' model='pci-root'/>"
+    old = domain(root, disk("/a", "vda", at(0, 4)), card(2, at(0, 5)), disk("/b", "vdb"), machine="pc")
+    assert disk("/b", "vdb", at(0, 6)) in disk_order.place_new_disks(old)
 
 
 def test_another_chipset_inherits_nothing():
