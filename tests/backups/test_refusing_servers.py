@@ -12,9 +12,10 @@ import pytest
 
 from kvmha import system_log
 from kvmha.backup import removal
+from kvmha.host import CommandTimeout
 from kvmha.repositories.repository import refuse_unwritable
 from kvmha.repositories.stored_disks import restore_disk
-from kvmha.tools.restic import RepositoryDamagedError, Restic, ResticError
+from kvmha.tools.restic import RepositoryDamagedError, RepositoryLockedError, Restic, ResticError
 from tests.backup_workplace import MIB, Workplace, missing_parts
 
 pytestmark = pytest.mark.timeout(240)
@@ -106,6 +107,15 @@ def test_a_restore_goes_on_when_the_server_stops_taking_locks_and_a_change_is_re
     assert_restored(place)
     place.refusals.clear()
     refuse_unwritable(place.served)
+
+
+@pytest.mark.slow(rare="a server that takes longer than a restore waits for its lock")
+def test_a_slow_server_is_not_read_without_a_lock_while_it_is_cleaned_up(place):
+    place.refusals["DELETE /locks"] = 403
+    with contextlib.suppress(ResticError, CommandTimeout):
+        place.served._run("prune", timeout=10)
+    with pytest.raises(RepositoryLockedError, match="exclusively by PID"):
+        place.served.can_lock(timeout=0.001)
 
 
 def test_a_backup_that_is_gone_has_no_files_and_an_empty_index_is_damaged(place):

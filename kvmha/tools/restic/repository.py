@@ -17,6 +17,7 @@ from kvmha.tools.restic.answers import (
     parse_message,
     parse_nanoseconds,
     parse_snapshots,
+    parse_time,
 )
 from kvmha.tools.restic.errors import (
     PROGRAM,
@@ -47,6 +48,9 @@ PRUNE_LIMIT = 24 * 3600.0
 
 LOCK_LIMIT = 15.0
 """Seconds after which a reader does without a lock, where a server neither takes nor refuses it."""
+
+STALE_S = 1800.0
+"""restic calls a lock dead that was not renewed for so long."""
 
 
 MOUNTED = b"Now serving the repository"
@@ -302,9 +306,22 @@ class Restic(ResticRunner):
             self._had_lock, self._no_lock_within = True, 0.0
         except RepositoryLockedError:
             raise
-        except (ResticError, CommandTimeout):
+        except (ResticError, CommandTimeout) as error:
+            # A server may be slow because of that very run.
+            if isinstance(error, CommandTimeout) and (holder := self._find_exclusive_lock()):
+                raise RepositoryLockedError(f"repository is already locked exclusively by {holder}") from None
             self._had_lock, self._no_lock_within = False, timeout
         return self._had_lock
+
+    def _find_exclusive_lock(self) -> str:
+        """Return who has the repository for itself, or nothing; it only reads. Raises CommandTimeout."""
+        with contextlib.suppress(ResticError):
+            for name in self._run("--no-lock", "list", "locks").split():
+                with contextlib.suppress(ResticError, KeyError, ValueError):
+                    lock = parse_message(self._run("--no-lock", "cat", "lock", name))
+                    if lock["exclusive"] and self._host.wall_clock() - parse_time(lock["time"]) < STALE_S:
+                        return f"PID {lock['pid']} on {lock['hostname']}"
+        return ""
 
     @contextlib.contextmanager
     def mounted(
