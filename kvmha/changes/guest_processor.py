@@ -115,6 +115,10 @@ class GuestNodes:
         lacks = self.find_lacks(cpu)
         if lacks and all(cpu.model and cpu.model not in node.models for node in self._nodes.values()):
             raise UserError(f"{self._name}: {place}: no such model: {cpu.model} (virsh cpu-models x86_64 lists them)")
+        # What it requires is among the lacks.
+        for feature in cpu.disabled if self._own is not None else ():
+            if not node_processors.connect(self._store.host).knows_feature(feature):
+                raise UserError(f"{self._name}: {place}: no such feature: {feature} (expected libvirt's name, as aes)")
         if lacks:
             remedy = f"all nodes have {describe_cpu(self._compute_cpu())}, which is the default"
             self._store.refuse([f"{self._name}: {place}: {text}: {describe_lacks(lacks)} ({remedy})"])

@@ -43,6 +43,9 @@ def _check_guests(facts: Facts, *, are_named: bool) -> Iterator[RuleResult]:
     if all(len({(node.features, node.models) for node in nodes.values()}) < 2 for nodes in by_kind.values()):
         return
     definitions = {each.path: each for node in facts.nodes for each in node.definitions or () if each.cpu is not None}
+    running = {
+        each.path: each.running_cpu for node in facts.nodes for each in node.definitions or () if each.running_cpu
+    }
     bans = (
         {(each.resource, each.node) for each in facts.cib.locations if each.score == "-INFINITY"} if facts.cib else ()
     )
@@ -56,17 +59,38 @@ def _check_guests(facts: Facts, *, are_named: bool) -> Iterator[RuleResult]:
     for guest in facts.guests:
         path = definition_path(guest.resource.params)
         cpu = definitions[path].cpu if path in definitions else None
-        if cpu is None or (cpu.mode == CUSTOM) != are_named or not (cpu.model if are_named else guest.can_migrate):
+        if cpu is None:
             continue
         kind = EMULATED if definitions[path].is_emulated else KVM
-        lacks, model = judge(cpu, kind, tuple(node for node in by_kind[kind] if (guest.id, node) not in bans))
-        if lacks:
+        names = tuple(node for node in by_kind[kind] if (guest.id, node) not in bans)
+        if not judge(cpu, kind, names)[0]:
+            # A failover starts it with its definition; only a migration takes the older processor along.
+            older = running.get(path, cpu)
+            if (
+                not are_named
+                and guest.can_migrate
+                and _is_other(older, cpu)
+                and (lacks := judge(older, kind, names)[0])
+            ):
+                yield Problem(
+                    subject=guest.id,
+                    message=f"cannot migrate live to every node with the processor that it still runs with: {lacks}",
+                    by_hand=(f"kvmha guest restart {guest.id}",),
+                )
+        elif (cpu.mode == CUSTOM) == are_named and (cpu.model if are_named else guest.can_migrate):
+            lacks, model = judge(cpu, kind, names)
             take_over = () if path.startswith(KEPT) else (f"kvmha guest add {guest.id}",)
             yield Problem(
                 subject=guest.id,
                 message=f"{describe_harm(cpu)}: {lacks} (all have {model})",
                 by_hand=(*take_over, f"kvmha guest set {guest.id} cpu=cluster", f"kvmha guest restart {guest.id}"),
             )
+
+
+def _is_other(running: Cpu, defined: Cpu) -> bool:
+    """Tell whether a guest was started with another processor; libvirt adds features to that of a running one."""
+    is_kept = (running.mode, running.model) == (defined.mode, defined.model)
+    return not is_kept or not set(defined.disabled) <= set(running.disabled)
 
 
 RULES = (

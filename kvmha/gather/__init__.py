@@ -113,7 +113,7 @@ def gather_node(
 
 
 def _query_processor(host: Host, definitions: Iterable[GuestDefinition]) -> NodeProcessor | None:
-    models = {each.cpu.model for each in definitions if each.cpu is not None}
+    models = {cpu.model for each in definitions for cpu in (each.cpu, each.running_cpu) if cpu is not None}
     return (
         ProcessorQueries(host, URI, lambda: JUDGE_LIMIT / 2).processor(models=models)
         if host.exists(LIBVIRT_FOLDER)
@@ -190,12 +190,13 @@ def read_definition(host: Host, path: str, kept: Mapping[str, bytes] | None = No
 
 
 def _with_running_state(host: Host, definition: GuestDefinition) -> GuestDefinition:
-    """Return a definition with whether its guest listens and is emulated now: a change waits for its next start."""
+    """Return a definition with the screens, type and processor of its guest now: a change waits for its next start."""
     running = qemu_process.parse_definition(qemu_process.read_status_xml(host, GuestIdentity(name=definition.name)))
     try:
         return definition.replace(
             runs_with_open_screen=bool(running and find_open_screens(running)),
             runs_emulated=bool(running and accelerator.is_emulated(running)),
+            running_cpu=parse_cpu(running) if running else None,
         )
     except ValueError:
         return definition

@@ -108,6 +108,8 @@ def with_reports(host: Host, facts: Facts, reports: dict[str, NodeReport]) -> Fa
         unread = {each.path for each in own.definitions or ()} - {each.path for each in read}
         reported = nodes.get(own.node, own.replace(definitions=()))
         rest = (each for each in reported.definitions or () if each.path in unread)
+        running = {each.path: each.running_cpu for each in reported.definitions or () if each.running_cpu}
+        read = tuple(each.replace(running_cpu=running[each.path]) if each.path in running else each for each in read)
         nodes[own.node] = reported.replace(definitions=(*read, *rest))
     try:
         return with_node_settings(facts, tuple(nodes.values()))

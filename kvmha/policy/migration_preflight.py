@@ -243,6 +243,12 @@ def _processor_reasons(view: PreflightContext) -> list[MigrationReason]:
         names = f": {format_features(changes.lacks)}" if changes.lacks else ""
         message = f"{target}: its processor lacks features that the guest has{names} ({remedy})"
         reasons.append(_reason("cpu-incompatible", FORBIDS, message))
+    elif changes.is_updated:
+        message = (
+            f"{target}: a newer microcode, kernel or QEMU adds {format_features(changes.adds)} to the guest's "
+            "processor, so it migrates back only once this node has them too"
+        )
+        reasons.append(_reason("cpu-updated", DEPENDS, message))
     elif changes.adds:
         message = (
             f"{target}: its processor has more features, {format_features(changes.adds)}, and a guest with its "

@@ -22,6 +22,13 @@ UNCHECKED_MODES = (PASSTHROUGH, MAXIMUM)
 NEVER_MIGRATES = "invtsc"
 """A host-model lists it, and only a guest that asks for it gets it."""
 
+OF_UPDATES = (
+    "amd-psfd", "amd-ssbd", "amd-stibp", "arch-capabilities", "bhi-ctrl", "fb-clear", "flush-l1d", "ibpb",
+    "ibpb-brtype", "ibrs", "ibrs-all", "md-clear", "rfds-clear", "sbpb", "skip-l1dfl-vmentry", "spec-ctrl", "ssbd",
+    "stibp", "tsx-ctrl", "verw-clear", "virt-ssbd",
+)  # fmt: skip
+"""What a newer microcode, kernel or QEMU adds against faults of speculation; and so it does names such as gds-no."""
+
 MOST_NAMES = 8
 
 
@@ -61,6 +68,8 @@ class CpuComparison(Record):
     """Features that would appear in a guest with one of the UNCHECKED_MODES."""
     other_vendor: str = ""
     """The target's, if the guest runs on a processor of another one."""
+    is_updated: bool = False
+    """The target has the same model, and ``adds`` only what an update of its host brings."""
 
 
 def list_features(cpu: Cpu, of_model: Iterable[str]) -> set[str]:
@@ -93,8 +102,11 @@ def compare(guest: Cpu, source: NodeProcessor, target: NodeProcessor) -> CpuComp
     other_vendor = theirs if ours != theirs and source.kind == KVM else ""
     lacks = [f"the vendor {ours}"] if other_vendor and (guest.vendor or not is_named) else []
     lacks += [f"the model {guest.model}"] * (is_named and guest.model in set(source.models) - set(target.models))
-    adds = there - here - {NEVER_MIGRATES} if is_unchecked else ()
-    return CpuComparison(lacks=(*lacks, *sorted(used - there)), adds=tuple(sorted(adds)), other_vendor=other_vendor)
+    adds = tuple(sorted(there - here - {NEVER_MIGRATES})) if is_unchecked else ()
+    is_same = source.host_model.model == target.host_model.model
+    is_updated = is_same and bool(adds) and all(name in OF_UPDATES or name.endswith("-no") for name in adds)
+    lacks += sorted(used - there)
+    return CpuComparison(lacks=tuple(lacks), adds=adds, other_vendor=other_vendor, is_updated=is_updated)
 
 
 def format_features(features: Iterable[str]) -> str:

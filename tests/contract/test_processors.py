@@ -91,6 +91,10 @@ def test_the_hosts_own_processor_changes_under_a_guest_on_the_way_to_the_richer_
         assert rich.has_feature("web1", LACKING)
 
 
+def test_libvirt_tells_a_feature_that_it_does_not_know(hosts):
+    assert [hosts[0].libvirt.knows_feature(name) for name in ("svm", "avx512f", "avx512")] == [True, True, False]
+
+
 def test_the_features_of_a_node_are_those_that_its_hypervisor_expands(hosts, tmp_path):
     for kind in ("kvm", "qemu"):
         node = hosts[0].libvirt.processor(kind)

@@ -10,6 +10,7 @@ from kvmha.policy.cluster_processor import parse_cpu_name
 from kvmha.policy.processors import Cpu
 from kvmha.tools.domain.processor import parse_cpu
 from tests.sim import clusters, invariants
+from tests.sim.guests import DROP, END
 from tests.sim.tools.libvirt_processors import Processor
 from tests.sim.verbs import cluster
 from tests.sim.verbs.guests import IMAGE, NEW, find_defined, find_qemu, with_files
@@ -40,8 +41,8 @@ def read_cpu(world, name="new1"):
     return parse_cpu(find_defined(world, name).xml)
 
 
-def list_checked(world):
-    points = json.loads(world.kvmha("n1", "status --json").out)["points"]
+def list_checked(world, node="n1"):
+    points = json.loads(world.kvmha(node, "status --json").out)["points"]
     return [point for point in points if point["name"] == "check" and point["level"] != "well"]
 
 
@@ -70,7 +71,23 @@ def test_the_hosts_own_processor_is_named_beforehand_and_refused_and_the_remedy_
     process = find_qemu(world, "new1").process
     world.kvmha("n1", "guest set new1 cpu=cluster", rc=0)
     assert (read_cpu(world), find_qemu(world, "new1").process) == (COMMON, process)
+    for node in ("n1", "n2"):
+        (point,) = list_checked(world, node)
+        assert "still runs with: n3 lacks aes, pclmuldq" in point["said"]
+        assert point["remedy"].startswith("kvmha guest restart new1")
+    world.guests.allow("new1", END, DROP)
+    world.kvmha("n1", "guest restart new1", rc=0)
+    publish(world)
     assert list_checked(world) == []
+
+
+def test_the_hosts_own_processor_migrates_to_an_equal_host_that_is_updated_and_not_back():
+    world = with_files()
+    world.kvmha("n1", f"{CREATE} cpu=host-passthrough", rc=0)
+    world.nodes["n2"].part(Processor).more.add("gds-no")
+    assert "a newer microcode, kernel or QEMU adds gds-no" in world.kvmha("n1", "preflight new1 n2").out
+    world.kvmha("n1", "migrate new1 n2 --no-probe", rc=0)
+    assert "lacks features that the guest has: gds-no" in world.kvmha("n1", "migrate new1 n1 --no-probe", rc=2).err
 
 
 def test_a_node_that_is_away_counts_as_it_last_reported():
@@ -97,6 +114,7 @@ def test_a_node_that_has_never_reported_is_named():
     [
         ("cpu=Westmere", "cpu: Westmere: n3 lacks aes (all nodes have Nehalem"),
         ("cpu=Pentium9", "cpu: no such model: Pentium9"),
+        ("cpu=Nehalem,-avx512", "cpu: no such feature: avx512"),
         ("cpu=Nehalem,aes", 'cpu: not valid: "Nehalem,aes"'),
         ("machine=pc-q35-10.0", "pc-q35-10.0"),
         ("machine=isapc", 'machine: not valid: "isapc"'),

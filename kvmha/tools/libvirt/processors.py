@@ -88,6 +88,21 @@ class ProcessorQueries(Connection):
         """Return the features of a model that this libvirt knows. Raises LibvirtError."""
         return self._call(lambda libvirt, connection: _expand(libvirt, connection, model))
 
+    def knows_feature(self, name: str) -> bool:
+        """Tell whether this libvirt has a feature of that name, which it checks only at a guest's start."""
+
+        def query(libvirt: Any, connection: Any) -> bool:
+            cpu = f"<cpu><arch>{ARCH}</arch><model>kvm64</model><feature name='{name}'/></cpu>"
+            try:
+                connection.baselineCPU([cpu], 0)
+            except libvirt.libvirtError as error:
+                if "unknown cpu feature" in str(error).lower():
+                    return False
+                raise
+            return True
+
+        return self._call(query)
+
 
 def _query_capabilities(libvirt: Any, connection: Any, chipset: str, kind: str) -> Element | None:
     from xml.etree import ElementTree

@@ -16,6 +16,8 @@ MODELS = {
     )
 }  # fmt: skip
 
+FEATURES = frozenset(("hypervisor", "pcid", "pclmuldq")).union(*MODELS.values())
+
 
 class Processor:
     """A part of a node. A test may change it while the node runs no guest."""
@@ -36,6 +38,9 @@ def _read(cpu):
     model = cpu.findtext("model")
     if model not in MODELS:
         raise NotPlayed(f"the processor {model}")
+    for name in (each.get("name") for each in cpu.findall("feature") if each.get("policy") is None):
+        if name not in FEATURES:
+            raise libvirtError("INTERNAL_ERROR", f"Unknown CPU feature {name}", "CPU")
     named = {
         policy: {each.get("name") for each in cpu.findall(f"feature[@policy='{policy}']")}
         for policy in ("require", "disable")
