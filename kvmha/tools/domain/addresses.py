@@ -12,7 +12,7 @@ from __future__ import annotations
 import html
 
 from kvmha.tools.domain import find_attribute, parse_number, parse_tree
-from kvmha.tools.domain.device_pairs import disk_bus, pair_devices
+from kvmha.tools.domain.device_pairs import disk_bus, name_companion, pair_devices
 from kvmha.tools.domain.text import DomainText
 
 TYPE_CHECKING = False
@@ -66,7 +66,7 @@ def find_place(device: Element) -> tuple[object, ...] | None:
 
 def list_controllers(domain: Element) -> dict[Key, Element]:
     """Return the controllers that have an index; of a USB controller with companions, itself."""
-    controllers = (each for each in domain.findall("devices/controller[@index]") if each.find("master") is None)
+    controllers = (each for each in domain.findall("devices/controller[@index]") if not name_companion(each))
     return {_key(each): each for each in controllers}
 
 

@@ -25,6 +25,12 @@ def disk_bus(disk: Element) -> str:
     return find_attribute(disk, "target", "bus") or BUSES.get(find_attribute(disk, "target", "dev")[:2], "")
 
 
+def name_companion(controller: Element) -> str:
+    """Return what tells a USB controller's companion from the others; libvirt adds ``<master>`` to those of ICH9."""
+    model = controller.get("model", "")
+    return model if model.startswith("ich9-uhci") else find_attribute(controller, "master", "startport")
+
+
 def pair_devices(domain: Element, other: Element) -> dict[Element, Element]:
     """Return for each device of a definition the same one in another, if that has it; none is given twice."""
     own, free = ({each: _read_keys(each) for each in tree.findall("devices/*")} for tree in (domain, other))
@@ -55,7 +61,7 @@ def _read_keys(device: Element) -> tuple[object, object, object]:
         kind = (device.get("type"), device.get("model"))
         return (kind, name_source(device)), kind, None
     if device.tag == "controller":
-        kind, index = (device.get("type"), find_attribute(device, "master", "startport")), device.get("index")
+        kind, index = (device.get("type"), name_companion(device)), device.get("index")
         return None if index is None else (kind, parse_number(index)), kind if device.get("model") else None, kind
     default = {"input": "usb" if device.get("type") == "tablet" else "ps2", "serial": "isa-serial"}.get(device.tag, "")
     bus = device.get("bus") or find_attribute(device, "target", "type") or default

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import re
 
-from kvmha.tools.domain import find_attribute, parse_tree
+from kvmha.tools.domain import find_attribute, parse_number, parse_tree
 from kvmha.tools.domain.disks import read_disk
 from kvmha.tools.domain.memory import parse_memory
 from kvmha.tools.domain.needs import find_host_devices
@@ -44,6 +44,7 @@ ADDED_VALUES = re.compile(
     | graphics\ .*\ (port=.* | autoport=yes | listen(\ address)?=127.0.0.1 | listen\ (type|address)=.*)
     | (serial|console|channel|parallel)\ .*\ (target\ type=.* | source\ (path=/(dev/pts|var/lib|run)/.* | mode=bind))
     | controller\ .*\ (index|model(\ name)?|master\ .*|target\ .*)=.* | disk\ .*\ encryption\ engine=qemu
+    | hostdev\ (.*\ )?(managed=no | mode=subsystem | source\ address\ (domain|bus|slot|function)=0x0)
     | video\ .*\ model\ .* | tpm\ .*\ (model|backend\ (version|active_pcr_banks|profile)\b).* | input\ .*\ bus=.*
     | filesystem\ .*\ (binary\ path=.* | accessmode=passthrough) | rng\ .*\ backend=/dev/u?random""",
     re.VERBOSE,
@@ -105,6 +106,7 @@ def _compare(name: str, before: Parts, after: Parts) -> dict[str, tuple[str | No
 def _read_parts(xml: str) -> Parts:
     domain, memory = parse_tree(xml), parse_memory(xml)
     forget_plugging(domain)
+    _respell_host_devices(domain)
     parts = {"memory": {"": f"{memory.mib} MiB"}, "memory with its balloon": {"": f"{-(-memory.most_kib // 1024)} MiB"}}
     if parts["memory"] == parts["memory with its balloon"]:
         del parts["memory with its balloon"]
@@ -116,6 +118,16 @@ def _read_parts(xml: str) -> Parts:
             name = f"{first} {sum(other.startswith(first) for other in parts) + 1}"
         parts[name] = {place: value for place, value in _read_values(element) if not OWN_PLACES.fullmatch(place)}
     return parts
+
+
+def _respell_host_devices(domain: Element) -> None:
+    """Give the numbers of the host's devices one spelling, and drop where libvirt has found a USB device."""
+    for source in domain.findall("devices/hostdev/source"):
+        if source.attrib.pop("autoAddress", "") == "yes":
+            source[:] = [part for part in source if part.tag != "address"]
+        for part in source:
+            for name in part.attrib.keys() & {"id", "domain", "bus", "slot", "function", "device"}:
+                part.set(name, hex(parse_number(part.attrib[name])))
 
 
 def _name_part(element: Element) -> str:

@@ -87,6 +87,17 @@ def test_a_bus_of_another_model_does_not_get_the_place_of_the_old_one(controller
     assert text in addresses.inherit(domain(text), KNOWN)
 
 
+def test_usb_companions_are_known_without_the_master_that_libvirt_adds():
+    usb = "<controller type='usb' index='0' model='ich9-{}'>{}</controller>".format
+    tablet = "<input type='tablet' bus='usb'>{}</input>".format
+    given = domain(
+        usb("ehci1", at(0, 29, 7)), usb("uhci1", f"<master startport='0'/>{at(0, 29)}"),
+        tablet("<address type='usb' bus='0' port='1'/>"),
+    )  # fmt: skip
+    new = addresses.inherit(domain(usb("ehci1", ""), usb("uhci1", ""), tablet("")), given)
+    assert new == given.replace("<master startport='0'/>", "")
+
+
 def test_a_new_disk_and_a_seed_do_not_come_before_the_boot_disk_where_a_card_was():
     less = KNOWN.replace(card(1, at(1)), "")
     more = less.replace("</devices>", f"{disk('/c', 'vdc')}{disk('/d', 'vdd')}</devices>")
@@ -142,6 +153,21 @@ def test_addresses_take_little_room_in_the_configuration():
 
 
 IDS = "<vendor id='0x10c4'/><product id='60000'/>"
+
+
+@pytest.mark.parametrize(
+    ("kind", "written", "running"),
+    [
+        ("usb", f">{IDS}", " autoAddress='yes'><vendor id='0x10c4'/><product id='0xea60'/><address bus='1'/>"),
+        ("pci", "><address bus='16' slot='0'/>", "><address domain='0x0000' bus='0x10' slot='0x00' function='0x0'/>"),
+    ],
+)  # fmt: skip
+def test_a_device_of_the_host_is_the_same_in_the_words_of_libvirt(kind, written, running):
+    old = domain(f"<hostdev type='{kind}'><source{written}</source></hostdev>")
+    new = domain(f"<hostdev mode='subsystem' type='{kind}' managed='no'><source{running}</source></hostdev>")
+    assert describe_differences(old, new) == []
+    assert describe_differences(old, new.replace("0x10", "0x11"))
+
 
 STICK, TWIN = (UsbDevice(product="10c4:ea60", bus=1, number=n, port=f"3.{n}") for n in (2, 3))
 
