@@ -105,7 +105,7 @@ class GuestStore:
         if unstored:
             self.options.report(unstored)
         if is_emulated(planned.stored.xml) and not (planned.previous and is_emulated(planned.previous.xml)):
-            cause = "" if self.host.exists(DEVICE) else f"{self.host.name()} has no {DEVICE}: "
+            cause = "" if self.host.exists(DEVICE) else f"this host has no {DEVICE}: "
             self.warn_once(f"{planned.name}: {EMULATED} ({cause}kvmha cluster check --live has the remedy)")
         return True
 

@@ -1765,8 +1765,8 @@ rest-ends-with-its-life:
 addresses-inherited:
   harm: a removed card moves the others, and the guest is without its network after its next start
   file: admission/device_addresses.py
-  text: 'known = _ask_libvirt(host, record(host, known, running), running)'
-  instead: 'known = _ask_libvirt(host, known, "")'
+  text: 'known = _let_libvirt_choose(host, record(host, known, running), running)'
+  instead: 'known = _let_libvirt_choose(host, known, "")'
   tests:
     - sim/test_addresses.py::test_the_first_change_of_a_guest_without_addresses_moves_nothing
 

@@ -34,7 +34,7 @@ def test_an_emulated_guest_is_named_when_it_is_made_and_by_the_check(monkeypatch
     monkeypatch.setattr(virsh, "MACHINE", virsh.MACHINE.replace('"kvm"', '"qemu"'))
     for command in (f"{line} --dry-run", f"{line} --stopped", "guest clone new1 new2 --keep-identity --dry-run"):
         (warning,) = (each for each in world.kvmha("n1", command, rc=0).err.splitlines() if "emulated" in each)
-        assert (": is emulated: " in warning, "(n1 has no /dev/kvm: " in warning) == (True, True)
+        assert (": is emulated: " in warning, "(this host has no /dev/kvm: " in warning) == (True, True)
     assert "emulated" not in world.kvmha("n1", "guest set new1 priority=3", rc=0).err
     assert find_named(world, "no-kvm") == [(["n1"], "there is no /dev/kvm")]
     assert find_named(world, "emulated-guest") == [(["new1"], "<domain type='qemu'>")]
