@@ -32,10 +32,12 @@ dpkg-scanpackages archives >{NEW}/Packages
 rm -rf lists ./*.bin
 """
 
-LEFT_OUT = "".join(
-    f"path-exclude=/usr/lib/python3/dist-packages/{name}/*\n" for name in ("azure", "botocore", "googleapiclient")
-)
-"""For dpkg: the libraries of fence agents for clouds, which take minutes to unpack and compile."""
+WITHOUT_CLOUDS = {
+    "/etc/dpkg/dpkg.cfg.d/clouds": "path-exclude=/usr/lib/python3/dist-packages/azure/*\n",
+    "/etc/apt/apt.conf.d/99clouds": 'DPkg::Path "/opt/clouds:/usr/sbin:/usr/bin:/sbin:/bin";\n',
+    "/opt/clouds/py3compile": '#!/bin/sh\ncase $2 in python3-azure*) ;; *) exec /usr/bin/py3compile "$@" ;; esac\n',
+}
+"""Files that keep dpkg from unpacking and compiling the library of Azure's fence agent, which takes minutes."""
 
 
 def ensure_archive(host):
@@ -59,5 +61,6 @@ def offered(lab):
     with package_archive.served(lab, ensure_archive(lab.host), f"{OLD}/"):
         for node in lab.plan.nodes:
             lab.run(node.name, "sh", "-c", package_archive.ASK_NOTHING, timeout=60)
-            lab.write_file(node.name, "/etc/dpkg/dpkg.cfg.d/clouds", LEFT_OUT)
+            for path, text in WITHOUT_CLOUDS.items():
+                lab.write_file(node.name, path, text, mode=0o755)
         yield
