@@ -13,7 +13,7 @@ from types import SimpleNamespace
 
 from kvmha.pools.drbd_node import WRITE_RESOURCE
 from kvmha.tools import drbd
-from kvmha.tools.block import lvm
+from kvmha.tools.block import lvm, thin_pools
 from kvmha.tools.drbd import commands, configuration, drbd_conf, generation, proc
 
 ANSWERS = sorted((Path(__file__).parent / "drbd_answers").glob("*.txt"))
@@ -143,6 +143,17 @@ class Caller:
             if own := thin.get(name):
                 line += f" id={own.thin_id} {own.device} active={own.device_number[1] >= 0} in {own.pool.device}"
             yield line
+
+    def pools(self, node):
+        """Describe the volume group, and the layout and use of its pools. Metadata and free extents are not played."""
+        host = SimpleNamespace(run=lambda *argv, timeout: self.run(node, *argv))
+        group, layouts = thin_pools.query_groups(host)["pools"], thin_pools.query_layouts(host, "pools")
+        yield f"pools: {group.volumes} volumes, tags={','.join(group.tags)}"
+        spaces = thin_pools.query_spaces(host, list(layouts))
+        for name, layout in layouts.items():
+            space = spaces.get(name)
+            use = f"{space.data.used} of {space.data.total} chunks, full={space.is_full}" if space else "no status"
+            yield f"{name} chunks={layout.chunk_size} sectors={layout.sector_size} {use}"
 
     def cut(self):
         """Cut the link that DRBD uses."""
