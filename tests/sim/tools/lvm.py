@@ -22,6 +22,8 @@ class ThinPool:
     def __init__(self, name, size):
         self.name, self.size, self.zeroes_blocks, self.volumes = name, size, True, []
         self.last_block, self.metadata_snapshot, self.sector_size = 0, None, 512
+        self.has_status = False
+        """LVM makes the device NAME-tpool with the first volume."""
 
     def format_sector_size(self):
         return f"{self.sector_size}\n"
@@ -43,6 +45,7 @@ class ThinVolume(Disk):
         self.is_attached = False
         """Whether DRBD has it open."""
         pool.volumes.append(self)
+        pool.has_status = True
 
     def write(self, offset, data):
         if not self.is_writable:
@@ -301,7 +304,7 @@ def _format_status(pool):
 @program("dmsetup")
 def dmsetup(process):
     if process.argv[1:] == ("status", "--noflush", "--target", "thin-pool"):
-        return "".join(map(_format_status, process.node.part(Lvm).pools.values()))
+        return "".join(_format_status(pool) for pool in process.node.part(Lvm).pools.values() if pool.has_status)
     if process.argv[1] != "message" or process.argv[-1] not in ("reserve_metadata_snap", "release_metadata_snap"):
         raise NotPlayed(process.argv)
     path, reserves = process.argv[2], process.argv[-1].startswith("reserve")
