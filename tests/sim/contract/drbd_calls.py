@@ -145,7 +145,7 @@ class Caller:
             yield line
 
     def pools(self, node):
-        """Describe the volume group, and the layout and use of its pools. Metadata and free extents are not compared."""
+        """Describe the volume group, and the layout and use of its pools, without metadata and free extents."""
         host = SimpleNamespace(run=lambda *argv, timeout: self.run(node, *argv))
         group, layouts = thin_pools.query_groups(host)["pools"], thin_pools.query_layouts(host, "pools")
         yield f"pools: {group.volumes} volumes, tags={','.join(group.tags)}"
