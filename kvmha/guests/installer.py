@@ -25,7 +25,7 @@ HEAD_BYTES = 2 << 20
 WINDOWS_NAMES = re.compile(rb"MICROSOFT|_(X64|X86|A64)FRE")
 
 WINDOWS_FILES = re.compile(rb"BOOTMGR|SETUPLDR\.BIN|\x08bootmgr")
-"""Its boot loaders, as ISO 9660 and UDF write a name. An image that somebody has made anew has other names."""
+"""Its boot loaders, as ISO 9660 and UDF write a name. A remastered image has other names."""
 
 
 def detect(host: Host, iso: str) -> str:
