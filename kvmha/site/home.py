@@ -12,6 +12,7 @@ from kvmha.errors import UserError
 from kvmha.policy import site_switch
 from kvmha.policy.claims import CHANGE, CONTROL
 from kvmha.policy.site_switch import TurnError, is_over, is_same_time
+from kvmha.site.home_disks import HomeDisks
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -106,7 +107,7 @@ def check_return(home: HomeCluster, taken: Taken, sizes: Mapping[str, int]) -> H
     if taken.turn < guest.absence.turn:
         raise UserError(f"{taken.guest}: refused by {home.name}: it knows of a later switch than {home.standby} does")
     if not is_over(guest.absence, taken.turn):
-        home.check_disks(guest, sizes)
+        HomeDisks(home).check_disks(guest, sizes)
     return guest
 
 
@@ -121,7 +122,7 @@ def write(home: HomeCluster, taken: Taken, at: float) -> float:
         for new_at in filter(None, (absence.next_at, at)):
             if is_same_time(absence.at, new_at) and not absence.next_at:
                 continue
-            write_disks = home.prepare_write(taken.guest, absence.at, new_at)
+            write_disks = HomeDisks(home).prepare_write(taken.guest, absence.at, new_at)
             if write_disks is None and new_at == at:
                 raise UserError(f"{taken.guest}: {home.name} finds no such backup in {home.settings.repository}")
             if write_disks is None:

@@ -1,4 +1,4 @@
-"""The guests' home as the steps of a switch use it: its records, its repository, and the guests' disks."""
+"""The guests' home as the steps of a switch use it: its records, its repository, and its guests."""
 
 from __future__ import annotations
 
@@ -12,35 +12,30 @@ from kvmha.changes.guest_store import query_cluster
 from kvmha.description import backup_settings
 from kvmha.errors import UserError
 from kvmha.facts.records import GUEST_AGENTS
-from kvmha.guest_data import guest_disks
 from kvmha.guest_data.live_cluster import read_definition
 from kvmha.host import CommandError
 from kvmha.nodes import own_name
-from kvmha.policy.backup_records import BackupRecord
-from kvmha.policy.formats import format_bytes
 from kvmha.policy.site_messages import HomeGuest
 from kvmha.policy.site_records import format_record
-from kvmha.policy.site_switch import Absence, Watch, is_meant, is_over, is_same_time
-from kvmha.pools import held_disks
-from kvmha.repositories import catalog, cluster_records, differences, stored_disks
+from kvmha.policy.site_switch import Absence, Watch, is_meant, is_over
+from kvmha.repositories import catalog, cluster_records
 from kvmha.repositories.repository import open_repository
-from kvmha.site import arrival, pull
+from kvmha.site import arrival
 from kvmha.site.guest_claim import claim_guest
+from kvmha.site.home_disks import find_at
 from kvmha.tools.domain import DomainXmlError, parse_identity
-from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.pacemaker import absences, cib
 from kvmha.tools.pacemaker.cib import kept_stopped, own_properties, target_role
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping
+    from collections.abc import Callable
     from contextlib import AbstractContextManager
 
     from kvmha.description.fields import ClusterDescription
     from kvmha.host import Host
     from kvmha.policy.site_messages import Arrival
     from kvmha.policy.site_switch import Taken
-    from kvmha.policy.stored_backups import Backup
     from kvmha.tools.pacemaker.cib import Document, Element
 
 CLEAR_TIMEOUT_S = 120.0
@@ -62,9 +57,9 @@ class HomeCluster:
         backup = backup_settings.from_description(described)
         assert described.site is not None, "the caller has looked"
         assert backup is not None, "site needs it"
-        self.host, self.say, self.settings, self._backup = host, say, described.site, backup
+        self.host, self.say, self.settings, self.backup = host, say, described.site, backup
         self.name, self.standby = described.cluster, described.site.standby or ""
-        self._note = kept_stopped.SITE + self.standby
+        self.note = kept_stopped.SITE + self.standby
         self._nodes = tuple(node.name for node in described.nodes)
         self.here = own_name(host, self._nodes)
 
@@ -144,7 +139,7 @@ class HomeCluster:
         if kept_stopped.read_stop_note(root, guest).startswith((kept_stopped.SITE, kept_stopped.REMOVAL)):
             kept_stopped.cancel_stop(root, [guest])
         stopped = "" if kept_stopped.is_kept_stopped(root, guest) else guest
-        kept_stopped.stop_resources(root, [guest], note=self._note)
+        kept_stopped.stop_resources(root, [guest], note=self.note)
         return stopped
 
     def _apply(self, edit: Callable[[Element], None], *, stops: bool) -> None:
@@ -181,108 +176,27 @@ class HomeCluster:
 
     def back_up(self, guest: str) -> float:
         """Back a guest up, and return the backup's time."""
-        return last_backup.back_up_anywhere(self.host, self._backup, guest, self.say).at
+        return last_backup.back_up_anywhere(self.host, self.backup, guest, self.say).at
 
     def back_up_last(self, guest: str) -> float:
         """Stop a guest and keep it stopped; return the time of its last backup."""
-        for target in last_backup.list_left_out(self.host, self._backup, guest):
+        for target in last_backup.list_left_out(self.host, self.backup, guest):
             self.say(f"{guest}: {target} is not in its backups (backup.without), and stays at {self.name} as it is")
-        backup = last_backup.back_up_last(self.host, self._backup, guest, self._note, self.say)
+        backup = last_backup.back_up_last(self.host, self.backup, guest, self.note, self.say)
         arrival.log(guest, f"{guest}: kept stopped for {self.standby}; its disks are those of backup {backup.id}")
         return backup.at
 
     def set_aside(self, guest: str, at: float) -> str:
         """Protect the backup of that time, and return its id; nothing if there is none."""
-        restic = open_repository(self.host, self._backup)
-        backup = _find_at(catalog.find_backups(restic, guest), at)
+        restic = open_repository(self.host, self.backup)
+        backup = find_at(catalog.find_backups(restic, guest), at)
         if backup is not None:
             catalog.set_aside(restic, backup)
         return backup.id if backup is not None else ""
 
-    # ------------------------------------------------------------------- disks
-
     def choose_writer(self, guest: str) -> str:
         """Return the node that has a guest's disks. Raises UserError if it could not leave now, or come back."""
         return last_backup.check_last(self.host, guest)
-
-    def check_disks(self, guest: HomeGuest, sizes: Mapping[str, int]) -> None:
-        """Refuse if a backup with such disks could not be fetched and written on this node, or the guest started."""
-        name, seen = guest.guest, safety.query_status(self.host).resource(guest.guest)
-        if seen is None or not seen.is_managed:
-            raise UserError(f"{name}: not managed by the cluster {self.name} (end its maintenance first)")
-        if error := arrival.find_hook_error(self.host, self.settings):
-            raise UserError(error)
-        self._list_others(name)
-        if guest.is_held and not (seen.nodes or seen.pending):
-            self._find_disks(name, sizes)
-        else:
-            self._refuse_other_disks(name, sizes)
-
-    def _list_others(self, guest: str) -> tuple[Backup, ...]:
-        if not self.settings.repository:
-            raise UserError(f"{self.name}: site.repository is missing (expected that of {self.standby}, to read from)")
-        listing = differences.list_foreign(pull.open_other(self.host, self.settings))
-        return tuple(backup for backup in listing.backups if backup.guest == guest)
-
-    def _refuse_other_disks(self, guest: str, sizes: Mapping[str, int]) -> None:
-        disks = parse_hard_disks(read_definition(self.host, query_cluster(self.host), guest))
-        for target, size in sizes.items():
-            if target not in disks:
-                remedy = f"there: kvmha disk add {guest}, with {format_bytes(size)} at least"
-                raise UserError(f"{guest}: has no disk {target} at {self.name} ({remedy})")
-            if target in self._backup.of_guest(guest).without:
-                remedy = f"at {self.standby}, take it from the guest, or out of its backups"
-                raise UserError(
-                    f"{guest}: {target} would overwrite a disk that no backup of {self.name} has ({remedy})"
-                )
-            if disks[target].is_shareable:
-                remedy = f"at {self.standby}, take it from the guest, or out of its backups"
-                raise UserError(f"{guest}: other guests may write to {target} at {self.name} ({remedy})")
-
-    def _find_disks(self, guest: str, sizes: Mapping[str, int]) -> tuple[guest_disks.GuestDisk, ...]:
-        self._refuse_other_disks(guest, sizes)
-        disks = guest_disks.find_guest_disks(self.host, guest, dict.fromkeys(sizes, 0))
-        for disk in (disk for disk in disks if disk.size < sizes[disk.target]):
-            amounts = f"{disk.size} bytes at {self.name}, and {sizes[disk.target]} at {self.standby}"
-            raise UserError(
-                f"{guest}: {disk.target} has {amounts} (at {self.name}: kvmha disk grow {guest} {disk.target})"
-            )
-        return disks
-
-    def prepare_write(self, guest: str, old_at: float, new_at: float) -> Callable[[], None] | None:
-        """Fetch the standby's backup of a time, and return what writes it over that of the other; None without it."""
-        host, own = self.host, open_repository(self.host, self._backup)
-        backups = catalog.find_backups(own, guest)
-        old, new = _find_at(backups, old_at), _find_at(backups, new_at)
-        wanted = new or _find_at(self._list_others(guest), new_at)
-        if wanted is None:
-            return None
-        disks = self._find_disks(guest, wanted.disks)
-        guest_disks.refuse_locked(host, disks)
-        backup = new or differences.copy_backup(host, pull.open_other(host, self.settings), own, wanted, say=self.say)
-        firmware = stored_disks.read_firmware(host, own, backup)
-
-        def forget_last(root: Element) -> None:
-            if kept_stopped.is_at_other_site(root, guest):
-                kept_stopped.write_last_backup(root, guest, self._note, "")
-
-        def write() -> None:
-            # Otherwise the backup with which it has left would still count as what the disks hold.
-            cib.apply_edit(host, forget_last)
-            comparison = differences.Comparison(own, old, backup)
-            with held_disks.hold_disks(host, (each.disk for each in disks)):
-                for target, disk in ((each.target, each.disk) for each in disks):
-                    if old is not None and old.disks.get(target) == backup.disks[target]:
-                        change = comparison.plan(target)
-                        differences.write_differences(host, own, old, backup, target, disk, change=change, say=self.say)
-                    else:
-                        stored_disks.restore_disk(host, own, backup, target, disk, say=self.say)
-            for note in stored_disks.restore_firmware(host, guest, firmware):
-                self.say(f"{guest}: {note}")
-            record = BackupRecord(at=backup.at, id=backup.id, node=self.here, is_frozen=backup.is_frozen)
-            cluster_records.record_backup(host, guest, record)
-
-        return write
 
     # ------------------------------------------------------------------ guests
 
@@ -311,12 +225,8 @@ class HomeCluster:
         wait = functools.partial(arrival.wait_in_cluster, self.host, self.name)
         return arrival.welcome(
             self.host, self.name, self.settings, guest, wait, reason=arrival.BACK,
-            probe=self._backup.probes.get(guest, ""), wait_s=wait_s, say=self.say,
+            probe=self.backup.probes.get(guest, ""), wait_s=wait_s, say=self.say,
         )  # fmt: skip
-
-
-def _find_at(backups: Iterable[Backup], at: float) -> Backup | None:
-    return next((backup for backup in backups if is_same_time(at, backup.at)), None)
 
 
 def _read_absence(live: Document, key: str) -> Absence:

@@ -14,7 +14,7 @@ from kvmha.host import CommandTimeout, Host
 from kvmha.policy import site_messages as messages
 from kvmha.policy.site_messages import HomeGuest, Reply
 from kvmha.policy.site_switch import Watch
-from kvmha.site import home_cluster, pull, pull_round, watch
+from kvmha.site import home_cluster, home_disks, pull, pull_round, watch
 from kvmha.tools.pacemaker.cib import kept_stopped
 from kvmha.tools.restic import Restic
 from tests.fakes import FakeHost
@@ -28,24 +28,25 @@ GUEST, UUID, NOTE = "web1", "5e0f6a1c-0000-4000-8000-000000000001", "site:lyon"
 def home(mocker):
     """Return a home whose guest has two disks, and backups without the second; what it says is in ``lines``."""
     xml = f"<domain><name>web1</name><devices>{DISK.format('vda')}{DISK.format('vdb')}</devices></domain>"
-    for name in ("kvmha.site.home_cluster.read_definition", "kvmha.guest_data.live_cluster.read_definition"):
+    for name in ("kvmha.site.home_disks.read_definition", "kvmha.guest_data.live_cluster.read_definition"):
         mocker.patch(name, return_value=xml)
     for name in ("query_cluster", "cib.query_document", "safety.query_status", "arrival.log", "open_repository"):
-        mocker.patch(f"kvmha.site.home_cluster.{name}")
+        mocker.patch(f"kvmha.site.home_disks.{name}")
     mocker.patch.object(home_cluster, "own_name", return_value="n1")
     settings = SimpleNamespace(of_guest=lambda _guest: SimpleNamespace(without=("vdb",)))
     mocker.patch.object(home_cluster.backup_settings, "from_description", return_value=settings)
     site, lines = SimpleNamespace(standby="lyon", hook=None), []
     cluster = home_cluster.HomeCluster(FakeHost(), SimpleNamespace(cluster="demo", site=site, nodes=()), lines.append)
-    cluster.lines, cluster._list_others = lines, lambda _guest: ()
+    cluster.lines, cluster.disks = lines, home_disks.HomeDisks(cluster)
+    cluster.disks._list_others = lambda _guest: ()
     return cluster
 
 
 def test_a_disk_of_the_standby_does_not_overwrite_one_that_no_backup_has(home):
     guest = HomeGuest(guest=GUEST, uuid=UUID)
-    home.check_disks(guest, {"vda": 1})
+    home.disks.check_disks(guest, {"vda": 1})
     with pytest.raises(UserError, match="vdb would overwrite a disk that no backup of demo has"):
-        home.check_disks(guest, {"vda": 1, "vdb": 1})
+        home.disks.check_disks(guest, {"vda": 1, "vdb": 1})
 
 
 def test_a_disk_that_stays_at_home_is_named_before_the_stop(home, mocker):
@@ -60,29 +61,29 @@ def test_disks_that_a_way_back_writes_no_longer_count_as_their_last_backup(home,
         f"<cib><configuration><resources><primitive id='{GUEST}'/></resources></configuration></cib>"
     )
     kept_stopped.write_last_backup(root, GUEST, NOTE, "c41d0b62")
-    mocker.patch.object(home_cluster.cib, "apply_edit", lambda _host, edit: edit(root))
-    mocker.patch.object(home_cluster.catalog, "find_backups", return_value=[SimpleNamespace(at=2.0, disks={"vda": 1})])
-    mocker.patch.object(home_cluster.differences, "Comparison")
-    mocker.patch.object(home_cluster.stored_disks, "restore_disk", side_effect=KeyboardInterrupt)
-    mocker.patch.object(home_cluster.stored_disks, "read_firmware")
-    mocker.patch.object(home_cluster.guest_disks, "refuse_locked")
-    home._find_disks = lambda *_, **__: [SimpleNamespace(target="vda", disk=SimpleNamespace(path=""))]
+    mocker.patch.object(home_disks.cib, "apply_edit", lambda _host, edit: edit(root))
+    mocker.patch.object(home_disks.catalog, "find_backups", return_value=[SimpleNamespace(at=2.0, disks={"vda": 1})])
+    mocker.patch.object(home_disks.differences, "Comparison")
+    mocker.patch.object(home_disks.stored_disks, "restore_disk", side_effect=KeyboardInterrupt)
+    mocker.patch.object(home_disks.stored_disks, "read_firmware")
+    mocker.patch.object(home_disks.guest_disks, "refuse_locked")
+    home.disks._find_disks = lambda *_, **__: [SimpleNamespace(target="vda", disk=SimpleNamespace(path=""))]
     with pytest.raises(KeyboardInterrupt):
-        home.prepare_write(GUEST, 1.0, 2.0)()
+        home.disks.prepare_write(GUEST, 1.0, 2.0)()
     assert (kept_stopped.read_stop_note(root, GUEST), kept_stopped.read_last_backup(root, GUEST, NOTE)) == (NOTE, "")
 
 
 def test_a_way_back_with_uefi_variables_that_name_a_file_is_refused_before_it_writes(home, mocker):
     xml = "<domain><name>web1</name><os><loader type='pflash'>/code</loader><nvram>/vars.qcow2</nvram></os></domain>"
     backup, header = SimpleNamespace(guest=GUEST, id="ab12", at=2.0, disks={}), bytearray(b"QFI\xfb".ljust(104, b"\0"))
-    mocker.patch.object(home_cluster.catalog, "find_backups", return_value=[backup])
-    mocker.patch.object(home_cluster.stored_disks, "read_definition", return_value=xml)
-    mocker.patch.object(home_cluster.stored_disks, "read_files", return_value={"nvram": header})
-    home._find_disks = lambda *_, **__: []
-    assert home.prepare_write(GUEST, 1.0, 2.0)
+    mocker.patch.object(home_disks.catalog, "find_backups", return_value=[backup])
+    mocker.patch.object(home_disks.stored_disks, "read_definition", return_value=xml)
+    mocker.patch.object(home_disks.stored_disks, "read_files", return_value={"nvram": header})
+    home.disks._find_disks = lambda *_, **__: []
+    assert home.disks.prepare_write(GUEST, 1.0, 2.0)
     header[15] = 1
     with pytest.raises(UserError, match="backup ab12 cannot be used: its UEFI variables are an image that names"):
-        home.prepare_write(GUEST, 1.0, 2.0)
+        home.disks.prepare_write(GUEST, 1.0, 2.0)
 
 
 @pytest.mark.timeout(20)
