@@ -32,7 +32,7 @@ FLOORS = (
     {"replication", "pools"},
     {"guest_data"},
     {"changes"},
-    {"repositories"},
+    {"repositories", "images"},
     {"copies", "status"},
     FEATURES,
     {"cli"},

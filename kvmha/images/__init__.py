@@ -1,0 +1,1 @@
+"""ISO images and cloud images: the cluster lists them, and each node keeps a copy."""

@@ -1,0 +1,119 @@
+"""The images that the cluster knows, in its configuration.
+
+Invariant: the name of an image's file has its digest, and a file gets that name only when it is whole. So a node that
+has the path has the image, also if it was away while another image took the name.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+
+from kvmha.errors import UserError, no_such
+from kvmha.record import Record, plain
+from kvmha.stored_json import from_plain
+from kvmha.tools.pacemaker import cib
+from kvmha.tools.pacemaker.cib import own_properties
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from kvmha.tools.pacemaker.cib import Cib, Element
+
+FOLDER = "/var/lib/kvmha/images"
+
+BLOCK, PREFIX, FORMAT = "kvmha-images", "kvmha-image-", 1
+
+ISO, DISK = "iso", "disk"
+
+NOUNS = {ISO: "an ISO image", DISK: "a disk image"}
+
+NAME = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.+-]{0,159}")
+
+FILE = re.compile(rf"[0-9a-f]{{16}}-({NAME.pattern})")
+
+
+class Image(Record):
+    """An image of the cluster."""
+
+    name: str
+    kind: str
+    """ISO or DISK."""
+    size: int
+    """Bytes of its file."""
+    sha256: str
+    added_at: float = 0.0
+    added_by: str = ""
+
+    @property
+    def file(self) -> str:
+        """The name of its file."""
+        return f"{self.sha256[:16]}-{self.name}"
+
+    @property
+    def path(self) -> str:
+        """Where each node has it."""
+        return f"{FOLDER}/{self.file}"
+
+
+def name_image(path: str) -> str:
+    """Return the name of the image that has this path; empty for any other file."""
+    match = FILE.fullmatch(os.path.basename(path))
+    return match[1] if match and os.path.dirname(path) == FOLDER else ""
+
+
+def read(live: Cib) -> dict[str, Image]:
+    """Return the images by name, sorted. Raises UserError if a record cannot be read."""
+    images = (_parse(name, text) for name, text in sorted(own_properties.read(live, BLOCK).items()))
+    return {image.name: image for image in images}
+
+
+def find(live: Cib, name: str, *, option: str = "") -> Image:
+    """Return the image of a name. Raises UserError, which begins with ``option``."""
+    images = read(live)
+    if name not in images:
+        raise UserError(f"{no_such('image', name, images, option=option)}; kvmha image add FILE|URL adds one")
+    return images[name]
+
+
+def write(root: Element, image: Image) -> None:
+    """Record an image. Raises UserError if another one has its name."""
+    live = cib.read_records(root)
+    known = read(live).get(image.name)
+    refuse_other(known, image.sha256)
+    if known is None:
+        text = json.dumps({"format": FORMAT, **plain(image)}, separators=(",", ":"))
+        own_properties.write(root, BLOCK, {**own_properties.read(live, BLOCK), PREFIX + image.name: text})
+
+
+def refuse_other(known: Image | None, sha256: str) -> None:
+    """Raise UserError if the cluster has an image of a name, and with other content."""
+    if known is not None and known.sha256 != sha256:
+        remedy = f"choose another name with --name, or kvmha image remove {known.name}"
+        raise UserError(f"{known.name}: the cluster has another image of that name ({remedy})")
+
+
+def remove(root: Element, name: str) -> None:
+    """Forget an image."""
+    values = own_properties.read(cib.read_records(root), BLOCK)
+    own_properties.write(root, BLOCK, {key: text for key, text in values.items() if key != PREFIX + name})
+
+
+def require(path: str, root: Element) -> None:
+    """Raise UserError if the image of a path has been removed; for the transaction that puts it into a drive."""
+    name = name_image(path)
+    if name and path not in (image.path for image in read(cib.read_records(root)).values()):
+        raise UserError(f"{name}: the image was removed in the meantime (kvmha image add adds it again)")
+
+
+def _parse(name: str, text: str) -> Image:
+    try:
+        values = json.loads(text)
+        if values.pop("format") > FORMAT:
+            raise UserError(f"{name}: written by a newer kvmha (upgrade kvmha on this node)")
+        image: Image = from_plain(Image, values)
+        if not FILE.fullmatch(image.file):
+            raise ValueError("no valid name and digest")
+    except (ValueError, KeyError, TypeError, AttributeError) as error:
+        raise UserError(f"{name}: its record cannot be parsed: {error} (delete it with crm_attribute)") from None
+    return image

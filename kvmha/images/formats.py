@@ -1,0 +1,56 @@
+"""What a file is: an ISO image, a disk image that can be copied to a guest's disk, or neither."""
+
+from __future__ import annotations
+
+from kvmha.errors import UserError
+from kvmha.host import CommandError
+from kvmha.tools.qemu import qemu_img
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from kvmha.host import Host
+
+SECTOR = 2048
+
+DESCRIPTORS = 16 * SECTOR
+"""Where the volume descriptors of ISO 9660 and UDF begin (ECMA-119, ECMA-167)."""
+
+HEAD_BYTES = DESCRIPTORS + SECTOR
+"""How much of a file the functions here need."""
+
+BOOT_SIGNATURE = b"\x55\xaa"
+"""What the first sector of a disk ends with that can be booted, also by UEFI."""
+
+INFO_TIMEOUT_S = 30.0
+
+
+def is_iso(head: bytes) -> bool:
+    """Tell whether a file that begins so is the image of a CD or DVD."""
+    return head[DESCRIPTORS + 1 : DESCRIPTORS + 6] in (b"CD001", b"BEA01")
+
+
+def parse_iso_size(head: bytes) -> int:
+    """Return the bytes that an ISO image says it has; 0 if it does not."""
+    descriptor = head[DESCRIPTORS:]
+    return int.from_bytes(descriptor[80:84], "little") * SECTOR if descriptor[:6] == b"\x01CD001" else 0
+
+
+def read_disk_image(
+    host: Host, path: str, head: bytes, subject: str, *, expected: str = "qcow2 or raw"
+) -> tuple[str, int]:
+    """Return the format of a disk image, and the size of its disk. Raises UserError, which begins with ``subject``."""
+    # qemu-img would open what a header names, and copy a file of this host into the guest.
+    other = qemu_img.parse_header(head) or qemu_img.parse_extension(head, qemu_img.DATA_FILE)
+    try:
+        info = "" if other else host.run(*qemu_img.probe_argv(path), timeout=INFO_TIMEOUT_S).out
+    except CommandError as error:
+        raise UserError(f"{subject}: {error}") from None
+    if other := other or qemu_img.parse_backing(info):
+        remedy = "expected an image in one file; if you trust it, qemu-img convert makes one"
+        raise UserError(f"{subject} has its data in {other!r} too ({remedy})")
+    image_format = qemu_img.parse_format(info)
+    if qemu_img.is_encrypted(info):
+        raise UserError(f"{subject} is encrypted (kvmha guest add takes a definition with its secret)")
+    if not image_format or (image_format == "raw" and head[510:512] != BOOT_SIGNATURE):
+        raise UserError(f"{subject} is not a disk image (expected {expected}, not compressed)")
+    return image_format, qemu_img.parse_size(info)
