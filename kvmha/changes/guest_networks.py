@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from kvmha.description import parsers
 from kvmha.errors import UserError
-from kvmha.tools.domain.moved_definition import ANY_NETWORK, list_networks
+from kvmha.tools.domain.moved_definition import ANY_NETWORK, choose_network, list_networks
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -29,6 +29,6 @@ def find_reason_to_stay_stopped(name: str, origin: str, xml: str, networks: Mapp
 
     It is started only if ``network=`` has said of each of its cards where that belongs.
     """
-    if all({network, ANY_NETWORK} & networks.keys() for network in list_networks(xml)):
+    if all(choose_network(network, networks) is not None for network in list_networks(xml)):
         return ""
     return f"stays stopped, as it would answer at the addresses of {origin} (kvmha guest start {name})"

@@ -1542,7 +1542,7 @@ repeated-rename:
 second-guest-stays-stopped:
   harm: a clone, or a second guest from a backup, answers at the addresses of its origin
   file: changes/guest_networks.py
-  text: 'if all({network, ANY_NETWORK} & networks.keys() for network in list_networks(xml)):'
+  text: 'if all(choose_network(network, networks) is not None for network in list_networks(xml)):'
   instead: 'if True:'
   tests:
     - sim/test_repeated_commands.py::test_a_clone_with_the_addresses_of_its_origin_stays_stopped

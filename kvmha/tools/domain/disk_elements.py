@@ -115,13 +115,8 @@ def add_disk(xml: str, disk: Element, *, target: str, bus: str, serial: str) -> 
         driver.set("error_policy", policy)
     ElementTree.SubElement(disk, "target", dev=target, bus=bus)
     ElementTree.SubElement(disk, "serial").text = serial
-    text, new = DomainText(xml), format_element(disk)
-    if text.find("devices/disk"):
-        text.insert_after(text.find("devices/disk")[-1], new)
-    elif text.find("devices"):
-        text.insert_into(text.find("devices")[0], new)
-    else:
-        text.insert_after(text.find("name")[0], f"<devices>{new}</devices>")
+    text = DomainText(xml)
+    text.add_device("disk", format_element(disk))
     return text.text
 
 

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import html
 
+from kvmha.policy import vlan_bridges
 from kvmha.tools.domain import find_attribute, parse_tree
 from kvmha.tools.domain.disks import read_disk
+from kvmha.tools.domain.interfaces import SOURCE_ATTRIBUTES
 from kvmha.tools.domain.new_machine import STORAGE_PARTS
 from kvmha.tools.domain.text import DomainText
 
@@ -16,13 +18,19 @@ if TYPE_CHECKING:
 
 ANY_NETWORK, NO_NETWORK = "*", "none"
 
-SOURCE_ATTRIBUTES = {"bridge": "bridge", "network": "network", "direct": "dev"}
-"""By type of a card, the attribute of its source that names where it is plugged in."""
-
 
 def name_network(card: Element) -> str:
     """Return the bridge, network or link of the host that a card is plugged into; empty for other kinds."""
     return find_attribute(card, "source", SOURCE_ATTRIBUTES.get(card.get("type", ""), ""))
+
+
+def choose_network(name: str, networks: Mapping[str, str]) -> str | None:
+    """Return the new bridge for an old one; None if it stays. A VLAN follows its parent, unless it is named itself."""
+    parent, vlan = vlan_bridges.parse_bridge(name)
+    new = networks.get(parent, networks.get(ANY_NETWORK))
+    if new is not None and new != NO_NETWORK and not vlan_bridges.parse_bridge(new)[1]:
+        new = vlan_bridges.name_bridge(new, vlan)
+    return networks.get(name, new)
 
 
 def list_networks(xml: str) -> list[str]:
@@ -37,7 +45,7 @@ def with_networks(xml: str, networks: Mapping[str, str]) -> str:
     """
     text = DomainText(xml)
     for place, card in zip(text.find("devices/interface"), parse_tree(xml).findall("devices/interface")):
-        bridge = networks.get(name_network(card), networks.get(ANY_NETWORK))
+        bridge = choose_network(name_network(card), networks)
         if bridge == NO_NETWORK:
             text.remove(place)
         elif bridge is not None:

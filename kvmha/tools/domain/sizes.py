@@ -13,6 +13,7 @@ from kvmha.tools.domain.text import DomainText
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from collections.abc import Mapping
     from xml.etree.ElementTree import Element
 
 GIB = 1024
@@ -162,9 +163,9 @@ def set_vcpus(xml: str, count: int) -> str:
     has_only_cores = topology is None or parse_number(topology.get("cores", "")) == most
     is_stretchable = has_only_cores and _has_one_cell(domain)
     fits = count <= most and (is_stretchable or bool(find_attribute(domain, "vcpu", "current")))
-    is_divided = topology is not None or bool(text.find("cpu/numa/cell"))
-    if not _are_plugged_in_order(domain) or (is_divided and not fits and not is_stretchable):
-        raise SizeError("its virtual CPUs are also counted in <topology>, <numa> or <vcpus>")
+    cells = text.find("cpu/numa/cell")
+    if not _are_plugged_in_order(domain) or (len(cells) > 1 and not fits):
+        raise SizeError("its virtual CPUs are divided among <numa> cells, or listed in <vcpus>")
     for listed in text.find("vcpus"):
         text.remove(listed)
     if fits:
@@ -177,7 +178,25 @@ def set_vcpus(xml: str, count: int) -> str:
         text.set_attribute(text.find("cpu/numa/cell")[0], "cpus", f"0-{most - 1}")
     else:
         text.set_value("vcpu", str(count), current=None)
+        for element in text.find("cpu/topology"):
+            for name, number in _divide_vcpus(element.attributes, count).items():
+                text.set_attribute(element, name, str(number))
+        for cell in cells:
+            text.set_attribute(cell, "cpus", f"0-{count - 1}")
     return text.text
+
+
+def _divide_vcpus(topology: Mapping[str, str], count: int) -> dict[str, int]:
+    """Return a topology with that many virtual CPUs. The cores change; the other levels stay where they divide it.
+
+    Sockets never become more: licences count them, and Windows for desktops uses two at most.
+    """
+    levels = {}
+    for name in (name for name in ("threads", "sockets", "dies", "clusters") if name in topology):
+        number = parse_number(topology[name])
+        levels[name] = number if number and count % number == 0 else 1
+        count //= levels[name]
+    return {**levels, "cores": count}
 
 
 def forget_plugging(domain: Element) -> None:

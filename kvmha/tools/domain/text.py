@@ -152,6 +152,15 @@ class DomainText:
         else:
             self.insert_into(element, "".join(new))
 
+    def add_device(self, tag: str, new: str) -> None:
+        """Put a new device behind the others of its kind."""
+        if self.find(f"devices/{tag}"):
+            self.insert_after(self.find(f"devices/{tag}")[-1], new)
+        elif self.find("devices"):
+            self.insert_into(self.find("devices")[0], new)
+        else:
+            self.insert_after(self.find("name")[0], f"<devices>{new}</devices>")
+
     def _line_start(self, element: _Element) -> str:
         """Return the line break and the spaces before an element; nothing if it does not begin a line."""
         before = self._bytes[: element.start].decode()

@@ -1,0 +1,107 @@
+"""What a guest's firmware is, and what it boots from: disks and drives by target, interfaces by MAC address."""
+
+from __future__ import annotations
+
+import html
+
+from kvmha.record import Record
+from kvmha.tools.domain import find_attribute, parse_number, parse_tree
+from kvmha.tools.domain.device_pairs import disk_bus
+from kvmha.tools.domain.text import DomainText
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+    from xml.etree.ElementTree import Element
+
+KINDS = {"hd": "disk", "cdrom": "cdrom", "fd": "floppy", "network": "interface"}
+"""By ``<boot dev>``, the kind of device of which libvirt takes the first."""
+
+ONCE_URI, ONCE_TAG = "urn:kvmha:boot-once:1", "kvmha-boot:once"
+"""Of the metadata that name the drive from which the agent's next start boots."""
+
+
+class Firmware(Record):
+    """What a guest boots with."""
+
+    kind: str
+    """bios or uefi."""
+    secure_boot: bool
+    tpm: bool
+
+
+def read_firmware(xml: str) -> Firmware:
+    """Return the firmware of a definition."""
+    domain = parse_tree(xml)
+    is_uefi = domain.find("os[@firmware='efi']") is not None or domain.find("os/loader[@type='pflash']") is not None
+    secure = ("os/loader[@secure='yes']", "os/firmware/feature[@name='secure-boot'][@enabled='yes']")
+    has_no_keys = domain.find("os/firmware/feature[@name='enrolled-keys'][@enabled='no']") is not None
+    return Firmware(
+        kind="uefi" if is_uefi else "bios", tpm=domain.find("devices/tpm") is not None,
+        secure_boot=any(domain.find(path) is not None for path in secure) and not has_no_keys,
+    )  # fmt: skip
+
+
+def _name_device(device: Element) -> str:
+    if device.tag == "disk":
+        return find_attribute(device, "target", "dev")
+    return find_attribute(device, "mac", "address").lower() or device.tag
+
+
+def list_bootable(xml: str) -> list[str]:
+    """Return the devices that an order can name."""
+    return [_name_device(each) for each in parse_tree(xml).findall("devices/*") if each.tag in ("disk", "interface")]
+
+
+def read_order(xml: str) -> tuple[str, ...]:
+    """Return the devices that the firmware tries, in their order."""
+    domain = parse_tree(xml)
+    if ordered := domain.findall("devices/*[boot]"):
+        ordered.sort(key=lambda device: parse_number(find_attribute(device, "boot", "order")))
+        return tuple(map(_name_device, ordered))
+    disks, first = domain.findall("devices/disk"), {}
+    # libvirt keeps the disks of a bus together, by their targets (virDomainDiskInsert).
+    buses = [disk_bus(disk) for disk in disks]
+    disks.sort(key=lambda disk: (buses.index(disk_bus(disk)), len(_name_device(disk)), _name_device(disk)))
+    for device in reversed((*disks, *domain.findall("devices/interface"))):
+        first[device.get("device", device.tag).replace("lun", "disk")] = _name_device(device)
+    kinds = [KINDS.get(boot.get("dev", "")) for boot in domain.findall("os/boot")] or ["disk"]
+    return tuple(dict.fromkeys(first[kind] for kind in kinds if kind is not None and kind in first))
+
+
+def with_order(xml: str, names: Sequence[str]) -> str:
+    """Return a definition whose firmware tries these of ``list_bootable``, in this order."""
+    if read_order(xml) == tuple(names):
+        return xml
+    text = DomainText(xml)
+    for boot in text.find("os/boot"):
+        text.remove(boot)
+    for place, device in zip(text.list_devices(), parse_tree(xml).findall("devices/*")):
+        for part in text.children(place):
+            if part.path[-1] == "boot":
+                text.remove(part)
+        if device.tag in ("disk", "interface") and _name_device(device) in names:
+            text.insert_into(place, f"<boot order='{names.index(_name_device(device)) + 1}'/>")
+    return text.text
+
+
+def read_boot_once(xml: str) -> str:
+    """Return the drive from which the next start boots; empty for the usual order."""
+    return find_attribute(parse_tree(xml), f"metadata/{{{ONCE_URI}}}once", "drive") if ONCE_URI in xml else ""
+
+
+def with_boot_once(xml: str, target: str) -> str:
+    """Return a definition whose next start, and only that, boots from a drive; for an empty target none does."""
+    if read_boot_once(xml) == target:
+        return xml
+    text = DomainText(xml)
+    mark = f"<{ONCE_TAG} xmlns:{ONCE_TAG.partition(':')[0]}='{ONCE_URI}' drive='{html.escape(target)}'/>"
+    if not text.find("metadata"):
+        text.insert_after(text.find("name")[0], f"<metadata>{mark}</metadata>")
+    for metadata in text.find("metadata")[:1]:
+        old = [each for each in text.children(metadata) if ONCE_URI in each.attributes.values()]
+        for element in [metadata] if not target and old == text.children(metadata) else old:
+            text.remove(element)
+        if target:
+            text.insert_into(metadata, mark)
+    return text.text

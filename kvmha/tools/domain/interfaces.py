@@ -1,0 +1,119 @@
+"""The network interfaces of a definition, by their MAC addresses; the rest of its text stays as it was written."""
+
+from __future__ import annotations
+
+import html
+
+from kvmha.policy import vlan_bridges
+from kvmha.record import Record
+from kvmha.tools.domain import find_attribute, parse_number, parse_tree
+from kvmha.tools.domain.text import DomainText
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from xml.etree.ElementTree import Element
+
+SOURCE_ATTRIBUTES = {"bridge": "bridge", "network": "network", "direct": "dev"}
+"""By type of an interface, the attribute of its source that names where it is plugged in."""
+
+DEFAULT_MODEL = "rtl8139"
+"""What libvirt takes for an interface without one."""
+
+OPEN_VSWITCH = "<virtualport type='openvswitch'/>"
+
+
+class Port(Record):
+    """Where an interface is to be plugged in."""
+
+    bridge: str
+    vlan: int = 0
+    is_open_vswitch: bool = False
+
+
+class Interface(Record):
+    """A network interface."""
+
+    mac: str
+    kind: str
+    """libvirt's type: bridge, network, direct and others."""
+    bridge: str
+    """Or the network of libvirt, or the link below a macvtap; empty for other kinds."""
+    vlan: int
+    """0 without a tag, and for a trunk."""
+    model: str
+    trunk: tuple[int, ...] = ()
+
+    @property
+    def place(self) -> str:
+        """Where it is plugged in, for messages."""
+        tags = " ".join(map(str, self.trunk or filter(None, [self.vlan])))
+        return f"{self.bridge or self.kind}{f', VLAN {tags}' if tags else ''}"
+
+
+def list_interfaces(xml: str) -> tuple[Interface, ...]:
+    """Return the interfaces of a definition, in its order; none of an empty text."""
+    return tuple(map(_read_interface, parse_tree(xml).findall("devices/interface") if xml else ()))
+
+
+def _read_interface(interface: Element) -> Interface:
+    # A running guest shows a network of libvirt as what that has given it.
+    kind = "network" if find_attribute(interface, "source", "network") else interface.get("type", "")
+    name = find_attribute(interface, "source", SOURCE_ATTRIBUTES.get(kind, ""))
+    name, vlan = vlan_bridges.parse_bridge(name) if kind == "bridge" else (name, 0)
+    tags = tuple(parse_number(tag.get("id", "")) for tag in interface.findall("vlan/tag"))
+    is_trunk = len(tags) > 1 or find_attribute(interface, "vlan", "trunk") == "yes"
+    return Interface(
+        mac=_read_mac(interface), kind=kind, bridge=name, vlan=tags[0] if tags and not is_trunk else vlan,
+        model=find_attribute(interface, "model", "type", DEFAULT_MODEL), trunk=tags if is_trunk else (),
+    )  # fmt: skip
+
+
+def _read_mac(interface: Element) -> str:
+    return find_attribute(interface, "mac", "address").lower()
+
+
+def find_element(xml: str, mac: str) -> Element | None:
+    """Return the interface with a MAC address in lower case."""
+    return next((each for each in parse_tree(xml).findall("devices/interface") if _read_mac(each) == mac), None)
+
+
+def _format_source(port: Port) -> str:
+    if not port.is_open_vswitch:
+        return f"<source bridge='{html.escape(vlan_bridges.name_bridge(port.bridge, port.vlan))}'/>"
+    return f"<source bridge='{html.escape(port.bridge)}'/>" + f"<vlan><tag id='{port.vlan}'/></vlan>" * bool(port.vlan)
+
+
+def add_interface(xml: str, port: Port, *, mac: str, model: str) -> str:
+    """Return a definition with one more interface, behind its others."""
+    text, switch = DomainText(xml), OPEN_VSWITCH * port.is_open_vswitch
+    parts = f"<mac address='{mac}'/>{_format_source(port)}{switch}<model type='{html.escape(model)}'/>"
+    text.add_device("interface", f"<interface type='bridge'>{parts}</interface>")
+    return text.text
+
+
+def connect(xml: str, mac: str, port: Port, *, keeps_trunk: bool = False) -> str:
+    """Return a definition whose interface is plugged in elsewhere, and is the same device for the guest."""
+    text = DomainText(xml)
+    for place, interface in zip(text.find("devices/interface"), parse_tree(xml).findall("devices/interface")):
+        if _read_mac(interface) != mac:
+            continue
+        has_switch = port.is_open_vswitch and interface.find("virtualport[@type='openvswitch']") is not None
+        gone = ["source", *["vlan"] * (not keeps_trunk), *["virtualport"] * (not has_switch)]
+        # A macvtap's name, and what a backend in user space has, mean nothing on a bridge.
+        if interface.get("type") not in ("bridge", "network"):
+            gone += ["target", "script", "backend", "ip", "route", "portForward"]
+        text.set_attribute(place, "type", "bridge")
+        text.insert_into(place, _format_source(port) + OPEN_VSWITCH * (port.is_open_vswitch and not has_switch))
+        for part in text.children(place):
+            if part.path[-1] in gone:
+                text.remove(part)
+    return text.text
+
+
+def remove_interface(xml: str, mac: str) -> str:
+    """Return a definition without an interface."""
+    text = DomainText(xml)
+    for place, interface in zip(text.find("devices/interface"), parse_tree(xml).findall("devices/interface")):
+        if _read_mac(interface) == mac:
+            text.remove(place)
+    return text.text
