@@ -7,6 +7,7 @@ import json
 from kvmha.cli import output
 from kvmha.policy import site_status
 from kvmha.policy.protection import WELL
+from kvmha.policy.site import format_loss
 from kvmha.record import plain
 from kvmha.status.second_site import gather_site
 
@@ -36,7 +37,14 @@ def _format_home(status: SiteStatus) -> Iterator[str]:
     width = max(map(len, status.away), default=0)
     for guest in status.away:
         yield f"{guest:{width}}  away at {status.standby} (kvmha site back {guest} there brings it home)"
+        age_s = status.copy_age_s.get(guest)
+        yield (
+            "  no backup from there is here yet"
+            if age_s is None
+            else f"  its newest backup here is {format_loss(age_s)} old"
+        )
     yield f"{'' if status.away else 'no guest is away; '}kvmha site status at {status.standby} shows the replicas"
+    yield from filter(None, [site_status.format_answer(status)])
 
 
 def _format_standby(status: SiteStatus) -> Iterator[str]:

@@ -1,4 +1,4 @@
-"""The records of a single machine that stands by for a cluster: one JSON object of their names and texts."""
+"""A machine's own files on the second site: the records of a single standby, and what a node of the home has heard."""
 
 from __future__ import annotations
 
@@ -7,12 +7,21 @@ import json
 from kvmha.errors import UserError, cannot_read
 from kvmha.policy import site_records
 from kvmha.policy.site import SiteState
+from kvmha.policy.site_switch import WATCH, Watch
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
 
 PATH = "/var/lib/kvmha/site/records.json"
+
+
+def read_watch(host: Host) -> Watch | None:
+    """Return what this node of the home knows of its standby; None if there is no such file that can be read."""
+    try:
+        return site_records.parse_record(Watch, WATCH, host.read(WATCH))
+    except (OSError, ValueError):
+        return None
 
 
 def read_machine_state(host: Host) -> SiteState:

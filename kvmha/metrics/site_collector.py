@@ -25,7 +25,13 @@ def add_site(site: SiteStatus, samples: Samples, *, now: float) -> None:
 
     for guest in site.away:
         samples.add("kvmha_site_guest_away", 1, guest, site.standby)
+    for guest in site.twice:
+        samples.add("kvmha_site_guest_twice", 1, guest)
+    for guest in site.one_site:
+        samples.add("kvmha_site_guest_at_one_site", 1, guest)
     if not site.of:
+        add_age("kvmha_site_answer_age_seconds", site.answer_age_s, site.standby)
+        samples.add("kvmha_site_unanswered", site.is_unanswered, site.standby)
         return
     kept_up = [replica for replica in site.replicas if replica.is_kept_up]
     samples.add("kvmha_site_replicas", len(site.replicas), site.of)

@@ -187,6 +187,10 @@ PROTECTION = (*_metrics("protection", "ha_cluster_pacemaker_", {
     "pool_sample_age_seconds": ("pool", "Time since this node has measured these values"),
 }), *_metrics("protection", "kvmha_site_", {
     "guest_away": ("guest standby", "At the guests' home: 1 for a guest that is kept stopped as the standby has it"),
+    "guest_twice": ("guest", "At both sites: 1 for a guest that is active at both"),
+    "guest_at_one_site": ("guest", "1 for a guest at the standby whose newest backups its home has lacked for an hour"),
+    "answer_age_seconds": ("standby", "At the guests' home: time since the standby last answered this node"),
+    "unanswered": ("standby", "1 if it refuses to answer, or has not answered for 15 minutes"),
     "replicas": ("home", "At a standby: guests of the other site that it knows or is to keep"),
     "pull_age_seconds": ("home", "Time since the other site's repository last answered"),
     "pull_failed": ("home", "1 if it does not answer, and a replica needs it"),

@@ -108,6 +108,12 @@ class Replica(Record):
     turn: int = 0
     """The number of its last switch, and how far that is: see ``site_switch``."""
     stage: str = ""
+    keep: str = ""
+    """On its way back, the site whose data it was told to go on from."""
+    is_twice: bool = False
+    """Its home has it as its own, too."""
+    copied_at: float = 0.0
+    """When its home last had the newest of its backups from this site."""
 
 
 class Pull(Record):

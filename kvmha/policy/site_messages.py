@@ -46,6 +46,8 @@ class Request(Record):
     """How long a service has to answer."""
     is_passed_on: bool = False
     """Another node of the home has chosen this one."""
+    lists_twice: bool = False
+    """With TAKEN_GUESTS: ``taken`` are all that the home has as its own, although the standby has named them."""
 
 
 class HomeGuest(Record):
@@ -90,6 +92,8 @@ class Reply(Record):
     at: float = 0.0
     """The time of the backup that was made, or written."""
     arrival: Arrival | None = None
+    has_twice: bool = False
+    """The standby has recorded that a guest is active at both sites."""
 
 
 def format_message(message: Record) -> str:

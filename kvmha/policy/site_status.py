@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
 
     from kvmha.policy.site import Pull, Replica, SiteSettings, SiteState
+    from kvmha.policy.site_switch import Absence, Watch
 
 POINT = "site"
 
@@ -27,6 +28,12 @@ NOT_BACKED_UP = "not backed up"
 """What the failure begins with of a guest that runs on a single machine."""
 
 MOST_NAMED = 3
+
+SILENT_S = 900.0
+"""After so long without an answer the home no longer knows what its standby has taken."""
+
+ONE_SITE_S = 3600.0
+"""After so long a guest whose home lacks its newest backup counts as being at one site only."""
 
 
 class ReplicaStatus(Record):
@@ -90,12 +97,24 @@ class SiteStatus(Record):
     """At home, the guests that are kept stopped because the standby has them."""
     problems: tuple[str, ...] = ()
     """Those that are not of one replica."""
+    twice: tuple[str, ...] = ()
+    """The guests that are active at both sites."""
+    one_site: tuple[str, ...] = ()
+    """Those at the standby whose newest backups the home has lacked for long."""
+    copy_age_s: Mapping[str, float] = {}
+    """At home, by guest that is away, the age of the newest backup that has come from there."""
+    answer_age_s: float | None = None
+    """At home, since the standby last answered this node."""
+    is_unanswered: bool = False
+    """It refuses to, or has been silent for long."""
 
     @property
     def level(self) -> str:
         """The worst of all."""
         levels = {replica.level for replica in self.replicas}
-        return BAD if BAD in levels or self.damage else REDUCED if REDUCED in levels or self.problems else WELL
+        if BAD in levels or self.damage or self.twice:
+            return BAD
+        return REDUCED if REDUCED in levels or self.problems else WELL
 
 
 def judge_standby(settings: SiteSettings, state: SiteState, *, now: float) -> SiteStatus:
@@ -121,18 +140,54 @@ def judge_standby(settings: SiteSettings, state: SiteState, *, now: float) -> Si
         at=now, of=settings.of or "", replicas=replicas, pull_age_s=max(now - pull.at, 0.0) if pull.at else None,
         pull_failure=pull.failure, is_pull_failing=is_failing, line_rate=pull.line_rate or None,
         change_rate=change_rate or None, damage=damage, problems=tuple(problems),
+        twice=tuple(name for name in sorted(records) if _is_twice(records[name])),
+        one_site=tuple(name for name in sorted(records) if _is_at_one_site(records[name], now)),
     )  # fmt: skip
 
 
-def judge_home(settings: SiteSettings, stopped: Iterable[str], running: Iterable[str], *, now: float) -> SiteStatus:
+def judge_home(
+    settings: SiteSettings, stopped: Iterable[str], running: Iterable[str], *, now: float,
+    absences: Iterable[Absence] = (), watch: Watch | None = None,
+) -> SiteStatus:  # fmt: skip
     """Return the status of the guests' home; ``stopped`` are the guests that it is to keep stopped for the standby."""
-    given = set(stopped)
+    standby, given, records = settings.standby or "", set(stopped), {each.guest: each for each in absences}
     still_here = given.intersection(running)
-    problems = (
-        f"{guest}: is to be stopped for {settings.standby}, and still runs here" for guest in sorted(still_here)
-    )
     away = tuple(sorted(given - still_here))
-    return SiteStatus(at=now, standby=settings.standby or "", away=away, problems=tuple(problems))
+    twice = sorted(name for name, each in records.items() if each.is_twice and name not in away)
+    problems = [f"{guest}: {site_switch.format_twice(guest, standby)}" for guest in twice]
+    problems += [
+        f"{name}: is to be stopped for {standby}, and still runs here" for name in sorted(still_here - {*twice})
+    ]
+    watch = watch if watch is not None and watch.standby == standby else None
+    silence = _judge_silence(watch, now) if watch is not None else ""
+    copies = {guest: records[guest] for guest in away if guest in records and records[guest].is_away}
+    one_site = [guest for guest, each in copies.items() if now - (each.copied_at or each.turn) > ONE_SITE_S]
+    lacks = f"is at one site only: its newest backups are not copied from {standby} (run kvmha site pull here)"
+    return SiteStatus(
+        at=now, standby=standby, away=away, twice=tuple(twice), one_site=tuple(one_site), is_unanswered=bool(silence),
+        problems=(*problems, *filter(None, [silence]), *(f"{guest}: {lacks}" for guest in one_site)),
+        copy_age_s={guest: max(now - each.copy_at, 0.0) for guest, each in copies.items() if each.copy_at},
+        answer_age_s=max(now - watch.answered_at, 0.0) if watch is not None and watch.answered_at else None,
+    )  # fmt: skip
+
+
+def _judge_silence(watch: Watch, now: float) -> str:
+    if watch.refusal:
+        return site_switch.format_refusal(watch.standby, watch.refusal)
+    since = watch.answered_at or watch.first_at
+    if not since or now - since <= SILENT_S:
+        return ""
+    remedy = "check the link and kvmha-site-watch.timer, then run kvmha site watch"
+    return f"{watch.standby}: no answer for {format_loss(now - since)}, so a guest that it takes runs twice ({remedy})"
+
+
+def _is_twice(replica: Replica) -> bool:
+    return replica.is_twice and replica.state != REPLICA
+
+
+def _is_at_one_site(replica: Replica, now: float) -> bool:
+    since = max(replica.copied_at, replica.switched_at)
+    return replica.state == TAKEN and bool(since) and now - since > ONE_SITE_S
 
 
 def overdue_after_s(replica: Replica, load: float) -> float:
@@ -150,13 +205,22 @@ def _judge_replica(replica: Replica, pull: Pull, now: float, rehearse_s: float, 
         guest=guest, state=replica.state, rehearsal=rehearsal, is_removed=bool(replica.removed_at),
         rehearsal_age_s=None if rehearsal is None else max(now - rehearsal.at, 0.0),
     )  # fmt: skip
+    if _is_twice(replica):
+        return status.replace(said="at both sites", level=BAD, problems=(site_switch.format_twice(guest, "this site"),))
     if replica.state == TAKEN and replica.stage != site_switch.STARTED:
         how = " after the loss of its home" if replica.is_after_loss else ""
         when = (f"switched {format_age(now - replica.switched_at)}{how}",) if replica.switched_at else ()
         status = status.replace(said="runs here", remarks=when)
+        alone = (
+            "is at one site only: its home lacks its newest backups (run kvmha site pull there, once it has the guest)"
+        )
+        if _is_at_one_site(replica, now):
+            status = status.replace(level=REDUCED, problems=(alone,))
+        elif replica.is_after_loss and replica.copied_at < replica.switched_at:
+            status = status.replace(remarks=(*when, alone))
         # Any other failure is that of a pull before the switch.
         if replica.failure.startswith(NOT_BACKED_UP):
-            return status.replace(level=REDUCED, failure=replica.failure, problems=(replica.failure,))
+            return status.replace(level=REDUCED, failure=replica.failure, problems=(replica.failure, *status.problems))
         return status
     if replica.state != REPLICA:
         said, verb = ("returning", "back") if replica.state == RETURNING else ("switching", "switch")
@@ -239,17 +303,23 @@ def format_pull(status: SiteStatus) -> str:
     return f"the repository of {status.of} {answered}{line}{failure}"
 
 
+def format_answer(status: SiteStatus) -> str:
+    """Return when the standby last answered this node of the home; nothing if it never has."""
+    return "" if status.answer_age_s is None else f"{status.standby} last answered {format_age(status.answer_age_s)}"
+
+
 def make_point(status: SiteStatus) -> ProtectionPoint:
     """Return the line of ``kvmha status``."""
-    worst_first = sorted(status.replicas, key=lambda replica: replica.level != BAD)
-    problems = [*status.problems, *(f"{each.guest}: {each.problems[0]}" for each in worst_first if each.problems)]
+    worst_first = sorted(status.replicas, key=lambda replica: (replica.guest not in status.twice, replica.level != BAD))
+    named = [f"{each.guest}: {each.problems[0]}" for each in worst_first if each.problems]
+    problems = [*named, *status.problems] if status.twice else [*status.problems, *named]
     if problems:
         said = "; ".join(problems[:MOST_NAMED]) + (" ..." if len(problems) > MOST_NAMED else "")
         return ProtectionPoint(name=POINT, level=status.level, said=said, remedy="kvmha site status")
     if status.standby:
         away = f"away at {status.standby}: {', '.join(status.away)}"
         said = away if status.away else f"no guest is away; kvmha site status at {status.standby} shows the replicas"
-        return ProtectionPoint(name=POINT, level=WELL, said=said)
+        return ProtectionPoint(name=POINT, level=WELL, said="; ".join(filter(None, (said, format_answer(status)))))
     kept_up = [replica for replica in status.replicas if replica.is_kept_up]
     parts = [f"{format_count(len(kept_up), 'replica')} of {status.of}"]
     if kept_up:

@@ -7,7 +7,6 @@ turn, or a person has said that the home is lost; the home ends a turn only afte
 
 from __future__ import annotations
 
-from kvmha.policy.site import RETURNING, TAKEN
 from kvmha.record import Record
 
 TYPE_CHECKING = False
@@ -21,6 +20,9 @@ STARTED, SERVED, STOPPING, RELEASED, UNDONE = "started", "served", "stopping", "
 has given it up, with that backup; or has given it up without having run it."""
 
 GIVEN_UP = (RELEASED, UNDONE)
+
+HOME, STANDBY = "home", "standby"
+"""Whose data a guest goes on from after a way back. The other site keeps its own in a protected backup."""
 
 WATCH = "/var/lib/kvmha/site/watch.json"
 
@@ -57,6 +59,14 @@ class Absence(Record):
     """They hold nothing that is only there, and may be overwritten."""
     aside: str = ""
     """The id of the protected backup with what the standby has never got."""
+    guest: str = ""
+    """Its name at the standby, while it is away or active at both sites."""
+    is_twice: bool = False
+    """Both sites have it as their own."""
+    copy_at: float = 0.0
+    """The time of the newest backup from the standby that the home's repository has."""
+    copied_at: float = 0.0
+    """When the standby was last seen to have no newer one."""
 
 
 class Watch(Record):
@@ -69,6 +79,11 @@ class Watch(Record):
     """The home's other nodes."""
     taken: tuple[Taken, ...] = ()
     """What the standby has answered last."""
+    answered_at: float = 0.0
+    first_at: float = 0.0
+    """When it was first asked."""
+    refusal: str = ""
+    """Why a host that is not silent has given no answer since."""
 
 
 def is_same_time(at: float, other: float) -> bool:
@@ -85,13 +100,6 @@ def name_taken(replica: Replica) -> Taken:
     """Return how the standby names a guest to its home."""
     return Taken(
         guest=replica.guest, uuid=replica.uuid, turn=replica.turn, at=replica.at, is_after_loss=replica.is_after_loss
-    )
-
-
-def list_taken(replicas: Iterable[Replica]) -> tuple[Taken, ...]:
-    """Return the guests that must not run at home."""
-    return tuple(
-        name_taken(each) for each in replicas if each.state in (TAKEN, RETURNING) and each.stage not in GIVEN_UP
     )
 
 
@@ -135,12 +143,24 @@ def end_absence(absence: Absence, turn: int, at: float, *, is_held: bool) -> Abs
     if turn < absence.turn:
         raise TurnError("a later switch has begun")
     if is_over(absence, turn):
-        return absence
+        return absence.replace(is_twice=False)
     if absence.is_away and absence.next_at:
         raise TurnError("its disks are half written")
     if at and not (is_held and turn == absence.turn and is_same_time(absence.at, at)):
         raise TurnError("its disks do not hold its last backup")
     return Absence(turn=turn, aside=absence.aside if absence.is_away else "")
+
+
+def format_twice(guest: str, standby: str) -> str:
+    """Return what is wrong with a guest that both sites have as their own, and the ways out."""
+    ways = f"at {standby}, run kvmha site back {guest} --keep {HOME}, or --keep {STANDBY}"
+    return f"is active at both sites, and may run twice ({ways})"
+
+
+def format_refusal(standby: str, refusal: str) -> str:
+    """Return what it means that a standby cannot be asked."""
+    remedy = "check site.hosts and the ssh keys, then run kvmha site watch"
+    return f"{standby}: refuses to tell which guests it has taken, so they may run twice: {refusal} ({remedy})"
 
 
 def is_meant(taken: Taken, name: str, uuid: str) -> bool:

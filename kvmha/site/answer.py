@@ -9,7 +9,6 @@ from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.policy import site_messages as messages
 from kvmha.policy.site_messages import Reply, Request
-from kvmha.policy.site_switch import list_taken
 from kvmha.site import watch
 from kvmha.site.link import COMMAND, Link
 
@@ -59,13 +58,14 @@ def _refuse_stranger(request: Request, own: str, other: str) -> None:
 
 def _answer(host: Host, request: Request, say: Callable[[str], None]) -> Reply:
     if request.question == messages.TAKEN_GUESTS:
+        from kvmha.site.double_run import answer_watch
         from kvmha.site.this_site import find_standby
 
         standby = find_standby(host, say)
         if standby is None:
             raise UserError(f"{host.name()}: stands by for no cluster (expected site: {{of: {request.sender}}})")
         _refuse_stranger(request, standby.name, standby.settings.of or "")
-        return Reply(taken=list_taken(standby.read_state().replicas.values()))
+        return answer_watch(standby, request)
     if host.exists(site_yaml.PATH):
         raise UserError(f"{host.name()}: is a standby, and only tells what it has taken")
     # When a node passes on what it has heard, the cluster may not run yet.

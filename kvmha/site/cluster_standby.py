@@ -26,7 +26,7 @@ from kvmha.site import arrival
 from kvmha.site.standby import Standby
 from kvmha.tools.domain.disks import parse_hard_disks, read_disk
 from kvmha.tools.pacemaker import cib
-from kvmha.tools.pacemaker.cib import pool_disks, site_records
+from kvmha.tools.pacemaker.cib import kept_stopped, pool_disks, site_records
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -166,6 +166,13 @@ class ClusterStandby(Standby):
     def is_guest(self, replica: Replica) -> bool:
         """Tell whether the cluster has a resource of that name with the replica's UUID."""
         return bool(_find_definition(query_cluster(self.host), replica))
+
+    def is_active(self, replica: Replica) -> bool:
+        """Tell whether it is a guest without the stop of its last backup, which any start cancels."""
+        live = query_cluster(self.host)
+        return bool(_find_definition(live, replica)) and not kept_stopped.read_last_backup(
+            live.root, replica.guest, NOTE
+        )
 
     def check_start(self, replica: Replica, stored: StoredGuest) -> tuple[str, ...]:
         """Make the checks of ``guest add``, without the disks, which only one node may be able to open."""

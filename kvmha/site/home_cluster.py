@@ -17,9 +17,9 @@ from kvmha.host import CommandError
 from kvmha.nodes import own_name
 from kvmha.policy.site_messages import HomeGuest
 from kvmha.policy.site_records import format_record
-from kvmha.policy.site_switch import Absence, Watch, is_meant, is_over
+from kvmha.policy.site_switch import Absence, Taken, Watch, format_twice, is_meant, is_over
 from kvmha.repositories import catalog, cluster_records
-from kvmha.repositories.repository import open_repository
+from kvmha.repositories.repository import open_repository, record_restore
 from kvmha.site import arrival
 from kvmha.site.guest_claim import claim_guest
 from kvmha.site.home_disks import find_at
@@ -29,13 +29,12 @@ from kvmha.tools.pacemaker.cib import kept_stopped, own_properties, target_role
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Sequence
     from contextlib import AbstractContextManager
 
     from kvmha.description.fields import ClusterDescription
     from kvmha.host import Host
     from kvmha.policy.site_messages import Arrival
-    from kvmha.policy.site_switch import Taken
     from kvmha.tools.pacemaker.cib import Document, Element
 
 CLEAR_TIMEOUT_S = 120.0
@@ -116,6 +115,7 @@ class HomeCluster:
             guest = self._find(live, taken)
             key = (guest.uuid or guest.guest) if guest is not None else taken.uuid.lower()
             new, stopped = change(_read_absence(live, key), guest is not None and guest.is_held), ""
+            new = new.replace(guest=taken.guest) if new.is_away else new
             values = own_properties.read(live.records, absences.BLOCK)
             own_properties.write(root, absences.BLOCK, {**values, absences.PREFIX + key: format_record(new)})
             if stops and guest is not None and not guest.is_held and not is_over(new, taken.turn):
@@ -126,6 +126,35 @@ class HomeCluster:
         absence, stopped = results[-1]
         self._alert_stop(stopped, taken)
         return absence
+
+    def list_own(self, answer: Sequence[Taken]) -> tuple[Taken, ...]:
+        """Return those of the standby's guests that this site has taken back, or still runs although it holds them."""
+        guests = [guest for guest in self.list_guests() if not guest.damage] if answer else []
+        pairs = [(taken, guest) for taken in answer for guest in guests if is_meant(taken, guest.guest, guest.uuid)]
+        running = {each.name for each in safety.query_status(self.host).resources if each.nodes} if pairs else ()
+        return tuple(
+            taken for taken, guest in pairs
+            if is_over(guest.absence, taken.turn) or (guest.is_held and guest.guest in running)
+        )  # fmt: skip
+
+    def list_twice(self) -> list[Taken]:
+        """Return the guests that are recorded as active at both sites."""
+        records = absences.parse_all(own_properties.read(query_cluster(self.host).records, absences.BLOCK))
+        return [Taken(guest=each.guest, uuid=key, turn=each.turn) for key, each in records.items() if each.is_twice]
+
+    def record_twice(self, taken: Taken, *, is_twice: bool) -> None:
+        """Record whether a guest is; of all nodes the first tells people."""
+        before: list[bool] = []
+
+        def change(absence: Absence, _is_held: bool) -> Absence:
+            before.append(absence.is_twice)
+            return absence.replace(guest=taken.guest, is_twice=is_twice)
+
+        self.change(taken, change)
+        if is_twice and not before[-1]:
+            alert.tell(
+                self.host, "site-twice", taken.guest, f"{taken.guest}: {format_twice(taken.guest, self.standby)}"
+            )
 
     def stop_unrecorded(self, guest: str, taken: Taken) -> None:
         """Keep a guest stopped that the standby has, and leave its damaged record as it is."""
@@ -185,6 +214,12 @@ class HomeCluster:
         backup = last_backup.back_up_last(self.host, self.backup, guest, self.note, self.say)
         arrival.log(guest, f"{guest}: kept stopped for {self.standby}; its disks are those of backup {backup.id}")
         return backup.at
+
+    def go_on(self, guest: str) -> None:
+        """Have a guest's backups go on although the last one is a copy from the standby that its disks do not hold."""
+        restic = open_repository(self.host, self.backup)
+        if any(last.pulled_at for last in catalog.find_backups(restic, guest)[-1:]):
+            record_restore(self.host, restic, guest)
 
     def set_aside(self, guest: str, at: float) -> str:
         """Protect the backup of that time, and return its id; nothing if there is none."""

@@ -162,6 +162,11 @@ class MachineStandby(Standby):
         domain = self._find_domain(replica)
         return domain is not None and domain.is_persistent
 
+    def is_active(self, replica: Replica) -> bool:
+        """Tell whether its domain runs."""
+        domain = self._find_domain(replica)
+        return domain is not None and bool(domain.live_xml)
+
     def _adapt(self, replica: Replica, stored: StoredGuest) -> AdaptedGuest:
         disks = {target: _make_element(disk) for target, disk in replica.disks.items()}
         return adapt_guest(stored, disks=disks, networks=self.settings.networks, nodes=(), is_trusted=False)

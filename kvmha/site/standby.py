@@ -142,6 +142,10 @@ class Standby(abc.ABC):
         """Tell whether ``start`` has made it a guest here, running or not. If not, its disks are as they were."""
 
     @abc.abstractmethod
+    def is_active(self, replica: Replica) -> bool:
+        """Tell whether a guest is no longer kept stopped as its last backup has left it."""
+
+    @abc.abstractmethod
     def back_up(self, guest: str, *, is_last: bool = False) -> Backup:
         """Back a guest up into this site's repository; ``is_last`` shuts it down first, and keeps it stopped."""
 

@@ -5,22 +5,26 @@ from __future__ import annotations
 import contextlib
 
 from kvmha.errors import UserError
+from kvmha.gather.site_state import read_watch
 from kvmha.host import CommandError
 from kvmha.nodes.lock import HeldError, try_to_hold
+from kvmha.operations.progress import say_nothing
 from kvmha.policy import site_switch
 from kvmha.policy.claims import CHANGE
 from kvmha.policy.site_messages import TAKEN_GUESTS, TELL
-from kvmha.policy.site_records import format_record, parse_record
-from kvmha.policy.site_switch import WATCH, Watch
+from kvmha.policy.site_records import format_record
+from kvmha.policy.site_switch import WATCH
 from kvmha.record import Record
 from kvmha.site.link import Link
+from kvmha.tools import ssh
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
 
+    from kvmha.description.fields import ClusterDescription
     from kvmha.host import Host
-    from kvmha.policy.site_switch import Taken
+    from kvmha.policy.site_switch import Taken, Watch
     from kvmha.site.home_cluster import HomeCluster
 
 LOCK = "/run/kvmha/locks/site-watch.file"
@@ -36,14 +40,8 @@ class WatchResult(Record):
     taken: tuple[Taken, ...] = ()
     """What the standby has, as far as that is known."""
     errors: tuple[str, ...] = ()
-
-
-def read_watch(host: Host) -> Watch | None:
-    """Return this node's file; None if there is none that can be read."""
-    try:
-        return parse_record(Watch, WATCH, host.read(WATCH))
-    except (OSError, ValueError):
-        return None
+    has_twice: bool = False
+    """The standby has recorded that a guest is active at both sites."""
 
 
 def _write_watch(host: Host, watch: Watch, before: Watch | None) -> None:
@@ -64,22 +62,46 @@ def add_taken(host: Host, watch: Watch, taken: Iterable[Taken]) -> None:
 def query_standby(host: Host, watch: Watch, say: Callable[[str], None], *, is_dry_run: bool) -> WatchResult:
     """Ask, keep the answer, and pass news on to the other nodes, which may not have reached the standby."""
     before = read_watch(host)
-    known = before.taken if before is not None and before.standby == watch.standby else ()
+    known = before if before is not None and before.standby == watch.standby else watch
     contacts = Link(host, watch.home, watch.standby, watch.hosts, say).contact_all(TAKEN_GUESTS, timeout=TIMEOUT_S)
-    answers = [contact.reply.taken for contact in contacts if contact.reply is not None]
-    for contact in () if answers else contacts:
+    replies, refusal = [contact.reply for contact in contacts if contact.reply is not None], ""
+    for contact in () if replies else contacts:
         say(f"{watch.standby}: no answer from {contact.host}: {contact.problem}")
-    taken = site_switch.merge_taken(*answers) if answers else known
-    errors: tuple[str, ...] = ()
+        if contact.state != ssh.SILENT:
+            refusal = refusal or f"{contact.host}: {contact.problem}"
+    taken = site_switch.merge_taken(*(reply.taken for reply in replies)) if replies else known.taken
+    errors = [site_switch.format_refusal(watch.standby, refusal)] if refusal else []
     if not is_dry_run:
+        now = round(host.wall_clock())
+        times = {"answered_at": now if replies else known.answered_at, "first_at": known.first_at or now}
         try:
-            _write_watch(host, watch.replace(taken=taken), before)
+            _write_watch(host, watch.replace(taken=taken, refusal=refusal, **times), before)
         except OSError as error:
             # The cluster and the other nodes can still stop the guests.
-            errors = (f"{WATCH}: cannot be written: {error.strerror}",)
-        if set(taken) - set(known):
+            errors.append(f"{WATCH}: cannot be written: {error.strerror}")
+        if set(taken) - set(known.taken):
             Link(host, watch.standby, watch.home, watch.nodes, say).contact_all(TELL, timeout=TIMEOUT_S, taken=taken)
-    return WatchResult(is_answered=bool(answers), taken=taken, errors=errors)
+    has_twice = any(reply.has_twice for reply in replies)
+    return WatchResult(is_answered=bool(replies), taken=taken, errors=tuple(errors), has_twice=has_twice)
+
+
+def find_reason_to_stay_stopped(host: Host, described: ClusterDescription, guest: str, uuid: str) -> str:
+    """Return why a guest that is restored must not start: the standby has it, or does not say that it has not."""
+    site = described.site
+    if site is None or not site.standby:
+        return ""
+    link = Link(host, described.cluster, site.standby, site.hosts, say_nothing)
+    try:
+        taken = link.open(TAKEN_GUESTS, timeout=TIMEOUT_S)[0].taken
+    except (UserError, CommandError) as error:
+        why = " ".join(str(error).split())
+        remedy = (
+            f"once kvmha site watch gets an answer, or {site.standby} is gone for good, run kvmha guest start {guest}"
+        )
+        return f"stays stopped, as the standby site may run it: {why} ({remedy})"
+    if meant := next((each for each in taken if site_switch.is_meant(each, guest, uuid)), None):
+        return f"stays stopped, as {site.standby} has taken it (run kvmha site back {meant.guest} there)"
+    return ""
 
 
 def watch_at_boot(host: Host, say: Callable[[str], None], *, is_dry_run: bool) -> WatchResult:
@@ -106,7 +128,33 @@ def watch_once(host: Host, say: Callable[[str], None], *, is_dry_run: bool) -> W
     result = query_standby(host, cluster.make_watch(), say, is_dry_run=is_dry_run)
     if is_dry_run:
         return result
-    return result.replace(errors=result.errors + follow_answer(cluster, result.taken, is_fresh=result.is_answered))
+    # First, as keeping a guest's disks aside may take a day.
+    twice = _report_twice(cluster, result) if result.is_answered else ()
+    errors = follow_answer(cluster, result.taken, is_fresh=result.is_answered)
+    return result.replace(errors=(*result.errors, *twice, *errors))
+
+
+def _report_twice(cluster: HomeCluster, result: WatchResult) -> tuple[str, ...]:
+    """Have both sites record the guests that are active at both, and no others; return a line on each.
+
+    An answer may have been overtaken by a way back. So the standby is asked again after the records here were read.
+    """
+    try:
+        recorded, own = cluster.list_twice(), cluster.list_own(result.taken)
+        if not (recorded or own or result.has_twice):
+            return ()
+        link = Link(cluster.host, cluster.name, cluster.standby, cluster.settings.hosts, cluster.say)
+        again = link.open(TAKEN_GUESTS, timeout=TIMEOUT_S, taken=own, lists_twice=True)[0].taken
+        twice = [taken for taken in own if (taken.uuid, taken.turn) in {(each.uuid, each.turn) for each in again}]
+        for taken in recorded:
+            if not any(site_switch.is_meant(each, taken.guest, taken.uuid) for each in twice):
+                cluster.record_twice(taken, is_twice=False)
+        for taken in twice:
+            if not any(site_switch.is_meant(taken, each.guest, each.uuid) for each in recorded):
+                cluster.record_twice(taken, is_twice=True)
+    except (UserError, CommandError) as error:
+        return (f"{cluster.standby}: not known whether a guest is active at both sites: {error}",)
+    return tuple(f"{taken.guest}: {site_switch.format_twice(taken.guest, cluster.standby)}" for taken in twice)
 
 
 def follow_answer(cluster: HomeCluster, answer: Sequence[Taken], *, is_fresh: bool = True) -> tuple[str, ...]:

@@ -168,9 +168,11 @@ def _with_losses(
 def _with_site(host: Host, status: ProtectionStatus, source: Source) -> ProtectionStatus:
     if source.site is None:
         return status
+    from kvmha.gather.site_state import read_watch
     from kvmha.status.second_site import with_site
 
-    return with_site(status, source.site, source.document.records, now=host.wall_clock())
+    watch = read_watch(host) if source.status is not None else None
+    return with_site(status, source.site, source.document.records, now=host.wall_clock(), watch=watch)
 
 
 def _with_pools(host: Host, status: ProtectionStatus, source: Source) -> ProtectionStatus:

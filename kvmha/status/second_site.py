@@ -8,8 +8,8 @@ from kvmha.gather import cluster_source, site_state
 from kvmha.host import CommandError
 from kvmha.policy import site_status
 from kvmha.policy.protection import UNKNOWN, ProtectionPoint
-from kvmha.tools.pacemaker import cib, crm_mon
-from kvmha.tools.pacemaker.cib import kept_stopped, site_records
+from kvmha.tools.pacemaker import absences, cib, crm_mon
+from kvmha.tools.pacemaker.cib import kept_stopped, own_properties, site_records
 from kvmha.tools.pacemaker.pacemaker_errors import no_answer_error
 
 TYPE_CHECKING = False
@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from kvmha.policy.protection import ProtectionStatus
     from kvmha.policy.site import SiteSettings
     from kvmha.policy.site_status import SiteStatus
+    from kvmha.policy.site_switch import Watch
 
 NOT_SET_UP = f"no second site is set up (add the section site to cluster.yaml, or write {site_yaml.PATH})"
 
@@ -38,7 +39,7 @@ def gather_site(host: Host) -> SiteStatus:
     except CommandError as error:
         raise no_answer_error(error, f"run it on a node; a single machine needs {site_yaml.PATH}") from None
     running = (resource.name for resource in (seen.resources if seen else ()) if resource.nodes)
-    return _judge_cluster(described.site, document.records, running, host.wall_clock())
+    return _judge_cluster(described.site, document.records, running, host.wall_clock(), site_state.read_watch(host))
 
 
 def read_machine(host: Host) -> SiteStatus:
@@ -47,10 +48,12 @@ def read_machine(host: Host) -> SiteStatus:
     return site_status.judge_standby(settings, state, now=host.wall_clock())
 
 
-def with_site(status: ProtectionStatus, settings: SiteSettings, live: cib.Cib, *, now: float) -> ProtectionStatus:
+def with_site(
+    status: ProtectionStatus, settings: SiteSettings, live: cib.Cib, *, now: float, watch: Watch | None
+) -> ProtectionStatus:
     """Return the status of a cluster with its site, and with the guests that are away shown so."""
     try:
-        site = _judge_cluster(settings, live, (guest.name for guest in status.guests if guest.nodes), now)
+        site = _judge_cluster(settings, live, (guest.name for guest in status.guests if guest.nodes), now, watch)
     except UserError as error:
         point = ProtectionPoint(name=site_status.POINT, level=UNKNOWN, said=str(error))
         return status.replace(points=(*status.points, point))
@@ -63,11 +66,14 @@ def with_site(status: ProtectionStatus, settings: SiteSettings, live: cib.Cib, *
     return status.replace(points=(*status.points, site_status.make_point(site)), guests=guests, site=site)
 
 
-def _judge_cluster(settings: SiteSettings, live: cib.Cib, running: Iterable[str], now: float) -> SiteStatus:
+def _judge_cluster(
+    settings: SiteSettings, live: cib.Cib, running: Iterable[str], now: float, watch: Watch | None
+) -> SiteStatus:
     if settings.standby:
         notes = {resource.id: resource.meta.get(kept_stopped.LEAVING, "") for resource in live.primitives()}
         stopped = (name for name, note in notes.items() if note.startswith(kept_stopped.SITE))
-        return site_status.judge_home(settings, stopped, running, now=now)
+        records = absences.parse_all(own_properties.read(live, absences.BLOCK)).values()
+        return site_status.judge_home(settings, stopped, running, now=now, absences=records, watch=watch)
     try:
         return site_status.judge_standby(settings, site_records.read(live), now=now)
     except ValueError as error:

@@ -261,6 +261,26 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: the guests' changes need {{ $value | humanizePercentage }} of the line (run kvmha site status)"
 
+      - alert: KvmhaGuestAtBothSites
+        expr: max by (job, guest) (kvmha_site_guest_twice) == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.guest }}: is active at both sites, and may run twice (run kvmha site status)"
+
+      - alert: KvmhaGuestAtOneSite
+        expr: max by (job, guest) (last_over_time(kvmha_site_guest_at_one_site[5m])) == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.guest }}: runs at the standby, and its home lacks its newest backups (run kvmha site status)"
+
+      - alert: KvmhaStandbyUnanswered
+        expr: max by (job, standby) (last_over_time(kvmha_site_unanswered[5m])) == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.standby }}: does not tell the home which guests it has taken (run kvmha site watch)"
+
       - alert: KvmhaSwitchUnfinished
         expr: min by (job, guest) (last_over_time(kvmha_site_switch_unfinished[5m])) == 1
         for: 1h

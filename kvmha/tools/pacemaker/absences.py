@@ -5,6 +5,7 @@ Agents read them too, so this module needs no library.
 
 from __future__ import annotations
 
+import contextlib
 from xml.etree import ElementTree
 
 from kvmha.policy.site_records import parse_record
@@ -26,6 +27,15 @@ def parse_absence(properties: Mapping[str, str], uuid: str) -> Absence:
     """Return a guest's record from the properties of the block. Raises ValueError."""
     name = PREFIX + uuid
     return parse_record(Absence, name, properties[name]) if name in properties else Absence()
+
+
+def parse_all(properties: Mapping[str, str]) -> dict[str, Absence]:
+    """Return the records that can be read, by UUID; the latest switch is last."""
+    records = {}
+    for key in (name.removeprefix(PREFIX) for name in properties if name.startswith(PREFIX)):
+        with contextlib.suppress(ValueError):
+            records[key] = parse_absence(properties, key)
+    return dict(sorted(records.items(), key=lambda item: item[1].turn))
 
 
 def query_absence(host: Host, uuid: str, *, timeout: float) -> Absence:

@@ -28,7 +28,28 @@ tests:
       - {series: 'kvmha_site_pull_failed{job="b",instance="b1",home="a"}', values: '1x300'}
       - {series: 'kvmha_site_line_bytes_per_second{job="b",instance="b1",home="a"}', values: '1000x300'}
       - {series: 'kvmha_site_replicas{job="b",instance="b1",home="a"}', values: '8x300'}
+      - {series: 'kvmha_site_guest_twice{job="b",instance="b1",guest="two"}', values: '1x300'}
+      - {series: 'kvmha_site_guest_at_one_site{job="b",instance="b1",guest="here"}', values: '1x300'}
+      - {series: 'kvmha_site_unanswered{job="a",instance="a1",standby="b"}', values: '1x300'}
     alert_rule_test:
+      - eval_time: 0m
+        alertname: KvmhaGuestAtBothSites
+        exp_alerts:
+          - exp_labels: {severity: critical, job: b, guest: two}
+            exp_annotations:
+              summary: "two: is active at both sites, and may run twice (run kvmha site status)"
+      - eval_time: 15m
+        alertname: KvmhaGuestAtOneSite
+        exp_alerts:
+          - exp_labels: {severity: warning, job: b, guest: here}
+            exp_annotations:
+              summary: "here: runs at the standby, and its home lacks its newest backups (run kvmha site status)"
+      - eval_time: 15m
+        alertname: KvmhaStandbyUnanswered
+        exp_alerts:
+          - exp_labels: {severity: warning, job: a, standby: b}
+            exp_annotations:
+              summary: "b: does not tell the home which guests it has taken (run kvmha site watch)"
       - eval_time: 65m
         alertname: KvmhaSiteBackupFailing
         exp_alerts:
