@@ -102,8 +102,10 @@ def _try_values(
     """Return the description of these values, and the resources that stand in its way, with the reasons."""
     try:
         text = _format(values | _describe_settings(live, None))
-        text = _format(values | _describe_settings(live, cluster_yaml.parse_complete(host, text, SOURCE)))
-        wanted = apply_plan.render_wanted(cluster_yaml.parse_complete(host, text, SOURCE))
+        text = _format(
+            values | _describe_settings(live, cluster_yaml.parse_complete(host, text, SOURCE, is_applied=True))
+        )
+        wanted = apply_plan.render_wanted(cluster_yaml.parse_complete(host, text, SOURCE, is_applied=True))
     except cluster_yaml.DescriptionError as error:
         obstacles = {}
         for mistake in error.mistakes:

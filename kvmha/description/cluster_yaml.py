@@ -13,7 +13,7 @@ import re
 
 import yaml
 
-from kvmha.description import guest_sizes, pool_resources, primary_role, validation
+from kvmha.description import guest_sizes, misleading_values, pool_resources, primary_role, validation
 from kvmha.description.fields import CLUSTER, ClusterDescription
 from kvmha.description.resource_ids import fence_device_id
 from kvmha.description.validation import TEMPLATE_BY_SIZE
@@ -95,10 +95,10 @@ def fence_devices(description: ClusterDescription) -> tuple[PlacedDevice, ...]:
     )  # fmt: skip
 
 
-def read(host: Host, path: str) -> ClusterDescription:
+def read(host: Host, path: str, *, is_applied: bool = False) -> ClusterDescription:
     """Read a file, without the guests' definitions. Raises DescriptionError, and UserError if there is no such file."""
     text = read_text(host, path)
-    return parse(text, path, keeps_all=_keeps_all(host, text))
+    return parse(text, path, keeps_all=_keeps_all(host, text), is_applied=is_applied)
 
 
 def read_complete(host: Host, path: str) -> ClusterDescription:
@@ -106,13 +106,15 @@ def read_complete(host: Host, path: str) -> ClusterDescription:
     return parse_complete(host, read_text(host, path), path)
 
 
-def parse_complete(host: Host, text: str, path: str, *, needs_secrets: bool = True) -> ClusterDescription:
+def parse_complete(
+    host: Host, text: str, path: str, *, needs_secrets: bool = True, is_applied: bool = False
+) -> ClusterDescription:
     """Parse the text of a file, with the sizes that the guests' definitions say. Raises DescriptionError.
 
     Without ``replication.primary`` it has the form of this node's cluster, unless that is new or another one.
     """
     described = parse(
-        text, path, keeps_all=_keeps_all(host, text), needs_secrets=needs_secrets,
+        text, path, keeps_all=_keeps_all(host, text), needs_secrets=needs_secrets, is_applied=is_applied,
         find_definition=guest_sizes.DefinitionFinder(host, path),
         find_disks=functools.partial(pool_disks.query, host),
     )  # fmt: skip
@@ -153,19 +155,20 @@ def read_text(host: Host, path: str) -> str:
 
 def parse(
     text: str, source: str, *, keeps_all: bool = False, needs_secrets: bool = False, was_parsed: bool = False,
-    find_definition: FindDefinition | None = None, find_disks: FindDisks | None = None,
+    is_applied: bool = False, find_definition: FindDefinition | None = None, find_disks: FindDisks | None = None,
 ) -> ClusterDescription:  # fmt: skip
     """Parse a cluster.yaml; error messages call it ``source``. Raises DescriptionError.
 
     ``keeps_all`` says that the cluster's Pacemaker stores every text unchanged (kvmha.tools.pacemaker.cib.escaping);
     ``needs_secrets`` refuses a copy whose passwords are hidden; ``was_parsed`` is for a text that was applied, which
-    libyaml reads in a tenth of the time. With ``find_definition``, sizes and disks of guests
+    libyaml reads in a tenth of the time. That, and any that ``is_applied``, is not held to the rules that came after
+    its release. With ``find_definition``, sizes and disks of guests
     that are left out come from their definitions, and others are refused. With ``find_disks``, which is given
     the cluster's name, the disks of DRBD pools join the DRBD resources.
     """
 
     def read_nodes(root: yaml.Node | None) -> ClusterDescription:
-        reader = Reader(keeps_all=keeps_all)
+        reader = Reader(keeps_all=keeps_all, is_applied=is_applied or was_parsed)
         return _read_nodes(root, source, reader, find_definition, find_disks, needs_secrets=needs_secrets)
 
     return parse_yaml(text, source, read_nodes, was_parsed=was_parsed)
@@ -221,6 +224,8 @@ def _read_nodes(
         reader.report(place, problem)
     pool_resources.keep_leaving(values, disks)
     for place, problem in validation.find_errors(values):
+        reader.report(place, problem)
+    for place, problem in () if reader.is_applied else misleading_values.find_errors(values):
         reader.report(place, problem)
     for place, node in reader.secrets.items() if needs_secrets else ():
         if node.value == HIDDEN:

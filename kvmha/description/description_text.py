@@ -24,7 +24,7 @@ LINE_BREAKS = "\r\n\x85\u2028\u2029"
 
 def hide_secrets(text: str) -> str:
     """Return the text of a valid cluster.yaml with ``...`` in place of its passwords, in comments as well."""
-    reader = Reader(keeps_all=True)
+    reader = Reader(keeps_all=True, is_applied=True)
     reader.group(yaml.compose(text, Loader=yaml.SafeLoader), CLUSTER, "")
     secrets = {(node.start_mark.index, node.end_mark.index) for node in reader.secrets.values()}
     parts, end, line, secret_line = [], 0, 0, -1

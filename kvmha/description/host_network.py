@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ipaddress
 
+from kvmha.description import parsers
 from kvmha.policy.peer_data import is_same_node
 from kvmha.policy.pools import list_ports
 from kvmha.policy.shutdown import split_ups
@@ -50,8 +51,8 @@ def certificate_names(description: ClusterDescription) -> dict[str, str]:
 
 def is_ups_server(node: Node, ups: str) -> bool:
     """Tell whether a UPS's cable is at this node."""
-    server = split_ups(ups)[0]
-    return server in node.addresses or is_same_node(server, node.name)
+    server = parsers.host(split_ups(ups)[0]).lower()
+    return server in node.addresses or is_same_node(server, node.name.lower())
 
 
 def firewall_ports(description: ClusterDescription) -> tuple[dict[int, list[str]], Ports, Ports]:

@@ -80,6 +80,13 @@ def interface(text: str) -> str:
     return _match(INTERFACE, text)
 
 
+def network(text: str) -> str:
+    """Return the name of a bridge, a link or a network of libvirt, which has no slash; or * for all others."""
+    if not text or not text.isprintable() or "/" in text or text != text.strip():
+        raise ValueError(text)
+    return text
+
+
 def suffix(text: str) -> str:
     """Return what can follow the first label of a host's name."""
     return _match(SUFFIX, text)

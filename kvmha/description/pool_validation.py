@@ -44,17 +44,20 @@ def find_errors(values: dict[str, Any]) -> Iterator[tuple[str, str]]:
 
 def _device_errors(values: dict[str, Any], pool: dict[str, Any], place: str) -> Iterator[tuple[str, str]]:
     """Yield where a pool's device is none, is of no node, or is meant for something else too."""
-    nodes = [node["name"].partition(".")[0] for node in values.get("nodes") or () if node.get("name")]
+    nodes = [node["name"] for node in values.get("nodes") or () if node.get("name")]
     others = [each for each in values["pools"] if each is not pool]
     taken = {each.get(field): "a DRBD resource" for each in values.get("drbd") or () for field in ("disk", "metadata")}
     taken.update(dict.fromkeys((values.get("sbd") or {}).get("devices") or (), "sbd"))
     by_node = pool.get("devices") or {}
-    for node in (node for node in by_node if node not in nodes):
-        yield f"{place}.devices.{node}", f"no such node: {node} (nodes: {', '.join(nodes)})"
+    keys = {node: [key for key in dict.fromkeys((node, node.partition(".")[0])) if key in by_node] for node in nodes}
+    for key in (key for key in by_node if not any(key in own for own in keys.values())):
+        yield f"{place}.devices.{key}", f"no such node: {key} (nodes: {', '.join(nodes)})"
+    for own in (own for own in keys.values() if len(own) > 1):
+        yield f"{place}.devices.{own[1]}", f"the same node as {own[0]} (leave one of them out)"
     paths = {node: path for node in nodes if (path := _find_device(pool, node))}
     errors = {}
     for node, path in paths.items():
-        where = f"{place}.devices.{node}" if node in by_node else f"{place}.device"
+        where = f"{place}.devices.{keys[node][0]}" if keys[node] else f"{place}.device"
         user = taken.get(path) or next((each.get("name") for each in others if _find_device(each, node) == path), "")
         if not path.startswith("/dev/") or not path.isprintable():
             errors[where] = f"not a device: {path!r} (expected a path such as /dev/disk/by-id/...)"
@@ -67,4 +70,5 @@ def _device_errors(values: dict[str, Any], pool: dict[str, Any], place: str) -> 
 
 
 def _find_device(pool: dict[str, Any], node: str) -> str:
-    return str((pool.get("devices") or {}).get(node) or pool.get("device") or "")
+    by_node = pool.get("devices") or {}
+    return str(by_node.get(node) or by_node.get(node.partition(".")[0]) or pool.get("device") or "")

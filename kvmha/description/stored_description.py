@@ -124,7 +124,7 @@ def _edit(root: Element, change: Callable[[str], str]) -> str:
         cluster_yaml.parse(before, SOURCE, keeps_all=True, was_parsed=True)
         after = change(before)
         if after != before:
-            cluster_yaml.parse(after, SOURCE, keeps_all=True)
+            cluster_yaml.parse(after, SOURCE, keeps_all=True, is_applied=True)
             write(root, after)
     except UserError as error:
         return str(error).splitlines()[0]

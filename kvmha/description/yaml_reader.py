@@ -43,14 +43,23 @@ class TooManyValues(Exception):
     """A document has more than MOST_VALUES values."""
 
 
+class Key(Record):
+    """What the keys of a map name, and the parser of such a name."""
+
+    noun: str
+    parse: Callable[[str], Any]
+    expects: str
+
+
 class Field(Record):
     """One field: its name, its meaning, and its valid values.
 
     The shape is ``value`` (text, given to ``parse``), ``values`` (a list of such), ``flag`` (yes or no),
     ``fields`` (one group of the fields ``inner``), ``records`` (a list of such groups; with ``may_be_one``, a group
     alone is a list of one) or ``options`` (names with one value each, which another program validates; those in
-    ``taken`` are refused with the reason given there). A group becomes a value of the class ``make``; one that is left
-    out has the defaults of its fields, or is None if it is ``optional``.
+    ``taken`` are refused with the reason given there; with ``key`` they are names of things, such as nodes). A group
+    becomes a value of the class ``make``; one that is left out has the defaults of its fields, or is None if it is
+    ``optional``.
 
     Options, and values that are ``free``, belong to another program, and stay as they were typed, even if they are a
     boolean, a number or null in YAML: ``pcmk_reboot_action: off`` does not become ``false``.
@@ -69,6 +78,7 @@ class Field(Record):
     may_be_one: bool = False
     optional: bool = False
     free: bool = False
+    key: Key | None = None
 
 
 def number_field(name: str, unit: str, least: int, most: int, help: str, **more: Any) -> Field:
@@ -104,14 +114,15 @@ class Reader:
     """Reads a composed document by a table of fields, and collects the mistakes in it.
 
     A field that is not valid is absent from the returned dicts, so that validation across fields can go on with the
-    rest. Unless ``keeps_all``, text that an older Pacemaker would cut off is not valid either.
+    rest. Unless ``keeps_all``, text that an older Pacemaker would cut off is not valid either. A text that
+    ``is_applied`` is not held to rules that came later.
     """
 
-    def __init__(self, *, keeps_all: bool = False) -> None:
+    def __init__(self, *, keeps_all: bool = False, is_applied: bool = False) -> None:
         self.mistakes: list[Mistake] = []
         self.secrets: dict[str, yaml.ScalarNode] = {}
         """The secret options that were read, by place."""
-        self._keeps_all = keeps_all
+        self._keeps_all, self.is_applied = keeps_all, is_applied
         self._lines: dict[str, int] = {}
         self._single_groups: list[str] = []
         self._taken_over: dict[tuple[int, str], dict[str, yaml.Node]] = {}
@@ -270,8 +281,8 @@ class Reader:
                 self.report(inside, "begins with !, which is not text for YAML (put the value in quotes)")
             elif taken:
                 self.report(inside, taken)
-            elif not name or not OPTION_NAME_CHARACTERS.issuperset(name):
-                self.report(inside, "not a valid option name (expected letters, digits, _ and -)")
+            elif error := self._find_key_error(name, field.key):
+                self.report(inside, error)
             elif not isinstance(value, yaml.ScalarNode) or not value.value:
                 self.report(inside, "not a single value (expected text, a number, true or false)")
             elif not value.value.isprintable():
@@ -281,10 +292,21 @@ class Reader:
                 self.report(inside, f"{escaping.REASON} (expected other text)")
             else:
                 options[name] = value.value
-                if is_secret(name) or has_secret_address(value.value) or value.value == HIDDEN:
+                if (field.key is None and is_secret(name)) or has_secret_address(value.value) or value.value == HIDDEN:
                     self.secrets[inside] = value
-            last = last if is_rest else name
+            last = last if is_rest or field.key is not None else name
         return options
+
+    def _find_key_error(self, name: str, key: Key | None) -> str:
+        if name and OPTION_NAME_CHARACTERS.issuperset(name) and (key is None or self.is_applied):
+            return ""
+        if key is None:
+            return "not a valid option name (expected letters, digits, _ and -)"
+        try:
+            key.parse(name)
+        except ValueError:
+            return f"not the name of {key.noun} (expected {key.expects})"
+        return f"{escaping.REASON} (expected another name)" if self._is_cut(name) else ""
 
     def _visit(self, node: yaml.Node, place: str) -> None:
         """Store the line of a place; a field begins at its name, which may be above its value.

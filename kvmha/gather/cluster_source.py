@@ -200,7 +200,7 @@ def read_node_description(host: Host, root: Element) -> tuple[ClusterDescription
     if not host.exists(DESCRIPTION):
         return None, ()
     try:
-        wanted = description.read(host, DESCRIPTION)
+        wanted = description.read(host, DESCRIPTION, is_applied=True)
     except UserError as error:
         return None, (f"{str(error).splitlines()[0]}; the file is ignored",)
     name = next((pair.get("value") for pair in root.iter("nvpair") if pair.get("name") == "cluster-name"), "")

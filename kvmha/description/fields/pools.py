@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from kvmha.description import parsers
+from kvmha.description.fields.keys import NODE_NAME
 from kvmha.description.yaml_reader import Field
 
 POOL = (
@@ -35,7 +36,7 @@ POOL = (
           help="With drbd: an empty disk or partition, of which `kvmha cluster setup` makes the volume group and the "
           "thin pool on a node that lacks them. Name it by a path that stays, below /dev/disk.",
           expects="the absolute path of a device"),
-    Field(name="devices", shape="options", default={},
+    Field(name="devices", shape="options", key=NODE_NAME, default={},
           help="With drbd: that device by node, where the paths differ.",
-          expects="names of nodes without their domain, each with the absolute path of a device"),
+          expects="names of nodes, each with the absolute path of a device"),
 )  # fmt: skip

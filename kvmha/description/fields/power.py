@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 
 from kvmha.description import parsers
+from kvmha.description.fields.keys import NODE_NAME
 from kvmha.description.yaml_reader import Field, number_field
 from kvmha.policy.shutdown import split_ups
 
@@ -25,7 +26,7 @@ POWER = (
     Field(name="ups", parse=_parse_ups,
           help="The UPS of all nodes, as NUT calls it. A node that is its host is upsmon's primary.",
           expects=EXPECTED_UPS),
-    Field(name="nodes", shape="options", default={},
+    Field(name="nodes", shape="options", key=NODE_NAME, default={},
           help="By node, the UPS of a node that has another one.",
           expects="nodes with their UPS, such as {n1: ups@n1, n2: ups@n2}"),
     Field(name="login", shape="options", default={},

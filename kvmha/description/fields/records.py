@@ -158,7 +158,7 @@ class Pool(Record):
 
     def find_device(self, node: str) -> str:
         """Return the device of which a node's thin pool is made; empty if none is named."""
-        return self.devices.get(node.partition(".")[0]) or self.device or ""
+        return self.devices.get(node) or self.devices.get(node.partition(".")[0]) or self.device or ""
 
     @property
     def kind(self) -> str:

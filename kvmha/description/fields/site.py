@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from kvmha.description import parsers
 from kvmha.description.fields.backup import REPOSITORY, duration_field
+from kvmha.description.fields.keys import GUEST_NAME, NETWORK_NAME
 from kvmha.description.yaml_reader import Field, flag_field
 from kvmha.policy.backup_plan import PASSWORD_FILE
 
@@ -39,11 +40,11 @@ SITE = (
     Field(name="folder", parse=parsers.absolute_path,
           help="On a single machine, in the place of `pool`: the folder of the replicas' disks.",
           expects="an absolute path"),
-    Field(name="networks", shape="options", default={},
+    Field(name="networks", shape="options", key=NETWORK_NAME, default={},
           help="By a bridge or network of the other site, the bridge that its guests get here. Others keep their "
           "names.",
           expects="pairs of names, such as {br0: br20}"),
-    Field(name="services", shape="options", default={},
+    Field(name="services", shape="options", key=GUEST_NAME, default={},
           help="By guest, how its service is asked after a switch, if it has another address here. Default: its "
           "`service.probe` at home.",
           expects="guests with probes, such as {web1: 'tcp://192.0.2.7:443'}"),

@@ -1,0 +1,67 @@
+"""Values of cluster.yaml that could be applied, and would mean something else than their writer does.
+
+Earlier releases took them, so only a text that is yet to be applied is refused for them.
+"""
+
+from __future__ import annotations
+
+from kvmha.policy.pools import list_ports
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+    from typing import Any
+
+    Errors = Iterator[tuple[str, str]]
+
+SCREEN_PORTS = range(5900, 6000)
+"""libvirt gives each guest's screen the first free port from 5900 on (qemu.conf: remote_display_port_min)."""
+
+
+def find_errors(values: dict[str, Any]) -> Errors:
+    """Yield place and message of each such value among those of the reader."""
+    for rule in (_room_errors, _port_errors, _user_errors, _site_host_errors):
+        yield from rule(values)
+
+
+def _list_groups(values: dict[str, Any], name: str) -> Iterator[tuple[str, dict[str, Any]]]:
+    return ((f"{name}[{number}]", group) for number, group in enumerate(values.get(name) or ()))
+
+
+def _room_errors(values: dict[str, Any]) -> Errors:
+    spelled: dict[str, str] = {}
+    for place, node in _list_groups(values, "nodes"):
+        room = node.get("room") or ""
+        if (first := spelled.setdefault(room.lower(), room)) != room:
+            yield f"{place}.room", f"{room} would be another room than {first} (spell both alike)"
+
+
+def _port_errors(values: dict[str, Any]) -> Errors:
+    used = {f"{place}.port": [disk.get("port")] for place, disk in _list_groups(values, "drbd")}
+    for place, pool in _list_groups(values, "pools"):
+        used[f"{place}.ports"] = list(list_ports(pool["ports"])) if pool.get("ports") else []
+    for place, ports in used.items():
+        if port := next((port for port in ports if port in SCREEN_PORTS), None):
+            expected = f"none from {SCREEN_PORTS[0]} to {SCREEN_PORTS[-1]}"
+            yield place, f"port {port} is used by the guests' screens (expected {expected})"
+
+
+def _user_errors(values: dict[str, Any]) -> Errors:
+    for place, pool in _list_groups(values, "pools"):
+        if (user := pool.get("user") or "").startswith("client."):
+            yield f"{place}.user", f"Ceph would look for client.{user} (expected {user.removeprefix('client.')})"
+
+
+def _site_host_errors(values: dict[str, Any]) -> Errors:
+    """n1.lyon.example is another host than n1; a name without a domain is looked up in this site's."""
+    own = {
+        word.lower(): node["name"]
+        for _place, node in _list_groups(values, "nodes") if node.get("name")
+        for word in (node["name"], node["name"].partition(".")[0], *node.get("addresses", ()),
+                     node.get("migration_address"))
+        if word
+    }  # fmt: skip
+    for number, host in enumerate((values.get("site") or {}).get("hosts") or ()):
+        if host and host.lower() in own:
+            expected = "a host of the other site, by its address if it has the same name"
+            yield f"site.hosts[{number}]", f"{host} is this cluster's node {own[host.lower()]} (expected {expected})"
