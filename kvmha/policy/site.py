@@ -8,6 +8,7 @@ from __future__ import annotations
 import math
 
 from kvmha.policy.backup_records import UpkeepRecord
+from kvmha.policy.disk_marks import DiskMark
 from kvmha.policy.formats import format_bytes
 from kvmha.record import Record
 
@@ -79,6 +80,14 @@ class Replica(Record):
     """By target, the new disks that it is written to."""
     old_disks: tuple[ReplicaDisk, ...] = ()
     """Those that are still to be deleted."""
+    marks: Mapping[str, DiskMark] = {}
+    """By target, what the disks looked like when they were known to hold their backup."""
+    compared_at: float = 0.0
+    """Since when every piece has been compared with the backup, or written anew."""
+    part_compared_at: float = 0.0
+    damage: str = ""
+    """How the disks differ from their backup, until they are mended."""
+    mended_at: float = 0.0
     pulled_at: float = 0.0
     """When the disks got their backup, by this site's clock."""
     every_s: int = 0

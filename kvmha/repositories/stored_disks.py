@@ -92,7 +92,7 @@ def restore_disk(
         if image.size < size:
             raise UserError(f"{disk.image.label}: too small: {image.size} bytes ({target} has {size})")
         reader.read(image.write_if_other)
-        rest = _list_rest(size, reader.found, image.size, image.find_zeros())
+        rest = list_rest(size, reader.found, image.size, image.find_zeros())
         progress = Progress(host, say, f"{backup.guest}: emptying the rest of {target}", sum(each for _, each in rest))
         for start, length in rest:
             for offset in range(start, start + length, STEP):
@@ -102,7 +102,7 @@ def restore_disk(
                 progress.add(len(zeros))
 
 
-def _list_rest(
+def list_rest(
     size: int, written: Collection[int], disk_size: int, zeros: Sequence[tuple[int, int]]
 ) -> list[tuple[int, int]]:
     """Return start and length of what may not be zeros, of the pieces that a backup lacks and behind its end."""

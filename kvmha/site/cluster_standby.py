@@ -14,6 +14,7 @@ from kvmha.facts.records import GUEST_AGENTS
 from kvmha.guests import remove
 from kvmha.host import CommandError
 from kvmha.operations.progress import say_nothing
+from kvmha.policy.backup_records import BackupRecord
 from kvmha.policy.pool_users import is_named
 from kvmha.policy.pools import DELETING, MADE, REPLICA_WORK
 from kvmha.policy.site import ReplicaDisk, list_disk_names
@@ -47,9 +48,14 @@ if TYPE_CHECKING:
 NOTE = "site:returning"
 """Why a guest is kept stopped after its last backup."""
 
+REPOSITORY_TIMEOUT_S = 30.0
+"""For how long the start of the next guest waits for this site's repository."""
+
 
 class ClusterStandby(Standby):
     """A cluster that stands by for another."""
+
+    _has_repository = True
 
     # ----------------------------------------------------------------- records
 
@@ -161,6 +167,12 @@ class ClusterStandby(Standby):
         held_disks.keep(self.host, [own.name] if own.kind == "drbd" else [])
         return read_disk(storage.make_element(own))
 
+    def describe_disks(self, disks: Mapping[str, ReplicaDisk]) -> dict[str, Disk]:
+        """Return disks of the pool."""
+        pools = self._open_pools()
+        found = {target: pools.disks[disk.name] for target, disk in disks.items() if disk.name in pools.disks}
+        return {target: read_disk(pools.storage(own.pool).make_element(own)) for target, own in found.items()}
+
     # ------------------------------------------------------------------ guests
 
     def is_guest(self, replica: Replica) -> bool:
@@ -229,7 +241,23 @@ class ClusterStandby(Standby):
             last_backup.give_back(host, guest)
         else:
             self._add(live, replica, stored)
-        repository.record_restore(host, open_repository(host, self.backup), guest)
+        self._go_on_from(guest, stored.backup)
+
+    def _go_on_from(self, guest: str, backup: Backup) -> None:
+        """Have the guest's backups here go on from those that were pulled, also while the repository is away."""
+        host = self.host
+        if self._has_repository:
+            try:
+                restic = open_repository(host, self.backup)
+                restic.deadline = host.now() + REPOSITORY_TIMEOUT_S
+                repository.record_restore(host, restic, guest)
+                return
+            except (UserError, CommandError) as error:
+                self._has_repository = False
+                self.report(f"{self.backup.repository}: no guest is backed up until it answers: {error}")
+        if cluster_records.read_known(host).backups.get(guest, BackupRecord()).at < backup.at:
+            record = BackupRecord(at=backup.at, id=backup.id, is_frozen=backup.is_frozen)
+            cluster_records.record_backup(host, guest, record)
 
     def _add(self, live: Document, replica: Replica, stored: StoredGuest) -> None:
         pools = self._open_pools()

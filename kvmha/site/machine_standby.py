@@ -32,7 +32,7 @@ from kvmha.tools.restic import RepositoryMissingError
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Mapping
     from xml.etree import ElementTree
 
     from kvmha.policy.site import Replica, SiteState
@@ -149,6 +149,10 @@ class MachineStandby(Standby):
         if not os.path.exists(disk.name):
             raise UserError(f"{disk.name}: no such file (mount its folder; or kvmha site forget begins anew)")
         return read_disk(_make_element(disk))
+
+    def describe_disks(self, disks: Mapping[str, ReplicaDisk]) -> dict[str, Disk]:
+        """Return files."""
+        return {target: read_disk(_make_element(disk)) for target, disk in disks.items()}
 
     # ------------------------------------------------------------------ guests
 

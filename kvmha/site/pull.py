@@ -5,6 +5,7 @@ Invariant: a replica never goes back in time by itself, and gets only a backup f
 
 from __future__ import annotations
 
+import contextlib
 import math
 
 from kvmha import system_log
@@ -16,9 +17,9 @@ from kvmha.policy.pulled_backups import count_data, format_foreign
 from kvmha.policy.site import REPLICA, TAKING
 from kvmha.repositories import catalog, differences, restore_checks
 from kvmha.repositories.repository import open_repository
-from kvmha.repositories.stored_guest import read_stored_guest
-from kvmha.site import pull_disks
-from kvmha.site.pull_disks import DiskUpdate, UpdateError
+from kvmha.repositories.stored_guest import parse_stored_guest, read_guest_files
+from kvmha.site import pull_disks, replica_checks, replica_files
+from kvmha.site.pull_disks import FAILURES, DiskUpdate, UpdateError
 from kvmha.tools.domain import parse_identity
 from kvmha.tools.restic import ResticError
 
@@ -69,7 +70,8 @@ def finish_update(standby: Standby, replica: Replica) -> Replica:
     if not replica.next_backup:
         return replica
     _refuse_guest(standby, replica)
-    own = open_repository(standby.host, standby.backup)
+    # Without a lock, which a prune would refuse.
+    own = open_repository(standby.host, standby.backup, is_read_only=True)
     backups = {backup.id: backup for backup in catalog.find_backups(own)}
     if replica.next_backup not in backups:
         pull_disks.give_up(standby, replica)
@@ -91,13 +93,18 @@ def read_stored(standby: Standby, replica: Replica) -> StoredGuest:
     last = _last_pulled.get(standby.backup.repository)
     if last is not None and (last.backup.id, last.backup.guest) == (replica.backup, replica.guest):
         return last
-    own = open_repository(standby.host, standby.backup)
+    backup, files = replica_files.read(standby, replica.backup) or _read_from_repository(standby, replica)
+    if backup.guest != replica.guest:
+        backup = backup.replace(guest=replica.guest, made_as=backup.made_as or backup.guest)
+    return parse_stored_guest(backup, files)
+
+
+def _read_from_repository(standby: Standby, replica: Replica) -> tuple[Backup, dict[str, bytes]]:
+    own = open_repository(standby.host, standby.backup, is_read_only=True)
     backup = next((each for each in catalog.find_backups(own) if each.id == replica.backup), None)
     if backup is None:
         raise UserError(f"{replica.guest}: its backup {replica.backup} was removed (run kvmha site pull)")
-    if backup.guest != replica.guest:
-        backup = backup.replace(guest=replica.guest, made_as=backup.made_as or backup.guest)
-    return read_stored_guest(standby.host, own, backup)
+    return backup, read_guest_files(own, backup)
 
 
 def _refuse_guest(standby: Standby, replica: Replica) -> None:
@@ -121,6 +128,7 @@ class Puller:
         self.guests: dict[str, list[Backup]] = {}
         self.refreshed_at = 0.0
         self._read: dict[tuple[str, str], StoredGuest] = {}
+        self._files: dict[str, dict[str, bytes]] = {}
 
     def refresh(self) -> None:
         """List the other site's backups."""
@@ -131,7 +139,8 @@ class Puller:
         """Return the guest of a backup of the other site."""
         key = (backup.id, backup.guest)
         if key not in self._read:
-            self._read[key] = read_stored_guest(self._host, self.other, backup)
+            self._files[backup.id] = read_guest_files(self.other, backup)
+            self._read[key] = parse_stored_guest(backup, self._files[backup.id])
         return self._read[key]
 
     def refuse_other_cluster(self, stored: StoredGuest) -> None:
@@ -216,12 +225,27 @@ class Puller:
             replica = standby.find(replica.guest)
             return self._pull(replica, self.choose(replica, at))
 
+    def keep_up(self, replica: Replica) -> Replica:
+        """Pull a replica that the caller holds, and compare the day's part of it, also if the pull fails."""
+        try:
+            pulled = self.pull(replica)
+        except FAILURES:
+            with contextlib.suppress(*FAILURES):
+                replica_checks.compare_due(self._standby, self._standby.find(replica.guest))
+            raise
+        return replica_checks.compare_due(self._standby, pulled)
+
+    def _check_disks(self, replica: Replica) -> Replica:
+        """Make sure that the disks have their backup. Only the last pull after a loss has a deadline."""
+        check = replica_checks.check if self.other.deadline == math.inf else replica_checks.verify_after_loss
+        return check(self._standby, replica)
+
     def _pull(self, replica: Replica, backup: Backup) -> Replica:
         standby, host, guest = self._standby, self._host, replica.guest
         by_id = {each.id: each for each in catalog.find_backups(self.own)}
         old = by_id.get(replica.backup)
         if old is not None and differences.find_same([old], backup):
-            return replica
+            return self._check_disks(replica)
         stored, estimate, begun = self.check(replica, backup), self._estimate(replica, backup), host.now()
         if not replica.uuid:
             replica = standby.update(guest, uuid=parse_identity(stored.definition.encode()).uuid)
@@ -230,6 +254,8 @@ class Puller:
         was_here = any(each.guest == guest for each in differences.find_same(by_id.values(), backup))
         copy = differences.copy_backup(host, self.other, self.own, backup, say=standby.report)
         seconds = host.now() - begun
+        if old is not None:
+            replica = self._check_disks(replica)
         update = DiskUpdate(standby, self.own, replica, old, copy)
         if update.comparison.differences is not None:
             # What was overwritten again between two pulls has not come.
@@ -238,6 +264,8 @@ class Puller:
             rate = round(estimate / seconds, 1)
             standby.change_state(lambda state: state.replace(pull=state.pull.replace(line_rate=rate)))
         update.prepare()
+        # During a switch the guest may be down, and this node starts it.
+        replica_files.keep(standby, copy, self._files[backup.id], is_spread=replica.state == REPLICA)
         updated = update.finish()
         _last_pulled[standby.backup.repository] = stored.replace(backup=copy)
         log(guest, f"its replica has backup {copy.id}")

@@ -1,7 +1,8 @@
 """Bring the disks of a replica from one backup of this site's repository to another.
 
 Invariant: the record names the next backup before the first write, and the disks count as that backup only once they
-are flushed. In between they can be completed or taken back, any number of times, without the other site.
+are flushed. In between they can be completed or taken back, any number of times, without the other site. Their marks
+are recorded only by an update that has found them unchanged, and is not interrupted; otherwise they are compared.
 """
 
 from __future__ import annotations
@@ -10,12 +11,14 @@ import functools
 
 from kvmha.errors import UserError
 from kvmha.host import CommandError
+from kvmha.policy.disk_marks import SAME, UNSEEN
 from kvmha.policy.site import list_disks
 from kvmha.policy.site_pull import format_uuid
 from kvmha.repositories.differences import Comparison, write_differences
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from kvmha.policy.disk_marks import DiskMark
     from kvmha.policy.pulled_backups import DiskChange
     from kvmha.policy.site import Replica
     from kvmha.policy.stored_backups import Backup
@@ -46,6 +49,7 @@ class DiskUpdate:
             target for target, size in sorted(new.disks.items())
             if old is not None and target in old.disks.keys() & replica.disks and replica.disks[target].size <= size
         ]  # fmt: skip
+        self._is_base_known = False
         self._changes = {
             target: self.comparison.plan(target, is_empty=target not in self._kept) for target in sorted(new.disks)
         }
@@ -57,6 +61,7 @@ class DiskUpdate:
         # A node that cannot have the disks leaves the replica ready to start.
         for target in self._kept:
             self._open_disk(self._replica.disks[target].name)
+        self._is_base_known = not self._kept or self._standby.judge_disks(self._replica) in (SAME, UNSEEN)
         self._record(next_backup=self._new.id)
 
     def finish(self) -> Replica:
@@ -74,13 +79,19 @@ class DiskUpdate:
             raise UpdateError(reason + kept, is_taken_back=True) from None
         replica, new = self._replica, self._new
         disks = {target: replica.next_disks.get(target) or replica.disks[target] for target in sorted(new.disks)}
-        uuid = format_uuid(new) or replica.uuid
+        uuid, now = format_uuid(new) or replica.uuid, self._standby.host.wall_clock()
+        is_anew = self._is_base_known and not self._kept
         self._record(
-            disks=disks, backup=new.id, at=new.at, pulled_at=self._standby.host.wall_clock(), next_backup="",
+            **({"compared_at": now, "part_compared_at": now, "damage": ""} if is_anew else {}),
+            disks=disks, marks=self._read_marks(replica.replace(disks=disks)), backup=new.id, at=new.at,
+            pulled_at=now, next_backup="",
             next_disks={}, uuid=uuid, rehearsal=replica.rehearsal if uuid == replica.uuid else None,
             old_disks=(*replica.old_disks, *(disk for disk in replica.disks.values() if disk not in disks.values())),
         )  # fmt: skip
         return delete_old_disks(self._standby, self._replica)
+
+    def _read_marks(self, replica: Replica) -> dict[str, DiskMark]:
+        return self._standby.read_marks(replica) if self._is_base_known else {}
 
     def _open_by_name(self, name: str) -> Disk:
         return self._standby.open_disk(next(disk for disk in list_disks(self._replica) if disk.name == name))
@@ -117,7 +128,7 @@ class DiskUpdate:
         for target in reversed(self._kept):
             self._apply(self._old, target, self.comparison.plan(target, is_back=True))
         unused = (*self._replica.old_disks, *self._replica.next_disks.values())
-        self._record(next_backup="", next_disks={}, old_disks=unused)
+        self._record(next_backup="", next_disks={}, old_disks=unused, marks=self._read_marks(self._replica))
         self._replica = delete_old_disks(self._standby, self._replica)
 
 

@@ -8,12 +8,14 @@ from __future__ import annotations
 import abc
 
 from kvmha.errors import no_such
+from kvmha.policy import disk_marks
 from kvmha.policy.claims import READ
+from kvmha.site.disk_writes import read_mark
 from kvmha.site.guest_claim import claim_guest
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Mapping
     from contextlib import AbstractContextManager
 
     from kvmha.host import Host
@@ -121,6 +123,20 @@ class Standby(abc.ABC):
     @abc.abstractmethod
     def open_disk(self, disk: ReplicaDisk) -> Disk:
         """Bring a disk to this node, and return it as ``storage.layers.reach`` takes it."""
+
+    @abc.abstractmethod
+    def describe_disks(self, disks: Mapping[str, ReplicaDisk]) -> dict[str, Disk]:
+        """Return those of these disks that the site has, without bringing them to this node."""
+
+    def read_marks(self, replica: Replica) -> dict[str, disk_marks.DiskMark]:
+        """Return the marks of a replica's disks as they are now, by target."""
+        return {target: read_mark(self.host, disk) for target, disk in self.describe_disks(replica.disks).items()}
+
+    def judge_disks(self, replica: Replica) -> str:
+        """Return a verdict of ``disk_marks`` on the time since the disks were recorded, also those of a guest."""
+        if replica.damage:
+            return disk_marks.WRITTEN
+        return disk_marks.judge_marks(replica.marks, self.read_marks(replica), replica.disks)
 
     @abc.abstractmethod
     def check_start(self, replica: Replica, stored: StoredGuest) -> tuple[str, ...]:

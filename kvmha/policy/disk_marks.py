@@ -1,0 +1,68 @@
+"""Whether a disk still holds the backup that was recorded for it, and which of its pieces are compared on a day.
+
+Invariant: only a file proves that nothing has written to it. A device can only show that something has.
+"""
+
+from __future__ import annotations
+
+from kvmha.policy.backup_plan import DAY_S
+from kvmha.policy.disk_pieces import GOLDEN, count_pieces
+from kvmha.record import Record
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Mapping
+
+SAME, UNSEEN, DOUBT, WRITTEN = VERDICTS = "same", "unseen", "doubt", "written"
+"""A disk is unchanged; shows no write, but cannot prove that; may be another one; has been written to."""
+
+CYCLE_S = 28 * DAY_S
+"""Within so long each piece has its turn."""
+
+OVERDUE_S = 31 * DAY_S
+
+
+class DiskMark(Record):
+    """What could be seen of a disk at a moment without reading it; empty if it was not found."""
+
+    place: str = ""
+    """A word for its path, format and layers."""
+    identity: str = ""
+    """A word that any change of a file changes."""
+    counter: str = ""
+    """A word for what counts a device's writes: another node or boot counts anew."""
+    writes: str = ""
+    """The count; of a file its size and time."""
+
+
+def judge_mark(old: DiskMark | None, new: DiskMark | None) -> str:
+    """Return what two marks say of the time between them."""
+    if old is None or new is None or not old.place or (old.place, old.counter) != (new.place, new.counter):
+        return DOUBT
+    if old.writes != new.writes:
+        return WRITTEN
+    if old.identity != new.identity:
+        return DOUBT
+    return SAME if old.identity else UNSEEN
+
+
+def judge_marks(old: Mapping[str, DiskMark], new: Mapping[str, DiskMark], targets: Iterable[str]) -> str:
+    """Return the worst verdict on these disks."""
+    return max((judge_mark(old.get(each), new.get(each)) for each in targets), key=VERDICTS.index, default=SAME)
+
+
+def is_part_due(last_at: float, now: float) -> bool:
+    """Tell whether the next part is to be compared; also after the clock was set back."""
+    return abs(now - last_at) >= DAY_S
+
+
+def choose_pieces(disk_size: int, last_at: float, now: float) -> set[int]:
+    """Return the pieces whose turn has come since the last part, and one at least."""
+    count, passed = count_pieces(disk_size), abs(now - last_at)
+    due = {index for index in range(count) if (now - index * GOLDEN * CYCLE_S) % CYCLE_S <= passed}
+    return due or {int(now // DAY_S) % count}
+
+
+def advance_compared(compared_at: float, last_at: float, now: float) -> float:
+    """Return since when every piece has been compared, once those of ``choose_pieces`` are."""
+    return now if now - last_at >= CYCLE_S else min(max(compared_at, now - CYCLE_S), now)
