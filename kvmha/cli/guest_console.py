@@ -5,6 +5,7 @@ from __future__ import annotations
 import functools
 import sys
 
+from kvmha.errors import UserError
 from kvmha.guests import console
 
 TYPE_CHECKING = False
@@ -19,9 +20,12 @@ VNC_PORT = 5900
 def run(args: argparse.Namespace, host: Host) -> int:
     """Connect a person or a program with a guest."""
     if args.at_node:
-        return console.open_here(host, args.guest, args.at_node)
+        return console.open_here(host, args.guest, args.at_node, takes_over=args.take_over)
+    if args.take_over and (args.vnc or args.stdio):
+        raise UserError("--take-over: is for the serial console (leave it out: several people can see the screen)")
     if not args.vnc:
-        return console.open_console(host, args.guest, console.SCREEN if args.stdio else console.SERIAL)
+        kind = console.SCREEN if args.stdio else console.SERIAL
+        return console.open_console(host, args.guest, kind, takes_over=args.take_over)
 
     def announce(path: str) -> None:
         print(f"{args.guest}: its screen is at {path} on this node, until Ctrl-C")

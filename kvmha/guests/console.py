@@ -8,11 +8,13 @@ import socket
 import threading
 
 from kvmha.admission import libvirt_access, safety
+from kvmha.admission.author import find_author
 from kvmha.changes import failures
 from kvmha.changes.change import find_guest
 from kvmha.changes.guest_store import query_cluster
 from kvmha.errors import UserError
 from kvmha.guest_data.running_guest import find_identity
+from kvmha.guests import console_holder
 from kvmha.host import CommandError
 from kvmha.interruption import Interruptible
 from kvmha.nodes.access import UNREACHED, NodeAccess
@@ -39,7 +41,7 @@ CHUNK_BYTES = 1 << 16
 CHECK_TIMEOUT_S = 60.0
 
 
-def open_console(host: Host, name: str, kind: str, *, stdio: int | None = None) -> int:
+def open_console(host: Host, name: str, kind: str, *, stdio: int | None = None, takes_over: bool = False) -> int:
     """Connect standard input and output, or that descriptor, with a guest until one side ends; return the exit code.
 
     Raises UserError, CommandError.
@@ -50,9 +52,11 @@ def open_console(host: Host, name: str, kind: str, *, stdio: int | None = None) 
     if kind == SCREEN and stdio is None and os.isatty(1):
         raise UserError(f"--stdio: is for programs (kvmha guest console {name} --vnc shows a person the screen)")
     if node == access.here and stdio is None:
-        return open_here(host, name, kind)
+        return open_here(host, name, kind, takes_over=takes_over)
     if kind == SERIAL:
-        code = access.run_in_terminal(node, *_at_node(name, kind))
+        # A node of an older release would refuse an option for the name.
+        as_user = ("env", f"SUDO_USER={find_author(host).name}")
+        code = access.run_in_terminal(node, *as_user, *_at_node(name, kind), *["--take-over"] * takes_over)
     else:
         code = host.run_interactive(*access.argv(node, *_at_node(name, kind)), stdio=stdio)
     if code == UNREACHED:
@@ -97,7 +101,7 @@ def _find_first_boot(host: Host, live: Document, name: str) -> GuestIdentity | N
     return guest if guest.uuid else None
 
 
-def open_here(host: Host, name: str, kind: str) -> int:
+def open_here(host: Host, name: str, kind: str, *, takes_over: bool = False) -> int:
     """Do as ``open_console`` with a guest of this node."""
     started = started_domains.read(host, name)
     guest = started.guest if started is not None else _find_copy(host, name)
@@ -111,7 +115,9 @@ def open_here(host: Host, name: str, kind: str) -> int:
         raise UserError(f"{name}: does not run on {host.name()} at the moment (see kvmha status)")
     if kind == SERIAL:
         _refuse_no_console(name, xml)
-        return host.run_interactive(*console_argv(libvirt_access.LIBVIRT_URI, domain.identity.uuid))
+        uuid = domain.identity.uuid
+        with console_holder.holding(host, name, uuid, takes_over=takes_over):
+            return host.run_interactive(*console_argv(libvirt_access.LIBVIRT_URI, uuid, takes_over=takes_over))
     index = find_screen(name, xml)
     if kind == SCREEN:
         screens = Screens(host, libvirt_access.LIBVIRT_URI, lambda: libvirt_access.LIBVIRT_TIMEOUT_S)

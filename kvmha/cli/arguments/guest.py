@@ -150,6 +150,7 @@ def _add_console(verbs: Any) -> None:
     kind.add_argument("--vnc", action="store_true", help="offer its screen to a VNC viewer on your machine, by ssh")
     kind.add_argument("--stdio", action="store_true", help="speak VNC on standard input and output, for programs")
     kind.add_argument("--at-node", choices=("serial", "screen", "check"), help=argparse.SUPPRESS)
+    parser.add_argument("--take-over", action="store_true", help="take the serial console from whoever has it")
     parser.set_defaults(handler=run_late("guest_console.run"))
 
 

@@ -20,6 +20,6 @@ class Screens(Connection):
         return descriptor
 
 
-def console_argv(uri: str, uuid: str) -> tuple[str, ...]:
+def console_argv(uri: str, uuid: str, *, takes_over: bool = False) -> tuple[str, ...]:
     """Return the command that attaches its terminal to a guest's serial console; --safe refuses a second one."""
-    return "virsh", "--connect", uri, "console", "--safe", uuid
+    return "virsh", "--connect", uri, "console", "--safe", *["--force"] * takes_over, uuid
