@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import getpass
 import json
-import os
 import sys
 import time
 
@@ -27,7 +26,9 @@ if TYPE_CHECKING:
 
 def get_files(args: argparse.Namespace, host: Host) -> int:
     """Print the names, or what was copied."""
-    path = parse_path(args.path)
+    if args.stdio:
+        return _serve(args, host)
+    path = single_files.parse_path(args.path)
     destination = "" if args.to is None else single_files.choose_destination(args.to, args.guest, path)
     restic, backup = choose(args, host)
     with Interruptible(), single_files.opened_backup(host, restic, backup, args.device, _read_key) as (files, system):
@@ -42,12 +43,14 @@ def get_files(args: argparse.Namespace, host: Host) -> int:
     return 0
 
 
-def parse_path(text: str) -> str:
-    """Return a path of the guest, also one of Windows's drive C, with slashes. Raises UserError."""
-    path = text[2:].replace("\\", "/") if text[:3].lower() in ("c:\\", "c:/") else text
-    if not path.startswith("/"):
-        raise UserError(f"not an absolute path: {text or 'nothing'} (expected one such as /etc/nginx or 'C:\\Users')")
-    return "/" + os.path.normpath(path).lstrip("/")
+def _serve(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.restore import file_session
+
+    # Without a buffer, whose lock a thread that still reads would hold at the end of the process.
+    with open(sys.stdin.fileno(), "rb", buffering=0, closefd=False) as lines:
+        restic, backup = choose(args, host)
+        file_session.serve(host, restic, backup, args.device, lines, lambda each: print(json.dumps(each), flush=True))
+    return 0
 
 
 def _copy(args: argparse.Namespace, host: Host, files: GuestFiles, path: str, destination: str) -> None:

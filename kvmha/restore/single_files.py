@@ -1,7 +1,7 @@
 """Single files out of a backup.
 
 Invariant: a guest decides what is in its file systems, and nothing of it is written outside of the folder that is
-named, or becomes a device or a program with somebody's rights.
+named, or becomes a device or a program with somebody's rights. No other user can read a copy.
 """
 
 from __future__ import annotations
@@ -9,6 +9,7 @@ from __future__ import annotations
 import contextlib
 import os
 import shutil
+import stat
 import tarfile
 import tempfile
 
@@ -44,11 +45,27 @@ class Copied(Record):
     """Devices, sockets, and what has a name that leads elsewhere."""
 
 
+def parse_path(text: str) -> str:
+    """Return a path of the guest, also one of Windows's drive C, with slashes. Raises UserError."""
+    path = text[2:].replace("\\", "/") if text[:3].lower() in ("c:\\", "c:/") else text
+    if not path.startswith("/"):
+        raise UserError(f"not an absolute path: {text or 'nothing'} (expected one such as /etc/nginx or 'C:\\Users')")
+    return "/" + os.path.normpath(path).lstrip("/")
+
+
 @contextlib.contextmanager
 def opened_backup(
     host: Host, restic: Restic, backup: Backup, device: str, read_key: Callable[[str], str]
 ) -> Iterator[tuple[GuestFiles, str]]:
     """Give a backup's files as its guest saw them, or those of one device; and what they are. Raises UserError."""
+    with launched_backup(host, restic, backup) as files:
+        files.unlock(read_key)
+        yield files, (not device and files.mount_system()) or _mount_one(files, backup.guest, device)
+
+
+@contextlib.contextmanager
+def launched_backup(host: Host, restic: Restic, backup: Backup) -> Iterator[GuestFiles]:
+    """Give a backup's disks in an appliance, with nothing mounted. Raises UserError, CommandError."""
     guestfs.import_binding()
     stored = restic.list_files(backup.id)
     if not is_whole(backup, stored):
@@ -56,8 +73,7 @@ def opened_backup(
     with tempfile.TemporaryDirectory(prefix="kvmha-files-", dir="/run") as folder:
         sockets = {target: f"{folder}/{target}" for target in sorted(backup.disks)}
         with served_disks(host, restic, backup, stored, sockets), guestfs.opened(list(sockets.values())) as files:
-            files.unlock(read_key)
-            yield files, (not device and files.mount_system()) or _mount_one(files, backup.guest, device)
+            yield files
 
 
 def _mount_one(files: GuestFiles, guest: str, device: str) -> str:
@@ -89,13 +105,14 @@ def copy_files(host: Host, guest: str, files: GuestFiles, path: str, destination
             parent = os.path.dirname(parent)
         refuse_unwritable_folder(parent, destination)
         if not files.is_folder(path):
-            _describe_file(files, path)
+            describe_file(files, path)
         if not operation.proceed(by_transaction=True):
             return Copied(path=destination, files=0, size=0)
         return copy_out(files, path, destination)
 
 
-def _describe_file(files: GuestFiles, path: str) -> Entry:
+def describe_file(files: GuestFiles, path: str) -> Entry:
+    """Return a regular file. Raises UserError for anything else."""
     entry = files.describe(path)
     if not entry.mode.startswith("-"):
         raise UserError(f"{path}: neither a file nor a folder")
@@ -112,10 +129,11 @@ def copy_out(files: GuestFiles, path: str, destination: str) -> Copied:
                 with files.open_folder(path) as archive:
                     copied = extract(archive, f"{folder}/copy")
             else:
-                entry = _describe_file(files, path)
+                entry = describe_file(files, path)
                 mode = int("".join("0" if letter in "-ST" else "1" for letter in entry.mode[1:]), 2)
                 with files.open_file(path) as content:
-                    _write(content, f"{folder}/copy", mode, entry.changed_at)
+                    # In the guest its folder may have kept others from it.
+                    _write(content, f"{folder}/copy", mode & stat.S_IRWXU, entry.changed_at)
                 copied = Copied(path="", files=1, size=entry.size)
             os.rename(f"{folder}/copy", destination)
     except OSError as error:

@@ -174,6 +174,7 @@ def _add_files(verbs: Any) -> None:
     _add_choice(parser)
     add_repository(parser)
     add_change_options(parser)
+    parser.add_argument("--stdio", action="store_true", help=argparse.SUPPRESS)
     parser.set_defaults(handler=run_late("backup_files.get_files"))
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import os
 import stat
+import tempfile
 import threading
 
 from kvmha.host import CommandError
@@ -20,6 +21,12 @@ PACKAGE = "python3-guestfs (python3-libguestfs on RHEL and SLES)"
 
 ENCRYPTED = ("crypto_LUKS", "BitLocker")
 WITHOUT_FILES = ("swap", "unknown", *ENCRYPTED)
+
+APPLIANCES = ("qemu-system-", "qemu-kvm")
+"""How the programs begin that libguestfs runs its machine with, as a child of ours."""
+
+PIECE_BYTES = 1 << 20
+"""A message of its protocol has less than 2 MiB (guestfs(3), "protocol limits")."""
 
 
 class GuestFilesError(CommandError):
@@ -44,17 +51,29 @@ class GuestFiles:
 
     def __init__(self, handle: Any) -> None:
         self._handle = handle
+        self._encrypted: list[str] = []
+        self._unlocked: list[str] = []
 
     def unlock(self, ask: Callable[[str], str]) -> None:
         """Open the encrypted devices for which ``ask`` gives a key."""
+        for device in self.list_locked():
+            if key := ask(device):
+                self.unlock_device(device, key)
+
+    def list_locked(self) -> list[str]:
+        """Return the encrypted devices that are not open."""
         locked = [device for device, kind in self._handle.list_filesystems().items() if kind in ENCRYPTED]
         # Version 1.48 leaves LUKS out of that list.
         devices = (*self._handle.list_devices(), *self._handle.list_partitions(), *self._handle.lvs())
         locked += [device for device in devices if device not in locked and self._find_type(device) in ENCRYPTED]
-        for number, device in enumerate(locked):
-            if key := ask(device):
-                self._handle.cryptsetup_open(device, key, f"unlocked{number}")
-                self._handle.lvm_scan(True)
+        self._encrypted += [device for device in locked if device not in self._encrypted]
+        return [device for device in locked if device not in self._unlocked]
+
+    def unlock_device(self, device: str, key: str) -> None:
+        """Open one of those; it is numbered by its place among all encrypted ones."""
+        self._handle.cryptsetup_open(device, key, f"unlocked{self._encrypted.index(device)}")
+        self._unlocked.append(device)
+        self._handle.lvm_scan(True)
 
     def _find_type(self, device: str) -> str:
         try:
@@ -80,6 +99,10 @@ class GuestFiles:
     def mount(self, device: str) -> None:
         """Mount one file system as the root."""
         self._handle.mount_ro(device, "/")
+
+    def unmount(self) -> None:
+        """Unmount all file systems."""
+        self._handle.umount_all()
 
     def find(self, path: str) -> str:
         """Return a path without links, and in the case that it has there, as on Windows; empty if it is not there."""
@@ -107,6 +130,10 @@ class GuestFiles:
     def open_file(self, path: str) -> contextlib.AbstractContextManager[BinaryIO]:
         """Give the content of a file."""
         return self._reading(self._handle.download, path)
+
+    def read_piece(self, path: str, offset: int) -> bytes:
+        """Return some bytes of a file from an offset on; none at its end."""
+        return bytes(self._handle.pread(path, PIECE_BYTES, offset))
 
     def open_folder(self, path: str) -> contextlib.AbstractContextManager[BinaryIO]:
         """Give what is in a folder as a tar archive."""
@@ -157,8 +184,11 @@ def opened(sockets: Sequence[str]) -> Iterator[GuestFiles]:
 @contextlib.contextmanager
 def launched(sockets: Sequence[str], *, is_written: bool) -> Iterator[Any]:
     """Give libguestfs's own handle for such disks. Raises GuestFilesError, CommandMissing."""
-    handle = import_binding().GuestFS(python_return_dict=True)
-    try:
+    # Its own folder is open to all users, and has what the replay of a file system's journal writes.
+    with tempfile.TemporaryDirectory(prefix="kvmha-guestfs-") as folder, own_errors(), contextlib.ExitStack() as stack:
+        handle = import_binding().GuestFS(python_return_dict=True)
+        stack.callback(handle.close)
+        handle.set_tmpdir(folder)
         # Its appliance is not a guest of the node's libvirt.
         if handle.get_backend().startswith("libvirt"):
             handle.set_backend("direct")
@@ -166,7 +196,12 @@ def launched(sockets: Sequence[str], *, is_written: bool) -> Iterator[Any]:
             handle.add_drive_opts("", format="raw", protocol="nbd", server=[f"unix:{socket}"], readonly=not is_written)
         handle.launch()
         yield handle
+
+
+@contextlib.contextmanager
+def own_errors() -> Iterator[None]:
+    """Raise the errors of libguestfs's binding as GuestFilesError."""
+    try:
+        yield
     except RuntimeError as error:
         raise GuestFilesError(str(error).partition("\n")[0]) from None
-    finally:
-        handle.close()

@@ -22,6 +22,13 @@ def find_by_program(program: str) -> list[int]:
     return pids
 
 
+def list_children() -> list[int]:
+    """Return the pids of the processes that this one has started."""
+    import psutil
+
+    return [child.pid for child in psutil.Process().children()]
+
+
 def read_environment(pid: int) -> dict[str, str]:
     """Return the environment that a process was started with; an empty one if it has ended or may not be read."""
     import psutil

@@ -14,12 +14,11 @@ from types import SimpleNamespace
 import pytest
 
 from kvmha.cli import backup_files
-from kvmha.cli.backup_files import parse_path
 from kvmha.cli.main import main
 from kvmha.errors import UserError
 from kvmha.policy.stored_backups import Backup
 from kvmha.restore import single_files
-from kvmha.restore.single_files import extract
+from kvmha.restore.single_files import extract, parse_path
 from tests.fakes import FakeHost
 
 
@@ -87,5 +86,6 @@ def test_a_dry_run_copies_nothing_and_refuses_what_the_copy_refuses(tmp_path, mo
     result = {"path": f"{tmp_path}/out/motd", "files": 0, "size": 0, "left_out": 0, "dry_run": True}
     assert (copy("/etc/motd", "out", "--dry-run"), os.listdir(tmp_path)) == ((0, result), [])
     assert copy("/etc/motd", "out") == (0, {**result, "files": 1, "size": 2, "dry_run": False})
+    assert stat.filemode((tmp_path / "out/motd").stat().st_mode) == "-rw-------"
     for words in (("/etc/motd", "out"), ("/dev/sda", "out"), ("/etc/motd", "out/motd")):
         assert copy(*words, "--dry-run") == copy(*words) == (2, None)
