@@ -80,6 +80,9 @@ WITH_SUBVERBS = (
 COMPLETE = "--complete"
 """What bash calls kvmha with, before the words that are typed already, when Tab is pressed."""
 
+ASK = "--ask"
+"""What stands before the words of somebody who may only watch."""
+
 FAILED, BAD_INPUT, INTERRUPTED, NO_READER = 1, 2, 130, 128 + SIGPIPE
 
 # What the machine refuses to anybody; any other OSError is a mistake of ours and keeps its traceback.
@@ -120,6 +123,10 @@ def _run(argv: list[str], host: Host) -> int:
             from kvmha.cli import completion
 
             return completion.print_candidates(argv[1:], host, make_parser)
+        if argv[:1] == [ASK]:
+            from kvmha.cli import watcher
+
+            return watcher.answer(argv[1:], lambda words: _run(words, host))
         args = make_parser(argv).parse_args(argv)
         try:
             code: int = args.handler(args, host)

@@ -65,6 +65,7 @@ containers or virtual machines. A production host does not need this package.
 Summary: A page in Cockpit for the daily work with a kvmha cluster
 AutoReqProv: no
 Requires: cockpit-system kvmha = %{version}-%{release}
+Requires(pre): /usr/sbin/groupadd
 Recommends: cockpit-ws sudo
 Suggests: novnc
 
@@ -182,6 +183,9 @@ fi
 %preun lab
 [ "$1" != 0 ] || rm -rf %{library}/kvmha/lab/__pycache__
 
+%pre -n cockpit-kvmha
+getent group kvmha-watchers > /dev/null || groupadd --system kvmha-watchers
+
 %triggerin -n cockpit-kvmha -- novnc
 /usr/libexec/cockpit-kvmha/link-novnc
 
@@ -192,6 +196,7 @@ fi
 [ "$1" != 0 ] || /usr/libexec/cockpit-kvmha/link-novnc remove
 
 %files -n cockpit-kvmha
+%config(noreplace) /etc/sudoers.d/cockpit-kvmha
 /usr/libexec/cockpit-kvmha
 /usr/share/cockpit/kvmha
 
