@@ -10,7 +10,9 @@ import kvmha
 from kvmha.backup import node_work, schedule
 from kvmha.backup.backup_job import URI, Base, check_running_view, open_running_view
 from kvmha.backup.leaving_guest import LeavingGuest
+from kvmha.description import site_yaml
 from kvmha.errors import UserError, no_such
+from kvmha.gather import site_state
 from kvmha.guest_data import stopped_disks
 from kvmha.guest_data.disk_identity import identify_stopped
 from kvmha.guest_data.guest_files import read_guest_files
@@ -76,6 +78,15 @@ def resume_domain(host: Host, name: str, uuid: str) -> None:
         LeavingGuest(host, name, identity, URI).resume()
 
 
+def _find_home(host: Host, uuid: str) -> dict[str, str]:
+    """Return the fact whose guest it is, if this machine stands by for a cluster."""
+    try:
+        home, replicas = site_yaml.read(host).site.of or "", site_state.read_machine_state(host).replicas
+    except UserError:
+        return {}
+    return {"home": home if any(replica.uuid == uuid for replica in replicas.values()) else ""}
+
+
 class _DomainBackup:
     """One backup of one domain."""
 
@@ -110,7 +121,7 @@ class _DomainBackup:
             view = view.replace(frozen=view.frozen or (is_paused and self._prepared.was_frozen))
             facts = {
                 "version": FACTS_VERSION, "kvmha": kvmha.__version__, "node": host.name(), "at": host.wall_clock(),
-                "domain": self._identity.name, "frozen": view.frozen,
+                "domain": self._identity.name, "frozen": view.frozen, **_find_home(host, self._identity.uuid),
             }  # fmt: skip
             view = view.replace(guest=self._name, files={**view.files, FACTS: json.dumps(facts, indent=2).encode()})
             backup, cost = store_view(

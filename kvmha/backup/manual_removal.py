@@ -6,6 +6,7 @@ from kvmha.backup import removal
 from kvmha.errors import UserError
 from kvmha.operations.frame import operate
 from kvmha.policy.claims import READ
+from kvmha.policy.renamed_backups import is_same_guest
 from kvmha.repositories import cluster_records, repository, stored_disks
 from kvmha.repositories.catalog import Catalog
 
@@ -36,7 +37,10 @@ def remove_backups(
         places = [(restic, chosen)]
         if settings.offsite and has_cluster and cluster_records.read_known(host).upkeep.copied_at:
             offsite, times = repository.open_repository(host, settings, is_offsite=True), {each.at for each in chosen}
-            copies = [each for each in Catalog(host, offsite, guest).backups if not ids or each.at in times]
+            copies = [
+                each for each in Catalog(host, offsite, guest).backups
+                if each.at in times or (not ids and is_same_guest(each.uuid, chosen[-1].uuid))
+            ]  # fmt: skip
             # The second repository first: a command that fails there can be typed again.
             places = [(offsite, copies), *places] if copies else places
         for place, _backups in places:
@@ -46,14 +50,21 @@ def remove_backups(
         return chosen
 
 
+def _list_all(catalog: Catalog, guest: str) -> list[Backup]:
+    """Return the backups of the guest that has a name now: those of an earlier one go by their ids, or afterwards."""
+    owner = catalog.find_owner(guest)
+    return [each for each in catalog.backups if is_same_guest(each.uuid, owner)] or list(catalog.backups)
+
+
 def _choose(catalog: Catalog, guest: str, ids: Sequence[str], needed: Sequence[str]) -> list[Backup]:
     """Return the backups to remove. Raises UserError if a replica needs one, or none that counts would be left."""
-    chosen = [stored_disks.find_by_id(catalog, guest, each) for each in dict.fromkeys(ids)] or list(catalog.backups)
+    chosen = [stored_disks.find_by_id(catalog, guest, each) for each in dict.fromkeys(ids)] or _list_all(catalog, guest)
     if not chosen:
         raise UserError(f"{guest}: no backup in the repository")
     if held := next((backup.id for backup in chosen if backup.id in needed), ""):
         raise UserError(f"{guest}: its replica needs backup {held} (kvmha site forget {guest} deletes the replica)")
-    left = (backup for backup in catalog.of_guest(guest) if backup not in chosen)
+    owner = catalog.find_owner(guest)
+    left = (each for each in catalog.of_guest(guest) if each not in chosen and is_same_guest(each.uuid, owner))
     if ids and catalog.newest(guest) in chosen and all(catalog.objection(backup) for backup in left):
         raise UserError(f"{guest}: no backup that counts would be left (--all removes all)")
     return chosen

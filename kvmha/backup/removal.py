@@ -12,6 +12,7 @@ from kvmha.errors import UserError, cannot_read
 from kvmha.gather import site_state
 from kvmha.host import CommandError
 from kvmha.policy import stored_backups
+from kvmha.policy.renamed_backups import split_by_guest
 from kvmha.policy.site import describe_pulled
 from kvmha.repositories import cluster_records
 from kvmha.repositories.catalog import is_finished
@@ -38,7 +39,8 @@ def choose_old(host: Host, catalog: Catalog, settings: BackupSettings, guest: st
     broken: list[Backup] = []
     while True:
         outdated = stored_backups.choose_outdated(counted, settings, now=host.wall_clock(), local_time=time.localtime)
-        heirs = [new for old, new in zip(counted, counted[1:]) if old in outdated and new not in outdated]
+        pairs = (pair for line in split_by_guest(counted) for pair in zip(line, line[1:]))
+        heirs = [new for old, new in pairs if old in outdated and new not in outdated]
         lacking = [heir for heir in heirs if not catalog.has_all_pieces(heir)]
         if not lacking:
             break
@@ -86,6 +88,9 @@ def choose_all_old(
     """
     needed = {name for names in pulled.values() for name in names}
     held_at = {each.guest: each.at for each in catalog.backups if each.id in needed}
+    # Only its home's backups have a guest's own definition and fields, and the home's description.
+    of_home = (each for each in catalog.backups if pulled.get(each.guest) and each.pulled_at and not each.is_aside)
+    needed.update({each.guest: each.id for each in of_home}.values())
     old = (each for guest in sorted({*guests, *pulled}) for each in choose_old(host, catalog, settings, guest))
     # A copy is placed by its own date until it is confirmed.
     return tuple(

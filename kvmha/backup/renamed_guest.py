@@ -8,9 +8,12 @@ from __future__ import annotations
 from kvmha.errors import UserError
 from kvmha.gather import cluster_source
 from kvmha.guest_data import snapshot_volumes, thin_replicas
+from kvmha.guest_data.live_cluster import read_definition
 from kvmha.host import CommandError, CommandMissing
 from kvmha.repositories import catalog, cluster_records, repository
 from kvmha.tools.block import lvm
+from kvmha.tools.domain import DomainXmlError, parse_identity
+from kvmha.tools.pacemaker import cib
 from kvmha.tools.restic import RepositoryMissingError
 
 TYPE_CHECKING = False
@@ -58,9 +61,16 @@ class StoredCopies:
                 lvm.replace_tag(node, volumes, f"guest={old}", f"guest={new}")
         restic = self._open_repository()
         if restic is not None:
-            catalog.note_rename(restic, old, new, at)
+            catalog.note_rename(restic, old, new, at, self._find_uuid(new))
         if silent and any(stored.snapshot.guest in (old, new) for _node, own in by_node for stored in own):
             raise UserError("; ".join(silent))
+
+    def _find_uuid(self, guest: str) -> str:
+        """Return a guest's UUID; nothing if this node cannot read its definition, or that has none."""
+        try:
+            return parse_identity(read_definition(self._host, cib.query_document(self._host), guest).encode()).uuid
+        except (UserError, CommandError, DomainXmlError):
+            return ""
 
     def _refuse_foreign(self, restic: Restic, guest: str) -> None:
         """Raise UserError for the backups of another cluster, whose own guest would lose them."""

@@ -12,6 +12,7 @@ from kvmha.cli.backup_choice import format_ahead, format_disks, format_made_at, 
 from kvmha.policy import backup_plan, backup_records, backup_upkeep
 from kvmha.policy.backup_upkeep import format_done
 from kvmha.policy.fencing_proof import format_age
+from kvmha.policy.renamed_backups import is_same_guest
 from kvmha.record import plain
 from kvmha.repositories import repository
 
@@ -113,17 +114,17 @@ def print_backups(args: argparse.Namespace, host: Host) -> int:
     if args.json:
         print(json.dumps(plain(backups), indent=2))
     elif backups:
-        output.print_table(COLUMNS, (_table_row(backup, host.wall_clock()) for backup in backups))
+        output.print_table(COLUMNS, (_table_row(backup, backups[-1], host.wall_clock()) for backup in backups))
     else:
         print(f"kvmha: {args.guest}: no backup in {settings.repository}", file=sys.stderr)
     return 0 if backups else NOT_WELL
 
 
-def _table_row(backup: Backup, now: float) -> tuple[str, ...]:
+def _table_row(backup: Backup, last: Backup, now: float) -> tuple[str, ...]:
     is_ahead = not backup_records.is_past(backup.at, now)
     notes = {
         "by hand": backup.is_by_hand, "protected": backup.is_protected, "kept aside": backup.is_aside,
-        "dated ahead": is_ahead,
+        "dated ahead": is_ahead, f"another guest, UUID {backup.uuid}": not is_same_guest(backup.uuid, last.uuid),
     }  # fmt: skip
     state = "frozen" if backup.is_frozen else "as after a power cut"
     return (

@@ -20,7 +20,7 @@ from kvmha.cli.change_options import make_options
 from kvmha.cli.output import print_progress, start_report
 from kvmha.errors import UserError
 from kvmha.record import plain
-from kvmha.repositories import repository
+from kvmha.repositories import cluster_records, repository
 from kvmha.restore import cluster_restore, guest_restore, old_description
 from kvmha.restore.cluster_restore import ALL, LEFT_OUT, ClusterRestore
 from kvmha.restore.stored_cluster import StoredCluster
@@ -61,7 +61,10 @@ def _table_row(listed: ListedGuest) -> tuple[str, ...]:
 
 def print_description(args: argparse.Namespace, host: Host) -> int:
     """Print the cluster.yaml that the repository has."""
-    stored = old_description.find_description(_open(args, host, args.at), args.guest or "")
+    by_cluster = old_description.find_descriptions(_open(args, host, args.at), args.guest or "")
+    stored = by_cluster[old_description.choose_cluster(by_cluster, args.cluster)]
+    if args.cluster is None and (others := sorted(by_cluster.keys() - {stored.cluster})):
+        print_progress(f"kvmha: this describes {stored.cluster} (--cluster chooses another: {', '.join(others)})")
     print((stored.description if args.whole else old_description.format_for_new_cluster(stored)).rstrip("\n"))
     return 0
 
@@ -93,7 +96,12 @@ def restore_one(args: argparse.Namespace, host: Host, restic: Restic, backup: Ba
 
     options = make_options(args, host, "backup restore", report)
     restored = guest_restore.restore_guest(
-        stored, stored.read(backup), order, options, confirm=confirm, say=print_progress
+        stored,
+        stored.read_for(backup, cluster_records.read_description(host)),
+        order,
+        options,
+        confirm=confirm,
+        say=print_progress,
     )
     outcome = cluster_restore.describe_outcome(backup, restored)
     _print_outcome(outcome, report)

@@ -1,11 +1,12 @@
 """The backups that a repository has of one guest: which are kept, which are another cluster's, which look wrong.
 
-Invariant: the newest backup is never outdated. Functions take backups in the order in which they were made.
+Invariant: the newest backup of a UUID is never outdated. Functions take backups in the order in which they were made.
 """
 
 from __future__ import annotations
 
 from kvmha.policy.backup_plan import DAY_S
+from kvmha.policy.renamed_backups import split_by_guest
 from kvmha.policy.time_window import parse_window
 from kvmha.record import Record
 
@@ -56,7 +57,7 @@ class Backup(Record):
     is_protected: bool = False
     """It stays until a person removes it."""
     is_aside: bool = False
-    """It has what the guest wrote at one site while it went on at another, and never counts as the newest."""
+    """The guest has not gone on from it, but at another site or from an earlier point. It is never the newest."""
     marks: tuple[str, ...] = ()
     """The ids of the snapshots that confirm and protect it."""
     made_as: str = ""
@@ -72,16 +73,16 @@ def choose_outdated(
     keep = settings.keep_of_guest(backups[0].guest) if backups else {}
     if not any(keep.values()):
         return ()
-    # What another site says of its backups does not decide which of them stay here: neither a date, nor a name.
-    if any(backup.pulled_at for backup in backups) and len(uuids := {backup.uuid for backup in backups}) > 1:
-        lines = ([backup for backup in backups if backup.uuid == uuid] for uuid in uuids)
+    if len(lines := split_by_guest(backups)) > 1:
         old = {each.id for line in lines for each in choose_outdated(line, settings, now=now, local_time=local_time)}
         return tuple(backup for backup in backups if backup.id in old)
     given = backups
+    # The dates that another site gives its backups do not decide which of them stay here.
     backups = [each.replace(at=each.pulled_at, is_by_hand=False) if each.pulled_at else each for each in given]
     by_hand = [backup for backup in reversed(backups) if backup.is_by_hand][: settings.keep_by_hand]
     since = min(now, backups[-1].at) - settings.keep_within_s
     kept = {backup.id for backup in backups if backup.is_protected or backup.at >= since or backup in by_hand}
+    kept.update([backup.id for backup in backups if not backup.is_aside][-1:])
     # A night is one day, also if its backups run past midnight.
     start_min, end_min = parse_window(settings.window) or (0, 0)
     day_start_s = start_min * 60 if 0 < end_min < start_min else 0

@@ -4,13 +4,14 @@ restic also makes a snapshot of what it could read only in part. So a backup cou
 the same host and time confirms it. One of the first format has none, and counts if it has all its pieces.
 
 A snapshot's host is the name that its guest had then. That of a renamed guest is not changed, which a repository may
-forbid: one more tiny snapshot says to whom the backups until its time belong.
+forbid: one more tiny snapshot says to which name the backups of a UUID until its time belong.
 """
 
 from __future__ import annotations
 
 from kvmha.policy.backup_records import is_past
 from kvmha.policy.disk_pieces import SECOND, ZEROS, piece_index
+from kvmha.policy.renamed_backups import Rename, find_owner, follow_renames, is_same_guest
 from kvmha.policy.stored_backups import Backup
 from kvmha.tools.restic import QUERY_LIMIT, Snapshot
 
@@ -38,6 +39,9 @@ CONFIRMED, PROTECTED, ASIDE, STORED = "confirmed", "protected", "aside", "stored
 PULLED = "pulled="
 """In the note that confirms the copy of another site's backup: when it came."""
 
+SINCE = "since="
+"""In a note that sets a backup aside: the guest's backups between that time and this one are aside too."""
+
 OLD_NAME = "from="
 
 AHEAD, UNCONFIRMED, NOT_WHOLE = "is dated ahead", "was not finished", "lacks a part of its disks"
@@ -58,7 +62,7 @@ class Catalog:
         """In the order in which they were made, also those that do not count."""
         used = {mark for backup in of_all for mark in backup.marks}
         self.stray_notes = tuple(each.id for each in snapshots if NOTE in each.tags and each.id not in used)
-        self._is_whole = dict.fromkeys(whole, True)
+        self._is_whole, self._renames = dict.fromkeys(whole, True), _parse_renames(snapshots)
 
     def of_guest(self, guest: str) -> tuple[Backup, ...]:
         """Return the backups of a guest but those that were not finished."""
@@ -79,9 +83,19 @@ class Catalog:
         return self._is_whole[backup.id]
 
     def newest(self, guest: str, until: float | None = None) -> Backup | None:
-        """Return the last backup of a guest that counts, or the last that had been begun at a time."""
-        early = (each for each in reversed(self.of_guest(guest)) if until is None or each.at <= until)
+        """Return the last backup of a guest that counts, or the last that had been begun at a time.
+
+        One of an earlier guest of that name is returned only for a time of which the present one has none.
+        """
+        owner = self.find_owner(guest)
+        early = [each for each in reversed(self.of_guest(guest)) if until is None or each.at <= until]
+        early.sort(key=lambda backup: not is_same_guest(backup.uuid, owner))
         return next((backup for backup in early if not backup.is_aside and not self.objection(backup)), None)
+
+    def find_owner(self, guest: str) -> str:
+        """Return the UUID of the guest that has a name now; empty if that is not known."""
+        past = [each for each in self.of_guest(guest) if is_past(each.at, self._now) and not each.is_aside]
+        return find_owner(past, self._renames, guest)
 
     def dated_ahead(self, guest: str) -> tuple[Backup, ...]:
         """Return the backups of a guest that a wrong clock has dated in the future."""
@@ -134,10 +148,17 @@ def set_aside(restic: Restic, backup: Backup) -> None:
         restic.add_note(ASIDE, host=backup.made_as or backup.guest, at=backup.at, tags=(NOTE, PROTECTED, ASIDE))
 
 
-def note_rename(restic: Restic, old: str, new: str, at: float) -> None:
+def set_aside_since(restic: Restic, backup: Backup, at: float) -> None:
+    """Set a backup aside, and with it, unprotected, those of its guest between a time and it. Raises ResticError."""
+    tags = (NOTE, PROTECTED, ASIDE, f"{SINCE}{at:.3f}")
+    restic.add_note(ASIDE, host=backup.made_as or backup.guest, at=backup.at, tags=tags)
+
+
+def note_rename(restic: Restic, old: str, new: str, at: float, uuid: str = "") -> None:
     """Give a guest's backups until a moment to its new name, unless that is done. Raises ResticError."""
     if not any(abs(note.at - at) < 0.01 for note in restic.snapshots(host=new, tags=(RENAMED,))):
-        restic.add_note(RENAMED, host=new, at=at, tags=(RENAMED, f"{OLD_NAME}{old}"))
+        tags = (RENAMED, f"{OLD_NAME}{old}", *([f"{UUID}{uuid}"] if uuid else []))
+        restic.add_note(RENAMED, host=new, at=at, tags=tags)
 
 
 def format_tags(backup: Backup) -> tuple[str, ...]:
@@ -157,21 +178,26 @@ def parse_backups(snapshots: Sequence[Snapshot]) -> tuple[Backup, ...]:
     notes: dict[tuple[str, int], list[Snapshot]] = {}
     for note in (snapshot for snapshot in snapshots if NOTE in snapshot.tags):
         notes.setdefault((note.host, round(note.at * 1000)), []).append(note)
-    renames = sorted((snapshot for snapshot in snapshots if RENAMED in snapshot.tags), key=lambda rename: rename.at)
-    backups = (
-        _follow_renames(_parse_backup(snapshot, notes.get((snapshot.host, round(snapshot.at * 1000)), ())), renames)
-        for snapshot in snapshots
-        if FORMATS.keys() & snapshot.tags
-    )
-    return tuple(sorted(backups, key=lambda backup: backup.order or backup.at))
+    backups, spans = [], []
+    for snapshot in (snapshot for snapshot in snapshots if FORMATS.keys() & snapshot.tags):
+        own = notes.get((snapshot.host, round(snapshot.at * 1000)), ())
+        backups.append(_parse_backup(snapshot, own))
+        spans += [(backups[-1], float(since)) for note in own if (since := _find_value(note.tags, SINCE))]
+    for last, at in spans:
+        backups = [
+            each.replace(is_aside=True) if each.uuid == last.uuid and at + 0.0005 < each.at < last.at else each
+            for each in backups
+        ]
+    named = follow_renames(backups, _parse_renames(snapshots))
+    return tuple(sorted(named, key=lambda backup: backup.order or backup.at))
 
 
-def _follow_renames(backup: Backup, renames: Sequence[Snapshot]) -> Backup:
-    name = backup.guest
-    for rename in renames:
-        if rename.at > backup.at and f"{OLD_NAME}{name}" in rename.tags:
-            name = rename.host
-    return backup if name == backup.guest else backup.replace(guest=name, made_as=backup.guest)
+def _parse_renames(snapshots: Iterable[Snapshot]) -> list[Rename]:
+    return [
+        Rename(at=note.at, old=_find_value(note.tags, OLD_NAME), new=note.host, uuid=_find_value(note.tags, UUID))
+        for note in snapshots
+        if RENAMED in note.tags
+    ]
 
 
 def _parse_backup(snapshot: Snapshot, notes: Sequence[Snapshot]) -> Backup:

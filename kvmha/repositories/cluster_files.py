@@ -19,7 +19,7 @@ from kvmha.record import plain
 from kvmha.tools.domain import graphics_passwords
 from kvmha.tools.domain.disk_elements import name_source
 from kvmha.tools.domain.disks import parse_hard_disks
-from kvmha.tools.pacemaker.cib import guest_definitions, guest_part, pool_disks, target_role
+from kvmha.tools.pacemaker.cib import guest_definitions, guest_part, pool_disks, site_records, target_role
 from kvmha.tools.pacemaker.guest_definitions import DefinitionsError
 
 TYPE_CHECKING = False
@@ -51,6 +51,7 @@ def make_files(host: Host, document: Document, guest: str, domain: str, is_froze
         "stopped": sorted(resource.id for resource in guests if target_role.is_stopped(live, resource)),
         "fields": _find_fields(described, guest),
         "pools": _find_pools(document, definition),
+        **_find_home(document, described, guest),
     }
     files = {
         RESOURCE: guest_part.format_part(document.root, guest),
@@ -80,6 +81,14 @@ def _find_fields(described: ClusterDescription | None, guest: str) -> dict[str, 
         return None
     usual = defaults(GUEST)
     return {name: plain(getattr(own, name)) for name in usual if getattr(own, name) != usual[name]}
+
+
+def _find_home(document: Document, described: ClusterDescription | None, guest: str) -> dict[str, str]:
+    """Return the fact whose guest it is, if this cluster stands by for another."""
+    if described is not None and described.site is not None and described.site.of:
+        with contextlib.suppress(ValueError):
+            return {"home": described.site.of if guest in site_records.read(document.records).replicas else ""}
+    return {}
 
 
 def _find_pools(document: Document, definition: str) -> dict[str, str]:

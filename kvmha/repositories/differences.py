@@ -147,9 +147,12 @@ def _tell_progress(host: Host, say: Say, guest: str) -> Callable[[str], None]:
 
 
 def follow_rename(own: Restic, backup: Backup, name: str) -> None:
-    """Give a backup, and the earlier ones of its guest, to another name. Raises ResticError."""
-    earlier = [note.at for note in own.snapshots(tags=(RENAMED,)) if note.host in (backup.guest, name)]
-    catalog.note_rename(own, backup.guest, name, max([backup.at, *earlier]) + RENAME_GAP_S)
+    """Give a backup, and the others of its guest, to another name. Raises ResticError."""
+    snapshots = own.snapshots(tags=TAGS)
+    # Notes are followed in the order of their times, and an earlier release follows them by name alone.
+    earlier = [note.at for note in snapshots if RENAMED in note.tags]
+    made = [each.at for each in parse_backups(snapshots) if (each.guest, each.uuid) == (backup.guest, backup.uuid)]
+    catalog.note_rename(own, backup.guest, name, max([backup.at, *earlier, *made]) + RENAME_GAP_S, backup.uuid)
 
 
 class Comparison:

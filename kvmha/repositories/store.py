@@ -13,6 +13,7 @@ from kvmha.operations.progress import Progress, say_nothing
 from kvmha.policy import stored_backups
 from kvmha.policy.disk_pieces import piece_path, piece_size, piece_sizes, plan_pieces
 from kvmha.policy.formats import format_bytes
+from kvmha.policy.renamed_backups import is_same_guest
 from kvmha.policy.stored_backups import Backup
 from kvmha.record import Record
 from kvmha.repositories.catalog import (
@@ -126,7 +127,8 @@ def store_view(
         backup = run.store(None)
     confirm()
     before = catalog.newest(view.guest)
-    usual = stored_backups.find_usual(catalog.of_guest(view.guest), run.bytes_stored, sum(backup.data.values()))
+    earlier = [each for each in catalog.of_guest(view.guest) if is_same_guest(each.uuid, view.uuid)]
+    usual = stored_backups.find_usual(earlier, run.bytes_stored, sum(backup.data.values()))
     if usual is not None and before is not None:
         protect_backup(restic, before)
         amounts = f"stored {format_bytes(run.bytes_stored)}, usually {format_bytes(usual)}"

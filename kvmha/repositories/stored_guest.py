@@ -78,6 +78,8 @@ class StoredGuest(Record):
     """By target, the pools that its disks were in."""
     notes: tuple[str, ...] = ()
     """What the backup has, and is not used."""
+    home: str | None = None
+    """The cluster from which a standby site had taken it; empty for a standby's own guest, None if that is not told."""
 
     def knows_removed(self, other: Backup) -> bool:
         """Tell whether the guest whose last backup that is had been removed when this backup was made."""
@@ -139,7 +141,7 @@ def parse_stored_guest(backup: Backup, files: Mapping[str, bytes]) -> StoredGues
         files={name: files[name] for name in (NVRAM, *TPM_STATES) if name in files},
         description=files.get(DESCRIPTION, b"").decode(errors="replace"),
         probe="" if probe.startswith("/") else probe, has_agent=backup.is_frozen and has_channel,
-        cluster="".join(filter(str.isprintable, str(facts.get("cluster", ""))[:64])),
+        cluster=_clean_name(facts.get("cluster", "")), home=_clean_name(facts["home"]) if "home" in facts else None,
         guests=_list_names(facts.get("guests")), stopped=_list_names(facts.get("stopped")) or own_stop,
         banned=() if is_described else resource.banned,
         encrypted=tuple(
@@ -164,6 +166,10 @@ def _parse_facts(backup: Backup, content: bytes) -> dict[str, Any]:
     if not isinstance(facts, dict):
         raise _unusable(backup, f"{FACTS} is damaged")
     return facts
+
+
+def _clean_name(value: object) -> str:
+    return "".join(filter(str.isprintable, str(value)[:64]))
 
 
 def _list_names(value: object) -> tuple[str, ...] | None:

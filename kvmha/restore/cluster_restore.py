@@ -63,12 +63,13 @@ class ClusterRestore:
         guest_fields.parse_guest(storage.described, Guest(**{**defaults(GUEST), "name": ALL}), order.fields)
         self.cluster = live.properties.get("cluster-name", "")
         tasks = backup_records.parse_upkeep(own_properties.read(live, backup_records.BLOCK))
-        listed = repository.list_guests(tasks.first_at)
+        listed = repository.list_guests(tasks.first_at, storage.described)
         if not any(each.backup for each in listed):
             raise UserError(f"{repository.restic.repository}: no backup to restore (see kvmha backup list)")
         self.stopped = {each.guest for each in listed if each.state == STOPPED}
         self._settled: list[GuestOutcome] = []
-        site = storage.described.site
+        self._described, site = storage.described, storage.described.site
+        self._has_standby = bool(site and site.standby)
         self._other_site = (site.of or site.standby) if site else None
         readable = [stored for each in listed for stored in self._read(each)]
         by_name = {stored.backup.guest: stored for stored in sorted(readable, key=lambda each: -read_priority(each))}
@@ -87,13 +88,13 @@ class ClusterRestore:
             self._leave_out(backup, "it had been removed")
         else:
             try:
-                stored = self._repository.read(backup)
+                stored = self._repository.read_for(backup, self._described)
             except (UserError, CommandError) as error:
                 self._settled.append(_fail(backup, error))
                 return
             # The repositories of two sites have the backups of both.
-            if stored.cluster == self._other_site:
-                self._leave_out(backup, f"it is a guest of {stored.cluster}")
+            if stored.cluster == self._other_site or (self._has_standby and not stored.cluster and stored.home == ""):
+                self._leave_out(backup, f"it is a guest of {self._other_site}")
             else:
                 yield stored
 

@@ -8,26 +8,49 @@ import time
 import yaml
 
 from kvmha.description import yaml_editor
-from kvmha.errors import UserError
+from kvmha.errors import UserError, no_such
 from kvmha.policy.secret_names import HIDDEN
+from kvmha.restore.stored_cluster import find_stood_by
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
     from kvmha.repositories.stored_guest import StoredGuest
     from kvmha.restore.stored_cluster import StoredCluster
 
 
-def find_description(repository: StoredCluster, guest: str = "") -> StoredGuest:
-    """Return the last backup that has a description, of one guest or of any. Raises UserError, ResticError."""
-    backups = [backup for backup in repository.list_newest() if guest in ("", backup.guest)]
-    for backup in backups:
+def find_descriptions(repository: StoredCluster, guest: str = "") -> dict[str, StoredGuest]:
+    """Return by cluster its last backup that has a description, of one guest or of any; the latest is first.
+
+    Raises UserError, ResticError.
+    """
+    backups = [each for each in repository.catalog.backups if guest in ("", each.guest)]
+    newest = [each for each in repository.list_newest() if guest in ("", each.guest)]
+    made = [stored.backup for stored in repository.list_makers(backups) if stored.description]
+    by_cluster: dict[str, StoredGuest] = {}
+    # Without one, a node that could not read the description may have made the very last backup.
+    for backup in made or newest:
         with contextlib.suppress(UserError):
-            if repository.read(backup).description:
-                return repository.read(backup)
+            if (stored := repository.read(backup)).description:
+                by_cluster.setdefault(stored.cluster, stored)
+    if by_cluster:
+        return by_cluster
     subject = guest or repository.restic.repository
-    if not backups:
+    if not newest:
         raise UserError(f"{subject}: no backup (see kvmha backup list)")
     raise UserError(f"{subject}: no cluster.yaml in its backups, which an older kvmha has made (write a new one)")
+
+
+def choose_cluster(by_cluster: Mapping[str, StoredGuest], wanted: str | None) -> str:
+    """Return the named cluster; by default the latest, or if that is a standby site, its home. Raises UserError."""
+    if wanted is not None:
+        if wanted not in by_cluster:
+            raise no_such("cluster", wanted, sorted(by_cluster), option="--cluster")
+        return wanted
+    latest = next(iter(by_cluster))
+    home = find_stood_by(by_cluster[latest])
+    return home if home in by_cluster else latest
 
 
 def format_for_new_cluster(stored: StoredGuest) -> str:

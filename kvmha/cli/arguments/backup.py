@@ -54,6 +54,9 @@ def _add_describe(verbs: Any) -> None:
         "repository does not answer; 2: bad input, or no backup has one.",
     )
     parser.add_argument("guest", metavar="GUEST", nargs="?", help="from the backups of this guest; by default of any")
+    parser.add_argument(
+        "--cluster", metavar="NAME", help="of this cluster; by default of the newest backup's, or of a standby's home"
+    )
     parser.add_argument("--whole", action="store_true", help="as it was, with the guests")
     parser.add_argument("--at", metavar="TIME", help="from the last backup up to this time, such as 2026-12-24")
     add_repository(parser)
