@@ -40,6 +40,7 @@ VERBS = {
     "fence": "prove that fencing works, path by path",
     "guest": "create, start, stop, show and change guests",
     "host": "check this host: its storage's time-outs against the cluster's, and more",
+    "image": "keep ISO images and cloud images on all nodes",
     "incidents": "show the reports of fencings, failures and migrations that were given up",
     "install-agents": "link the agents, services and timers of a pip installation to where they run",
     "lab": "run a real cluster on this machine, to try and to break",
@@ -64,7 +65,7 @@ VERBS = {
 """The verbs, with what ``kvmha --help`` says of them: no verb has to be imported for that."""
 
 GROUPS = {
-    "every day": ("status", "guest", "disk", "pool", "migrate", "backup", "snapshot", "tasks", "log"),
+    "every day": ("status", "guest", "disk", "image", "pool", "migrate", "backup", "snapshot", "tasks", "log"),
     "hosts": ("drain", "undrain", "balance", "update", "host", "node"),
     "the cluster": ("cluster", "drbd", "site", "adopt", "install-agents", "export"),
     "what has happened": ("incidents", "alerts", "decisions", "replay", "metrics", "double-run"),
@@ -73,8 +74,8 @@ GROUPS = {
 """The verbs in the order in which ``kvmha --help`` lists them."""
 
 WITH_SUBVERBS = (
-    "backup", "cluster", "disk", "drbd", "drill", "fence", "guest", "host", "lab", "node", "pool", "site", "snapshot",
-    "update",
+    "backup", "cluster", "disk", "drbd", "drill", "fence", "guest", "host", "image", "lab", "node", "pool", "site",
+    "snapshot", "update",
 )  # fmt: skip
 
 COMPLETE = "--complete"

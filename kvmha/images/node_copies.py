@@ -10,7 +10,6 @@ from kvmha.admission import safety
 from kvmha.errors import UserError
 from kvmha.facts.records import GUEST_AGENTS
 from kvmha.gather.missing_files import LIBVIRT_FOLDER
-from kvmha.host import CommandError
 from kvmha.images import catalog, own_copies, sources
 from kvmha.nodes.access import UNREACHED, NodeAccess
 from kvmha.operations.progress import Progress, say_nothing
@@ -118,7 +117,8 @@ def fetch(access: NodeAccess, image: Image, holders: Iterable[str], say: Say = s
             with sources.open_copy(access, node, image.path) as chunks:
                 draft = own_copies.write_draft(host, image.name, chunks, progress.add)
             if draft.sha256 == image.sha256:
-                return own_copies.keep(host, draft, image)
+                own_copies.keep(host, draft, image)
+                return
             errors.append(f"the copy from {node} is {'damaged' if draft.size == image.size else 'cut off'}")
     problem = ", ".join(errors) or "no online node has the image"
     raise UserError(f"{image.name}: {problem} (add its file again with kvmha image add)")

@@ -8,7 +8,7 @@ import os
 
 from kvmha.errors import UserError, cannot_write
 from kvmha.images.catalog import FILE, FOLDER, ISO, NAME
-from kvmha.nodes import lock
+from kvmha.nodes import lock, own_name
 from kvmha.policy.formats import format_bytes
 from kvmha.policy.units import GIB
 from kvmha.record import Record
@@ -69,15 +69,25 @@ def list_drafts(host: Host) -> list[str]:
 
 def _draft_path(host: Host, name: str) -> str:
     # The nodes may share the folder.
-    return f"{FOLDER}/{DRAFT}{host.name()}={name}"
+    return f"{FOLDER}/{DRAFT}{own_name(host)}={name}"
+
+
+def _lock_path(name: str) -> str:
+    return f"{lock.FOLDER}/image-{name}"
+
+
+def is_free(host: Host, name: str) -> bool:
+    """Tell whether no command holds an image on this node."""
+    with lock.try_to_hold(host, _lock_path(name)) as is_taken:
+        return is_taken
 
 
 @contextlib.contextmanager
-def hold(host: Host, name: str, *, timeout: float = 0.0) -> Iterator[None]:
+def hold(host: Host, name: str, *, timeout: float = lock.WAIT_S) -> Iterator[None]:
     """Be the only one on this node who writes or removes files of an image; no draft stays. Raises HeldError."""
-    with lock.try_to_hold(host, f"{lock.FOLDER}/image-{name}", timeout=timeout) as is_free:
-        if not is_free:
-            raise lock.HeldError(f"{name}: another command writes the image on {host.name()} (wait for its end)")
+    with lock.try_to_hold(host, _lock_path(name), timeout=timeout) as is_taken:
+        if not is_taken:
+            raise lock.HeldError(f"{name}: another command writes the image on {own_name(host)} (wait for its end)")
         try:
             yield
         finally:
@@ -97,7 +107,7 @@ def write_draft(host: Host, name: str, chunks: Iterable[bytes], on_bytes: Callab
         with open(path, "xb", opener=lambda file, flags: os.open(file, flags, 0o600)) as draft:
             for chunk in chunks:
                 if len(chunk) > (room := query_room(host)):
-                    raise no_room_error(name, host.name(), size + len(chunk), size + room)
+                    raise no_room_error(name, own_name(host), size + len(chunk), size + room)
                 draft.write(chunk)
                 digest.update(chunk)
                 size += len(chunk)
@@ -105,7 +115,7 @@ def write_draft(host: Host, name: str, chunks: Iterable[bytes], on_bytes: Callab
             draft.flush()
             os.fsync(draft.fileno())
     except OSError as error:
-        raise cannot_write(f"{name}: {FOLDER} on {host.name()}", error) from None
+        raise cannot_write(f"{name}: {FOLDER} on {own_name(host)}", error) from None
     return Draft(path=path, size=size, sha256=digest.hexdigest())
 
 

@@ -1,8 +1,8 @@
 """One run of kvmha cluster watch on this node.
 
-handlers/has-work writes what it sees of the configuration, standbys, carriers, devices, shares, paused guests and DRBD
-peers to SEEN, and no Python is started while that is the same as DONE. A run that is unfinished, fails or is killed
-leaves none.
+handlers/has-work writes what it sees of the configuration, standbys, carriers, devices, shares, images, paused guests and
+DRBD peers to SEEN, and no Python is started while that is the same as DONE. A run that is unfinished, fails or is
+killed leaves none.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ from kvmha.facts import facts_from_files, guest_disks
 from kvmha.gather.cluster import gather_definitions
 from kvmha.gather.missing_files import publish_missing_files
 from kvmha.host import CommandError
+from kvmha.images import catch_up
 from kvmha.migration.context import MigrationContext
 from kvmha.policy import disk_places
 from kvmha.policy.disk_places import DiskRecord
@@ -70,6 +71,7 @@ def _run_steps(host: Host, say: Callable[[str], None]) -> list[str]:
         functools.partial(apply_when_quiet, host, functools.partial(_tidy_up, context, facts)),
         functools.partial(networks.publish_and_rank, context, facts, say),
         functools.partial(_publish_files, context, facts),
+        functools.partial(catch_up.start_if_due, host, context.document),
         functools.partial(dead_moves.remove_dead_moves, context, say),
         functools.partial(closed_disks.untie_closed_disks, context, say),
         functools.partial(blocked_guests.resume_blocked_guests, context, say),

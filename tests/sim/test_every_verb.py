@@ -14,12 +14,12 @@ CHANGE_NO_CLUSTER = {
     "guest console", "guest load", "guest log", "host check", "incidents", "install-agents", "lab", "log", "metrics",
     "pool list", "preflight", "quorum", "replay", "rto", "site status", "status", "update plan", "update status",
     "snapshot list", "tasks", "whatif", "drill at-node hello", "drill at-node watch", "drill at-node ready",
-    "drill at-node hunted",
+    "drill at-node hunted", "image list",
 }  # fmt: skip
 """They read, or write files for people on one machine."""
 
 STEPS_OF_OTHERS = {
-    "pool at-node", "site answer", "fence power-on", "drill at-node strike", "drill at-node undo",
+    "pool at-node", "site answer", "fence power-on", "drill at-node strike", "drill at-node undo", "image at-node",
 }  # fmt: skip
 """Other verbs and services call them, and they run in the cases of those."""
 

@@ -1,0 +1,55 @@
+"""The arguments of kvmha image."""
+
+from __future__ import annotations
+
+from kvmha.cli.arguments import add_change_options, add_override, run_late
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from typing import Any
+
+
+def add(subparsers: Any) -> None:
+    """Add the verb with its subverbs to the command line."""
+    parser = subparsers.add_parser("image", description="Keep ISO images and cloud images on all nodes.")
+    verbs = parser.add_subparsers(title="verbs", metavar="VERB", required=True)
+    addition = verbs.add_parser(
+        "add",
+        help="copy an ISO image or a cloud image to all nodes",
+        description="Add an image for kvmha guest create and guest cdrom. The nodes copy it by ssh as root; one that "
+        "is offline does when it is back. Exit code 0: all online nodes have it; 1: not all, and the same command "
+        "continues; 2: refused, and nothing was changed.",
+    )
+    source = addition.add_mutually_exclusive_group(required=True)
+    source.add_argument(
+        "source", metavar="FILE|URL", nargs="?", help="a file, http://, https://, or - for standard input"
+    )
+    source.add_argument("--url-file", metavar="FILE", help="read a URL with a password from this file, or from -")
+    addition.add_argument("--name", default="", help="the image's name (default: that of its file)")
+    addition.add_argument("--sha256", metavar="SUM", default="", help="refuse an image with another digest")
+    addition.add_argument("--size", metavar="BYTES", type=int, default=0, help="refuse an image of another size")
+    addition.set_defaults(handler=run_late("image.add"))
+    listing = verbs.add_parser(
+        "list",
+        help="show the images, their nodes and their guests",
+        description="Show the images, the nodes that have a copy, and the guests that have one in a drive.",
+    )
+    listing.add_argument("--json", action="store_true", help="as JSON")
+    listing.set_defaults(handler=run_late("image.print_images"))
+    removal = verbs.add_parser(
+        "remove",
+        help="delete an image on all nodes",
+        description="Delete an image that no guest has in a drive; guests that were made from it do not need it. Exit "
+        "code 0: removed; 1: it failed; 2: refused, and nothing was changed.",
+    )
+    removal.add_argument("name", metavar="NAME")
+    removal.set_defaults(handler=run_late("image.remove"))
+    for verb in (addition, removal):
+        add_override(verb, "continue although an online node does not answer")
+        add_change_options(verb)
+    at_node = verbs.add_parser("at-node", description="For kvmha image: this node's copies, as JSON.")
+    work = at_node.add_mutually_exclusive_group()
+    work.add_argument("--fetch", nargs="+", metavar=("NAME", "NODE"), help="fetch an image from one of these nodes")
+    work.add_argument("--tidy", action="store_true", help="delete the copies of no image")
+    work.add_argument("--catch-up", action="store_true", help="do that, and fetch all that are missing")
+    at_node.set_defaults(handler=run_late("image.work_at_node"))

@@ -1,0 +1,89 @@
+"""kvmha image: add, list and remove ISO images and cloud images."""
+
+from __future__ import annotations
+
+import functools
+import json
+
+from kvmha import decision_journal
+from kvmha.changes.guest_store import query_cluster
+from kvmha.cli.change_options import make_options
+from kvmha.cli.output import print_progress, print_table, start_report
+from kvmha.errors import UserError
+from kvmha.images import catch_up, listing, node_copies, sources
+from kvmha.images.add import ImageOrder, add_image
+from kvmha.images.remove import remove_image
+from kvmha.operations.secret_input import read_secret
+from kvmha.policy.formats import format_bytes
+from kvmha.record import plain
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    import argparse
+
+    from kvmha.host import Host
+
+
+def add(args: argparse.Namespace, host: Host) -> int:
+    """Add an image. Raises UserError if nothing was changed."""
+    source = args.source if args.url_file is None else read_secret(host, args.url_file, "--url-file", "URL").strip()
+    if args.url_file is not None and not sources.URL.match(source):
+        raise UserError(f"--url-file: {args.url_file} has no URL (expected one line with http:// or https://)")
+    order, report = ImageOrder(source=source, name=args.name, sha256=args.sha256, size=args.size), start_report(args)
+    change = add_image(host, order, make_options(args, host, "image add", report))
+    image = change.image
+    if not args.json and args.dry_run and change.result != "unchanged":
+        print(f"{image.name}: would be copied to {', '.join(image.lacking)}")
+    elif not args.json:
+        print(f"{image.name}: {change.result}, {format_bytes(image.size)} on {', '.join(image.nodes)}")
+    report.finish(**plain(change))
+    return 0
+
+
+def remove(args: argparse.Namespace, host: Host) -> int:
+    """Remove an image. Raises UserError if nothing was changed."""
+    report = start_report(args)
+    change = remove_image(host, args.name, make_options(args, host, "image remove", report))
+    if not args.json:
+        print(f"{args.name}: {'would be removed' if args.dry_run else 'removed'}")
+    report.finish(**plain(change))
+    return 0
+
+
+def print_images(args: argparse.Namespace, host: Host) -> int:
+    """Print the images."""
+    listed = listing.list_images(host)
+    if args.json:
+        print(json.dumps(plain(listed), indent=2))
+    elif not listed.images:
+        print("no images (kvmha image add FILE|URL adds one)")
+    else:
+        rows = (
+            (
+                each.name,
+                each.kind,
+                format_bytes(each.size),
+                *(", ".join(names) or "-" for names in (each.nodes, each.lacking, each.guests)),
+            )
+            for each in listed.images
+        )
+        print_table(("image", "kind", "size", "on", "missing on", "in a drive of"), rows)
+        for node, reason in listed.unanswered.items():
+            print_progress(f"{node}: its copies are not known: {reason}")
+    return 0
+
+
+def work_at_node(args: argparse.Namespace, host: Host) -> int:
+    """Do this node's part of the other verbs."""
+    errors = []
+    if args.fetch:
+        catch_up.fetch_image(host, args.fetch[0], args.fetch[1:])
+    elif args.tidy:
+        catch_up.tidy_up(host, functools.partial(decision_journal.log_warning, event="image"))
+    elif args.catch_up:
+        errors = catch_up.catch_up(host, print)
+    else:
+        print(json.dumps(plain(node_copies.read_own(host, query_cluster(host).records))))
+    for error in errors:
+        print_progress(f"kvmha: {error}")
+    return 1 if errors else 0

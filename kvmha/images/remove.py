@@ -1,0 +1,56 @@
+"""Remove an image from the cluster. A node that is away removes its copy when it is back."""
+
+from __future__ import annotations
+
+from kvmha.admission import safety
+from kvmha.changes.guest_store import claim_guests
+from kvmha.errors import UserError
+from kvmha.host import CommandError
+from kvmha.images import catalog, listing, node_copies
+from kvmha.images.add import ImageChange
+from kvmha.nodes.access import NodeAccess
+from kvmha.tools.pacemaker import cib
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from kvmha.changes.guest_store import ChangeOptions
+    from kvmha.host import Host
+    from kvmha.tools.pacemaker.cib import Element
+
+REMOVED = "the image is removed; each node deletes its copy by itself"
+
+
+def remove_image(host: Host, name: str, options: ChangeOptions) -> ImageChange:
+    """Remove an image that no guest has. Raises UserError, CommandError."""
+    with claim_guests(host, options, details=name, remedy=REMOVED) as (operation, store):
+        live, access = store.live, NodeAccess(host, safety.own_node(host, store.status))
+        image = catalog.find(live.records, name)
+        answers = node_copies.query(access, live.records, safety.list_online(store.status))
+        listed = listing.describe(image, live.root, answers)
+        _refuse_used(name, listed.guests)
+        unknown = {node: each.error for node, each in answers.items() if each.error}
+        store.refuse([f"{name}: a guest on {node} may have the image: {error}" for node, error in unknown.items()])
+
+        def edit(root: Element) -> None:
+            # A colleague may have put it into a drive since.
+            _refuse_used(name, listing.list_defined(image.path, root))
+            catalog.remove(root, name)
+
+        if operation.proceed(by_transaction=True):
+            cib.apply_edit(host, edit)
+            # The record of a node that is cut off would come back, without a copy.
+            safety.confirm_majority(host)
+            for node in listed.nodes:
+                try:
+                    access.run(node, *node_copies.AT_NODE, "--tidy", timeout=node_copies.ASK_TIMEOUT_S)
+                except CommandError as error:
+                    options.warn(f"{name}: {node} deletes its copy later: {error}")
+        return ImageChange(image=listed, result="removed")
+
+
+def _refuse_used(name: str, guests: Sequence[str]) -> None:
+    if guests:
+        remedy = f"eject it first: kvmha guest cdrom {guests[0]} --eject"
+        raise UserError(f"{name}: the image is in a drive of {', '.join(guests)} ({remedy})")

@@ -1,0 +1,32 @@
+"""A secret that a command is given by a file or by standard input: every user can read arguments."""
+
+from __future__ import annotations
+
+import getpass
+import sys
+
+from kvmha.errors import UserError, cannot_read
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from kvmha.host import Host
+
+
+def read_secret(host: Host, path: str, option: str, noun: str, *, asks_twice: bool = False) -> str:
+    """Return the one line of a file, or for - of standard input. Raises UserError, which has nothing of the text."""
+    try:
+        if path == "-" and sys.stdin.isatty():
+            text = getpass.getpass(f"{noun}: ")
+            if asks_twice and getpass.getpass(f"{noun} again: ") != text:
+                raise UserError(f"{option}: the two entries differ (type the same {noun} twice)")
+        else:
+            text = sys.stdin.read() if path == "-" else host.read_user_text(path)
+    except OSError as error:
+        # The secret itself may stand in the place of the path.
+        raise cannot_read(option, error, f"expected a file with the {noun}, or - for standard input") from None
+    except (EOFError, UnicodeError):
+        text = ""
+    text = text.rstrip("\r\n")
+    if not text or not text.isprintable() or "\ufffd" in text:
+        raise UserError(f"{option}: has no {noun} (expected one line of UTF-8 text)")
+    return text

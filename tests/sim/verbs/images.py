@@ -1,0 +1,65 @@
+"""kvmha image: add an image, and remove it."""
+
+from __future__ import annotations
+
+from kvmha.images import catalog
+from kvmha.tools.pacemaker import cib
+from tests.sim import clusters
+from tests.sim.driver import Case
+from tests.sim.verbs.guests import find_root
+
+FILE, NAME, CONTENT = "/root/win.iso", "win.iso", bytes(32769) + b"CD001"
+
+
+def list_copies(world):
+    """Return the content of all that each node has in the images' folder."""
+    return {
+        name: [node.files.read(f"{catalog.FOLDER}/{file}") for file in node.host.list_names(catalog.FOLDER)]
+        for name, node in world.nodes.items()
+    }
+
+
+def list_names(world):
+    return list(catalog.read(cib.read_records(find_root(world))))
+
+
+def has_images(*contents):
+    def is_done(world):
+        return len(list_names(world)) == len(contents) and all(
+            copies == list(contents) for copies in list_copies(world).values()
+        )
+
+    return is_done
+
+
+@clusters.stored
+def with_file():
+    world = clusters.empty_nodes()
+    world.nodes["n1"].files.put(FILE, CONTENT)
+    return world
+
+
+@clusters.stored
+def with_image():
+    world = with_file()
+    world.kvmha("n1", f"image add {FILE}", rc=0)
+    world.settle()
+    return world
+
+
+def watch(world):
+    """Have each node do what its timer has it do."""
+    for name in world.nodes:
+        world.kvmha(name, "cluster watch", rc=0)
+    world.settle()
+
+
+def remove_what_is_listed(world, _done):
+    watch(world)
+    return world.kvmha("n1", f"image remove {NAME}" if list_names(world) else "image list")
+
+
+CASES = [
+    Case(f"image add {FILE}", has_images(CONTENT), with_file, points=12),
+    Case(f"image remove {NAME}", has_images(), with_image, again=remove_what_is_listed, is_detached=True, points=8),
+]
