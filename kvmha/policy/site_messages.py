@@ -44,6 +44,8 @@ class Request(Record):
     """The bytes of a guest's disks, by target."""
     wait_s: float = 0.0
     """How long a service has to answer."""
+    is_next: bool = False
+    """With WRITE: the same command has just had the disks written."""
     is_passed_on: bool = False
     """Another node of the home has chosen this one."""
     lists_twice: bool = False

@@ -7,11 +7,12 @@ turn, or a person has said that the home is lost; the home ends a turn only afte
 
 from __future__ import annotations
 
+from kvmha.policy.disk_marks import DiskMark
 from kvmha.record import Record
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Iterable, Mapping
 
     from kvmha.policy.site import Replica
 
@@ -53,6 +54,8 @@ class Absence(Record):
     """If not, the turn is over."""
     at: float = 0.0
     """The time of the backup that its disks here hold; 0 if that is not known."""
+    marks: Mapping[str, DiskMark] = {}
+    """By target, what they looked like then."""
     next_at: float = 0.0
     """That of the backup that is being written to them."""
     is_kept: bool = False

@@ -100,7 +100,10 @@ def answer_at_home(cluster: HomeCluster, request: Request) -> Reply:
         node = cluster.choose_writer(home.find_guest(cluster, taken).guest)
         if node != cluster.here:
             link = Link(cluster.host, request.sender, request.receiver, [node], cluster.say)
-            return link.request(question, taken=request.taken, at=request.at, sizes=request.sizes, is_passed_on=True)
+            return link.request(
+                question, taken=request.taken, at=request.at, sizes=request.sizes, is_next=request.is_next,
+                is_passed_on=True,
+            )  # fmt: skip
     if question == messages.CHECK_LEAVE:
         guest = home.find_guest(cluster, taken)
         cluster.choose_writer(guest.guest)
@@ -112,6 +115,6 @@ def answer_at_home(cluster: HomeCluster, request: Request) -> Reply:
     if question == messages.CHECK_RETURN:
         return Reply(guests=(home.check_return(cluster, taken, request.sizes),))
     if question == messages.WRITE:
-        return Reply(at=home.write(cluster, taken, request.at))
+        return Reply(at=home.write(cluster, taken, request.at, is_next=request.is_next))
     arrival = home.resume(cluster, taken, request.at, request.wait_s)
     return Reply(arrival=arrival, guests=tuple(filter(None, [cluster.find(taken)])))

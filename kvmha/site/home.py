@@ -9,8 +9,10 @@ from __future__ import annotations
 import contextlib
 
 from kvmha.errors import UserError
+from kvmha.guest_data import guest_disks
 from kvmha.policy import site_switch
 from kvmha.policy.claims import CHANGE, CONTROL
+from kvmha.policy.disk_marks import SAME, judge_marks
 from kvmha.policy.site_switch import TurnError, is_over, is_same_time
 from kvmha.site.home_disks import HomeDisks
 
@@ -62,12 +64,19 @@ def _update(home: HomeCluster, taken: Taken, **changes: object) -> Absence:
     return home.change(taken, change)
 
 
+def _back_up_last(home: HomeCluster, taken: Taken) -> Absence:
+    """Record a guest's last backup; with the marks of its disks, unless an interrupted call has made that backup."""
+    begun = home.host.wall_clock()
+    at = home.back_up_last(taken.guest)
+    return _update(home, taken, at=at, marks=HomeDisks(home).read_marks(taken.guest) if at > begun - 1.0 else {})
+
+
 def leave(home: HomeCluster, taken: Taken) -> float:
     """Give a guest up; return the time of its last backup."""
     with _step(home, "site switch", taken):
         find_guest(home, taken)
         absence = home.change(taken, lambda old, is_held: site_switch.open_absence(old, taken.turn, is_held=is_held))
-        return absence.at or _update(home, taken, at=home.back_up_last(taken.guest)).at
+        return absence.at or _back_up_last(home, taken).at
 
 
 def stop_taken(home: HomeCluster, taken: Taken) -> Absence:
@@ -85,7 +94,7 @@ def keep_aside(home: HomeCluster, taken: Taken) -> Absence:
     aside = home.set_aside(taken.guest, absence.at) if absence.at else ""
     if not aside:
         home.say(f"{taken.guest}: backing up what it has written at {home.name}, before that is overwritten")
-        absence = _update(home, taken, at=home.back_up_last(taken.guest))
+        absence = _back_up_last(home, taken)
         aside = home.set_aside(taken.guest, absence.at)
     if not aside:
         raise UserError(f"{taken.guest}: the repository of {home.name} lacks the backup that was just made")
@@ -111,27 +120,62 @@ def check_return(home: HomeCluster, taken: Taken, sizes: Mapping[str, int]) -> H
     return guest
 
 
-def write(home: HomeCluster, taken: Taken, at: float) -> float:
-    """Make a guest's disks and firmware those of the standby's backup of that time; return 0 if it is home already."""
+def write(home: HomeCluster, taken: Taken, at: float, *, is_next: bool = False) -> float:
+    """Make a guest's disks and firmware those of the backup of that time; return 0 if it is home already.
+
+    ``is_next``: the same command has just had them written.
+    """
     with _step(home, "site back", taken):
         find_guest(home, taken)
         absence = keep_aside(home, taken)
         if is_over(absence, taken.turn):
             return 0.0
-        # What was begun is completed first: that keeps it known what the disks hold.
-        for new_at in filter(None, (absence.next_at, at)):
-            if is_same_time(absence.at, new_at) and not absence.next_at:
-                continue
-            write_disks = HomeDisks(home).prepare_write(taken.guest, absence.at, new_at)
-            if write_disks is None and new_at == at:
-                raise UserError(f"{taken.guest}: {home.name} finds no such backup in {home.settings.repository}")
-            if write_disks is None:
-                absence = _update(home, taken, at=0.0)
-                continue
-            _update(home, taken, next_at=new_at)
-            write_disks()
-            absence = _update(home, taken, at=new_at, next_at=0.0)
+        _write_disks(home, taken, absence, at, is_next=is_next)
         return at
+
+
+def _write_disks(home: HomeCluster, taken: Taken, absence: Absence, at: float, *, is_next: bool = False) -> None:
+    guest, disks = taken.guest, HomeDisks(home)
+    is_recorded = is_same_time(absence.at, at) and not absence.next_at
+    marks = disks.read_marks(guest) if is_recorded else {}
+    if is_recorded and judge_marks(absence.marks, marks, marks) == SAME:
+        return
+    plan = disks.plan_write(guest, absence, at, is_next=is_next)
+    if plan is None and is_recorded and not disks.has_changed(guest, absence):
+        return
+    if plan is None:
+        raise UserError(f"{guest}: {home.name} finds no such backup in {home.settings.repository}")
+    if not plan.is_done:
+        guest_disks.refuse_locked(home.host, plan.disks)
+        if plan.foreign:
+            home.say(f"{guest}: backing up what {', '.join(plan.foreign)} holds now, before that is overwritten")
+            aside = disks.keep_foreign(guest, plan)
+            changed = f"{guest}: its disks at {home.name} were changed while it was away"
+            home.alert(guest, f"{changed}; {format_aside(guest, home.name, aside).removeprefix(f'{guest}: ')}")
+            absence = absence.replace(aside=absence.aside or aside)
+        _update(home, taken, next_at=at, aside=absence.aside)
+        disks.write(guest, plan)
+    _update(home, taken, at=at, next_at=0.0, marks=disks.read_marks(guest))
+
+
+def _restore_changed(home: HomeCluster, taken: Taken) -> None:
+    """Give a guest that goes on from its disks the recorded backup, if they may no longer hold that."""
+
+    def find_changed() -> Absence | None:
+        guest = home.find(taken)
+        if guest is None or guest.guest != taken.guest or not guest.is_held or not guest.absence.at:
+            return None
+        absence = guest.absence
+        if is_over(absence, taken.turn):
+            return None
+        if absence.next_at:
+            return absence if is_same_time(absence.next_at, absence.at) else None
+        return absence if HomeDisks(home).has_changed(guest.guest, absence) else None
+
+    if find_changed() is not None:
+        with _step(home, "site back", taken):
+            if (absence := find_changed()) is not None:
+                _write_disks(home, taken, absence, absence.at)
 
 
 def resume(home: HomeCluster, taken: Taken, at: float, wait_s: float) -> Arrival | None:
@@ -139,12 +183,17 @@ def resume(home: HomeCluster, taken: Taken, at: float, wait_s: float) -> Arrival
 
     Returns None for a guest that is stopped on purpose, or was removed, and has not run at the standby.
     """
+    if not at:
+        _restore_changed(home, taken)
     with _step(home, "site back", taken, CONTROL):
         home.change(taken, lambda old, is_held: site_switch.end_absence(old, taken.turn, at, is_held=is_held))
         guest = find_guest(home, taken) if at else home.find(taken)
         if guest is None:
             return None
         home.give_back(guest.guest)
-        if not (at or guest.is_wanted):
-            return None
-    return home.start(guest.guest, wait_s)
+    arrival = home.start(guest.guest, wait_s) if at or guest.is_wanted else None
+    try:
+        home.go_on(guest.guest)
+    except (UserError, CommandError) as error:
+        home.say(f"{guest.guest}: its backups may be refused: {error} (see kvmha backup status)")
+    return arrival

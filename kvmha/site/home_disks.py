@@ -1,4 +1,7 @@
-"""The disks of a guest at its home, as the way back writes them."""
+"""The disks of a guest at its home, as the way back writes them.
+
+Invariant: a disk gets differences only if its mark, or a comparison, shows that it holds the backup before.
+"""
 
 from __future__ import annotations
 
@@ -8,24 +11,50 @@ from kvmha.errors import UserError
 from kvmha.guest_data import guest_disks
 from kvmha.guest_data.live_cluster import read_definition
 from kvmha.policy.backup_records import BackupRecord
+from kvmha.policy.disk_marks import DOUBT, SAME, UNSEEN, WRITTEN, judge_mark
 from kvmha.policy.formats import format_bytes
 from kvmha.policy.site_switch import is_same_time
 from kvmha.pools import held_disks
-from kvmha.repositories import catalog, cluster_records, differences, stored_disks
+from kvmha.record import Record
+from kvmha.repositories import catalog, cluster_records, differences, disk_comparison, stored_disks
 from kvmha.repositories.repository import open_repository
 from kvmha.site import arrival, pull
+from kvmha.site.disk_writes import read_mark
 from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import kept_stopped
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping
+    from collections.abc import Iterable, Mapping
 
+    from kvmha.policy.disk_marks import DiskMark
     from kvmha.policy.site_messages import HomeGuest
+    from kvmha.policy.site_switch import Absence
     from kvmha.policy.stored_backups import Backup
     from kvmha.site.home_cluster import HomeCluster
+    from kvmha.tools.domain.disks import Disk
     from kvmha.tools.pacemaker.cib import Element
+    from kvmha.tools.restic import Restic
+
+
+class WritePlan(Record):
+    """What brings a guest's disks to a backup of this site's repository."""
+
+    old: Backup | None
+    """The one that is recorded for them."""
+    new: Backup
+    disks: tuple[guest_disks.GuestDisk, ...]
+    known: frozenset[str]
+    """The targets of those that hold it."""
+    foreign: tuple[str, ...]
+    """The targets of those with other data, which no backup may have."""
+    firmware: Mapping[str, bytes] | None
+
+    @property
+    def is_done(self) -> bool:
+        """Whether there is nothing to write."""
+        return self.new is self.old and len(self.known) == len(self.disks)
 
 
 class HomeDisks:
@@ -79,40 +108,119 @@ class HomeDisks:
             )
         return disks
 
-    def prepare_write(self, guest: str, old_at: float, new_at: float) -> Callable[[], None] | None:
-        """Fetch the standby's backup of a time, and return what writes it over that of the other; None without it."""
+    # ------------------------------------------------------------- what they hold
+
+    def _list_own(self, guest: str) -> dict[str, Disk]:
+        """Return the disks that only this guest writes to, and that are backed up."""
+        disks = parse_hard_disks(read_definition(self.host, query_cluster(self.host), guest))
+        without = self._home.backup.of_guest(guest).without
+        return {
+            target: disk for target, disk in disks.items()
+            if disk.is_written and not disk.is_shareable and target not in without
+        }  # fmt: skip
+
+    def read_marks(self, guest: str) -> dict[str, DiskMark]:
+        """Return the marks of a stopped guest's disks, by target."""
+        return {target: read_mark(self.host, disk) for target, disk in self._list_own(guest).items()}
+
+    def has_changed(self, guest: str, absence: Absence) -> bool:
+        """Tell whether this node sees a reason why a guest's disks may no longer hold the recorded backup."""
+        for target, disk in self._list_own(guest).items():
+            old, new = absence.marks.get(target), read_mark(self.host, disk)
+            if old is None:
+                if new.identity and disk_comparison.is_empty_disk(self.host, disk):
+                    return True
+            elif new.place and judge_mark(old, new) in (DOUBT, WRITTEN):
+                return bool(new.identity) or self._home.choose_writer(guest) == self._home.here
+        return False
+
+    def plan_write(self, guest: str, absence: Absence, at: float, *, is_next: bool = False) -> WritePlan | None:
+        """Fetch the backup of a time, and find out what the disks hold; None if there is no such backup.
+
+        ``is_next``: the same command has just had them written, so that a device which shows no write is believed.
+        """
         host, own = self.host, open_repository(self.host, self._home.backup)
         backups = catalog.find_backups(own, guest)
-        old, new = find_at(backups, old_at), find_at(backups, new_at)
-        wanted = new or find_at(self._list_others(guest), new_at)
+        old, new = find_at(backups, absence.at), find_at(backups, at)
+        wanted = new or find_at(self._list_others(guest), at)
         if wanted is None:
             return None
-        disks = self._find_disks(guest, wanted.disks)
-        guest_disks.refuse_locked(host, disks)
-        backup = new or differences.copy_backup(host, pull.open_other(host, self.settings), own, wanted, say=self.say)
-        firmware = stored_disks.read_firmware(host, own, backup)
+        # A disk that the standby's backup lacks stays as the guest has left it.
+        sizes = {target: old.disks[target] for target in self._list_own(guest) if old and target in old.disks}
+        disks = self._find_disks(guest, sizes if wanted is old else {**sizes, **wanted.disks})
+        new = new or differences.copy_backup(host, pull.open_other(host, self.settings), own, wanted, say=self.say)
+        firmware = stored_disks.read_firmware(host, own, new)
+        marks, trusted = self.read_marks(guest), (SAME, UNSEEN) if is_next else (SAME,)
+        known, foreign = set(), []
+        with held_disks.hold_disks(host, (each.disk for each in disks)):
+            for target, disk in ((each.target, each.disk) for each in disks):
+                before, now = absence.marks.get(target), marks.get(target)
+                if old is None or absence.next_at:
+                    # They are half written, or nothing is left to compare them with.
+                    if before and now and before.place not in ("", now.place) and self._has_data(disk):
+                        foreign.append(target)
+                elif target in old.disks and (
+                    judge_mark(before, now) in trusted or self._compare(own, old, target, disk)
+                ):
+                    known.add(target)
+                elif self._has_data(disk):
+                    foreign.append(target)
+        return WritePlan(
+            old=old, new=new, disks=disks, known=frozenset(known), foreign=tuple(foreign), firmware=firmware
+        )
 
-        def forget_last(root: Element) -> None:
+    def _compare(self, own: Restic, old: Backup, target: str, disk: Disk) -> bool:
+        self.say(f"{old.guest}: comparing {target} at {self.name} with its backup {old.id}")
+        is_same = disk_comparison.is_same_disk(self.host, own, old, target, disk, say=self.say)
+        if not is_same:
+            self.say(f"{old.guest}: {target} at {self.name} no longer holds that backup, and gets all of its data")
+        return is_same
+
+    def _has_data(self, disk: Disk) -> bool:
+        return not disk_comparison.is_empty_disk(self.host, disk)
+
+    # -------------------------------------------------------------------- writing
+
+    def keep_foreign(self, guest: str, plan: WritePlan) -> str:
+        """Put what the disks hold into a protected backup, and return its id."""
+        home, own = self._home, open_repository(self.host, self._home.backup)
+        noted = kept_stopped.read_last_backup(query_cluster(self.host).root, guest, home.note)
+        # One that is later than the recorded backup is that of an interrupted call, and must not stay the newest.
+        for backup in catalog.find_backups(own, guest):
+            if backup.id == noted and plan.old is not None and backup.at > plan.old.at:
+                catalog.set_aside(own, backup)
+        self._forget_last(guest)
+        aside = home.set_aside(guest, home.back_up_last(guest))
+        if not aside:
+            raise UserError(f"{guest}: the repository of {self.name} lacks the backup that was just made")
+        return aside
+
+    def _forget_last(self, guest: str) -> None:
+        """Have the backup with which a guest has left no longer count as what its disks hold."""
+
+        def edit(root: Element) -> None:
             if kept_stopped.is_at_other_site(root, guest):
                 kept_stopped.write_last_backup(root, guest, self._home.note, "")
 
-        def write() -> None:
-            # Otherwise the backup with which it has left would still count as what the disks hold.
-            cib.apply_edit(host, forget_last)
-            comparison = differences.Comparison(own, old, backup)
-            with held_disks.hold_disks(host, (each.disk for each in disks)):
-                for target, disk in ((each.target, each.disk) for each in disks):
-                    if old is not None and old.disks.get(target) == backup.disks[target]:
-                        change = comparison.plan(target)
-                        differences.write_differences(host, own, old, backup, target, disk, change=change, say=self.say)
-                    else:
-                        stored_disks.restore_disk(host, own, backup, target, disk, say=self.say)
-            for note in stored_disks.restore_firmware(host, guest, firmware):
-                self.say(f"{guest}: {note}")
-            record = BackupRecord(at=backup.at, id=backup.id, node=self._home.here, is_frozen=backup.is_frozen)
-            cluster_records.record_backup(host, guest, record)
+        cib.apply_edit(self.host, edit)
 
-        return write
+    def write(self, guest: str, plan: WritePlan) -> None:
+        """Write the differences onto the disks that are known; of the others, whatever is not the same."""
+        host, own, old, new = self.host, open_repository(self.host, self._home.backup), plan.old, plan.new
+        self._forget_last(guest)
+        comparison = differences.Comparison(own, old, new)
+        with held_disks.hold_disks(host, (each.disk for each in plan.disks)):
+            for target, disk in ((each.target, each.disk) for each in plan.disks):
+                source = new if old is None or target in new.disks else old
+                if old is None or target not in plan.known or old.disks[target] != source.disks[target]:
+                    stored_disks.restore_disk(host, own, source, target, disk, say=self.say)
+                elif source is not old:
+                    change = comparison.plan(target)
+                    differences.write_differences(host, own, old, new, target, disk, change=change, say=self.say)
+        for note in stored_disks.restore_firmware(host, guest, plan.firmware):
+            self.say(f"{guest}: {note}")
+        record = BackupRecord(at=new.at, id=new.id, node=self._home.here, is_frozen=new.is_frozen)
+        cluster_records.record_backup(host, guest, record)
 
 
 def find_at(backups: Iterable[Backup], at: float) -> Backup | None:

@@ -13,7 +13,7 @@ from kvmha.errors import UserError
 from kvmha.host import CommandTimeout, Host
 from kvmha.policy import site_messages as messages
 from kvmha.policy.site_messages import HomeGuest, Reply
-from kvmha.policy.site_switch import Watch
+from kvmha.policy.site_switch import Absence, Watch
 from kvmha.site import home_cluster, home_disks, pull, pull_round, watch
 from kvmha.tools.pacemaker.cib import kept_stopped
 from kvmha.tools.restic import Restic
@@ -62,14 +62,10 @@ def test_disks_that_a_way_back_writes_no_longer_count_as_their_last_backup(home,
     )
     kept_stopped.write_last_backup(root, GUEST, NOTE, "c41d0b62")
     mocker.patch.object(home_disks.cib, "apply_edit", lambda _host, edit: edit(root))
-    mocker.patch.object(home_disks.catalog, "find_backups", return_value=[SimpleNamespace(at=2.0, disks={"vda": 1})])
-    mocker.patch.object(home_disks.differences, "Comparison")
     mocker.patch.object(home_disks.stored_disks, "restore_disk", side_effect=KeyboardInterrupt)
-    mocker.patch.object(home_disks.stored_disks, "read_firmware")
-    mocker.patch.object(home_disks.guest_disks, "refuse_locked")
-    home.disks._find_disks = lambda *_, **__: [SimpleNamespace(target="vda", disk=SimpleNamespace(path=""))]
+    disks = (SimpleNamespace(target="vda", disk=SimpleNamespace(path="")),)
     with pytest.raises(KeyboardInterrupt):
-        home.disks.prepare_write(GUEST, 1.0, 2.0)()
+        home.disks.write(GUEST, SimpleNamespace(old=None, new=None, disks=disks))
     assert (kept_stopped.read_stop_note(root, GUEST), kept_stopped.read_last_backup(root, GUEST, NOTE)) == (NOTE, "")
 
 
@@ -79,11 +75,11 @@ def test_a_way_back_with_uefi_variables_that_name_a_file_is_refused_before_it_wr
     mocker.patch.object(home_disks.catalog, "find_backups", return_value=[backup])
     mocker.patch.object(home_disks.stored_disks, "read_definition", return_value=xml)
     mocker.patch.object(home_disks.stored_disks, "read_files", return_value={"nvram": header})
-    home.disks._find_disks = lambda *_, **__: []
-    assert home.disks.prepare_write(GUEST, 1.0, 2.0)
+    home.disks._find_disks, home.disks._list_own = lambda *_: [], lambda _guest: {}
+    assert home.disks.plan_write(GUEST, Absence(at=1.0), 2.0)
     header[15] = 1
     with pytest.raises(UserError, match="backup ab12 cannot be used: its UEFI variables are an image that names"):
-        home.disks.prepare_write(GUEST, 1.0, 2.0)
+        home.disks.plan_write(GUEST, Absence(at=1.0), 2.0)
 
 
 @pytest.mark.timeout(20)
