@@ -48,12 +48,10 @@ def _format_home(status: SiteStatus) -> Iterator[str]:
 
 
 def _format_standby(status: SiteStatus) -> Iterator[str]:
-    rows = [
-        (replica.guest, replica.said, site_status.format_rehearsal(replica), site_status.format_changes(replica))
-        for replica in status.replicas
-    ]
+    cells = (site_status.format_comparison, site_status.format_rehearsal, site_status.format_changes)
+    rows = [(replica.guest, replica.said, *(cell(replica) for cell in cells)) for replica in status.replicas]
     widths = [max(map(len, column)) for column in zip(*rows)]
     for replica, row in zip(status.replicas, rows):
-        yield "  ".join(cell.ljust(width) for cell, width in zip(row, widths)).rstrip()
+        yield "  ".join(cell.ljust(width) for cell, width in zip(row, widths) if width).rstrip()
         yield from (f"  {text}" for text in (*replica.problems, *replica.remarks) if text != replica.said)
     yield site_status.format_pull(status)

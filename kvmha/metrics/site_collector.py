@@ -48,10 +48,13 @@ def add_site(site: SiteStatus, samples: Samples, *, now: float) -> None:
             samples.add("kvmha_site_replica_state", replica.state == state, replica.guest, state)
         samples.add("kvmha_site_replica_removed", replica.is_removed, replica.guest)
         add_age("kvmha_site_replica_age_seconds", replica.age_s, replica.guest)
+        add_age("kvmha_site_comparison_age_seconds", replica.comparison_age_s, replica.guest)
+        add_age("kvmha_site_mended_age_seconds", replica.mended_age_s, replica.guest)
         add_age("kvmha_site_rehearsal_age_seconds", replica.rehearsal_age_s, replica.guest)
     for replica in kept_up:
         samples.add("kvmha_site_replica_limit_seconds", replica.limit_s, replica.guest)
         samples.add("kvmha_site_replica_failed", bool(replica.failure), replica.guest)
+        samples.add("kvmha_site_replica_damaged", bool(replica.damage), replica.guest)
         samples.add("kvmha_site_replica_blocked", bool(replica.obstacle), replica.guest)
         samples.add("kvmha_site_change_bytes_per_second", replica.change_rate, replica.guest)
         samples.add("kvmha_site_rehearsal_passed", replica.has_passed, replica.guest)

@@ -5,7 +5,7 @@ Invariant: a replica of which nothing tells that it may be old is overdue like a
 
 from __future__ import annotations
 
-from kvmha.policy import backup_plan, backup_records, backup_upkeep, site, site_switch, units
+from kvmha.policy import backup_plan, backup_records, backup_upkeep, disk_marks, site, site_switch, units
 from kvmha.policy.fencing_proof import format_age
 from kvmha.policy.formats import format_bytes, format_count
 from kvmha.policy.protection import BAD, REDUCED, WELL, ProtectionPoint
@@ -53,6 +53,11 @@ class ReplicaStatus(Record):
     """The part of the line that its changes take."""
     failure: str = ""
     obstacle: str = ""
+    comparison_age_s: float | None = None
+    """The time within which all of its disks have been compared with its backups; None if they never were."""
+    damage: str = ""
+    """How they differ from their backup, until a pull has mended them."""
+    mended_age_s: float | None = None
     is_removed: bool = False
     is_switching: bool = False
     """A switch in either direction has begun, and has not ended with a guest that answers."""
@@ -230,9 +235,15 @@ def _judge_replica(replica: Replica, pull: Pull, now: float, rehearse_s: float, 
         return status.replace(said=said, is_switching=True, level=REDUCED, problems=(problem,))
     age_s = site.age_s(replica, pull, now) if replica.backup else None
     status = status.replace(age_s=age_s, said="no replica yet" if age_s is None else f"{format_loss(age_s)} old")
+    status = status.replace(
+        comparison_age_s=max(now - replica.compared_at, 0.0) if replica.compared_at and replica.backup else None,
+        damage=replica.damage, mended_age_s=max(now - replica.mended_at, 0.0) if replica.mended_at else None,
+    )  # fmt: skip
     if replica.removed_at:
         removed = f"removed at home {format_age(now - replica.removed_at)} (kvmha site forget {guest} deletes it here)"
         return status.replace(remarks=(removed,))
+    mended_s = status.mended_age_s or 0.0
+    is_news = status.mended_age_s is not None and mended_s < disk_marks.OVERDUE_S
     since = replica.first_at if rehearsal is None else rehearsal.at
     status = status.replace(
         limit_s=None if age_s is None or replica.was_stopped else overdue_after_s(replica, load),
@@ -244,6 +255,7 @@ def _judge_replica(replica: Replica, pull: Pull, now: float, rehearse_s: float, 
         remarks=(
             *(("stopped at home, as the newest backup from there tells",) if replica.was_stopped else ()),
             *(("being updated",) if replica.next_backup else ()),
+            *((f"differed from its backup, and was mended {format_age(mended_s)}",) if is_news else ()),
         ),
     )
     problems = sorted(_find_problems(status, pull), key=lambda problem: problem[0] != BAD)
@@ -260,6 +272,10 @@ def _find_problems(status: ReplicaStatus, pull: Pull) -> Iterator[tuple[str, str
         yield BAD, f"overdue: {format_loss(status.age_s)} old (expected {format_loss(status.limit_s)} at most{causes})"
     if status.failure:
         yield REDUCED, f"its pull fails: {status.failure}"
+    if status.damage:
+        yield BAD, f"its replica is damaged: {status.damage} (run kvmha site pull {guest}, which mends it)"
+    elif (status.comparison_age_s or 0.0) > disk_marks.OVERDUE_S:
+        yield REDUCED, f"the comparison of its replica is overdue (run kvmha site pull {guest})"
     if status.obstacle:
         yield BAD, f"cannot be started here: {status.obstacle}"
     if status.rehearsal is not None and status.has_passed is False:
@@ -283,6 +299,11 @@ def format_rehearsal(replica: ReplicaStatus) -> str:
         backup_records.UNKNOWN: "not known whether it started",
     }
     return f"rehearsed {format_age(replica.rehearsal_age_s or 0.0)}, {results.get(replica.rehearsal.state, 'failed')}"
+
+
+def format_comparison(replica: ReplicaStatus) -> str:
+    """Return how long ago the oldest part of a replica was compared with its backup."""
+    return "" if replica.comparison_age_s is None else f"compared {format_age(replica.comparison_age_s)}"
 
 
 def format_changes(replica: ReplicaStatus) -> str:

@@ -17,7 +17,7 @@ from kvmha.policy.site_messages import Arrival
 from kvmha.policy.site_switch import GIVEN_UP, RELEASED, STARTED
 from kvmha.record import Record
 from kvmha.repositories.stored_guest import read_priority, sort_for_arrival
-from kvmha.site import arrival, busy_replicas, pull, switch
+from kvmha.site import arrival, busy_replicas, pull, replica_checks, switch
 from kvmha.site.link import refuse_alive
 
 TYPE_CHECKING = False
@@ -90,7 +90,7 @@ class LostSwitch:
                         break
             for guest in self._guests:
                 with self._noting_error(guest):
-                    pull.finish_update(standby, standby.find(guest))
+                    replica_checks.verify_after_loss(standby, pull.finish_update(standby, standby.find(guest)))
             yield
 
     @contextlib.contextmanager

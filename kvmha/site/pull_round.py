@@ -17,7 +17,7 @@ from kvmha.policy.site import REPLICA, Replica
 from kvmha.record import Record
 from kvmha.repositories import catalog, differences
 from kvmha.repositories.repository import refuse_missing_programs
-from kvmha.site import pull, pull_disks
+from kvmha.site import pull, pull_disks, replica_checks, replica_files
 from kvmha.site.pull_disks import FAILURES
 from kvmha.tools.restic import RepositoryMissingError
 
@@ -85,6 +85,7 @@ class PullRound:
                 if not self._finish_updates():
                     # The note of why a pull has failed is no change of a replica.
                     operation.note_reverted()
+                self._keep_up_alone()
             raise
         renamed = self._follow_renames(self._rename if is_real else self._plan_rename)
         if is_real:
@@ -95,6 +96,8 @@ class PullRound:
                 yield self._try(guest, self._pull, on_failure=self._note_failure)
             elif guest not in {*renamed, *renamed.values()}:
                 yield self._try(guest, self._plan)
+        for guest, error in replica_files.synchronize(standby).items() if is_real else ():
+            yield PullOutcome(guest=guest, result=FAILED, message=error)
         if not guests:
             yield from self._list_refused(state)
 
@@ -160,6 +163,16 @@ class PullRound:
             with contextlib.suppress(*FAILURES), self._standby.hold(guest):
                 pull.finish_update(self._standby, self._standby.find(guest))
         return bool(begun)
+
+    def _keep_up_alone(self) -> None:
+        """Compare the replicas, and keep their files, which needs no other site either."""
+        standby = self._standby
+        with contextlib.suppress(*FAILURES):
+            replica_files.synchronize(standby)
+        for guest, replica in standby.read_state().replicas.items():
+            if replica.state == REPLICA:
+                with contextlib.suppress(*FAILURES), standby.hold(guest):
+                    replica_checks.compare_due(standby, standby.find(guest))
 
     # ------------------------------------------------------------------ guests
 
@@ -273,11 +286,11 @@ class PullRound:
         if self._is_removed(guest) and before.backup:
             # Its last backup may have come since the last pull.
             with contextlib.suppress(UserError):
-                puller.pull(before)
+                puller.keep_up(before)
             self._update(before, removed_at=before.removed_at or now, **site_pull.note_failure(before, "", now))
             return self._describe_removed(guest)
         self._update(before, removed_at=now if self._is_removed(guest) else 0.0, **self._describe(guest))
-        replica = puller.pull(standby.find(guest))
+        replica = puller.keep_up(standby.find(guest))
         is_updated, obstacle = replica.backup != before.backup, replica.obstacle
         if is_updated or obstacle or before.failure or not self._is_due:
             obstacle = self._find_obstacle(replica)
@@ -372,4 +385,5 @@ def forget_replica(standby: Standby, guest: str) -> None:
     if pull_disks.give_up(standby, replica).old_disks:
         raise CommandError((f"{guest}:",), "not all of its disks are deleted")
     standby.forget(guest)
+    replica_files.synchronize(standby)
     pull.log(guest, "its replica is deleted by kvmha site forget")
