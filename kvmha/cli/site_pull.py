@@ -6,6 +6,7 @@ from kvmha.cli.backup_choice import confirm_loss
 from kvmha.cli.messages import check_confirmation
 from kvmha.cli.output import ChangeReport, print_progress, start_report
 from kvmha.errors import UserError
+from kvmha.host import CommandMissing
 from kvmha.operations.frame import operate
 from kvmha.policy.claims import CHANGE, CONTROL
 from kvmha.policy.site import format_slow_line, list_disks
@@ -22,12 +23,42 @@ if TYPE_CHECKING:
     from kvmha.site.standby import Standby
 
 
+def _copy_home(args: argparse.Namespace, host: Host, report: ChangeReport) -> int | None:
+    """At the home, copy the backups of the guests that are away; None if there are no such guests."""
+    from kvmha.site import home_copies
+    from kvmha.site.home_cluster import open_home
+
+    try:
+        cluster = open_home(host, report.step)
+    except (UserError, CommandMissing):
+        return None
+    guests = home_copies.list_away(cluster, args.guests)
+    if not guests:
+        return None
+    background.yield_to_guests(host)
+    with operate(host, "site pull", is_dry_run=args.dry_run, is_background=args.due) as operation:
+        outcomes = list(home_copies.copy_backups(cluster, operation, guests))
+        for outcome in outcomes:
+            if outcome.result == FAILED:
+                print_progress(f"kvmha: {outcome.guest}: {outcome.message}")
+            elif outcome.result == UPDATED or not args.due:
+                report.step(f"{outcome.guest}: {outcome.message}")
+        code = operation.end(int(any(outcome.result == FAILED for outcome in outcomes)))
+        if args.due and not any(outcome.result in (UPDATED, FAILED) for outcome in outcomes):
+            operation.drop_task()
+    report.finish(guests=outcomes, slow_line="")
+    return code
+
+
 def pull_guests(args: argparse.Namespace, host: Host) -> int:
     """Bring the replicas up to date, and print what came of each."""
     if args.due and args.guests:
         raise UserError("expected GUEST or --due, and only one of them")
     report = start_report(args)
-    standby = (this_site.find_standby if args.due else this_site.open_standby)(host, report.step)
+    standby = this_site.find_standby(host, report.step)
+    if standby is None and (code := _copy_home(args, host, report)) is not None:
+        return code
+    standby = standby or (None if args.due else this_site.open_standby(host, report.step))
     if standby is None or (args.due and not pull_timer.has_turn(standby)):
         report.finish(guests=[], slow_line="")
         return 0

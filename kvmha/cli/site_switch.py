@@ -14,6 +14,7 @@ from kvmha.host import CommandError
 from kvmha.interruption import Interruptible
 from kvmha.policy.site import format_loss
 from kvmha.policy.site_messages import Arrival, Reply, format_message
+from kvmha.policy.site_switch import STANDBY
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -76,13 +77,15 @@ def return_guests(args: argparse.Namespace, host: Host) -> int:
     from kvmha.site.this_site import open_standby
 
     report = _start(args)
+    if args.lost and args.keep == STANDBY:
+        raise UserError(f"--keep {STANDBY}: not with --lost, which takes the standby's newest backup by itself")
     with _operate(args, host, "site back") as operation:
         if args.lost:
             return operation.end(_reclaim(args, host, operation, report))
         standby = open_standby(host, report.step)
         link = link_to_home(standby)
-        guests = way_back.check_back(standby, link, args.guests)
-        move = functools.partial(way_back.return_guest, standby, link, wait_s=args.wait)
+        guests = way_back.check_back(standby, link, args.guests, args.keep)
+        move = functools.partial(way_back.return_guest, standby, link, wait_s=args.wait, keep=args.keep)
         way_on = "kvmha site switch {} has it run here".format
         return operation.end(_move_each(operation, report, guests, move, link.other, way_on))
 
@@ -151,16 +154,24 @@ def _reclaim(args: argparse.Namespace, host: Host, operation: Operation, report:
     if args.confirm is not None:
         check_confirmation(cluster.standby, args.confirm)
     guests = reclaim.check_reclaim(cluster, args.guests)
-    for guest in guests:
-        report.step(f"{guest.guest} loses what it has written at {cluster.standby}, and goes on from its disks here")
+    plans = reclaim.plan_reclaim(cluster, guests, args.keep)
+    for plan in plans:
+        loss = "all" if plan.loss_s is None else f"up to {format_loss(plan.loss_s)} of"
+        source = "the newest backup from there" if plan.at else "its disks here"
+        report.step(
+            f"{plan.guest.guest} loses {loss} what it has written at {cluster.standby}, and goes on from {source}"
+        )
     results = [Arrival(guest=guest.guest) for guest in guests]
     if guests and operation.proceed(by_transaction=True):
-        text = f"If {cluster.standby} still runs these guests, they run at both sites until kvmha site back there."
+        text = (
+            f"If {cluster.standby} still runs these guests, they run at both sites until kvmha site back --keep there."
+        )
         _confirm(args, cluster.standby, text)
-        results = [reclaim.reclaim_guest(cluster, guest, wait_s=args.wait) for guest in guests]
+        results = [reclaim.reclaim_guest(cluster, plan, wait_s=args.wait) for plan in plans]
         for result in results:
             _print_result(report, result, cluster.name)
-    return _finish(report, results, site=cluster.name, left=[])
+    losses = {plan.guest.guest: plan.loss_s for plan in plans}
+    return _finish(report, results, site=cluster.name, left=[], losses=losses)
 
 
 def _confirm(args: argparse.Namespace, site: str, question: str) -> None:

@@ -30,6 +30,7 @@ from kvmha.repositories.catalog import find_pieces, protect_backup
 from kvmha.repositories.new_home import adapt_guest
 from kvmha.repositories.store import name_cluster
 from kvmha.repositories.stored_pieces import PieceReader, refuse_unreadable
+from kvmha.site import watch
 from kvmha.storage import layers
 from kvmha.tools.domain import new_machine, parse_identity
 from kvmha.tools.domain.disks import parse_disks, read_disk
@@ -266,6 +267,9 @@ class _Restore:
         shared = [disk for disk in parse_disks(self._stored.definition) if disk.is_shareable and not disk.is_drive]
         if self._order.is_stopped:
             return ""
+        described, uuid = self._guest.pools.storage().described, parse_identity(self._stored.definition.encode()).uuid
+        if not self._guest.is_copy and (why := watch.find_reason_to_stay_stopped(self._host, described, name, uuid)):
+            return why
         if self._guest.is_copy and origin in self._list_guests():
             networks = self._order.networks
             return guest_networks.find_reason_to_stay_stopped(name, origin, self._stored.definition, networks)

@@ -10,6 +10,7 @@ import contextlib
 
 from kvmha.errors import UserError
 from kvmha.guest_data import guest_disks
+from kvmha.host import CommandError
 from kvmha.policy import site_switch
 from kvmha.policy.claims import CHANGE, CONTROL
 from kvmha.policy.disk_marks import SAME, judge_marks

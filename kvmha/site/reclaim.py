@@ -1,20 +1,34 @@
-"""At the home, after the loss of the standby: run the guests again that it had, from the disks that are here."""
+"""At the home, after the loss of the standby: run the guests again that it had, from the newest data that are left."""
 
 from __future__ import annotations
 
 from kvmha.errors import UserError, no_such
 from kvmha.host import CommandError
-from kvmha.policy.site_messages import WRITE, Arrival
-from kvmha.policy.site_switch import Taken
-from kvmha.site import arrival, home
-from kvmha.site.link import Link, refuse_alive
+from kvmha.policy.site_messages import WRITE, Arrival, HomeGuest
+from kvmha.policy.site_switch import HOME
+from kvmha.record import Record
+from kvmha.repositories import catalog
+from kvmha.repositories.repository import open_repository
+from kvmha.site import arrival, home, home_copies
+from kvmha.site.link import Link, SiteError, refuse_alive
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from kvmha.policy.site_messages import HomeGuest
     from kvmha.site.home_cluster import HomeCluster
+
+REPOSITORY_TIMEOUT_S = 30.0
+
+
+class Reclaim(Record):
+    """What a guest goes on from."""
+
+    guest: HomeGuest
+    at: float = 0.0
+    """The time of a backup that the standby has made; 0 for its disks here."""
+    loss_s: float | None = None
+    """For how long it has written at most what is lost; None if that is not known."""
 
 
 def check_reclaim(cluster: HomeCluster, names: Sequence[str]) -> list[HomeGuest]:
@@ -31,18 +45,49 @@ def check_reclaim(cluster: HomeCluster, names: Sequence[str]) -> list[HomeGuest]
     return [guest for guest in away if guest.guest in names or not names]
 
 
-def reclaim_guest(cluster: HomeCluster, guest: HomeGuest, *, wait_s: float) -> Arrival:
-    """Complete a backup that was being written, which is in this site's repository, and start a guest."""
+def plan_reclaim(cluster: HomeCluster, guests: Sequence[HomeGuest], keep: str) -> list[Reclaim]:
+    """Choose for each guest the standby's newest backup that either repository has; change nothing."""
+    host, backups = cluster.host, []
+    sources = {
+        cluster.name: lambda: [
+            it for it in catalog.find_backups(open_repository(host, cluster.backup)) if it.pulled_at
+        ],
+        cluster.standby: lambda: home_copies.list_made_there(cluster, timeout=REPOSITORY_TIMEOUT_S),
+    }
+    for site, list_backups in sources.items() if guests and keep != HOME else ():
+        try:
+            backups += list_backups()
+        except (UserError, CommandError) as error:
+            cluster.say(f"the repository of {site} does not answer, and may have newer backups: {error}")
+    now, plans = host.wall_clock(), []
+    for guest in guests:
+        newest = home_copies.find_newest(backups, guest, now) if guest.absence.is_away else None
+        # A turn is the time at which its switch began.
+        since = guest.absence.turn if newest is None else newest.at
+        loss_s = max(now - since, 1.0) if since else None
+        plans.append(Reclaim(guest=guest, at=0.0 if newest is None else newest.at, loss_s=loss_s))
+    return plans
+
+
+def reclaim_guest(cluster: HomeCluster, plan: Reclaim, *, wait_s: float) -> Arrival:
+    """Write the chosen backup, or complete one that was being written, and start a guest."""
+    guest, taken = plan.guest, home_copies.name_guest(plan.guest)
     try:
-        taken = Taken(guest=guest.guest, uuid=guest.uuid or guest.guest, turn=guest.absence.turn)
-        if guest.absence.next_at:
-            writer = Link(
-                cluster.host, cluster.standby, cluster.name, [cluster.choose_writer(guest.guest)], cluster.say
-            )
-            if writer.hosts == (cluster.here,):
-                home.write(cluster, taken, guest.absence.next_at)
-            else:
-                writer.request(WRITE, taken=(taken,), at=guest.absence.next_at)
+        if at := plan.at or guest.absence.next_at:
+            _write(cluster, plan, at)
         return home.resume(cluster, taken, 0.0, wait_s) or Arrival(guest=guest.guest)
     except (UserError, CommandError) as error:
         return arrival.describe_failure(guest.guest, error)
+
+
+def _write(cluster: HomeCluster, plan: Reclaim, at: float) -> None:
+    name, taken = plan.guest.guest, home_copies.name_guest(plan.guest)
+    try:
+        writer = Link(cluster.host, cluster.standby, cluster.name, [cluster.choose_writer(name)], cluster.say)
+        if writer.hosts == (cluster.here,):
+            home.write(cluster, taken, at)
+        else:
+            writer.request(WRITE, taken=(taken,), at=at)
+    except (UserError, CommandError) as error:
+        remedy = f"repeat the command; with --keep {HOME} it goes on from its disks here" if plan.at else "repeat this"
+        raise SiteError(f"{error}\n{name}: not started ({remedy})") from None

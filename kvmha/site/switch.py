@@ -16,7 +16,7 @@ from kvmha.policy.site import REPLICA, RETURNING, TAKEN, TAKING
 from kvmha.policy.site_messages import BACK_UP, CHECK_LEAVE, GUESTS, LEAVE
 from kvmha.policy.site_switch import GIVEN_UP, SERVED, STARTED, is_same_time, name_taken
 from kvmha.repositories.stored_guest import read_priority, sort_for_arrival
-from kvmha.site import arrival, pull
+from kvmha.site import arrival, double_run, pull
 from kvmha.site.link import SiteError
 
 TYPE_CHECKING = False
@@ -70,7 +70,8 @@ def is_done(replica: Replica) -> bool:
 
 def _refuse_given_up(replica: Replica) -> None:
     if replica.stage in GIVEN_UP:
-        raise UserError(f"{replica.guest}: has been given back (kvmha site back {replica.guest} completes that)")
+        remedy = f"kvmha site back {replica.guest} completes that; if its home is lost, add --lost to this command"
+        raise UserError(f"{replica.guest}: has been given back ({remedy})")
 
 
 def _check_at_home(link: Link, guests: Sequence[HomeGuest], replica: Replica) -> None:
@@ -121,7 +122,7 @@ def check_switch(standby: Standby, link: Link, names: Sequence[str]) -> list[str
 
 def _why_left_out(link: Link, guests: Sequence[HomeGuest], replica: Replica) -> str:
     guest = next((each for each in guests if each.guest == replica.guest), None)
-    if is_done(replica):
+    if is_done(replica) and not replica.is_twice:
         return "has been switched already"
     if replica.state == RETURNING:
         return f"left out: it is on its way back to {link.other}"
@@ -150,6 +151,8 @@ def switch_guest(standby: Standby, link: Link, guest: str, *, wait_s: float) -> 
             stored = read_whole(standby, replica)
             standby.start(replica, stored)
             standby.update(guest, state=TAKEN, stage=STARTED)
+            if replica.stage:
+                double_run.take_again(standby, link, standby.find(guest))
             result = welcome(standby, replica, stored, wait_s)
             outage_s = None if stopped_at is None or result.error else standby.host.now() - stopped_at
             record_served(standby, result)

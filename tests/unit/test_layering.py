@@ -54,6 +54,7 @@ USES_VERBS = {
         "migration.migrate",
         "migration.supervision",
     },
+    "restore": {"site.watch"},
     "site": {"backup.last_backup", "backup.machine_backup", "backup.maintenance", "guests.remove"},
 }
 

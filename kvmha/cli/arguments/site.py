@@ -29,7 +29,8 @@ def _add_status(verbs: Any) -> None:
         description="At the standby, show for each guest how old its replica is, its last rehearsal, and how much it "
         "changes; at the guests' home, which guests are away. The other site is not asked. Exit code 0: all is well; "
         "1: a replica is missing, overdue or cannot start, a pull fails, the line is too slow, a rehearsal has failed "
-        "or is overdue, or a switch is not finished; 2: no site is set up.",
+        "or is overdue, a switch is not finished, a guest is active at both sites or backed up at one only, or the "
+        "standby does not answer its home; 2: no site is set up.",
     )
     parser.add_argument("--json", action="store_true", help="as JSON")
     parser.set_defaults(handler=run_late("site_status.run"))
@@ -40,7 +41,8 @@ def _add_pull(verbs: Any) -> None:
         "pull",
         help="bring the replicas up to date",
         description="At the standby, copy the newest backup of each guest from the other site's repository, and write "
-        "what has changed into its replica. After an interruption the same command continues. Exit code 0: all are up "
+        "what has changed into its replica. At the home, copy the backups of the guests that are away. "
+        "After an interruption the same command continues. Exit code 0: all are up "
         "to date; 1: a pull has failed, or a replica could not be started here; 2: bad input, or no site is set up.",
     )
     pull.add_argument("guests", metavar="GUEST", nargs="*", help="only these guests")
@@ -101,7 +103,12 @@ def _add_switch(verbs: Any) -> None:
     )
     back.add_argument(
         "--lost", action="store_true",
-        help="at the home: the standby is lost; start them from the disks here, and lose what they wrote there",
+        help="at the home: the standby is lost; start them from its newest backups, and lose what came later",
+    )  # fmt: skip
+    back.add_argument(
+        "--keep", choices=("home", "standby"), default="",
+        help="whose data they go on from; the other site keeps its own in a protected backup (default: the standby's, "
+        "unless the home has taken them back by --lost)",
     )  # fmt: skip
     back.set_defaults(handler=run_late("site_switch.return_guests"))
     for parser in (switch, back):
@@ -120,7 +127,8 @@ def _add_watch(verbs: Any) -> None:
         help="at the home, stop what the standby has taken",
         description="Ask the standby which guests it has taken, stop those here, and keep their disks in a protected "
         "backup (kvmha-site-watch.timer does so every minute). If the standby does not answer, the guests run. Exit "
-        "code 0: done, also then; 1: a guest cannot be stopped, or backed up.",
+        "code 0: done, also if it is silent; 1: it refuses to answer, a guest is active at both sites, or a guest "
+        "cannot be stopped or backed up.",
     )
     watch.add_argument(
         "--boot", action="store_true",

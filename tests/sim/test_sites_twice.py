@@ -1,0 +1,311 @@
+"""A guest that both sites have, the ways out of that, and what is left of a guest whose standby is lost."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+
+from tests.sim import clusters, invariants, sites
+from tests.sim.faults import KILL
+from tests.sim.guests import END, REWIND, STOP, own_records
+from tests.sim.moments import held
+from tests.sim.sites import HOME, STANDBY, expect
+from tests.sim.test_sites_faults import run_until, wrong_loss
+from tests.sim.verbs.disks import DAY_S
+from tests.sim.verbs.sites import BACK, GUEST, SWITCH, check_stays, end_orders, is_back, is_switched, switched
+
+RECLAIM = "site back web1 --lost --confirm lyon"
+
+RARE = pytest.mark.slow(rare="further ways to the same end")
+
+
+def list_alerts(world, site, kind="site-twice"):
+    logs = (node.log for node in world.nodes.values() if node.site == site)
+    return [text for log in logs for _at, _name, text, fields in log if fields.get("ALERT_KIND") == kind]
+
+
+def find_qemu(world, site):
+    (qemu,) = (each for each in invariants.find_qemus(world) if each.node.site == site)
+    return qemu
+
+
+def read_disks(world, site):
+    return {target: own_records(records) for target, records in find_qemu(world, site).read_disks().items()}
+
+
+def write(world, site):
+    """Have one copy write a record, and return its disks. No guest writes by itself in these stories."""
+    qemu = find_qemu(world, site)
+    world.guests.find(qemu.uuid, qemu.name).disks = read_disks(world, site)
+    world.guests.write(qemu)
+    return read_disks(world, site)
+
+
+def list_aside(world, site):
+    return [records for backup, records in sites.read_backups(world, site) if backup.is_aside and backup.is_protected]
+
+
+def read_levels(world, node):
+    """Return what both statuses say of the site."""
+    points = json.loads(world.kvmha(node, "status --json").out)["points"]
+    level = next(point["level"] for point in points if point["name"] == "site")
+    return {level, json.loads(world.kvmha(node, "site status --json").out)["level"]}
+
+
+def record_boots(world):
+    """Return a list that gets the site and the disks of each boot from now on."""
+    boots, booted = [], world.guests.booted
+
+    def note(qemu):
+        boots.append((qemu.node.site, {target: own_records(each) for target, each in qemu.read_disks().items()}))
+        booted(qemu)
+
+    world.guests.booted = note
+    return boots
+
+
+def check_protected(world):
+    """Check that the guest is at home for good, that its backups and pulls go on, and that no status is bad."""
+    assert is_back(world), world.story()
+    check_stays(world)
+    newest = write(world, HOME)
+    expect(world, "n1", "backup run web1")
+    expect(world, "b1", "site pull")
+    assert sites.read_backups(world, STANDBY)[-1][1] == newest
+    expect(world, "n1", "site status")
+    assert not json.loads(world.kvmha("b1", "site status --json").out)["twice"]
+
+
+@clusters.stored
+def away():
+    world = switched()
+    world.watchers = [sites.check_replicas]
+    world.guests.allow(GUEST, END, REWIND, STOP)
+    return world
+
+
+@clusters.stored
+def taken_back():
+    """The link was cut, the home has taken web1 back, and the link has returned. Each copy has its own records."""
+    world = away()
+    world.cut_line()
+    expect(world, "n1", RECLAIM)
+    world.written = {site: write(world, site) for site in (HOME, STANDBY)}
+    world.cut_line(False)
+    return world
+
+
+@clusters.stored
+def wrongly_lost():
+    world = wrong_loss()
+    world.guests.allow(GUEST, END, REWIND, STOP)
+    world.written = {site: write(world, site) for site in (HOME, STANDBY)}
+    return world
+
+
+@clusters.stored
+def stopped_at_home():
+    world = wrongly_lost()
+    sites.watch(world)
+    return world
+
+
+@clusters.stored
+def half_returned():
+    """A way back has overwritten the home's disks, and was killed."""
+    world = stopped_at_home()
+    return run_until(world, BACK, lambda: sites.read_replicas(world)[GUEST].stage == "stopping", KILL)
+
+
+# ------------------------------------------------------------------ it is reported
+
+
+def test_one_look_of_the_home_makes_both_sites_bad_and_each_alerts_once():
+    world = taken_back()
+    for node in sites.NODES[HOME]:
+        assert "kvmha site back web1 --keep home, or --keep standby" in world.kvmha(node, "site watch", rc=1).err
+    assert (read_levels(world, "n2"), read_levels(world, "b2")) == ({"bad"}, {"bad"})
+    assert [len(list_alerts(world, site)) for site in (HOME, STANDBY)] == [1, 1]
+    assert sites.find_sites(world, GUEST) == [HOME, STANDBY]
+
+
+def test_the_standby_finds_it_out_by_itself_and_a_removal_at_home_ends_it():
+    world = taken_back()
+    world.kvmha("b1", "site pull --due")
+    assert json.loads(world.kvmha("b1", "site status --json", rc=1).out)["twice"] == [GUEST]
+    assert len(list_alerts(world, STANDBY)) == 1
+    world.kvmha("n1", "site watch", rc=1)
+    for line in ("guest remove web1", "site watch", "site status"):
+        expect(world, "n1", line)
+    expect(world, "b1", "site status")
+
+
+def test_a_standby_that_is_silent_for_long_is_not_well():
+    world = away()
+    world.cut_line()
+    expect(world, "n1", "site watch")
+    assert "lyon last answered" in expect(world, "n1", "site status").out
+    world.skip_time(1000)
+    expect(world, "n1", "site watch")
+    assert read_levels(world, "n1") == {"reduced"}
+    world.cut_line(False)
+    expect(world, "n1", "site watch")
+    expect(world, "n1", "site status")
+
+
+# -------------------------------------------------------------------- the ways out
+
+
+@pytest.mark.parametrize(
+    ("build", "keep"),
+    [
+        (taken_back, "standby"), (half_returned, "home"),
+        *(pytest.param(*each, marks=RARE) for each in (
+            (taken_back, "home"), (wrongly_lost, "home"), (wrongly_lost, "standby"), (stopped_at_home, "home"),
+        )),
+    ],
+)  # fmt: skip
+def test_the_chosen_data_win_the_others_are_protected_and_nothing_boots_on_those(build, keep):
+    world = build()
+    winner, loser = (HOME, STANDBY) if keep == "home" else (STANDBY, HOME)
+    if build is taken_back:
+        world.kvmha("n1", "site watch", rc=1)
+    boots = record_boots(world)
+    expect(world, "b1", f"{BACK} --keep {keep}")
+    assert read_disks(world, HOME) == world.written[winner]
+    assert all(boot == (HOME, world.written[winner]) for boot in boots)
+    assert world.written[loser] in list_aside(world, loser)
+    assert [records for backup, records in sites.read_backups(world, HOME) if not backup.is_aside][-1] == (
+        world.written[winner]
+    )
+    check_protected(world)
+
+
+@RARE
+@pytest.mark.parametrize(("build", "keep"), [(taken_back, "standby"), (taken_back, "home"), (stopped_at_home, "home")])
+@pytest.mark.parametrize("number", range(0, 24, 2))
+def test_a_way_out_that_is_killed_is_continued(build, keep, number):
+    line, count = f"{BACK} --keep {keep}", iter(range(999))
+    world = run_until(build(), line, lambda: next(count) == number, KILL)
+    winner, loser = (HOME, STANDBY) if keep == "home" else (STANDBY, HOME)
+    world.guests.allow(GUEST, END, REWIND, STOP)
+    expect(world, "b1", BACK if sites.read_replicas(world)[GUEST].keep else line)
+    assert (is_back(world), read_disks(world, HOME)) == (True, world.written[winner])
+    assert world.written[loser] in list_aside(world, loser)
+
+
+def test_a_switch_leaves_the_guest_at_the_standby_and_stops_the_other_copy():
+    world = taken_back()
+    expect(world, "b1", SWITCH)
+    assert (is_switched(world), read_disks(world, STANDBY)) == (True, world.written[STANDBY])
+    sites.watch(world)
+    assert world.written[HOME] in list_aside(world, HOME)
+    for node in ("n1", "b1"):
+        expect(world, node, "site status")
+
+
+# ------------------------------------------------------------------ started by hand
+
+
+def break_at_resume(world):
+    with held(world, BACK, '"question":"resume"', node="b1"):
+        world.cut_line()
+    assert (sites.read_replicas(world)[GUEST].stage, sites.find_sites(world, GUEST)) == ("released", [])
+
+
+@pytest.mark.parametrize("is_stopped_again", [False, pytest.param(True, marks=RARE)])
+def test_what_a_guest_writes_that_was_started_after_it_was_given_up_comes_home(is_stopped_again):
+    world = away()
+    break_at_resume(world)
+    expect(world, "b1", "guest start web1 --override")
+    written = write(world, STANDBY)
+    if is_stopped_again:
+        expect(world, "b1", "guest stop web1")
+    world.cut_line(False)
+    world.watchers = [invariants.check_single_copies, sites.check_replicas]
+    expect(world, "b1", BACK)
+    assert read_disks(world, HOME) == written
+    check_protected(world)
+
+
+@RARE
+def test_such_a_guest_is_reported_if_its_home_has_started_it_too():
+    world = away()
+    break_at_resume(world)
+    world.cut_line(False)
+    sites.deliver(world, next(text for text in sites.list_messages(world) if '"resume"' in text))
+    expect(world, "b1", "guest start web1 --override")
+    written = write(world, STANDBY)
+    assert "active at both sites" in world.kvmha("n1", "site watch", rc=1).err
+    expect(world, "b1", f"{BACK} --keep standby")
+    assert read_disks(world, HOME) == written
+    check_protected(world)
+
+
+# ------------------------------------------------------------------- a lost standby
+
+
+@clusters.stored
+def backed_up_there():
+    world = away()
+    world.skip_time(3 * DAY_S)
+    world.written = write(world, STANDBY)
+    expect(world, "b1", "backup run web1")
+    sites.watch(world)
+    return world
+
+
+def reclaim(world, *words):
+    """Return the estimated loss."""
+    return json.loads(expect(world, "n1", " ".join((RECLAIM, "--json", *words))).out)["losses"][GUEST]
+
+
+def test_a_guest_is_at_one_site_until_its_backup_is_copied_home_and_then_survives_the_standby():
+    world = backed_up_there()
+    for node in ("n1", "b1"):
+        assert "at one site only" in world.kvmha(node, "site status", rc=1).out
+    for node, line in (("n2", "site pull --due"), ("n1", "site status"), ("b1", "site pull --due")):
+        expect(world, node, line)
+    assert not json.loads(world.kvmha("b1", "site status --json").out)["one_site"]
+    sites.lose(world, STANDBY)
+    assert reclaim(world) < 3600
+    assert read_disks(world, HOME) == world.written
+    end_orders(world)
+    expect(world, "n1", "backup run web1")
+
+
+def test_the_standbys_repository_is_read_if_it_still_answers():
+    world = backed_up_there()
+    for name in sites.NODES[STANDBY]:
+        world.nodes[name].is_broken = True
+        invariants.cut_power(world, world.nodes[name])
+    world.settle()
+    assert reclaim(world) < 3600
+    assert read_disks(world, HOME) == world.written
+
+
+@pytest.mark.parametrize("is_copied", [False, pytest.param(True, marks=RARE)])
+def test_the_disks_of_the_day_of_the_switch_are_used_only_with_their_age(is_copied):
+    world = backed_up_there()
+    if is_copied:
+        expect(world, "n1", "site pull")
+    sites.lose(world, STANDBY)
+    assert reclaim(world, *["--keep home"] * is_copied) >= 3 * DAY_S
+    assert read_disks(world, HOME) != world.written
+    expect(world, "n1", "backup run web1")
+
+
+# ------------------------------------------------------------------------ a restore
+
+
+@pytest.mark.parametrize(("is_cut", "why"), [(False, "lyon has taken it"), (True, "the standby site may run it")])
+def test_a_restore_leaves_a_guest_stopped_that_the_standby_may_run(is_cut, why):
+    world = away()
+    expect(world, "n1", "guest remove web1")
+    # As on new hosts, which have heard nothing yet.
+    for name in sites.NODES[HOME]:
+        world.run(name, "rm", "-f", "/var/lib/kvmha/site/watch.json")
+    world.cut_line(is_cut)
+    assert why in expect(world, "n1", "backup restore web1 --add --confirm web1").out
+    assert sites.find_sites(world, GUEST) == [STANDBY]
