@@ -62,6 +62,8 @@ class Absence(Record):
     """They hold nothing that is only there, and may be overwritten."""
     aside: str = ""
     """The id of the protected backup with what the standby has never got."""
+    own_at: float = 0.0
+    """Once they are kept, the time of the backup with what the guest last wrote here."""
     guest: str = ""
     """Its name at the standby, while it is away or active at both sites."""
     is_twice: bool = False
@@ -135,7 +137,9 @@ def note_taken(absence: Absence, taken: Taken, *, is_held: bool) -> Absence | No
         return None
     if not absence.is_away or not is_held:
         return Absence(turn=taken.turn, is_away=True)
-    return absence.replace(turn=taken.turn, is_kept=absence.is_kept or is_same_time(absence.at, taken.at))
+    if not absence.is_kept and is_same_time(absence.at, taken.at):
+        absence = absence.replace(is_kept=True, own_at=absence.at)
+    return absence.replace(turn=taken.turn)
 
 
 def end_absence(absence: Absence, turn: int, at: float, *, is_held: bool) -> Absence:

@@ -100,7 +100,7 @@ def keep_aside(home: HomeCluster, taken: Taken) -> Absence:
     if not aside:
         raise UserError(f"{taken.guest}: the repository of {home.name} lacks the backup that was just made")
     home.alert(taken.guest, format_aside(taken.guest, home.name, aside))
-    return _update(home, taken, is_kept=True, aside=aside)
+    return _update(home, taken, is_kept=True, aside=aside, own_at=absence.at)
 
 
 def format_aside(guest: str, home: str, backup: str) -> str:

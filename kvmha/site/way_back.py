@@ -10,6 +10,7 @@ import contextlib
 
 from kvmha.errors import UserError
 from kvmha.host import CommandError
+from kvmha.policy.disk_marks import SAME
 from kvmha.policy.site import REPLICA, RETURNING, format_loss
 from kvmha.policy.site_messages import BACK_UP, CHECK_RETURN, GUESTS, RESUME, WRITE, Arrival
 from kvmha.policy.site_switch import (
@@ -132,15 +133,18 @@ def return_guest(standby: Standby, link: Link, guest: str, *, wait_s: float, kee
             replica = standby.update(guest, state=RETURNING, stage=UNDONE, keep="")
         else:
             replica = _prepare(standby, link, replica, _choose(replica, keep))
-            stopped_at = None if replica.stage == STOPPING else standby.host.now()
+            is_next = replica.stage != STOPPING
+            stopped_at = standby.host.now() if is_next else None
             with switch.tell_ways_on(guest, link.other):
-                replica = _release(standby, link, standby.update(guest, stage=STOPPING))
+                replica = _release(standby, link, standby.update(guest, stage=STOPPING), is_next=is_next)
         with _tell_way_on(guest, link.other):
             at, taken = replica.at if replica.stage == RELEASED else 0.0, (name_taken(replica),)
             if replica.keep == HOME:
                 at = _restore_home(standby, link, replica)
             elif is_given_up and at:
                 link.request(WRITE, taken=taken, at=at)
+            if standby.is_active(replica):
+                raise SiteError(f"{guest}: has been started at {standby.name} during its way back")
             reply = link.request(RESUME, taken=taken, at=at, wait_s=wait_s)
             outage_s = None if stopped_at is None else standby.host.now() - stopped_at
         # The wait for its service may have taken minutes.
@@ -167,7 +171,7 @@ def _has_run_again(standby: Standby, replica: Replica) -> bool:
     """Tell whether a guest that was given up has been started here since, or its disks are no longer its backup."""
     if standby.is_active(replica):
         return True
-    if not standby.is_guest(replica):
+    if not standby.is_guest(replica) or standby.judge_disks(replica) == SAME:
         return False
     last = standby.back_up(replica.guest, is_last=True)
     return last.id != replica.backup and not is_same_time(last.at, replica.at)
@@ -201,8 +205,9 @@ def _restore_home(standby: Standby, link: Link, replica: Replica) -> float:
     guest = double_run.find_at_home(link.request(GUESTS).guests, replica)
     if guest is None or is_over(guest.absence, replica.turn) or not (guest.absence.is_away and guest.absence.is_kept):
         return 0.0
-    at, aside = replica.at, guest.absence.aside
-    if aside:
+    at, aside = guest.absence.own_at or replica.at, guest.absence.aside
+    # An older home does not record that time.
+    if aside and not guest.absence.own_at:
         backups = differences.list_foreign(pull.open_other(standby.host, standby.settings)).backups
         at = next((backup.at for backup in backups if backup.id == aside), 0.0)
     if not at:
@@ -211,13 +216,13 @@ def _restore_home(standby: Standby, link: Link, replica: Replica) -> float:
     return link.request(WRITE, taken=(name_taken(replica),), at=at).at
 
 
-def _release(standby: Standby, link: Link, replica: Replica) -> Replica:
+def _release(standby: Standby, link: Link, replica: Replica, *, is_next: bool) -> Replica:
     """Stop a guest, have the home write its last backup or keep that aside, and give the guest up."""
     guest, keep = replica.guest, replica.keep
     standby.report(f"{guest}: stopping at {standby.name}, for its last backup")
     last = standby.back_up(guest, is_last=True)
-    at = last.at
-    if keep != HOME and not link.request(WRITE, taken=(name_taken(replica),), at=at).at:
+    at, marks = last.at, standby.read_marks(replica)
+    if keep != HOME and not link.request(WRITE, taken=(name_taken(replica),), at=at, is_next=is_next).at:
         if keep:
             raise SiteError(f"{guest}: {link.other} has just taken it back by --lost")
         standby.report(f"{guest}: {link.other} has taken it back, and keeps its own disks")
@@ -230,7 +235,9 @@ def _release(standby: Standby, link: Link, replica: Replica) -> Replica:
     disks = {target: disk.replace(size=last.disks.get(target, disk.size)) for target, disk in replica.disks.items()}
     # With other disks than those of the record, the next pull compares all of them.
     backup = last.id if last.disks.keys() == disks.keys() else ""
-    return standby.update(guest, stage=RELEASED, disks=disks, backup=backup, at=at, keep=keep, is_twice=False)
+    return standby.update(
+        guest, stage=RELEASED, disks=disks, backup=backup, at=at, keep=keep, is_twice=False, marks=marks, damage=""
+    )
 
 
 def _withdraw(standby: Standby, link: Link, replica: Replica) -> None:

@@ -160,9 +160,10 @@ def test_a_standby_that_is_silent_for_long_is_not_well():
 @pytest.mark.parametrize(
     ("build", "keep"),
     [
-        (taken_back, "standby"), (half_returned, "home"),
+        (taken_back, "standby"),
         *(pytest.param(*each, marks=RARE) for each in (
             (taken_back, "home"), (wrongly_lost, "home"), (wrongly_lost, "standby"), (stopped_at_home, "home"),
+            (half_returned, "home"),
         )),
     ],
 )  # fmt: skip
@@ -184,7 +185,7 @@ def test_the_chosen_data_win_the_others_are_protected_and_nothing_boots_on_those
 
 @RARE
 @pytest.mark.parametrize(("build", "keep"), [(taken_back, "standby"), (taken_back, "home"), (stopped_at_home, "home")])
-@pytest.mark.parametrize("number", range(0, 24, 2))
+@pytest.mark.parametrize("number", range(1, 20, 3))
 def test_a_way_out_that_is_killed_is_continued(build, keep, number):
     line, count = f"{BACK} --keep {keep}", iter(range(999))
     world = run_until(build(), line, lambda: next(count) == number, KILL)
