@@ -10,6 +10,7 @@ import time
 
 from kvmha.cli.messages import confirm
 from kvmha.cli.output import ChangeReport
+from kvmha.description import backup_settings, site_yaml
 from kvmha.errors import UserError
 from kvmha.policy.backup_plan import DAY_S, PASSWORD_FILE, BackupSettings
 from kvmha.policy.backup_records import is_past
@@ -33,11 +34,13 @@ LENGTHS_S = {"%Y-%m-%d": DAY_S, "%Y-%m-%d %H:%M": 60, "%Y-%m-%d %H:%M:%S": 1}
 
 
 def read_settings(args: argparse.Namespace, host: Host, settings: BackupSettings | None = None) -> BackupSettings:
-    """Return the settings of the cluster, or those of the options, which need no cluster. Raises UserError."""
+    """Return the settings of this cluster or machine, or those of the options, which need none. Raises UserError."""
     given = {name: getattr(args, name) for name in ("repository", "password_file", "environment_file")}
     given = {name: value for name, value in given.items() if value}
     if settings is None and args.repository:
         settings = BackupSettings(repository=args.repository, password_file=PASSWORD_FILE)
+    if settings is None and host.exists(site_yaml.PATH):
+        settings = backup_settings.from_section(site_yaml.read(host).backup)
     try:
         return (settings or cluster_records.read_known(host).settings).replace(**given)
     except UserError as error:

@@ -6,7 +6,7 @@ from kvmha.backup import maintenance
 from kvmha.backup.manual_removal import remove_backups
 from kvmha.cli.backup_choice import confirm_loss, format_made_at, print_json_list, read_settings
 from kvmha.cli.output import print_progress, start_report
-from kvmha.description import backup_settings, cluster_yaml
+from kvmha.description import backup_settings, cluster_yaml, site_yaml
 from kvmha.errors import UserError
 from kvmha.repositories import cluster_records
 
@@ -59,7 +59,7 @@ def remove(args: argparse.Namespace, host: Host) -> int:
     def confirm(count: int, total: int) -> None:
         confirm_loss(args, f"This removes {count} of the {total} backups of {args.guest}.")
 
-    settings, has_cluster = read_settings(args, host), not args.repository
+    settings, has_cluster = read_settings(args, host), not args.repository and not host.exists(site_yaml.PATH)
     old = remove_backups(
         host, settings, args.guest, args.ids, confirm, has_cluster=has_cluster, is_dry_run=args.dry_run
     )

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 
 from kvmha.cli.output import start_report
+from kvmha.cli.site_points import parse_points
 from kvmha.errors import UserError
 from kvmha.operations.frame import UnfinishedError
 from kvmha.pages.report_file import write_report
@@ -27,17 +28,19 @@ def run(args: argparse.Namespace, host: Host) -> int:
         raise UserError(f"--report: not a file: {args.report or 'nothing'} (expected a name such as rehearsal.html)")
     report, begun_at = start_report(args), host.wall_clock()
     standby = open_standby(host, report.step)
+    points = parse_points(args, standby)
     try:
-        guests = rehearse(standby, args.guests, is_dry_run=args.dry_run)
+        guests = rehearse(standby, args.guests, points, is_dry_run=args.dry_run)
     except KeyboardInterrupt:
         report.step("the rehearsal was ended by a signal, or by a switch; it has no result")
         raise
-    path = None
+    path, source = None, "" if points.is_given else "its replica, "
     if args.dry_run:
         for guest in (guest for guest in guests if guest.result is None):
-            report.step(f"{guest.guest}: a copy would be started from its replica, backup {guest.backup}")
+            report.step(f"{guest.guest}: a copy would be started from {source}backup {guest.backup}")
     else:
-        page, path = rehearsal_page.render_html(standby, guests, begun_at), rehearsal_page.name_report(begun_at)
+        page = rehearsal_page.render_html(standby, guests, begun_at, is_earlier=points.is_given)
+        path = rehearsal_page.name_report(begun_at)
         for file in filter(None, (path, args.report)):
             try:
                 write_report(host, file, page)

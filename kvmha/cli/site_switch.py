@@ -41,21 +41,22 @@ def _start(args: argparse.Namespace) -> ChangeReport:
 
 def switch_guests(args: argparse.Namespace, host: Host) -> int:
     """Have guests run at this site."""
+    from kvmha.cli.site_points import parse_points
     from kvmha.site import switch
     from kvmha.site.link import link_to_home
     from kvmha.site.this_site import open_standby
 
     report = _start(args)
     standby = open_standby(host, report.step)
-    link = link_to_home(standby)
+    link, points = link_to_home(standby), parse_points(args, standby)
     with _operate(args, host, "site switch") as operation:
         if args.lost:
             from kvmha.site.lost import LostSwitch
 
-            plan = LostSwitch(standby, link, args.guests)
+            plan = LostSwitch(standby, link, args.guests, points)
             return operation.end(_switch_lost(args, operation, report, standby.name, link.other, plan))
-        guests = switch.check_switch(standby, link, args.guests)
-        move = functools.partial(switch.switch_guest, standby, link, wait_s=args.wait)
+        guests = switch.check_switch(standby, link, args.guests, points)
+        move = functools.partial(switch.switch_guest, standby, link, wait_s=args.wait, points=points)
         ways_on = functools.partial(switch.format_ways_on, home=link.other)
         return operation.end(_move_each(operation, report, guests, move, standby.name, ways_on))
 

@@ -117,6 +117,11 @@ class Replica(Record):
     turn: int = 0
     """The number of its last switch, and how far that is: see ``site_switch``."""
     stage: str = ""
+    point: str = ""
+    """The id of the earlier backup that this switch was told to start it from, and whether the disks have got that."""
+    is_at_point: bool = False
+    alerted_turn: int = 0
+    """People were told that this switch is not finished."""
     keep: str = ""
     """On its way back, the site whose data it was told to go on from."""
     is_twice: bool = False
@@ -153,6 +158,9 @@ class SiteState(Record):
 
     replicas: Mapping[str, Replica] = {}
     pull: Pull = Pull()
+    moved: Mapping[str, Replica] = {}
+    """The guests that stay here for good, without their disks: ``at`` is since when, and ``is_after_loss`` says that
+    their home has not removed them."""
 
 
 def list_disk_names(state: SiteState) -> set[str]:
@@ -168,7 +176,10 @@ def list_disks(replica: Replica) -> tuple[ReplicaDisk, ...]:
 def describe_pulled(state: SiteState) -> tuple[dict[str, tuple[str, ...]], float]:
     """Return by guest the ids of the backups that its replica needs, and when the last one has come."""
     replicas = [each for each in state.replicas.values() if each.backup or each.next_backup or each.state != REPLICA]
-    needed = {each.guest: tuple(filter(None, (each.backup, each.next_backup))) for each in replicas}
+    needed = {
+        each.guest: tuple(filter(None, (each.backup, each.next_backup, each.point if each.state != REPLICA else "")))
+        for each in replicas
+    }
     return needed, max((replica.pulled_at for replica in replicas), default=0.0)
 
 

@@ -9,12 +9,13 @@ import uuid as uuids
 
 from kvmha.policy.backup_plan import DAY_S
 from kvmha.policy.backup_records import is_past
+from kvmha.policy.site import REPLICA, TAKING
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
+    from collections.abc import Collection, Iterable, Mapping, Sequence
 
-    from kvmha.policy.site import Pull, Replica
+    from kvmha.policy.site import Pull, Replica, SiteState
     from kvmha.policy.stored_backups import Backup
 
 MOST_REPLICAS = 500
@@ -43,6 +44,19 @@ def list_guests(backups: Iterable[Backup]) -> dict[str, list[Backup]]:
         by_guest.setdefault(backup.guest, []).append(backup)
         names[format_uuid(backup)] = backup.guest
     return {guest: own for guest, own in by_guest.items() if not own[-1].uuid or names[format_uuid(own[-1])] == guest}
+
+
+def choose_rename(waiting: Mapping[str, str], taken: Collection[str]) -> tuple[str, str] | None:
+    """Return the old and the new name of the replica to rename next; of guests that swap names, one steps aside."""
+    for old, new in waiting.items():
+        if new not in taken:
+            return old, new
+    for old, new in waiting.items():
+        for _ in waiting:
+            new = waiting.get(new, "")
+            if new == old and (spare := f"{old[:90]}.renamed") not in taken:
+                return old, spare
+    return None
 
 
 def is_backward(replica: Replica, backups: Sequence[Backup], new: Backup) -> bool:
@@ -95,3 +109,15 @@ def note_failure(record: Replica | Pull, failure: str, now: float) -> dict[str, 
 def is_alert_due(record: Replica | Pull, now: float) -> bool:
     """Tell whether people are to hear of a failure now: it has lasted, and they have not."""
     return bool(record.failure and record.failed_at) and not record.is_alerted and now - record.failed_at >= LASTING_S
+
+
+def is_switch_stuck(replica: Replica, now: float) -> bool:
+    """Tell whether people are to hear now that a switch has begun long ago, and has not started its guest."""
+    return replica.state == TAKING and replica.alerted_turn != replica.turn and now - replica.switched_at >= LASTING_S
+
+
+def is_home_needed(state: SiteState) -> bool:
+    """Tell whether a failed pull is a fault: once all guests are here, their home may be gone for good."""
+    return any(each.state in (REPLICA, TAKING) for each in state.replicas.values()) or not (
+        state.replicas or state.moved
+    )

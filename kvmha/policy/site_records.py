@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
     R = TypeVar("R", bound=Record)
 
-REPLICA, PULL = "kvmha-replica-", "kvmha-pull"
+REPLICA, MOVED, PULL = "kvmha-replica-", "kvmha-moved-", "kvmha-pull"
 
 FORMAT = 1
 
@@ -24,13 +24,17 @@ def parse_state(values: Mapping[str, str]) -> SiteState:
     """Return what these records say. Raises ValueError with the name of one that cannot be read."""
     replicas = [parse_record(Replica, name, text) for name, text in values.items() if name.startswith(REPLICA)]
     pull = parse_record(Pull, PULL, values[PULL]) if PULL in values else Pull()
-    return SiteState(replicas={replica.guest: replica for replica in replicas}, pull=pull)
+    moved = [parse_record(Replica, name, text) for name, text in values.items() if name.startswith(MOVED)]
+    return SiteState(
+        replicas={each.guest: each for each in replicas}, pull=pull, moved={each.guest: each for each in moved}
+    )
 
 
 def format_state(state: SiteState) -> dict[str, str]:
     """Return the records by their names."""
     replicas = {REPLICA + guest: format_record(replica) for guest, replica in sorted(state.replicas.items())}
-    return {**replicas, PULL: format_record(state.pull)}
+    moved = {MOVED + guest: format_record(record) for guest, record in sorted(state.moved.items())}
+    return {**replicas, **moved, PULL: format_record(state.pull)}
 
 
 def parse_record(kind: type[R], name: str, text: str) -> R:

@@ -9,7 +9,7 @@ from kvmha.policy import backup_plan, backup_records, backup_upkeep, disk_marks,
 from kvmha.policy.fencing_proof import format_age
 from kvmha.policy.formats import format_bytes, format_count
 from kvmha.policy.protection import BAD, REDUCED, WELL, ProtectionPoint
-from kvmha.policy.site import REPLICA, RETURNING, TAKEN, Rehearsal, format_loss
+from kvmha.policy.site import REPLICA, RETURNING, TAKEN, TAKING, Rehearsal, format_loss
 from kvmha.record import Record
 
 TYPE_CHECKING = False
@@ -129,10 +129,13 @@ def judge_standby(settings: SiteSettings, state: SiteState, *, now: float) -> Si
     change_rate = sum(replica.change_rate for replica in kept_up)
     # Guests are pulled one after the other, so each may wait for the changes of all.
     load = change_rate / pull.line_rate if pull.line_rate else 0.0
-    records = {**{name: site.Replica(guest=name, uuid="") for name in settings.guests}, **state.replicas}
+    wanted = [name for name in settings.guests if name not in state.moved]
+    records = {**{name: site.Replica(guest=name, uuid="") for name in wanted}, **state.replicas}
     replicas = tuple(_judge_replica(records[name], pull, now, rehearse_s, load) for name in sorted(records))
-    problems = [] if replicas else ["no replica yet (run kvmha site pull)"]
-    is_failing = bool(pull.failure) and (not replicas or any(replica.is_kept_up for replica in replicas))
+    problems = [] if replicas or state.moved else ["no replica yet (run kvmha site pull)"]
+    problems += [f"{name}: {each.failure}" for name, each in sorted(state.moved.items()) if each.failure]
+    is_needed = any(each.is_kept_up or each.state == TAKING for each in replicas) or not (replicas or state.moved)
+    is_failing = bool(pull.failure) and is_needed
     if is_failing:
         problems.append(f"the pull fails: {pull.failure}")
     problems += filter(None, (site.format_slow_line(state),))
@@ -232,7 +235,8 @@ def _judge_replica(replica: Replica, pull: Pull, now: float, rehearse_s: float, 
         lost = " --lost" if replica.state != RETURNING and replica.is_after_loss else ""
         again = f"kvmha site {verb} {guest}{lost}"
         problem = f"its switch is not finished ({again} continues)"
-        return status.replace(said=said, is_switching=True, level=REDUCED, problems=(problem,))
+        status = status.replace(said=said, is_switching=True, level=REDUCED, problems=(problem,))
+        return _judge_failed_switch(status, replica, pull, now, load) if replica.state == TAKING else status
     age_s = site.age_s(replica, pull, now) if replica.backup else None
     status = status.replace(age_s=age_s, said="no replica yet" if age_s is None else f"{format_loss(age_s)} old")
     status = status.replace(
@@ -260,6 +264,19 @@ def _judge_replica(replica: Replica, pull: Pull, now: float, rehearse_s: float, 
     )
     problems = sorted(_find_problems(status, pull), key=lambda problem: problem[0] != BAD)
     return status.replace(level=problems[0][0] if problems else WELL, problems=tuple(text for _, text in problems))
+
+
+def _judge_failed_switch(status: ReplicaStatus, replica: Replica, pull: Pull, now: float, load: float) -> ReplicaStatus:
+    """Add the age of a replica whose switch has begun long ago: its guest may run on at home, and it is pulled."""
+    age_s, limit_s = site.age_s(replica, pull, now), overdue_after_s(replica, load)
+    if not replica.backup or not replica.switched_at or now - replica.switched_at < PULL_WAIT_S:
+        return status
+    status = status.replace(
+        age_s=age_s, limit_s=limit_s, failure=replica.failure, remarks=(f"{format_loss(age_s)} old",)
+    )
+    more = list(_find_problems(status, pull))
+    level = BAD if any(level == BAD for level, _text in more) else REDUCED
+    return status.replace(level=level, problems=(*status.problems, *(text for _level, text in more)))
 
 
 def _find_problems(status: ReplicaStatus, pull: Pull) -> Iterator[tuple[str, str]]:

@@ -36,14 +36,16 @@ def _list_own(standby: Standby, replicas: Iterable[Replica]) -> list[Replica]:
 
 def answer_watch(standby: Standby, request: Request) -> Reply:
     """Tell what this site has taken, and record which of that the home has too. Raises UserError, CommandError."""
-    replicas = standby.read_state().replicas.values()
-    own = _list_own(standby, replicas)
+    state = standby.read_state()
+    own = _list_own(standby, state.replicas.values())
+    # Their home was said to be gone for good, and has not removed them.
+    moved = [each for each in state.moved.values() if each.is_after_loss]
     named = {(taken.uuid, taken.turn) for taken in request.taken}
     for replica in own if request.lists_twice else ():
         # The home needs the answer also from a site that cannot write.
         with contextlib.suppress(UserError, CommandError, OSError):
             _record(standby, replica, is_twice=(replica.uuid, replica.turn) in named)
-    return Reply(taken=tuple(map(name_taken, own)), has_twice=any(replica.is_twice for replica in own))
+    return Reply(taken=tuple(map(name_taken, (*own, *moved))), has_twice=any(replica.is_twice for replica in own))
 
 
 def _record(standby: Standby, seen: Replica, **changes: object) -> None:

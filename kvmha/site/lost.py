@@ -18,6 +18,7 @@ from kvmha.policy.site_switch import GIVEN_UP, RELEASED, STARTED
 from kvmha.record import Record
 from kvmha.repositories.stored_guest import read_priority, sort_for_arrival
 from kvmha.site import arrival, busy_replicas, pull, replica_checks, switch
+from kvmha.site.earlier_point import EarlierPoints
 from kvmha.site.link import refuse_alive
 
 TYPE_CHECKING = False
@@ -48,22 +49,31 @@ class Quote(Record):
 class LostSwitch:
     """One switch, before and after a person has confirmed it. Methods raise UserError, CommandError."""
 
-    def __init__(self, standby: Standby, link: Link, names: Sequence[str]) -> None:
+    def __init__(self, standby: Standby, link: Link, names: Sequence[str], points: EarlierPoints | None = None) -> None:
         """Choose these guests, or without names all, if the home is silent."""
-        self._standby, self._link = standby, link
+        self._standby, self._link, self._points = standby, link, points or EarlierPoints(standby)
         self._stored: dict[str, StoredGuest] = {}
         self._errors: dict[str, str] = {}
         self._guests = []
         replicas = switch.choose_replicas(standby, names)
         self.refuse_alive()
         for replica in replicas:
-            if not names and switch.is_done(replica):
+            if not names and switch.is_done(replica) and not self._points.is_given:
                 standby.report(f"{replica.guest}: has been switched already")
-            elif not names and replica.state == REPLICA and (replica.removed_at or replica.was_stopped):
+            elif not names and replica.state == REPLICA and self._is_left_out(replica):
                 why = "removed" if replica.removed_at else "stopped"
                 standby.report(f"{replica.guest}: left out: it was {why} at {link.other} (by its name it is started)")
             else:
                 self._guests.append(replica.guest)
+
+    def _is_left_out(self, replica: Replica) -> bool:
+        """Tell whether a guest was removed or stopped; for an earlier point, whether it was then."""
+        if self._points.is_given and (replica.removed_at or replica.was_stopped):
+            with contextlib.suppress(UserError, CommandError):
+                then = self._points.find_witness(replica)
+                names = {replica.guest, self._points.choose(replica).made_as}
+                return bool(names & set(then.stopped)) or not names & set(then.guests or names)
+        return bool(replica.removed_at or replica.was_stopped)
 
     def refuse_alive(self) -> None:
         """Refuse unless the home is silent."""
@@ -75,7 +85,7 @@ class LostSwitch:
         standby = self._standby
         with busy_replicas.seize(standby, self._guests):
             waiting = [guest for guest in self._guests if switch.is_at_home(standby, standby.find(guest))]
-            has_repository = bool(waiting) and self._has_repository()
+            has_repository = bool(waiting) and not self._points.is_given and self._has_repository()
             deadline = standby.host.now() + LAST_PULLS_S
             for guest in waiting if has_repository else ():
                 if standby.host.now() >= deadline:
@@ -121,6 +131,8 @@ class LostSwitch:
         for guest in sort_for_arrival(dict(by_priority)):
             replica = state.replicas[guest]
             is_behind = self._is_new(replica) or (replica.is_after_loss and not replica.stage)
+            if earlier := self._points.find(replica):
+                replica, is_behind = replica.replace(at=earlier.at), True
             quotes.append(Quote(guest=guest, loss_s=max(age_s(replica, state.pull, now), 1.0) if is_behind else 0.0))
         return [*quotes, *(Quote(guest=guest, error=error) for guest, error in errors.items())]
 
@@ -130,6 +142,9 @@ class LostSwitch:
 
     def _check(self, replica: Replica) -> None:
         standby = self._standby
+        if earlier := self._points.check(replica):
+            self._stored[replica.guest] = earlier
+            return
         stored = switch.read_whole(standby, replica.replace(backup=replica.next_backup or replica.backup))
         for note in standby.check_start(replica, stored):
             standby.report(f"{replica.guest}: {note.removeprefix(f'{replica.guest}: ')}")
@@ -153,7 +168,7 @@ class LostSwitch:
         return [*results, *failed]
 
     def _start_guest(self, replica: Replica) -> Replica:
-        standby, guest = self._standby, replica.guest
+        standby, guest, replica = self._standby, replica.guest, self._points.record(replica)
         if self._is_new(replica):
             now = standby.host.wall_clock()
             replica = standby.update(
@@ -163,6 +178,7 @@ class LostSwitch:
             arrival.log(guest, f"{guest}: taken by {standby.name}, as {self._link.other} is said to be lost")
         elif replica.state != TAKEN:
             replica = standby.update(guest, state=TAKEN, stage=STARTED if replica.state == TAKING else replica.stage)
+        replica = self._points.go_back(replica)
         standby.report(f"{guest}: starting at {standby.name}")
         standby.start(replica, self._stored[guest])
         return standby.update(guest, stage=STARTED)

@@ -5,50 +5,58 @@ from __future__ import annotations
 from kvmha import alert
 from kvmha.backup import machine_backup
 from kvmha.backup.maintenance import Maintenance
-from kvmha.host import CommandError
 from kvmha.nodes.lock import HeldError
 from kvmha.policy import site_pull
 from kvmha.policy.backup_plan import ClusterBackups
 from kvmha.policy.backup_upkeep import RETRY_S
-from kvmha.policy.site import TAKEN, describe_pulled
+from kvmha.policy.site import REPLICA, describe_pulled
+from kvmha.policy.site_switch import GIVEN_UP
 from kvmha.site.pull_disks import FAILURES
-from kvmha.site.pull_round import FAILED, NOT_BACKED_UP, UPDATED, PullOutcome
+from kvmha.site.pull_round import FAILED, NOT_BACKED_UP, UPDATED, PullOutcome, update_moved
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
     from kvmha.operations.frame import Operation
+    from kvmha.policy.site import Replica, SiteState
     from kvmha.site.standby import Standby
     from kvmha.tools.restic import Restic
 
 
 def back_up_guests(standby: Standby, operation: Operation) -> Iterator[PullOutcome]:
-    """Back up the guests that run here after a switch, and are due. Raises UserError, CommandError."""
-    for guest, replica in standby.read_state().replicas.items():
-        if replica.state != TAKEN or not standby.backup.of_guest(guest).every_s:
+    """Back up the guests that have come here by a switch, and are due. Raises UserError, CommandError."""
+    for guest in _list_guests(standby.read_state()):
+        if not standby.backup.of_guest(guest).every_s:
             continue
-        failure = ""
+        failure, record = "", None
         try:
             with standby.hold(guest):
-                if standby.find(guest).state != TAKEN or not _is_due(standby, guest):
+                record = _list_guests(standby.read_state()).get(guest)
+                if record is None or not _is_due(standby, record):
                     continue
                 message = f"backed up as {standby.back_up(guest).id}" if operation.proceed() else "would be backed up"
         except HeldError:
             continue
         except FAILURES as error:
             message = failure = NOT_BACKED_UP + str(error).removeprefix(f"{guest}: ")
-        if operation.proceed():
-            standby.update(guest, **site_pull.note_failure(replica, failure, standby.host.wall_clock()))
+        if operation.proceed() and record is not None:
+            fields = site_pull.note_failure(record, failure, standby.host.wall_clock())
+            if guest in standby.read_state().replicas:
+                standby.update(guest, **fields)
+            else:
+                update_moved(standby, guest, **fields)
         yield PullOutcome(guest=guest, result=FAILED if failure else UPDATED, message=message)
 
 
-def _is_due(standby: Standby, guest: str) -> bool:
-    try:
-        standby.wait_for_start(guest)
-    except CommandError:
-        return False
-    return machine_backup.is_due(standby.host, standby.backup, guest)
+def _list_guests(state: SiteState) -> dict[str, Replica]:
+    """Return the records of all that may run here: also after a way back that has failed, and for good."""
+    here = {name: each for name, each in state.replicas.items() if each.state != REPLICA and each.stage not in GIVEN_UP}
+    return {**state.moved, **here}
+
+
+def _is_due(standby: Standby, record: Replica) -> bool:
+    return standby.is_active(record) and machine_backup.is_due(standby.host, standby.backup, record.guest)
 
 
 def maintain_repository(standby: Standby, operation: Operation) -> Iterator[PullOutcome]:
@@ -64,7 +72,7 @@ def maintain_repository(standby: Standby, operation: Operation) -> Iterator[Pull
 
 
 class _MachineMaintenance(Maintenance):
-    """The maintenance with the records of a single machine, whose only guests are those of its replicas."""
+    """The maintenance with the records of a single machine, whose only guests are those that have come by a switch."""
 
     def __init__(self, standby: Standby) -> None:
         super().__init__(standby.host)
@@ -74,7 +82,7 @@ class _MachineMaintenance(Maintenance):
         state, now = self._standby.read_state(), self.host.wall_clock()
         kept, pulled_at = describe_pulled(state)
         # Nothing records the backups of the guests that run here; a copy that finds nothing new costs little.
-        has_guests = any(replica.state == TAKEN for replica in state.replicas.values())
+        has_guests, kept = bool(_list_guests(state)), {**dict.fromkeys(state.moved, ()), **kept}
         stored_at = max(pulled_at, now - now % RETRY_S) if has_guests else pulled_at
         return ClusterBackups(settings=self._standby.backup, upkeep=state.pull.upkeep, pulled=kept, pulled_at=stored_at)
 

@@ -13,11 +13,11 @@ from kvmha.nodes.lock import HeldError
 from kvmha.policy import site_pull
 from kvmha.policy.formats import format_bytes
 from kvmha.policy.pulled_backups import NAME
-from kvmha.policy.site import REPLICA, Replica
+from kvmha.policy.site import REPLICA, TAKING, Replica
 from kvmha.record import Record
 from kvmha.repositories import catalog, differences
 from kvmha.repositories.repository import refuse_missing_programs
-from kvmha.site import pull, pull_disks, replica_checks, replica_files
+from kvmha.site import pull, replica_checks, replica_files
 from kvmha.site.pull_disks import FAILURES
 from kvmha.tools.restic import RepositoryMissingError
 
@@ -181,13 +181,15 @@ class PullRound:
         names = {site_pull.format_uuid(own[-1]): guest for guest, own in self._puller.guests.items() if own[-1].uuid}
         replicas, renamed = dict(self._standby.read_state().replicas), dict[str, str]()
         waiting = {old: names[each.uuid] for old, each in replicas.items() if names.get(each.uuid, old) != old}
-        while old := next((old for old, new in waiting.items() if new not in replicas), ""):
-            new = waiting.pop(old)
+        while step := site_pull.choose_rename(waiting, replicas):
+            old, new = step
+            wanted = waiting.pop(old)
             try:
                 if replicas[old].state == REPLICA:
                     self._puller.refuse_name(old, new)
                     rename(old, new)
                     replicas[new], renamed[old] = replicas.pop(old), new
+                    waiting.update({new: wanted} if new != wanted else {})
             except FAILURES as error:
                 self._standby.report(f"{old}: not renamed to {new}: {error}")
         return renamed
@@ -217,11 +219,24 @@ class PullRound:
         """Return first the replicas, the oldest first: a first pull may take days."""
         wanted = self._standby.settings.guests
         new = wanted or [guest for guest in self._puller.guests if not self._is_removed(guest)]
+        new = [guest for guest in new if not self._has_moved(state, guest)]
         replicas = sorted(state.replicas.values(), key=lambda replica: (not replica.backup, replica.at, replica.guest))
         others = sorted(set(new) - state.replicas.keys())
         room = max(site_pull.MOST_REPLICAS - len(replicas), 0)
         # One more is refused by name.
         return [*(replica.guest for replica in replicas), *others[: room + 1]]
+
+    def _has_moved(self, state: SiteState, guest: str) -> bool:
+        """Tell whether a guest stays at this site for good, and its old home has not backed it up since."""
+        last = self._puller.guests.get(guest, [])[-1:]
+        return any(
+            site_pull.format_uuid(last[0]) == each.uuid and last[0].at <= each.at if last else each.guest == guest
+            for each in state.moved.values()
+        )
+
+    def _is_pulled(self, replica: Replica) -> bool:
+        """Tell whether a guest may run at its home: it does after a switch whose shutdown has failed."""
+        return replica.state == REPLICA or (replica.state == TAKING and not self._standby.is_guest(replica))
 
     def _list_refused(self, state: SiteState) -> Iterator[PullOutcome]:
         """Yield what is wrong with backups of which no guest's outcome tells."""
@@ -247,14 +262,16 @@ class PullRound:
         """Hold and check a replica; ``work`` gets its record, and whether that is new."""
         standby, puller = self._standby, self._puller
         replica = standby.read_state().replicas.get(guest)
-        if replica is not None and replica.state != REPLICA:
+        if replica is None and self._has_moved(standby.read_state(), guest):
+            return PullOutcome(guest=guest, result=LEFT, message=f"left alone: it is a guest of {standby.name}")
+        if replica is not None and not self._is_pulled(replica):
             return PullOutcome(guest=guest, result=LEFT, message=f"left alone: it is at {standby.name}, or on its way")
         try:
             with standby.hold(guest):
                 if self._host.now() - puller.refreshed_at > STALE_S:
                     puller.refresh()
                 known = standby.read_state().replicas.get(guest)
-                if known is not None and known.state != REPLICA:
+                if known is not None and not self._is_pulled(known):
                     return PullOutcome(guest=guest, result=LEFT, message="left alone: a switch has begun")
                 if standby.settings.guests and guest not in standby.settings.guests:
                     raise UserError(f"site.guests does not name it (add it, or run kvmha site forget {guest})")
@@ -263,11 +280,12 @@ class PullRound:
             reason, is_held = str(error).removeprefix(f"{guest}: "), isinstance(error, HeldError)
             if not is_held:
                 on_failure(guest, reason)
-            return PullOutcome(guest=guest, result=LEFT if is_held and self._is_due else FAILED, message=reason)
+            is_left = is_held and (self._is_due or (replica is not None and replica.state == TAKING))
+            return PullOutcome(guest=guest, result=LEFT if is_left else FAILED, message=reason)
 
     def _note_failure(self, guest: str, reason: str) -> None:
         replica = self._standby.read_state().replicas.get(guest)
-        if replica is not None and replica.state == REPLICA:
+        if replica is not None and replica.state in (REPLICA, TAKING):
             self._update(replica, **site_pull.note_failure(replica, reason, self._host.wall_clock()))
 
     def _update(self, replica: Replica, **changes: object) -> None:
@@ -354,36 +372,34 @@ def send_alerts(standby: Standby) -> None:
     host, state, home = standby.host, standby.read_state(), standby.settings.of or ""
     now, replicas = host.wall_clock(), state.replicas.values()
     # Once all guests are here, their home may be gone for good.
-    is_needed = not replicas or any(replica.state == REPLICA for replica in replicas)
+    is_needed = site_pull.is_home_needed(state)
     if is_needed and site_pull.is_alert_due(state.pull, now):
         alert.tell(host, "site-pull-failed", home, f"{standby.name}: gets no backups of {home}: {state.pull.failure}")
         standby.change_state(lambda each: each.replace(pull=each.pull.replace(is_alerted=True)))
     for replica in (replica for replica in replicas if site_pull.is_alert_due(replica, now)):
-        if replica.state != REPLICA and not replica.failure.startswith(NOT_BACKED_UP):
+        is_backup = replica.failure.startswith(NOT_BACKED_UP)
+        if replica.state not in (REPLICA, TAKING) and not is_backup:
             continue
-        kind = "site-pull-failed" if replica.state == REPLICA else "backup-failed"
+        kind = "backup-failed" if is_backup else "site-pull-failed"
         alert.tell(host, kind, replica.guest, f"{replica.guest}: at {standby.name}: {replica.failure}")
         standby.update(replica.guest, is_alerted=True)
+    for moved in (each for each in state.moved.values() if site_pull.is_alert_due(each, now)):
+        alert.tell(host, "backup-failed", moved.guest, f"{moved.guest}: at {standby.name}: {moved.failure}")
+        update_moved(standby, moved.guest, is_alerted=True)
+    for replica in (replica for replica in replicas if site_pull.is_switch_stuck(replica, now)):
+        # A switch that still runs holds it.
+        with contextlib.suppress(HeldError), standby.hold(replica.guest):
+            guest = replica.guest
+            ways = f"at {standby.name}, run kvmha site switch {guest} to continue, or kvmha site back {guest} to revert"
+            alert.tell(host, "site-switch-unfinished", guest, f"{guest}: its switch is not finished ({ways})")
+            standby.update(guest, alerted_turn=replica.turn)
 
 
-def check_forget(standby: Standby, guest: str) -> Replica:
-    """Return a replica if it may be deleted. Raises UserError, CommandError."""
-    replica = standby.find(guest)
-    if replica.state != REPLICA or (replica.disks and standby.is_guest(replica)):
-        raise UserError(f"{guest}: is a guest of {standby.name} (kvmha site back {guest} makes it a replica again)")
-    return replica
+def update_moved(standby: Standby, guest: str, **changes: object) -> None:
+    """Change the record of a guest that stays at this site for good. Raises UserError, CommandError."""
 
+    def change(state: SiteState) -> SiteState:
+        moved = {name: each.replace(**changes) if name == guest else each for name, each in state.moved.items()}
+        return state.replace(moved=moved)
 
-def forget_replica(standby: Standby, guest: str) -> None:
-    """Delete the disks and the record of a replica that the caller holds; its backups stay.
-
-    Raises UserError, CommandError.
-    """
-    replica = check_forget(standby, guest)
-    unused = (*replica.old_disks, *replica.disks.values())
-    replica = standby.update(guest, backup="", at=0.0, next_backup="", disks={}, old_disks=unused)
-    if pull_disks.give_up(standby, replica).old_disks:
-        raise CommandError((f"{guest}:",), "not all of its disks are deleted")
-    standby.forget(guest)
-    replica_files.synchronize(standby)
-    pull.log(guest, "its replica is deleted by kvmha site forget")
+    standby.change_state(change)

@@ -6,7 +6,7 @@ from kvmha.description import site_yaml
 from kvmha.errors import UserError
 from kvmha.site import double_run, link, pull_maintenance, pull_round
 from kvmha.site.pull_disks import FAILURES
-from kvmha.site.pull_round import FAILED, PullOutcome, PullRound
+from kvmha.site.pull_round import FAILED, LEFT, PullOutcome, PullRound
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -32,7 +32,9 @@ def run_due_work(standby: Standby, operation: Operation) -> Iterator[PullOutcome
     try:
         yield from PullRound(standby, is_due=True).run(operation)
     except FAILURES as error:
-        yield PullOutcome(guest=standby.settings.of or "", result=FAILED, message=f"not pulled: {error}")
+        state = standby.read_state()
+        result = FAILED if state.replicas or not state.moved else LEFT
+        yield PullOutcome(guest=standby.settings.of or "", result=result, message=f"not pulled: {error}")
     if operation.proceed(by_transaction=True):
         link.record_clock(standby)
         double_run.look_at_home(standby)

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 FOLDER = "/var/lib/kvmha/site"
 
 METHOD = (
-    "Copies of the guests were started together from the replicas' disks, with their own MAC and IP addresses, in a "
+    "Copies of the guests were started together from {}, with their own MAC and IP addresses, in a "
     "network without an uplink. What they wrote was thrown away. Times count from the start of the first copy. The "
     "hook, this site's networks, and services that need a machine outside of the rehearsal were not tested."
 )
@@ -33,8 +33,9 @@ def name_report(at: float) -> str:
     return f"{FOLDER}/rehearsal-{time.strftime('%Y%m%d-%H%M%S', time.gmtime(at))}.html"
 
 
-def render_html(standby: Standby, guests: Sequence[RehearsedGuest], at: float) -> str:
-    """Return the page of a rehearsal that began at that time."""
+def render_html(standby: Standby, guests: Sequence[RehearsedGuest], at: float, *, is_earlier: bool = False) -> str:
+    """Return the page of a rehearsal that began at that time, of the replicas or of earlier backups."""
+    method = METHOD.format("earlier backups" if is_earlier else "the replicas' disks")
     results = [(guest, guest.result) for guest in guests if guest.result is not None]
     passed = [result for _guest, result in results if result.has_passed]
     verdict, badge = ("passed", "good") if len(passed) == len(results) else ("failed", "bad")
@@ -46,7 +47,10 @@ def render_html(standby: Standby, guests: Sequence[RehearsedGuest], at: float) -
         (f"{len(passed)} of {len(results)}", "guests started"),
         (str(sum(bool(result.service) for result in passed)), "services answered"),
         (f"{max(result.seconds for result in passed):.0f} s" if passed else "-", "until the last one was up"),
-        (format_loss(max(guest.age_s for guest in guests)), "age of the oldest replica"),
+        (
+            format_loss(max(guest.age_s for guest in guests)),
+            f"age of the oldest {'backup' if is_earlier else 'replica'}",
+        ),
     ]
     rows = [
         (guest.guest, _describe(result), guest.backup, format_loss(guest.age_s),
@@ -63,7 +67,7 @@ def render_html(standby: Standby, guests: Sequence[RehearsedGuest], at: float) -
 <h1>{escape(title)} <span class="badge {badge}">{verdict}</span></h1>
 {html_page.make_tiles(tiles)}{remarks}
 <h2>Guests, in the order of their start</h2>{make_table(("guest", "result", "backup", "age", "after"), rows, 2)}
-{f"<h2>What is different at this site</h2>{notes}" if notes else ""}<h2>Method</h2>{make_paragraph(METHOD)}"""
+{f"<h2>What is different at this site</h2>{notes}" if notes else ""}<h2>Method</h2>{make_paragraph(method)}"""
     return html_page.make_page(title, body)
 
 

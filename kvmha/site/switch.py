@@ -17,6 +17,7 @@ from kvmha.policy.site_messages import BACK_UP, CHECK_LEAVE, GUESTS, LEAVE
 from kvmha.policy.site_switch import GIVEN_UP, SERVED, STARTED, is_same_time, name_taken
 from kvmha.repositories.stored_guest import read_priority, sort_for_arrival
 from kvmha.site import arrival, double_run, pull
+from kvmha.site.earlier_point import EarlierPoints
 from kvmha.site.link import SiteError
 
 TYPE_CHECKING = False
@@ -89,12 +90,12 @@ def _check_leave(link: Link, replica: Replica) -> HomeGuest:
     raise SiteError(f"{replica.guest}: {link.other} says nothing of it")
 
 
-def check_switch(standby: Standby, link: Link, names: Sequence[str]) -> list[str]:
+def check_switch(standby: Standby, link: Link, names: Sequence[str], points: EarlierPoints | None = None) -> list[str]:
     """Return the guests to switch, in their order; without names all, the unimportant ones first.
 
     Reports what would be left behind. Raises UserError with all that is against any of them.
     """
-    say, replicas = standby.report, choose_replicas(standby, names)
+    say, replicas, points = standby.report, choose_replicas(standby, names), points or EarlierPoints(standby)
     waiting = {replica.guest for replica in replicas if is_at_home(standby, replica)}
     guests = open_home(standby, link) if waiting else ()
     errors, chosen = list(filter(None, [arrival.find_hook_error(standby.host, standby.settings)])), {}
@@ -102,15 +103,17 @@ def check_switch(standby: Standby, link: Link, names: Sequence[str]) -> list[str
         say(f"{name}: stays at {link.other}: it has no replica")
     for replica in replicas:
         name = replica.guest
-        if not names and (reason := _why_left_out(link, guests, replica)):
+        is_set_back = points.is_given and is_done(replica)
+        if not names and not is_set_back and (reason := _why_left_out(link, guests, replica)):
             say(f"{name}: {reason}")
             continue
         try:
             _refuse_given_up(replica)
-            stored = read_whole(standby, replica)
+            earlier = points.check(replica)
+            stored = earlier or read_whole(standby, replica)
             if name in waiting:
                 _check_at_home(link, guests, replica)
-            for note in standby.check_start(replica, stored):
+            for note in () if earlier else standby.check_start(replica, stored):
                 say(f"{name}: {note.removeprefix(f'{name}: ')}")
             chosen[name] = stored
         except UserError as error:
@@ -138,16 +141,21 @@ def hold(standby: Standby, guest: str) -> contextlib.AbstractContextManager[None
     return standby.hold(guest, CONTROL, wait_s=HOLD_WAIT_S)
 
 
-def switch_guest(standby: Standby, link: Link, guest: str, *, wait_s: float) -> Arrival:
+def switch_guest(
+    standby: Standby, link: Link, guest: str, *, wait_s: float, points: EarlierPoints | None = None
+) -> Arrival:
     """Move a guest to this site, or complete that. Raises UserError, CommandError."""
     with hold(standby, guest):
         replica, stopped_at = standby.find(guest), None
         _refuse_given_up(replica)
+        points = points or EarlierPoints(standby)
+        replica = points.record(replica)
         if is_at_home(standby, replica):
             replica, stopped_at = _fetch(standby, link, replica)
         with tell_ways_on(guest, link.other):
             if replica.state == RETURNING:
                 replica = standby.update(guest, state=TAKEN)
+            replica = points.go_back(replica)
             stored = read_whole(standby, replica)
             standby.start(replica, stored)
             standby.update(guest, state=TAKEN, stage=STARTED)
@@ -168,7 +176,8 @@ def _fetch(standby: Standby, link: Link, replica: Replica) -> tuple[Replica, flo
         say(f"{name}: bringing its replica up to date while it runs at {link.other}")
         replica = _pull(standby, replica, link.request(BACK_UP, taken=(name_taken(replica),)).at)
         # Its definition may have changed since the last pull.
-        standby.check_start(replica, read_whole(standby, replica))
+        if not replica.point:
+            standby.check_start(replica, read_whole(standby, replica))
     if replica.state == REPLICA or site_switch.is_over(guest.absence, replica.turn):
         turn = site_switch.choose_turn(standby.host.wall_clock(), replica.turn, guest.absence.turn)
         replica = standby.update(
@@ -216,12 +225,3 @@ def record_served(standby: Standby, result: Arrival) -> None:
     """Record a switch as complete, if nothing has failed."""
     if not result.error and not result.hook_error:
         standby.update(result.guest, stage=SERVED)
-
-
-def refuse_still_at_home(link: Link, replica: Replica) -> None:
-    """Raise UserError unless the home says that it has removed a guest: only the record keeps it stopped there."""
-    reply, _clock = link.open(GUESTS)
-    if any(site_switch.is_meant(name_taken(replica), each.guest, each.uuid) for each in reply.guests):
-        name = replica.guest
-        ways = f"kvmha site back {name} returns it; to keep it here, first run kvmha guest remove {name} there"
-        raise UserError(f"{name}: {link.other} still has it ({ways})")

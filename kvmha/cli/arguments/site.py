@@ -61,9 +61,23 @@ def _add_pull(verbs: Any) -> None:
         "disks as an ordinary guest. Exit code 0: deleted; 1: not all of it; 2: refused.",
     )
     forget.add_argument("guest", metavar="GUEST", help="the guest's name")
-    forget.add_argument("--confirm", metavar="GUEST", help="the guest's name again, which is else asked")
+    forget.add_argument(
+        "--lost", action="store_true",
+        help="the home is gone for good: keep a guest that was switched; refused while one of its hosts answers",
+    )  # fmt: skip
+    forget.add_argument(
+        "--confirm", metavar="NAME", help="the guest's name again, or with --lost the home's, which is else asked"
+    )
     add_change_options(forget)
     forget.set_defaults(handler=run_late("site_pull.forget_guest"))
+
+
+def _add_point(parser: Any) -> None:
+    choice = parser.add_mutually_exclusive_group()
+    choice.add_argument(
+        "--at", metavar="TIME", help="start from the last backup up to this time, such as '2026-12-24 13:30'"
+    )
+    choice.add_argument("--id", metavar="ID", help="start one guest from this backup (see kvmha backup list GUEST)")
 
 
 def _add_rehearse(verbs: Any) -> None:
@@ -75,6 +89,7 @@ def _add_rehearse(verbs: Any) -> None:
         "/var/lib/kvmha/site. Exit code 0: all started; 1: one did not, or the rehearsal was ended early.",
     )
     parser.add_argument("guests", metavar="GUEST", nargs="*", help="default: all replicas")
+    _add_point(parser)
     parser.add_argument("--report", metavar="FILE", help="also write the report to this file, as HTML")
     add_change_options(parser)
     parser.set_defaults(handler=run_late("site_rehearse.run"))
@@ -94,6 +109,7 @@ def _add_switch(verbs: Any) -> None:
         help="the home is lost: start all at once from their replicas, and lose what came later; refused while one of "
         "its hosts answers",
     )  # fmt: skip
+    _add_point(switch)
     switch.set_defaults(handler=run_late("site_switch.switch_guests"))
     back = verbs.add_parser(
         "back",
