@@ -1,7 +1,7 @@
 """One run of kvmha cluster watch on this node.
 
-handlers/has-work writes what it sees of the configuration, standbys, carriers, devices, shares, images, paused guests and
-DRBD peers to SEEN, and no Python is started while that is the same as DONE. A run that is unfinished, fails or is
+handlers/has-work writes what it sees of the configuration, standbys, carriers, devices, shares, images, paused guests
+and DRBD peers to SEEN, and no Python is started while that is the same as DONE. A run that is unfinished, fails or is
 killed leaves none.
 """
 
