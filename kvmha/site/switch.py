@@ -16,7 +16,7 @@ from kvmha.policy.site import REPLICA, RETURNING, TAKEN, TAKING
 from kvmha.policy.site_messages import BACK_UP, CHECK_LEAVE, GUESTS, LEAVE
 from kvmha.policy.site_switch import GIVEN_UP, SERVED, STARTED, is_same_time, name_taken
 from kvmha.repositories.stored_guest import read_priority, sort_for_arrival
-from kvmha.site import arrival, double_run, pull
+from kvmha.site import arrival, double_run, pull, replica_checks
 from kvmha.site.earlier_point import EarlierPoints
 from kvmha.site.link import SiteError
 
@@ -178,6 +178,7 @@ def _fetch(standby: Standby, link: Link, replica: Replica) -> tuple[Replica, flo
         # Its definition may have changed since the last pull.
         if not replica.point:
             standby.check_start(replica, read_whole(standby, replica))
+    replica = replica_checks.verify(standby, replica)
     if replica.state == REPLICA or site_switch.is_over(guest.absence, replica.turn):
         turn = site_switch.choose_turn(standby.host.wall_clock(), replica.turn, guest.absence.turn)
         replica = standby.update(

@@ -29,7 +29,7 @@ from kvmha.policy.site_switch import (
 from kvmha.repositories import catalog, differences
 from kvmha.repositories.repository import open_repository
 from kvmha.repositories.stored_guest import read_priority
-from kvmha.site import double_run, pull, switch
+from kvmha.site import double_run, pull, replica_files, switch
 from kvmha.site.home import format_aside
 from kvmha.site.link import SiteError
 
@@ -255,6 +255,8 @@ def _withdraw(standby: Standby, link: Link, replica: Replica) -> None:
         guest, state=REPLICA, stage="", is_after_loss=False, switched_at=0.0, at=at, was_stopped=False, keep="",
         is_twice=False, copied_at=0.0,
     )  # fmt: skip
+    for name, error in replica_files.synchronize(standby).items():
+        standby.report(f"{name}: {error}")
 
 
 def set_aside(standby: Standby, backup: Backup) -> None:
