@@ -10,6 +10,7 @@ from kvmha.errors import UserError
 from kvmha.gather.guest_processes import libvirt_uri
 from kvmha.host import CommandError
 from kvmha.policy.guest import GuestIdentity
+from kvmha.policy.vlan_bridges import find_needed
 from kvmha.record import Record
 from kvmha.storage.image_files import read_named_files
 from kvmha.tools import guest_definitions, libvirt
@@ -109,7 +110,7 @@ def _find_missing(host: Host, there: libvirt.Libvirt, params: Mapping[str, str],
         if (folder is None or os.path.basename(file) not in folder.names) and not _is_special(host, file):
             yield file
     links = there.links() if needs.links else None
-    yield from (f"bridge {name}" for name in needs.links if links is not None and name not in links)
+    yield from (f"bridge {name}" for name in needs.links if links is not None and find_needed(name, links) not in links)
     if needs.needs_libvirt:
         yield from there.find_missing(needs, starts_resources=is_true(params.get("start_resources", "false")))
     if machine := there.missing_machine_type(xml):

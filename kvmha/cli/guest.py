@@ -11,13 +11,12 @@ import time
 from kvmha.admission import safety
 from kvmha.changes.guest_store import query_cluster
 from kvmha.cli.output import print_table
-from kvmha.errors import no_such
-from kvmha.guests import console, overview, undo
+from kvmha.guests import console, details, load, overview, undo
 from kvmha.operations import claims, unfinished
 from kvmha.policy import run_state
 from kvmha.policy.unfinished_work import describe
 from kvmha.record import plain
-from kvmha.tools.domain import differences
+from kvmha.tools.domain import boot_order, differences, next_start
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -25,12 +24,15 @@ if TYPE_CHECKING:
 
     from kvmha.guests.overview import GuestOverview
     from kvmha.host import Host
+    from kvmha.policy.guest_load import GuestLoad
 
 
 def list_guests(args: argparse.Namespace, host: Host) -> int:
     guests = overview.list_guests(host, query_cluster(host), safety.query_status(host))
+    loads = {name: sample for name, _node, sample in next(load.watch_all(host, load.SHORT_S))} if args.load else {}
     if args.json:
-        print(json.dumps({"guests": plain(guests)}))
+        listed = [{**plain(guest), **({"load": plain(loads.get(guest.name))} if args.load else {})} for guest in guests]
+        print(json.dumps({"guests": listed}))
         return 0
     for work in unfinished.list_left(unfinished.read_notes(host), claims.read_own(host)):
         print(describe(work), file=sys.stderr)
@@ -43,11 +45,12 @@ def list_guests(args: argparse.Namespace, host: Host) -> int:
             _format_state(guest),
             _format_number(guest.memory_mib, " MiB"),
             _format_number(guest.vcpus),
+            *[_format_percent(loads.get(guest.name))] * args.load,
             guest.definition,
         )
         for guest in guests
     ]
-    print_table(("guest", "state", "memory", "vcpu", "definition"), rows)
+    print_table(("guest", "state", "memory", "vcpu", *["load"] * args.load, "definition"), rows)
     _print_waiting(guests)
     return 0
 
@@ -62,6 +65,10 @@ def _format_number(number: int | None, unit: str = "") -> str:
     return "-" if number is None else f"{number}{unit}"
 
 
+def _format_percent(sample: GuestLoad | None) -> str:
+    return "-" if sample is None or sample.cpu_percent is None else f"{sample.cpu_percent:.0f} %"
+
+
 def _print_waiting(guests: tuple[GuestOverview, ...]) -> None:
     for guest in guests:
         if guest.remark:
@@ -72,14 +79,14 @@ def _print_waiting(guests: tuple[GuestOverview, ...]) -> None:
 
 def show_guest(args: argparse.Namespace, host: Host) -> int:
     live = query_cluster(host)
-    listed = overview.list_guests(host, live, safety.query_status(host), only=args.guest)
-    guests = {guest.name: guest for guest in listed}
-    if args.guest not in guests:
-        raise no_such("guest", args.guest, sorted(guests))
-    guest = guests[args.guest]
+    guest = overview.query_guest(host, live, safety.query_status(host), args.guest)
     xml = overview.read_definition(host, live, guest)
     if args.json:
-        print(json.dumps({**plain(guest), "xml": xml, "consoles": console.list_consoles(xml)}))
+        parts = {
+            **plain(details.query_details(host, live, guest, xml)),
+            "fields": details.read_fields(host, live, guest.name),
+        }
+        print(json.dumps({**plain(guest), **parts, "xml": xml, "consoles": console.list_consoles(xml)}))
     elif args.xml:
         print(xml, end="" if xml.endswith("\n") else "\n")
     else:
@@ -90,6 +97,8 @@ def show_guest(args: argparse.Namespace, host: Host) -> int:
         else:
             print(f"definition: {guest.definition}")
         _print_waiting((guest,))
+        if not guest.node and (drive := boot_order.read_boot_once(xml)):
+            print(f"{guest.name}: {next_start.BOOT_ONCE.format(drive)}")
         print(xml.rstrip("\n"))
     return 0
 

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from kvmha.changes.addition import Addition
     from kvmha.host import Host
 
-FAILED = 1
+FAILED, REFUSED = 1, 2
 
 ENDINGS = {
     running_guest.SHUTDOWN: "shut down",
@@ -71,7 +71,30 @@ def _format_addition(addition: Addition, *, is_dry_run: bool) -> str:
 
 
 def _switch(args: argparse.Namespace, host: Host, options: ChangeOptions, report: ChangeReport) -> int:
-    change = power.switch_guest(host, args.guest, args.verb, options, is_forced=args.verb != "start" and args.force)
+    is_forced = args.verb != "start" and args.force
+    if len(args.guests) == 1:
+        change = power.switch_guest(host, args.guests[0], args.verb, options, is_forced=is_forced)
+        report.finish(**_print_switched(args, host, change, report))
+        return _print_error(change.guest, change.error)
+    results = []
+    for change in power.switch_guests(host, args.guests, args.verb, options, is_forced=is_forced):
+        if change.result in (power.REFUSED, power.FAILED):
+            print_progress(f"kvmha: {change.error}")
+            results.append(plain(change))
+        else:
+            results.append(_print_switched(args, host, change, report))
+            _print_error(change.guest, change.error)
+    report.finish(guests=results)
+    if not any(result["error"] for result in results):
+        return 0
+    is_unchanged = args.dry_run or all(result["result"] in (power.REFUSED, "unchanged") for result in results)
+    return REFUSED if is_unchanged else FAILED
+
+
+def _print_switched(
+    args: argparse.Namespace, host: Host, change: power.PowerChange, report: ChangeReport
+) -> dict[str, object]:
+    """Print what became of a guest, and return that for the JSON."""
     if change.ended:
         is_asked_for = args.force and change.ended == running_guest.POWER_CUT
         _print_text(report, f"{change.guest}: {'its power was cut' if is_asked_for else ENDINGS[change.ended]}")
@@ -85,8 +108,7 @@ def _switch(args: argparse.Namespace, host: Host, options: ChangeOptions, report
         _print_text(report, f"{change.guest}: would be {result}")
     elif not change.error:
         _print_text(report, f"{change.guest}: {state}")
-    report.finish(**plain(change), **({"run_state": standstill} if standstill else {}))
-    return _print_error(change.guest, change.error)
+    return {**plain(change), **({"run_state": standstill} if standstill else {})}
 
 
 def _rename(args: argparse.Namespace, host: Host, options: ChangeOptions, report: ChangeReport) -> int:

@@ -17,10 +17,12 @@ if TYPE_CHECKING:
 
 
 def run(args: argparse.Namespace, host: Host) -> int:
-    """Print one line, or one every few seconds."""
-    for node, sample in load.watch_load(host, args.guest):
-        values = {"guest": args.guest, "node": node, "at": host.wall_clock(), **plain(sample)}
-        print(json.dumps(values) if args.json else f"{args.guest} on {node}: {_format_load(sample)}", flush=True)
+    """Print a line for the guest, or for each that runs; once, or every few seconds."""
+    of_one = ([(args.guest, node, sample)] for node, sample in load.watch_load(host, args.guest))
+    for samples in load.watch_all(host) if args.guest is None else of_one:
+        for name, node, sample in samples:
+            values = {"guest": name, "node": node, "at": host.wall_clock(), **plain(sample)}
+            print(json.dumps(values) if args.json else f"{name} on {node}: {_format_load(sample)}", flush=True)
         if not args.watch:
             break
     return 0

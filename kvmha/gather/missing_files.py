@@ -9,6 +9,7 @@ from kvmha.firmware.paths import parse_paths
 from kvmha.gather.secret_files import read_guest_secrets
 from kvmha.host import CommandTimeout
 from kvmha.policy import firmware_copies, start_files
+from kvmha.policy.vlan_bridges import find_needed
 from kvmha.storage.claims import read_claims
 from kvmha.storage.disks import POOL_FOLDERS, find_disks
 from kvmha.storage.image_files import read_named_files
@@ -140,7 +141,7 @@ def find_missing_files(host: Host, xml: str, base: str = "", *others: str, made:
     files += [base, *(path for disk in disks for path in read_named_files(host, disk).paths)]
     missing = [file for file in files if file not in ("", made) and _is_missing(host, file)]
     links = host.list_names("/sys/class/net") if needs.links else ()
-    missing += [f"bridge {name}" for name in needs.links if links and name not in links]
+    missing += [f"bridge {name}" for name in needs.links if links and find_needed(name, links) not in links]
     missing += usb_devices.find_missing(needs.usb_devices, usb_devices.read(host) if needs.usb_devices else ())
     return tuple(dict.fromkeys(name.encode(errors="surrogateescape").decode(errors="replace") for name in missing))
 

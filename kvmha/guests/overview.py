@@ -13,14 +13,12 @@ from kvmha.guests.run_states import gather_run_states
 from kvmha.policy.guest import GuestIdentity
 from kvmha.record import Record
 from kvmha.tools import libvirt
-from kvmha.tools.domain import graphics_passwords
-from kvmha.tools.domain import text as domain_text
-from kvmha.tools.domain.disks import parse_lasting_disks
+from kvmha.tools.domain import graphics_passwords, next_start
 from kvmha.tools.pacemaker import cib
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
+    from collections.abc import Mapping
 
     from kvmha.host import Host
     from kvmha.tools.pacemaker.cib import Resource
@@ -64,7 +62,7 @@ def list_guests(host: Host, live: cib.Document, status: ClusterStatus, *, only: 
     states = gather_run_states(host, live, status, only=only)
     overviews = [_with_run_state(_overview(guest, stored, status), states) for guest in guests]
     calls = {
-        guest.id: functools.partial(_waiting_changes, host, guest.params, seen.node, stored[domain_name(guest)].xml)
+        guest.id: functools.partial(_waiting_changes, host, guest.params, seen.node, stored[domain_name(guest)])
         for guest, seen in zip(guests, overviews)
         if seen.node and seen.definition == IN_CLUSTER and only in ("", guest.id)
     }
@@ -72,6 +70,12 @@ def list_guests(host: Host, live: cib.Document, status: ClusterStatus, *, only: 
     answers = host.call_in_parallel(list(calls.values()), what="libvirt", timeout=timeout) if calls else ()
     waiting = {name: _read_answer(answer) for name, answer in zip(calls, answers)}
     return tuple(overview.replace(waiting=waiting.get(overview.name, ())) for overview in overviews)
+
+
+def query_guest(host: Host, live: cib.Document, status: ClusterStatus, name: str) -> GuestOverview:
+    """Return one guest. Raises UserError."""
+    find_guest(live.records, name)
+    return next(guest for guest in list_guests(host, live, status, only=name) if guest.name == name)
 
 
 def read_definition(host: Host, live: cib.Document, guest: GuestOverview) -> str:
@@ -126,28 +130,9 @@ def _read_answer(answer: tuple[str, ...] | BaseException) -> tuple[str, ...]:
     return (f"not known: {answer}",) if isinstance(answer, BaseException) else answer
 
 
-def _waiting_changes(host: Host, params: Mapping[str, str], node: str, xml: str) -> tuple[str, ...]:
+def _waiting_changes(host: Host, params: Mapping[str, str], node: str, kept: StoredDefinition) -> tuple[str, ...]:
     """Return what a running guest has otherwise than in its definition. Raises CommandError."""
     libvirt.import_binding()
     there = libvirt_access.connect(host, libvirt_access.node_uri(host, params, node), timeout=LIBVIRT_TIMEOUT_S)
     now = there.live_definition(GuestIdentity(name=params["domain"]))
-    return tuple(describe_waiting(now, xml)) if now else ()
-
-
-def describe_waiting(now: str, xml: str) -> Iterator[str]:
-    """Yield how a running guest differs from its definition: size, disks, network cards and devices of the host."""
-    running, wanted = definitions.parse(now, "libvirt"), definitions.parse(xml, "the definition")
-    if running.memory_mib != wanted.memory_mib:
-        yield f"{wanted.memory_mib} MiB from its next start on, now {running.memory_mib}"
-    if running.vcpus != wanted.vcpus:
-        yield f"vcpu {wanted.vcpus} from its next start on, now {running.vcpus}"
-    sources = (parse_lasting_disks(now), parse_lasting_disks(xml))
-    for target in sorted({*sources[0], *sources[1]}):
-        old, new = (disks[target].image.label if target in disks else "no such disk" for disks in sources)
-        if old != new:
-            yield f"disk {target}: {new} from its next start on, now {old}"
-    texts = [domain_text.DomainText(xml) for xml in (now, xml)]
-    cards, others = ([len(text.find(f"devices/{kind}")) for text in texts] for kind in ("interface", "hostdev"))
-    for what, (old_count, new_count) in (("network cards", cards), ("devices of the host", others)):
-        if old_count != new_count:
-            yield f"{new_count} {what} from its next start on, now {old_count}"
+    return tuple(next_start.describe_waiting(now, kept.xml, is_edited=kept.revision > 1)) if now else ()

@@ -11,7 +11,7 @@ import contextlib
 from kvmha.admission import room_check, safety
 from kvmha.changes import failures
 from kvmha.changes.change import find_guest
-from kvmha.changes.guest_store import START_TIMEOUT_S, claim_guests
+from kvmha.changes.guest_store import START_TIMEOUT_S, claim_guests, query_cluster
 from kvmha.errors import UserError
 from kvmha.facts.records import GUEST_AGENTS
 from kvmha.guest_data.running_guest import RunningGuest
@@ -22,11 +22,11 @@ from kvmha.operations.frame import UnfinishedError
 from kvmha.policy.claims import CONTROL, STOP
 from kvmha.record import Record
 from kvmha.tools.pacemaker import cib, crm_resource, crm_simulate, rest
-from kvmha.tools.pacemaker.cib import kept_stopped, move_constraint, target_role
+from kvmha.tools.pacemaker.cib import guest_order, kept_stopped, move_constraint, target_role
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Callable, Collection, Iterator, Sequence
 
     from kvmha.changes.guest_store import ChangeOptions, GuestStore
     from kvmha.host import Host
@@ -36,6 +36,8 @@ if TYPE_CHECKING:
     from kvmha.tools.pacemaker.crm_mon import ResourceStatus
 
 STOPPING, MIGRATING = "Stopping", "Migrating"
+
+REFUSED, FAILED = "refused", "failed"
 
 REMEDIES = {
     "start": "the cluster goes on starting it; kvmha guest stop {} stops it",
@@ -55,24 +57,53 @@ class PowerChange(Record):
 
     guest: str
     result: str
-    """started, stopped, restarted, cleared (of its failures) or unchanged."""
+    """started, stopped, restarted, cleared (of its failures) or unchanged; among several also REFUSED or FAILED."""
     node: str = ""
     """Where it runs now."""
     stopped_on: str = ""
     ended: str = ""
     """How its run ended there: one of the endings of ``running_guest``; empty if it did not run."""
     error: str = ""
-    """Why it does not run although it should."""
+    """Why it does not run although it should; or why it was refused, or has failed."""
 
 
-def switch_guest(host: Host, name: str, verb: str, options: ChangeOptions, *, is_forced: bool = False) -> PowerChange:
-    """Start, stop or restart a guest. Raises UserError, CommandError."""
+def switch_guests(
+    host: Host, names: Sequence[str], verb: str, options: ChangeOptions, *, is_forced: bool = False
+) -> Iterator[PowerChange]:
+    """Start, stop or restart guests one after the other, also after one was refused or has failed.
+
+    A guest starts after those that it needs, and stops before them. Raises UserError for a name that is no guest's.
+    """
+    live = query_cluster(host).records
+    for name in names:
+        find_guest(live, name)
+    after = guest_order.read_after(live)
+    needs = {name: {*after.get(name, ()), *failures.list_required(live, name)} - {name} for name in names}
+    waiting = list(needs)
+
+    def must_wait(name: str) -> bool:
+        return any(name in needs[other] if verb == "stop" else other in needs[name] for other in waiting)
+
+    while waiting:
+        name = next((name for name in waiting if not must_wait(name)), waiting[0])
+        waiting.remove(name)
+        try:
+            yield switch_guest(host, name, verb, options, is_forced=is_forced, along=names)
+        except (UserError, CommandError) as error:
+            result = REFUSED if isinstance(error, UserError) else FAILED
+            yield PowerChange(guest=name, result=result, error=f"{name}: {str(error).removeprefix(f'{name}: ')}")
+
+
+def switch_guest(
+    host: Host, name: str, verb: str, options: ChangeOptions, *, is_forced: bool = False, along: Collection[str] = ()
+) -> PowerChange:
+    """Start, stop or restart a guest; the guests ``along`` may do so with it. Raises UserError, CommandError."""
     kind, remedy = STOP if verb == "stop" else CONTROL, REMEDIES[verb].format(name)
     with claim_guests(host, options, name, kind=kind, details="--force" * is_forced, remedy=remedy) as (
         operation,
         store,
     ):
-        guest = GuestPower(operation, store, name)
+        guest = GuestPower(operation, store, name, along)
         change = (
             guest.start() if verb == "start" else (guest.stop if verb == "stop" else guest.restart)(is_forced=is_forced)
         )
@@ -83,7 +114,8 @@ def switch_guest(host: Host, name: str, verb: str, options: ChangeOptions, *, is
 class GuestPower:
     """One guest, as a command has found it. Methods raise UserError, CommandError."""
 
-    def __init__(self, operation: Operation, store: GuestStore, name: str) -> None:
+    def __init__(self, operation: Operation, store: GuestStore, name: str, along: Collection[str] = ()) -> None:
+        self._along = along
         self._operation, self._store, self._name, live = operation, store, name, store.live
         self._host, self._live, self._options = store.host, live, store.options
         self._resource = find_guest(live.records, name)
@@ -232,7 +264,7 @@ class GuestPower:
 
         then = list_stopping(after) - {self._name}
         others = sorted(then - list_stopping(self._live)) if then else []
-        guests = {resource.id for resource in live.primitives() if resource.agent in GUEST_AGENTS}
+        guests = {resource.id for resource in live.primitives() if resource.agent in GUEST_AGENTS} - {*self._along}
         self._store.refuse([f"{other}: {verb} with {self._name}" for other in others if other in guests])
         if others:
             self._options.report(f"{self._name}: what {verb} with it: {', '.join(others)}")

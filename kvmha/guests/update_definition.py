@@ -15,7 +15,7 @@ from kvmha.guests import FOLDER, overview, resize
 from kvmha.operations.frame import SAME_COMMAND
 from kvmha.policy.claims import CONTROL
 from kvmha.record import Record
-from kvmha.tools.domain import addresses, differences, sizes
+from kvmha.tools.domain import addresses, boot_order, differences, sizes
 from kvmha.tools.guest_images import virt_xml
 from kvmha.tools.pacemaker import cib
 
@@ -31,6 +31,8 @@ if TYPE_CHECKING:
 
 SIZES = {"memory": (parse_memory, sizes.set_memory), "vcpu": (parse_vcpus, sizes.set_vcpus)}
 """Fields of a guest that are in its definition: how each is read, and how it is written there."""
+
+BOOT = "boot"
 
 EDITORS = ("sensible-editor", "vi")
 
@@ -76,12 +78,12 @@ def _report_changes(planned: GuestChange, options: ChangeOptions) -> None:
 
 
 def _query_update(host: Host, name: str, *, is_changed: bool) -> Update:
-    guests = overview.list_guests(host, cib.query_document(host), safety.query_status(host))
-    return Update(guest=next(guest for guest in guests if guest.name == name), is_changed=is_changed)
+    guest = overview.query_guest(host, cib.query_document(host), safety.query_status(host), name)
+    return Update(guest=guest, is_changed=is_changed)
 
 
 def set_values(host: Host, name: str, changes: Sequence[str], options: ChangeOptions) -> Update:
-    """Change sizes, processor, machine type, fields, and what virt-xml can change."""
+    """Change sizes, processor, machine type, boot order, fields, and what virt-xml can change."""
     start = next((number for number, text in enumerate(changes) if text.startswith("-")), len(changes))
     assignments, virt_options = changes[:start], changes[start:]
     if not changes:
@@ -89,7 +91,7 @@ def set_values(host: Host, name: str, changes: Sequence[str], options: ChangeOpt
     pairs = [(assignment, *assignment.partition("=")[::2]) for assignment in join_units(assignments)]
     values = {field: value for _assignment, field, value in pairs if field in SIZES}
     processor = {field: value for _assignment, field, value in pairs if field in guest_processor.FIELDS}
-    fields = [assignment for assignment, field, _value in pairs if field not in (*SIZES, *processor)]
+    fields = [assignment for assignment, field, _value in pairs if field not in (*SIZES, *processor, BOOT)]
     foreign = [option for option in virt_options if option.partition("=")[0] in virt_xml.DOMAIN_OPTIONS]
     if foreign or (virt_options and not virt_options[0].startswith("--")):
         raise UserError(
@@ -101,6 +103,8 @@ def set_values(host: Host, name: str, changes: Sequence[str], options: ChangeOpt
         xml = set_sizes(name, change.read_kept_text(store.live, name), values)
         xml = guest_processor.set_values(store, name, xml, processor, fields)
         xml = virt_xml.change(host, xml, virt_options) if virt_options else xml
+        for order in (value for _assignment, field, value in pairs if field == BOOT):
+            xml = _set_boot_order(name, xml, order)
         update = store_definition(operation, store, name, xml, source=name, assignments=fields)
         if not values or not update.guest.node:
             return update
@@ -123,6 +127,15 @@ def set_sizes(name: str, xml: str, values: Mapping[str, str]) -> str:
         except sizes.SizeError as error:
             raise UserError(f"{name}: {field}: {error} (change it with kvmha guest edit {name})") from None
     return xml
+
+
+def _set_boot_order(name: str, xml: str, text: str) -> str:
+    """Return a definition with a boot order such as sda,vda. Raises UserError."""
+    names, known = [word.strip().lower() for word in text.split(",")], boot_order.list_bootable(xml)
+    if not {*names} <= {*known} or len({*names}) < len(names):
+        expected = f"some of {', '.join(known)}, with commas, each once" if known else "a guest with a disk"
+        raise UserError(f'{name}: {BOOT}: not valid: "{text}" (expected {expected})')
+    return boot_order.with_order(xml, names)
 
 
 def store_file(host: Host, name: str, path: str, options: ChangeOptions) -> Update:

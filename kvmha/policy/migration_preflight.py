@@ -36,6 +36,7 @@ from kvmha.policy.preflight_context import (
     SchedulerPlacement,
 )
 from kvmha.policy.processors import format_features
+from kvmha.policy.vlan_bridges import find_needed
 
 __all__ = [
     "BACKUP", "LESS", "LOGIN_REFUSALS", "MORE", "RETURNS", "SAME", "STEAL_LIMIT", "TOLD", "TOUCHES", "ClusterNode",
@@ -305,7 +306,7 @@ def _device_reasons(view: PreflightContext) -> list[MigrationReason]:
     reasons = []
     for reason, device in ((judge_devices((device,))[0], device) for device in view.guest.devices):
         if device.kind == "interface-bridge" and known_bridges is not None:
-            if device.name not in known_bridges:
+            if find_needed(device.name, known_bridges) not in known_bridges:
                 reasons.append(_make_refusal("bridge-missing", f"{target}: no bridge {device.name}"))
             continue
         if device.kind == "interface-network" and known_networks is not None:

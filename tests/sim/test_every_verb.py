@@ -11,6 +11,7 @@ CHANGE_NO_CLUSTER = {
     "backup status", "backup list", "backup describe", "backup files", "cluster render", "cluster show",
     "cluster describe", "cluster check", "cluster diff", "decisions", "disk list", "double-run", "drbd status",
     "drbd sync", "drill list", "drill plan", "drill report", "drill history", "export", "guest list", "guest show",
+    "guest bridges", "guest nic list",
     "guest console", "guest load", "guest log", "host check", "incidents", "install-agents", "lab", "log", "metrics",
     "pool list", "preflight", "quorum", "replay", "rto", "site status", "status", "update plan", "update status",
     "snapshot list", "tasks", "whatif", "drill at-node hello", "drill at-node watch", "drill at-node ready",

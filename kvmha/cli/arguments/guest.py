@@ -2,7 +2,15 @@
 
 from __future__ import annotations
 
-from kvmha.cli.arguments import NO_ROOM, add_change_options, add_override, add_repository, guest_create, run_late
+from kvmha.cli.arguments import (
+    NO_ROOM,
+    add_change_options,
+    add_override,
+    add_repository,
+    guest_create,
+    guest_devices,
+    run_late,
+)
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -44,6 +52,7 @@ def add(subparsers: Any) -> None:
     )  # fmt: skip
     new.set_defaults(verb="add")
     shown = verbs.add_parser("list", help="list the guests", description="List the guests of the cluster.")
+    shown.add_argument("--load", action="store_true", help="measure for a second how busy each guest is")
     shown.set_defaults(handler=run_late("guest.list_guests"))
     one = verbs.add_parser(
         "show", help="show a guest and its definition", description="Show a guest and its definition."
@@ -64,6 +73,7 @@ def add(subparsers: Any) -> None:
     _add_console(verbs)
     _add_load(verbs)
     _add_try(verbs)
+    guest_devices.add_verbs(verbs)
     guest_create.add_verbs(verbs)
     setter, editor, taker, logger, undoer = _add_changes(verbs)
     for verb in (new, gone, setter, editor, taker, undoer, *daily):
@@ -99,7 +109,7 @@ def _add_power(verbs: Any) -> tuple[argparse.ArgumentParser, ...]:
             "--override", action="store_true", help="continue despite objections, such as a guest that needs this one"
         )
     for verb, parser in (("start", starter), ("stop", stopper), ("restart", restarter)):
-        parser.add_argument("guest", metavar="GUEST")
+        parser.add_argument("guests", metavar="GUEST", nargs="+", help="several are done one after the other")
         parser.set_defaults(verb=verb)
     return starter, stopper, restarter
 
@@ -161,7 +171,7 @@ def _add_load(verbs: Any) -> None:
         description="Measure a guest's use of processors, memory, disks and network for three seconds, on whichever "
         "node it runs. Exit code 0: measured; 1: libvirt does not answer; 2: bad input, or the guest does not run.",
     )
-    parser.add_argument("guest", metavar="GUEST")
+    parser.add_argument("guest", metavar="GUEST", nargs="?", help="by default all that run")
     parser.add_argument("--watch", action="store_true", help="go on, also after a migration; Ctrl-C ends it")
     parser.add_argument("--json", action="store_true", help="as JSON, an object to a line")
     parser.set_defaults(handler=run_late("guest_load.run"))
@@ -195,6 +205,7 @@ def _add_changes(verbs: Any) -> tuple[argparse.ArgumentParser, ...]:
         help="change a guest's memory, processors or other settings",
         description="Change a guest. memory (such as 4G; a bare number is MiB) and vcpu change its definition: at once "
         "where they grow and it has room for that, otherwise from its next start on. cpu and machine, as for create, "
+        "and boot, an order of targets and MAC addresses such as sda,vda, "
         "change it from its next start on; other fields are those of guests[] in cluster.yaml. Options after -- are "
         "those of virt-xml: kvmha guest set web1 -- --add-device --disk /srv/data.qcow2",
     )

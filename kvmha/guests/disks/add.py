@@ -15,10 +15,8 @@ from kvmha.policy.unfinished_work import ADD, REMOVE
 from kvmha.policy.units import MIB, parse_size
 from kvmha.pools import held_disks
 from kvmha.record import Record
-from kvmha.tools.domain import addresses, disk_elements
+from kvmha.tools.domain import disk_elements
 from kvmha.tools.domain.disk_elements import FIXED_BUSES, PREFIXES, name_source
-from kvmha.tools.libvirt import LibvirtError
-from kvmha.tools.libvirt.disk_changes import NO_SLOT
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -28,8 +26,6 @@ if TYPE_CHECKING:
     from kvmha.guests.disks.guest_disks import GuestDisks
     from kvmha.host import Host
     from kvmha.policy.pools import PoolDisk
-
-NO_FREE_SLOT = "the running guest has no free PCI slot"
 
 
 class Wish(Record):
@@ -157,16 +153,5 @@ def _attach(guest: GuestDisks, disk: PoolDisk) -> str:
     """Plug a disk of the definition into the guest if that runs; return why it has to wait for the next start."""
     element = disk_elements.find_element(guest.xml, disk.target)
     if guest.node and element is not None and disk.target not in guest.running:
-        devices = addresses.plan_plugging(guest.xml, element, guest.running_xml)
-        if devices is None:
-            return NO_FREE_SLOT
-        *controllers, text = map(disk_elements.format_element, devices)
-        try:
-            for controller in controllers:
-                guest.libvirt.attach(guest.identity, controller)
-            guest.open_in_qemu(disk, lambda: guest.libvirt.attach(guest.identity, text))
-        except LibvirtError as error:
-            if NO_SLOT not in str(error):
-                raise
-            return NO_FREE_SLOT
+        return guest.plug(element, functools.partial(guest.open_in_qemu, disk))
     return ""

@@ -5,16 +5,16 @@ from __future__ import annotations
 import contextlib
 import functools
 
-from kvmha.admission import conflicts, definition, libvirt_access, limits, safety
-from kvmha.changes import change, live_description
-from kvmha.changes.guest_store import GuestStore, query_cluster
+from kvmha.admission import conflicts, limits, safety
+from kvmha.changes import change
+from kvmha.changes.guest_store import query_cluster
 from kvmha.description import stored_description
 from kvmha.description.guest_sizes import drbd_resource
 from kvmha.description.resource_ids import drbd_primary_id
 from kvmha.errors import UserError, no_such
+from kvmha.guests.live_guest import LiveGuest
 from kvmha.host import CommandError
 from kvmha.operations.frame import operate
-from kvmha.policy.guest import GuestIdentity
 from kvmha.policy.units import TIB
 from kvmha.pools import held_disks
 from kvmha.pools.cluster_pools import ClusterPools, list_members
@@ -22,9 +22,8 @@ from kvmha.record import Record
 from kvmha.tools.domain.disk_elements import name_source
 from kvmha.tools.domain.disks import parse_disks, read_disk
 from kvmha.tools.libvirt import LibvirtError
-from kvmha.tools.libvirt.disk_changes import CHANGE_LIMIT, STALE_OWNER, DiskChanges, forget_device_argv
+from kvmha.tools.libvirt.disk_changes import CHANGE_LIMIT, STALE_OWNER, forget_device_argv
 from kvmha.tools.pacemaker import cib
-from kvmha.tools.pacemaker.cib import kept_stopped, move_constraint
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -33,7 +32,6 @@ if TYPE_CHECKING:
     from kvmha.changes.change import GuestChange
     from kvmha.changes.guest_store import ChangeOptions
     from kvmha.host import Host
-    from kvmha.operations.frame import Operation
     from kvmha.policy.pools import PoolDisk
     from kvmha.pools.storage import PoolStorage
     from kvmha.tools.domain.disks import Disk
@@ -58,51 +56,17 @@ class DiskOutcome(Record):
     """The source that the guest no longer has."""
 
 
-class GuestDisks:
+class GuestDisks(LiveGuest):
     """The guest as the cluster and its libvirt showed it last. Raises UserError if its disks cannot be changed now."""
-
-    def __init__(self, host: Host, name: str, options: ChangeOptions, operation: Operation) -> None:
-        self.host, self.name, self.options, self.operation = host, name, options, operation
-        self.read()
 
     def read(self) -> None:
         """Ask the cluster and libvirt again."""
-        host, name = self.host, self.name
-        self.live = self.operation.check_unfinished(query_cluster(host))
-        self.store = GuestStore(host, self.live, self.options)
-        self.pools = ClusterPools(host, self.live.records, self.store.described, self.store.status, self.options.report)
-        self.cluster = self.store.described or live_description.describe(host, self.live.records)
-        self.xml = change.read_kept_text(self.live, name)
-        self.params = change.find_guest(self.live.records, name).params
-        parsed = definition.parse(self.xml, name)
-        self.identity = GuestIdentity(name=parsed.name, uuid=parsed.uuid)
-        self.node = self._find_node()
-        """Where the guest runs; empty if it is stopped."""
-        uri = libvirt_access.node_uri(host, self.params, self.node) if self.node else libvirt_access.LIBVIRT_URI
-        self.libvirt = DiskChanges(host, uri, lambda: CHANGE_LIMIT)
-        try:
-            self.running_xml = self.libvirt.query_running(self.identity) if self.node else ""
-        except CommandError as error:
-            raise UserError(f"{name}: {self.node}: {error}") from None
+        super().read()
+        self.pools = ClusterPools(
+            self.host, self.live.records, self.store.described, self.store.status, self.options.report
+        )
         self.defined = {disk.target: disk for disk in parse_disks(self.xml)}
         self.running = {disk.target: disk for disk in (parse_disks(self.running_xml) if self.node else ())}
-
-    def _find_node(self) -> str:
-        """Return where the guest runs. Raises UserError unless the cluster knows that, and leaves it so."""
-        seen, root = self.store.status.resource(self.name), self.live.root
-        if seen is None or not seen.is_managed:
-            problem = "the cluster does not manage it, and may not know where it runs (end the maintenance first"
-        elif seen.pending not in ("", "Monitoring"):
-            problem = f"{seen.pending.lower()} (wait for the end of that"
-        elif seen.is_failed or len(seen.nodes) > 1:
-            problem = "has failed (see kvmha status"
-        elif move_constraint.moving_until(root, self.name) > self.host.wall_clock():
-            problem = "is being migrated (wait for the end of that"
-        elif seen.nodes and kept_stopped.is_at_other_site(root, self.name):
-            problem = "has left for another site, and still runs here (wait for its stop"
-        else:
-            return seen.nodes[0] if seen.nodes else ""
-        raise UserError(f"{self.name}: {problem})")
 
     # ---------------------------------------------------------------- its disks
 
@@ -153,17 +117,6 @@ class GuestDisks:
         """Return the node on which a DRBDPrimary has promoted a source; empty if there is none."""
         seen = self.store.status.resource(drbd_primary_id(self.find_drbd(source)))
         return seen.nodes[0] if seen is not None and seen.nodes else ""
-
-    @property
-    def allowed_nodes(self) -> tuple[str, ...]:
-        """The nodes that may run the guest, by its own constraints and by the replicas of its disks."""
-        described = live_description.with_live_guests(self.cluster.replace(guests=()), self.live.records)
-        guest = next((guest for guest in described.guests if guest.name == self.name), None)
-        nodes = guest.nodes if guest is not None and guest.nodes else tuple(node.name for node in self.cluster.nodes)
-        for resource in self.cluster.drbd:
-            if guest is not None and resource.name in guest.disks and resource.nodes:
-                nodes = tuple(node for node in nodes if node in (*resource.nodes, *resource.diskless))
-        return nodes
 
     def choose_node(self) -> str:
         """Return the node that works on the disks: where the guest runs, or where it could start at once."""
@@ -223,12 +176,6 @@ class GuestDisks:
         if lacking:
             remedy = f"kvmha guest set {self.name} 'nodes=[{', '.join(places)}]' first"
             raise self.refusal("may", f"run on {', '.join(lacking)}, where {storage.pool.name} has no replica", remedy)
-
-    def find_saved_state(self) -> list[str]:
-        """Return the objection to a stopped guest that may go on from its saved memory, with the disks that it had."""
-        if self.node or not self.params.get("snapshot"):
-            return []
-        return [f"{self.name}: may go on from its saved memory, with the disks that it had (start it first)"]
 
     # ------------------------------------------------------------------- changes
 

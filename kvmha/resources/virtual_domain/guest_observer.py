@@ -5,6 +5,7 @@ from __future__ import annotations
 from kvmha.host import CommandError, CommandTimeout
 from kvmha.policy.migrated_guest import GuestView, NetworkView
 from kvmha.policy.service_check import is_address
+from kvmha.policy.vlan_bridges import OWN_LINK
 from kvmha.record import Record
 from kvmha.tools.network import link_frames, neighbour, rtnetlink, service_probe
 from kvmha.tools.qemu import qemu_process
@@ -66,7 +67,9 @@ def has_uplinks(cards: tuple[GuestCard, ...]) -> bool:
 
 
 def _find_uplinks(links: tuple[Link, ...], bridge: Link) -> tuple[Link, ...]:
-    return tuple(link for link in links if link.master == bridge.index and link.kind != "tun" and link.has_carrier)
+    ports = (link for link in links if link.master == bridge.index and link.kind != "tun" and link.has_carrier)
+    # Such a veth leads to the guests of a VLAN.
+    return tuple(port for port in ports if not (port.kind == "veth" and OWN_LINK.fullmatch(port.name)))
 
 
 def observe_here(host: Host, cards: tuple[GuestCard, ...], probes: tuple[str, ...]) -> GuestView:

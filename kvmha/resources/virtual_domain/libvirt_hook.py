@@ -1,4 +1,4 @@
-"""libvirt's hook on the target of a migration: promote the guest's DRBD disks before its QEMU opens them.
+"""libvirt's hook: make the bridges of a guest's VLANs, and on the target of a migration promote its DRBD disks.
 
 Pacemaker has no action on the target before the guest has arrived, and a migration must not need ssh. The source names
 the disks in the guest's mark. libvirt waits for the hook, so the hook must not call libvirt; and it takes what the hook
@@ -18,6 +18,8 @@ from kvmha.policy.dual_primary_rules import TARGET
 from kvmha.resources.drbd import dual_primary
 from kvmha.resources.drbd.held_role import HeldRole
 from kvmha.resources.virtual_domain.drbd_disks import HOOK_PREFIX, for_each
+from kvmha.tools.domain import parse_tree
+from kvmha.tools.network import bridges
 from kvmha.tools.qemu import qemu_process
 
 TYPE_CHECKING = False
@@ -35,6 +37,8 @@ def main() -> NoReturn:
 
 def run(arguments: list[str], xml: str, host: Host) -> int:
     """Handle one call: GUEST OPERATION, with the guest's definition. The reason of a failure goes to the source."""
+    if arguments[1:2] == ["prepare"]:
+        return _make_bridges(host, xml)
     instance, source, resources = qemu_process.parse_drbd_mark(xml)
     env = OcfEnv(action="migrate_from", instance=instance, migrate_source=source)
     if arguments[1:2] == ["release"]:
@@ -49,6 +53,17 @@ def run(arguments: list[str], xml: str, host: Host) -> int:
         except (OcfError, CommandError, OSError) as error:
             _release(host, env, resources)
             print(f"{HOOK_PREFIX}{error}", file=sys.stderr, flush=True)
+            return 1
+    return 0
+
+
+def _make_bridges(host: Host, xml: str) -> int:
+    for source in parse_tree(xml).findall("devices/interface[@type='bridge']/source[@bridge]"):
+        name = source.attrib["bridge"]
+        try:
+            bridges.make_vlan_bridge(host, name)
+        except CommandError as error:
+            print(f"{HOOK_PREFIX}cannot make the bridge {name}: {error}", file=sys.stderr, flush=True)
             return 1
     return 0
 

@@ -28,6 +28,7 @@ from kvmha.resources.virtual_domain import (
 )
 from kvmha.resources.virtual_domain.definition import parse_domain
 from kvmha.resources.virtual_domain.libvirt_retry import RETRY_INTERVAL, retry_of_action
+from kvmha.tools.domain import boot_order
 from kvmha.tools.libvirt import LibvirtError, LibvirtLost, LibvirtMissing, LibvirtSilent, LibvirtUnreachable
 from kvmha.tools.qemu import qemu_process
 
@@ -207,9 +208,10 @@ class GuestStart:
             saved_state.remove_used(agent, saved)
             return
         overlay.make_overlay(agent)
-        xml = start_definition.complete(agent, definition.xml)
-        wait = self._plan_wait(guest)
-        how = {} if wait is None else {"is_paused": True}
+        drive = boot_order.read_boot_once(definition.xml) if agent.param("definition") else ""
+        xml = boot_order.with_boot_once(definition.xml, "") if drive else definition.xml
+        xml, wait = start_definition.complete(agent, xml), self._plan_wait(guest)
+        how = {"is_paused": True} if wait is not None or drive else {}
         if definition.is_persistent and xml == definition.xml:
             self._start_when_unlocked(definition, lambda: self.libvirt.start(guest, **how))
         else:
@@ -217,8 +219,14 @@ class GuestStart:
                 # It runs with this definition once, and keeps its own. The one that was checked lacks its passwords.
                 xml = start_definition.complete(agent, self.libvirt.restart_definition(guest) or definition.xml)
             self._start_when_unlocked(definition, lambda: self.libvirt.create(xml, **how))
+        if drive:
+            from kvmha.resources.virtual_domain import boot_once
+
+            boot_once.carry_out(agent, guest, drive)
         if wait is not None:
             wait.record()
+        elif drive:
+            self.retry.call(lambda: self.libvirt.resume(guest))
 
     def _plan_wait(self, guest: GuestIdentity) -> StartWait | None:
         """Return the wait of a guest that has to wait for others; None for any other guest."""

@@ -110,6 +110,17 @@ def connect(xml: str, mac: str, port: Port, *, keeps_trunk: bool = False) -> str
     return text.text
 
 
+def with_link_down(xml: str, mac: str) -> str:
+    """Return a definition in which the cable of an interface is pulled."""
+    text = DomainText(xml)
+    for place, interface in zip(text.find("devices/interface"), parse_tree(xml).findall("devices/interface")):
+        if _read_mac(interface) == mac:
+            text.insert_into(place, "<link state='down'/>")
+            for link in (part for part in text.children(place) if part.path[-1] == "link"):
+                text.remove(link)
+    return text.text
+
+
 def remove_interface(xml: str, mac: str) -> str:
     """Return a definition without an interface."""
     text = DomainText(xml)

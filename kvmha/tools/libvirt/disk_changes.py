@@ -14,6 +14,7 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
     from typing import Any, TypeVar
+    from xml.etree.ElementTree import Element
 
     from kvmha.policy.guest import GuestIdentity
 
@@ -56,15 +57,18 @@ class DiskChanges(MemoryBitmaps, GuestBackup):
         return self._change(guest, lambda _libvirt, domain: int(domain.blockInfo(target)[0]))
 
     def attach(self, guest: GuestIdentity, disk: str) -> None:
-        """Plug a ``<disk>`` in, or its ``<controller>``."""
+        """Plug a device in, such as a ``<disk>`` or its ``<controller>``."""
         self._change(guest, lambda libvirt, domain: domain.attachDeviceFlags(disk, libvirt.VIR_DOMAIN_AFFECT_LIVE))
 
     def request_detach(self, guest: GuestIdentity, target: str) -> None:
         """Ask the guest to release a disk. It may do so later, or never."""
         disk = disk_elements.find_element(self.query_running(guest), target)
-        if disk is None:
-            return
-        alias = find_attribute(disk, "alias", "name")
+        if disk is not None:
+            self.request_release(guest, disk)
+
+    def request_release(self, guest: GuestIdentity, device: Element) -> None:
+        """Do the same for any device of the running definition."""
+        alias = find_attribute(device, "alias", "name")
         try:
             self._change(guest, lambda libvirt, domain: domain.detachDeviceAlias(alias, libvirt.VIR_DOMAIN_AFFECT_LIVE))
         except LibvirtError as error:

@@ -1,4 +1,4 @@
-"""kvmha's hook of libvirt, by which the target of a migration promotes the guest's DRBD disks."""
+"""kvmha's hook of libvirt, which makes the bridges of VLANs, and promotes DRBD disks on the target of a migration."""
 
 from __future__ import annotations
 
@@ -12,6 +12,15 @@ DAEMONS = ("libvirtd.service", "virtqemud.service")
 """They look for hooks only at their start, and at a reload."""
 
 REMEDY = "upgrade kvmha there; after pip also kvmha install-agents"
+
+VLAN_MARK = "the bridges of its VLANs"
+"""Words of a hook that makes them."""
+
+
+def makes_vlans(node: Host) -> bool:
+    """Tell whether the hook of a node, which may be another one, makes the bridges of VLANs. Raises CommandError."""
+    script = 'test -x "$0" && grep -qF "$1" "$0"'
+    return not node.run("sh", "-c", script, PATH, VLAN_MARK, timeout=20.0, ok=(0, 1)).rc
 
 
 def is_installed(host: Host) -> bool:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 
 from kvmha.host import CommandError
+from kvmha.policy import vlan_bridges
 from kvmha.policy.cut_networks import INNER_PORTS, why_network_cut
 from kvmha.policy.network_links import Link
 
@@ -20,6 +21,7 @@ OVS = "ovs-vsctl"
 
 def why_cut(host: Host, name: str, links: tuple[Link, ...], *, timeout: float) -> str:
     """Return why the bridge or card of that name does not lead out; empty if it does, or that is not known."""
+    name = vlan_bridges.find_needed(name, [link.name for link in links])
     link = next((link for link in links if name in (link.name, *link.altnames)), None)
     # A bridge of an Open vSwitch in user space is a tap.
     if link is not None and link.kind in ("openvswitch", "tun"):
@@ -51,7 +53,8 @@ def _find_lost_uplink(host: Host, bridge: Link, links: tuple[Link, ...]) -> str:
     # A veth is a container's port, unless this node is a container itself.
     has_card = any(not link.kind and link.name != "lo" for link in links)
     inner = (*INNER_PORTS, "veth") if has_card else INNER_PORTS
-    uplink = next((port.name for port in links if port.master == bridge.index and port.kind not in inner), "")
+    ports = (port.name for port in links if port.master == bridge.index and port.kind not in inner)
+    uplink = next((name for name in ports if not vlan_bridges.OWN_LINK.fullmatch(name)), "")
     path, noted = f"{UPLINKS}/{bridge.name}", ""
     with contextlib.suppress(OSError):
         noted = host.read(path)

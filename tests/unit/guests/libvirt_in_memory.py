@@ -11,7 +11,15 @@ import pytest
 from kvmha.admission.other_nodes import DEFINITIONS_MODULE
 from kvmha.policy.guest import GuestState
 from kvmha.tools import libvirt
-from kvmha.tools.libvirt import Domain, Folder, LibvirtUnreachable, PersistentDomain, definitions, resize
+from kvmha.tools.libvirt import (
+    Domain,
+    Folder,
+    LibvirtUnreachable,
+    PersistentDomain,
+    definitions,
+    device_changes,
+    resize,
+)
 from kvmha.tools.libvirt import backup as _backup  # noqa: F401 (its class derives from the real Libvirt)
 from kvmha.tools.libvirt.start_objects import Verdict
 
@@ -136,6 +144,7 @@ def libvirts(monkeypatch):
 
     monkeypatch.setattr(libvirt, "import_binding", lambda: None)
     monkeypatch.setattr(libvirt, "Libvirt", connect)
+    monkeypatch.setattr(device_changes, "DeviceChanges", connect)
     monkeypatch.setattr(resize, "GuestResize", connect)
     monkeypatch.setattr(definitions, "Definitions", connect)
     return nodes

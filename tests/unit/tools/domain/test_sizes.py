@@ -53,13 +53,22 @@ def test_spare_processors_stay_while_they_are_enough(count, element):
     [
         (sizes.set_memory, "<cpu><numa><cell id='0' memory='1'/><cell id='1' memory='1'/></numa></cpu>"),
         (sizes.set_memory, "<cpu><numa><cell memory='1'/></numa></cpu><devices><memory model='nvdimm'/></devices>"),
-        (sizes.set_vcpus, "<cpu><topology sockets='1' cores='2' threads='1'/></cpu>"),
+        (sizes.set_vcpus, "<cpu><numa><cell id='0' cpus='0'/><cell id='1' cpus='1'/></numa></cpu>"),
         (sizes.set_vcpus, "<vcpus><vcpu id='0' enabled='yes'/><vcpu id='3' enabled='yes'/></vcpus>"),
     ],
 )
 def test_a_size_that_stands_twice_is_refused(change, inside):
     with pytest.raises(sizes.SizeError):
         change(f"<domain><name>a</name>{inside}</domain>", 2)
+
+
+@pytest.mark.parametrize(
+    ("before", "count", "after"),
+    [((1, 2, 1), 4, (1, 4, 1)), ((2, 1, 1), 4, (2, 2, 1)), ((2, 2, 2), 6, (1, 3, 2)), ((2, 2, 2), 3, (1, 3, 1))],
+)
+def test_a_plain_topology_follows_the_number(before, count, after):
+    text = "<domain><name>a</name><vcpu>{}</vcpu><cpu><topology sockets='{}' cores='{}' threads='{}'/></cpu></domain>"
+    assert sizes.set_vcpus(text.format(before[0] * before[1] * before[2], *before), count) == text.format(count, *after)
 
 
 def test_room_is_not_counted():
