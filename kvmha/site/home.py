@@ -150,6 +150,7 @@ def _write_disks(home: HomeCluster, taken: Taken, absence: Absence, at: float, *
         guest_disks.refuse_locked(home.host, plan.disks)
         if plan.foreign:
             home.say(f"{guest}: backing up what {', '.join(plan.foreign)} holds now, before that is overwritten")
+            home.go_on(guest)
             aside = disks.keep_foreign(guest, plan)
             changed = f"{guest}: its disks at {home.name} were changed while it was away"
             home.alert(guest, f"{changed}; {format_aside(guest, home.name, aside).removeprefix(f'{guest}: ')}")

@@ -29,11 +29,6 @@ if TYPE_CHECKING:
 ALERT = "site-replica-damaged"
 
 
-def judge_disks(standby: Standby, replica: Replica) -> str:
-    """Return a verdict of ``disk_marks`` on the time since the disks were recorded, also those of a guest."""
-    return standby.judge_disks(replica)
-
-
 def record_disks(standby: Standby, replica: Replica) -> Replica:
     """Record that the disks, to which nothing writes now, hold the backup that the record names."""
     return standby.update(replica.guest, marks=standby.read_marks(replica), damage="")

@@ -1266,6 +1266,30 @@ pull-goes-backward:
   tests:
     - sim/test_guards_of_sites.py::test_a_replica_stays_if_the_home_has_lost_its_newest_backup
 
+way-back-known-base:
+  harm: the way back writes differences onto a disk that was replaced, and starts the guest on it
+  file: site/home_disks.py
+  text: 'judge_mark(before, now) in trusted or self._compare(own, old, target, disk)'
+  instead: 'True'
+  tests:
+    - sim/test_sites_base.py::test_a_disk_that_has_changed_at_home_is_compared_while_the_guest_runs
+
+pull-known-base:
+  harm: a replica that was written to stays wrong, and a switch starts it
+  file: site/replica_checks.py
+  text: 'standby.judge_disks(replica) in trusted'
+  instead: 'True'
+  tests:
+    - sim/test_sites_base.py::test_a_pull_mends_a_replica_that_was_written_to
+
+lost-written-replica:
+  harm: a switch after a loss starts a replica that was written to
+  file: site/replica_checks.py
+  text: 'if verdict == WRITTEN or standby.find(replica.guest).damage:'
+  instead: 'if False:'
+  tests:
+    - sim/test_sites_base.py::test_after_a_loss_it_is_mended_or_not_started
+
 replica-disk-of-guest:
   harm: a pull writes to a disk that a guest of the standby has
   file: site/cluster_standby.py
