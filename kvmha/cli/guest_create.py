@@ -30,11 +30,11 @@ def run_verb(args: argparse.Namespace, host: Host) -> int:
         made = clone.clone_guest(host, order, options)
         return _print_addition(made.addition, report, origin=args.origin, not_renewed=made.not_renewed)
     check_confirmation(args.guest, args.guest if args.confirm is None else args.confirm)
-    addition = create.create_guest(
+    addition, is_installing = create.create_guest(
         host, args.guest, args.fields, options, is_overwritten=args.overwrite, is_stopped=args.stopped,
-        timeout_s=args.timeout * 60.0,
+        timeout_s=args.timeout * 60.0, waits=not args.no_wait,
     )  # fmt: skip
-    return _print_addition(addition, report)
+    return _print_addition(addition, report, installing=is_installing)
 
 
 def _print_addition(addition: Addition, report: ChangeReport, **more: object) -> int:

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import contextlib
 import functools
 
 from kvmha.admission import definition, safety
-from kvmha.changes import change, guest_processor, live_description, node_offers
+from kvmha.changes import change, guest_ports, guest_processor, live_description, node_offers
 from kvmha.changes.addition import Addition, add_planned
 from kvmha.changes.guest_store import claim_guests
 from kvmha.changes.pool_guest import DiskOrder, PoolGuest, refuse_known_guest
@@ -13,15 +14,19 @@ from kvmha.description import render
 from kvmha.errors import UserError
 from kvmha.firmware.paths import NVRAM, find_local_paths, parse_paths
 from kvmha.firmware.state import GuestFirmware
+from kvmha.gather.guest_identity import effective_params
 from kvmha.gather.guest_processes import libvirt_uri
-from kvmha.guests import FOLDER, first_boot, installer, new_disk, new_guest
+from kvmha.guests import FOLDER, first_boot, install_media, installation, installer, new_disk, new_guest
+from kvmha.guests.seed import Seed
 from kvmha.host import CommandError
+from kvmha.images import catalog
 from kvmha.operations import unfinished
 from kvmha.operations.frame import SAME_COMMAND
 from kvmha.operations.progress import Progress
 from kvmha.pools import held_disks
 from kvmha.storage.copier import DiskImage, copy_disk
-from kvmha.tools.domain import parse_identity, sizes
+from kvmha.tools import openssl
+from kvmha.tools.domain import drives, interfaces, parse_identity, sizes
 from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.guest_images import virt_install, xorriso
 from kvmha.tools.pacemaker import cib
@@ -29,142 +34,237 @@ from kvmha.tools.qemu import qemu_img
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Callable, Mapping, Sequence
 
     from kvmha.changes.change import GuestChange
     from kvmha.changes.guest_store import ChangeOptions, GuestStore
-    from kvmha.guests.new_disk import NewDisk
     from kvmha.guests.new_guest import NewGuest
     from kvmha.host import Host
+    from kvmha.operations.frame import Operation
 
-PACKAGES = {virt_install.PROGRAM: "virtinst", qemu_img.PROGRAM: "qemu-utils", xorriso.PROGRAM: "xorriso"}
+PACKAGES = {
+    virt_install.PROGRAM: "virtinst",
+    qemu_img.PROGRAM: "qemu-utils",
+    xorriso.PROGRAM: "xorriso",
+    openssl.PROGRAM: "openssl",
+}
 """What is started here, and the Debian package that has it."""
-
-WOULD_BOOT = "would boot once outside the cluster, until it powers itself off"
 
 
 def create_guest(
     host: Host, name: str, fields: Sequence[str], options: ChangeOptions, *, is_overwritten: bool, timeout_s: float,
-    is_stopped: bool = False,
-) -> Addition:  # fmt: skip
-    """Make a guest; ``timeout_s`` is for its first boot. Raises UserError, CommandError."""
+    is_stopped: bool = False, waits: bool = True,
+) -> tuple[Addition, bool]:  # fmt: skip
+    """Make a guest; return it, and whether its installer is still in its drive. Raises UserError, CommandError.
+
+    ``timeout_s`` is for its first boot, or its installation.
+    """
     new = new_guest.parse(name, fields)
     _refuse_missing_programs(host, new)
-    seed = first_boot.read_seed(host, new.user_data, new.network_config)
+    seed = Seed(host, new, options.report)
     remedy = SAME_COMMAND if new.pool_size else "the same command with --overwrite makes it again"
-    with claim_guests(host, options, new.name, details=new.image or new.iso, remedy=remedy) as (operation, store):
-        if new.pool_size:
-            guest = PoolGuest(operation, store, new.name, "create", fields, new.fields)
-            return _create_in_pool(guest, new, seed, timeout_s, is_stopped=is_stopped)
+    with contextlib.closing(installation.Listeners(host, new.name)) as listeners:
+        with claim_guests(host, options, new.name, details=new.image or new.iso, remedy=remedy) as (operation, store):
+            run = _Creation(operation, store, new, fields, seed, listeners if waits else None, timeout_s, is_stopped)
+            addition = run.create_in_pool() if new.pool_size else run.create_on_disk(is_overwritten=is_overwritten)
+        if not run.is_installing or options.is_dry_run or (addition.error and not listeners.has_ending):
+            return addition, run.is_installing
+        if addition.node:
+            options.report(f"{name}: first boot; install it now: kvmha guest console {name} --vnc")
+        if not waits:
+            options.report(f"{name}: when it is installed, eject the installer: kvmha guest cdrom {name} --eject")
+            return addition, True
+        return installation.finish(
+            host, run.new, addition, listeners, options, timeout_s=timeout_s, is_stopped=is_stopped
+        ), False
+
+
+class _Creation:
+    """One run of the command, as long as the guest is claimed. Without ``listeners`` no installer is waited for."""
+
+    def __init__(
+        self, operation: Operation, store: GuestStore, new: NewGuest, arguments: Sequence[str], seed: Seed,
+        listeners: installation.Listeners | None, timeout_s: float, is_stopped: bool,
+    ) -> None:  # fmt: skip
+        self._operation, self._store, self._host, self._report = operation, store, store.host, store.options.report
+        self._arguments, self._seed, self._listeners, self._timeout_s = arguments, seed, listeners, timeout_s
+        self._is_stopped = is_stopped
+        self._unshared: list[str] = []
+        self.new = install_media.resolve_names(store, new)
+        self.is_installing = False
+        """Whether the guest is in the cluster with its installer."""
+
+    @property
+    def _is_added_stopped(self) -> bool:
+        return self._is_stopped and not (self.is_installing and self._listeners is not None)
+
+    @property
+    def _boots_outside(self) -> bool:
+        return self.new.has_seed or (bool(self.new.iso) and not self.is_installing)
+
+    def create_on_disk(self, *, is_overwritten: bool) -> Addition:
+        """Make the guest on a file or a device that its fields name."""
+        host, operation, store, new = self._host, self._operation, self._store, self.new
         refuse_known_guest(host, store.live, new.name)
         _refuse_unusable_node(host, new)
         described = store.described or live_description.describe(host, store.live.records)
         described = live_description.with_live_guests(described, store.live.records)
         disk = new_disk.find_disk(host, new, described, store.status, store.live.text, is_overwritten=is_overwritten)
         machine = _make_fitting_machine(store, new, disk.path, disk.image_format, is_file=disk.is_file)
-        planned = _plan_addition(store, new, machine)
+        planned = self._plan_addition(machine)
         store.check(planned, future_files=() if disk.is_there else (disk.path,))
+        self._plan_boot(planned)
         if not operation.proceed(by_transaction=True):
-            return _report_plan(store, planned, disk, boots=bool(new.iso or seed))
+            store.report_definition(planned)
+            made = "overwritten" if disk.is_there else "made (not checked: whether the other nodes see it)"
+            self._report(f"{new.name}: {disk.path} would be {made}")
+            self._report_boot()
+            return Addition(guest=new.name, result="added", completed=planned.notes)
         if not disk.is_there:
             with new_disk.reserve(host, disk):
                 store.refuse(list(store.find_node_objections(planned, store.live.edited(planned.apply))))
         operation.note_change()
-        operation.remedy, load = unfinished.write_note(host, new.name, fields), store.describe_load()
+        operation.remedy, load = unfinished.write_note(host, new.name, self._arguments), store.describe_load()
         try:
-            options.report(f"{new.name}: writing {disk.path}")
-            new_disk.fill(host, disk, new.image, Progress(host, options.report, f"{new.name}: writing").update)
-            if new.iso or seed:
-                _boot_once(store, new, machine, seed, timeout_s)
-                _copy_firmware(store, planned, machine)
+            self._report(f"{new.name}: writing {disk.path}")
+            new_disk.fill(host, disk, new.image, Progress(host, self._report, f"{new.name}: writing").update)
+            machine = self._prepare_system(planned, machine)
             # Until it is in the cluster its definition is in a file.
             path = f"{FOLDER}/{new.name}.new.xml"
-            host.write(path, virt_install.without_drive(machine), mode=0o600)
+            host.write(path, machine, mode=0o600)
             operation.remedy = f"it is made, and kvmha guest add {path} adds it"
         finally:
             unfinished.remove_note(host, new.name)
         held_disks.release([disk.resource])
         store.read()
-        planned, is_admitted = _plan_addition(store, new, machine), store.describe_load() == load
-        addition = add_planned(operation, store, planned, is_stopped=is_stopped, is_admitted=is_admitted)
+        planned, is_admitted = self._plan_addition(machine), store.describe_load() == load
+        planned = planned.replace(also=self._require_media())
+        addition = add_planned(operation, store, planned, is_stopped=self._is_added_stopped, is_admitted=is_admitted)
         safety.confirm_majority(host)
         host.remove(path)
         return addition
 
+    def create_in_pool(self) -> Addition:
+        """Make the guest on a new disk of a pool, or continue with that."""
+        host, store, new = self._host, self._store, self.new
+        guest = PoolGuest(self._operation, store, new.name, "create", self._arguments, new.fields)
+        guest.pools.storage(new.pool)
+        guest.hold_disks()
+        guest.set_source("its image or a file for cloud-init", self._query_stamp())
+        if added := guest.find_added(trusts_unknown=True):
+            self.is_installing = install_media.has_installer(change.read_kept_text(store.live, new.name), new)
+            if self.is_installing and self._operation.proceed(by_transaction=True):
+                self._listen(effective_params(store.live.records, new.name), ())
+            return added
+        _refuse_unusable_node(host, new)
+        image_format, image_size = new_disk.read_image(host, new)
+        new_disk.refuse_larger_image(new, image_size, new.pool_size)
+        needed = new_disk.measure_data(host, new.image, image_format) if new.image else 0
+        machine = _make_fitting_machine(store, new, virt_install.STAND_IN, "raw", is_file=True)
+        (target,) = parse_hard_disks(machine)
+        guest.plan([DiskOrder(target=target, size=new.pool_size, pool=new.pool, needed=needed)])
+        planned = guest.check(machine)
+        if not guest.is_filled:
+            self._plan_boot(planned)
+        if not self._operation.proceed():
+            store.report_definition(planned)
+            guest.report_disks()
+            if not guest.is_filled:
+                self._report_boot()
+            return Addition(guest=new.name, result="added")
+        guest.reserve()
+        guest.make()
+        machine, (disk,) = guest.define(machine), guest.disks
+        if not guest.is_filled:
+            if new.image:
+                self._report(f"{new.name}: writing {disk.source}")
+                progress = Progress(host, self._report, f"{new.name}: writing")
+                copy_disk(
+                    host, DiskImage(path=new.image, image_format=image_format),
+                    guest.pools.storage(disk.pool).image(disk), image_size, on_progress=progress.update,
+                )  # fmt: skip
+            machine = self._prepare_system(planned, machine)
+            if new.iso and not self.is_installing:
+                guest.mark_filled()
+        return guest.add(machine, is_stopped=self._is_added_stopped, also=self._require_media())
 
-def _plan_addition(store: GuestStore, new: NewGuest, machine: str) -> GuestChange:
-    xml, author = virt_install.without_drive(machine), store.options.author
-    return change.plan_addition(
-        store.host, store.live, store.described, xml, new.fields, source=new.name, author=author
-    )
+    def _plan_addition(self, machine: str) -> GuestChange:
+        store, new = self._store, self.new
+        return change.plan_addition(
+            store.host, store.live, store.described, machine, new.fields, source=new.name, author=store.options.author
+        )
 
+    def _query_stamp(self) -> str:
+        """Return a word that is another one once the image or the seed has changed; nothing if the image is gone."""
+        host, path = self._host, self.new.image or self.new.iso
+        try:
+            # Each node's copy of an image has another time, and its path has its digest.
+            file = (path,) if catalog.name_image(path) else (host.size(path), host.changed_at(path))
+        except OSError:
+            return ""
+        return repr((*file, self._seed.describe()))
 
-def _query_stamp(host: Host, new: NewGuest, seed: Mapping[str, str]) -> str:
-    """Return a word that is another one once the image or the seed has changed; nothing if the image is gone."""
-    try:
-        return repr((host.size(new.image or new.iso), host.changed_at(new.image or new.iso), sorted(seed.items())))
-    except OSError:
-        return ""
-
-
-def _create_in_pool(
-    guest: PoolGuest, new: NewGuest, seed: Mapping[str, str], timeout_s: float, *, is_stopped: bool
-) -> Addition:
-    """Make a guest on a new disk of a pool, or continue with that."""
-    host, options = guest.host, guest.options
-    guest.pools.storage(new.pool)
-    guest.hold_disks()
-    guest.set_source("its image or a file for cloud-init", _query_stamp(host, new, seed))
-    if added := guest.find_added(trusts_unknown=True):
-        return added
-    _refuse_unusable_node(host, new)
-    image_format, image_size = new_disk.read_image(host, new)
-    new_disk.refuse_larger_image(new, image_size, new.pool_size)
-    needed = new_disk.measure_data(host, new.image, image_format) if new.image else 0
-    machine = _make_fitting_machine(guest.store, new, virt_install.STAND_IN, "raw", is_file=True)
-    (target,) = parse_hard_disks(machine)
-    guest.plan([DiskOrder(target=target, size=new.pool_size, pool=new.pool, needed=needed)])
-    planned = guest.check(virt_install.without_drive(machine))
-    if not guest.operation.proceed():
-        guest.store.report_definition(planned)
-        guest.report_disks()
-        if (new.iso or seed) and not guest.is_filled:
-            options.report(f"{new.name}: {WOULD_BOOT}")
-        return Addition(guest=new.name, result="added")
-    guest.reserve()
-    guest.make()
-    machine, (disk,) = guest.define(machine), guest.disks
-    if not guest.is_filled:
-        if new.image:
-            options.report(f"{new.name}: writing {disk.source}")
-            progress = Progress(host, options.report, f"{new.name}: writing")
-            copy_disk(
-                host, DiskImage(path=new.image, image_format=image_format),
-                guest.pools.storage(disk.pool).image(disk), image_size, on_progress=progress.update,
-            )  # fmt: skip
-        if new.iso or seed:
-            _boot_once(guest.store, new, machine, seed, timeout_s)
-            _copy_firmware(guest.store, planned, machine)
+    def _plan_boot(self, planned: GuestChange) -> None:
+        """Decide where the guest boots first: with an installer in the cluster, if all its nodes can have that."""
+        store, new = self._store, self.new
         if new.iso:
-            guest.mark_filled()
-    return guest.add(virt_install.without_drive(machine), is_stopped=is_stopped)
+            nodes = safety.list_online(store.status, planned.guest.nodes)
+            uris = installation.list_uris(self._host, _render_params(planned), nodes)
+            self._unshared = install_media.list_unshared(self._host, new, uris)
+            obstacle = install_media.find_obstacle(store, new, self._unshared) if self._unshared else ""
+            self.is_installing = not obstacle
+            problem = f"{new.name}: {', '.join(self._unshared)}: cannot be copied to all nodes"
+            if obstacle and self._listeners is None:
+                raise UserError(f"{problem}, as --no-wait needs: {obstacle}")
+            if obstacle:
+                store.options.warn(f"{problem}, so the guest is installed here, outside the cluster: {obstacle}")
+        if self._boots_outside:
+            first_boot.refuse_no_memory(self._host, new.name, new.memory_mib)
+
+    def _report_boot(self) -> None:
+        name = self.new.name
+        for field in self._unshared if self.is_installing else ():
+            image = install_media.name_copy(name, field)
+            self._report(f"{name}: {getattr(self.new, field)} would be copied to all nodes, as the image {image}")
+        if self.is_installing:
+            self._report(f"{name}: would be installed in the cluster, through its console")
+        elif self._boots_outside:
+            self._report(f"{name}: would boot once outside the cluster, until it powers itself off")
+
+    def _prepare_system(self, planned: GuestChange, machine: str) -> str:
+        """Make the first boot, or all that an installation in the cluster needs; return the cluster's definition."""
+        if self.is_installing:
+            self.new = install_media.copy_files(self._store, self.new, self._unshared)
+            self._listen(_render_params(planned), planned.guest.nodes)
+            return install_media.with_media(machine, self.new)
+        if self._boots_outside:
+            with_drivers = install_media.with_media(machine, self.new, has_installer=False)
+            _boot_once(self._store, self.new, with_drivers if self.new.iso else machine, self._seed, self._timeout_s)
+            _copy_firmware(self._store, planned, machine)
+        return machine
+
+    def _listen(self, params: Mapping[str, str], nodes: Sequence[str]) -> None:
+        if self._listeners is not None:
+            status, name = self._store.status, self.new.name
+            uris = installation.list_uris(self._host, params, nodes or [node.name for node in status.nodes])
+            for node in self._listeners.start(uris, safety.list_online(status, nodes)):
+                remedy = f"if it ends there, kvmha guest cdrom {name} --eject ends the wait"
+                self._store.options.warn(f"{name}: libvirt on {node} does not tell of its installation ({remedy})")
+
+    def _require_media(self) -> tuple[Callable[[cib.Element], None], ...]:
+        paths = (self.new.iso, self.new.drivers) if self.is_installing else ()
+        return tuple(functools.partial(catalog.require, path) for path in paths)
 
 
-def _report_plan(store: GuestStore, planned: GuestChange, disk: NewDisk, *, boots: bool) -> Addition:
-    """Report what would be done."""
-    name, report = planned.name, store.options.report
-    store.report_definition(planned)
-    if disk.is_there:
-        report(f"{name}: {disk.path} would be overwritten")
-    else:
-        report(f"{name}: {disk.path} would be made (not checked: whether the other nodes see it)")
-    if boots:
-        report(f"{name}: {WOULD_BOOT}")
-    return Addition(guest=name, result="added", completed=planned.notes)
+def _render_params(planned: GuestChange) -> Mapping[str, str]:
+    """Return the parameters that a new guest's resource gets; they say how the libvirt of other nodes is reached."""
+    rendered = cib.parse(render.render_guests(planned.after))
+    return rendered.effective(change.find_guest(rendered, planned.name)).params
 
 
 def _refuse_missing_programs(host: Host, new: NewGuest) -> None:
-    needed = [program for program in PACKAGES if program != xorriso.PROGRAM or new.has_seed]
+    is_needed = {xorriso.PROGRAM: new.has_seed, openssl.PROGRAM: "password-file" in new.login}
+    needed = [program for program in PACKAGES if is_needed.get(program, True)]
     missing = [program for program in needed if host.which(program) is None]
     if missing:
         packages = " ".join(PACKAGES[program] for program in missing)
@@ -174,8 +274,6 @@ def _refuse_missing_programs(host: Host, new: NewGuest) -> None:
 def _refuse_unusable_node(host: Host, new: NewGuest) -> None:
     if new.network != "none" and not host.exists(f"/sys/class/net/{new.network}"):
         raise UserError(f"{new.name}: network: no such bridge on {host.name()}: {new.network}")
-    if new.iso or new.has_seed:
-        first_boot.refuse_no_memory(host, new.name, new.memory_mib)
 
 
 def _make_fitting_machine(store: GuestStore, new: NewGuest, path: str, image_format: str, *, is_file: bool) -> str:
@@ -183,7 +281,14 @@ def _make_fitting_machine(store: GuestStore, new: NewGuest, path: str, image_for
     if new.iso and not new.os:
         new = new.replace(os=_choose_os(store, new))
     chipset = guest_processor.choose_chipset(store, new.processor)
-    xml = _make_machine(store.host, new, path, image_format, is_file=is_file, chipset=chipset)
+    has_virtio = bool(new.drivers) and installer.has_virtio_drivers(store.host, new.drivers)
+    xml = _make_machine(store.host, new, path, image_format, is_file=is_file, chipset=chipset, has_virtio=has_virtio)
+    if has_virtio and virt_install.is_windows(xml):
+        store.options.report(f"{new.name}: its disk is virtio (in the installer, load viostor from the second drive)")
+    if new.vlan:
+        port, objections = guest_ports.plan_port(store, new.name, new.network, new.vlan)
+        store.refuse(objections)
+        xml = interfaces.connect(xml, interfaces.list_interfaces(xml)[0].mac, port)
     xml = guest_processor.fit_new_guest(store, new.name, xml, new.processor, new.fields)
     return node_offers.fit_to_nodes(store, new.name, xml, new.fields, is_windows=virt_install.is_windows(xml))
 
@@ -199,12 +304,15 @@ def _choose_os(store: GuestStore, new: NewGuest) -> str:
     return guessed
 
 
-def _make_machine(host: Host, new: NewGuest, path: str, image_format: str, *, is_file: bool, chipset: str = "") -> str:
-    """Return the definition with what stays the same at every start, and a CD drive. Raises UserError."""
+def _make_machine(
+    host: Host, new: NewGuest, path: str, image_format: str, *, is_file: bool, chipset: str = "",
+    has_virtio: bool = False,
+) -> str:  # fmt: skip
+    """Return the definition with what stays the same at every start, and its empty drives. Raises UserError."""
     argv = virt_install.make_argv(
         new.name, memory_mib=new.memory_mib, vcpus=new.vcpus, network=new.network,
         osinfo=new.os or installer.LINUX, firmware=new.firmware,
-        has_secure_boot=new.has_secure_boot, has_tpm=new.has_tpm,
+        has_secure_boot=new.has_secure_boot, has_tpm=new.has_tpm, has_virtio=has_virtio,
     )  # fmt: skip
     # Secure Boot has named its own.
     argv += ("--machine", chipset) if chipset and "--machine" not in argv else ()
@@ -214,20 +322,21 @@ def _make_machine(host: Host, new: NewGuest, path: str, image_format: str, *, is
         raise UserError(f"{new.name}: {error}") from None
     if new.firmware == "bios" and NVRAM in parse_paths(xml):
         raise UserError(f"{new.name}: firmware: {new.os} needs UEFI (leave firmware out)")
+    xml = drives.add_drive(xml)[0] if new.drivers else xml
     return definition.complete(host, sizes.with_room(xml))[0]
 
 
-def _boot_once(store: GuestStore, new: NewGuest, machine: str, seed: Mapping[str, str], timeout_s: float) -> None:
+def _boot_once(store: GuestStore, new: NewGuest, machine: str, seed: Seed, timeout_s: float) -> None:
     """Boot the guest with the seed or the installer until it powers itself off. Raises CommandError."""
     host, identity = store.host, parse_identity(machine.encode())
-    medium = new.iso or first_boot.make_seed(host, identity, seed)
+    medium = new.iso or first_boot.make_seed(host, identity, seed.list_files(machine))
     console = f"kvmha guest console {new.name} --vnc, on this node"
     store.options.report(f"{new.name}: first boot{f'; install it now: {console}' if new.iso else ''}")
     try:
         xml = (virt_install.with_installer if new.iso else virt_install.with_seed)(machine, medium)
         first_boot.run(host, identity, xml, timeout=timeout_s)
     finally:
-        if seed:
+        if not new.iso:
             host.remove(medium)
 
 
@@ -236,8 +345,7 @@ def _copy_firmware(store: GuestStore, planned: GuestChange, machine: str) -> Non
     host, name, files = store.host, planned.name, find_local_paths(store.host, machine)
     if not files:
         return
-    rendered = cib.parse(render.render_guests(planned.after))
-    peer_uri = functools.partial(libvirt_uri, rendered.effective(change.find_guest(rendered, name)).params)
+    peer_uri = functools.partial(libvirt_uri, _render_params(planned))
     firmware = GuestFirmware(host, name, parse_identity(machine.encode()).uuid, files, peer_uri=peer_uri)
     try:
         lacking = firmware.copy_own(is_trusted=True)

@@ -1,4 +1,4 @@
-"""Which system an installer's ISO image has, where ``os=`` does not say it."""
+"""Which system an installer's ISO image has, where ``os=`` does not say it; and which drivers another has."""
 
 from __future__ import annotations
 
@@ -42,3 +42,10 @@ def guess(host: Host, iso: str) -> str:
         if WINDOWS_NAMES.search(head[DESCRIPTOR].upper()) or WINDOWS_FILES.search(head):
             return WINDOWS
     return LINUX
+
+
+def has_virtio_drivers(host: Host, iso: str) -> bool:
+    """Tell whether an ISO image is that of Windows' drivers for virtio, whose volume is named virtio-win-VERSION."""
+    with contextlib.suppress(OSError):
+        return b"VIRTIO" in host.read_bytes(iso, DESCRIPTOR.stop)[DESCRIPTOR].upper()
+    return False

@@ -11,6 +11,7 @@ from kvmha.description.guest_sizes import drbd_resource
 from kvmha.description.resource_ids import drbd_primary_id
 from kvmha.errors import UserError, cannot_read, no_such
 from kvmha.host import CommandError
+from kvmha.images import catalog, formats
 from kvmha.nodes import own_name
 from kvmha.policy.units import GIB
 from kvmha.pools import held_disks
@@ -36,11 +37,6 @@ HEAD_BYTES = 1 << 20
 INFO_TIMEOUT_S = 30.0
 
 COPY_TIMEOUT_S = 6 * 3600.0
-
-BOOT_SIGNATURE = b"\x55\xaa"
-"""What the first sector of a disk ends with that can be booted, also by UEFI."""
-
-ISO_SIGNATURE, ISO_OFFSET = b"CD001", 32769
 
 
 class NewDisk(Record):
@@ -183,35 +179,28 @@ def refuse_larger_image(new: NewGuest, needed: int, size: int) -> None:
 
 def read_image(host: Host, new: NewGuest) -> tuple[str, int]:
     """Return format and size of the image; nothing for an installer. Raises UserError if it cannot be used."""
-    path = new.image or new.iso
+    if new.image:
+        head, subject = _read_head(host, new, new.image), f"{new.name}: image: {new.image}"
+        if formats.is_iso(head) and head[510:512] != formats.BOOT_SIGNATURE:
+            raise UserError(f"{subject} is not a disk image (give an installer as iso=)")
+        return formats.read_disk_image(host, new.image, head, subject)
+    user = guest_user.find_guest_user(host)
+    for field, path in (("iso", new.iso), ("drivers", new.drivers)):
+        if path and not formats.is_iso(_read_head(host, new, path)):
+            raise UserError(f"{new.name}: {field}: {path} is not an ISO image (expected that of an installer)")
+        # libvirt gives QEMU the file, and not the folders above it.
+        if path and user.uid and not guest_user.passes_test(host, user, "-e", path):
+            problem = f"QEMU runs as {user.name}, who may not enter {os.path.dirname(path)}"
+            remedy = "let every user pass, with chmod o+x" if catalog.name_image(path) else f"kvmha image add {path}"
+            raise UserError(f"{new.name}: {field}: {problem} ({remedy})")
+    return "", 0
+
+
+def _read_head(host: Host, new: NewGuest, path: str) -> bytes:
     try:
-        head = host.read_bytes(path, ISO_OFFSET + len(ISO_SIGNATURE))
+        return host.read_bytes(path, formats.HEAD_BYTES)
     except OSError as error:
         raise cannot_read(f"{new.name}: {path}", error) from None
-    if new.iso:
-        if head[ISO_OFFSET:] != ISO_SIGNATURE:
-            raise UserError(f"{new.name}: iso: {path} is not an ISO image (expected that of an installer)")
-        # libvirt gives QEMU the file, and not the folders above it.
-        user = guest_user.find_guest_user(host)
-        if user.uid and not guest_user.passes_test(host, user, "-e", path):
-            problem = f"QEMU runs as {user.name}, who may not enter {os.path.dirname(os.path.abspath(path))}"
-            raise UserError(f"{new.name}: iso: {problem} (move the file to /var/lib/libvirt/images)")
-        return "", 0
-    # qemu-img would open what a header names, and copy a file of this host into the guest.
-    other = qemu_img.parse_header(head) or qemu_img.parse_extension(head, qemu_img.DATA_FILE)
-    try:
-        info = "" if other else host.run(*qemu_img.probe_argv(path), timeout=INFO_TIMEOUT_S).out
-    except CommandError as error:
-        raise UserError(f"{new.name}: image: {error}") from None
-    if other := other or qemu_img.parse_backing(info):
-        remedy = "expected an image in one file; if you trust it, qemu-img convert makes one"
-        raise UserError(f"{new.name}: image: {path} has its data in {other!r} too ({remedy})")
-    image_format = qemu_img.parse_format(info)
-    if qemu_img.is_encrypted(info):
-        raise UserError(f"{new.name}: image: {path} is encrypted (kvmha guest add takes a definition with its secret)")
-    if not image_format or (image_format == "raw" and head[510:512] != BOOT_SIGNATURE):
-        raise UserError(f"{new.name}: image: {path} is not a disk image (expected qcow2 or raw, not compressed)")
-    return image_format, qemu_img.parse_size(info)
 
 
 @contextlib.contextmanager
@@ -239,6 +228,21 @@ def fill(host: Host, disk: NewDisk, image: str, on_progress: OnProgress = lambda
         source = DiskImage(path=image, image_format=disk.source_format)
         target = DiskImage(path=disk.path, image_format=disk.image_format, launcher=disk.launcher)
         copy_disk(host, source, target, disk.source_size, on_progress=on_progress, is_empty=_is_empty(host, disk))
+    elif not disk.is_file:
+        _erase_ends(disk)
+
+
+def _erase_ends(disk: NewDisk) -> None:
+    """Erase a device's boot sector and both copies of its GPT: the firmware would boot them before an installer."""
+    with open(disk.path, "r+b") as device:
+        for offset in sorted({0, max(disk.size - HEAD_BYTES, 0)}):
+            device.seek(offset)
+            # Zeros that are written fill a thin volume.
+            if (old := device.read(min(HEAD_BYTES, disk.size))).strip(b"\0"):
+                device.seek(offset)
+                device.write(bytes(len(old)))
+        device.flush()
+        os.fsync(device.fileno())
 
 
 def measure_data(host: Host, image: str, image_format: str) -> int:

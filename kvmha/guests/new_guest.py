@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
-from kvmha.changes import guest_processor
+import re
+
+from kvmha.changes import guest_ports, guest_processor
 from kvmha.changes.guest_fields import split_arguments
 from kvmha.changes.machine_fields import EXPECTED, not_valid, parse_memory, parse_vcpus
 from kvmha.errors import UserError
+from kvmha.guests import first_login
 from kvmha.policy import units
 from kvmha.record import Record
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
+    from collections.abc import Iterable, Iterator, Mapping
 
 REQUIRED = ("memory", "vcpu", "disk", "network")
 
@@ -46,16 +49,20 @@ class NewGuest(Record):
     pool: str = ""
     processor: Mapping[str, str] = {}
     """Its cpu and its machine, as far as they are given."""
+    drivers: str = ""
+    vlan: int = 0
+    login: Mapping[str, str] = {}
+    """The fields of its first login and its addresses, as far as they are given."""
 
     @property
     def has_seed(self) -> bool:
         """Tell whether cloud-init is given something."""
-        return bool(self.user_data or self.network_config)
+        return bool(self.user_data or self.network_config or self.login)
 
 
 def parse(name: str, assignments: Iterable[str]) -> NewGuest:
     """Return the guest that the arguments describe. Raises UserError."""
-    values, fields = split_arguments(name, assignments, EXPECTED)
+    values, fields = split_arguments(name, _split_networks(name, assignments), EXPECTED)
     _refuse_combination(name, values)
     guest_processor.refuse_bad_values(name, values)
     size = _parse_size(name, "size", values["size"]) if "size" in values else None
@@ -73,7 +80,18 @@ def parse(name: str, assignments: Iterable[str]) -> NewGuest:
         disk=values["disk"], network=values["network"], image=values.get("image", ""), iso=values.get("iso", ""),
         size=size, user_data=values.get("user-data", ""),
         network_config=values.get("network-config", ""), os=values.get("os", ""), fields=fields,
+        drivers=values.get("drivers", ""), vlan=guest_ports.parse_vlan(name, values["vlan"]) if "vlan" in values else 0,
+        login={field: values[field] for field in first_login.FIELDS if field in values},
     )  # fmt: skip
+
+
+def _split_networks(name: str, assignments: Iterable[str]) -> Iterator[str]:
+    """Yield the arguments, network=br0,vlan=20 as two. Raises UserError for a password, without its text."""
+    for assignment in assignments:
+        if assignment.partition("=")[0] == "password":
+            remedy = "give password-file=FILE, or password-file=- to type it"
+            raise UserError(f"{name}: password: every user can read the arguments of a command ({remedy})")
+        yield from re.split(r"[, ]+(?=vlan=)", assignment) if assignment.startswith("network=") else [assignment]
 
 
 def _parse_pool_size(name: str, values: dict[str, str]) -> int:
@@ -105,7 +123,14 @@ def _refuse_combination(name: str, values: dict[str, str]) -> None:
     if ("image" in values) == ("iso" in values):
         problem = "image and iso: both given" if "image" in values else "neither image nor iso"
         raise UserError(f"{name}: {problem} (expected image=, {EXPECTED['image']}, or iso=, {EXPECTED['iso']})")
-    for field in ("user-data", "network-config"):
+    if "drivers" in values and "iso" not in values:
+        raise UserError(f"{name}: drivers: only for an installer (add iso=, or use kvmha guest cdrom afterwards)")
+    for field in (field for field in ("vlan", *first_login.NETWORK_FIELDS) if field in values):
+        if values["network"] == "none":
+            raise UserError(f"{name}: {field}: not with network=none (expected a bridge there)")
+        if field != "vlan" and "network-config" in values:
+            raise UserError(f"{name}: {field}: not with network-config, which has the addresses (leave one out)")
+    for field in ("user-data", "network-config", *first_login.FIELDS):
         if "iso" in values and field in values:
             raise UserError(f"{name}: {field}: not used by an installer (it belongs to image=)")
 

@@ -18,15 +18,19 @@ def add_verbs(verbs: Any) -> None:
         "create",
         help="make a new guest from a disk image or an installer's ISO",
         description="Make a new guest on this node, and add it to the cluster. disk=40G makes its disk in a pool; "
-        "after an interruption the same command continues, on any node. With user-data, network-config or an ISO it "
-        "boots once outside the cluster first, until it powers itself off. Exit code 0: it runs; 1: it was not "
-        "finished, or did not start; 2: refused, and nothing was changed. "
+        "after an interruption the same command continues, on any node. With a login, addresses or user-data it "
+        "boots once outside the cluster first, for cloud-init. With iso it is installed in the cluster, through kvmha "
+        "guest console; the command waits for its first restart or power-off, and ejects the installer. Exit code 0: "
+        "it runs; 1: it was not finished, or did not start; 2: refused, and nothing was changed. "
         f"Fields: {fields}. Others are those of guests[] in cluster.yaml.",
     )
     parser.add_argument("guest", metavar="NAME")
     parser.add_argument("fields", metavar="field=value", nargs="+")
     parser.add_argument("--overwrite", "--erase", action="store_true", help="delete what is on the disk")
     parser.add_argument("--confirm", metavar="NAME", help="the guest's name again; not needed, but checked")
+    parser.add_argument(
+        "--no-wait", action="store_true", help="with iso, end once the installer runs, and leave it in the drive"
+    )
     _add_options(parser, "create", timeout_min=60)
     parser = verbs.add_parser(
         "clone",
@@ -78,7 +82,7 @@ def _add_options(parser: argparse.ArgumentParser, verb: str, *, timeout_min: int
     add_override(parser, NO_ROOM)
     parser.add_argument(
         "--timeout", type=minutes, default=timeout_min, metavar="MINUTES",
-        help=f"end a first boot that takes longer (default: {timeout_min})",
+        help=f"give up a first boot that takes longer (default: {timeout_min})",
     )  # fmt: skip
     add_change_options(parser)
     parser.set_defaults(verb=verb, handler=run_late("guest_create.run_verb"))

@@ -23,18 +23,21 @@ LIBOSINFO = "http://libosinfo.org/xmlns/libvirt/domain/1.0"
 
 def make_argv(
     name: str, *, memory_mib: int, vcpus: int, network: str, osinfo: str, firmware: str = "",
-    has_secure_boot: bool | None = None, has_tpm: bool | None = None,
+    has_secure_boot: bool | None = None, has_tpm: bool | None = None, has_virtio: bool = False,
 ) -> tuple[str, ...]:  # fmt: skip
     """Return the command that prints the definition of a machine with a disk and an empty CD drive.
 
-    Unless they are given, virt-install chooses firmware, Secure Boot and TPM for the operating system.
+    Unless they are given, virt-install chooses firmware, Secure Boot and TPM for the operating system, and without
+    ``has_virtio`` the devices that it has drivers for.
     """
+    bus, model = (",bus=virtio", ",model=virtio") if has_virtio else ("", "")
     tpm = () if has_tpm is None else ("--tpm", "emulator,model=tpm-crb,backend.version=2.0" if has_tpm else "none")
     return (
         PROGRAM, "--connect", "qemu:///system", "--name", name, "--memory", str(memory_mib), "--vcpus", str(vcpus),
-        "--osinfo", osinfo, "--disk", f"path={STAND_IN}", "--disk", "device=cdrom",
-        "--network", network if network == "none" else f"bridge={network}", *_boot_options(firmware, has_secure_boot),
-        *tpm, "--graphics", "vnc,listen=none", "--sound", "none", "--import", "--dry-run", "--print-xml",
+        "--osinfo", osinfo, "--disk", f"path={STAND_IN}{bus}", "--disk", "device=cdrom",
+        "--network", network if network == "none" else f"bridge={network}{model}",
+        *_boot_options(firmware, has_secure_boot), *tpm,
+        "--graphics", "vnc,listen=none", "--sound", "none", "--import", "--dry-run", "--print-xml",
     )  # fmt: skip
 
 
@@ -124,16 +127,6 @@ def _find_drive(domain: ElementTree.Element) -> ElementTree.Element:
     drive = domain.find("devices/disk[@device='cdrom']")
     assert drive is not None, "the machine has a CD drive"
     return drive
-
-
-def without_drive(xml: str) -> str:
-    """Return a definition without CD drives."""
-    domain = _parse(xml)
-    devices = domain.find("devices")
-    for drive in domain.findall("devices/disk[@device='cdrom']"):
-        assert devices is not None, "a drive is in it"
-        devices.remove(drive)
-    return _format(domain)
 
 
 def _parse(xml: str) -> ElementTree.Element:

@@ -1,8 +1,11 @@
-"""The tools that prepare a new guest's system: xorriso, and libguestfs, which no simulated node has."""
+"""The tools that prepare a new guest's system: xorriso, openssl, and libguestfs, which no simulated node has."""
 
 from __future__ import annotations
 
-from tests.sim.programs import Exit, library, program
+import hashlib
+import sys
+
+from tests.sim.programs import Exit, NotPlayed, library, program
 
 library("guestfs", None)
 
@@ -16,3 +19,12 @@ def xorriso(process):
         files.get(argv[argv.index("-o") + 1]).content = content
     except OSError as error:
         raise Exit(5, f"xorriso : FAILURE : {error}") from None
+
+
+@program("openssl")
+def openssl(process):
+    """Print a hash in the form of /etc/shadow: no guest checks it."""
+    if process.argv[1:] != ("passwd", "-6", "-stdin"):
+        raise NotPlayed(" ".join(process.argv))
+    salt = process.world.draw(process, 8).hex()
+    return f"$6${salt}${hashlib.sha512((salt + sys.stdin.read()).encode()).hexdigest()[:86]}\n"

@@ -129,6 +129,9 @@ class Domain:
         qemu = self.qemu = Qemu(self.node, definition, self, is_incoming=is_incoming)
         try:
             for disk in reversed(definition.findall("devices/disk")):
+                if not self.node.files.find(libvirt_xml.find_path(disk) or "/"):
+                    for source in disk.findall("source[@startupPolicy='optional']"):
+                        del source.attrib["file"]
                 qemu.add_disk(disk)
         except images.ImageError as error:
             qemu.quit("failed")

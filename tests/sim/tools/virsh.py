@@ -5,11 +5,12 @@ from __future__ import annotations
 import sys
 import uuid
 
-from kvmha.tools.libvirt import shutdown_watch
+from kvmha.tools.libvirt import guest_events, shutdown_watch
 from kvmha.tools.libvirt.states import guest_state
 from tests.sim.programs import PROGRAMS, Exit, NotPlayed, program
 from tests.sim.tools import libvirt
 from tests.sim.tools.libvirt_constants import libvirtError
+from tests.sim.tools.qemu import running
 
 MACHINE = """\
 <domain type="kvm">
@@ -100,6 +101,12 @@ COMMANDS = {
     "dumpxml": lambda domain: domain.XMLDesc(0),
 }
 
+EVENTS = {
+    "RESET": "event 'reboot' for domain '{}'",
+    "SHUTDOWN": "event 'lifecycle' for domain '{}': Shutdown Finished after guest request",
+    "STOP": "event 'lifecycle' for domain '{}': Stopped Shutdown",
+}
+
 KNOWN_OPTIONS = ("--quiet", "--reason", "--uuid", "--keep-nvram", "--keep-tpm")
 
 
@@ -111,12 +118,40 @@ def virsh(process):
         if option in words:
             at = words.index(option)
             values[option], words = words[at + 1], words[:at] + words[at + 2 :]
+    if words == [guest_events.listen_argv("")[-1]]:
+        return _print_events(process, values["--connect"])
     if any(word.startswith("-") for word in words):
         raise NotPlayed(" ".join(process.argv))
     try:
         return _run(process, libvirt.open(values.get("--connect", "qemu:///system")), *words)
     except libvirtError as error:
         raise Exit(1, f"error: {error}") from None
+
+
+def _print_events(process, uri):
+    """Print the resets and power-offs of a node's guests, until the connection ends."""
+    try:
+        connection = libvirt.open(uri)
+    except libvirtError as error:
+        raise Exit(1, f"error: {error}") from None
+    node, starts = connection.node, connection.daemon.starts
+    heard = {each: len(each.events) for each in running(node)}
+    print(guest_events.READY)
+
+    def is_connected():
+        return connection.daemon.is_running and connection.daemon.starts == starts and connection.daemon.hears(process)
+
+    def list_news():
+        return [each for each in {**heard, **dict.fromkeys(running(node))} if heard.get(each) != len(each.events)]
+
+    while process.world.wait_until(lambda: list_news() or not is_connected()) and is_connected():
+        for each in list_news():
+            for event in each.events[heard.get(each, 0) :]:
+                print(EVENTS[event].format(each.name))
+            if each.end_reason == "shutdown":
+                print(EVENTS["STOP"].format(each.name))
+            heard[each] = len(each.events)
+    raise Exit(1, f"error: Disconnected from {uri} due to end of file")
 
 
 def _run(process, connection, command, name="", *arguments):
