@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
+import base64
 import io
 import json
 import os
+import subprocess
+import time
+from pathlib import Path
 
+import psutil
 import pytest
 
 from tests.zoo.animals import FOLDER
@@ -78,8 +83,85 @@ def test_files_come_out_of_ext4_xfs_lvm_ntfs_and_luks(guest, monkeypatch):
     assert ((out / "nginx/sites/a\x1b").read_text(), os.readlink(out / "nginx/www")) == ("a", "/var/www")
     assert "exists already" in guest.kvmha(f"files web1 /etc/nginx --to {out}", code=2)
     guest.kvmha(f"files web1 /etc/nginx/www/index.html --to {out}")
-    assert ((out / "index.html").read_text(), (out / "index.html").stat().st_mode & 0o7777) == ("hello", 0o755)
+    assert ((out / "index.html").read_text(), (out / "index.html").stat().st_mode & 0o7777) == ("hello", 0o700)
     guest.kvmha(f"files web1 'c:\\report.TXT' --from /dev/sdb1 --to {out}")
     assert (out / "report.TXT").read_text() == "ntfs"
     monkeypatch.setattr("sys.stdin", io.StringIO("example\n"))
     assert "secret" in guest.kvmha("files web1 / --from /dev/mapper/unlocked0")
+
+
+SMALL_DISKS = """\
+mkdir -p plain/etc hidden
+head -c 2500000 /dev/urandom > plain/etc/large; ln -s etc/large plain/link; mkfifo plain/pipe; echo 42 > hidden/secret
+mke2fs -q -t ext4 -d plain a.raw 16M; mke2fs -q -t ext4 -d hidden open.raw 8M
+qemu-img convert -O luks --object secret,id=key,data=example -o key-secret=key,iter-time=10 open.raw b.raw
+"""
+
+
+@pytest.fixture
+def session(guest):
+    """Give the command that the page starts, and its appliance while that boots."""
+    guest.sh(SMALL_DISKS)
+    guest.define(vda="a.raw", vdb="b.raw")
+    guest.back_up()
+    options = f"--repository {FOLDER}/repository --password-file {FOLDER}/password --id {guest.backups()[0]['id']}"
+    environment = {**os.environ, "LIBGUESTFS_BACKEND_SETTINGS": "force_tcg"}
+    with subprocess.Popen(
+        ["sh", "-c", f"exec {guest.node.program} backup files web1 / --stdio {options}"], stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE, env=environment,
+    ) as command:  # fmt: skip
+        while not (appliances := list_appliances(command)):
+            assert command.poll() is None
+            time.sleep(0.5)
+        children = psutil.Process(command.pid).children()
+        yield command, appliances[0]
+    assert [child for child in psutil.wait_procs(children, timeout=10)[1] if child.status() != "zombie"] == []
+    assert [*(guest.folder / "repository/locks").iterdir(), *Path("/run").glob("kvmha-files-*")] == []
+
+
+def list_appliances(command):
+    children = (child.as_dict(("pid", "cmdline")) for child in psutil.Process(command.pid).children())
+    return [child for child in children if "-kernel" in (child["cmdline"] or ())]
+
+
+def test_one_appliance_answers_all_requests_of_the_page(guest, session):
+    command, appliance = session
+
+    def ask(do, **request):
+        command.stdin.write(json.dumps({"do": do, **request}).encode() + b"\n")
+        command.stdin.flush()
+        return json.loads(command.stdout.readline())
+
+    first = {"system": "", "device": "/dev/sda", "file_systems": {"/dev/sda": "ext4"}, "locked": ["/dev/sdb"]}
+    assert json.loads(command.stdout.readline()) == first
+    overlay = Path(next(word for word in appliance["cmdline"] if "overlay" in word).split(",")[0].removeprefix("file="))
+    assert any(not folder.stat().st_mode & 0o077 for folder in (overlay.parent, overlay.parent.parent))
+    assert [each["name"] for each in ask("list", path="/")["entries"]] == ["etc", "link", "lost+found", "pipe"]
+    typed = ask("list", path="/link")
+    assert (typed["folder"], [(each["name"], each["size"]) for each in typed["entries"]]) == (
+        "/etc", [("large", 2_500_000)],
+    )  # fmt: skip
+    data = b""
+    while piece := base64.b64decode(ask("read", path=typed["path"], offset=len(data))["data"]):
+        data += piece
+    assert data == (guest.folder / "plain/etc/large").read_bytes()
+    assert "neither a file nor a folder" in ask("read", path="/pipe", offset=0)["error"]
+    assert "no such file" in ask("list", path="/none")["error"]
+    assert "not valid" in ask("list", path="/\udce4")["error"]
+    assert "wrong one" not in ask("unlock", device="/dev/sdb", key="wrong one")["error"]
+    unlocked = ask("unlock", device="/dev/sdb", key="example")
+    assert (unlocked["locked"], unlocked["device"], len(unlocked["file_systems"])) == ([], "", 2)
+    ask("mount", device="/dev/mapper/unlocked0")
+    assert base64.b64decode(ask("read", path="/secret", offset=0)["data"]) == b"42\n"
+    assert list_appliances(command) == [appliance]
+    command.stdin.close()
+    assert command.wait(120) == 0
+
+
+def test_a_dialog_that_is_closed_while_the_appliance_boots_ends_it(session):
+    command, _appliance = session
+    # As Cockpit does it.
+    command.stdin.close()
+    command.terminate()
+    assert command.stdout.read() == b""
+    assert command.wait(120) in (0, 130)

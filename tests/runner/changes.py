@@ -60,7 +60,7 @@ TESTS = {
     "kvmha/whatif/": "lab/whatif lab/scheduler/*",
     "agents/": "lab/acceptance",
     "cluster-templates/": "contract/templates lab/contract_in_node lab/failover",
-    "cockpit/": "lab/cockpit*",
+    "cockpit/": "lab/cockpit* contract/page_programs",
     "handlers/": "lab/drbd/faults",
     "packaging/": "contract/packages lab/upgrade lab/release_upgrade",
     "packaging/ansible/": "lab/ansible",
