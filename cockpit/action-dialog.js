@@ -58,7 +58,7 @@ function dryRunner(place, onPassed) {
         const argv = wanted;
         if (isRunning || !argv || !place.isConnected) return;
         isRunning = true;
-        const {code, out, error} = await run([...argv, "--dry-run"], {err: "out", environ: ["PYTHONUNBUFFERED=1"]});
+        const {code, out, error} = await run([...argv, "--dry-run"], {err: "out"});
         isRunning = false;
         if (argv !== wanted) return start();
         const answer = el("pre", {tabindex: "0"}, (out + error).trim().replace(/^kvmha: /gm, ""));

@@ -175,14 +175,6 @@ export const restoreAsNew = (guest, id, time) => ({
     words: values => ["backup", "restore", guest, ...pairs(values, "network"), "--id", id, "--new", values.name],
 });
 
-/** @param {string} guest @param {string} id @param {string} path @returns {Action} */
-export const copyOut = (guest, id, path) => ({
-    label: "Copy out",
-    title: `Copy ${path} out of the backup`,
-    fields: [{name: "to", label: "Folder on this node", value: "/var/tmp", isRequired: true}],
-    words: values => ["backup", "files", guest, path, "--id", id, "--to", values.to],
-});
-
 /** @param {string} node @returns {Action} */
 export const drain = node => ({
     label: "Drain",

@@ -1,14 +1,24 @@
 // Commands on the page's node, always as lists of arguments, and as root where the user has administrative access.
+// Every user of the node can read arguments: a secret goes by standard input.
+
+import {access, describeLimit} from "./access.js";
+
+export const PROGRAMS = "/usr/libexec/cockpit-kvmha";
 
 /** @typedef {{code: number, out: string, error: string}} Result */
 
 /**
- * Start a command.
+ * Start a command, in the working folder of a job. A watcher's kvmha answers the questions of kvmha/cli/watcher.py.
  * @param {string[]} argv
  * @param {object} options Those of Cockpit's payload "stream".
  */
 export function openCommand(argv, options = {}) {
-    return cockpit.channel({payload: "stream", spawn: argv, superuser: "try", err: "message", ...options});
+    const isAsked = access.isWatcher && argv[0] === "kvmha";
+    const spawn = isAsked ? ["sudo", "--non-interactive", `${PROGRAMS}/ask`, ...argv.slice(1)] : argv;
+    const environ = [`SUDO_USER=${access.user}`, "PYTHONUNBUFFERED=1"];
+    return cockpit.channel({
+        payload: "stream", spawn, directory: "/", environ, superuser: "try", err: "message", ...options,
+    });
 }
 
 /**
@@ -17,22 +27,28 @@ export function openCommand(argv, options = {}) {
  * @param {ChannelEnd} end
  */
 export function describeEnd(argv, end) {
+    if (end.problem === "access-denied" && !access.isAdmin) return describeLimit("such commands");
     const problem = end.problem === "not-found" ? "not installed" : end.problem || end["exit-signal"];
     return end.message?.trim().replace(/^kvmha: /gm, "") || (problem ? `${argv[0]}: ${problem}` : "");
 }
 
 /**
- * Run a command to its end, without input.
+ * Run a command to its end.
  * @param {string[]} argv
- * @param {object} options
+ * @param {{input?: string, signal?: AbortSignal} & Record<string, unknown>} options `input` is its standard input, such
+ *     as a password; a file is for `startJob`. `signal` ends it. The others are for `openCommand`.
  * @returns {Promise<Result>} The code is -1 for a command that has not exited by itself.
  */
-export function run(argv, options = {}) {
-    const channel = openCommand(argv, options);
+export function run(argv, {input = "", signal, ...options} = {}) {
+    if (signal?.aborted) return Promise.resolve({code: -1, out: "", error: `${argv[0]}: cancelled`});
+    const channel = openCommand(argv, options), cancel = () => channel.close("cancelled");
     let out = "";
+    if (input) channel.send(input);
     channel.control({command: "done"});
     channel.addEventListener("message", (_event, text) => { out += text; });
+    signal?.addEventListener("abort", cancel);
     return new Promise(resolve => channel.addEventListener("close", (_event, end) => {
+        signal?.removeEventListener("abort", cancel);
         resolve({code: end["exit-status"] ?? -1, out, error: describeEnd(argv, end)});
     }));
 }
@@ -40,10 +56,19 @@ export function run(argv, options = {}) {
 /**
  * Run kvmha with --json. Its exit code 1 often comes with an answer; the value is null where there is none.
  * @param {string[]} words
+ */
+export function query(...words) {
+    return queryWith({}, ...words);
+}
+
+/**
+ * Do the same with the options of `run`.
+ * @param {{input?: string, signal?: AbortSignal}} options
+ * @param {string[]} words
  * @returns {Promise<{value: any, error: string}>}
  */
-export async function query(...words) {
-    const {out, error} = await run(["kvmha", ...words, "--json"]);
+export async function queryWith(options, ...words) {
+    const {out, error} = await run(["kvmha", ...words, "--json"], options);
     try {
         return {value: JSON.parse(out), error};
     } catch {
@@ -52,7 +77,23 @@ export async function query(...words) {
 }
 
 /**
- * Pass on each line of a command that keeps running.
+ * Pass on each line that a command prints.
+ * @param {Channel} channel
+ * @param {(line: string) => void} onLine
+ */
+export function readLines(channel, onLine) {
+    let rest = "";
+    channel.addEventListener("message", (_event, data) => {
+        // Of a binary channel only digits are read.
+        const lines = (typeof data === "string" ? data : new TextDecoder().decode(data)).split("\n");
+        lines[0] = rest + lines[0];
+        rest = lines.pop() ?? "";
+        lines.forEach(line => onLine(line));
+    });
+}
+
+/**
+ * Do the same for a command that keeps running.
  * @param {string[]} argv
  * @param {(line: string) => void} onLine
  * @param {(reason: string) => void} onEnd
@@ -60,18 +101,42 @@ export async function query(...words) {
  */
 export function follow(argv, onLine, onEnd) {
     const channel = openCommand(argv);
-    let rest = "", isStopped = false;
-    channel.addEventListener("message", (_event, text) => {
-        const lines = (rest + text).split("\n");
-        rest = lines.pop() ?? "";
-        for (const line of lines) if (!isStopped) onLine(line);
-    });
+    let isStopped = false;
+    readLines(channel, line => isStopped || onLine(line));
     channel.addEventListener("close", (_event, end) => {
         if (!isStopped) onEnd(describeEnd(argv, end) || `${argv[0]} has ended`);
     });
     return () => {
         isStopped = true;
         channel.close("terminated");
+    };
+}
+
+/**
+ * Start a command that answers each line of JSON with one, and ends with its input.
+ * @param {string[]} argv
+ */
+export function converse(argv) {
+    const channel = openCommand(argv, {superuser: "require"});
+    const waiting = /** @type {((answer: any) => void)[]} */ ([]);
+    let last = /** @type {object | null} */ (null);
+    readLines(channel, line => waiting.shift()?.(JSON.parse(line)));
+    channel.addEventListener("close", (_event, end) => {
+        last = {error: describeEnd(argv, end) || `${argv[0]} has ended`, isEnded: true};
+        for (const resolve of waiting.splice(0)) resolve(last);
+    });
+    return {
+        /**
+         * Return the answer to a request; without one, the line that comes unasked.
+         * @param {object} [request]
+         * @returns {Promise<any>}
+         */
+        ask: request => new Promise(resolve => {
+            if (last) return resolve(last);
+            waiting.push(resolve);
+            if (request) channel.send(`${JSON.stringify(request)}\n`);
+        }),
+        end: () => channel.close("terminated"),
     };
 }
 

@@ -25,14 +25,32 @@ export function el(tag, attributes = {}, ...children) {
  * @param {Child[]} children
  */
 export function fill(parent, ...children) {
+    const reopen = noteOpenMenu(parent);
     parent.replaceChildren(.../** @type {(Node | string)[]} */ (children.filter(Boolean)));
+    reopen?.();
+}
+
+/**
+ * Return what opens the menu that is open within an element again, after its like has taken its place.
+ * @param {Element} parent
+ */
+function noteOpenMenu(parent) {
+    const open = parent.querySelector("[aria-haspopup=menu][aria-expanded=true]");
+    if (!open) return null;
+    const label = open.getAttribute("aria-label"), item = document.activeElement?.textContent;
+    return () => {
+        const toggle = listControls(parent).find(control => control.getAttribute("aria-label") === label);
+        if (toggle?.getAttribute("aria-expanded") !== "false" || !toggle.parentElement) return;
+        toggle.click();
+        listControls(toggle.parentElement).find(control => control.textContent === item)?.focus({preventScroll: true});
+    };
 }
 
 /** @type {WeakMap<Element, {key: string, shown: string}>} */
 const sources = new WeakMap();
 
 /**
- * Show one child for each item. The child of an unchanged item stays, and with it the focus, a menu and a selection.
+ * Show one child for each item. The child of an unchanged item stays, and with it the focus and a selection.
  * @template Item
  * @param {Element} parent
  * @param {Item[]} items
@@ -41,7 +59,7 @@ const sources = new WeakMap();
  */
 export function showList(parent, items, keyOf, render) {
     const old = new Map([...parent.children].map(child => [sources.get(child)?.key, child]));
-    const focused = document.activeElement;
+    const focused = document.activeElement, reopen = noteOpenMenu(parent);
     /** @type {HTMLElement | undefined} */
     let successor;
     const children = items.map(item => {
@@ -62,6 +80,7 @@ export function showList(parent, items, keyOf, render) {
         else parent.insertBefore(child, next);
     }
     successor?.focus({preventScroll: true});
+    reopen?.();
 }
 
 /**

@@ -1,5 +1,6 @@
 // A guest's disks, snapshots, backups and log: each card shows the answer of one command.
 
+import {access} from "./access.js";
 import {actionButton, actionMenu, openAction} from "./action-dialog.js";
 import * as actions from "./actions.js";
 import {query, run} from "./commands.js";
@@ -27,7 +28,7 @@ export function disksCard(guest, readStatus) {
         () => query("disk", "list", guest),
         disks => simpleTable(["Disk", "Size", "Pool", "State", ""], disks.map(renderDisk), "It has no disks."),
     );
-    const add = button("Add disk", () => openAction(actions.addDisk(guest, readStatus())));
+    const add = access.isAdmin && button("Add disk", () => openAction(actions.addDisk(guest, readStatus())));
     return {element: card("Disks", [add], element), reload};
 }
 
@@ -62,7 +63,7 @@ export function backupsCard(guest) {
     const {element, reload} = answerPart(() => query("backup", "list", guest), copies => renderCopies(
         copies,
         (id, time) => controls(
-            button("Files", () => openFiles(guest, id.slice(0, 8), time)),
+            access.isAdmin && button("Files", () => openFiles(guest, id.slice(0, 8), time)),
             actionMenu(`More for the backup of ${time}`, () => [
                 actions.restoreBackup(guest, id.slice(0, 8), time), actions.restoreAsNew(guest, id.slice(0, 8), time),
             ]),

@@ -1,6 +1,6 @@
 // The view of one guest.
 
-import {access} from "./access.js";
+import {access, describeLimit} from "./access.js";
 import {actionButton} from "./action-dialog.js";
 import {resize} from "./actions.js";
 import {query} from "./commands.js";
@@ -11,7 +11,7 @@ import {graphsCard} from "./graphs.js";
 import {backupsCard, disksCard, logCard, snapshotsCard} from "./guest-cards.js";
 import {listGuests, renderBackup, renderControls, renderRecovery, renderState} from "./guest-facts.js";
 import {jobEvents} from "./jobs.js";
-import {answerPart, card, notice} from "./widgets.js";
+import {answerPart, card, hint, notice} from "./widgets.js";
 
 /** @param {import("./guest-facts.js").GuestFacts & {memory: number | null, cpus: number | null}} guest */
 function renderFacts(guest) {
@@ -36,17 +36,27 @@ function listWarnings({points}, {name, remark}) {
 }
 
 /**
+ * Return what a watcher has in the place of a card.
+ * @param {string} title
+ * @param {string} what
+ */
+function withheld(title, what) {
+    return {element: card(title, [], hint(describeLimit(what))), offer() {}, update() {}, leave() {}, reload() {}};
+}
+
+/**
  * Return what only root can read: it reaches libvirt, other nodes and the repository.
  * @param {string} name
  * @param {() => Status} readStatus
  */
 function rootParts(name, readStatus) {
-    const screen = consoleCard(name), graphs = graphsCard(name);
+    const screen = access.isAdmin ? consoleCard(name) : withheld("Console", "consoles"), graphs = graphsCard(name);
     const details = answerPart(() => query("guest", "show", name), (/** @type {GuestDetails} */ guest) => {
         screen.offer(guest.consoles);
         return el("div", {class: "stack"}, ...guest.waiting.map(change => notice("none", change)));
     });
-    const cards = [disksCard(name, readStatus), snapshotsCard(name), backupsCard(name), logCard(name)];
+    const log = access.isAdmin ? logCard(name) : withheld("Log", "logs, which can hold secrets,");
+    const cards = [disksCard(name, readStatus), snapshotsCard(name), backupsCard(name), log];
     let last = "", isStopped = false;
     // One command after the other, the most wanted first.
     async function reload() {
@@ -67,7 +77,7 @@ function rootParts(name, readStatus) {
         stop() {
             isStopped = true;
             jobEvents.removeEventListener("end", reload);
-            screen.update("");
+            screen.leave();
             graphs.update("");
         },
     };
@@ -76,7 +86,7 @@ function rootParts(name, readStatus) {
 /** @param {Status} status @param {string} name @returns {View} */
 export function guestView(status, name) {
     const head = el("div"), warnings = el("div"), facts = el("div"), element = el("div", {class: "cards"});
-    const parts = access.isAdmin ? rootParts(name, () => status) : null;
+    const parts = access.mayRead ? rootParts(name, () => status) : null;
     const overview = card("Overview", [actionButton(resize(name))], warnings, facts, parts?.details.element);
     const [disks, snapshots, backups, log] = parts?.cards.map(part => part.element) ?? [];
     fill(element, head, ...parts ? [

@@ -2,8 +2,9 @@
 
 import {openDialog} from "./dialog.js";
 import {el, show, showList} from "./dom.js";
-import {dismissJob, followJob, interruptJob, jobEvents, jobs} from "./jobs.js";
-import {busy, button, notice} from "./widgets.js";
+import {formatBytes} from "./format.js";
+import {dismissJob, followJob, interruptJob, jobEvents, jobs, uploads} from "./jobs.js";
+import {busy, button, meter, notice} from "./widgets.js";
 
 /** @param {number} code @returns {[level: string, text: string]} */
 function describeCode(code) {
@@ -11,23 +12,51 @@ function describeCode(code) {
     return code === 130 ? ["reduced", "Interrupted"] : ["bad", code === 2 ? "Refused" : "Failed"];
 }
 
+/** @param {{passed: number, size: number}} upload */
+function renderUpload({passed, size}) {
+    return meter(passed / size, "none", `${formatBytes(passed)} of ${formatBytes(size)} uploaded. Keep this tab open.`);
+}
+
+/**
+ * Return the question before an interruption, which is hidden until it is asked.
+ * @param {string} unit
+ */
+function interruptQuestion(unit) {
+    const text = "This undoes nothing: what the cluster was told to do goes on, and other work stays unfinished. "
+        + "The last line will say which, and how to go on or back.";
+    const question = notice("reduced", "Interrupt the command?", el("p", {}, text), el(
+        "div", {class: "controls"},
+        button("Interrupt now", () => {
+            question.hidden = true;
+            interruptJob(unit);
+        }, "danger"),
+        button("Let it run", () => { question.hidden = true; }),
+    ));
+    question.hidden = true;
+    return question;
+}
+
 /** @param {string} title @param {string} unit */
 export function openJob(title, unit) {
     const findJob = () => jobs.find(job => job.unit === unit);
     const lines = el("pre", {tabindex: "0", role: "log", class: "output"}), state = el("div");
-    const interrupt = button("Interrupt", () => interruptJob(unit), "link");
+    const question = interruptQuestion(unit);
+    const interrupt = button("Interrupt", () => { question.hidden = false; }, "link");
     const close = button("Close", () => dialog.close(), "primary");
     const {dialog} = openDialog(
-        title, el("code", {class: "command"}, findJob()?.command), lines, state, el("footer", {}, close, interrupt),
+        title, el("code", {class: "command"}, findJob()?.command), lines, state, question,
+        el("footer", {}, close, interrupt),
     );
     const stop = followJob(unit, line => {
         lines.append(`${line}\n`);
         lines.scrollTop = lines.scrollHeight;
     });
     function update() {
-        const code = findJob()?.code;
+        const code = findJob()?.code, upload = uploads.get(unit);
+        if (code !== null) question.hidden = true;
         interrupt.hidden = code !== null;
-        show(state, code, () => {
+        show(state, {code, upload}, () => {
+            if (code === null && upload) return renderUpload(upload);
             if (code === null) return busy("Running. It goes on if you close this dialog or the tab.");
             return code === undefined ? notice("none", "Dismissed") : notice(...describeCode(code));
         });
@@ -36,7 +65,8 @@ export function openJob(title, unit) {
     dialog.addEventListener("close", () => {
         jobEvents.removeEventListener("change", update);
         stop();
-        if (typeof findJob()?.code === "number") dismissJob(unit);
+        // One that has not ended well stays in the list.
+        if (findJob()?.code === 0) dismissJob(unit);
     });
     update();
     close.focus();

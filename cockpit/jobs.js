@@ -1,41 +1,93 @@
 // Commands that change something. Each runs as a transient unit of systemd, and so goes on when the tab is closed.
 
 import {access} from "./access.js";
-import {follow, run} from "./commands.js";
+import {PROGRAMS, describeEnd, follow, openCommand, readLines, run} from "./commands.js";
 import {formatCommand} from "./format.js";
 
 const PREFIX = "kvmha-page-";
 
 const NOT_ENDED = "0", EXITED = "1"; // ExecMainCode, as si_code of waitid(2)
 
-/** Sends "change" when the list has changed, and "end" when a job has ended. */
+const PIECE_BYTES = 1 << 16;
+
+/** So much input is on its way at most: Cockpit keeps all that it is sent in memory. start-job counts each 4 MiB. */
+const AHEAD_BYTES = 12 << 20;
+
+/** Sends "change" when the list or an upload has changed, and "end" when a job has ended. */
 export const jobEvents = new EventTarget();
 
 /** @type {Job[]} */
 export let jobs = [];
 
+/**
+ * By unit, the input that this tab is still sending.
+ * @type {Map<string, {passed: number, size: number}>}
+ */
+export const uploads = new Map();
+
 let timer = 0, round = 0;
 
 /**
- * Start a command as a job.
+ * Start a command as a job; `interruptJob` cancels it.
  * @param {string[]} argv
- * @returns {Promise<{unit: string, error: string}>}
+ * @param {string | Blob} [input] Its standard input: a password, a key, or a file of any size. It is stored nowhere.
+ *     The job is interrupted if the tab is closed before it has all.
+ * @returns {Promise<{unit: string, error: string}>} As soon as it runs.
  */
-export async function startJob(argv) {
-    const name = `${PREFIX}${Date.now()}`;
-    const {code, error} = await run([
-        "systemd-run", "--quiet", `--unit=${name}`, `--description=${formatCommand(argv)}`, "--uid=root",
+export async function startJob(argv, input = "") {
+    const name = `${PREFIX}${Date.now()}`, unit = `${name}.service`;
+    const words = [
+        "--quiet", `--description=${formatCommand(argv)}`, "--uid=root",
         `--property=SyslogIdentifier=${name}.service`, "--property=SyslogLevelPrefix=no",
         // The unit keeps the exit code until it is dismissed; a refusal is no failed service of this host.
         "--remain-after-exit", "--property=SuccessExitStatus=1 2 130",
         "--setenv=PYTHONUNBUFFERED=1", `--setenv=SUDO_USER=${access.user}`, "--",
         // systemd would put variables in the place of $NAME.
         ...argv.map(word => word.split("$").join("$$")),
-    ], {superuser: "require"});
+    ];
+    const {code, error} = input
+        ? await startWithInput(unit, words, new Blob([input]))
+        : await run(["systemd-run", `--unit=${unit}`, ...words], {superuser: "require"});
     if (code) return {unit: "", error: error || "systemd-run has failed"};
-    jobs = [...jobs, {unit: `${name}.service`, command: formatCommand(argv), code: null}];
+    jobs = [...jobs, {unit, command: formatCommand(argv), code: null}];
     readJobs();
-    return {unit: `${name}.service`, error: ""};
+    return {unit, error: ""};
+}
+
+/**
+ * Start a unit, and go on sending its input.
+ * @param {string} unit
+ * @param {string[]} words For systemd-run.
+ * @param {Blob} input
+ * @returns {Promise<{code: number, error: string}>}
+ */
+function startWithInput(unit, words, input) {
+    const argv = [`${PROGRAMS}/start-job`, unit, String(input.size), ...words];
+    const channel = openCommand(argv, {binary: true, superuser: "require"});
+    let sent = 0, sending = Promise.resolve();
+    /** @param {number} until */
+    async function send(until) {
+        const bytes = new Uint8Array(await input.slice(sent, until).arrayBuffer());
+        for (let at = 0; at < bytes.length && channel.valid; at += PIECE_BYTES) {
+            channel.send(bytes.subarray(at, at + PIECE_BYTES));
+        }
+        sent = until;
+    }
+    return new Promise(resolve => {
+        readLines(channel, line => {
+            const passed = Number(line);
+            uploads.set(unit, {passed, size: input.size});
+            resolve({code: 0, error: ""});
+            jobEvents.dispatchEvent(new Event("change"));
+            // A file that has changed or gone cannot be read.
+            sending = sending.then(() => send(passed + AHEAD_BYTES)).catch(() => channel.close("terminated"));
+        });
+        channel.addEventListener("close", (_event, end) => {
+            uploads.delete(unit);
+            resolve({code: 1, error: describeEnd(argv, end)});
+            jobEvents.dispatchEvent(new Event("change"));
+        });
+    });
 }
 
 /** Read the jobs of this node, and go on with that while one runs and the page is seen. */

@@ -1,7 +1,8 @@
-// The frame of the page: which view is shown, or why none is. Nothing runs while the page is hidden.
+// The frame of the page: which view is shown, or why none is. Only a console keeps a hidden page going.
 
-import {access, watchAccess} from "./access.js";
+import {access, describeLimit, describeNoAccess, watchAccess} from "./access.js";
 import {clusterView, renderPoints} from "./cluster-view.js";
+import {KEPT_MS, closeConsoles, isConsoleShown} from "./console.js";
 import {el, fill, show} from "./dom.js";
 import {watchCluster} from "./feed.js";
 import {guestView} from "./guest-view.js";
@@ -16,12 +17,10 @@ import {badge, busy, card, notice} from "./widgets.js";
 /** @type {Record<string, string>} */
 const VERDICTS = {well: "Protected", reduced: "Protection is reduced", bad: "Not protected"};
 
-const TURN_ON = "Turn on administrative access at the top of Cockpit";
-
 const title = el("div"), tabs = el("div"), limited = el("div"), jobs = jobList(), content = el("div");
 
 let feed = /** @type {Feed | null} */ (null), stopFeed = () => {};
-let view = /** @type {View | null} */ (null), viewName = "";
+let view = /** @type {View | null} */ (null), viewName = "", hiddenTimer = 0;
 
 /**
  * Return what stands in the place of a view.
@@ -32,7 +31,7 @@ function renderProblem({node, isLost, error, isQuorate, status}) {
     const elsewhere = el("p", {}, "Open Cockpit on another node to see the cluster.");
     if (isLost) return notice("bad", `${name} does not answer`, elsewhere);
     if (error) {
-        const turnOn = !access.isAdmin && el("p", {}, `${TURN_ON}. Without it, only the group haclient can read.`);
+        const turnOn = !access.mayRead && el("p", {}, describeNoAccess());
         return notice("bad", `The cluster cannot be read on ${name}`, el("pre", {}, error), turnOn || elsewhere);
     }
     if (isQuorate) return busy("Reading the cluster…");
@@ -88,10 +87,23 @@ function restart() {
     if (access.isAdmin) readJobs();
 }
 
+function changeVisibility() {
+    window.clearTimeout(hiddenTimer);
+    if (cockpit.hidden && isConsoleShown()) hiddenTimer = window.setTimeout(startAfresh, KEPT_MS);
+    else if (cockpit.hidden || !feed) restart();
+    else if (access.isAdmin) readJobs();
+}
+
+function startAfresh() {
+    const limit = describeLimit(`changes, consoles, logs and ${access.isWatcher ? "the files of " : ""}backups`);
+    fill(limited, notice("reduced", "Read-only", el("span", {}, limit)));
+    restart();
+    closeConsoles();
+}
+
 followTheme();
-fill(limited, notice("reduced", "Read-only", el("span", {}, `${TURN_ON} for changes, consoles, backups and logs.`)));
 document.body.append(el("header", {}, title, tabs), el("main", {}, limited, jobs, content));
 cockpit.addEventListener("locationchanged", render);
-cockpit.addEventListener("visibilitychange", restart);
-watchAccess(restart);
+cockpit.addEventListener("visibilitychange", changeVisibility);
+watchAccess(startAfresh);
 render();

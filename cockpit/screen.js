@@ -81,6 +81,8 @@ function screenConsole(RFB, guest) {
         rfb?.sendKey(CONTROL, "ControlLeft", false);
         enter.focus();
     }, true);
+    // noVNC misses it if the view comes back in the size that it had.
+    new ResizeObserver(() => { if (rfb) rfb.scaleViewport = true; }).observe(view);
     askPassword(false);
     return {
         element: el("div", {class: "stack"}, view, form, el("small", {}, "Ctrl+] takes the keyboard back.")),

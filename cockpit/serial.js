@@ -14,8 +14,8 @@ const KEYS = {
     PageUp: "\x1b[5~", PageDown: "\x1b[6~",
 };
 
-/** The text of the last guest that was shown; it outlasts a look at another tab. */
-let kept = {guest: "", terminal: new Terminal()};
+/** Among the last words of kvmha, or of virsh, if somebody else has the console. */
+const TAKEN = /--take-over|Active console session exists/;
 
 /**
  * Return what a key sends; nothing for letters, which come as input, and for the browser's own.
@@ -40,8 +40,7 @@ function renderRow(cells, cursor) {
 
 /** @param {string} guest @returns {ConsoleKind} */
 export function serialConsole(guest) {
-    if (kept.guest !== guest) kept = {guest, terminal: new Terminal()};
-    const {terminal} = kept;
+    const terminal = new Terminal();
     let channel = /** @type {Channel | null} */ (null), frame = 0;
     const send = (/** @type {string} */ text) => channel?.valid && channel.send(text);
     // A field, so that a telephone shows its keyboard.
@@ -68,22 +67,28 @@ export function serialConsole(guest) {
         fill(text, history.map(line => `${line}\n`).join(""), ...lines);
         text.scrollTop = text.scrollHeight;
     }
-    const help = el("small", {}, "Press Enter for a prompt. Shift+Tab takes the keyboard back.");
+    // An element that was not shown has lost its place in the text.
+    new ResizeObserver(render).observe(text);
+    const help = el("small", {}, "Once connected, press Enter for a prompt. Shift+Tab takes the keyboard back.");
     return {
         element: el("div", {class: "stack"}, el("div", {class: "terminal"}, text, keys), help),
-        connect({opened, closed}) {
+        connect({takesOver, opened, closed, taken}) {
             const options = {pty: true, window: {rows: ROWS, cols: COLUMNS}, superuser: "require", err: undefined};
-            const own = channel = openCommand(["kvmha", "guest", "console", guest], options);
-            let isOpen = false, isStopped = false;
+            const argv = ["kvmha", "guest", "console", guest, ...takesOver ? ["--take-over"] : []];
+            const own = channel = openCommand(argv, options);
+            let tail = "", isStopped = false;
             own.addEventListener("message", (_event, data) => {
-                if (!isOpen) opened();
-                isOpen = true;
+                if (!tail) opened();
+                tail = (tail + data).slice(-500);
                 terminal.write(data, send);
                 frame = frame || window.requestAnimationFrame(render);
             });
             // The command's own words are in the terminal.
-            own.addEventListener("close", (_event, end) => isStopped || closed(end.problem ?? ""));
-            render();
+            own.addEventListener("close", (_event, end) => {
+                if (isStopped) return;
+                if (end["exit-status"] !== 0 && TAKEN.test(tail)) taken();
+                else closed(end.problem ?? "");
+            });
             return () => {
                 isStopped = true;
                 own.close("terminated");

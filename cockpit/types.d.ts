@@ -17,7 +17,7 @@ declare const cockpit: {
     hidden: boolean;
     location: {path: string[], go(path: string[]): void};
     channel(options: object): Channel;
-    user(): Promise<{id: number, name: string}>;
+    user(): Promise<{id: number, name: string, groups: string[]}>;
     dbus(name: null, options: object): {
         proxy(name: string, path: string): Changing & {valid: boolean, Current: string, wait(then: () => void): void},
     };
@@ -70,6 +70,10 @@ interface Copy { id: string, at: number, is_frozen: boolean }
 
 interface FileEntry { name: string, mode: string, size: number, changed_at: number }
 
+interface FileListing { path: string, folder: string, entries: FileEntry[], count: number }
+
+interface FileSystems { system: string, device: string, file_systems: Record<string, string>, locked: string[] }
+
 interface LogLine { at: number, node: string, by: string, text: string }
 
 type Load = {at: number} & Record<string, number | null>;
@@ -77,8 +81,8 @@ type Load = {at: number} & Record<string, number | null>;
 /** A part of the page: it shows each new status, and starts nothing any more once it is stopped. */
 interface View { element: HTMLElement, update(status: Status): void, stop(): void }
 
-/** What a console tells of its connection. */
-interface ConsoleEvents { opened(): void, closed(reason: string): void }
+/** What a console tells of its connection; `taken` is an end because somebody else has it. */
+interface ConsoleEvents { takesOver: boolean, opened(): void, closed(reason: string): void, taken(): void }
 
 interface ConsoleKind { element: HTMLElement, connect(events: ConsoleEvents): () => void }
 
