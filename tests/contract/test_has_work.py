@@ -18,7 +18,7 @@ from kvmha.policy.guest import NO_ROOM_MARK
 from kvmha.policy.pool_state import PoolProblem, PoolSample
 from kvmha.pools import stored_samples
 from kvmha.tools.pacemaker import cib
-from kvmha.tools.pacemaker.cib import own_properties, pool_disks, shutdown_hold, ups_drain
+from kvmha.tools.pacemaker.cib import kept_stopped, own_properties, pool_disks, shutdown_hold, ups_drain
 from kvmha.tools.systemd import timer_rest
 from tests.fakes import FakeHost
 
@@ -94,6 +94,16 @@ def test_each_section_starts_its_timer(node):
     assert node.list_started() == ["snapshot"]
     node.answer(systemctl="exit 3")
     assert node.list_started() == []
+
+
+def test_a_home_pulls_while_a_guest_is_away(node):
+    stored_description.write(node.root, PLAIN)
+    resources = node.root.find("configuration/resources")
+    resources.append(resources.makeelement("primitive", id="away1"))
+    kept_stopped.stop_resources(node.root, ["away1"], note="site:lyon")
+    assert "site-pull" in node.list_started()
+    kept_stopped.cancel_stop(node.root, ["away1"])
+    assert "site-pull" not in node.list_started()
 
 
 def test_a_description_of_an_earlier_version_or_of_the_node_alone_keeps_its_timers(node):

@@ -1242,6 +1242,22 @@ way-back-last-backup:
   tests:
     - unit/policy/test_site_switch.py::test_it_does_not_come_home_on_other_disks
 
+way-back-started-by-hand:
+  harm: a guest that was started at the standby after it was given up runs twice, or loses what it wrote
+  file: site/way_back.py
+  text: 'if replica.stage in GIVEN_UP and _has_run_again(standby, replica):'
+  instead: 'if False:'
+  tests:
+    - sim/test_sites_twice.py::test_what_a_guest_writes_that_was_started_after_it_was_given_up_comes_home
+
+restore-asks-standby:
+  harm: a restore starts a guest that the standby runs
+  file: site/watch.py
+  text: 'if site is None or not site.standby:'
+  instead: 'if True:'
+  tests:
+    - sim/test_sites_twice.py::test_a_restore_leaves_a_guest_stopped_that_the_standby_may_run
+
 start-left-for-standby:
   harm: guest start runs a guest at home that has left for the standby
   file: guests/power.py

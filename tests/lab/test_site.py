@@ -92,8 +92,9 @@ def test_the_home_takes_a_guest_back_from_a_lost_standby_which_then_gives_way(si
     sites.line.cut()
     sites.at_home(*words)
     sites.line.heal()
-    sites.at_home("site", "watch")
+    assert "active at both sites" in sites.at_home("site", "watch", code=1)
+    assert "active at both sites" in sites.at_standby("site", "status", code=1)
     assert sites.running() == "ab"
     before = sites.records("a")
-    assert f"last wrote at {STANDBY} is kept" in sites.at_standby("site", "back", GUEST)
+    assert f"last wrote at {STANDBY} is kept" in sites.at_standby("site", "back", GUEST, "--keep", "home")
     sites.check_goes_on("a", before)
