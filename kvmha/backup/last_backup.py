@@ -12,6 +12,7 @@ import functools
 
 from kvmha.backup import manual_run, node_work, run, schedule
 from kvmha.backup.backup_job import URI
+from kvmha.backup.leaving_guest import SHUTTING_DOWN as SHUTTING_DOWN
 from kvmha.backup.leaving_guest import LeavingGuest
 from kvmha.backup.schedule import BackupOutcome
 from kvmha.errors import UserError, no_such
@@ -50,6 +51,8 @@ if TYPE_CHECKING:
 WAIT_LIMIT_S = 1800.0
 """For another backup of the node to end, and for the cluster to stop a guest and what needs it."""
 
+SENDS_CHANGES = "KVMHA_SEND_CHANGES"
+"""The variable that asks another node for ``sends_changes``: one of an earlier release would refuse an option."""
 
 SETTLE_LIMIT_S, SETTLE_POLL_S = 180.0, 1.0
 """For a start or a stop of the guest to end, and for nodes to join, as after a boot."""
@@ -62,21 +65,31 @@ def back_up_anywhere(host: Host, settings: BackupSettings, guest: str, say: Say)
         outcome = back_up_when_idle(host, guest, say)
     else:
         outcome = manual_run.back_up_on_node(access, guest, node, ("--when-idle",), say)
-    return _find_backup(host, settings, outcome)
+    return _find_backup(host, settings, guest, _require_record(outcome))
 
 
-def back_up_last(host: Host, settings: BackupSettings, guest: str, note: str, say: Say) -> Backup:
+def back_up_last(
+    host: Host, settings: BackupSettings, guest: str, note: str, say: Say, *, sends_changes: bool = False
+) -> Backup:
+    """Do what ``leave`` does, and return the backup as the repository has it."""
+    record = leave(host, guest, note, say, sends_changes=sends_changes)
+    return _find_backup(host, settings, guest, record)
+
+
+def leave(host: Host, guest: str, note: str, say: Say, *, sends_changes: bool = False) -> BackupRecord:
     """Shut a guest down, back it up, and have the cluster keep it stopped with a note that begins with ``site:``.
 
-    Called again, it continues, or returns the same backup. Raises UserError if nothing was changed; after a
-    CommandError the guest runs, or ``give_back`` has it run.
+    With ``sends_changes``, ``say`` may also get the lines of ``sent_changes``. Called again, it continues, or returns
+    the same backup. Raises UserError if nothing was changed; after a CommandError the guest runs, or ``give_back`` has
+    it run.
     """
     access, node = NodeAccess(host), check_last(host, guest)
     if node == access.here:
-        outcome = back_up_last_here(host, guest, note, say)
-    else:
-        outcome = manual_run.back_up_on_node(access, guest, node, (f"--last={note}",), say)
-    return _find_backup(host, settings, outcome)
+        return _require_record(back_up_last_here(host, guest, note, say, sends_changes=sends_changes))
+    variables = [f"{SENDS_CHANGES}=1"] * sends_changes
+    return _require_record(
+        manual_run.back_up_on_node(access, guest, node, (f"--last={note}",), say, variables=variables)
+    )
 
 
 def give_back(host: Host, guest: str) -> None:
@@ -158,10 +171,13 @@ def _choose_node(host: Host, snapshot: ClusterSnapshot, guest: str) -> str:
     return node
 
 
-def _find_backup(host: Host, settings: BackupSettings, outcome: BackupOutcome) -> Backup:
-    guest, record = outcome.guest, outcome.record
-    if record is None:
-        raise ViewError(guest, f"not backed up: {outcome.failure.replace(f'{guest}: ', '', 1)}")
+def _require_record(outcome: BackupOutcome) -> BackupRecord:
+    if outcome.record is None:
+        raise ViewError(outcome.guest, f"not backed up: {outcome.failure.replace(f'{outcome.guest}: ', '', 1)}")
+    return outcome.record
+
+
+def _find_backup(host: Host, settings: BackupSettings, guest: str, record: BackupRecord) -> Backup:
     backup = next((each for each in find_backups(open_repository(host, settings), guest) if each.id == record.id), None)
     if backup is None:
         raise ViewError(guest, f"{settings.repository} lacks its backup {record.id} (expected the same on all nodes)")
@@ -176,8 +192,8 @@ def back_up_when_idle(host: Host, guest: str, say: Say) -> BackupOutcome:
     return _make_when_idle(host, guest, functools.partial(run.back_up_guest, request=BY_HAND, say=say), READ, say)
 
 
-def back_up_last_here(host: Host, guest: str, note: str, say: Say) -> BackupOutcome:
-    """Do the work of ``back_up_last`` on this node. Raises UserError, CommandError."""
+def back_up_last_here(host: Host, guest: str, note: str, say: Say, *, sends_changes: bool = False) -> BackupOutcome:
+    """Do the work of ``leave`` on this node. Raises UserError, CommandError."""
     if not note.startswith(kept_stopped.SITE):
         raise UserError(f"{guest}: no note of a site: {note} (expected {kept_stopped.SITE} at its beginning)")
     # A command that has lost its caller may still be making it.
@@ -191,7 +207,8 @@ def back_up_last_here(host: Host, guest: str, note: str, say: Say) -> BackupOutc
     leaving = _find_leaving(host, document, guest)
     if leaving is not None and not kept_stopped.is_kept_stopped(document.root, guest):
         leaving.refuse_asleep()
-    return _make_when_idle(host, guest, functools.partial(_make_last, note=note, say=say), CHANGE, say)
+    make = functools.partial(_make_last, note=note, say=say, sends_changes=sends_changes)
+    return _make_when_idle(host, guest, make, CHANGE, say)
 
 
 def give_back_here(host: Host, guest: str) -> None:
@@ -231,13 +248,15 @@ def _find_leaving(host: Host, document: Document, guest: str) -> LeavingGuest | 
     return None if identity is None else LeavingGuest(host, guest, identity, uri or URI)
 
 
-def _make_last(host: Host, settings: BackupSettings, guest: str, *, note: str, say: Say) -> BackupRecord:
+def _make_last(
+    host: Host, settings: BackupSettings, guest: str, *, note: str, say: Say, sends_changes: bool
+) -> BackupRecord:
     with _hold(host, guest):
         # Another backup may have taken long.
         node, document = check_last(host, guest), cib.query_document(host)
         leaving, record = _find_leaving(host, document, guest), None
         if leaving is not None and not kept_stopped.is_kept_stopped(document.root, guest):
-            record = _back_up_paused(host, settings, document, guest, leaving, note, say)
+            record = _back_up_paused(host, settings, document, guest, leaving, note, say, sends_changes)
         elif node != own_name(host):
             raise UserError(f"{guest}: has moved to {node} (run the command again)")
         else:
@@ -260,14 +279,15 @@ def _make_last(host: Host, settings: BackupSettings, guest: str, *, note: str, s
 
 
 def _back_up_paused(
-    host: Host, settings: BackupSettings, document: Document, guest: str, leaving: LeavingGuest, note: str, say: Say
-) -> BackupRecord | None:
+    host: Host, settings: BackupSettings, document: Document, guest: str, leaving: LeavingGuest, note: str, say: Say,
+    sends_changes: bool,
+) -> BackupRecord | None:  # fmt: skip
     """Shut the guest down, back it up, and have the cluster stop it; None if it may have written after the backup."""
     # All that can be done or refused before the outage.
     restic = open_repository(host, settings)
     refuse_unwritable(restic)
     run.check_guest(host, settings, guest)
-    prepared = prepare_backup(restic, guest)
+    prepared = prepare_backup(host, restic, guest).replace(send=say if sends_changes else None)
     timeout_s = _find_resource(cluster_source.gather_live_snapshot(host), guest).stop_timeout_s
     modes, here = live_cluster.find_params(document, guest).get("shutdown_mode") or "agent", own_name(host)
     watches: list[guest_watch.RunWatch] = []

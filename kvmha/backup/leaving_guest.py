@@ -31,6 +31,9 @@ BUTTON_INTERVAL = 5.0
 
 CALL_LIMIT = 120.0
 
+SHUTTING_DOWN = "shutting down (for"
+"""With this line the outage of a switch begins, as the standby tells it."""
+
 
 class LeavingGuest:
     """A guest that runs on this machine. Methods raise LibvirtError."""
@@ -53,7 +56,7 @@ class LeavingGuest:
         """Shut the guest down, unless a killed command has; it boots again if the body fails. Raises ViewError."""
         try:
             if not self.is_shut_down():
-                say(f"{self._name}: shutting down (for {timeout_s:.0f} s at most)")
+                say(f"{self._name}: {SHUTTING_DOWN} {timeout_s:.0f} s at most)")
                 self._shut_down(timeout_s, asks_agent)
             yield
         except BaseException:

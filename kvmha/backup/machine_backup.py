@@ -51,16 +51,18 @@ SHUTDOWN_LIMIT_S = 300.0
 WAIT_LIMIT_S, CALL_LIMIT_S = 1800.0, 120.0
 
 
-def back_up_domain(host: Host, settings: BackupSettings, name: str, *, is_last: bool, say: Say) -> Backup:
+def back_up_domain(
+    host: Host, settings: BackupSettings, name: str, *, is_last: bool, say: Say, sends_changes: bool = False
+) -> Backup:
     """Back up a guest's domain, running or not. Raises UserError if nothing was changed, and CommandError.
 
     For the last backup it shuts down; afterwards it is shut off, and has no autostart. Called again, that continues, or
-    returns the same backup. If it fails, the guest runs.
+    returns the same backup. If it fails, the guest runs. ``sends_changes`` is as for ``last_backup.leave``.
     """
     refuse_missing_programs(host)
     with node_work.only_work(host, name, wait_s=WAIT_LIMIT_S):
         domain = _DomainBackup(host, settings, name, say)
-        return domain.make_last() if is_last else domain.make()
+        return domain.make_last(sends_changes=sends_changes) if is_last else domain.make()
 
 
 def is_due(host: Host, settings: BackupSettings, name: str) -> bool:
@@ -94,7 +96,7 @@ class _DomainBackup:
         self._host, self._name, self._say = host, name, say
         self._own, self._restic = settings.of_guest(name), open_repository(host, settings)
         self._definitions = Definitions(host, URI, lambda: CALL_LIMIT_S)
-        self._prepared: Preparation = prepare_backup(self._restic, name)
+        self._prepared: Preparation = prepare_backup(host, self._restic, name)
         self._domain = self._find_domain()
         self._identity = self._domain.identity
 
@@ -132,7 +134,7 @@ class _DomainBackup:
             self._say(f"{self._name}: {cost.warning}")
         return backup
 
-    def make_last(self) -> Backup:
+    def make_last(self, *, sends_changes: bool) -> Backup:
         """Shut the guest down, store its disks, and end its QEMU."""
         host, name, identity = self._host, self._name, self._identity
         if self._domain.is_saved:
@@ -145,6 +147,7 @@ class _DomainBackup:
             leaving = LeavingGuest(host, name, identity, URI)
             leaving.refuse_asleep()
             refuse_unwritable(self._restic)
+            self._prepared = self._prepared.replace(send=self._say if sends_changes else None)
             check_running_view(host, identity, without=self._own.without)
             with leaving.shut_down(SHUTDOWN_LIMIT_S, self._say):
                 backup = self.make(is_paused=True)

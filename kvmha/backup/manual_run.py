@@ -12,7 +12,7 @@ from kvmha.gather import cluster_source
 from kvmha.host import CommandError
 from kvmha.nodes.access import NodeAccess
 from kvmha.operations.frame import operate, step_environment
-from kvmha.policy import backup_plan
+from kvmha.policy import backup_plan, sent_changes
 from kvmha.policy.claims import READ
 from kvmha.repositories import cluster_records
 from kvmha.repositories.store import BackupRequest
@@ -66,11 +66,14 @@ def back_up_guests(
                 alerts.send_for_backup(host, outcome)
 
 
-def back_up_on_node(access: NodeAccess, guest: str, node: str, options: Sequence[str], say: Say) -> BackupOutcome:
+def back_up_on_node(
+    access: NodeAccess, guest: str, node: str, options: Sequence[str], say: Say, *, variables: Sequence[str] = ()
+) -> BackupOutcome:
     """Have another node back up a guest. That node also sends the alert, if one is due."""
     output = _NodeOutput(say)
     try:
-        code = access.follow(node, *format_command(guest, "--json", *options), on_line=output.add_line)
+        command = format_command(guest, "--json", *options, variables=variables)
+        code = access.follow(node, *command, on_line=output.add_line)
     except CommandError as error:
         return BackupOutcome(guest=guest, failure=f"{node}: {error}")
     try:
@@ -81,9 +84,9 @@ def back_up_on_node(access: NodeAccess, guest: str, node: str, options: Sequence
     return outcome.replace(failure=outcome.failure and f"{node}: {outcome.failure}", is_alert_due=False)
 
 
-def format_command(guest: str, *options: str) -> tuple[str, ...]:
+def format_command(guest: str, *options: str, variables: Sequence[str] = ()) -> tuple[str, ...]:
     """Return kvmha backup run for another node, as a step of this command if that is in a frame."""
-    variables = [f"{name}={value}" for name, value in step_environment().items()]
+    variables = [*variables, *(f"{name}={value}" for name, value in step_environment().items())]
     return (*(("env", *variables) if variables else ()), "kvmha", "backup", "run", guest, *options)
 
 
@@ -100,6 +103,8 @@ class _NodeOutput:
         """Keep a line of the indented JSON list, or an error; pass any other line on, such as progress."""
         if line == "[" or (self.json_lines and line.startswith((" ", "]"))):
             self.json_lines.append(line)
+        elif line.startswith(sent_changes.PREFIX):
+            self._say(line)
         elif line.startswith(ERROR_PREFIX):
             self.last_message, self._has_error = line.strip().removeprefix(ERROR_PREFIX), True
         elif line.strip():

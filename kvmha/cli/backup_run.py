@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import sys
 
 from kvmha.backup import last_backup, manual_run, peer_backup, timer_run
@@ -75,7 +76,9 @@ def _work_for_site(args: argparse.Namespace, host: Host) -> int:
         elif args.when_idle:
             printer.print_backup(last_backup.back_up_when_idle(host, guest, print_progress))
         else:
-            printer.print_backup(last_backup.back_up_last_here(host, guest, args.last, print_progress))
+            sends = last_backup.SENDS_CHANGES in os.environ
+            outcome = last_backup.back_up_last_here(host, guest, args.last, print_progress, sends_changes=sends)
+            printer.print_backup(outcome)
     print_json_list(printer.report, printer.outcomes)
     return FAILED if printer.has_failed else 0
 

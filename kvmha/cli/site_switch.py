@@ -13,7 +13,7 @@ from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.interruption import Interruptible
 from kvmha.policy.site import format_loss
-from kvmha.policy.site_messages import Arrival, Reply, format_message
+from kvmha.policy.site_messages import Arrival
 from kvmha.policy.site_switch import STANDBY
 
 TYPE_CHECKING = False
@@ -217,12 +217,8 @@ def answer_other(args: argparse.Namespace, host: Host) -> int:
     """Answer a request of the other site, in lines of JSON."""
     from kvmha.site import answer
 
-    def send(reply: Reply) -> None:
-        # A step goes on to its end when the line breaks.
-        with contextlib.suppress(OSError):
-            os.write(sys.stdout.fileno(), f"{format_message(reply)}\n".encode())
-
+    output = answer.Output(host)
     request = args.request or answer.parse_forced(os.environ.get("SSH_ORIGINAL_COMMAND", ""))
-    reply = answer.answer(host, request, lambda line: send(Reply(line=line or " ")))
-    send(reply)
+    reply = answer.answer(host, request, output.say)
+    output.send(reply)
     return 2 if reply.is_refused else int(bool(reply.error))

@@ -48,6 +48,8 @@ class Request(Record):
     """With WRITE: the same command has just had the disks written."""
     is_passed_on: bool = False
     """Another node of the home has chosen this one."""
+    with_changes: bool = False
+    """The lines of ``sent_changes`` are wanted in the answer to LEAVE, or are the standard input of WRITE."""
     lists_twice: bool = False
     """With TAKEN_GUESTS: ``taken`` are all that the home has as its own, although the standby has named them."""
 

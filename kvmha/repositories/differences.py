@@ -112,6 +112,11 @@ def copy_backup(
         raise UserError(f"backup {backup.id} is refused: {error}")
     store.repair_index(own, watch)
     snapshots = own.snapshots(tags=TAGS)
+    # One that was made here from sent changes may be of a run of restic that could read only a part.
+    unfinished = [each.id for each in find_same(parse_backups(snapshots), backup) if not is_finished(each)]
+    if broken := [each for each in unfinished if _list_sizes(own, each) != _list_sizes(source, backup.id)]:
+        own.forget(*broken)
+        snapshots = own.snapshots(tags=TAGS)
     if not find_same(parse_backups(snapshots), backup):
 
         def watch_room() -> None:
@@ -131,6 +136,10 @@ def copy_backup(
     if copy.guest != backup.guest:
         follow_rename(own, copy, backup.guest)
     return copy.replace(guest=backup.guest, made_as=backup.made_as)
+
+
+def _list_sizes(restic: Restic, snapshot: str) -> dict[str, int]:
+    return {path: file.size for path, file in restic.list_files(snapshot).items()}
 
 
 def _tell_progress(host: Host, say: Say, guest: str) -> Callable[[str], None]:
@@ -158,11 +167,14 @@ def follow_rename(own: Restic, backup: Backup, name: str) -> None:
 class Comparison:
     """Two backups of one repository. restic is asked once for all disks. Methods raise ResticError."""
 
-    def __init__(self, restic: Restic, old: Backup | None, new: Backup, watch: Callable[[], object] = lambda: None):
+    def __init__(
+        self, restic: Restic, old: Backup | None, new: Backup, watch: Callable[[], object] = lambda: None,
+        known: Differences | None = None,
+    ) -> None:  # fmt: skip
         self._restic, self._old, self._new, self._watch = restic, old, new, watch
         self._files: dict[str, dict[str, StoredFile]] = {}
-        self.differences: Differences | None = None
-        """What restic has answered, if it was asked."""
+        self.differences = known
+        """What was known to who made the new one; or what restic has answered, if it was asked."""
 
     def plan(self, target: str, *, is_empty: bool = False, is_back: bool = False) -> DiskChange:
         """Return what brings a disk from the old backup to the new one, or back; or an empty disk to the new one.

@@ -16,12 +16,12 @@ from kvmha.policy.formats import format_bytes
 from kvmha.policy.renamed_backups import is_same_guest
 from kvmha.policy.stored_backups import Backup
 from kvmha.record import Record
+from kvmha.repositories import changes_sender
 from kvmha.repositories.catalog import (
     FORMAT,
     FORMATS,
     Catalog,
     confirm_backup,
-    find_backups,
     find_pieces,
     format_tags,
     is_whole,
@@ -62,6 +62,9 @@ class Preparation(Record):
     last: Backup | None = None
     files: Mapping[str, StoredFile] | None = None
     """Those of the last backup."""
+    catalog: Catalog | None = None
+    send: Say | None = None
+    """Gets the lines of ``sent_changes``, for the site that the guest goes to."""
 
     @property
     def was_frozen(self) -> bool:
@@ -89,14 +92,15 @@ def name_cluster(host: Host) -> str:
     return keyed_digest(host, b"backups")
 
 
-def prepare_backup(restic: Restic, guest: str) -> Preparation:
+def prepare_backup(host: Host, restic: Restic, guest: str) -> Preparation:
     """Do ahead what takes longer with larger disks, for a backup that a guest waits for. Raises ResticError."""
     repair_index(restic)
-    last = next(reversed(find_backups(restic, guest)), None)
+    catalog = Catalog(host, restic, guest)
+    prepared = Preparation(last=next(reversed(catalog.of_guest(guest)), None), catalog=catalog)
     try:
-        return Preparation(last=last, files=restic.list_files(last.id) if last is not None else None)
+        return prepared.replace(files=restic.list_files(prepared.last.id) if prepared.last is not None else None)
     except ResticError:
-        return Preparation(last=last)
+        return prepared
 
 
 def store_view(
@@ -112,11 +116,12 @@ def store_view(
     begun = host.now()
     if prepared is None:
         repair_index(restic, watch)
-    catalog = Catalog(host, restic, view.guest)
+    catalog = (prepared and prepared.catalog) or Catalog(host, restic, view.guest)
+    send = prepared.send if prepared is not None else None
     run, warnings = _Run(host, restic, view, catalog, request, watch, say, is_awaited=prepared is not None), []
     base = None if request.is_full else _find_base(restic, catalog, view, prepared or Preparation())
     try:
-        backup = run.store(base)
+        backup = run.store(base, send)
     except IncompleteBackupError:
         if base is None:
             raise
@@ -133,7 +138,11 @@ def store_view(
         protect_backup(restic, before)
         amounts = f"stored {format_bytes(run.bytes_stored)}, usually {format_bytes(usual)}"
         warnings.append(f"{amounts}, as when a guest is being encrypted; backup {before.id} is now protected")
-    return confirm_backup(restic, backup, run.bytes_stored), BackupCost(
+    backup = confirm_backup(restic, backup, run.bytes_stored)
+    # What a warning has protected here, the other site learns from the repository.
+    if send is not None and not warnings:
+        changes_sender.send_confirmation(send, backup)
+    return backup, BackupCost(
         bytes_read=run.bytes_read,
         bytes_stored=run.bytes_stored,
         seconds=host.now() - begun,
@@ -187,13 +196,16 @@ class _Run:
         self.missed: list[str] = []
         """The disks that have changed in parts that counted as unchanged."""
 
-    def store(self, base: _Base | None) -> Backup:
+    def store(self, base: _Base | None, send: Say | None = None) -> Backup:
         """Make a snapshot; without a base, all is read. Raises CommandError."""
         while any(abs(self._at - each.at) < 2 * MOMENT_S for each in self._earlier):
             self._at -= MOMENT_S
         plans = {disk.target: self._plan(disk, base) for disk in self._view.disks}
         backup = self._describe(plans)
         self._earlier.append(backup)
+        if send is not None and base is not None and all(_is_same(base.backup, disk) for disk in self._view.disks):
+            before = {target: find_pieces(base.files, target) for target in plans}
+            changes_sender.send_changes(send, self._view, backup, plans, base.backup, before, self._watch)
         backup = backup.replace(id=self._run_restic(backup, plans, base))
         checked = {f"/{piece_path(target, index)}" for target, plan in plans.items() for index in plan.checked}
         if checked and base is not None:

@@ -61,7 +61,7 @@ def find_empty_pieces(source: str, disk_size: int, indexes: Sequence[int]) -> It
     What cannot be read is not empty. Raises OSError, CommandError.
     """
     size = piece_size(disk_size)
-    with _reader(source) as read:
+    with open_reader(source) as read:
         for index in indexes:
             start, end = index * size, min((index + 1) * size, disk_size)
             offset, step, is_empty = start, FIRST_STEP, True
@@ -76,7 +76,8 @@ def find_empty_pieces(source: str, disk_size: int, indexes: Sequence[int]) -> It
 
 
 @contextlib.contextmanager
-def _reader(source: str) -> Iterator[Callable[[int, int], bytes]]:
+def open_reader(source: str) -> Iterator[Callable[[int, int], bytes]]:
+    """Give a function that reads so many bytes at an offset of a file or export."""
     if source.startswith("nbd"):
         image = OpenImage(source)
         try:

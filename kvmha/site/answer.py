@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import functools
+import os
 import shlex
+import sys
 
 from kvmha.description import site_yaml
 from kvmha.errors import UserError
 from kvmha.host import CommandError
+from kvmha.policy import sent_changes
 from kvmha.policy import site_messages as messages
 from kvmha.policy.site_messages import Reply, Request
 from kvmha.site import watch
@@ -23,6 +27,34 @@ ON_DISKS = (messages.CHECK_RETURN, messages.WRITE)
 """What only a node can answer that can write the guest's disks."""
 
 OF_ONE_GUEST = (messages.CHECK_LEAVE, messages.BACK_UP, messages.LEAVE, messages.RESUME, *ON_DISKS)
+
+
+STEP, STEP_LIMIT_S = 256 << 10, 30.0
+"""A link that does not take so many bytes within so many seconds counts as broken."""
+
+
+class Output:
+    """The lines of an answer, on standard output. A step goes on to its end when the link breaks, or stands still."""
+
+    def __init__(self, host: Host) -> None:
+        self._host, self._is_broken = host, False
+
+    def say(self, line: str) -> None:
+        """Send a line of progress, or of changes."""
+        self._write(line if line.startswith(sent_changes.PREFIX) else messages.format_message(Reply(line=line or " ")))
+
+    def send(self, reply: Reply) -> None:
+        """Send the last line."""
+        self._write(messages.format_message(reply))
+
+    def _write(self, line: str) -> None:
+        data, done = f"{line}\n".encode(), 0
+        while done < len(data) and not self._is_broken:
+            write = functools.partial(os.write, sys.stdout.fileno(), data[done : done + STEP])
+            try:
+                done += self._host.call_with_timeout(write, what="ssh", timeout=STEP_LIMIT_S)
+            except (OSError, CommandError):
+                self._is_broken = True
 
 
 def parse_forced(command: str) -> str:
@@ -96,13 +128,16 @@ def answer_at_home(cluster: HomeCluster, request: Request) -> Reply:
     if question not in OF_ONE_GUEST or len(request.taken) != 1:
         raise UserError(f"not a question: {question} (install the same kvmha at both sites)")
     (taken,) = request.taken
+    if request.with_changes and question == messages.WRITE:
+        cluster.changes = sys.stdin.read(2 * sent_changes.MOST_BYTES).splitlines()
+    cluster.sends_changes = request.with_changes and question == messages.LEAVE
     if question in ON_DISKS and not request.is_passed_on:
         node = cluster.choose_writer(home.find_guest(cluster, taken).guest)
         if node != cluster.here:
             link = Link(cluster.host, request.sender, request.receiver, [node], cluster.say)
             return link.request(
                 question, taken=request.taken, at=request.at, sizes=request.sizes, is_next=request.is_next,
-                is_passed_on=True,
+                is_passed_on=True, changes=cluster.changes,
             )  # fmt: skip
     if question == messages.CHECK_LEAVE:
         guest = home.find_guest(cluster, taken)

@@ -282,10 +282,11 @@ class ClusterStandby(Standby):
         """Return the guest's node, without waiting for what else the cluster does."""
         return arrival.wait_in_cluster(self.host, self.name, guest)
 
-    def back_up(self, guest: str, *, is_last: bool = False) -> Backup:
+    def back_up(self, guest: str, *, is_last: bool = False, hear: Callable[[str], None] | None = None) -> Backup:
         """Have the node that can read the guest's disks back it up."""
         if is_last:
-            return last_backup.back_up_last(self.host, self.backup, guest, NOTE, self.report)
+            say = hear or self.report
+            return last_backup.back_up_last(self.host, self.backup, guest, NOTE, say, sends_changes=hear is not None)
         return last_backup.back_up_anywhere(self.host, self.backup, guest, self.report)
 
     def withdraw(self, replica: Replica) -> None:

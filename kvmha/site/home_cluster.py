@@ -61,6 +61,10 @@ class HomeCluster:
         self.note = kept_stopped.SITE + self.standby
         self._nodes = tuple(node.name for node in described.nodes)
         self.here = own_name(host, self._nodes)
+        self.sends_changes = False
+        """Whether ``say`` takes the lines of ``sent_changes`` of a last backup here."""
+        self.changes: list[str] = []
+        """Those of the standby's last backup, if it has sent them."""
 
     def make_watch(self) -> Watch:
         """Return what this node needs to ask the standby."""
@@ -211,7 +215,7 @@ class HomeCluster:
         """Stop a guest and keep it stopped; return the time of its last backup."""
         for target in last_backup.list_left_out(self.host, self.backup, guest):
             self.say(f"{guest}: {target} is not in its backups (backup.without), and stays at {self.name} as it is")
-        backup = last_backup.back_up_last(self.host, self.backup, guest, self.note, self.say)
+        backup = last_backup.leave(self.host, guest, self.note, self.say, sends_changes=self.sends_changes)
         arrival.log(guest, f"{guest}: kept stopped for {self.standby}; its disks are those of backup {backup.id}")
         return backup.at
 

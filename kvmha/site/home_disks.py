@@ -5,6 +5,8 @@ Invariant: a disk gets differences only if its mark, or a comparison, shows that
 
 from __future__ import annotations
 
+import functools
+
 from kvmha.admission import safety
 from kvmha.changes.guest_store import query_cluster
 from kvmha.errors import UserError
@@ -16,9 +18,10 @@ from kvmha.policy.formats import format_bytes
 from kvmha.policy.site_switch import is_same_time
 from kvmha.pools import held_disks
 from kvmha.record import Record
-from kvmha.repositories import catalog, cluster_records, differences, disk_comparison, stored_disks
+from kvmha.repositories import catalog, cluster_records, differences, disk_comparison, store, stored_disks
+from kvmha.repositories.changes_receiver import ChangesReceiver
 from kvmha.repositories.repository import open_repository
-from kvmha.site import arrival, pull
+from kvmha.site import arrival, last_changes, pull
 from kvmha.site.disk_writes import read_mark
 from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.pacemaker import cib
@@ -32,10 +35,11 @@ if TYPE_CHECKING:
     from kvmha.policy.site_messages import HomeGuest
     from kvmha.policy.site_switch import Absence
     from kvmha.policy.stored_backups import Backup
+    from kvmha.repositories.changes_receiver import Received
     from kvmha.site.home_cluster import HomeCluster
     from kvmha.tools.domain.disks import Disk
     from kvmha.tools.pacemaker.cib import Element
-    from kvmha.tools.restic import Restic
+    from kvmha.tools.restic import Differences, Restic
 
 
 class WritePlan(Record):
@@ -50,6 +54,8 @@ class WritePlan(Record):
     foreign: tuple[str, ...]
     """The targets of those with other data, which no backup may have."""
     firmware: Mapping[str, bytes] | None
+    differences: Differences | None = None
+    """Between the two backups, if they are known."""
 
     @property
     def is_done(self) -> bool:
@@ -139,9 +145,11 @@ class HomeDisks:
 
         ``is_next``: the same command has just had them written, so that a device which shows no write is believed.
         """
-        host, own = self.host, open_repository(self.host, self._home.backup)
+        host, own = self.host, self._own
         backups = catalog.find_backups(own, guest)
         old, new = find_at(backups, absence.at), find_at(backups, at)
+        received = self._receive(old, at) if old is not None and new is None and self._home.changes else None
+        new = received.backup if received is not None else new
         wanted = new or find_at(self._list_others(guest), at)
         if wanted is None:
             return None
@@ -166,8 +174,30 @@ class HomeDisks:
                 elif self._has_data(disk):
                     foreign.append(target)
         return WritePlan(
-            old=old, new=new, disks=disks, known=frozenset(known), foreign=tuple(foreign), firmware=firmware
-        )
+            old=old, new=new, disks=disks, known=frozenset(known), foreign=tuple(foreign), firmware=firmware,
+            differences=received.differences if received is not None else None,
+        )  # fmt: skip
+
+    @functools.cached_property
+    def _own(self) -> Restic:
+        return open_repository(self.host, self._home.backup)
+
+    def _receive(self, old: Backup, at: float) -> Received | None:
+        """Make the standby's backup of a time from the changes that it has sent; None if it has to be copied."""
+
+        def check(backup: Backup, _files: object) -> None:
+            if not is_same_time(backup.at, at):
+                raise ValueError("they are of another backup")
+
+        try:
+            disks = {target: disk for target, disk in self._list_own(old.guest).items() if target in old.disks}
+            store.repair_index(self._own)
+            with held_disks.hold_disks(self.host, disks.values()):
+                receiver = ChangesReceiver(self.host, self._own, old, disks, check)
+                return next(filter(None, map(receiver.take, self._home.changes)), None)
+        except last_changes.UNUSABLE as error:
+            self.say(last_changes.format_unused(old.guest, error))
+            return None
 
     def _compare(self, own: Restic, old: Backup, target: str, disk: Disk) -> bool:
         self.say(f"{old.guest}: comparing {target} at {self.name} with its backup {old.id}")
@@ -206,9 +236,9 @@ class HomeDisks:
 
     def write(self, guest: str, plan: WritePlan) -> None:
         """Write the differences onto the disks that are known; of the others, whatever is not the same."""
-        host, own, old, new = self.host, open_repository(self.host, self._home.backup), plan.old, plan.new
+        host, own, old, new = self.host, self._own, plan.old, plan.new
         self._forget_last(guest)
-        comparison = differences.Comparison(own, old, new)
+        comparison = differences.Comparison(own, old, new, known=plan.differences)
         with held_disks.hold_disks(host, (each.disk for each in plan.disks)):
             for target, disk in ((each.target, each.disk) for each in plan.disks):
                 source = new if old is None or target in new.disks else old

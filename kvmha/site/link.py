@@ -9,6 +9,7 @@ from kvmha.description import parsers
 from kvmha.errors import UserError
 from kvmha.host import CommandError, CommandMissing
 from kvmha.nodes.access import UNREACHED, NodeAccess
+from kvmha.policy import sent_changes
 from kvmha.policy.site_messages import CLOCK, Reply, Request, clean_text, format_message, parse_message
 from kvmha.record import Record
 from kvmha.tools import ssh
@@ -88,22 +89,31 @@ class Link:
             raise UserError(f"{self.other}: none of its hosts is known (name them in site.hosts)")
         raise UserError("\n".join((f"{self.other}: no host answers", *format_contacts(contacts))))
 
-    def request(self, question: str, **fields: Any) -> Reply:
-        """Have the chosen host do something, for as long as that takes, and pass on its progress."""
+    def request(
+        self, question: str, *, hear: Callable[[str], None] | None = None, changes: Sequence[str] = (), **fields: Any
+    ) -> Reply:
+        """Have the chosen host do something, for as long as that takes, and pass on its progress.
+
+        ``hear`` gets that instead, and the lines of ``sent_changes`` in the answer; ``changes`` are sent along.
+        """
         last: dict[str, Any] = {"reply": None, "words": ""}
 
         def take_line(line: str) -> None:
+            if hear is not None and line.startswith(sent_changes.PREFIX):
+                hear(line)
+                return
             try:
                 reply = parse_message(Reply, line)
             except ValueError as error:
                 last["words"] = str(error) if line.startswith("{") else clean_text(line).strip() or last["words"]
                 return
             if reply.line:
-                self._say(reply.line)
+                (hear or self._say)(reply.line)
             else:
                 last["reply"] = reply
 
-        code = self._access.follow(self._chosen, *COMMAND, self._format(question, fields), on_line=take_line)
+        text = self._format(question, {**fields, "with_changes": True} if changes else fields)
+        code = self._access.follow(self._chosen, *COMMAND, text, on_line=take_line, given="\n".join(changes))
         if last["reply"] is None:
             raise SiteError(f"{self.other}: no answer from {self._chosen}: {last['words'] or f'exit code {code}'}")
         return self._accept(last["reply"])

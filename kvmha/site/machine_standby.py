@@ -226,9 +226,11 @@ class MachineStandby(Standby):
             raise CommandError((f"{guest}:",), "does not run (see its log in /var/log/libvirt/qemu)")
         return self.host.name()
 
-    def back_up(self, guest: str, *, is_last: bool = False) -> Backup:
+    def back_up(self, guest: str, *, is_last: bool = False, hear: Callable[[str], None] | None = None) -> Backup:
         """Back up the guest's domain."""
-        return machine_backup.back_up_domain(self.host, self.backup, guest, is_last=is_last, say=self.report)
+        return machine_backup.back_up_domain(
+            self.host, self.backup, guest, is_last=is_last, say=hear or self.report, sends_changes=hear is not None
+        )
 
     def withdraw(self, replica: Replica) -> None:
         """Undefine the domain. If its disks are no longer those of the record, the replica begins anew."""

@@ -25,9 +25,12 @@ from kvmha.tools.restic import ResticError
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
     from kvmha.host import Host
     from kvmha.policy.site import Replica, SiteSettings
     from kvmha.policy.stored_backups import Backup
+    from kvmha.repositories.changes_receiver import Received
     from kvmha.repositories.stored_guest import StoredGuest
     from kvmha.site.standby import Standby
     from kvmha.tools.restic import Restic
@@ -263,17 +266,36 @@ class Puller:
         if not was_here and estimate >= site_pull.MEASURED_BYTES:
             rate = round(estimate / seconds, 1)
             standby.change_state(lambda state: state.replace(pull=state.pull.replace(line_rate=rate)))
-        update.prepare()
-        # During a switch the guest may be down, and this node starts it.
-        replica_files.keep(standby, copy, self._files[backup.id], is_spread=replica.state == REPLICA)
-        updated = update.finish()
-        _last_pulled[standby.backup.repository] = stored.replace(backup=copy)
-        log(guest, f"its replica has backup {copy.id}")
+        updated = self._write(replica, update, stored.replace(backup=copy), self._files[backup.id])
         if old is not None and updated.uuid != replica.uuid:
             text = f"is another guest now, UUID {updated.uuid}; backup {old.id} of the earlier one stays"
             standby.report(f"{guest}: {text}")
             log(guest, text)
         return updated
+
+    def _write(self, replica: Replica, update: DiskUpdate, stored: StoredGuest, files: Mapping[str, bytes]) -> Replica:
+        update.prepare()
+        # During a switch the guest may be down, and this node starts it.
+        replica_files.keep(self._standby, stored.backup, files, is_spread=replica.state == REPLICA)
+        updated = update.finish()
+        _last_pulled[self._standby.backup.repository] = stored
+        log(replica.guest, f"its replica has backup {stored.backup.id}")
+        return updated
+
+    def check_sent(self, replica: Replica, backup: Backup, files: Mapping[str, bytes]) -> None:
+        """Make the checks of a pull for a backup that the other site sends; its repository is not asked."""
+        self.guests, self._read = (
+            {backup.guest: [backup]},
+            {(backup.id, backup.guest): parse_stored_guest(backup, files)},
+        )
+        self.check(replica, backup)
+
+    def write_received(self, guest: str, old: Backup, received: Received) -> Replica:
+        """Bring a replica that the caller holds from its backup to such a one."""
+        standby, new = self._standby, received.backup
+        replica = self._check_disks(standby.find(guest))
+        update = DiskUpdate(standby, self.own, replica, old, new, received.differences)
+        return self._write(replica, update, parse_stored_guest(new, received.files), received.files)
 
     def _is_protected(self, old: Backup, new: Backup) -> bool:
         """Tell whether the other site protects the replica's backup, or a later one that was never pulled."""

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from kvmha.policy.stored_backups import Backup
     from kvmha.site.standby import Standby
     from kvmha.tools.domain.disks import Disk
-    from kvmha.tools.restic import Restic
+    from kvmha.tools.restic import Differences, Restic
 
 FAILURES = (UserError, CommandError, OSError)
 
@@ -40,10 +40,13 @@ class UpdateError(CommandError):
 class DiskUpdate:
     """One update of a replica that the caller holds."""
 
-    def __init__(self, standby: Standby, own: Restic, replica: Replica, old: Backup | None, new: Backup) -> None:
+    def __init__(
+        self, standby: Standby, own: Restic, replica: Replica, old: Backup | None, new: Backup,
+        known: Differences | None = None,
+    ) -> None:  # fmt: skip
         """Compare the backups; without the old one, all disks are made anew. Raises UserError, CommandError."""
         self._standby, self._own, self._replica, self._old, self._new = standby, own, replica, old, new
-        self.comparison, self._open_disk = Comparison(own, old, new), functools.cache(self._open_by_name)
+        self.comparison, self._open_disk = Comparison(own, old, new, known=known), functools.cache(self._open_by_name)
         # A disk is never made smaller, and one that was left larger would show the guest another size.
         self._kept = [
             target for target, size in sorted(new.disks.items())

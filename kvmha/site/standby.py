@@ -162,8 +162,11 @@ class Standby(abc.ABC):
         """Tell whether a guest is no longer kept stopped as its last backup has left it."""
 
     @abc.abstractmethod
-    def back_up(self, guest: str, *, is_last: bool = False) -> Backup:
-        """Back a guest up into this site's repository; ``is_last`` shuts it down first, and keeps it stopped."""
+    def back_up(self, guest: str, *, is_last: bool = False, hear: Callable[[str], None] | None = None) -> Backup:
+        """Back a guest up into this site's repository; ``is_last`` shuts it down first, and keeps it stopped.
+
+        ``hear`` gets the progress of a last backup, and the lines of ``sent_changes``.
+        """
 
     @abc.abstractmethod
     def withdraw(self, replica: Replica) -> None:

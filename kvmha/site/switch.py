@@ -18,6 +18,7 @@ from kvmha.policy.site_switch import GIVEN_UP, SERVED, STARTED, is_same_time, na
 from kvmha.repositories.stored_guest import read_priority, sort_for_arrival
 from kvmha.site import arrival, double_run, pull, replica_checks
 from kvmha.site.earlier_point import EarlierPoints
+from kvmha.site.last_changes import ReplicaListener
 from kvmha.site.link import SiteError
 
 TYPE_CHECKING = False
@@ -185,13 +186,18 @@ def _fetch(standby: Standby, link: Link, replica: Replica) -> tuple[Replica, flo
             name, state=TAKING, turn=turn, stage="", is_after_loss=False, switched_at=standby.host.wall_clock()
         )
     with tell_ways_on(name, link.other):
+        listener = ReplicaListener(standby, replica)
+        with_changes = is_running and listener.prepare()
         say(f"{name}: stopping at {link.other}, for its last backup")
-        stopped_at = standby.host.now() if is_running else None
-        return _pull(standby, replica, link.request(LEAVE, taken=(name_taken(replica),)).at), stopped_at
+        at = link.request(LEAVE, hear=listener.hear, taken=(name_taken(replica),), with_changes=with_changes).at
+        return _pull(standby, replica, at, listener.written), listener.stopped_at if is_running else None
 
 
-def _pull(standby: Standby, replica: Replica, at: float) -> Replica:
-    pulled = pull.pull_guest(standby, replica.guest, at=at)
+def _pull(standby: Standby, replica: Replica, at: float, sent: Replica | None = None) -> Replica:
+    if sent is not None and is_same_time(sent.at, at):
+        pulled = replica_checks.check(standby, sent)
+    else:
+        pulled = pull.pull_guest(standby, replica.guest, at=at)
     if pulled.next_backup or pulled.uuid != replica.uuid or not is_same_time(pulled.at, at):
         raise SiteError(f"{replica.guest}: its replica has not got the backup: {pulled.failure or 'it has another'}")
     return pulled

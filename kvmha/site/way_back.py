@@ -31,6 +31,7 @@ from kvmha.repositories.repository import open_repository
 from kvmha.repositories.stored_guest import read_priority
 from kvmha.site import double_run, pull, replica_files, switch
 from kvmha.site.home import format_aside
+from kvmha.site.last_changes import LastBackupListener
 from kvmha.site.link import SiteError
 
 TYPE_CHECKING = False
@@ -134,9 +135,10 @@ def return_guest(standby: Standby, link: Link, guest: str, *, wait_s: float, kee
         else:
             replica = _prepare(standby, link, replica, _choose(replica, keep))
             is_next = replica.stage != STOPPING
-            stopped_at = standby.host.now() if is_next else None
+            listener = LastBackupListener(standby, guest)
             with switch.tell_ways_on(guest, link.other):
-                replica = _release(standby, link, standby.update(guest, stage=STOPPING), is_next=is_next)
+                replica = _release(standby, link, standby.update(guest, stage=STOPPING), listener, is_next=is_next)
+            stopped_at = listener.stopped_at if is_next else None
         with _tell_way_on(guest, link.other):
             at, taken = replica.at if replica.stage == RELEASED else 0.0, (name_taken(replica),)
             if replica.keep == HOME:
@@ -216,13 +218,14 @@ def _restore_home(standby: Standby, link: Link, replica: Replica) -> float:
     return link.request(WRITE, taken=(name_taken(replica),), at=at).at
 
 
-def _release(standby: Standby, link: Link, replica: Replica, *, is_next: bool) -> Replica:
+def _release(standby: Standby, link: Link, replica: Replica, listener: LastBackupListener, *, is_next: bool) -> Replica:
     """Stop a guest, have the home write its last backup or keep that aside, and give the guest up."""
     guest, keep = replica.guest, replica.keep
     standby.report(f"{guest}: stopping at {standby.name}, for its last backup")
-    last = standby.back_up(guest, is_last=True)
+    last = standby.back_up(guest, is_last=True, hear=listener.hear)
     at, marks = last.at, standby.read_marks(replica)
-    if keep != HOME and not link.request(WRITE, taken=(name_taken(replica),), at=at, is_next=is_next).at:
+    taken = (name_taken(replica),)
+    if keep != HOME and not link.request(WRITE, taken=taken, at=at, is_next=is_next, changes=listener.changes).at:
         if keep:
             raise SiteError(f"{guest}: {link.other} has just taken it back by --lost")
         standby.report(f"{guest}: {link.other} has taken it back, and keeps its own disks")

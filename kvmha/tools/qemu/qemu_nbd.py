@@ -146,6 +146,19 @@ def serve_for_writing(host: Host, access: BlockAccess) -> Iterator[str]:
 
 
 @contextlib.contextmanager
+def open_overlay(host: Host, access: BlockAccess) -> Iterator[tuple[OpenImage, str]]:
+    """Open a disk for reading, below a file of /var/tmp that has no name and takes the writes; give its address too.
+
+    Raises ImageError, CommandMissing.
+    """
+    options = ("--snapshot", "--persistent", "--shared", "2", *access.arguments())
+    with _run_server(host, access, *options) as (image, uri, pid):
+        yield image, uri
+        image.disconnect()
+        host.kill(pid, signal.SIGTERM, still=lambda: True, wait=END_LIMIT)
+
+
+@contextlib.contextmanager
 def serve_scratch(
     host: Host, access: BlockAccess, socket: str, *, owner: int, labels: tuple[str, str] | None = None
 ) -> Iterator[Callable[[], None]]:

@@ -268,6 +268,7 @@ class Restic(ResticRunner):
         self._without_dead_locks(run)
         if not summary.get("snapshot_id"):
             raise ResticError("backup: no snapshot was made")
+        self._had_lock = True
         stored = summary.get("data_added_packed", summary["data_added"])
         return BackupResult(id=summary["snapshot_id"][:ID_LENGTH], bytes_stored=stored)
 

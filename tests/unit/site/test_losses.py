@@ -50,7 +50,7 @@ def test_a_disk_of_the_standby_does_not_overwrite_one_that_no_backup_has(home):
 
 
 def test_a_disk_that_stays_at_home_is_named_before_the_stop(home, mocker):
-    mocker.patch.object(home_cluster.last_backup, "back_up_last", side_effect=KeyboardInterrupt)
+    mocker.patch.object(home_cluster.last_backup, "leave", side_effect=KeyboardInterrupt)
     with pytest.raises(KeyboardInterrupt):
         home.back_up_last(GUEST)
     assert home.lines == ["web1: vdb is not in its backups (backup.without), and stays at demo as it is"]
