@@ -97,6 +97,17 @@ OVF = """\
 </Envelope>
 """
 
+VIRTUALBOX = OVF.replace("<r:Address>00:50:56:8a:10:02</r:Address>", "").replace('"192"', '""').replace(
+    "</VirtualHardwareSection>",
+    """</VirtualHardwareSection>
+    <vbox:Machine xmlns:vbox="http://www.virtualbox.org/ovf/machine" uuid="{0b6e2d1c-3a55-4c0e-9d77-5f1a2b3c4d5e}">
+      <Hardware><Firmware type="EFI"/><Display VRAMSize="16"/>
+        <Network><Adapter slot="0" enabled="true" MACAddress="080027000001" type="82540EM"/><Adapter slot="1"/>
+        </Network>
+      </Hardware>
+    </vbox:Machine>""",
+)  # fmt: skip
+
 PROXMOX_COMMANDS = {
     "qm": '#!/bin/sh\necho "status: $(cat /etc/pve/status)"\n',
     "pvesm": '#!/bin/sh\necho "/var/lib/vz/images/${2#*:}"\n',

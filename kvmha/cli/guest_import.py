@@ -29,7 +29,10 @@ def run(args: argparse.Namespace, host: Host) -> int:
     if outcome.addition.result == "added" and not args.json:
         remedy = f"keep the old one off for good, then kvmha guest start {name}"
         print(f"{name}: would be added, stopped" if args.dry_run else f"{name}: added, stopped ({remedy})")
-    report.finish(**plain(outcome.addition), left_out=outcome.left_out, changed=outcome.changed, trial=outcome.trial)
+    report.finish(
+        **plain(outcome.addition), firmware=outcome.firmware, boot=outcome.boot, interfaces=outcome.interfaces,
+        left_out=outcome.left_out, changed=outcome.changed, trial=outcome.trial,
+    )  # fmt: skip
     if outcome.has_failed_trial:
         print_progress(f"kvmha: {name}: its copy has not passed --try (kvmha guest edit {name} changes its devices)")
     return FAILED if outcome.has_failed_trial else 0

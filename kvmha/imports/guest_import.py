@@ -19,15 +19,16 @@ from kvmha.imports import node_fit, source_disks, sources, trial_boot
 from kvmha.imports.imported_disks import ImportedGuest
 from kvmha.imports.processor_fit import fit_processor
 from kvmha.operations.frame import operate
-from kvmha.policy import vmware_devices
+from kvmha.policy import boot_choice, vmware_devices
 from kvmha.policy.backup_records import ProofRecord
-from kvmha.policy.foreign_machine import SourceError, printable
+from kvmha.policy.boot_choice import BIOS, NETWORK, NOTHING, UEFI, BootChoice, CardOrder, Choice
+from kvmha.policy.foreign_machine import SourceError, not_valid, printable
 from kvmha.policy.vmware_devices import AS_IS, EMULATED, VIRTIO
 from kvmha.record import Record
 from kvmha.tools.domain import imported_definition
 from kvmha.tools.guest_images import virt_v2v
 from kvmha.tools.proxmox import firmware_volumes
-from kvmha.tools.qemu import qemu_img
+from kvmha.tools.qemu import qemu_img, uefi_variables
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -37,9 +38,10 @@ if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.imports.sources import Source
     from kvmha.operations.frame import Operation
+    from kvmha.policy.boot_choice import DiskContent, EfiLoader
     from kvmha.policy.foreign_machine import Machine
 
-OWN_FIELDS = ("pool", "network", *guest_processor.FIELDS)
+OWN_FIELDS = ("pool", "network", "boot", "firmware", "interfaces", *guest_processor.FIELDS)
 
 
 class ImportOrder(Record):
@@ -56,6 +58,9 @@ class ImportOutcome(Record):
     """A guest that was imported; in a dry run, one that would be."""
 
     addition: Addition
+    firmware: Choice | None = None
+    boot: BootChoice | None = None
+    interfaces: CardOrder | None = None
     left_out: tuple[str, ...] = ()
     changed: tuple[str, ...] = ()
     trial: ProofRecord | None = None
@@ -115,11 +120,23 @@ class _Import:
         self._fields, self._converts = fields, False
         self._files: Mapping[str, bytes] = {}
         self._stamp = self._xml = ""
+        self._values = values
+        if values.get("firmware", BIOS) not in (BIOS, UEFI):
+            raise not_valid("firmware", values["firmware"], f"{BIOS} or {UEFI}")
+        self._contents: Mapping[str, DiskContent] | None = None
         self._machine = self._identify()
         self._reported: set[str] = set()
 
     def _identify(self) -> Machine:
-        return node_fit.with_identity(self._source.machine, self._name, self._source.digest)
+        machine = node_fit.with_identity(self._source.machine, self._name, self._source.digest)
+        return machine.replace(system=self._name_system())
+
+    def _name_system(self) -> str:
+        """Return the guest's system: people choose any name in VMware for one that it does not list."""
+        if self._contents is None or self._source.machine.is_windows:
+            return self._source.machine.system
+        bootable = [each.system for each in self._contents.values() if each.bios.rank or each.uefi.rank]
+        return bootable[0] if bootable and all(bootable) else self._source.machine.system
 
     def is_added(self) -> bool:
         """Tell whether the same order has added the guest from the source as it is. Raises UserError for any other."""
@@ -148,26 +165,38 @@ class _Import:
             raise SourceError(f"has snapshots: {', '.join(source.machine.snapshots)} ({remedy})")
         if source.machine.disks:
             guest.pools.storage(self._pool)
-        devices = self._choose_devices()
-        self._define(devices)
+        self._define(self._choose_devices())
         source.open_disks()
-        self._stamp, self._files = source.query_stamp(), self._read_firmware()
-        self._define(devices)
+        self._stamp = source.query_stamp()
+        self._contents = {drive.key: self._examine(drive.key) for drive in source.machine.disks}
+        self._define(self._choose_devices())
+        self._files = self._read_firmware()
+        self._report_boot()
         disks = {drive.target: source.disks[drive.key] for drive in self._machine.disks}
-        guest.plan_copies(disks, self._stamp, self._pool, converts=self._converts)
+        guest.plan_copies(disks, self._stamp_copies(), self._pool, converts=self._converts)
         self._planned = planned = guest.check(self._xml)
         if self._order.is_tried:
             copy = trial_boot.plan_copy(guest, planned, self._xml, self._files)
             copy_group.refuse_no_room(self._host, [copy])
         self._report_machine()
 
+    def _examine(self, key: str) -> DiskContent:
+        with source_disks.about(key):
+            return source_disks.examine(self._host, self._source.disks[key])
+
+    def _stamp_copies(self) -> str:
+        """Return the stamp with the order of the disks: after another choice, sda is the copy of another one."""
+        keys = [drive.key for drive in self._machine.disks]
+        is_moved = keys != [drive.key for drive in self._source.machine.disks]
+        return "\n".join((self._stamp, *keys)) if is_moved and self._stamp else self._stamp
+
     def _choose_devices(self) -> str:
         """Return the devices that a guest of VMware gets, if its conversion goes well."""
-        machine = self._source.machine
+        machine, self._converts = self._source.machine, False
         if self._source.kind != sources.VMWARE:
             return ""
         has_no_drivers = machine.is_windows and not self._host.exists(virt_v2v.WINDOWS_DRIVERS)
-        if self._order.is_as_is or has_no_drivers or not machine.disks:
+        if self._order.is_as_is or has_no_drivers or not machine.disks or not virt_v2v.may_convert(self._name_system()):
             return EMULATED if machine.is_windows else AS_IS
         if not virt_v2v.find_program(self._host):
             raise UserError(f"not installed: {virt_v2v.PROGRAM} (apt install virt-v2v; --as-is imports without it)")
@@ -178,7 +207,13 @@ class _Import:
         return VIRTIO
 
     def _define(self, devices: str) -> None:
-        machine = node_fit.with_bridges(self._host, self._identify(), self._networks)
+        machine = boot_choice.order_cards(self._identify(), self._values.get("interfaces", ""))
+        machine = node_fit.with_bridges(self._host, machine, self._networks)
+        boot_choice.refuse_unknown_boot(machine, self._values.get("boot", ""))
+        if self._contents is not None:
+            wanted = self._values.get("firmware", "")
+            machine, self._firmware = boot_choice.choose_firmware(machine, self._contents, wanted)
+            machine, self._boot = boot_choice.choose_boot(machine, self._contents, self._values.get("boot", ""))
         if devices:
             machine = vmware_devices.choose_devices(machine, devices, is_converted=self._converts)
         machine, kind = node_fit.with_machine_type(self._host, machine)
@@ -190,7 +225,7 @@ class _Import:
         self._xml = node_offers.fit_to_nodes(store, self._name, xml, self._fields, is_windows=machine.is_windows)
 
     def _read_firmware(self) -> dict[str, bytes]:
-        machine, files = self._source.machine, {}
+        machine, files = self._machine, {}
         tpm = "tpm-00.permall" if machine.tpm_version == "1.2" else "tpm2-00.permall"
         for name, drive, extract in (
             (NVRAM, machine.variables, firmware_volumes.extract_variables),
@@ -200,21 +235,53 @@ class _Import:
                 files[name] = extract(
                     drive.key, source_disks.read_small_disk(self._host, self._source.disks[drive.key])
                 )
+        if loader := self._find_loader():
+            try:
+                template = uefi_variables.read_template(self._host, is_secure=machine.has_secure_boot)
+                files[NVRAM] = uefi_variables.with_boot_entry(template, loader)
+            except ValueError as error:
+                remedy = r"apt install ovmf, or copy the loader to \EFI\BOOT\BOOTX64.EFI in the guest"
+                raise SourceError(f"cannot make a boot entry for {loader.path}: {error} ({remedy})") from None
         return {name: content for name, content in files.items() if content}
+
+    def _find_loader(self) -> EfiLoader | None:
+        """Return the loader for which the guest needs a boot entry, as its own is lost with its UEFI variables."""
+        content = (self._contents or {}).get(self._boot.value)
+        return content.loader if content and self._machine.is_uefi and not self._machine.variables else None
+
+    def _describe_boot(self) -> BootChoice:
+        target = next((drive.target for drive in self._machine.disks if drive.key == self._boot.value), "")
+        return self._boot.replace(target=target, reason=printable(self._boot.reason))
+
+    def _report_boot(self) -> None:
+        machine, boot, cards = self._machine, self._describe_boot(), boot_choice.describe_cards(self._machine)
+        firmware = self._firmware.value.upper() + " with TPM" * bool(machine.tpm_version)
+        disks = "".join(f"; {drive.key} becomes {drive.target}" for drive in machine.disks)
+        vcpus = machine.vcpus or machine.sockets * machine.cores
+        self._say(
+            f"from {machine.maker or self._source.kind}: {machine.memory_mib} MiB, {vcpus} vcpu, {firmware}{disks}"
+        )
+        device = {NETWORK: "the network", NOTHING: "nothing"}.get(boot.value, f"{boot.value}, now {boot.target}")
+        order = ", ".join(f"{card.key} on {card.bridge}" for card in cards.order) or "none"
+        for line, choice, remedy in (
+            (f"firmware: {self._firmware.value.upper()}", self._firmware, "firmware= names another"),
+            (f"boots from: {device}", boot, "boot= names another"),
+            (f"network interfaces, in the guest's order: {order}", cards, "interfaces= names another order"),
+        ):
+            reason = f"a guess: {choice.reason}; {remedy}" if choice.is_guess else choice.reason
+            self._say(f"{line} ({reason})" if reason else line)
 
     def _report_machine(self) -> None:
         machine, source = self._machine, self._source
-        firmware = ("UEFI" if machine.is_uefi else "BIOS") + " with TPM" * bool(machine.tpm_version)
-        disks = "".join(f"; {drive.key} becomes {drive.target}" for drive in machine.disks)
-        vcpus = machine.vcpus or machine.sockets * machine.cores
-        self._say(f"from {source.kind}: {machine.memory_mib} MiB, {vcpus} vcpu, {firmware}{disks}")
         kept = {
             "UUID": source.machine.uuid, "SMBIOS": machine.smbios,
             "MAC addresses": machine.cards and all(card.mac for card in source.machine.cards),
             "PCI addresses": source.kind == sources.PROXMOX,
             **{f"the name ens{bus.slot_number}": True for bus in machine.buses if bus.slot_number},
+            **{f"the name enp0s{card.address.slot}": vmware_devices.may_be_linux(machine) for card in machine.cards
+               if card.address and card.address.bus == "root"},
             "VLAN tags": any(card.vlan or card.trunks for card in machine.cards),
-            "UEFI variables": NVRAM in self._files, "TPM": self._files.keys() - {NVRAM},
+            "UEFI variables": machine.variables, "TPM": self._files.keys() - {NVRAM},
         }  # fmt: skip
         if any(kept.values()):
             self._say(f"keeps {', '.join(name for name, is_kept in kept.items() if is_kept)}")
@@ -227,8 +294,19 @@ class _Import:
             for disk in self.guest.disks
             if disk.size != sizes[disk.target]
         )
-        converted = ["its system: converted by virt-v2v, which removes VMware's tools"] * self._converts
-        return tuple(map(printable, (*self._machine.changed, *grown, *converted)))
+        entry = [f"UEFI: a new boot entry for {loader.path}" for loader in filter(None, [self._find_loader()])]
+        return tuple(map(printable, (*self._machine.changed, *grown, *entry, *self._describe_conversion())))
+
+    def _describe_conversion(self) -> list[str]:
+        system = self._machine.system
+        if self._converts and self.guest.conversion == AS_IS:
+            return ["its system: not converted after all, as virt-v2v does not know it"]
+        if self._converts:
+            return ["its system: converted by virt-v2v, which removes VMware's tools, if it knows the system"]
+        is_unknown = self._source.kind == sources.VMWARE and not virt_v2v.may_convert(system)
+        return [f"its system: not converted, as virt-v2v does not know {system}"] * (
+            is_unknown and not self._order.is_as_is
+        )
 
     def _report_notes(self) -> None:
         lines = [f"left out: {note}" for note in self._machine.left_out]
@@ -250,7 +328,10 @@ class _Import:
 
     def _finish(self, addition: Addition) -> ImportOutcome:
         left_out = tuple(map(printable, self._machine.left_out))
-        return ImportOutcome(addition=addition, left_out=left_out, changed=self._list_changes())
+        return ImportOutcome(
+            addition=addition, firmware=self._firmware, boot=self._describe_boot(),
+            interfaces=boot_choice.describe_cards(self._machine), left_out=left_out, changed=self._list_changes(),
+        )  # fmt: skip
 
     def carry_out(self) -> ImportOutcome:
         """Copy, convert, try and add the guest. Raises UserError, CommandError."""

@@ -17,7 +17,7 @@ from kvmha.operations.progress import Progress
 from kvmha.policy.foreign_machine import printable
 from kvmha.policy.formats import format_bytes
 from kvmha.policy.pools import FULL_PERCENT, MADE, MAKING
-from kvmha.policy.vmware_devices import EMULATED, VIRTIO
+from kvmha.policy.vmware_devices import AS_IS, EMULATED, VIRTIO
 from kvmha.storage import copier, layers
 from kvmha.tools.domain import new_machine
 from kvmha.tools.domain.disks import read_disk
@@ -69,7 +69,7 @@ class ImportedGuest(PoolGuest):
         kept = {}
         for disk in self.pools.find_unfinished(self.name, WORK) if sources else ():
             storage, step = self.pools.storage(pool), self._read_step(disk)
-            is_usable = step.isdecimal() or (converts and step in (VIRTIO, EMULATED))
+            is_usable = step.isdecimal() or (converts and step in (VIRTIO, EMULATED, AS_IS))
             if is_usable and disk.state in (MAKING, MADE) and disk.pool == storage.pool.name and disk.target in sources:
                 storage.refuse_unready()
                 if disk.size == storage.round_size(sources[disk.target].size):
@@ -188,6 +188,8 @@ def run_virt_v2v(
         finally:
             if code is None:
                 host.end(pid)
+    if code != 0 and virt_v2v.has_refused_system(lines):
+        return AS_IS
     if code != 0:
         raise CommandError(argv, "has failed; --as-is imports the guest without it")
     return VIRTIO if virt_v2v.has_virtio(lines) else EMULATED

@@ -6,16 +6,18 @@ Invariant: QEMU is told the format and the file of every layer, and no header th
 from __future__ import annotations
 
 import contextlib
+import functools
 import posixpath
 import tempfile
 from typing import Any
 
-from kvmha.host import CommandError
+from kvmha.host import CommandError, ending_with_us
 from kvmha.policy.foreign_machine import SourceError
 from kvmha.policy.formats import format_bytes
 from kvmha.record import Record
 from kvmha.storage.copier import Piece
-from kvmha.tools.qemu import qemu_block, qemu_img
+from kvmha.tools.guest_images import boot_sectors
+from kvmha.tools.qemu import qemu_block, qemu_img, qemu_io
 from kvmha.tools.vmware import vmdk
 
 TYPE_CHECKING = False
@@ -24,6 +26,7 @@ if TYPE_CHECKING:
 
     from kvmha.host import Host
     from kvmha.imports.source_files import Folder, SourceFile
+    from kvmha.policy.boot_choice import DiskContent
 
 HEAD = 2 << 20
 """Bytes in which qcow2 and VMDK name other files."""
@@ -31,6 +34,9 @@ HEAD = 2 << 20
 TIMEOUT_S = 3600.0
 
 MOST_FIRMWARE = 256 << 20
+
+BLOCK = 1 << 15
+"""Bytes that are read at once to see what a disk boots."""
 
 
 class SourceDisk(Record):
@@ -57,12 +63,15 @@ def _run(host: Host, *argv: str, ok: tuple[int, ...] = (0,)) -> str:
     done = host.run(*argv, timeout=TIMEOUT_S, ok=None)
     if done.rc not in ok:
         reason = qemu_img.parse_error(done.err) or f"exited with {done.rc}"
-        raise CommandError((qemu_img.PROGRAM,), f"says: {reason}")
+        raise CommandError(argv[:1], f"says: {reason}")
     return done.out
 
 
-def open_image(host: Host, storage: Mapping[str, Any], image_format: str, head: bytes) -> SourceDisk:
-    """Return a disk that is all in one file or volume, which begins with ``head``. Raises SourceError, CommandError."""
+def open_image(host: Host, storage: Mapping[str, Any], image_format: str, head: bytes, length: int = 0) -> SourceDisk:
+    """Return a disk that is all in one file or volume. Raises SourceError, CommandError.
+
+    That begins with ``head``, and has ``length`` bytes; with 0 QEMU is asked.
+    """
     if image_format == "qcow2":
         _refuse_dependent_qcow2(head)
     elif image_format == "vmdk":
@@ -76,7 +85,41 @@ def open_image(host: Host, storage: Mapping[str, Any], image_format: str, head: 
         # What is cut off would be read as zeros.
         with about("is damaged or cut off"):
             _run(host, *qemu_img.check_argv(name, image_format), ok=qemu_img.CHECK_PASSED)
+            _refuse_cut_end(host, options, head, length)
     return SourceDisk(size=size, pieces=(Piece(start=0, size=size, options=options),))
+
+
+def _refuse_cut_end(host: Host, options: Mapping[str, Any], head: bytes, length: int) -> None:
+    """``qemu-img check`` only looks where a cluster or table begins."""
+    name, image_format = qemu_block.format_name(options), options["driver"]
+    raw = qemu_block.format_name({"driver": "raw", "file": options["file"]})
+    length = length or qemu_img.parse_size(_run(host, *qemu_img.info_argv(raw, "raw")))
+    end, last_compressed = _find_data_ends(host, name, image_format)
+    end = max(end, qemu_img.find_tables_end(head) if image_format == "qcow2" else vmdk.find_directory_end(head))
+    # Compressed data are written in the order of the disk.
+    if last_compressed and end <= length:
+        if image_format == "vmdk":
+            # A grain has a checksum.
+            _run(host, *qemu_io.dump_argv(name, image_format, last_compressed - 1, 1))
+        elif at := qemu_img.find_entry(head, last_compressed - 1):
+            entry = qemu_io.parse_dump(_run(host, *qemu_io.dump_argv(raw, "raw", at, 8)))
+            end = qemu_img.parse_compressed_end(head, entry)
+    if end > length:
+        raise SourceError(f"has {length} of at least {end} bytes (copy it again)")
+
+
+def _find_data_ends(host: Host, name: str, image_format: str) -> tuple[int, int]:
+    """The map of an old disk has millions of lines."""
+    pid, fd = host.start_streaming(*ending_with_us(), *qemu_img.map_argv(name, image_format))
+    with open(fd, encoding="utf-8", errors="replace") as lines:
+        try:
+            ends = host.call_with_timeout(lambda: qemu_img.parse_data_ends(lines), what="qemu-img", timeout=TIMEOUT_S)
+        except BaseException:
+            host.end(pid)
+            raise
+    if host.wait(pid, timeout=TIMEOUT_S) != 0:
+        raise SourceError("its tables cannot be read (copy it again)")
+    return ends
 
 
 def _refuse_dependent_qcow2(head: bytes) -> None:
@@ -98,7 +141,7 @@ def open_file(host: Host, folder: Folder, file: SourceFile, image_format: str) -
         if image_format == "vmdk" and not head.startswith(vmdk.MAGIC):
             disk = _open_extents(host, folder, file)
         else:
-            disk = open_image(host, folder.reach(file), image_format, head)
+            disk = open_image(host, folder.reach(file), image_format, head, file.size)
     return disk.replace(files=(file, *disk.files), knows_holes=folder.is_local)
 
 
@@ -111,7 +154,7 @@ def _open_extents(host: Host, folder: Folder, descriptor: SourceFile) -> SourceD
                 if extent.kind == vmdk.SPARSE:
                     head = folder.read_head(file, HEAD)
                     storage = folder.reach_sparse_extent(file, vmdk.parse_sparse_header(head))
-                    (whole,) = open_image(host, storage, "vmdk", head).pieces
+                    (whole,) = open_image(host, storage, "vmdk", head, file.size).pieces
                 else:
                     whole = Piece(start=0, size=file.size, options=folder.reach(file))
                 if whole.size < extent.offset + extent.size:
@@ -121,6 +164,30 @@ def _open_extents(host: Host, folder: Folder, descriptor: SourceFile) -> SourceD
             files.append(file)
         start += extent.size
     return SourceDisk(size=start, pieces=tuple(pieces), files=tuple(files))
+
+
+def examine(host: Host, disk: SourceDisk) -> DiskContent:
+    """Return what a disk can boot, from a few of its sectors. Raises CommandError."""
+
+    @functools.cache
+    def read_block(start: int) -> bytes:
+        block = bytearray(BLOCK)
+        for piece in disk.pieces:
+            first, end = max(start, piece.start), min(start + BLOCK, piece.start + piece.size)
+            if first < end:
+                name = qemu_block.format_name(piece.options)
+                argv = qemu_io.dump_argv(name, piece.options["driver"], first - piece.start, end - first)
+                data = qemu_io.parse_dump(_run(host, *argv))
+                if len(data) != end - first:
+                    raise CommandError(argv[:1], f"has read {len(data)} of {end - first} bytes at {first}")
+                block[first - start : end - start] = data
+        return bytes(block)
+
+    def read(offset: int, size: int) -> bytes:
+        skipped = offset % BLOCK
+        return b"".join(map(read_block, range(offset - skipped, offset + size, BLOCK)))[skipped : skipped + size]
+
+    return boot_sectors.examine(read)
 
 
 def measure_data(host: Host, disk: SourceDisk) -> int:

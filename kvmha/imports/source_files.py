@@ -15,6 +15,7 @@ import re
 import stat
 import tarfile
 import tempfile
+import unicodedata
 import zlib
 
 from kvmha.host import CommandError, ending_with_us
@@ -40,6 +41,9 @@ MOST_TEXT = 4 << 20
 """Bytes of a configuration or a descriptor."""
 
 MOST_MEMBERS = 1000
+
+NAME_ENCODINGS = ("gb18030", "cp950", "cp932", "cp949", "cp1252", "cp1250", "cp1251", "cp850", "cp866")
+"""Those in which an archive of Windows may have had the names of its files."""
 
 LIST_FOLDER = 'cd "$0" && stat -c "%s %Y %F/%n" ./*'
 """ESXi's BusyBox knows these formats too."""
@@ -68,12 +72,19 @@ class Folder(abc.ABC):
     @abc.abstractmethod
     def _find(self, name: str) -> SourceFile | None: ...
 
+    def _is_own(self, _path: str) -> bool:
+        """Tell whether a path that begins outside of this folder means it."""
+        return False
+
     def find(self, name: str) -> SourceFile:
         """Return the file of a name that another file of the source has."""
         plain = posixpath.normpath(name.replace("\\", "/"))
-        if _is_outside(plain) or "\0" in name:
+        if "\0" in name or (_is_outside(plain) and not self._is_own(posixpath.dirname(plain))):
             raise _outside(name)
+        plain = posixpath.basename(plain) if _is_outside(plain) else plain
         file = self._find(plain)
+        if file is None and len(alike := [own for own in self.list_names() if _is_same_name(plain, own)]) == 1:
+            file = self._find(alike[0])
         if file is None:
             raise SourceError(f"{name}: no such file (expected it with the guest's other files)")
         return file
@@ -104,6 +115,17 @@ def _is_outside(name: str) -> bool:
     return name.startswith("/") or name.split("/")[0] == ".." or re.match(r"\w+:/", name) is not None
 
 
+def _is_same_name(named: str, own: str) -> bool:
+    """Tell whether two names are one for Windows or macOS, or differ only in their encoding."""
+    if unicodedata.normalize("NFC", named).lower() == unicodedata.normalize("NFC", own).lower():
+        return True
+    return not named.isascii() and any(
+        os.fsencode(one).decode(encoding, "replace") == other
+        for encoding in NAME_ENCODINGS
+        for one, other in ((own, named), (named, own))
+    )
+
+
 def _outside(name: str) -> SourceError:
     return SourceError(f"{name}: points outside of the guest's folder (move the file there, and correct its name)")
 
@@ -114,10 +136,27 @@ class LocalFolder(Folder):
     def __init__(self, path: str, stack: contextlib.ExitStack) -> None:
         self._path, self._stack = os.path.realpath(path), stack
 
-    def reach_sparse_extent(self, file: SourceFile, size: int) -> dict[str, Any]:
-        """Return the options by which QEMU reads a descriptor that names only this extent of a VMDK."""
+    def _is_own(self, path: str) -> bool:
+        here = os.path.join(self._path, path)
+        if os.path.isdir(here):
+            return os.path.realpath(here) == self._path
+        # A folder that was copied from its old host has kept its name.
+        return _is_same_name(posixpath.basename(path), os.path.basename(self._path))
+
+    def _link(self, file: SourceFile) -> str:
+        """Return a new folder, in which the file is called extent."""
         folder = self._stack.enter_context(tempfile.TemporaryDirectory(prefix="kvmha-"))
         os.symlink(file.path, f"{folder}/extent")
+        return folder
+
+    def reach(self, file: SourceFile) -> dict[str, Any]:
+        """Return the options by which QEMU reads the bytes of a file; they can only have a name that is UTF-8."""
+        is_text = not re.search("[\udc80-\udcff]", file.path)
+        return super().reach(file if is_text else file.replace(path=f"{self._link(file)}/extent"))
+
+    def reach_sparse_extent(self, file: SourceFile, size: int) -> dict[str, Any]:
+        """Return the options by which QEMU reads a descriptor that names only this extent of a VMDK."""
+        folder = self._link(file)
         with open(f"{folder}/descriptor", "w", encoding="ascii") as descriptor:
             descriptor.write(vmdk.format_descriptor("extent", size))
         return {"driver": "file", "filename": descriptor.name}
@@ -307,6 +346,11 @@ class RemoteFolder(Folder):
 
     def __init__(self, other: OtherHost, path: str) -> None:
         self._other, self._path = other, path
+
+    def _is_own(self, path: str) -> bool:
+        """ESXi has each datastore under its name and under its UUID."""
+        script = 'cd "$0" && own=$(pwd -P) && cd "$1" && [ "$(pwd -P)" = "$own" ] && echo same; true'
+        return self._other.run("sh", "-c", script, self._path, path).split()[-1:] == ["same"]
 
     def _list(self) -> Iterator[tuple[SourceFile, str]]:
         for line in self._other.run("sh", "-c", LIST_FOLDER, self._path).split("\n"):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import hashlib
 import os
 import posixpath
@@ -14,12 +15,11 @@ from kvmha.imports.source_files import Archive, LocalFolder, OtherHost, RemoteFo
 from kvmha.operations.progress import Progress
 from kvmha.policy.foreign_machine import SourceError, with_targets
 from kvmha.policy.formats import format_bytes
-from kvmha.tools.proxmox import commands, guest_conf
+from kvmha.tools.proxmox import commands, conf_file, guest_conf
 from kvmha.tools.vmware import ovf, vmx
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    import contextlib
     from collections.abc import Callable
 
     from kvmha.host import Host
@@ -85,6 +85,8 @@ def open_source(host: Host, text: str, stack: contextlib.ExitStack, say: Callabl
         return _BackupSource(host, folder, name)
     if re.search(r"\.vma(\.\w+)?$", text):
         raise SourceError("is an archive of vzdump (vma extract on Proxmox writes a folder: import that)")
+    if name.startswith("vzdump-lxc-"):
+        raise SourceError(conf_file.CONTAINER)
     raise SourceError(f"unknown kind of file ({EXPECTED})")
 
 
@@ -121,9 +123,20 @@ class _ProxmoxSource(Source):
 
     def __init__(self, host: Host, other: OtherHost, number: str) -> None:
         self._other, self._number, self._volumes = other, number, list[str]()
-        self._refuse_running()
+        try:
+            self._refuse_running()
+        except SourceError as error:
+            if "does not exist" in str(error) and self._is_container():
+                raise SourceError(conf_file.CONTAINER) from None
+            raise
         content = other.read_head(commands.conf_path(number), source_files.MOST_TEXT)
         super().__init__(host, content, guest_conf.parse(content, f"vm{number}"))
+
+    def _is_container(self) -> bool:
+        with contextlib.suppress(SourceError):
+            self._other.run(*commands.find_container_argv(self._number))
+            return True
+        return False
 
     def _refuse_running(self) -> None:
         status = commands.parse_status(self._other.run(*commands.status_argv(self._number)))
@@ -203,7 +216,13 @@ class _VmxSource(_FolderSource):
                 raise SourceError(f"{name}: it runs, and must be off ({remedy})")
 
     def _open_disk(self, drive: Drive) -> SourceDisk:
-        return source_disks.open_file(self.host, self._folder, self._folder.find(drive.volume), "vmdk")
+        file = self._folder.find(drive.volume)
+        # On another datastore, a guest's folder and its first disk have the same names again.
+        for key, other in self.disks.items():
+            if key != drive.key and other.files[0].path == file.path:
+                remedy = "move each disk into the guest's folder under a name of its own, and correct its fileName"
+                raise SourceError(f"{drive.volume}: in the guest's folder that is the disk of {key} ({remedy})")
+        return source_disks.open_file(self.host, self._folder, file, "vmdk")
 
     def query_stamp(self) -> str:
         self._refuse_running()

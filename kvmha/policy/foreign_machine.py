@@ -19,6 +19,20 @@ MOST_MEMORY_MIB, MOST_VCPUS, MOST_BYTES = 1 << 26, 4096, 1 << 50
 ANY_NETWORK, NO_NETWORK = "*", "none"
 """As in ``network=`` of a restore."""
 
+ANY_DISK = "*"
+"""In a boot order: the hard disks that it does not name."""
+
+AS_THE_SOURCE_SAYS = "as the source says"
+
+UUID = r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}"
+
+ASIAN_ENCODINGS = {
+    "gbk|gb_?2312|gb18030|(windows-|cp|ms)936.*": "gb18030", "big5|(windows-|cp|ms)950.*": "cp950",
+    "big5-hkscs": "big5hkscs", "shift.jis|sjis|windows-31j|ibm-943.*|(windows-|cp|ms)932.*": "cp932",
+    "euc-kr|ks_c_5601.*|(windows-|cp|ms)949.*": "cp949", "euc-jp": "euc_jp",
+}  # fmt: skip
+"""Python's names of what Windows means by these. Two bytes of theirs are often a letter of UTF-8 by chance."""
+
 BYTE_ORDER_MARKS = (
     (codecs.BOM_UTF32_LE, "utf-32"), (codecs.BOM_UTF32_BE, "utf-32"), (codecs.BOM_UTF16_LE, "utf-16"),
     (codecs.BOM_UTF16_BE, "utf-16"), (codecs.BOM_UTF8, "utf-8-sig"),
@@ -114,12 +128,19 @@ class Machine(Record):
     uuid: str = ""
     genid: str = ""
     smbios: Mapping[str, str] = {}
+    maker: str = ""
+    """The hypervisor that wrote its files, if that is not the one whose format they have."""
+    system: str = ""
+    """Its operating system, in the words of the source."""
     is_windows: bool = False
     has_local_time: bool = False
     has_acpi: bool = True
     has_native_hotplug: bool = False
     """PCI Express itself plugs devices in, and not ACPI: Linux names cards differently then."""
     is_uefi: bool = False
+    is_firmware_named: bool = True
+    firmware_reason: str = AS_THE_SOURCE_SAYS
+    """Empty if its format has not even a default."""
     has_secure_boot: bool = False
     has_enrolled_keys: bool = False
     variables: Drive | None = None
@@ -129,6 +150,12 @@ class Machine(Record):
     controllers: tuple[Controller, ...] = ()
     drives: tuple[Drive, ...] = ()
     cards: tuple[Card, ...] = ()
+    """In the order in which the guest finds them."""
+    cards_reason: str = "at their old PCI addresses"
+    are_cards_guessed: bool = False
+    boot_order: tuple[str, ...] = ()
+    """Keys of drives and cards, and ANY_DISK."""
+    boot_reason: str = ""
     devices: Mapping[str, PciAddress | None] = {}
     """Those that it has of video, balloon, agent, rng, watchdog and tablet; None leaves the address to libvirt."""
     video: str = "vga"
@@ -148,16 +175,36 @@ class Machine(Record):
         return self.replace(left_out=(*self.left_out, *left_out), changed=(*self.changed, *changed))
 
 
+def with_uefi(machine: Machine, *, is_secure: bool) -> Machine:
+    """Return a machine with UEFI, and without its variables."""
+    machine = machine.replace(is_uefi=True, has_secure_boot=is_secure, has_enrolled_keys=is_secure)
+    return machine.with_notes(left_out=["its UEFI variables"])
+
+
+def with_boot_order(machine: Machine, keys: Iterable[str]) -> Machine:
+    """Return a machine whose drives and cards have their places in this order; keys that it has not are dropped."""
+    known = {ANY_DISK, *(drive.key for drive in machine.drives), *(card.key for card in machine.cards)}
+    order = tuple(dict.fromkeys(key for key in keys if key in known))
+    others = [drive.key for drive in machine.disks if drive.key not in order]
+    devices = (each for key in order for each in (others if key == ANY_DISK else (key,)))
+    places = {key: place for place, key in enumerate(devices, 1)}
+    return machine.replace(
+        drives=tuple(drive.replace(boot=places.get(drive.key, 0)) for drive in machine.drives),
+        cards=tuple(card.replace(boot=places.get(card.key, 0)) for card in machine.cards), boot_order=order,
+    )  # fmt: skip
+
+
 def decode_text(content: bytes, declaration: str = "") -> str:
     """Return the text of a file with the line ends of Unix. ``declaration`` is a pattern that finds its encoding.
 
-    An editor may have saved it in another encoding than it names, so a byte-order mark and valid UTF-8 count first.
+    An editor may have saved it in another encoding than it names, so a byte-order mark counts first, and then UTF-8
+    that is not valid by chance.
     """
     marked = [name for mark, name in BYTE_ORDER_MARKS if content.startswith(mark)][:1]
     if not marked and b"\0" in content[:2]:
         marked = ["utf-16-be" if content[0] == 0 else "utf-16-le"]
     named = re.search(declaration, content.decode("latin-1"), re.I | re.M) if declaration else None
-    for encoding in marked or ("utf-8", named[1] if named else "cp1252", "cp1252"):
+    for encoding in marked or _list_encodings(content, named[1] if named else "cp1252"):
         try:
             return re.sub(r"\r+\n?", "\n", content.decode(encoding)).lstrip("\ufeff").rstrip("\0\x1a")
         except LookupError:
@@ -165,6 +212,14 @@ def decode_text(content: bytes, declaration: str = "") -> str:
         except ValueError:
             continue
     raise SourceError("not text in a known encoding (save the file as UTF-8)")
+
+
+def _list_encodings(content: bytes, named: str) -> tuple[str, ...]:
+    asian = next((name for names, name in ASIAN_ENCODINGS.items() if re.fullmatch(names, named, re.I)), "")
+    # In UTF-8 the signs of these languages have three bytes.
+    if asian and not re.search(rb"[\xe3-\xef][\x80-\xbf]{2}", content):
+        return asian, "utf-8", "cp1252"
+    return "utf-8", asian or re.sub(r"(?i)^windows-([0-9]+).*", r"cp\1", named), "cp1252"
 
 
 def printable(text: str) -> str:

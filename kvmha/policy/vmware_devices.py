@@ -5,6 +5,8 @@ The readers of VMX and OVF give drives with VMware's bus, controller and unit, a
 
 from __future__ import annotations
 
+import re
+
 from kvmha.policy.foreign_machine import Controller, PciAddress, PciBus, with_targets
 
 TYPE_CHECKING = False
@@ -16,7 +18,15 @@ AS_IS, EMULATED, VIRTIO = "as-is", "emulated", "virtio"
 SCSI_MODELS = {"pvscsi": ("vmpvscsi", 64), "lsisas1068": ("lsisas1068", 8)}
 """The controllers that QEMU has too: libvirt's name, and how many targets each has. OVMF boots from neither."""
 
-CARD_MODELS = {"vmxnet3": "vmxnet3", "e1000": "e1000", "e1000e": "e1000e", "vlance": "pcnet", "pcnet32": "pcnet"}
+CARD_MODELS = {
+    "vmxnet3": "vmxnet3", "e1000": "e1000", "e1000e": "e1000e", "vlance": "pcnet", "pcnet32": "pcnet", "virtio": VIRTIO,
+}  # fmt: skip
+
+NOT_LINUX = (
+    r"bsd|solaris|illumos|darwin|\bmac ?os|netware|\bos/?2|ecomstation|\b(ms)?dos|openserver|unixware|vmkernel|\besx"
+    r"|qnx|haiku|pfsense|opnsense"
+)
+"""In the names that VMware, VirtualBox and appliances have for systems; Windows is told apart by the readers."""
 
 SATA_PORTS, SPARE_PORTS = 6, 7
 """libvirt takes some of the spare ports for USB and the like; the others are for disks that are added later."""
@@ -24,19 +34,21 @@ SATA_PORTS, SPARE_PORTS = 6, 7
 
 def choose_devices(machine: Machine, kind: str, *, is_converted: bool = False) -> Machine:
     """Return a guest of VMware with devices of that kind; ``is_converted`` if virt-v2v works on its disks."""
+    machine = _with_boot_bus_first(machine)
     drives, controllers, changed = _choose_drives(machine, kind)
     buses, cards = [PciBus(name="root", model="pcie-root")], []
     for card in machine.cards:
         model = _choose_card(card, kind, machine.is_windows)
         if model != CARD_MODELS.get(card.model):
             changed.append(f"{card.key}: {model}, was {card.model}")
-        slot_number = 0 if machine.is_windows else _number_slot(card.slot_number)
+        slot_number = _number_slot(card.slot_number) if may_be_linux(machine) else 0
         if machine.is_windows:
             changed.append(f"{card.key}: a new card for Windows, without its fixed addresses")
-        elif not slot_number:
+        elif may_be_linux(machine) and not slot_number and not card.address:
             changed.append(f"{card.key}: its slot is not known, so Linux may give it another name")
-        buses.append(PciBus(name=card.key, model="pcie-root-port", slot_number=slot_number))
-        cards.append(card.replace(model=model, address=PciAddress(bus=card.key, slot=0)))
+        if not card.address:
+            buses.append(PciBus(name=card.key, model="pcie-root-port", slot_number=slot_number))
+        cards.append(card.replace(model=model, address=card.address or PciAddress(bus=card.key, slot=0)))
     spare = SPARE_PORTS + len(controllers) + sum(drive.bus == VIRTIO for drive in drives)
     buses += [PciBus(name=f"spare{number}", model="pcie-root-port") for number in range(spare)]
     controllers.append(Controller(kind="usb", index=0, model="qemu-xhci"))
@@ -47,6 +59,23 @@ def choose_devices(machine: Machine, kind: str, *, is_converted: bool = False) -
         devices=dict.fromkeys(("video", "tablet", "agent", *(("balloon", "rng") if kind == VIRTIO else ()))),
         has_local_time=machine.is_windows,
     ).with_notes(changed=changed)  # fmt: skip
+
+
+def may_be_linux(machine: Machine) -> bool:
+    """Tell whether a guest may name its cards by their slots; other systems count them."""
+    return not machine.is_windows and not re.search(NOT_LINUX, machine.system, re.I)
+
+
+def _find_boot_disk(machine: Machine) -> Drive | None:
+    return min((drive for drive in machine.disks if drive.boot), key=lambda drive: drive.boot, default=None)
+
+
+def _with_boot_bus_first(machine: Machine) -> Machine:
+    """The disks of one kind of controller keep their order, which the guest's names for them follow."""
+    first = _find_boot_disk(machine)
+    if first is None:
+        return machine
+    return machine.replace(drives=tuple(sorted(machine.drives, key=lambda drive: drive.bus != first.bus)))
 
 
 def _number_slot(pci_slot_number: int) -> int:
@@ -65,6 +94,7 @@ def _choose_card(card: Card, kind: str, is_windows: bool) -> str:
 def _choose_drives(machine: Machine, kind: str) -> tuple[list[Drive], list[Controller], list[str]]:
     models = {controller.index: controller.model for controller in machine.controllers}
     drives, changed, scsi, ports = [], [], dict[int, str](), 0
+    first = _find_boot_disk(machine)
     for drive in machine.drives:
         index, unit = drive.place[0], drive.place[3]
         old = models.get(index, "scsi") if drive.bus == "scsi" else drive.bus
@@ -72,7 +102,7 @@ def _choose_drives(machine: Machine, kind: str) -> tuple[list[Drive], list[Contr
         if kind == VIRTIO and not drive.is_cdrom:
             drives.append(drive.replace(bus=VIRTIO))
             changed.append(f"{drive.key}: on virtio, was on {old}")
-        elif kind == AS_IS and unit < targets and not (machine.is_uefi and drive.boot == 1):
+        elif kind == AS_IS and unit < targets and not (machine.is_uefi and drive == first):
             scsi[index] = model
             drives.append(drive.replace(place=(list(scsi).index(index), 0, unit, 0)))
         else:

@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 from kvmha.host import Host
-from kvmha.imports import source_disks, sources
+from kvmha.imports import source_disks, source_files, sources
 from kvmha.policy.foreign_machine import SourceError
 from kvmha.storage import copier
 from kvmha.tools.proxmox import commands, firmware_volumes
@@ -158,6 +158,80 @@ def test_a_sparse_disk_is_checked(folder, raw):
     assert_refused(path, "is not a sparse VMDK with its own data")
     qemu_img("create", "-f", "vmdk", "-F", "vmdk", "-b", to_vmdk(raw, folder / "base.vmdk"), disk)
     assert_refused(path, "has snapshots")
+
+
+@pytest.mark.parametrize(
+    "words",
+    ["vmdk -o subformat=monolithicSparse", "vmdk -o subformat=twoGbMaxExtentSparse",
+     "vmdk -o subformat=streamOptimized", "qcow2", "qcow2 -c", "qcow2 -o extended_l2=on"],
+)  # fmt: skip
+def test_an_image_is_refused_wherever_it_is_cut_off(folder, words):
+    raw = write_raw(folder.parent / "raw", 8 * MIB, {0: b"first", 5 * MIB: bytes(range(256)) * 200 + os.urandom(14336)})
+    (folder / "new1.ovf").write_text(SMALL_OVF.replace("vmdk.html", "qcow.html") if "qcow" in words else SMALL_OVF)
+    qemu_img("convert", "-f", "raw", "-O", *words.split(), raw, folder / "new1.vmdk")
+    with opened(folder):
+        file = min(folder.glob("new1*.vmdk"))
+    whole = file.read_bytes()
+    end = len(whole.rstrip(b"\0"))
+    for size in (end - 20, end - 9000, end - 64500, end // 2, 600):
+        file.write_bytes(whole[:size])
+        with pytest.raises(SourceError), opened(folder):
+            pytest.fail(f"taken with {size} of {len(whole)} bytes")
+
+
+def test_an_image_whose_tables_are_cut_off_is_not_taken_for_empty(folder, raw):
+    path, disk = make_vmx(folder, raw, "monolithicSparse"), folder / "new1.vmdk"
+    whole = disk.read_bytes()
+    disk.write_bytes(whole[:56] + (len(whole) // 512).to_bytes(8, "little") + whole[64:])
+    assert_refused(path, "is damaged or cut off")
+
+
+@pytest.mark.parametrize(
+    ("named", "own", "encoding"),
+    [
+        ("CentOS 7 64 位.vmdk", "CentOS 7 64 位.vmdk", "GBK"),
+        ("CentOS 7 64 位.vmdk", os.fsdecode("CentOS 7 64 位.vmdk".encode("gbk")), "GBK"),
+        ("Büro.vmdk", "Bu\u0308ro.vmdk", "UTF-8"),
+        ("NEW1.vmdk", "new1.vmdk", "UTF-8"),
+        ("{folder}/a.vmdk", "a.vmdk", "UTF-8"),
+        ("../guest/a.vmdk", "a.vmdk", "UTF-8"),
+        ("/vmfs/volumes/5f1a-22/guest/a.vmdk", "a.vmdk", "UTF-8"),
+        ("D:\\VMs\\Guest\\a.vmdk", "a.vmdk", "windows-1252"),
+    ],
+    ids=range(8),
+)
+def test_a_disk_in_the_guests_folder_is_found_by_the_name_that_its_old_host_had(folder, raw, named, own, encoding):
+    make_vmx(folder, raw, "monolithicSparse")
+    (folder / "new1.vmdk").rename(folder / own)
+    text = VMX.replace("new1.vmdk", named.format(folder=folder)).replace("UTF-8", encoding)
+    (folder / "new1.vmx").write_bytes(text.encode(encoding))
+    with opened(folder) as source:
+        assert (source.disks["scsi0:0"].size, bool(source.query_stamp())) == (8 * MIB, True)
+
+
+@pytest.mark.parametrize(
+    ("named", "message"),
+    [("/vmfs/volumes/ds2/guest/new1.vmdk", "that is the disk of scsi0:0"), ("/vmfs/other/new1.vmdk", "points outside"),
+     ("{folder}/../elsewhere/guest/new1.vmdk", "points outside")],
+)  # fmt: skip
+def test_a_disk_elsewhere_is_not_taken_for_the_one_of_the_same_name(folder, raw, named, message):
+    path = make_vmx(folder, raw, "monolithicSparse")
+    (folder.parent / "elsewhere/guest").mkdir(parents=True)
+    path.write_text(f'{VMX}scsi0:1.present = "TRUE"\nscsi0:1.fileName = "{named.format(folder=folder)}"\n')
+    assert_refused(path, message)
+
+
+def test_a_folder_of_esxi_is_known_under_both_names_of_its_datastore(folder, raw):
+    class Esxi:
+        def run(self, *words):
+            return Host().run(*words, timeout=60).out
+
+    make_vmx(folder, raw, "monolithicFlat")
+    (folder.parent / "ds1").symlink_to(".")
+    remote = source_files.RemoteFolder(Esxi(), f"{folder.parent}/ds1/guest")
+    assert remote.find(f"{folder}/new1.vmdk") == remote.find("new1.vmdk")
+    with pytest.raises(SourceError, match="points outside"):
+        remote.find(f"{folder.parent}/ds2/guest/new1.vmdk")
 
 
 def test_a_guest_of_vmware_must_be_off(folder, raw):

@@ -15,7 +15,7 @@ from kvmha.lab.guest import CPU_MODEL, ODD_KIB, ODD_MEMORY
 from kvmha.policy.processors import Cpu
 from kvmha.tools.domain.processor import set_cpu
 from kvmha.tools.domain.slot_numbers import NAMESPACE
-from tests import foreign_guests
+from tests import boot_disks, foreign_guests
 from tests.foreign_guests import CONF, FIRMWARE, MAC, OVF, UUID, VMX, qemu_img, to_vmdk, write_ova, write_raw
 from tests.lab import installed_debian
 from tests.lab.conftest import ASK
@@ -81,7 +81,8 @@ def assert_copied(cluster, folder, raw, most=2 << 20):
 
 
 def test_a_guest_of_proxmox_comes_with_all_that_it_knows(cluster, pool, old_host):  # noqa: F811
-    raw = write_raw(old_host / "raw", 3 * GIB, {0: BOOT_SECTOR, GIB + 512: b"second", 3 * GIB - 4: b"last"})
+    system = boot_disks.uefi_disk(old_host / "raw", "system").read_bytes()
+    raw = write_raw(old_host / "raw", 3 * GIB, {0: system, GIB + 512: b"second", 3 * GIB - 4: b"last"})
     qemu_img("convert", "-f", "raw", "-O", "qcow2", raw, old_host / "vm-101-disk-0.qcow2")
     variables = Path("/usr/share/OVMF/OVMF_VARS_4M.ms.fd").read_bytes()[:-4] + b"mark"
     write_raw(old_host / "vm-101-disk-2.raw", 1 << 20, {0: variables})

@@ -59,7 +59,12 @@ def test_one_host_is_enough_for_a_week(form):
     n1 = world.nodes["n1"]
     n1.files.put("/root/pve/qemu-server.conf", "name: old1\nmemory: 512\nvirtio0: local:vm-101-disk-0,size=8M\n")
     images.create(n1, "/root/pve/disk-drive-virtio0.raw", "raw", 8 * MIB).write(0, b"imported")
-    run(world, "guest clone base db1 --keep-identity", "guest import /root/pve", "backup restore web1 --new web2")
+    run(
+        world,
+        "guest clone base db1 --keep-identity",
+        "guest import /root/pve boot=virtio0",
+        "backup restore web1 --new web2",
+    )
     run(world, "disk grow web1 vda 12M", "disk move web1 vdb fast", "snapshot create web1")
     edit_cib(world, age_unused_disks)
     run(world, "pool prune")

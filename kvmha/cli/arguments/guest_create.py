@@ -57,8 +57,9 @@ def _add_import(verbs: Any) -> None:
         description="Copy a guest that is off to new disks in a pool, and add it to the cluster, stopped. The source "
         "is only read. After an interruption the same command continues. Exit code 0: it was added; 1: it was not "
         "finished, or has not passed --try; 2: refused, and nothing was changed. Fields: network: a bridge, none, or "
-        "pairs such as vmbr0:br0,vmbr0.20:br20; pool, cpu and machine, as for create; others are those of guests[] in "
-        "cluster.yaml, such as name.",
+        "pairs such as vmbr0:br0,vmbr0.20:br20; boot: a disk such as scsi0:1, network or none; firmware: bios or "
+        "uefi; interfaces: their order, such as ethernet1,ethernet0; pool, cpu and machine, as for create; others are "
+        "those of guests[] in cluster.yaml, such as name.",
     )
     parser.add_argument(
         "source", metavar="SOURCE",

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import re
 from xml.etree import ElementTree
+
+from kvmha.policy.vmware_devices import NOT_LINUX
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -13,6 +16,23 @@ if TYPE_CHECKING:
 PROGRAM = "virt-v2v-in-place"
 
 WINDOWS_DRIVERS = "/usr/share/virtio-win"
+
+UNKNOWN_SYSTEMS = (
+    rf"{NOT_LINUX}|photon|coreos|flatcar|\bcrx|arch ?linux|gentoo|alpine|slackware|openwrt|android|mandr|turbolinux"
+    r"|^win(dows)? ?(3\.?1|95|98|me|nt|2000)|^other(guest)?[-_ (]*((32|64)(-bit\))?)?(guest)?$"
+)
+"""It converts the families of Red Hat, SUSE and Debian, and Windows from XP on (virt-v2v-support(1))."""
+
+
+def may_convert(system: str) -> bool:
+    """Tell whether it may know a system that its hypervisor calls so; only a try tells of "other Linux"."""
+    return not re.search(UNKNOWN_SYSTEMS, system, re.I)
+
+
+def has_refused_system(lines: Sequence[str]) -> bool:
+    """Tell whether its output says that it does not know the system, which it finds before it converts anything."""
+    words = "unable to convert this guest type|inspection could not detect the source guest"
+    return re.search(words, " ".join(lines)) is not None
 
 
 def make_environment(ours: Mapping[str, str]) -> dict[str, str]:

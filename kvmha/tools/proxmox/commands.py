@@ -40,6 +40,11 @@ def conf_path(number: str) -> str:
     return f"/etc/pve/qemu-server/{number}.conf"
 
 
+def find_container_argv(number: str) -> tuple[str, ...]:
+    """Return the command that succeeds if that number is a container's."""
+    return ("test", "-e", f"/etc/pve/lxc/{number}.conf")
+
+
 def status_argv(number: str) -> tuple[str, ...]:
     """Return the command that tells whether a guest runs."""
     return ("qm", "status", number)

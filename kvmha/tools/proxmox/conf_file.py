@@ -17,6 +17,9 @@ REASONS = {
 }
 
 
+CONTAINER = "is a container (expected a virtual machine: install its service in a new guest)"
+
+
 class ConfFile:
     """The current configuration in a file. Values are never put into ``left_out``: some are passwords."""
 
@@ -35,6 +38,8 @@ class ConfFile:
                 continue
             elif line.startswith("#"):
                 has_notes = has_notes or not line.startswith("#qmdump#")
+            elif re.match(r"rootfs:|lxc\.", line):
+                raise SourceError(CONTAINER)
             elif pair := re.fullmatch(r"([a-z][\w-]*):\s*(.*)", line, re.ASCII):
                 self._values["ide2" if pair[1] == "cdrom" else pair[1]] = pair[2]
             else:

@@ -7,8 +7,11 @@ import re
 from urllib.parse import unquote
 
 from kvmha.policy.foreign_machine import (
+    ANY_DISK,
+    AS_THE_SOURCE_SAYS,
     MOST_MEMORY_MIB,
     MOST_VCPUS,
+    UUID,
     Card,
     Controller,
     Drive,
@@ -18,6 +21,7 @@ from kvmha.policy.foreign_machine import (
     parse_boolean,
     parse_mac,
     parse_number,
+    with_boot_order,
     with_targets,
 )
 from kvmha.tools.proxmox import pci_layout
@@ -50,8 +54,6 @@ CARD_MODELS = (
 VIDEO_MODELS = {"std": "vga", "cirrus": "cirrus", "vmware": "vmvga", "virtio": "virtio"}
 
 SMBIOS = ("manufacturer", "product", "version", "serial", "sku", "family")
-
-UUID = r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}"
 
 VOLUME = r"[A-Za-z][\w.-]*:[^/].*"
 
@@ -266,22 +268,19 @@ def _parse_trunks(key: str, text: str) -> tuple[int, ...]:
 
 
 def _read_boot_order(conf: ConfFile, machine: Machine) -> Machine:
+    """As device_bootorder of qemu-server: without the line it is cdn, and an empty one leaves it to the firmware."""
+    default = "" if "boot" in conf else "cdn"
     options, disk = conf.take_options("boot", "legacy"), conf.take("bootdisk")
     keys = [drive.key for drive in machine.drives] + [card.key for card in machine.cards]
-    if "order" in options:
-        order = options.pop("order").split(";")
-    else:
-        kinds = {
-            "c": [drive.key for drive in machine.disks if drive.key == disk],
-            "d": [drive.key for drive in machine.drives if drive.is_cdrom],
-            "n": [card.key for card in machine.cards],
-        }
-        order = [key for letter in options.pop("legacy", "cdn") for key in kinds.get(letter, ())]
-    places = {key: place for place, key in enumerate(dict.fromkeys(key for key in order if key in keys), 1)}
-    return machine.replace(
-        drives=tuple(drive.replace(boot=places.get(drive.key, 0)) for drive in machine.drives),
-        cards=tuple(card.replace(boot=places.get(card.key, 0)) for card in machine.cards),
-    ).with_notes(left_out=[f"{key} in the boot order" for key in order if key and key not in keys])
+    kinds = {
+        "c": [drive.key for drive in machine.disks if drive.key == disk] or [ANY_DISK],
+        "d": [drive.key for drive in machine.drives if drive.is_cdrom],
+        "n": [card.key for card in machine.cards],
+    }
+    named = options.pop("order", "").replace(";", " ").split()
+    order = [key for letter in options.pop("legacy", default) for key in kinds.get(letter, ())] or named
+    machine = with_boot_order(machine, order or [ANY_DISK]).replace(boot_reason=AS_THE_SOURCE_SAYS)
+    return machine.with_notes(left_out=[f"{key} in the boot order" for key in named if key not in keys])
 
 
 def _read_devices(conf: ConfFile, machine: Machine) -> Machine:

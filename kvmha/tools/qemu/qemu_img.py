@@ -9,6 +9,8 @@ from kvmha.host import CommandError
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from collections.abc import Iterable
+
     from kvmha.host import Host
 
 PROGRAM = "qemu-img"
@@ -98,6 +100,21 @@ def map_argv(path: str, image_format: str) -> tuple[str, ...]:
 def is_empty(out: str) -> bool:
     """Tell whether that command has found no data."""
     return '"data": false' in out and '"data": true' not in out
+
+
+def parse_data_ends(lines: Iterable[str]) -> tuple[int, int]:
+    """Return where the data that ``map`` has found end in the file, and where the compressed ones end in the disk."""
+    import json
+
+    in_file = in_disk = 0
+    for line in lines:
+        if '"data": true' in line:
+            part = json.loads(line.strip("[],\n"))
+            if "offset" in part:
+                in_file = max(in_file, part["offset"] + part["length"])
+            else:
+                in_disk = part["start"] + part["length"]
+    return in_file, in_disk
 
 
 def measure_argv(image_format: str, *image: str) -> tuple[str, ...]:
@@ -234,6 +251,28 @@ def parse_table(head: bytes) -> tuple[int, int]:
     """Return where the first table of a qcow2 image begins and ends: all zeros while nothing was written."""
     size, offset = int.from_bytes(head[36:40], "big"), int.from_bytes(head[40:48], "big")
     return offset, offset + 8 * size
+
+
+def find_tables_end(head: bytes) -> int:
+    """Return where the last table of a qcow2 image ends in its file, as far as its first bytes tell."""
+    start, end = parse_table(head)
+    tables = [int.from_bytes(head[at + 1 : at + 8], "big") & ~511 for at in range(start, min(end, len(head) - 7), 8)]
+    return max([end, *(table + (1 << head[23]) for table in tables if table)])
+
+
+def find_entry(head: bytes, offset: int) -> int:
+    """Return where a qcow2 file has the entry for this byte of its disk; 0 if its first bytes do not tell."""
+    size = 16 if head[7] == 3 and head[79] & 16 else 8
+    number, index = divmod(offset >> head[23], (1 << head[23]) // size)
+    at = parse_table(head)[0] + 8 * number
+    table = int.from_bytes(head[at + 1 : at + 8], "big") & ~511
+    return table and table + index * size
+
+
+def parse_compressed_end(head: bytes, entry: bytes) -> int:
+    """Return where the last sector of a compressed cluster ends in its file; qemu-img fills that sector up."""
+    sectors, start = divmod(int.from_bytes(entry, "big") % (1 << 62), 1 << (70 - head[23]))
+    return (start // 512 + sectors + 1) * 512
 
 
 def overlay_path(config: str) -> str:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 
 PROGRAM = "qemu-io"
 
@@ -18,6 +19,16 @@ def try_lock_argv(path: str) -> tuple[str, ...]:
 def read_sector_argv(*arguments: str) -> tuple[str, ...]:
     """Return the command that reads the first sector of the image that is the last of these arguments."""
     return (PROGRAM, *arguments[:-1], "-r", "-U", "-n", "-c", "read -q 0 512", arguments[-1])
+
+
+def dump_argv(name: str, image_format: str, offset: int, size: int) -> tuple[str, ...]:
+    """Return the command that prints bytes of an image."""
+    return (PROGRAM, "-r", "-f", image_format, "-c", f"read -v {offset} {size}", name)
+
+
+def parse_dump(out: str) -> bytes:
+    """Return the bytes that this command has printed."""
+    return bytes.fromhex("".join(re.findall(r"^[0-9a-f]{8,}:  ((?:[0-9a-f]{2} ){1,16})", out, re.M)))
 
 
 def read_rbd_argv(arguments: tuple[str, ...], name: str) -> tuple[str, ...]:

@@ -7,6 +7,7 @@ from urllib.parse import unquote
 from xml.etree import ElementTree
 
 from kvmha.policy.foreign_machine import (
+    AS_THE_SOURCE_SAYS,
     MOST_BYTES,
     MOST_MEMORY_MIB,
     MOST_VCPUS,
@@ -20,13 +21,14 @@ from kvmha.policy.foreign_machine import (
     parse_boolean,
     parse_mac,
     parse_number,
+    with_boot_order,
 )
 from kvmha.record import Record
-from kvmha.tools.vmware import vmx
+from kvmha.tools.vmware import virtualbox, vmx
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Callable, Mapping
     from xml.etree.ElementTree import Element
 
 ENCODING = r"""<\?xml[^>]*encoding\s*=\s*["']([\w-]+)"""
@@ -42,7 +44,7 @@ PROCESSOR, MEMORY, IDE, SCSI, CARD, DISK, OTHER_STORAGE, SERIAL, VIDEO = (
     "21",
     "24",
 )
-CD_DRIVES = ("15", "16")
+CD_DRIVES, LOGICAL_DISK = ("15", "16"), "31"
 """The values of ResourceType (CIM_ResourceAllocationSettingData)."""
 
 SCSI_MODELS = {"virtualscsi": "pvscsi", "lsilogicsas": "lsisas1068"}
@@ -51,8 +53,18 @@ UNITS = {"byte": 0, "bytes": 0, "kb": 10, "kilobytes": 10, "mb": 20, "megabytes"
 
 READ_SECTIONS = (
     "Info", "Name", "References", "DiskSection", "NetworkSection", "VirtualSystem", "VirtualSystemCollection",
-    "OperatingSystemSection", "VirtualHardwareSection", "DeploymentOptionSection", "Strings",
+    "OperatingSystemSection", "VirtualHardwareSection", "DeploymentOptionSection", "Strings", "Machine",
+    "BootOrderSection", "BootDeviceSection", "ProductSection",
 )  # fmt: skip
+
+SYSTEMS = {
+    "2": "macOS", "29": "Solaris", "81": "Solaris", "41": "BSD", "42": "FreeBSD", "78": "FreeBSD", "43": "NetBSD",
+    "65": "OpenBSD", **dict.fromkeys(map(str, (67, *range(69, 78), 103, 105)), "Windows"),
+}  # fmt: skip
+"""By the id of an OperatingSystemSection (CIM_OperatingSystem's OSType), for one that has no words."""
+
+FIRST_CARD = 7
+"""The AddressOnParent that vSphere gives ethernet0."""
 
 LIMITS = ("Reservation", "Limit", "Weight")
 
@@ -83,32 +95,50 @@ def parse(content: bytes, default_name: str) -> Package:
     hardware = system.find("VirtualHardwareSection")
     if hardware is None:
         raise SourceError("VirtualHardwareSection: missing (expected one)")
-    kind = " ".join(
-        f"{each.get('osType', '')} {each.findtext('Description', '')} {each.findtext('OSType', '')}"
-        for each in system.findall("OperatingSystemSection")
-    )
+    names = [
+        name.strip() for each in system.findall("OperatingSystemSection")
+        for name in (each.get("osType"), each.findtext("OSType"), each.findtext("Description"),
+                     SYSTEMS.get(each.get("id", "")))
+        if name and name.strip()
+    ]  # fmt: skip
     machine = Machine(
         name=system.findtext("Name", "").strip() or system.get("id") or default_name, memory_mib=0,
-        is_windows=re.search(r"\bwin", kind, re.I) is not None,
+        system=min(names, key=lambda name: re.match("other(?!.*linux)", name, re.I) is not None, default=""),
+        is_windows=re.search(r"\bwin", " ".join(names), re.I) is not None,
         changed=("chipset, processor model and screen: those of QEMU",),
     )  # fmt: skip
     machine, items = _choose_items(envelope, hardware, machine)
-    settings = _read_settings(hardware)
-    if settings.pop("firmware", "bios").lower() == "efi":
-        switches = [
-            settings.pop(key, "false") for key in ("bootOptions.efiSecureBootEnabled", "uefi.secureBoot.enabled")
-        ]
-        machine = vmx.with_uefi(machine, is_secure="true" in map(str.lower, switches))
-    reader = _Items(envelope, files, items, machine)
-    machine = reader.read()
+    settings = {**_read_settings(system), **_read_settings(hardware)}
+
+    def take(key: str) -> str:
+        return "".join([settings.pop(own) for own in list(settings) if own.lower() == key.lower()][-1:])
+
+    reader = _Items(envelope, files, items, vmx.read_firmware(machine, take))
+    machine = _read_boot_order(system, vmx.order_cards(reader.read(take), take), reader.keys, take)
+    for section in system.findall("Machine")[:1]:
+        machine = virtualbox.read(section, machine, reader.keys)
     parts = [*envelope, *envelope.findall("VirtualSystemCollection/*"), *system]
-    sections = [part.tag for part in parts if part.tag not in READ_SECTIONS]
+    sections = [part.tag for part in parts if part.tag not in (*READ_SECTIONS, "Config", "ExtraConfig")]
+    if properties := [each.get("key", "") for each in envelope.iterfind(".//ProductSection/Property")]:
+        listed = ", ".join(properties[:8]) + f" and {len(properties) - 8} more" * (len(properties) > 8)
+        sections.append(f"the vApp's properties {listed} (an appliance may take its address and password from them)")
     sections += ["a further VirtualHardwareSection"] * (len(system.findall("VirtualHardwareSection")) > 1)
     used = {drive.volume for drive in machine.drives}
     sections += [f"the file {file.name}" for file in files.values() if file.name not in used]
     rest = [*settings, *reader.unread]
     machine = machine.with_notes(left_out=[*dict.fromkeys(sections), *[f"settings: {', '.join(rest)}"] * bool(rest)])
     return Package(machine=machine, files={file.name: file for file in files.values()})
+
+
+def _read_boot_order(system: Element, machine: Machine, keys: Mapping[str, str], take: Callable[[str], str]) -> Machine:
+    """VMware's sections and those of OVF 2 name items, and come before the settings of a VMX file."""
+    machine = vmx.read_boot_order(machine, take)
+    named = [each.get("instanceId", "") for each in system.iter("BootOrderSection")]
+    named += [_text(each, "InstanceID") for each in system.iter("CIM_BootSourceSetting")]
+    order = [keys[name] for name in named if name and name in keys]
+    if not order:
+        return machine
+    return with_boot_order(machine, (*order, *machine.boot_order)).replace(boot_reason=AS_THE_SOURCE_SAYS)
 
 
 def parse_manifest(content: bytes) -> dict[str, tuple[str, str]]:
@@ -135,6 +165,10 @@ def _parse_tree(content: bytes) -> Element:
     for element in root.iter():
         element.tag = element.tag.rpartition("}")[2]
         element.attrib = {name.rpartition("}")[2]: value for name, value in element.attrib.items()}
+        # OVF 0.9 has the kind of a section in xsi:type.
+        if element.tag in ("Section", "Content") and element.get("type"):
+            element.tag = element.get("type", "").rpartition(":")[2].removesuffix("_Type")
+        element.tag = "InstanceID" if element.tag == "InstanceId" else element.tag
     return root
 
 
@@ -155,10 +189,27 @@ def _read_settings(parent: Element) -> dict[str, str]:
     return {each.get("key", ""): each.get("value", "") for each in parent if each.tag in ("Config", "ExtraConfig")}
 
 
+def _choose_configuration(envelope: Element) -> list[str]:
+    """Return the default configuration, if there are any."""
+    offered = envelope.findall("DeploymentOptionSection/Configuration")
+    return [each.get("id", "") for each in (*(e for e in offered if e.get("default") == "true"), *offered)][:1]
+
+
+def _read_properties(envelope: Element) -> dict[str, str]:
+    """Return the values of the vApp's properties, by the words that stand for them: ${key}."""
+    values, chosen = {}, set(_choose_configuration(envelope))
+    for section in envelope.iter("ProductSection"):
+        for each in section.iter("Property"):
+            own = [value for value in each.findall("Value") if chosen & set(value.get("configuration", "").split())]
+            key = each.get("key", "")
+            for name in (key, ".".join(filter(None, (section.get("class"), key, section.get("instance"))))):
+                values[f"${{{name}}}"] = (own[0] if own else each).get("value") or each.get("defaultValue", "")
+    return values
+
+
 def _choose_items(envelope: Element, hardware: Element, machine: Machine) -> tuple[Machine, list[Element]]:
     """Return the devices of the default configuration; a later item adds to an earlier one of its InstanceID."""
-    offered = envelope.findall("DeploymentOptionSection/Configuration")
-    chosen = [each.get("id", "") for each in (*(e for e in offered if e.get("default") == "true"), *offered)][:1]
+    offered, chosen = envelope.findall("DeploymentOptionSection/Configuration"), _choose_configuration(envelope)
     items: dict[str, Element] = {}
     for number, item in enumerate(part for part in hardware if part.tag.endswith("Item")):
         wanted = item.get("configuration", "").split()
@@ -185,6 +236,19 @@ def _parse_bytes(key: str, quantity: str, units: str) -> int:
     return parse_number(key, quantity, 1, MOST_BYTES >> shift) << shift
 
 
+def _number_cards(items: list[Element]) -> list[int]:
+    """Return VMware's number of each card, as far as their names or addresses tell; the items may be in any order."""
+    for field, pattern, first in (
+        ("ElementName", "ethernet([0-9]{1,2})", 0), ("AddressOnParent", "([0-9]{1,2})", FIRST_CARD),
+        ("ElementName", "(?:network adapter|ethernet) ([0-9]{1,2})", 1),
+    ):  # fmt: skip
+        matches = [re.fullmatch(pattern, _text(item, field), re.I) for item in items]
+        numbers = [int(match[1]) - first for match in matches if match and int(match[1]) >= first]
+        if len(set(numbers)) == len(items):
+            return numbers
+    return list(range(len(items)))
+
+
 class _Items:
     """Reads the devices of a machine."""
 
@@ -193,25 +257,33 @@ class _Items:
         self._disks = {disk.get("diskId", ""): disk for disk in envelope.findall("DiskSection/Disk")}
         self._parents: dict[str, tuple[str, int]] = {}
         self._drives: list[Drive] = []
+        self._attached: set[str] = set()
+        self._properties = _read_properties(envelope)
+        cards = [item for item in items if _text(item, "ResourceType") == CARD]
+        self._card_numbers = dict(zip(cards, _number_cards(cards)))
         self.unread: list[str] = []
+        self.keys: dict[str, str] = {}
+        """Those of drives and cards, by their InstanceID; of disks also by VirtualBox's UUID."""
 
-    def read(self) -> Machine:
+    def read(self, take: Callable[[str], str]) -> Machine:
+        """``take`` gives the settings of the whole machine."""
         for item in sorted(self._items, key=lambda item: _text(item, "ResourceType") not in (IDE, SCSI, OTHER_STORAGE)):
-            self._read_item(item)
+            self._read_item(item, take)
         if not self._machine.memory_mib:
             raise SourceError("memory: missing (expected an Item with ResourceType 4)")
-        self._leave_out(*(f"the disk {name} (not attached)" for name in self._disks))
+        self._leave_out(*(f"the disk {name} (not attached)" for name in self._disks if name not in self._attached))
         drives = sorted(self._drives, key=lambda drive: (vmx.BUSES.index(drive.bus), drive.place))
-        return self._machine.replace(drives=vmx.with_boot_order(drives, []))
+        cards = sorted(self._machine.cards, key=lambda card: int(card.key.removeprefix("ethernet")))
+        return self._machine.replace(drives=tuple(drives), cards=tuple(cards))
 
     def _leave_out(self, *names: str) -> None:
         self._machine = self._machine.with_notes(left_out=names)
 
-    def _read_item(self, item: Element) -> None:
+    def _read_item(self, item: Element, take: Callable[[str], str]) -> None:
         kind, model, machine = _text(item, "ResourceType"), _text(item, "ResourceSubType").lower(), self._machine
         name = _text(item, "ElementName") or _text(item, "Caption") or f"ResourceType {kind}"
         settings, quantity = _read_settings(item), _text(item, "VirtualQuantity")
-        slot = settings.pop("slotInfo.pciSlotNumber", "0")
+        slot = settings.pop("slotInfo.pciSlotNumber", "")
         if "vtpm" in model:
             raise SourceError(f"{name}: a vTPM: {vmx.NO_VTPM}")
         if kind == PROCESSOR:
@@ -222,11 +294,13 @@ class _Items:
             self._machine = machine.replace(memory_mib=parse_number(name, str(mib), 4, MOST_MEMORY_MIB))
         elif kind in (IDE, SCSI, OTHER_STORAGE):
             self._read_controller(item, {IDE: "ide", SCSI: "scsi"}.get(kind, "nvme" if "nvme" in model else "sata"))
-        elif kind in (DISK, *CD_DRIVES):
-            self._read_drive(item, name, is_cdrom=kind != DISK)
+        elif kind in (DISK, LOGICAL_DISK, *CD_DRIVES):
+            self._read_drive(item, name, is_cdrom=kind in CD_DRIVES)
         elif kind == CARD:
+            key = self.keys[_text(item, "InstanceID")] = f"ethernet{self._card_numbers[item]}"
+            slot = take(f"{key}.pciSlotNumber") or slot or "0"
             card = Card(
-                key=f"ethernet{len(machine.cards)}", model=model or "e1000",
+                key=key, model=model or "e1000",
                 mac=parse_mac(name, _text(item, "Address")),
                 network=_text(item, "Connection"), slot_number=max(parse_number(name, slot, -1, 8191), 0),
                 is_down=not parse_boolean(name, _text(item, "AutomaticAllocation") or "true"),
@@ -257,16 +331,23 @@ class _Items:
         unit = parse_number(name, _text(item, "AddressOnParent") or "0", 0, 255)
         unit = max(taken) + 1 if unit in taken else unit
         drive = Drive(key=f"{bus}{index}:{unit}", bus=bus, place=(index, 0, 0, unit), is_cdrom=is_cdrom)
+        self.keys[_text(item, "InstanceID")] = drive.key
         if is_cdrom:
             self._drives.append(drive)
             return
         resource = _text(item, "HostResource")
-        disk = self._disks.pop(resource.rpartition("/")[2], None)
+        disk = self._disks.get(resource.rpartition("/")[2])
         if disk is None or (disk.get("fileRef") and disk.get("fileRef") not in self._files):
             raise not_valid(f"{name}: HostResource", resource, "a disk of DiskSection, with a file of References")
+        # Each item that names an empty disk gets one of that size.
+        if disk.get("fileRef") and disk.get("diskId") in self._attached:
+            raise SourceError(f"{name}: {resource} is attached twice (detach one)")
+        self._attached.add(disk.get("diskId", ""))
+        self.keys[disk.get("uuid", "")] = drive.key
         if disk.get("parentRef"):
             raise SourceError(f"{name}: is a snapshot or linked clone of {disk.get('parentRef')} (export a full clone)")
-        size = _parse_bytes(f"{name}: capacity", disk.get("capacity", ""), disk.get("capacityAllocationUnits", "byte"))
+        capacity = self._properties.get(disk.get("capacity", "")) or disk.get("capacity", "")
+        size = _parse_bytes(f"{name}: capacity", capacity, disk.get("capacityAllocationUnits", "byte"))
         kind = disk.get("format") or "vmdk"
         if disk.get("fileRef") and not re.search("vmdk|qcow|vmware", kind, re.I):
             raise not_valid(f"{name}: format", kind, "VMDK or qcow2")

@@ -44,6 +44,13 @@ def parse_sparse_header(head: bytes) -> int:
     return capacity
 
 
+def find_directory_end(head: bytes) -> int:
+    """Return where the grain directory of a sparse extent ends; 0 if only its footer tells, which QEMU checks."""
+    capacity, grain, start = (int.from_bytes(head[at : at + 8], "little") for at in (12, 20, 56))
+    per_table = grain * int.from_bytes(head[44:48], "little")
+    return start * SECTOR + 4 * -(-capacity // per_table) if per_table and head[56:64] != b"\xff" * 8 else 0
+
+
 def parse_descriptor(content: bytes) -> tuple[Extent, ...]:
     """Return the extents that a descriptor names. Raises SourceError."""
     text, extents = decode_text(content, ENCODING), []

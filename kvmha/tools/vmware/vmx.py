@@ -5,6 +5,8 @@ from __future__ import annotations
 import re
 
 from kvmha.policy.foreign_machine import (
+    ANY_DISK,
+    AS_THE_SOURCE_SAYS,
     MOST_MEMORY_MIB,
     MOST_VCPUS,
     Card,
@@ -17,7 +19,13 @@ from kvmha.policy.foreign_machine import (
     parse_boolean,
     parse_mac,
     parse_number,
+    with_boot_order,
+    with_uefi,
 )
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable
 
 ENCODING = r'^\s*\.?encoding\s*=\s*"?([\w-]+)'
 
@@ -28,6 +36,9 @@ BUSES = ("scsi", "nvme", "sata", "ide")
 EMPTY_DRIVES = ("", "emptybackingstring", "auto detect")
 
 OF_THE_FORMAT = (".encoding", "config.version", "virtualhw.productcompatibility")
+
+FIRST_BRIDGE = 17
+"""The slot of pciBridge0, where the file does not tell; the others follow it."""
 
 SWAPS_UUID = 13
 """From this version of the hardware on, a guest reads the first three parts of its UUID with their low bytes first."""
@@ -90,21 +101,18 @@ def parse(content: bytes, default_name: str) -> Machine:
     if "virtualhw.version" not in keys.values:
         raise SourceError("virtualHW.version: missing (expected the VMX file of a guest)")
     version = parse_number("virtualHW.version", keys.take("virtualHW.version"), 1, 999)
-    system, firmware = keys.take("guestOS").lower(), keys.take("firmware", "bios").lower()
+    system = keys.take("guestOS").lower()
     if system.startswith("arm"):
         raise not_valid("guestOS", system, "a system for x86")
-    if firmware not in ("bios", "efi"):
-        raise not_valid("firmware", firmware, "bios or efi")
     vcpus = parse_number("numvcpus", keys.take("numvcpus", "1"), 1, MOST_VCPUS)
     machine = Machine(
-        name=keys.take("displayName", default_name), is_windows=system.startswith(("win", "longhorn")),
+        name=keys.take("displayName", default_name), is_windows=system.startswith(("win", "longhorn")), system=system,
         memory_mib=parse_number("memSize", keys.take("memSize", "32"), 4, MOST_MEMORY_MIB),
     )  # fmt: skip
     machine = with_processors(machine, vcpus, "cpuid.coresPerSocket", keys.take("cpuid.coresPerSocket", "1"))
-    if firmware == "efi":
-        machine = with_uefi(machine, is_secure=keys.take_switch("uefi.secureBoot.enabled"))
+    machine = read_firmware(machine, keys.take, default="VMware's default")
     machine = _read_drives(keys, _read_uuid(keys, machine, version)).replace(cards=_read_cards(keys))
-    return _read_other_devices(keys, machine)
+    return _read_other_devices(keys, read_boot_order(order_cards(machine, keys.take), keys.take))
 
 
 def with_processors(machine: Machine, vcpus: int, key: str, cores_per_socket: str) -> Machine:
@@ -115,17 +123,58 @@ def with_processors(machine: Machine, vcpus: int, key: str, cores_per_socket: st
     return machine.replace(sockets=vcpus // cores, cores=cores)
 
 
-def with_uefi(machine: Machine, *, is_secure: bool) -> Machine:
-    """Return a machine with UEFI."""
-    machine = machine.replace(is_uefi=True, has_secure_boot=is_secure, has_enrolled_keys=is_secure)
-    return machine.with_notes(left_out=[r"its UEFI variables (the firmware boots \EFI\BOOT\BOOTX64.EFI, or Windows)"])
+def read_firmware(machine: Machine, take: Callable[[str], str], default: str = "") -> Machine:
+    """Return a machine with the firmware of these settings; ``default`` is why none is BIOS. Raises SourceError."""
+    firmware = take("firmware").lower()
+    if firmware not in ("", "bios", "efi", "uefi"):
+        raise not_valid("firmware", firmware, "bios or efi")
+    if firmware.endswith("efi"):
+        keys = ("uefi.secureBoot.enabled", "bootOptions.efiSecureBootEnabled")
+        switches = [parse_boolean(key, take(key) or "false") for key in keys]
+        machine = with_uefi(machine, is_secure=any(switches))
+    return machine.replace(
+        is_firmware_named=bool(firmware), firmware_reason=AS_THE_SOURCE_SAYS if firmware else default
+    )
 
 
-def with_boot_order(drives: list[Drive], first: list[str]) -> tuple[Drive, ...]:
-    """Return the drives, of which the hard disks are booted from in their order, after those with these keys."""
-    disks = [drive.key for drive in drives if not drive.is_cdrom]
-    order = list(dict.fromkeys(key for key in (*first, *disks) if key in disks))
-    return tuple(drive.replace(boot=order.index(drive.key) + 1 if drive.key in order else 0) for drive in drives)
+def read_boot_order(machine: Machine, take: Callable[[str], str]) -> Machine:
+    """Return a machine with the boot order of these settings; without them VMware has it only in the .nvram file."""
+    order, disks, classes = (
+        re.findall(r"[\w:]+", take(f"bios.{name}").lower()) for name in ("bootOrder", "hddOrder", "bootDeviceClasses")
+    )
+    cards = [card.key for card in machine.cards]
+    kinds = {
+        "hdd": [*disks, ANY_DISK], "cdrom": [drive.key for drive in machine.drives if drive.is_cdrom],
+        "ethernet": cards, "net": cards,
+    }  # fmt: skip
+    words = ["net"] if classes == ["allow:net"] and not order else order
+    keys = [key for word in (*words, "hdd") for key in kinds.get(word, [word])]
+    machine = with_boot_order(machine, keys).replace(boot_reason=AS_THE_SOURCE_SAYS if words or disks else "")
+    unknown = [f"{key} in the boot order" for key in disks if key not in machine.boot_order]
+    return machine.with_notes(left_out=unknown + ["bios.bootDeviceClasses"] * (bool(classes) and words is order))
+
+
+def order_cards(machine: Machine, take: Callable[[str], str]) -> Machine:
+    """Return a machine with its cards in the order of the PCI bus; one that has no slot yet comes last."""
+    bridges = {}
+    for number in range(31):
+        key = f"pciBridge{number}.pciSlotNumber"
+        if (slot := parse_number(key, take(key) or "-1", -1, 8191)) > 0:
+            bridges[number] = slot
+
+    def locate(slot: int, depth: int = 0) -> tuple[int, ...]:
+        """Return device and function of each step from the root. A slot is FFF.BBBBB.DDDDD (VMware's KB 2047927)."""
+        function, bus, device = slot >> 10, (slot >> 5) & 31, slot & 31
+        if not bus or depth > len(bridges):
+            return device, function
+        return (*locate(bridges.get(bus - 1, (FIRST_BRIDGE + bus - 1) & 31), depth + 1)[:-1], function, device, 0)
+
+    cards = sorted(machine.cards, key=lambda card: locate(card.slot_number) if card.slot_number else (32,))
+    unknown = [card.key for card in cards if not card.slot_number]
+    reason = f"the source has no PCI slot for {'them' if len(unknown) == len(cards) else ', '.join(unknown)}"
+    return machine.replace(
+        cards=tuple(cards), cards_reason=reason if unknown else "by their PCI slots", are_cards_guessed=bool(unknown)
+    )
 
 
 def _read_uuid(keys: _Keys, machine: Machine, version: int) -> Machine:
@@ -173,8 +222,7 @@ def _read_drives(keys: _Keys, machine: Machine) -> Machine:
                 drives.append(drive.replace(volume=name, image_format="vmdk"))
                 if not keys.values.get(f"{key}.redo"):
                     keys.take(f"{key}.redo")
-    ordered = with_boot_order(drives, keys.take("bios.hddOrder").lower().replace(" ", "").split(","))
-    return machine.replace(drives=ordered, controllers=tuple(controllers)).with_notes(left_out=left_out)
+    return machine.replace(drives=tuple(drives), controllers=tuple(controllers)).with_notes(left_out=left_out)
 
 
 def _read_cards(keys: _Keys) -> tuple[Card, ...]:

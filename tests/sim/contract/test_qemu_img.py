@@ -10,7 +10,7 @@ import pytest
 from kvmha.host import Host
 from kvmha.storage import copier, layers
 from kvmha.tools.domain.disks import Disk, Image
-from kvmha.tools.qemu import qemu_block_commands, qemu_img, qemu_io, qemu_nbd
+from kvmha.tools.qemu import qemu_block, qemu_block_commands, qemu_img, qemu_io, qemu_nbd
 from kvmha.tools.qemu.internal_snapshots import SnapshotImage
 from tests.backup_workplace import missing_parts
 from tests.sim.contract.two_hosts import assert_same, attempt, run_played
@@ -127,6 +127,9 @@ def copy(host, folder):
             yield "from NBD", images.copy(copier.DiskImage(path=uri, image_format="raw"), name, is_empty=False)
             yield "measure NBD", qemu_img.parse_required(images.ask(*qemu_img.measure_argv("raw", uri)))
         yield "with its zeros", images.read(name)
+    for offset in (2 * MIB - 16, 4 * MIB - 16):
+        done = host.run(*qemu_io.dump_argv(*images.named("a.qcow2"), offset, 40), timeout=60, ok=None)
+        yield "dump", done.rc, qemu_io.parse_dump(done.out)
     with qemu_nbd.open_image(host, images.access("a.qcow2")) as image:
         yield "zeros", image.find_zeros(), attempt(image.read, 512, 4 * MIB)
         image.write_zeros(MIB, 2 * MIB)
@@ -146,6 +149,8 @@ def copy_with_progress(host, folder):
         "one slice",
         (list(copier.copy_slices(host, pieces, images.access("sliced.qcow2"), 0)), images.read("sliced.qcow2")),
     )
+    flat = qemu_block.format_slice({"driver": "file", "filename": f"{folder}/to.raw"}, 0, 4 * MIB)
+    yield "flat extent", qemu_io.parse_dump(images.ask(*qemu_io.dump_argv(qemu_block.format_name(flat), "raw", 0, 8)))
     yield "no source", images.copy(images.image("none.raw"), "to.raw")
 
 

@@ -30,6 +30,8 @@ def parse_options(words, flags=(), valued=()):
 
 def _parse_layer(options):
     """Return path, format and backing of an image that is given by its options."""
+    if options["driver"] == "file":
+        return options["filename"], "raw", None
     storage = options["file"]
     is_known = options.keys() <= {"driver", "file", "backing", "force-share"}
     if not is_known or storage["driver"] not in ("file", "host_device"):

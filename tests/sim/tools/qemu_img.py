@@ -228,11 +228,19 @@ def qemu_img(process):
 
 @program("qemu-io")
 def qemu_io(process):
-    """Play the test of a lock, which is all that the product asks of an image in a file."""
-    options, (path,) = parse_options(process.argv[1:], (), ("-f", "-c"))
+    """Play the test of a lock, and the dump of some sectors."""
+    options, (path,) = parse_options(process.argv[1:], ("-r",), ("-f", "-c"))
+    if "-r" in options and options["-c"].startswith("read -v "):
+        offset, size = map(int, options["-c"].split()[2:])
+        with opened(process, path, options) as image:
+            if offset + size > image.size:
+                return 1
+            data = image.read(offset, size)
+        return "".join(f"{offset + at:08x}:  {data[at : at + 16].hex(' ')}  .\n" for at in range(0, size, 16))
     if options["-c..."] != ["quit"]:
         raise NotPlayed(f"qemu-io {options}")
     try:
         open_named(process, path, options["-f"], write=True).close()
     except ImageError as error:
         raise Exit(1, f"qemu-io: can't open device {path}: {error}") from None
+    return 0

@@ -19,7 +19,9 @@ NEW = "memory=1G vcpu=1 network=none"
 
 IMPORT, SOURCE = "guest import /root/backup pool=one", "/root/backup/disk-drive-virtio0.raw"
 
-IMPORTED = dict.fromkeys((0, 3 * MIB, 7 * MIB), SYSTEM)
+BOOT_SECTOR = SYSTEM.ljust(510, b"\0") + b"\x55\xaa"
+
+IMPORTED = {0: BOOT_SECTOR, 3 * MIB: SYSTEM, 7 * MIB: SYSTEM}
 
 CONFIG = "/etc/kvmha/db1.xml"
 
@@ -156,8 +158,8 @@ def to_import():
     node = world.nodes["n1"]
     node.files.put("/root/backup/qemu-server.conf", "name: old1\nmemory: 512\nvirtio0: local:vm-101-disk-0,size=8M\n")
     source = images.create(node, SOURCE, "raw", 8 * MIB)
-    for offset in IMPORTED:
-        source.write(offset, SYSTEM)
+    for offset, record in IMPORTED.items():
+        source.write(offset, record)
     return world
 
 

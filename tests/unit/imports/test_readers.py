@@ -15,12 +15,13 @@ from kvmha.policy.vmware_devices import AS_IS, EMULATED, VIRTIO, choose_devices
 from kvmha.tools.domain import foreign_definition, imported_definition, proof_definition, slot_numbers
 from kvmha.tools.proxmox import firmware_volumes, guest_conf
 from kvmha.tools.vmware import ovf, vmdk, vmx
-from tests.foreign_guests import CONF, FIRMWARE, MAC, OVF, UUID, VMX
+from tests.foreign_guests import CONF, FIRMWARE, MAC, OVF, UUID, VIRTUALBOX, VMX
 
 READERS = {
     "conf": (lambda content: guest_conf.parse(content, "vm"), CONF + FIRMWARE),
     "vmx": (lambda content: vmx.parse(content, "vm"), VMX),
     "ovf": (lambda content: ovf.parse(content, "vm").machine, OVF),
+    "virtualbox": (lambda content: ovf.parse(content, "vm").machine, VIRTUALBOX),
 }
 
 
@@ -166,6 +167,9 @@ def test_an_appliance_gets_its_default_configuration():
         ("conf", "numa: 0", "scsi1: /dev/sda", "scsi1: /dev/sda is not a volume"),
         ("conf", "numa: 0", "scsi1: local:101/../../x", "is not a volume"),
         ("conf", "numa: 0", "arch: aarch64", "arch: "),
+        ("conf", "numa: 0", "rootfs: local:subvol-101-disk-0", "is a container"),
+        ("conf", "numa: 0", "lxc.cap.drop:", "is a container"),
+        ("virtualbox", '"EFI"', '"EFI32"', "Firmware: not valid"),
         ("conf", "memory: 256", "memory: much", "memory: not valid"),
         ("vmx", "sound.present", "vtpm.present", "vtpm: "),
         ("vmx", "tools.syncTime", "encryption.keySafe", "encrypted"),
@@ -195,6 +199,8 @@ def test_what_cannot_be_imported_is_refused_by_name(kind, old, new, message):
         ("ovf", "cpuHotAddEnabled", "novel"),
         ("ovf", "slotInfo.pciSlotNumber", "novel"),
         ("ovf", "<Name>", "<novelSection/><Name>"),
+        ("ovf", "<Name>", '<ProductSection><Property ovf:key="novel"/></ProductSection><Name>'),
+        ("virtualbox", "<Display", "<novel"),
     ],
 )  # fmt: skip
 def test_what_is_not_known_is_named(kind, old, new):
@@ -211,9 +217,34 @@ def test_a_file_is_read_however_it_was_saved(kind, line_end, encoding):
 
 
 @pytest.mark.parametrize("kind", ["vmx", "ovf"])
-def test_the_encoding_that_a_file_names_counts(kind):
-    text = READERS[kind][1].replace("new1", "会計").replace("UTF-8", "Shift_JIS")
-    assert READERS[kind][0](text.encode("shift_jis")).name == "会計"
+@pytest.mark.parametrize(
+    ("name", "named", "encoding"),
+    [("会計", "Shift_JIS", "shift_jis"), ("①号", "Shift_JIS", "cp932"), ("CentOS 7 64 位", "GBK", "gbk"),
+     ("会计", "GBK", "utf-8"), ("회계", "windows-949-2000", "cp949"), ("會計", "Big5", "big5"),
+     ("Учёт", "windows-1251", "cp1251"), ("Büro", "windows-1252", "utf-8")],
+)  # fmt: skip
+def test_the_encoding_that_a_file_names_counts_unless_an_editor_has_changed_it(kind, name, named, encoding):
+    text = READERS[kind][1].replace("new1", name).replace("UTF-8", named)
+    assert READERS[kind][0](text.encode(encoding)).name == name
+
+
+def test_each_item_that_names_an_empty_disk_gets_one_of_the_size_of_a_property():
+    disk = '<Disk ovf:diskId="empty" ovf:capacity="${vami.size.app}" ovf:capacityAllocationUnits="byte * 2^30"/>'
+    item = "<Item><r:HostResource>ovf:/disk/empty</r:HostResource><r:Parent>3</r:Parent>"
+    item += "<r:ResourceType>17</r:ResourceType></Item>"
+    product = '<ProductSection ovf:class="vami" ovf:instance="app"><Property ovf:key="size" ovf:value="5"/>'
+    text = OVF.replace("</DiskSection>", f"{disk}</DiskSection>").replace("<Name>", f"{product}</ProductSection><Name>")
+    text = text.replace("</VirtualHardwareSection>", f"{item * 2}</VirtualHardwareSection>")
+    assert [drive.size >> 30 for drive in read("ovf", text).disks] == [2, 5, 5]
+    with pytest.raises(SourceError, match="attached twice"):
+        read("ovf", text.replace("disk/empty", "disk/disk1"))
+
+
+def test_an_ovf_before_1_0_is_the_same_machine():
+    text = OVF.replace("InstanceID", "InstanceId").replace(" xmlns:vmw", ' xmlns:xsi="xsi" xmlns:vmw')
+    text = re.sub(r"</\w+Section>", "</Section>", re.sub(r"<(\w+Section)", r'<Section xsi:type="ovf:\1_Type"', text))
+    text = text.replace("<VirtualSystem ", '<Content xsi:type="ovf:VirtualSystem_Type" ')
+    assert read("ovf", text.replace("</VirtualSystem>", "</Content>")) == read("ovf", OVF)
 
 
 WORDS = (

@@ -1,0 +1,57 @@
+"""An import answers for what its guest boots from, before it copies anything."""
+
+from __future__ import annotations
+
+import json
+
+from tests.boot_disks import FREEBSD_BOOT, MIB, bios_code, gpt, mbr
+from tests.sim import clusters
+from tests.sim.moments import held
+from tests.sim.tools import images, qemu
+from tests.sim.verbs.guests import IMPORT, SOURCE, find_defined, to_import
+
+FROM_VMWARE = "guest import /root/old1 pool=one"
+
+
+def test_a_guest_that_cannot_boot_is_refused_before_the_copy():
+    world, steps = to_import(), []
+    images.create(world.nodes["n1"], SOURCE, "raw", 8 * MIB).write(0, mbr(b"", (0, 0x83)))
+    world.on_step = lambda _process, name: steps.append(name)
+    assert "virtio0 has no boot code in its first sector" in world.kvmha("n1", IMPORT, rc=2).err
+    assert not any("convert" in step for step in steps)
+    told = json.loads(world.kvmha("n1", f"{IMPORT} boot=none --json", rc=0).out)
+    assert told["boot"] == {"value": "none", "reason": "as boot= says", "is_guess": False, "target": ""}
+
+
+def from_vmware(**heads):
+    world, text = clusters.three_nodes(), 'virtualHW.version = "19"\nmemSize = "512"\nguestOS = "other-64"\n'
+    node = world.nodes["n1"]
+    for bus, head in heads.items():
+        text += f'{bus}0:0.present = "TRUE"\n{bus}0:0.fileName = "{bus}.vmdk"\n'
+        node.files.put(f"/root/old1/{bus}.vmdk", f'RW 16384 VMFS "{bus}-flat.vmdk"\n')
+        images.create(node, f"/root/old1/{bus}-flat.vmdk", "raw", 8 * MIB).write(0, head)
+    node.files.put("/root/old1/old1.vmx", text)
+    return world
+
+
+def test_the_first_lines_name_firmware_boot_disk_and_cards():
+    world = from_vmware(scsi=mbr(b"", (0, 0x83)), ide=gpt(bios_code("ide"), FREEBSD_BOOT))
+    lines = world.kvmha("n1", f"{FROM_VMWARE} --dry-run", rc=0).out.splitlines()
+    assert lines[:4] == [
+        "old1: from VMware: 512 MiB, 1 vcpu, BIOS; ide0:0 becomes sda; scsi0:0 becomes sdb",
+        "old1: firmware: BIOS (VMware's default)",
+        "old1: boots from: ide0:0, now sda (a guess: the source names none; ide0:0 has a boot loader, and no other "
+        "disk can boot; boot= names another)",
+        "old1: network interfaces, in the guest's order: none",
+    ]
+    assert "old1: changed: its system: not converted, as virt-v2v does not know FreeBSD" in lines
+
+
+def test_a_copy_is_not_continued_as_that_of_another_disk():
+    heads = {bus: mbr(bios_code(bus)) for bus in ("scsi", "ide")}
+    world = from_vmware(**heads)
+    with held(world, f"{FROM_VMWARE} --as-is", "qemu-img convert", "qemu-img convert") as first:
+        first.command.end()
+    world.kvmha("n1", f"{FROM_VMWARE} --as-is boot=ide0:0", rc=0)
+    disks = qemu.read_disks(world.nodes["n1"], find_defined(world, "old1").xml)
+    assert disks == {"sda": {0: heads["ide"]}, "sdb": {0: heads["scsi"]}}
