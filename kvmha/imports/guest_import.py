@@ -342,7 +342,7 @@ class _Import:
         self._refuse_changed_source()
         if self._converts:
             guest.convert()
-            self._define(guest.conversion)
+            self._define(EMULATED if guest.conversion == AS_IS and self._machine.is_windows else guest.conversion)
             self._report_notes()
         xml = guest.define(self._xml)
         planned = guest.plan_addition(xml)

@@ -9,6 +9,7 @@ from xml.etree import ElementTree
 import pytest
 
 from kvmha.host import Host
+from kvmha.tools.guest_images import virt_v2v
 from tests import boot_disks
 from tests.boot_disks import BIOS_BOOT, LINUX, bios_code, bios_disk, data_disk, gpt, uefi_disk
 from tests.foreign_guests import CONF, OVF, VIRTUALBOX, to_vmdk
@@ -123,3 +124,18 @@ def test_the_disk_that_the_import_names_is_booted(node, case):  # noqa: F811
         assert boot(node, name) == disk
     finally:
         node.kvmha(("guest", "remove", name))
+
+
+@slow
+def test_a_guest_that_virt_v2v_turns_down_boots_as_it_is(node, monkeypatch):  # noqa: F811
+    (node.folder / "unknown").mkdir()
+    vmware({"scsi0:0": "bios"}, scsi("pvscsi"))(node.folder / "unknown")
+    monkeypatch.setattr(virt_v2v, "find_program", lambda _host: "sh")
+    refusal = "echo 'virt-v2v is unable to convert this guest type (linux/unknown)'; exit 1"
+    monkeypatch.setattr(virt_v2v, "convert_argv", lambda *_: ("sh", "-c", refusal))
+    done = node.kvmha(("guest", "import", f"{node.folder}/unknown", "name=unknown"))
+    try:
+        assert (done.rc, "not converted after all" in done.out) == (0, True), done.out + done.err
+        assert boot(node, "unknown") == "scsi0:0"
+    finally:
+        node.kvmha(("guest", "remove", "unknown"))

@@ -36,7 +36,7 @@ SYSTEMS = {
 WHOLE_LOADERS = (b"GRUB", b"LILO")
 """Code that needs no active partition."""
 
-CHAIN_WORDS = (b"Invalid partition table", b"Missing operating system", b"No active partition")
+CHAIN_WORDS = (b"Invalid partition table", b"Error loading operating", b"Multiple active", b"No active partition")
 CHAIN_CODE = tuple(
     map(
         bytes.fromhex,

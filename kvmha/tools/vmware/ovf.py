@@ -203,7 +203,7 @@ def _read_properties(envelope: Element) -> dict[str, str]:
             own = [value for value in each.findall("Value") if chosen & set(value.get("configuration", "").split())]
             key = each.get("key", "")
             for name in (key, ".".join(filter(None, (section.get("class"), key, section.get("instance"))))):
-                values[f"${{{name}}}"] = (own[0] if own else each).get("value") or each.get("defaultValue", "")
+                values[f"${{{name}}}"] = (own[0] if own else each).get("value", "")
     return values
 
 
@@ -346,7 +346,7 @@ class _Items:
         self.keys[disk.get("uuid", "")] = drive.key
         if disk.get("parentRef"):
             raise SourceError(f"{name}: is a snapshot or linked clone of {disk.get('parentRef')} (export a full clone)")
-        capacity = self._properties.get(disk.get("capacity", "")) or disk.get("capacity", "")
+        capacity = self._properties.get(disk.get("capacity", ""), "") or disk.get("capacity") or ""
         size = _parse_bytes(f"{name}: capacity", capacity, disk.get("capacityAllocationUnits", "byte"))
         kind = disk.get("format") or "vmdk"
         if disk.get("fileRef") and not re.search("vmdk|qcow|vmware", kind, re.I):

@@ -46,7 +46,7 @@ def read(section: Element, machine: Machine, disk_keys: Mapping[str, str]) -> Ma
     if not machine.is_firmware_named:
         machine = machine if firmware.upper() == "BIOS" else with_uefi(machine, is_secure=False)
         machine = machine.replace(is_firmware_named=True, firmware_reason=AS_THE_SOURCE_SAYS)
-    uuid = (hardware.get("uuid") or section.get("uuid", "")).strip("{}").lower()
+    uuid = (hardware.get("uuid") or section.get("uuid") or "").strip("{}").lower()
     if uuid and not re.fullmatch(UUID, uuid):
         raise not_valid("Machine: uuid", uuid, "a UUID")
     machine = _read_cards(hardware, machine.replace(maker="VirtualBox", uuid=uuid))

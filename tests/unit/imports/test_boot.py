@@ -47,8 +47,9 @@ def examine(disk):
         (gpt(CODE, BIOS_BOOT, LINUX), CAN),
         (gpt(CODE + b"Invalid partition table", FREEBSD_BOOT), CAN),
         (gpt(CODE, LINUX), MAY),
+        (mbr(CODE + b"Missing operating system", (0, 0x83)), MAY),
     ],
-    ids=range(17),
+    ids=range(18),
 )
 def test_what_bios_boots(disk, rank):
     assert examine(disk).bios.rank == rank
