@@ -8,9 +8,9 @@ from pathlib import Path
 
 import kvmha
 
-ADMIN, READER, STRANGER, PASSWORD = "ann", "rita", "sam", "kvmha-lab"
+ADMIN, READER, STRANGER, WATCHER, PASSWORD = "ann", "rita", "sam", "wanda", "kvmha-lab"
 
-GROUPS = {ADMIN: "sudo,haclient", READER: "haclient", STRANGER: "users"}
+GROUPS = {ADMIN: "sudo,haclient", READER: "haclient", STRANGER: "users", WATCHER: "kvmha-watchers"}
 
 FOLDER = "/var/tmp/cockpit-packages"
 
@@ -45,6 +45,7 @@ for user in {" ".join(GROUPS)}; do loginctl terminate-user $user; userdel --forc
 SUDO_FORCE_REMOVE=yes dpkg --purge $(dpkg-query --show --showformat='${{Package}}\\n' | grep -vxFf {FOLDER}/before)
 dpkg-statoverride --list '*cockpit*' | while read -r _ _ _ path; do dpkg-statoverride --remove "$path"; done
 for user in cockpit-ws cockpit-wsinstance; do userdel $user; groupdel $user; done
+groupdel kvmha-watchers
 rm -rf {FOLDER} /usr/share/novnc
 """
 

@@ -150,9 +150,9 @@ def test_1_text_is_typed_on_a_screen_the_guest_migrates_and_the_screen_is_back(c
     cluster.wait("the guest has both", lambda: "qz#2" in read_screen(cluster, "n3"))
     page.wait("the page shows the new text", lambda: page.script(LIT_PIXELS) > lit + 25)
 
-    page.click("Cluster", "nav")
+    page.open_guest("web1")
     for node in ("n1", "n3"):
-        cluster.wait("the console has ended", lambda node=node: not list_processes(cluster, node, "[k]vmha guest"))
+        cluster.wait("the console has ended", lambda node=node: not list_processes(cluster, node, "[g]uest console"))
 
 
 @slow
@@ -210,6 +210,7 @@ def test_3_a_guest_is_found_stopped_and_started_by_keyboard_alone(cluster, page)
 @slow
 def test_4_the_serial_console_follows_a_migration_beside_graphs_and_log(cluster, page):
     page.open_guest("web2")
+    page.click("Connect")
     page.find(".terminal", "Connected to domain")
     page.find(".terminal pre").click()
     ActionChains(page.driver).send_keys("kept=$((6*7)x", Keys.BACKSPACE, ")\necho is $kept\n").perform()

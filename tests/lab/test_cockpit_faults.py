@@ -134,6 +134,7 @@ def test_a_job_is_interrupted(cluster, page):
     page.click("Move all guests away from n3")
     page.start("kvmha drain n3")
     page.click("Interrupt")
+    page.click("Interrupt now")
     page.find(".notice", "Interrupted")
     assert not cluster.status().node("n3").is_standby
 
@@ -176,7 +177,7 @@ def test_an_open_page_costs_little_and_a_hidden_one_runs_nothing(cluster, page):
     assert measure("hidden") < 0.005
     page.driver.switch_to.window(first)
     page.enter_frame()
-    page.find(".connection", "Connected")
+    page.find(".connection", "Not connected")
     page.driver.switch_to.default_content()
     page.click("Services")
     page.wait("nothing runs", lambda: not list_processes(cluster, "n1", "[k]vmha (status|guest)"))
@@ -231,6 +232,7 @@ def test_without_the_package_novnc_there_is_the_serial_console(cluster, visitor)
         visitor.log_in()
         visitor.open_guest(TYPIST)
         visitor.find(card("Console"), "install the package novnc")
+        visitor.click("Connect")
         visitor.find(".terminal", "Connected to domain")
         assert [line for line in visitor.read_errors() if "/novnc/core/rfb.js" not in line] == []
     finally:

@@ -12,7 +12,7 @@ ONLY_READ = {
     "disk list", "double-run", "drbd status", "drbd sync", "drill history", "drill list", "drill plan", "drill report",
     "guest list", "guest log", "guest show", "host check", "lab status", "log", "metrics", "pool list", "preflight",
     "quorum", "replay", "site status", "snapshot list", "status", "update plan", "update status", "whatif",
-    "guest load", "tasks",
+    "guest load", "tasks", "guest bridges", "image list",
 }  # fmt: skip
 TERMINALS = {"lab shell", "lab console", "guest console"}
 
