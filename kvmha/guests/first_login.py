@@ -127,7 +127,8 @@ def format_user_data(login: FirstLogin, password_hash: str) -> str:
     """Return the part of the user-data for the login; nothing if it has none. The user is the image's own, renamed."""
     settings: dict[str, object] = {}
     if login.user:
-        settings["user"] = {"name": login.user}
+        # useradd refuses a user whose group is there already, as admin is on Ubuntu, unless it is named.
+        settings["user"] = {"name": login.user, "primary_group": login.user}
     if login.user == "root":
         settings["disable_root"] = False
     if login.keys:

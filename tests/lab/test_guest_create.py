@@ -9,6 +9,7 @@ import json
 
 import pytest
 
+from tests import installer_iso
 from tests.lab.cloud_image import ensure_cloud_image
 from tests.lab.new_guests import FOLDER, QUICK, kill_at_each_step, kvmha, pool, read_disks, run_killed  # noqa: F401
 from tests.lab.small_guests import BOOT_SECTOR
@@ -60,7 +61,7 @@ def test_a_seed_is_there_for_the_first_boot_only(cluster, node):
     create(cluster, node, "image=/srv/new/image.raw", "size=10M", "user-data=/srv/new/user.yaml")
     assert cluster.settled()["new1"] == (node,)
     shown = json.loads(cluster.run(node, "kvmha", "guest", "show", "new1", "--json").out)
-    assert "cdrom" not in shown["xml"]
+    assert ("first-boot" in shown["xml"], "cdrom" in shown["xml"]) == (False, True)
     assert "secret7" not in cluster.run(node, "cibadmin", "--query").out
     assert not cluster.run(node, "find", "/run/kvmha/first-boot", "-name", "new1.*", "-not", "-name", "*.lock").out
     # It is the cluster's from here on: after a crash it comes back without the seed.
@@ -68,16 +69,24 @@ def test_a_seed_is_there_for_the_first_boot_only(cluster, node):
     cluster.wait("new1 is back", lambda: "running" in cluster.run(node, "virsh", "domstate", "new1", ok=None).out)
 
 
-@pytest.mark.slow
-def test_an_installer_ends_with_its_first_restart(cluster, node):
-    write_bytes(cluster, node, "/srv/new/cd/boot.img", RESTART.ljust(2048, b"\0"))
-    cluster.run(
-        node, "xorriso", "-as", "mkisofs", "-quiet", "-o", "/srv/new/installer.iso", "-b", "boot.img", "-no-emul-boot",
-        "-boot-load-size", "4", "/srv/new/cd",
-    )  # fmt: skip
-    done = create(cluster, node, "iso=/srv/new/installer.iso", "size=10M")
-    assert "new1: first boot; install it now: " in done.out
-    assert cluster.settled()["new1"] == (node,)
+def test_a_guest_is_installed_from_an_image(cluster, node):
+    other = cluster.nodes[1]
+    write_bytes(cluster, node, "/srv/new/cd/boot.img", installer_iso.make_boot_image())
+    cluster.run(node, *installer_iso.xorriso_argv("/srv/new/cd", "/srv/new/small.iso"))
+    try:
+        kvmha(cluster, node, "image", "add", "/srv/new/small.iso")
+        (image,) = json.loads(kvmha(cluster, other, "image", "list", "--json").out)["images"]
+        assert sorted(image["nodes"]) == sorted(cluster.nodes)
+        assert cluster.run(other, "sha256sum", image["path"]).out.startswith(image["sha256"])
+        done = create(cluster, node, "iso=small.iso", "size=10M", "os=debian11", QUICK)
+        assert "new1: the installation has ended with a restart" in done.out
+        assert cluster.settled()["new1"] == (node,)
+        assert "small.iso" not in cluster.run(node, "virsh", "dumpxml", "new1").out
+        kvmha(cluster, other, "image", "remove", "small.iso")
+        assert [cluster.run(each, "test", "-e", image["path"], ok=None).rc for each in (node, other)] == [1, 1]
+    finally:
+        cluster.run(node, "kvmha", "guest", "remove", "new1", timeout=300, ok=None)
+        cluster.run(node, "kvmha", "image", "remove", "small.iso", ok=None)
 
 
 @pytest.mark.slow
@@ -246,7 +255,8 @@ def test_an_installation_is_not_made_twice(cluster, pool):  # noqa: F811
         "-boot-load-size", "4", f"{FOLDER}/cd",
     )  # fmt: skip
     command = in_pool("new1", "disk=1G", f"iso={FOLDER}/installer.iso")
-    # After the reservation, the file and its record, the fourth step notes that the installation has ended.
-    assert "first boot" in run_killed(cluster, "n1", 4, command).out
+    assert "eject the installer" in kvmha(cluster, "n1", *command, "--no-wait").out
+    # This installer writes nothing, so it restarts again and again.
     done = kvmha(cluster, "n2", *command).out
-    assert ("first boot" in done, "running on" in done) == (False, True)
+    assert ("made by the same command" in done, "has ended with a restart" in done, "running on" in done) == (True,) * 3
+    assert json.loads(kvmha(cluster, "n2", "image", "list", "--json").out)["images"] == []

@@ -25,6 +25,7 @@ TESTS = {
     "kvmha/gather/": "contract/status_generated lab/host_check lab/remedies",
     "kvmha/guest_data/": "backups/* zoo/* contract/backup_* lab/*backup* lab/image_snapshots lab/drbd/snapshot*",
     "kvmha/guests/": "disks/* zoo/* backups/clone backups/renamed_guest lab/guest_* lab/disks lab/cluster_definitions",
+    "kvmha/images/": "zoo/installation lab/guest_create",
     "kvmha/imports/": "contract/import_* lab/guest_import zoo/under_kvm",
     "kvmha/incidents/": "lab/incidents",
     "kvmha/lab/": "lab/lab lab/debian_13 lab/failover",

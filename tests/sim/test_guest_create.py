@@ -59,7 +59,7 @@ def test_an_image_that_needs_no_seed_replaces_an_old_disk_and_is_started_by_the_
     assert (images.read_size(node, DISK, "qcow2"), MIB in images.read_records(node, DISK, "qcow2")) == (32 * MIB, False)
     resource = read_cib(world).resource("new1")
     assert (resource.params["definition"], resource.meta["priority"]) == ("cluster", "20")
-    assert list_disks(libvirt_xml.parse(read_stored(world)["new1"].xml)) == [DISK]
+    assert list_disks(libvirt_xml.parse(read_stored(world)["new1"].xml)) == [DISK, ""]
     assert node.files.read(earlier) == b"of a removed guest"
 
 
@@ -73,16 +73,21 @@ def test_the_seed_is_there_for_the_first_boot_only():
     assert [target.get("bus") for target in machine.findall("devices/disk/target")] == ["virtio", "virtio"]
     assert node.files.get(f"{SEEDS}/new1.iso").mode == 0o600
     assert world.finish(command).rc == 0
-    assert list_disks(libvirt_xml.parse(read_stored(world)["new1"].xml)) == [DISK]
+    assert list_disks(libvirt_xml.parse(read_stored(world)["new1"].xml)) == [DISK, ""]
     assert "secret7" not in cib.format_tree(find_root(world))
     assert node.files.names(SEEDS) == []
     assert "never finished" not in world.kvmha("n1", "guest list", rc=0).err
 
 
-def test_an_installer_boots_from_its_iso_once_and_is_not_lost_with_the_quorum():
+def test_an_installer_that_cannot_be_copied_boots_here_once_and_is_not_lost_with_the_quorum():
     world, path = clusters.empty_nodes(), "/var/lib/kvmha/guests/new1.new.xml"
     node = world.nodes["n1"]
     node.files.put(ISO, bytes(32769) + b"CD001")
+    world.nodes["n3"].files.get("/var/lib").volume.free = 1 << 30
+    assert (
+        "cannot be copied to all nodes, as --no-wait needs: n3: "
+        in world.kvmha("n1", f"{CREATE} iso={ISO} size=32M --no-wait", rc=2).err
+    )
     command, machine = start_first_boot(world, f"{CREATE} iso={ISO} size=32M")
     assert list_disks(machine) == [DISK, ISO]
     assert (machine.find("os/boot").get("dev"), machine.findtext("on_reboot")) == ("cdrom", "destroy")
@@ -93,7 +98,7 @@ def test_an_installer_boots_from_its_iso_once_and_is_not_lost_with_the_quorum():
     faults.end_all(world)
     world.kvmha("n1", f"guest add {path}", rc=0)
     kept = libvirt_xml.parse(read_stored(world)["new1"].xml)
-    assert (list_disks(kept), kept.find("os/boot").get("dev"), kept.find("on_reboot")) == ([DISK], "hd", None)
+    assert (list_disks(kept), kept.find("os/boot").get("dev"), kept.find("on_reboot")) == ([DISK, ""], "hd", None)
     assert node.files.find(ISO)
 
 

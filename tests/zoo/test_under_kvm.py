@@ -232,16 +232,14 @@ def test_qemu_takes_the_room_with_36_address_bits(pair, mib):
     ],
     ids=["known", "newer", "windows-made-anew", "windows"],
 )
-def test_an_installer_gets_a_disk_that_it_finds_and_the_agents_channel(pair, monkeypatch, options, file, system, bus):
-    booted = []
-    monkeypatch.setattr("kvmha.guests.first_boot.run", lambda _host, _guest, xml, **_how: booted.append(xml))
+def test_an_installer_gets_a_disk_that_it_finds_and_the_agents_channel(pair, options, file, system, bus):
     pair.node.sh(
         f"rm -rf cd; mkdir cd; head -c 2048 boot.raw > cd/{file}; "
         f"xorriso -as mkisofs -quiet -o installer.iso {options} -b {file} -no-emul-boot cd"
     )
     name = f"kvm-{len(pair.node.pacemaker.configuration.primitives())}"
-    pair.create(name, "memory=128M", "disk=8M", f"iso={FOLDER}/installer.iso")
-    (xml,) = booted
+    pair.create(name, "memory=128M", "disk=8M", f"iso={FOLDER}/installer.iso", "--no-wait")
+    xml = pair.read_xml(name)
     assert (system in xml, "org.qemu.guest_agent.0" in xml, "q35" in xml) == (True, True, True)
     assert ElementTree.fromstring(xml).find("devices/disk[@device='disk']/target").get("bus") == bus
     assert "zoo" not in pair.node.sh("virsh -q pool-list --all || true")

@@ -1,4 +1,4 @@
-"""kvmha image: add an image, and remove it."""
+"""kvmha image: add an image, install from it, and remove it."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from kvmha.images import catalog
 from kvmha.tools.pacemaker import cib
 from tests.sim import clusters
 from tests.sim.driver import Case
-from tests.sim.verbs.guests import find_root
+from tests.sim.verbs.guests import NEW, find_root, runs
 
 FILE, NAME, CONTENT = "/root/win.iso", "win.iso", bytes(32769) + b"CD001"
 
@@ -62,4 +62,5 @@ def remove_what_is_listed(world, _done):
 CASES = [
     Case(f"image add {FILE}", has_images(CONTENT), with_file, points=12),
     Case(f"image remove {NAME}", has_images(), with_image, again=remove_what_is_listed, is_detached=True, points=8),
+    Case(f"guest create new1 {NEW} disk=16M pool=one iso={NAME} --no-wait", runs("new1"), with_image, points=8),
 ]
