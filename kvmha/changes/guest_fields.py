@@ -31,6 +31,9 @@ FIXED = {
 FROM_DEFINITION = ("memory", "vcpu", "disks")
 """Fields that follow from the definition, and are therefore not written down a second time."""
 
+EMPTIED = ("priority=", "prefers=", "backup.every=")
+"""The arguments that take a field back to its default; a list is emptied in the same way."""
+
 EMPTY_MARK = yaml.Mark("arguments", 0, 0, 0, None, None)
 
 OF_CLUSTER_YAML = tuple(field.name for field in GUEST if field.name not in (*FIXED, *FROM_DEFINITION))
@@ -43,6 +46,8 @@ def parse_guest(description: ClusterDescription, base: Guest, assignments: Itera
     ``description`` has the nodes, guests and disks that fields may refer to.
     """
     assignments = tuple(assignments)
+    base = _without_emptied(base, assignments)
+    assignments = tuple(assignment for assignment in assignments if assignment not in EMPTIED)
     document, places = _parse_assignments(assignments), assigned_places(assignments)
     reader, changed = Reader(), _as_values(base)
     # What a group lacks here it may have already.
@@ -65,6 +70,13 @@ def parse_guest(description: ClusterDescription, base: Guest, assignments: Itera
     return guest
 
 
+def _without_emptied(guest: Guest, assignments: Collection[str]) -> Guest:
+    for field, *inner in assigned_places(assignment for assignment in assignments if assignment in EMPTIED):
+        group = getattr(guest, field)
+        guest = guest.replace(**{field: group.replace(**{inner[0]: None}) if inner and group else None})
+    return guest
+
+
 def assigned_places(assignments: Iterable[str]) -> list[tuple[str, ...]]:
     """Return what arguments change: a field, such as (priority,), or one field of a group, as (backup, every)."""
     places = [tuple(assignment.partition("=")[0].split(".")) for assignment in assignments]
@@ -79,7 +91,8 @@ def format_fields(assignments: Iterable[str]) -> dict[str, str]:
         for name in place:
             node = next(value for key, value in node.value if key.value == name)
         if place[0] not in FROM_DEFINITION:
-            fields[".".join(place)] = format_node(node)
+            is_emptied = f"{'.'.join(place)}=" in {*EMPTIED}.intersection(assignments)
+            fields[".".join(place)] = "" if is_emptied else format_node(node)
     return fields
 
 

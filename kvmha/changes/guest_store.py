@@ -130,6 +130,7 @@ class GuestStore:
         cib.apply_edit(self.host, planned.apply)
         if self.described is not None and (planned.fields or planned.previous is None):
             entry = description_text.format_guest(planned.name, planned.fields)
+            entry += "".join(f", without {place}" for place, value in planned.fields.items() if not value)
             self.options.report(f"for guests in your cluster.yaml: {entry}")
 
     def report_definition(self, planned: GuestChange) -> None:

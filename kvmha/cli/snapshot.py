@@ -8,14 +8,16 @@ import time
 
 from kvmha.cli import output
 from kvmha.cli.backup_choice import confirm_loss
+from kvmha.cli.change_options import make_options
 from kvmha.cli.messages import check_confirmation
 from kvmha.cli.output import start_report
+from kvmha.errors import UserError
 from kvmha.gather import cluster_source
 from kvmha.nodes import own_name
 from kvmha.policy.disk_snapshots import MANUAL
 from kvmha.policy.formats import format_bytes
 from kvmha.record import plain
-from kvmha.snapshots import new_snapshot, snapshot_restore
+from kvmha.snapshots import new_snapshot, snapshot_records, snapshot_restore
 from kvmha.snapshots.cluster_snapshots import ClusterSnapshots, find_node
 from kvmha.snapshots.snapshot_timer import SnapshotTimer
 
@@ -36,16 +38,24 @@ COLUMNS = ("guest", "made at", "id", "kind", "on", "file systems")
 
 def create(args: argparse.Namespace, host: Host) -> int:
     """Make a snapshot of a guest, or those that are due."""
+    label = snapshot_records.parse_label(args.guest or "--due", args.name, args.note)
     if args.due:
+        if label != new_snapshot.NO_LABEL:
+            raise UserError("--due: takes no --name and no --note (name a guest instead)")
         timer = SnapshotTimer(host, is_dry_run=args.dry_run)
         timer.run()
         return _print_created(args, timer.created, timer.removed, timer.problems)
     cluster = cluster_source.gather_live_snapshot(host)
     node = find_node(host, cluster, args.guest)
     if node != own_name(host):
-        return _run_on_node(args, host, node, "create", args.guest)
-    new, problems = new_snapshot.snapshot_guest(host, cluster, args.guest, MANUAL, is_dry_run=args.dry_run)
-    return _print_created(args, [new], [], [f"{args.guest}: no snapshot on {problem}" for problem in problems])
+        words = (f"--{option}={text}" for option, text in (("name", label.name), ("note", label.note)) if text)
+        return _run_on_node(args, host, node, "create", args.guest, *words)
+    if label.name:
+        ClusterSnapshots(host, cluster, args.guest).refuse_taken_name(label.name)
+    new, problems = new_snapshot.snapshot_guest(
+        host, cluster, args.guest, MANUAL, is_dry_run=args.dry_run, label=label, warn=output.print_progress
+    )
+    return _print_created(args, [new], [], problems)
 
 
 def _run_on_node(args: argparse.Namespace, host: Host, node: str, *words: str) -> int:
@@ -67,11 +77,12 @@ def _print_created(
         if args.dry_run:
             report.step(f"{snapshot.guest}: would make a snapshot {place}")
         elif not args.due:
-            report.step(f"{snapshot.guest}: snapshot {snapshot.id} {place}, file systems {_state(snapshot)}")
+            called = f" ({args.name})" if args.name else ""
+            report.step(f"{snapshot.guest}: snapshot {snapshot.id}{called} {place}, file systems {_state(snapshot)}")
     for snapshot in removed if args.dry_run else ():
         report.step(f"{snapshot.guest}: would remove snapshot {snapshot.id} on this node")
     code = _report(problems)
-    rows = [{**plain(new.snapshot), "nodes": new.nodes} for new in created]
+    rows = [{**plain(new.snapshot), "nodes": new.nodes, "name": args.name or "", "note": args.note} for new in created]
     report.finish(created=rows, removed=removed, problems=problems)
     return code
 
@@ -83,13 +94,26 @@ def print_snapshots(args: argparse.Namespace, host: Host) -> int:
     if args.guest and not listed.snapshots:
         find_node(host, cluster, args.guest)
     if args.json:
-        rows = [{**plain(row.snapshot), "nodes": row.nodes, "missing": row.missing} for row in listed.snapshots]
-        print(json.dumps(rows, indent=2))
+        print(json.dumps([_as_json(row) for row in listed.snapshots], indent=2))
+    elif any(map(_format_label, listed.snapshots)):
+        output.print_table((*COLUMNS, "name"), ((*_format_row(row), _format_label(row)) for row in listed.snapshots))
     elif listed.snapshots:
         output.print_table(COLUMNS, map(_format_row, listed.snapshots))
     else:
         print("no snapshots")
     return _report(listed.problems)
+
+
+def _as_json(listed: ListedSnapshot) -> dict[str, object]:
+    note = listed.record.note if listed.record is not None else ""
+    return {
+        **plain(listed.snapshot), "nodes": listed.nodes, "missing": listed.missing, "name": listed.name, "note": note,
+        "has_definition": listed.record is not None,
+    }  # fmt: skip
+
+
+def _format_label(listed: ListedSnapshot) -> str:
+    return ": ".join(filter(None, (listed.name, listed.record.note))) if listed.record is not None else ""
 
 
 def _format_row(listed: ListedSnapshot) -> tuple[str, ...]:
@@ -103,7 +127,7 @@ def remove(args: argparse.Namespace, host: Host) -> int:
     check_confirmation(args.guest, args.guest if args.confirm is None else args.confirm)
     cluster = cluster_source.gather_live_snapshot(host)
     listed = ClusterSnapshots(host, cluster, args.guest)
-    if any(row.is_in_images and row.snapshot.id == args.id for row in listed.snapshots):
+    if any(row.is_in_images and args.id in (row.snapshot.id, row.name) for row in listed.snapshots):
         node = find_node(host, cluster, args.guest)
         if node != own_name(host):
             return _run_on_node(args, host, node, "remove", args.guest, args.id)
@@ -124,18 +148,26 @@ def restore(args: argparse.Namespace, host: Host) -> int:
     node = find_node(host, cluster, guest)
     if args.confirm is not None and node != own_name(host):
         words = [*filter(None, [args.id]), "--confirm", args.confirm, *_list_options(args)]
+        words += [*[snapshot_restore.WITH_DEFINITION] * args.with_definition, *["--override"] * args.override]
         return snapshot_restore.restore_on_node(host, node, guest, words)
     listed = ClusterSnapshots(host, cluster, guest)
     _report(listed.problems)
-    snapshot = snapshot_restore.choose_snapshot(host, cluster, listed, guest, args.id)
+    chosen = snapshot_restore.choose_snapshot(host, cluster, listed, guest, args.id)
+    snapshot, options = chosen.snapshot, make_options(args, host, "snapshot restore", report)
     confirm_loss(args, f"{guest} is stopped, and what it has written since {_made_at(snapshot)} is lost.")
-    sizes = snapshot_restore.restore_snapshot(host, snapshot, report.step, is_dry_run=args.dry_run)
+    sizes = snapshot_restore.restore_snapshot(host, chosen, options, with_definition=args.with_definition)
     if args.dry_run:
         amounts = ", ".join(f"{format_bytes(size)} of {target}" for target, size in sizes.items())
         report.step(f"{guest}: would be stopped, and restored to {_made_at(snapshot)}: {amounts}")
     else:
         report.step(f"{guest}: restored to {_made_at(snapshot)}; the cluster starts it, unless it is disabled")
-    report.finish(snapshot=snapshot, node=node, changed_bytes=sizes, problems=listed.problems)
+    report.finish(
+        snapshot=snapshot,
+        node=node,
+        changed_bytes=sizes,
+        with_definition=args.with_definition,
+        problems=listed.problems,
+    )
     return 0
 
 

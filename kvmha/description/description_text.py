@@ -71,7 +71,7 @@ def _is_before_secret(name: str | None, sign: str | None) -> bool:
 def format_guest(name: str, fields: Mapping[str, str]) -> str:
     """Return a guest as an entry of ``guests``; the values are in YAML's form, by places such as backup.every."""
     groups: dict[str, list[str]] = {}
-    for place, value in fields.items():
+    for place, value in (item for item in fields.items() if item[1]):
         field, _, inner = place.partition(".")
         groups.setdefault(field, []).append(f"{inner}: {value}")
     pairs = (f"{field}: {fields.get(field, '{' + ', '.join(inner) + '}')}" for field, inner in groups.items())
@@ -81,7 +81,8 @@ def format_guest(name: str, fields: Mapping[str, str]) -> str:
 def set_guest_fields(text: str, name: str, fields: Mapping[str, str], sizes: Mapping[str, str]) -> str:
     """Return the text of a valid cluster.yaml with these fields of a guest, which is added if it is not described.
 
-    ``sizes`` are fields that follow from its definition: they are changed only where they stand.
+    ``sizes`` are fields that follow from its definition: they are changed only where they stand. A field with an
+    empty value is removed.
     """
     described = _read_guests(text)
     if name in described:
@@ -89,7 +90,8 @@ def set_guest_fields(text: str, name: str, fields: Mapping[str, str], sizes: Map
         standing = {field: size for field, size in sizes.items() if described[name].get(field, size) != size}
         # Each new one comes first in its group.
         for place, value in reversed({**fields, **standing}.items()):
-            text = yaml_editor.set_value(text, ("guests", number, *place.split(".")), value)
+            path = ("guests", number, *place.split("."))
+            text = yaml_editor.set_value(text, path, value) if value else yaml_editor.remove_field(text, path)
         return text
     guests, entry = yaml_editor.find_node(text, ("guests",)), format_guest(name, fields)
     if guests is None:

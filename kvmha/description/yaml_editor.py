@@ -67,6 +67,24 @@ def set_value(text: str, place: Place, value: str) -> str:
     return f"{text[: key.end_mark.index]}: {_nest(rest, value)}{text[max(find_end(last), key.end_mark.index) :]}"
 
 
+def remove_field(text: str, place: Place) -> str:
+    """Return a document without a field."""
+    text = unshare(text, place)
+    way = _walk(yaml.compose(text, Loader=_Loader), place[:-1])
+    group, name = way[-1], str(place[-1])
+    if len(way) < len(place) or name not in _fields(group):
+        return text
+    keys = [key for key, _value in group.value]
+    if group.flow_style or len(keys) == 1 or any(key.tag == MERGE for key in keys):
+        pairs = (f"{key}: {format_node(value)}" for key, value in _fields(group).items() if key != name)
+        return f"{text[: group.start_mark.index]}{{{', '.join(pairs)}}}{text[find_end(group) :]}"
+    number = [key.value for key in keys].index(name)
+    if number == 0:
+        return text[: keys[0].start_mark.index] + text[keys[1].start_mark.index :]
+    end = text.find("\n", find_end(group.value[number][1]))
+    return text[: text.rindex("\n", 0, keys[number].start_mark.index)] + (text[end:] if end >= 0 else "")
+
+
 def unshare(text: str, place: Place) -> str:
     """Return a document with the same values, in which nothing at or above a place is shared."""
     while True:

@@ -19,6 +19,16 @@ if TYPE_CHECKING:
 BLOCK = "kvmha-removed-snapshots"
 """Has a property for each such node, with the ids."""
 
+RECORDS = "/var/lib/kvmha/snapshots"
+"""Has a folder for each guest, with what each snapshot has beside its disks (snapshots/snapshot_records)."""
+
+
+def remove_record(host: Host, snapshot_id: str) -> None:
+    """Remove this node's record of a snapshot, of whichever guest. Raises OSError."""
+    for path in (f"{RECORDS}/{folder}/{snapshot_id}.tar.gz" for folder in host.list_names(RECORDS)):
+        if host.exists(path):
+            host.remove(path)
+
 
 def read(live: Cib, node: str) -> set[str]:
     """Return the ids of the snapshots that are removed, and that a node may still have."""
@@ -46,5 +56,7 @@ def remove(host: Host, node: str, ids: set[str]) -> list[str]:
     with contextlib.suppress(CommandMissing):
         own = {name: stored for name, stored in snapshot_volumes.find_snapshots(host).items() if name in ids}
     snapshot_volumes.remove_snapshots(host, own.values())
+    for snapshot_id in sorted(ids):
+        remove_record(host, snapshot_id)
     cib.apply_edit(host, lambda root: _write(root, node, read(cib.read_records(root), node) - ids))
     return sorted(own)

@@ -11,6 +11,7 @@ import re
 from typing import Protocol
 
 from kvmha.admission import definition, node_objections, safety
+from kvmha.changes import renamed_definition
 from kvmha.changes.change import find_guest, read_definitions
 from kvmha.changes.guest_store import claim_guests
 from kvmha.description import stored_description
@@ -18,7 +19,6 @@ from kvmha.errors import UserError
 from kvmha.firmware.paths import NVRAM, find_local_paths, parse_paths
 from kvmha.firmware.state import GuestFirmware
 from kvmha.gather.guest_processes import libvirt_uri
-from kvmha.guests import renamed_definition
 from kvmha.operations import unfinished
 from kvmha.operations.unfinished import RENAMES
 from kvmha.policy import backup_records, firmware_copies

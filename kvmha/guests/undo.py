@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from kvmha.admission import conflicts, safety
-from kvmha.changes import change, old_configurations
+from kvmha.changes import change, old_configurations, renamed_definition
 from kvmha.changes.guest_store import claim_guests, open_history, query_cluster
 from kvmha.errors import UserError
 from kvmha.facts.records import GUEST_AGENTS
-from kvmha.guests import overview, renamed_definition
+from kvmha.guests import overview
 from kvmha.guests.update_definition import store_definition
 from kvmha.policy.claims import CONTROL
 from kvmha.record import Record

@@ -11,6 +11,7 @@ from kvmha.policy.claims import READ
 from kvmha.policy.disk_snapshots import BACKUP, DiskSnapshot, join_parts
 from kvmha.record import Record
 from kvmha.snapshots.snapshot_images import GuestImages
+from kvmha.snapshots.snapshot_records import SnapshotRecord, SnapshotRecords
 from kvmha.tools.pacemaker import cib
 
 TYPE_CHECKING = False
@@ -31,6 +32,13 @@ class ListedSnapshot(Record):
     """Those with thin volumes of it."""
     is_in_images: bool = False
     expected: frozenset[str] = frozenset()
+    record: SnapshotRecord | None = None
+    """None for one of an older kvmha, and of a backup."""
+
+    @property
+    def name(self) -> str:
+        """What a person has called it; mostly empty."""
+        return self.record.name if self.record is not None else ""
 
     @property
     def missing(self) -> list[str]:
@@ -47,7 +55,7 @@ class ClusterSnapshots:
         self.problems: list[str] = []
         self._by_key: dict[tuple[str, str], ListedSnapshot] = {}
         """By guest and id: a copy of an image has the same snapshots."""
-        document = cib.query_document(host)
+        self._document = document = cib.query_document(host)
         for name, node in sorted(self.hosts.items()):
             try:
                 self._add_volumes(name, node, removed_snapshots.read(document.records, name))
@@ -62,6 +70,8 @@ class ClusterSnapshots:
             except (CommandError, UserError) as error:
                 reason = str(error).removeprefix(f"{resource.name}: ")
                 self.problems.append(f"{resource.name}: cannot list the snapshots in its images: {reason}")
+        for name in sorted({name for name, _id in self._by_key}):
+            self._add_records(SnapshotRecords(host, cluster, document, name), name)
         self.snapshots = sorted(self._by_key.values(), key=lambda listed: listed.snapshot.at)
 
     def _add_volumes(self, name: str, node: Host, removed: set[str]) -> None:
@@ -71,6 +81,17 @@ class ClusterSnapshots:
                 nodes = (*(self._by_key[key].nodes if key in self._by_key else ()), name)
                 expected = frozenset(filter(None, [stored.image]))
                 self._by_key[key] = ListedSnapshot(snapshot=stored.snapshot, nodes=nodes, expected=expected)
+
+    def _add_records(self, records: SnapshotRecords, guest: str) -> None:
+        ids = [key[1] for key, listed in self._by_key.items() if key[0] == guest and listed.snapshot.kind != BACKUP]
+        for snapshot_id, record in records.read(ids).items():
+            self._by_key[guest, snapshot_id] = self._by_key[guest, snapshot_id].replace(record=record)
+
+    def refuse_taken_name(self, name: str) -> None:
+        """Raise UserError if a snapshot has this name."""
+        for listed in (listed for listed in self.snapshots if listed.name == name):
+            remedy = f"choose another name, or run kvmha snapshot remove {self._guest} {name}"
+            raise UserError(f"{self._guest}: its snapshot {listed.snapshot.id} is called {name} ({remedy})")
 
     def _find_in_images(self, document: Document, guest: Resource) -> dict[str, ImageSnapshot]:
         images = GuestImages(self._host, document, guest.name)
@@ -86,15 +107,18 @@ class ClusterSnapshots:
         )
 
     def choose(self, snapshot_id: str | None) -> ListedSnapshot:
-        """Return the snapshot with this id, or the newest that is not of a backup. Raises UserError."""
+        """Return the snapshot with this id or name, or the newest that is not of a backup. Raises UserError."""
         chosen = [
             listed for listed in self.snapshots
-            if listed.snapshot.id == snapshot_id or (snapshot_id is None and listed.snapshot.kind != BACKUP)
+            if snapshot_id in (listed.snapshot.id, listed.name or listed.snapshot.id)
+            or (snapshot_id is None and listed.snapshot.kind != BACKUP)
         ]  # fmt: skip
         if not self.snapshots or (not chosen and snapshot_id is None):
             raise UserError(f"{self._guest}: no snapshot (kvmha snapshot create {self._guest} makes one)")
         if not chosen:
-            raise no_such("snapshot", str(snapshot_id), [listed.snapshot.id for listed in self.snapshots])
+            raise no_such(
+                "snapshot", str(snapshot_id), [listed.name or listed.snapshot.id for listed in self.snapshots]
+            )
         return chosen[-1]
 
     def remove(
@@ -123,6 +147,8 @@ class ClusterSnapshots:
                 if operation.proceed():
                     snapshot_volumes.remove_by_id(self.hosts[node], name)
                 on_removed((node,))
+            if listed.record is not None and operation.proceed():
+                SnapshotRecords(host, self._cluster, self._document, guest).remove(name)
 
 
 def find_node(host: Host, cluster: ClusterSnapshot, name: str) -> str:

@@ -21,14 +21,15 @@ from kvmha.policy.claims import READ
 from kvmha.policy.disk_snapshots import DiskSnapshot
 from kvmha.pools import held_disks
 from kvmha.repositories import cluster_records
-from kvmha.snapshots import snapshot_images
+from kvmha.snapshots import snapshot_images, snapshot_records
 from kvmha.snapshots.snapshot_images import GuestImages
+from kvmha.snapshots.snapshot_records import SnapshotRecord, SnapshotRecords
 from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.pacemaker import cib
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Callable, Sequence
 
     from kvmha.host import Host
     from kvmha.policy.cluster_snapshot import ClusterSnapshot
@@ -39,12 +40,22 @@ BEGUN = "/var/lib/kvmha/snapshots-begun"
 Without it, what a killed command has left would look like a snapshot of which a disk was removed later.
 """
 
+NO_LABEL = SnapshotRecord()
+
 
 def snapshot_guest(
-    host: Host, cluster: ClusterSnapshot, guest: str, kind: str, *, is_dry_run: bool = False
+    host: Host,
+    cluster: ClusterSnapshot,
+    guest: str,
+    kind: str,
+    *,
+    is_dry_run: bool = False,
+    label: SnapshotRecord = NO_LABEL,
+    warn: Callable[[str], None] = lambda _line: None,
 ) -> tuple[NewSnapshot, list[str]]:
-    """Make a snapshot of a guest that runs here, or is stopped; return it, and why nodes were left out.
+    """Make a snapshot of a guest that runs here, or is stopped; return it, and a message on each part that it lacks.
 
+    ``warn`` is told what its record lacks, and which nodes lack that.
     Raises NotThinError if a disk can have none, HeldError, UserError, CommandError.
     """
     with operate(
@@ -69,10 +80,20 @@ def snapshot_guest(
                 # It comes back every minute.
                 operation.drop_task()
             raise
+        unrecorded = []
         if operation.proceed():
+            record = snapshot_records.read_state(host, document, images, label, warn)
             new = maker.create(guest, kind, frozen)
             log_snapshot(host, guest, f"snapshot {new.snapshot.id} made {format_place(new.nodes)}")
-        problems = volumes.problems if volumes is not None else []
+            try:
+                # Any node can restore a snapshot that is within shared images.
+                records = SnapshotRecords(host, cluster, document, guest)
+                for node, reason in records.write(new.snapshot.id, record, new.nodes or None).items():
+                    warn(f"{guest}: {node} has no copy of the snapshot's name and definition: {reason}")
+            except OSError as error:
+                unrecorded.append(f"{guest}: snapshot {new.snapshot.id} lacks name and definition: {error}")
+        problems = [f"{guest}: no snapshot on {problem}" for problem in (volumes.problems if volumes else ())]
+        problems += unrecorded
         operation.end(int(bool(problems)))
         return new, problems
 

@@ -56,15 +56,15 @@ def list_not_replicated(definition: str) -> tuple[str, ...]:
 class GuestImages:
     """The images of a guest that runs on this node, or of its definition. Methods raise CommandError."""
 
-    def __init__(self, host: Host, document: Document, guest: str, *, as_defined: bool = False) -> None:
-        """``as_defined`` takes the disks of the guest's next start. Raises UserError."""
+    def __init__(self, host: Host, document: Document, guest: str, *, as_defined: bool = False, xml: str = "") -> None:
+        """``as_defined`` takes the disks of the guest's next start, by ``xml`` if that is given. Raises UserError."""
         self._host, self.guest = host, guest
         self.identity = None if as_defined else live_cluster.find_running_guest(host, document, guest)
         self.uri = live_cluster.find_params(document, guest).get("hypervisor") or URI
         self.libvirt = GuestBackup(host, self.uri, lambda: LIBVIRT_TIMEOUT_S)
         self._monitor = RunningSnapshots(host, self.uri, lambda: RunningSnapshots.limit_s)
         live = self.libvirt.live_definition(self.identity) if self.identity is not None else None
-        self.definition = live or live_cluster.read_definition(host, document, guest)
+        self.definition = live or xml or live_cluster.read_definition(host, document, guest)
         self.disks = choose_images(self.definition)
         self._nodes: dict[str, str] = {}
 

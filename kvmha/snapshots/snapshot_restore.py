@@ -27,6 +27,7 @@ from kvmha.record import Record
 from kvmha.snapshots import snapshot_images
 from kvmha.snapshots.cluster_snapshots import find_node
 from kvmha.snapshots.new_snapshot import log_snapshot
+from kvmha.snapshots.restored_definition import RestoredDefinition, describe_changes
 from kvmha.snapshots.snapshot_images import GuestImages
 from kvmha.storage import layers
 from kvmha.tools.block import lvm
@@ -40,6 +41,7 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 
+    from kvmha.changes.guest_store import ChangeOptions
     from kvmha.guest_data.guest_disks import GuestDisk
     from kvmha.guest_data.thin_replicas import ReplicatedDisk
     from kvmha.host import Host
@@ -48,16 +50,19 @@ if TYPE_CHECKING:
     from kvmha.policy.cluster_snapshot import ClusterSnapshot
     from kvmha.policy.disk_snapshots import DiskSnapshot
     from kvmha.policy.pools import PoolDisk
-    from kvmha.snapshots.cluster_snapshots import ClusterSnapshots
+    from kvmha.snapshots.cluster_snapshots import ClusterSnapshots, ListedSnapshot
     from kvmha.tools.block.lvm import ThinPool
+    from kvmha.tools.pacemaker.cib import Document
 
 STOP_LIMIT_S = 1800.0
+
+WITH_DEFINITION = "--with-definition"
 
 
 def choose_snapshot(
     host: Host, cluster: ClusterSnapshot, listed: ClusterSnapshots, guest: str, snapshot_id: str | None
-) -> DiskSnapshot:
-    """Return the snapshot with this id, or the newest. Raises UserError unless it can be restored on this node."""
+) -> ListedSnapshot:
+    """Return the snapshot with this id or name, or the newest. Raises UserError unless this node can restore it."""
     node, chosen = find_node(host, cluster, guest), listed.choose(snapshot_id)
     snapshot, nodes = chosen.snapshot, chosen.nodes
     if chosen.missing:
@@ -69,7 +74,7 @@ def choose_snapshot(
         raise UserError(f"{guest}: snapshot {snapshot.id} is not on {node} ({remedy})")
     if listed.hosts[node] is not host:
         raise UserError(f"{guest}: runs on {node} (run the command there)")
-    return snapshot
+    return chosen
 
 
 def restore_on_node(host: Host, node: str, guest: str, words: Sequence[str]) -> int:
@@ -84,18 +89,30 @@ def restore_on_node(host: Host, node: str, guest: str, words: Sequence[str]) -> 
     return code
 
 
-def restore_snapshot(host: Host, snapshot: DiskSnapshot, say: Say, *, is_dry_run: bool = False) -> dict[str, int]:
+def restore_snapshot(
+    host: Host, listed: ListedSnapshot, options: ChangeOptions, *, with_definition: bool = False
+) -> dict[str, int]:
     """Have the cluster stop the guest, restore its disks on this node, and let the cluster start it again.
 
     Returns by target the bytes that may differ. Raises UserError, CommandError.
     """
-    guest = snapshot.guest
-    again = f"on {own_name(host)}: kvmha snapshot restore {guest} {snapshot.id}"
+    snapshot, guest, say, is_dry_run = listed.snapshot, listed.snapshot.guest, options.report, options.is_dry_run
+    if with_definition and listed.record is None:
+        cause = "it is of a backup or an older kvmha, or the node that has that is away"
+        raise UserError(f"{guest}: snapshot {snapshot.id} has no definition: {cause} (leave {WITH_DEFINITION} out)")
+    again = (
+        f"on {own_name(host)}: kvmha snapshot restore {guest} {snapshot.id}" + f" {WITH_DEFINITION}" * with_definition
+    )
     remedy = f"its disks may be half written, and the cluster keeps it stopped; {again}"
     with operate(
         host, "snapshot restore", guest, details=snapshot.id, remedy=remedy, is_dry_run=is_dry_run
     ) as operation:
-        restore = _Restore(host, operation, snapshot)
+        document, earlier = operation.check_unfinished(cib.query_document(host)), None
+        if listed.record is not None and with_definition:
+            earlier = RestoredDefinition(host, document, guest, listed.record, options)
+        restore = _Restore(host, operation, document, snapshot, earlier)
+        if listed.record is not None and not with_definition and describe_changes(document, guest, listed.record):
+            say(f"{guest}: its definition has changed since, and stays ({WITH_DEFINITION} brings it back too)")
         sizes = restore.plan()
         if operation.proceed(by_transaction=True):
             sizes = restore.run(say)
@@ -106,13 +123,16 @@ def restore_snapshot(host: Host, snapshot: DiskSnapshot, say: Say, *, is_dry_run
 class _Restore:
     """The restore of one snapshot of this node."""
 
-    def __init__(self, host: Host, operation: Operation, snapshot: DiskSnapshot) -> None:
+    def __init__(
+        self, host: Host, operation: Operation, document: Document, snapshot: DiskSnapshot,
+        earlier: RestoredDefinition | None,
+    ) -> None:  # fmt: skip
         """Raise UserError for all that is known before the guest is stopped, except a lack of room."""
-        self._host, self._operation = host, operation
+        self._host, self._operation, self._earlier = host, operation, earlier
         self._cluster = cluster = cluster_source.gather_live_snapshot(host)
         self._guest = guest = snapshot.guest
-        document = operation.check_unfinished(cib.query_document(host))
-        self._images = images = GuestImages(host, document, guest, as_defined=True)
+        self._defined = GuestImages(host, document, guest, as_defined=True).disks
+        self._images = images = GuestImages(host, document, guest, as_defined=True, xml=earlier.xml if earlier else "")
         # Any node can write to a shared image.
         snapshot_images.hold_disks(operation, cluster if images.disks else None, guest)
         without = snapshot_images.list_not_replicated(images.definition)
@@ -148,7 +168,7 @@ class _Restore:
         for target in sorted({*origins, *self._images.disks, *snapshot.disks} - same):
             raise UserError(
                 f"{self._guest}: {target} is not the same disk in the guest and in {snapshot.id} (expected the same "
-                "disks as then, none added, moved or removed)"
+                f"disks as then, none added, moved or removed; {WITH_DEFINITION} takes out one that was added)"
             )
         for disk in self._replicated.values():
             if disk.size < snapshot.disks[disk.target]:
@@ -176,7 +196,7 @@ class _Restore:
             say(f"{guest}: waiting until the cluster has stopped it")
             disks = self._stop_guest()
 
-            def write(disk: GuestDisk, watch: Callable[[], None]) -> None:
+            def write_disk(disk: GuestDisk, watch: Callable[[], None]) -> None:
                 if self._in_images is not None and disk.target in self._images.disks:
                     watch()
                     say(f"{guest}: restoring {disk.target}")
@@ -186,6 +206,12 @@ class _Restore:
                 sizes[disk.target] = sum(length for _, length in parts)
                 say(f"{guest}: restoring {-(-sizes[disk.target] // MIB)} MiB of {disk.target}")
                 _copy_parts(host, sources[disk.target], disk, parts, watch)
+
+            def write(disk: GuestDisk, watch: Callable[[], None]) -> None:
+                write_disk(disk, watch)
+                # While the cluster still keeps it stopped: an encrypted system does not boot with another TPM.
+                if self._earlier is not None and disk is disks[-1]:
+                    self._earlier.write()
 
             guest_disks.write_disks(host, self._operation, guest, disks, write)
         return sizes
@@ -233,7 +259,7 @@ class _Restore:
             guest_disks.keep_stopped(host, guest, self._note or ",".join([*self._origins, *self._images.disks]))
             guest_watch.wait_until_stopped(host, guest, timeout=STOP_LIMIT_S, for_disks=True)
             # The agent writes it into the definition if the guest has come to other images.
-            if GuestImages(host, cib.query_document(host), guest, as_defined=True).disks != self._images.disks:
+            if GuestImages(host, cib.query_document(host), guest, as_defined=True).disks != self._defined:
                 raise UserError(f"{guest}: its disks have changed in the meantime")
             return guest_disks.find_guest_disks(host, guest, self._least_sizes, without_layers=True)
         except BaseException:

@@ -8,7 +8,7 @@ import math
 from kvmha import alert
 from kvmha.errors import UserError
 from kvmha.gather import cluster_source
-from kvmha.guest_data import live_cluster, snapshot_volumes
+from kvmha.guest_data import live_cluster, removed_snapshots, snapshot_volumes
 from kvmha.guest_data.thin_replicas import NotThinError
 from kvmha.host import CommandError, CommandMissing
 from kvmha.nodes import own_name
@@ -21,6 +21,7 @@ from kvmha.policy.units import parse_duration
 from kvmha.repositories import cluster_records
 from kvmha.snapshots import new_snapshot
 from kvmha.snapshots.snapshot_images import GuestImages
+from kvmha.snapshots.snapshot_records import SnapshotRecords
 from kvmha.tools import drbd
 from kvmha.tools.pacemaker import cib, pacemaker_errors
 from kvmha.tools.systemd import timer_rest
@@ -121,6 +122,7 @@ class SnapshotTimer:
                         images.refuse_busy(operation, cluster)
                         if operation.proceed():
                             images.remove(in_images[snapshot.id])
+                            SnapshotRecords(host, cluster, document, guest).remove(snapshot.id)
                     self.removed.append(snapshot)
 
     def _removing(self, snapshot: DiskSnapshot, *claimed: str) -> AbstractContextManager[Operation]:
@@ -135,6 +137,8 @@ class SnapshotTimer:
             operation.name_guests(stored.snapshot.guest)
             if is_removed := operation.proceed():
                 snapshot_volumes.remove_snapshots(self._host, [stored])
+                with contextlib.suppress(OSError):
+                    removed_snapshots.remove_record(self._host, stored.snapshot.id)
         self.removed.append(stored.snapshot)
         return is_removed
 
@@ -153,7 +157,7 @@ class SnapshotTimer:
     def _create(self, cluster: ClusterSnapshot, guest: str) -> DiskSnapshot:
         new, problems = new_snapshot.snapshot_guest(self._host, cluster, guest, TIMER, is_dry_run=self._is_dry_run)
         self.created.append(new)
-        self.problems += [f"{guest}: no snapshot on {problem}" for problem in problems]
+        self.problems += problems
         return new.snapshot.replace(is_complete=True)
 
     def _remove_expired(self, keep: int | None) -> None:

@@ -1204,7 +1204,7 @@ restore-runs-at-home:
 snapshot-disks-changed:
   harm: snapshot restore overwrites a disk that is not the snapshot's
   file: snapshots/snapshot_restore.py
-  text: 'if GuestImages(host, cib.query_document(host), guest, as_defined=True).disks != self._images.disks:'
+  text: 'if GuestImages(host, cib.query_document(host), guest, as_defined=True).disks != self._defined:'
   instead: 'if False:'
   tests:
     - sim/test_guards_of_backups.py::test_a_snapshot_is_not_restored_to_disks_that_the_guest_has_left_meanwhile

@@ -28,6 +28,8 @@ def add(subparsers: Any) -> None:
         "--due", action="store_true",
         help="make those that are due on this node, and remove old ones (kvmha-snapshot.timer does so every minute)",
     )  # fmt: skip
+    create.add_argument("--name", metavar="NAME", help="what restore and remove call it, such as before-upgrade")
+    create.add_argument("--note", metavar="TEXT", default="", help="a line that the list shows")
     create.set_defaults(handler=run_late("snapshot.create"))
     listing = verbs.add_parser(
         "list",
@@ -46,7 +48,11 @@ def add(subparsers: Any) -> None:
         "against it, and the disks were not changed.",
     )
     restore.add_argument("guest", metavar="GUEST", help="the guest's name")
-    restore.add_argument("id", metavar="ID", nargs="?", help="the snapshot; by default the newest")
+    restore.add_argument("id", metavar="ID", nargs="?", help="the snapshot's id or name; by default the newest")
+    restore.add_argument(
+        "--with-definition", action="store_true", help="also bring back its definition, UEFI variables and TPM"
+    )
+    restore.add_argument("--override", action="store_true", help="continue despite objections to that definition")
     restore.add_argument("--confirm", metavar="GUEST", help="the guest's name again: restore without a question")
     restore.set_defaults(handler=run_late("snapshot.restore"))
     remove = verbs.add_parser(
@@ -56,7 +62,7 @@ def add(subparsers: Any) -> None:
         "removed; 1: a node or an image may still have it; 2: bad input.",
     )
     remove.add_argument("guest", metavar="GUEST", help="the guest's name; it may have been removed since")
-    remove.add_argument("id", metavar="ID", help="the snapshot")
+    remove.add_argument("id", metavar="ID", help="the snapshot's id or name")
     remove.add_argument("--confirm", metavar="GUEST", help="the guest's name again; not needed, but checked")
     remove.set_defaults(handler=run_late("snapshot.remove"))
     for verb in (create, restore, remove):

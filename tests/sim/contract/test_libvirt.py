@@ -5,6 +5,7 @@ The real guests have no system, so what a system does is not compared: its shutd
 
 from __future__ import annotations
 
+import itertools
 import os
 import re
 import signal
@@ -18,8 +19,10 @@ from kvmha.drill.node_observer import NodeObserver
 from kvmha.host import Host
 from kvmha.policy.guest import GuestIdentity
 from kvmha.policy.processors import Cpu
+from kvmha.tools.domain import disk_elements, drives, interfaces, parse_tree
 from kvmha.tools.domain.disk_elements import find_mirror
 from kvmha.tools.libvirt import Libvirt, connection, domain_log
+from kvmha.tools.libvirt.device_changes import DeviceChanges
 from kvmha.tools.libvirt.disk_changes import DiskChanges
 from kvmha.tools.libvirt.states import guest_state
 from kvmha.tools.qemu import qemu_nbd, qemu_process
@@ -28,6 +31,7 @@ from tests.sim.contract.test_qemu_img import Images
 from tests.sim.contract.two_hosts import assert_same, attempt, run_played
 from tests.sim.tools import images, libvirt_processors, qemu
 from tests.sim.tools.libvirt_constants import CONSTANTS
+from tests.sim.tools.links import Links
 from tests.sim.tools.shell_agent import PATH as SHELL_AGENT
 from tests.sim.tools.shell_agent import SETTINGS
 from tests.sim.world import World
@@ -368,6 +372,39 @@ def shell_agent(bench):
     yield "paused", call("monitor", "stop", "monitor"), bench.read_end()
 
 
+def devices(bench):
+    """Change a medium and an interface, and migrate; a guest without a system releases nothing."""
+    product, mac, iso = DeviceChanges(bench.host, URI, lambda: 60.0), "52:54:00:00:00:01", f"{bench.folder}/a.raw"
+
+    def read(uri=URI):
+        xml = Libvirt(bench.host, uri, lambda: 60.0).live_definition(WEB1)
+        aliases = [alias.get("name") for alias in parse_tree(xml).findall("devices/interface/alias")]
+        return drives.list_drives(xml), interfaces.list_interfaces(xml), aliases
+
+    def insert(path):
+        xml = drives.with_medium(product.query_running(WEB1), "hda", path)
+        return attempt(product.update, WEB1, disk_elements.find_element(xml, "hda")), read()
+
+    def connect(bridge):
+        xml = interfaces.connect(product.query_running(WEB1), mac, interfaces.Port(bridge=bridge))
+        return product.update(WEB1, interfaces.find_element(xml, mac)), read()
+
+    bench.disk("a.raw")
+    domain = bench.connection.createXML(drives.add_drive(bench.xml())[0], bench.libvirt.VIR_DOMAIN_START_PAUSED)
+    yield "once", product.boot_once(WEB1, "hda"), product.has_run(WEB1)
+    for path in (iso, f"{bench.folder}/missing.raw", "", iso):
+        yield "medium", insert(path)[1]
+    xml = interfaces.add_interface(bench.xml(), interfaces.Port(bridge="br0"), mac=mac, model="virtio")
+    yield "plug", product.attach(WEB1, disk_elements.format_element(interfaces.find_element(xml, mac))), read()
+    yield "bridge", connect("br1"), product.query_addresses(WEB1, product.query_running(WEB1))
+    yield "release", product.request_release(WEB1, interfaces.find_element(product.query_running(WEB1), mac)), read()
+    there = bench.libvirt.open(bench.peer_uri)
+    flags = bench.libvirt.VIR_MIGRATE_LIVE | bench.libvirt.VIR_MIGRATE_UNSAFE
+    domain.migrate3(there, {"migrate_uri": f"unix://{bench.folder}/memory"}, flags)
+    yield "arrived", read(bench.peer_uri)
+    there.lookupByName(WEB1.name).destroy()
+
+
 @pytest.fixture(scope="module")
 def daemons(tmp_path_factory):
     if reason := private_libvirt.missing():
@@ -376,7 +413,8 @@ def daemons(tmp_path_factory):
     try:
         for number in (1, 2):
             own_uuid = f"""echo 'host_uuid = "00000000-0000-4000-8000-00000000000{number}"' >> etc/libvirtd.conf"""
-            started.append(private_libvirt.PrivateLibvirt(tmp_path_factory.mktemp("libvirt"), own_uuid))
+            bridges = "\nip link add br0 type bridge; ip link add br1 type bridge"
+            started.append(private_libvirt.PrivateLibvirt(tmp_path_factory.mktemp("libvirt"), own_uuid + bridges))
         yield started
     finally:
         for daemon in started:
@@ -395,12 +433,15 @@ def two_nodes(folder):
     return world
 
 
-@pytest.mark.parametrize("scenario", [starts_and_ends, nodes_and_files, disks, migrations, copies, shell_agent])
+@pytest.mark.parametrize(
+    "scenario", [starts_and_ends, nodes_and_files, disks, migrations, copies, shell_agent, devices]
+)
 def test_the_played_libvirt_answers_as_the_real_one(scenario, daemons, tmp_path_factory):
     folder = str(tmp_path_factory.mktemp("images"))
-    played = run_played(
-        lambda host, _folder: scenario(Played(host, folder, "qemu+tcp://n2/system")), folder, two_nodes(folder)
-    )
+    world = two_nodes(folder)
+    for node, bridge in itertools.product(world.nodes.values(), ("br0", "br1") * (scenario is devices)):
+        node.part(Links).add_bridge(bridge)
+    played = run_played(lambda host, _folder: scenario(Played(host, folder, "qemu+tcp://n2/system")), folder, world)
     with daemons[0]:
         real = list(scenario(Real(Host(), folder, f"{URI}?socket={daemons[1].folder}/run/libvirt/libvirt-sock")))
     assert_same(played, real)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from xml.etree.ElementTree import Element, SubElement
 
 from tests.sim.programs import NotPlayed
-from tests.sim.tools import images, libvirt_addresses, libvirt_xml
+from tests.sim.tools import images, libvirt_addresses, libvirt_devices, libvirt_xml
 from tests.sim.tools.libvirt import VIR, call, virDomain
 from tests.sim.tools.libvirt_constants import libvirtError, refused_by_qemu
 from tests.sim.tools.libvirt_xml import find_path, find_target
@@ -196,9 +196,10 @@ def blockJobAbort(domain, target, flags):
 def attachDeviceFlags(domain, xml, flags):
     assert flags == VIR.DOMAIN_AFFECT_LIVE
     qemu, device = domain.wait_for_job(), libvirt_xml.parse(xml)
-    if device.tag not in ("disk", "memory"):
+    plugs = {"disk": _plug_disk, "memory": _plug_memory, "interface": libvirt_devices.plug_interface}
+    if device.tag not in plugs:
         raise NotPlayed(f"plugging in {xml}")
-    (_plug_disk if device.tag == "disk" else _plug_memory)(domain, device)
+    plugs[device.tag](domain, device)
     qemu.definition.find("devices").append(device)
     domain.write_status()
     return 0
@@ -244,6 +245,9 @@ def setVcpusFlags(domain, count, _flags):
 @call(virDomain, step=True)
 def detachDeviceAlias(domain, alias, _flags):
     qemu = domain.wait_for_job()
+    if (interface := qemu.definition.find(f"devices/interface/alias[@name='{alias}']/..")) is not None:
+        domain.world.after(UNPLUG_S, libvirt_devices.release_interface, qemu, interface)
+        return 0
     disk = qemu.definition.find(f"devices/disk/alias[@name='{alias}']/..")
     if disk is None:
         raise libvirtError("INTERNAL_ERROR", f"no device found with alias {alias}", "DOMAIN")

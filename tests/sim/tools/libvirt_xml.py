@@ -166,6 +166,8 @@ def format_domain(domain, *, is_secure=False, is_inactive=False, is_migratable=F
         remove_all(domain, "devices/disk/mirror")
         for target in domain.findall("devices/channel/target"):
             target.attrib.pop("state", None)
+    if is_migratable:
+        remove_all(domain, "devices/interface/alias")
     for disk in domain.findall("devices/disk") if is_migratable else ():
         complete_disk(disk)
     return write(domain)

@@ -35,7 +35,7 @@ class Habits:
 
     def __init__(self, _world):
         self.ignore_power_button, self.lack_agent, self.keep_disks = set(), set(), set()
-        self.migrate_slowly = set()
+        self.migrate_slowly, self.lock_trays, self.keep_interfaces = set(), set(), set()
 
 
 class QemuDisk:
@@ -89,6 +89,10 @@ class Qemu:
         self._failed_write, self.booted_at = None, self.world.clock
         self._job, self._last_index, self._next = None, 0, None
         self.end_reason = ""
+        self.boot_indexes, self.first_boot_device = {}, ""
+        """What qom-set has given to devices, by their aliases; and the one that had 0 at the last reset."""
+        for number, interface in enumerate(definition.findall("devices/interface")):
+            libvirt_xml.ensure(interface, "alias", name=f"net{number}")
         self.process = node.add_process(format_argv(definition), on_signal=self._on_signal)
         self.process.qemu = self
         self.process.proc_files["task"] = Threads(self)

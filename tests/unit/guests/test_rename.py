@@ -7,9 +7,9 @@ from types import SimpleNamespace
 import pytest
 
 from kvmha.backup import renamed_guest
+from kvmha.changes import renamed_definition
 from kvmha.description import cluster_yaml, render, stored_description
 from kvmha.firmware.paths import NVRAM, NVRAM_FOLDER, parse_paths
-from kvmha.guests import renamed_definition
 from kvmha.policy.pools import DELETING, READY, PoolDisk
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import kept_stopped, pool_disks, resource_name
