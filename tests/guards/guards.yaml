@@ -1825,3 +1825,27 @@ passthrough-unequal:
   instead: 'else set()'
   tests:
     - unit/policy/test_processors.py::test_only_what_the_source_has_and_the_target_lacks_counts
+
+image-in-a-drive:
+  harm: image remove deletes an image that a guest has in its drive
+  file: images/remove.py
+  text: '_refuse_used(name, listed.guests)'
+  instead: 'pass'
+  tests:
+    - sim/test_images.py::test_a_node_without_its_copy_starts_the_guest_and_an_image_of_a_running_guest_stays
+
+image-copy-digest:
+  harm: a node keeps a damaged or cut-off copy of an image
+  file: images/node_copies.py
+  text: 'if draft.sha256 == image.sha256:'
+  instead: 'if True:'
+  tests:
+    - sim/test_images.py::test_a_damaged_copy_is_not_passed_on
+
+installation-not-ended-by-a-stop:
+  harm: guest create takes a colleague's stop for the end of an installation, and starts the guest again
+  file: guests/installation.py
+  text: 'if ending and not _is_being_stopped(host, name):'
+  instead: 'if ending:'
+  tests:
+    - sim/test_images.py::test_a_colleagues_restart_and_stop_are_not_the_end_of_an_installation
