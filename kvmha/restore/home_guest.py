@@ -21,13 +21,15 @@ def merge_guest(at_home: StoredGuest, at_standby: StoredGuest) -> StoredGuest:
     text = DomainText(at_home.definition)
     added = sorted(at_standby.backup.disks.keys() - parse_hard_disks(at_home.definition).keys())
     drives = dict(zip(_by_target(at_home.definition), text.find("devices/disk")))
-    for target in added:
-        disk = _by_target(at_standby.definition)[target]
+    disks = [_by_target(at_standby.definition)[target] for target in added]
+    for target, disk in zip(added, disks):
         # Its address may be that of a device which the guest has only at home.
         disk[:] = [part for part in disk if part.tag not in ("address", "alias", "boot")]
-        text.insert_into(text.find("devices")[0], ElementTree.tostring(disk, encoding="unicode").strip())
+        element = ElementTree.tostring(disk, encoding="unicode").strip()
         if target in drives:
-            text.remove(drives[target])
+            text.replace(drives[target], element)
+        else:
+            text.append(text.find("devices")[0], [element])
     note = f"has the definition and fields of backup {at_home.backup.id} by {at_home.cluster}, and the standby's data"
     return at_home.replace(
         backup=at_standby.backup, definition=text.text, files=at_standby.files,
