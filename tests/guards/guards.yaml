@@ -1539,6 +1539,22 @@ import-vmware-runs:
   tests:
     - unit/imports/test_sources.py::test_a_guest_of_vmware_must_be_off
 
+import-unbootable:
+  harm: an import ends well, and its guest finds nothing to boot
+  file: policy/boot_choice.py
+  text: 'raise _unbootable(machine, contents, chances)'
+  instead: 'pass'
+  tests:
+    - unit/imports/test_boot.py::test_a_guest_whose_disks_cannot_boot_is_refused
+
+import-other-order:
+  harm: an import with another boot disk continues the copy of one disk with the data of another
+  file: imports/guest_import.py
+  text: 'if is_moved and self._stamp else'
+  instead: 'if False else'
+  tests:
+    - sim/test_imports.py::test_a_copy_is_not_continued_as_that_of_another_disk
+
 import-source-changed:
   harm: an import keeps a copy of a source that was written meanwhile
   file: imports/guest_import.py
