@@ -167,4 +167,4 @@ def format_network_config(login: FirstLogin, mac: str) -> str:
     if login.name_servers:
         subnets[0]["dns_nameservers"] = list(login.name_servers)
     interface = {"type": "physical", "name": "eth0", "mac_address": mac, "subnets": subnets}
-    return yaml.safe_dump({"version": 1, "config": [interface]})
+    return str(yaml.safe_dump({"version": 1, "config": [interface]}))

@@ -43,7 +43,7 @@ def start_if_due(host: Host, live: Document) -> bool:
 
 def catch_up(host: Host, say: Say) -> list[str]:
     """Remove the copies of no image, and fetch those that are missing; return the errors. Raises UserError."""
-    errors, tried = [], set()
+    errors, tried = list[str](), set[str]()
     while True:
         tidy_up(host, say)
         live = query_cluster(host)

@@ -12,7 +12,7 @@ import pytest
 from kvmha.images import catalog
 from kvmha.tools.domain import boot_order, drives
 from kvmha.tools.pacemaker import cib
-from tests.sim import clusters, faults, invariants
+from tests.sim import clusters, faults, invariants, pair
 from tests.sim.guest_stories import read_stored
 from tests.sim.guests import END, STOP
 from tests.sim.tools import libvirt_xml
@@ -41,9 +41,9 @@ def list_media(world):
     return [[catalog.name_image(each.source) or each.source for each in drives.list_drives(xml)] for xml in texts]
 
 
-def begin(world, words):
+def begin(world, words, line=CREATE):
     """Return the command that waits for the installation of new1, once its installer runs."""
-    command = world.start("n1", "kvmha", *f"{CREATE} {words}".split())
+    command = world.start("n1", "kvmha", *f"{line} {words}".split())
     world.wait_until(lambda: "install it now" in command.out.text() or not command.is_alive)
     assert command.is_alive, command.err.text()
     return command
@@ -151,6 +151,16 @@ def test_the_end_of_an_installation_from_a_file_is_no_failure(ending, more):
     assert "fail-count" not in cib.format_tree(find_root(world))
 
 
+def test_an_installation_on_drbd_migrates():
+    world = pair.empty_pair()
+    world.kvmha("n1", f"image add - --name {NAME}", given=CONTENT.decode(), rc=0)
+    command = begin(world, f"iso={NAME} prefers=n1", CREATE.removesuffix(" pool=one"))
+    world.kvmha("n1", "migrate new1 n2", rc=0)
+    find_qemu(world, "new1").reboot()
+    assert world.finish(command).out.endswith("new1: running on n2\n")
+    assert list_media(world) == [[""]] * 2
+
+
 def test_a_colleagues_restart_and_stop_are_not_the_end_of_an_installation():
     world = with_image()
     command = begin(world, f"iso={NAME}")
@@ -184,6 +194,7 @@ def test_a_node_without_its_copy_starts_the_guest_and_an_image_of_a_running_gues
     for node in ("n1", "n3"):
         world.nodes[node].files.remove(catalog.FOLDER)
     lose(world, "n2")
+    assert world.wait_until(lambda: find_qemu(world, "new1"), 600), world.story()
     assert (list_media(world), list_names(world)) == ([[NAME], [""]], [NAME])
 
 

@@ -323,7 +323,8 @@ class Libvirtd:
     def check_devices(self, definition):
         """Raise libvirtError for a disk or a bridge that the node lacks."""
         for disk in definition.findall("devices/disk"):
-            self.check_disk(disk)
+            if disk.find("source[@startupPolicy='optional']") is None:
+                self.check_disk(disk)
         for source in definition.findall("devices/interface[@type='bridge']/source"):
             if not self.node.files.find(f"/sys/class/net/{source.get('bridge')}"):
                 message = f"Cannot get interface MTU on '{source.get('bridge')}': No such device"

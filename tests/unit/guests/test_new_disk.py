@@ -123,3 +123,11 @@ def test_a_device_gets_zeros_where_the_image_has_none_unless_it_has_them(host, d
     host.commands[argv] = ""
     new_disk.fill(host, disk, IMAGE)
     assert host.ran[-1] == argv
+
+
+def test_an_old_system_on_a_device_is_not_booted_before_the_installer(host, tmp_path):
+    device, mib = tmp_path / "device", 1 << 20
+    device.write_bytes(b"x" * 3 * mib)
+    disk = new_disk.NewDisk(path=str(device), image_format="raw", size=3 * mib, is_file=False, is_there=True)
+    new_disk.fill(host, disk, "")
+    assert device.read_bytes() == bytes(mib) + b"x" * mib + bytes(mib)
