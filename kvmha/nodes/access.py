@@ -78,9 +78,15 @@ class NodeAccess:
             raise CommandFailed(done)
         return done
 
-    def follow(self, node: str, *words: str, on_line: Callable[[str], object], given: str = "") -> int:
-        """Run a command on a node without a timeout, pass on each line that it prints, and return its exit code."""
-        pid, fd = self.host.start_streaming(*self.argv(node, *words), given=given)
+    def follow(
+        self, node: str, *words: str, on_line: Callable[[str], object], given: str = "", is_awaited: bool = False
+    ) -> int:
+        """Run a command on a node without a timeout, pass on each line that it prints, and return its exit code.
+
+        One that ``is_awaited`` saves the login by the shared connection; ssh then tells no reason if that breaks.
+        """
+        argv = (self.shared_argv if is_awaited else self.argv)(node, *words)
+        pid, fd = self.host.start_streaming(*argv, given=given)
         code = None
         try:
             with open(fd, encoding="utf-8", errors="replace") as output:

@@ -19,7 +19,7 @@ from kvmha.stored_json import from_plain
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Mapping, Sequence
+    from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 PREFIX = "kvmha-changes-1 "
 """What each line begins with; it has the version of the format."""
@@ -96,6 +96,17 @@ def unpack(text: str, limit: int) -> bytes:
     if len(content) > limit or not stream.eof:
         raise ValueError("its data are damaged, or too large")
     return content
+
+
+def unpack_parts(piece: SentPiece) -> Iterator[tuple[bytes, int]]:
+    """Yield the written parts of a piece that ``plan_received`` has passed, with their offsets. Raises ValueError."""
+    size, place = sum(length for _start, length in piece.parts), 0
+    data = unpack(piece.data, size)
+    if len(data) != size:
+        raise ValueError("its data are damaged")
+    for start, length in piece.parts:
+        yield data[place : place + length], start
+        place += length
 
 
 def locate_piece(index: int, disk_size: int) -> tuple[int, int]:

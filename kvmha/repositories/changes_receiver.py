@@ -12,7 +12,7 @@ import hashlib
 from kvmha.guest_data.guest_view import DiskView, GuestView
 from kvmha.policy import sent_changes
 from kvmha.policy.disk_pieces import SECOND, piece_path
-from kvmha.policy.sent_changes import locate_piece, unpack
+from kvmha.policy.sent_changes import SentPiece, locate_piece, unpack, unpack_parts
 from kvmha.policy.stored_backups import Backup
 from kvmha.record import Record
 from kvmha.repositories import catalog, differences
@@ -24,10 +24,10 @@ from kvmha.tools.restic import Differences
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
+    from collections.abc import Callable, Iterator, Mapping
 
     from kvmha.host import Host
-    from kvmha.policy.sent_changes import SentBackup, SentLine, SentPiece
+    from kvmha.policy.sent_changes import SentBackup, SentLine
     from kvmha.tools.domain.disks import Disk
     from kvmha.tools.restic import Restic
 
@@ -40,6 +40,12 @@ class Received(Record):
     """What it has beside the disks."""
     differences: Differences
     """Of its disks, from the backup before."""
+    pieces: tuple[SentPiece, ...]
+
+    def list_blocks(self, target: str) -> Iterator[tuple[bytes, int]]:
+        """Yield what gives a disk with the backup before the changed pieces, with the offsets."""
+        for piece in self.pieces:
+            yield from unpack_parts(piece) if piece.target == target else ()
 
 
 class ChangesReceiver:
@@ -115,7 +121,7 @@ class ChangesReceiver:
         }
         paths = [frozenset(f"/{piece_path(*piece)}" for piece in side) for side in (old, new)]
         return Received(
-            backup=backup.replace(id=self._run_restic(backup, files, stamps, now)), files=files,
+            backup=backup.replace(id=self._run_restic(backup, files, stamps, now)), files=files, pieces=tuple(pieces),
             differences=Differences(old=paths[0], new=paths[1], bytes_added=size),
         )  # fmt: skip
 
@@ -138,10 +144,8 @@ class ChangesReceiver:
         access = stack.enter_context(layers.reach(self._host, self._disks[target], write=False))
         image, uri = stack.enter_context(qemu_nbd.open_overlay(self._host, access))
         for piece in (piece for piece in self._pieces if piece.target == target):
-            data, place = unpack(piece.data, sum(length for _start, length in piece.parts)), 0
-            for start, length in piece.parts if len(data) == sum(length for _start, length in piece.parts) else ():
-                image.write_if_other(data[place : place + length], start)
-                place += length
+            for data, offset in unpack_parts(piece):
+                image.write_if_other(data, offset)
             first, length = locate_piece(piece.index, size)
             if hashlib.sha256(image.read(length, first)).hexdigest() != piece.digest:
                 raise ValueError(f"piece {piece.index} of {target} is not the same here")

@@ -224,11 +224,13 @@ class Comparison:
 def write_differences(
     host: Host, restic: Restic, old: Backup | None, new: Backup, target: str, disk: Disk, *,
     change: DiskChange | None = None, watch: Callable[[], object] = lambda: None, say: Say = say_nothing,
+    blocks: Iterable[tuple[bytes, int]] | None = None,
 ) -> None:  # fmt: skip
     """Make a disk that has the old backup, or without one only zeros, that of the new one, and flush it.
 
-    Both are backups of this repository. ``change`` is their comparison, if the caller has it. After an interruption
-    the same call completes the disk, and one with the backups exchanged takes it back. Raises UserError, CommandError.
+    Both are backups of this repository. ``change`` is their comparison, if the caller has it, and ``blocks`` are the
+    bytes that differ in its pieces, with their offsets. After an interruption the same call completes the disk, and one
+    with the backups exchanged takes it back. Raises UserError, CommandError.
     """
     if change is None:
         change = Comparison(restic, old, new, watch).plan(target)
@@ -245,7 +247,10 @@ def write_differences(
             if start < image.size:
                 image.write_zeros(min(length, image.size - start), start)
         try:
-            reader.read(image.write_if_other, "writing")
+            if blocks is None:
+                reader.read(image.write_if_other, "writing")
+            for data, offset in blocks or ():
+                image.write_if_other(data, offset)
         except CommandError:
             # An image that has forgotten what it has just allocated could not give that room back.
             with contextlib.suppress(CommandError):

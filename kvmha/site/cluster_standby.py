@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import functools
 
 from kvmha.admission import definition, safety
@@ -56,6 +57,8 @@ class ClusterStandby(Standby):
     """A cluster that stands by for another."""
 
     _has_repository = True
+    _checked: object = None
+    """The addition that ``prepare_start`` has checked last."""
 
     # ----------------------------------------------------------------- records
 
@@ -259,7 +262,19 @@ class ClusterStandby(Standby):
             record = BackupRecord(at=backup.at, id=backup.id, is_frozen=backup.is_frozen)
             cluster_records.record_backup(host, guest, record)
 
+    def prepare_start(self, replica: Replica, stored: StoredGuest) -> None:
+        """Make the checks of the addition, which ask all nodes and the scheduler. What fails is left to ``start``."""
+        with contextlib.suppress(UserError, CommandError):
+            self._plan_checked(query_cluster(self.host), replica, stored)
+
     def _add(self, live: Document, replica: Replica, stored: StoredGuest) -> None:
+        planned = self._plan_checked(live, replica, stored)
+        for note in arrival_files.install_firmware(self.host, planned, stored.files):
+            self.report(f"{replica.guest}: {note}")
+        cib.apply_edit(self.host, planned.apply)
+
+    def _plan_checked(self, live: Document, replica: Replica, stored: StoredGuest) -> GuestChange:
+        """Return the addition; it is not checked twice while it, the nodes and the guests are the same."""
         pools = self._open_pools()
         disks = {target: _find_disk(pools, disk) for target, disk in replica.disks.items()}
         elements = {target: pools.storage(disk.pool).make_element(disk) for target, disk in disks.items()}
@@ -273,10 +288,11 @@ class ClusterStandby(Standby):
                 pools.edit(root, disk, guest=replica.guest)
 
         planned = planned.replace(also=(hand_over,))
-        store.check(planned)
-        for note in arrival_files.install_firmware(self.host, planned, stored.files):
-            self.report(f"{replica.guest}: {note}")
-        cib.apply_edit(self.host, planned.apply)
+        subject = (planned.stored.xml, planned.fields, store.describe_load())
+        if subject != self._checked:
+            store.check(planned)
+            self._checked = subject
+        return planned
 
     def wait_for_start(self, guest: str) -> str:
         """Return the guest's node, without waiting for what else the cluster does."""

@@ -39,7 +39,7 @@ if TYPE_CHECKING:
     from kvmha.site.home_cluster import HomeCluster
     from kvmha.tools.domain.disks import Disk
     from kvmha.tools.pacemaker.cib import Element
-    from kvmha.tools.restic import Differences, Restic
+    from kvmha.tools.restic import Restic
 
 
 class WritePlan(Record):
@@ -54,8 +54,8 @@ class WritePlan(Record):
     foreign: tuple[str, ...]
     """The targets of those with other data, which no backup may have."""
     firmware: Mapping[str, bytes] | None
-    differences: Differences | None = None
-    """Between the two backups, if they are known."""
+    received: Received | None = None
+    """What the new one was made from, if the standby has sent its changes."""
 
     @property
     def is_done(self) -> bool:
@@ -175,7 +175,7 @@ class HomeDisks:
                     foreign.append(target)
         return WritePlan(
             old=old, new=new, disks=disks, known=frozenset(known), foreign=tuple(foreign), firmware=firmware,
-            differences=received.differences if received is not None else None,
+            received=received,
         )  # fmt: skip
 
     @functools.cached_property
@@ -238,7 +238,7 @@ class HomeDisks:
         """Write the differences onto the disks that are known; of the others, whatever is not the same."""
         host, own, old, new = self.host, self._own, plan.old, plan.new
         self._forget_last(guest)
-        comparison = differences.Comparison(own, old, new, known=plan.differences)
+        comparison = differences.Comparison(own, old, new, known=plan.received.differences if plan.received else None)
         with held_disks.hold_disks(host, (each.disk for each in plan.disks)):
             for target, disk in ((each.target, each.disk) for each in plan.disks):
                 source = new if old is None or target in new.disks else old
@@ -246,7 +246,10 @@ class HomeDisks:
                     stored_disks.restore_disk(host, own, source, target, disk, say=self.say)
                 elif source is not old:
                     change = comparison.plan(target)
-                    differences.write_differences(host, own, old, new, target, disk, change=change, say=self.say)
+                    blocks = plan.received.list_blocks(target) if plan.received else None
+                    differences.write_differences(
+                        host, own, old, new, target, disk, change=change, say=self.say, blocks=blocks
+                    )
         for note in stored_disks.restore_firmware(host, guest, plan.firmware):
             self.say(f"{guest}: {note}")
         record = BackupRecord(at=new.at, id=new.id, node=self._home.here, is_frozen=new.is_frozen)

@@ -113,9 +113,12 @@ class Link:
                 last["reply"] = reply
 
         text = self._format(question, {**fields, "with_changes": True} if changes else fields)
-        code = self._access.follow(self._chosen, *COMMAND, text, on_line=take_line, given="\n".join(changes))
+        code = self._access.follow(
+            self._chosen, *COMMAND, text, on_line=take_line, given="\n".join(changes), is_awaited=True
+        )
         if last["reply"] is None:
-            raise SiteError(f"{self.other}: no answer from {self._chosen}: {last['words'] or f'exit code {code}'}")
+            reason = last["words"] or ("connection lost" if code == UNREACHED else f"exit code {code}")
+            raise SiteError(f"{self.other}: no answer from {self._chosen}: {reason}")
         return self._accept(last["reply"])
 
     def _format(self, question: str, fields: dict[str, Any]) -> str:

@@ -294,7 +294,7 @@ class Puller:
         """Bring a replica that the caller holds from its backup to such a one."""
         standby, new = self._standby, received.backup
         replica = self._check_disks(standby.find(guest))
-        update = DiskUpdate(standby, self.own, replica, old, new, received.differences)
+        update = DiskUpdate(standby, self.own, replica, old, new, received)
         return self._write(replica, update, parse_stored_guest(new, received.files), received.files)
 
     def _is_protected(self, old: Backup, new: Backup) -> bool:

@@ -22,9 +22,10 @@ if TYPE_CHECKING:
     from kvmha.policy.pulled_backups import DiskChange
     from kvmha.policy.site import Replica
     from kvmha.policy.stored_backups import Backup
+    from kvmha.repositories.changes_receiver import Received
     from kvmha.site.standby import Standby
     from kvmha.tools.domain.disks import Disk
-    from kvmha.tools.restic import Differences, Restic
+    from kvmha.tools.restic import Restic
 
 FAILURES = (UserError, CommandError, OSError)
 
@@ -42,17 +43,20 @@ class DiskUpdate:
 
     def __init__(
         self, standby: Standby, own: Restic, replica: Replica, old: Backup | None, new: Backup,
-        known: Differences | None = None,
+        received: Received | None = None,
     ) -> None:  # fmt: skip
         """Compare the backups; without the old one, all disks are made anew. Raises UserError, CommandError."""
         self._standby, self._own, self._replica, self._old, self._new = standby, own, replica, old, new
-        self.comparison, self._open_disk = Comparison(own, old, new, known=known), functools.cache(self._open_by_name)
+        self.comparison, self._open_disk = (
+            Comparison(own, old, new, known=received.differences if received else None),
+            functools.cache(self._open_by_name),
+        )
         # A disk is never made smaller, and one that was left larger would show the guest another size.
         self._kept = [
             target for target, size in sorted(new.disks.items())
             if old is not None and target in old.disks.keys() & replica.disks and replica.disks[target].size <= size
         ]  # fmt: skip
-        self._is_base_known = False
+        self._is_base_known, self._received = False, received
         self._changes = {
             target: self.comparison.plan(target, is_empty=target not in self._kept) for target in sorted(new.disks)
         }
@@ -122,7 +126,11 @@ class DiskUpdate:
         if change.pieces or change.zeros:
             standby = self._standby
             disk = self._open_disk({**self._replica.disks, **self._replica.next_disks}[target].name)
-            write_differences(standby.host, self._own, None, backup, target, disk, change=change, say=standby.report)
+            is_sent = backup is self._new and target in self._kept and self._is_base_known and bool(change.pieces)
+            blocks = self._received.list_blocks(target) if self._received and is_sent else None
+            write_differences(
+                standby.host, self._own, None, backup, target, disk, change=change, say=standby.report, blocks=blocks
+            )
 
     def _take_back(self) -> None:
         if self._old is None:

@@ -142,6 +142,9 @@ class Standby(abc.ABC):
     def check_start(self, replica: Replica, stored: StoredGuest) -> tuple[str, ...]:
         """Raise UserError if a replica could not be started here; return a sentence on each thing that it loses."""
 
+    def prepare_start(self, replica: Replica, stored: StoredGuest) -> None:  # noqa: B027
+        """Do ahead what ``start`` can then leave out, while the guest still runs at home; change nothing."""
+
     @abc.abstractmethod
     def start(self, replica: Replica, stored: StoredGuest) -> None:
         """Make a whole replica a guest of this site, with its firmware's state, and have it started; do not wait.

@@ -188,6 +188,8 @@ def _fetch(standby: Standby, link: Link, replica: Replica) -> tuple[Replica, flo
     with tell_ways_on(name, link.other):
         listener = ReplicaListener(standby, replica)
         with_changes = is_running and listener.prepare()
+        if is_running and not replica.point:
+            standby.prepare_start(replica, read_whole(standby, replica))
         say(f"{name}: stopping at {link.other}, for its last backup")
         at = link.request(LEAVE, hear=listener.hear, taken=(name_taken(replica),), with_changes=with_changes).at
         return _pull(standby, replica, at, listener.written), listener.stopped_at if is_running else None

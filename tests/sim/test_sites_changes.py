@@ -23,7 +23,7 @@ WAYS = {SWITCH: (replicated, HOME, STANDBY, is_switched), BACK: (switched, STAND
 
 
 def move(line, world=None):
-    """Move the guest; return what was printed, and how restic read or removed backups while no site had it running."""
+    """Move the guest; return what was printed, and the slow work while no site had it running."""
     make_world, old, new, is_moved = WAYS[line]
     world, runs, is_down = world or make_world(), [], []
     world.guests.allow(GUEST, END)
@@ -34,7 +34,7 @@ def move(line, world=None):
         elif name.endswith("createXML"):
             is_down.clear()
         elif is_down and "restic --cache-dir" in name:
-            runs.extend(re.findall(r" (copy|diff|forget|restore) ", name))
+            runs.extend(re.findall(r" (copy|diff|forget|restore|--save-graph) ", name))
 
     world.on_step = note_run
     done = expect(world, "b1", line)
@@ -54,7 +54,7 @@ def test_a_guest_moves_without_a_copy_from_the_other_repository_whichever_node_h
     world.kvmha(target, f"migrate {GUEST} {target}")
     world.settle()
     said, runs = move(line, world)
-    assert (UNUSED in said, sent_changes.PREFIX in said, {*runs}) == (False, False, {"restore"})
+    assert (UNUSED in said, sent_changes.PREFIX in said, runs) == (False, False, [])
 
 
 @pytest.mark.parametrize("line", WAYS)

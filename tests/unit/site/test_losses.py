@@ -65,7 +65,7 @@ def test_disks_that_a_way_back_writes_no_longer_count_as_their_last_backup(home,
     mocker.patch.object(home_disks.stored_disks, "restore_disk", side_effect=KeyboardInterrupt)
     disks = (SimpleNamespace(target="vda", disk=SimpleNamespace(path="")),)
     with pytest.raises(KeyboardInterrupt):
-        home.disks.write(GUEST, SimpleNamespace(old=None, new=None, disks=disks))
+        home.disks.write(GUEST, SimpleNamespace(old=None, new=None, disks=disks, received=None))
     assert (kept_stopped.read_stop_note(root, GUEST), kept_stopped.read_last_backup(root, GUEST, NOTE)) == (NOTE, "")
 
 
