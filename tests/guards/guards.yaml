@@ -1865,3 +1865,27 @@ installation-not-ended-by-a-stop:
   instead: 'if ending:'
   tests:
     - sim/test_images.py::test_a_colleagues_restart_and_stop_are_not_the_end_of_an_installation
+
+watcher-only-asks:
+  harm: somebody who may only watch runs any command of kvmha as root
+  file: cli/watcher.py
+  text: 'if not is_question(words):'
+  instead: 'if False:'
+  tests:
+    - unit/cli/test_watcher.py::test_anything_else_is_refused_before_it_is_parsed
+
+watcher-without-secrets:
+  harm: somebody who may only watch reads the passwords in a guest's definition
+  file: cli/watcher.py
+  text: '_hide_in_json if "--json" in words else hide_addresses'
+  instead: 'hide_addresses'
+  tests:
+    - unit/cli/test_watcher.py::test_an_answer_has_no_definition_no_password_and_no_login
+
+copied-file-private:
+  harm: every user of the node reads a file that was copied out of a backup
+  file: restore/single_files.py
+  text: 'mode & stat.S_IRWXU'
+  instead: 'mode'
+  tests:
+    - unit/restore/test_single_files.py::test_a_dry_run_copies_nothing_and_refuses_what_the_copy_refuses
