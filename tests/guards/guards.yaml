@@ -1226,6 +1226,29 @@ switch-last-backup:
   tests:
     - sim/test_guards_of_sites.py::test_a_switch_does_not_start_a_guest_whose_pull_has_brought_an_older_backup
 
+sent-piece-digest:
+  harm: a guest starts from a piece that was put together from the blocks sent and a disk that is not their base
+  file: repositories/changes_receiver.py
+  text: 'if hashlib.sha256(image.read(length, first)).hexdigest() != piece.digest:'
+  instead: 'if False:'
+  tests:
+    - sim/test_sites_changes.py::test_changes_that_are_wrong_are_dropped_and_the_guest_moves_with_all_its_records
+
+sent-changes-base:
+  harm: the blocks of a last backup are laid over another backup than the one that they count from
+  file: policy/sent_changes.py
+  text: ' or abs(sent.base_at - base.at) >= 0.0005'
+  tests:
+    - unit/policy/test_sent_changes.py::test_changes_that_count_from_another_backup_are_refused
+
+sent-backup-in-part:
+  harm: a snapshot that lacks a part of its disks is confirmed as the copy of a last backup
+  file: repositories/differences.py
+  text: 'if _list_sizes(own, each) != _list_sizes(source, backup.id)'
+  instead: 'if False'
+  tests:
+    - sim/test_sites_changes.py::test_a_snapshot_of_which_restic_has_read_only_a_part_is_not_taken_for_the_copy
+
 switch-other-guest:
   harm: a switch stops another guest of the same name at home
   file: site/switch.py

@@ -77,7 +77,6 @@ def spoil_sent(change):
 
 SPOILED = {
     "is not the same here": spoil_piece(parts=(), data=pack(b"")),
-    "count from another backup": spoil_sent(lambda sent: sent.replace(base_at=sent.base_at - 1)),
     "an unknown file": spoil_sent(lambda sent: sent.replace(files={**sent.files, "../x": pack(b"")})),
     "domain.xml": spoil_sent(lambda sent: sent.replace(files={**sent.files, "domain.xml": pack(b"<no")})),
     "has taken the place": lambda line: line.replace(confirmed_at=line.confirmed_at and line.confirmed_at - 1),

@@ -59,6 +59,11 @@ def test_a_piece_outside_of_its_disk_is_refused(fields):
         plan(pieces=[PIECE.replace(**fields)])
 
 
+def test_changes_that_count_from_another_backup_are_refused():
+    with pytest.raises(ValueError, match="count from another backup"):
+        plan(SENT.replace(base_at=100.001))
+
+
 def test_many_small_parts_count_by_the_room_that_they_take():
     with pytest.raises(ValueError, match="too large"):
         plan(pieces=[PIECE.replace(parts=((9 * MIB, 1),) * 5000)])
