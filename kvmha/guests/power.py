@@ -238,6 +238,11 @@ class GuestPower:
             # Only that command knows of half written disks, and ends what the nodes have heard from the standby.
             if_lost = f"if {described.site.standby} is gone for good: kvmha site back {name} --lost, here"
             raise UserError(f"{problem} ({way_back}; {if_lost})")
+        if described is not None and described.site is not None and described.site.of:
+            ways = f"run kvmha site back {name}; or kvmha site switch {name}, with --lost if its home is lost"
+            problem = f"{name}: is kept stopped for its way back, and may run at {described.site.of} ({ways})"
+            self._store.refuse([problem])
+            return
         risk = "started here, it lacks all that it has written there, and runs twice unless that site is gone for good"
         self._store.refuse([f"{problem} ({way_back}); {risk}"])
 

@@ -9,6 +9,7 @@ import sys
 
 from kvmha.description import site_yaml
 from kvmha.errors import UserError
+from kvmha.gather.site_state import read_watch
 from kvmha.host import CommandError
 from kvmha.policy import sent_changes
 from kvmha.policy import site_messages as messages
@@ -101,7 +102,7 @@ def _answer(host: Host, request: Request, say: Callable[[str], None]) -> Reply:
     if host.exists(site_yaml.PATH):
         raise UserError(f"{host.name()}: is a standby, and only tells what it has taken")
     # When a node passes on what it has heard, the cluster may not run yet.
-    known = watch.read_watch(host) if request.question == messages.TELL else None
+    known = read_watch(host) if request.question == messages.TELL else None
     if known is not None:
         _refuse_stranger(request, known.home, known.standby)
         watch.add_taken(host, known, request.taken)

@@ -16,6 +16,7 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from kvmha.policy.stored_backups import Backup
     from kvmha.site.home_cluster import HomeCluster
 
 REPOSITORY_TIMEOUT_S = 30.0
@@ -27,6 +28,8 @@ class Reclaim(Record):
     guest: HomeGuest
     at: float = 0.0
     """The time of a backup that the standby has made; 0 for its disks here."""
+    own_at: float = 0.0
+    """That of the backup with its own data, if those are wanted and a way back has overwritten them."""
     loss_s: float | None = None
     """For how long it has written at most what is lost; None if that is not known."""
 
@@ -45,27 +48,32 @@ def check_reclaim(cluster: HomeCluster, names: Sequence[str]) -> list[HomeGuest]
     return [guest for guest in away if guest.guest in names or not names]
 
 
+def _list_backups(cluster: HomeCluster) -> list[Backup]:
+    """Return the backups that the standby has made, from each repository that answers."""
+    backups, silent = [], "does not answer, and may have newer backups"
+    try:
+        backups += [it for it in catalog.find_backups(open_repository(cluster.host, cluster.backup)) if it.pulled_at]
+    except (UserError, CommandError) as error:
+        cluster.say(f"the repository of {cluster.name} {silent}: {error}")
+    try:
+        backups += home_copies.list_made_there(cluster, timeout=REPOSITORY_TIMEOUT_S)
+    except (UserError, CommandError) as error:
+        cluster.say(f"the repository of {cluster.standby} {silent}: {error}")
+    return backups
+
+
 def plan_reclaim(cluster: HomeCluster, guests: Sequence[HomeGuest], keep: str) -> list[Reclaim]:
     """Choose for each guest the standby's newest backup that either repository has; change nothing."""
-    host, backups = cluster.host, []
-    sources = {
-        cluster.name: lambda: [
-            it for it in catalog.find_backups(open_repository(host, cluster.backup)) if it.pulled_at
-        ],
-        cluster.standby: lambda: home_copies.list_made_there(cluster, timeout=REPOSITORY_TIMEOUT_S),
-    }
-    for site, list_backups in sources.items() if guests and keep != HOME else ():
-        try:
-            backups += list_backups()
-        except (UserError, CommandError) as error:
-            cluster.say(f"the repository of {site} does not answer, and may have newer backups: {error}")
-    now, plans = host.wall_clock(), []
+    backups = _list_backups(cluster) if guests and keep != HOME else []
+    now, plans = cluster.host.wall_clock(), []
     for guest in guests:
         newest = home_copies.find_newest(backups, guest, now) if guest.absence.is_away else None
         # A turn is the time at which its switch began.
         since = guest.absence.turn if newest is None else newest.at
         loss_s = max(now - since, 1.0) if since else None
-        plans.append(Reclaim(guest=guest, at=0.0 if newest is None else newest.at, loss_s=loss_s))
+        is_overwritten = bool(guest.absence.next_at) or guest.absence.at != guest.absence.own_at
+        own_at = guest.absence.own_at if keep == HOME and is_overwritten else 0.0
+        plans.append(Reclaim(guest=guest, at=0.0 if newest is None else newest.at, own_at=own_at, loss_s=loss_s))
     return plans
 
 
@@ -73,7 +81,7 @@ def reclaim_guest(cluster: HomeCluster, plan: Reclaim, *, wait_s: float) -> Arri
     """Write the chosen backup, or complete one that was being written, and start a guest."""
     guest, taken = plan.guest, home_copies.name_guest(plan.guest)
     try:
-        if at := plan.at or guest.absence.next_at:
+        if at := plan.at or plan.own_at or guest.absence.next_at:
             _write(cluster, plan, at)
         return home.resume(cluster, taken, 0.0, wait_s) or Arrival(guest=guest.guest)
     except (UserError, CommandError) as error:

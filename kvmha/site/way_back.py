@@ -258,8 +258,8 @@ def _withdraw(standby: Standby, link: Link, replica: Replica) -> None:
         guest, state=REPLICA, stage="", is_after_loss=False, switched_at=0.0, at=at, was_stopped=False, keep="",
         is_twice=False, copied_at=0.0,
     )  # fmt: skip
-    for name, error in replica_files.synchronize(standby).items():
-        standby.report(f"{name}: {error}")
+    for name, problem in replica_files.synchronize(standby).items():
+        standby.report(f"{name}: {problem}")
 
 
 def set_aside(standby: Standby, backup: Backup) -> None:

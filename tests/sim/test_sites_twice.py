@@ -297,6 +297,15 @@ def test_the_disks_of_the_day_of_the_switch_are_used_only_with_their_age(is_copi
     expect(world, "n1", "backup run web1")
 
 
+@RARE
+def test_the_homes_own_data_can_be_had_after_a_way_back_has_overwritten_them():
+    world = half_returned()
+    sites.lose(world, STANDBY)
+    reclaim(world, "--keep home")
+    assert read_disks(world, HOME) == world.written[HOME]
+    expect(world, "n1", "backup run web1")
+
+
 # ------------------------------------------------------------------------ a restore
 
 
