@@ -47,6 +47,23 @@ def test_the_first_lines_name_firmware_boot_disk_and_cards():
     assert "old1: changed: its system: not converted, as virt-v2v does not know FreeBSD" in lines
 
 
+def test_a_firewall_is_told_the_order_of_its_networks():
+    world = from_vmware()
+    files = world.nodes["n1"].files
+    text = files.read("/root/old1/old1.vmx").decode()
+    for number, slot in enumerate((192, 1184)):
+        text += f'ethernet{number}.present = "TRUE"\nethernet{number}.networkName = "br{number}"\n'
+        text += f'ethernet{number}.pciSlotNumber = "{slot}"\n'
+        for node in world.nodes.values():
+            node.files.make_folders(f"/sys/class/net/br{number}/bridge")
+    files.put("/root/old1/old1.vmx", text)
+    done = world.kvmha("n1", f"{FROM_VMWARE} --dry-run --json", rc=0)
+    assert "in the guest's order: ethernet1 on br1, ethernet0 on br0 (by their PCI slots)" in done.err
+    told = json.loads(done.out)
+    assert [card["bridge"] for card in told["interfaces"]["order"]] == ["br1", "br0"]
+    assert (told["interfaces"]["is_guess"], told["boot"]["value"], told["boot"]["is_guess"]) == (False, "network", True)
+
+
 def test_a_copy_is_not_continued_as_that_of_another_disk():
     heads = {bus: mbr(bios_code(bus)) for bus in ("scsi", "ide")}
     world = from_vmware(**heads)
