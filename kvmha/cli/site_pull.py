@@ -132,7 +132,8 @@ def forget_guest(args: argparse.Namespace, host: Host) -> int:
     state = standby.read_state()
     if guest in state.moved and guest not in state.replicas:
         return _forget_moved(args, report, standby)
-    if args.lost or standby.find(guest).state == TAKEN:
+    found = standby.find(guest)
+    if args.lost or (found.state == TAKEN and found.stage):
         return _keep_guest(args, report, standby)
     replica = forget.check_forget(standby, guest)
     disks = [disk.name for disk in list_disks(replica)]

@@ -96,8 +96,8 @@ class PullRound:
                 yield self._try(guest, self._pull, on_failure=self._note_failure)
             elif guest not in {*renamed, *renamed.values()}:
                 yield self._try(guest, self._plan)
-        for guest, error in replica_files.synchronize(standby).items() if is_real else ():
-            yield PullOutcome(guest=guest, result=FAILED, message=error)
+        for guest, reason in replica_files.synchronize(standby).items() if is_real else ():
+            yield PullOutcome(guest=guest, result=FAILED, message=reason)
         if not guests:
             yield from self._list_refused(state)
 

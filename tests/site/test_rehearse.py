@@ -60,6 +60,19 @@ def test_replicas_answer_together_without_their_home_and_stay_as_they_are(sites)
     assert all(text in page for text in ("2 of 3", "http://192.0.2.1/ answered", "br7"))
 
 
+@pytest.mark.slow(rare="the day on which the newest backup is of no use")
+def test_an_earlier_point_is_started_from_the_repository_and_is_not_the_replica_s_result(sites):
+    back_up(sites.workplace, "web1", "ip address add 192.0.2.1/24 dev eth0", probe="http://192.0.2.1/")
+    sites.pull()
+    good = sites.replica().backup
+    back_up(sites.workplace, "web1", "ip address add 192.0.2.9/24 dev eth0", probe="http://192.0.2.9/")
+    sites.pull()
+    before = describe_files(sites)
+    (row,) = json.loads(sites.kvmha(f"site rehearse web1 --id {good} --json"))["guests"]
+    assert (row["backup"], row["result"]["service"]) == (good, "http://192.0.2.1/")
+    assert (describe_files(sites), sites.replica().rehearsal) == (before, None)
+
+
 @pytest.mark.slow
 def test_an_interrupted_update_is_completed_and_a_probe_that_is_a_command_is_not_run(sites, mocker):
     sites.node.write(f"{FOLDER}/probe", f"#!/bin/sh\ntouch {FOLDER}/probed\n", 0o755)
