@@ -1912,3 +1912,35 @@ copied-file-private:
   instead: 'mode'
   tests:
     - unit/restore/test_single_files.py::test_a_dry_run_copies_nothing_and_refuses_what_the_copy_refuses
+
+rename-by-uuid:
+  harm: a rename gives another guest's backups to the new name, and a restore its disk
+  file: policy/renamed_backups.py
+  text: 'if is_same_guest(backups[place].uuid, uuid or ""):'
+  instead: 'if True:'
+  tests:
+    - unit/policy/test_renamed_backups.py::test_a_rename_leaves_the_backups_of_an_earlier_guest_of_that_name
+
+keep-by-uuid:
+  harm: a new guest displaces the backups of an earlier one of its name
+  file: policy/stored_backups.py
+  text: 'if len(lines := split_by_guest(backups)) > 1:'
+  instead: 'if len(lines := []) > 1:'
+  tests:
+    - unit/policy/test_renamed_backups.py::test_a_new_guest_does_not_displace_the_backups_of_an_earlier_one
+
+keep-last-of-home:
+  harm: the standby removes the last backup with its home's description and definitions
+  file: backup/removal.py
+  text: 'needed.update({each.guest: each.id for each in of_home}.values())'
+  instead: 'pass'
+  tests:
+    - unit/policy/test_renamed_backups.py::test_a_standby_keeps_the_last_backup_by_the_home
+
+earlier-point-keeps-newest:
+  harm: the newest data expire after a switch to an earlier point, or a restore takes them for the guest's
+  file: site/earlier_point.py
+  text: 'catalog.set_aside_since(self.own, last, backup.at)'
+  instead: 'pass'
+  tests:
+    - sim/test_sites_endings.py::test_the_day_of_ransomware
