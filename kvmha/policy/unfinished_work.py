@@ -25,7 +25,7 @@ REFUSED = {
     ADD: ("guest rename", "guest clone"),
     GROW: ("guest rename", "guest clone", "snapshot restore"),
     MOVE: ("guest rename", "guest clone", "snapshot restore"),
-    REMOVE: ("guest rename",),
+    REMOVE: ("guest rename", "snapshot create"),
     NEW: ("guest rename", "guest clone"),
     RENAME: ("guest rename",),
 }  # fmt: skip

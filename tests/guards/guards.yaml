@@ -1209,6 +1209,22 @@ snapshot-disks-changed:
   tests:
     - sim/test_guards_of_backups.py::test_a_snapshot_is_not_restored_to_disks_that_the_guest_has_left_meanwhile
 
+snapshot-definition-old-disk:
+  harm: a snapshot's definition gives a guest a disk that it has given up, and that may be another guest's
+  file: snapshots/restored_definition.py
+  text: 'if target not in now or now[target].image.label != disk.image.label:'
+  instead: 'if False:'
+  tests:
+    - sim/test_guest_devices.py::test_a_snapshots_definition_does_not_come_back_with_a_disk_that_the_guest_has_given_up
+
+boot-once-repeated:
+  harm: a guest boots its installer again after each failover
+  file: resources/virtual_domain/boot_once.py
+  text: 'cib_definitions.replace(host, guest.name, stored, changed, timeout=agent.time_left() * SHARE)'
+  instead: 'pass'
+  tests:
+    - sim/test_guest_devices.py::test_a_guest_without_a_drive_gets_one_and_boots_from_it_once
+
 # --------------------------------------------------------------------------------------------------------- sites
 
 site-lost-refuses-ssh:

@@ -19,6 +19,7 @@ STORIES = {
     "lab/test_drill.py::test_what_may_not_be": "drill list, drill plan",
     "lab/test_guest_clone.py::test_a_running_guest_is_copied": "guest clone",
     "lab/test_guest_commands.py::test_a_domain_of_libvirt": "guest add, guest remove",
+    "lab/test_guest_create.py::test_a_guest_is_installed": "image add, image list, image remove",
     "lab/test_guest_create.py::test_a_guest_is_made_in_a_pool": "guest create, guest set, guest list",
     "lab/test_guest_daily.py::test_a_guest_is_added": (
         "guest start, guest stop, guest restart, guest console, guest rename"
@@ -41,6 +42,7 @@ STORIES = {
     "lab/test_short_stories.py::test_a_definition_is_edited": (
         "guest edit, guest take, guest log, guest undo, guest show"
     ),
+    "lab/test_short_stories.py::test_a_guest_gets_a_medium": "guest cdrom, guest nic, guest bridges",
     "lab/test_short_stories.py::test_a_guest_is_exported": "export",
     "lab/test_short_stories.py::test_a_guest_that_runs_twice": "double-run",
     "lab/test_short_stories.py::test_an_alert_that_is_held_back": "alerts",
@@ -78,7 +80,7 @@ SLOW_STORIES = {
 }
 """The exceptions: verbs whose real story needs a further lab, a fault or an appliance, and runs with --all."""
 
-CALLED_BY_KVMHA = ("cluster watch", "drill at-node", "pool at-node", "site answer", "fence power-on")
+CALLED_BY_KVMHA = ("cluster watch", "drill at-node", "image at-node", "pool at-node", "site answer", "fence power-on")
 """What nobody types: another node does in the stories above, or a service at each boot."""
 
 

@@ -10,6 +10,7 @@ import yaml
 
 from kvmha.description import cluster_yaml
 from kvmha.lab.cluster_setup import NODE_FOLDER
+from kvmha.tools.domain import drives, interfaces
 from kvmha.tools.pacemaker import cib
 from tests.lab import lab_state, small_guests
 from tests.lab.new_guests import QUICK, kvmha, remove_guests
@@ -150,6 +151,30 @@ def test_a_definition_is_edited_taken_from_libvirt_and_taken_back(cluster):
     cluster.run("n2", "virsh", "desc", "small", "--live", "--title", "taken")
     kvmha(cluster, "n2", "guest", "take", "small")
     assert show_title() == ["taken"]
+
+
+def test_a_guest_gets_a_medium_and_an_interface_and_migrates_with_them(cluster):
+    def read_running(node):
+        xml = cluster.run(node, "virsh", "dumpxml", "small").out
+        return [each.source for each in drives.list_drives(xml)], [each.mac for each in interfaces.list_interfaces(xml)]
+
+    iso, xml = "/run/small.iso", drives.add_drive(small_guests.diskless_definition("small"))[0]
+    cluster.lab.write_file("n1", "/run/small.xml", xml)
+    for node in cluster.nodes:
+        cluster.run(node, "truncate", "--size", "1M", iso)
+    try:
+        kvmha(cluster, "n1", "guest", "add", "/run/small.xml", "prefers=n2", QUICK)
+        assert "br0" in ask(cluster, "guest bridges")["common"]
+        assert ask(cluster, f"guest cdrom small {iso}")["result"] == "inserted"
+        mac = ask(cluster, "guest nic small add br0")["mac"]
+        assert read_running("n2") == ([iso], [mac])
+        kvmha(cluster, "n1", "guest", "cdrom", "small", "--eject")
+        kvmha(cluster, "n1", "migrate", "small", "n3")
+        assert (read_running("n3"), ask(cluster, "guest show small")["waiting"]) == (([""], [mac]), [])
+    finally:
+        remove_guests(cluster, "small")
+        for node in cluster.nodes:
+            cluster.run(node, "rm", iso)
 
 
 def test_a_guest_of_the_shell_agent_is_adopted_while_it_runs_and_given_back(cluster):

@@ -63,6 +63,7 @@ TESTS = {
     "cluster-templates/": "contract/templates lab/contract_in_node lab/failover",
     "cockpit/": "lab/cockpit* contract/page_programs",
     "handlers/": "lab/drbd/faults",
+    "kvmha/tools/network/": "contract/vlan_bridges zoo/* lab/contract_in_node lab/debian_13",
     "packaging/": "contract/packages lab/upgrade lab/release_upgrade",
     "packaging/ansible/": "lab/ansible",
     "packaging/prometheus/": "lab/monitoring",

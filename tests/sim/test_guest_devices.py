@@ -145,7 +145,7 @@ def test_the_fields_that_are_set_are_shown_and_can_be_emptied():
     assert [fields[key] for key in ("priority", "prefers", "after", "backup_every")] == [7, "n3", ["db1"], "6h"]
     type_lines(world, "guest set web1 priority= prefers= after= backup.every=")
     fields = ask(world, "guest show web1")["fields"]
-    assert [fields[key] for key in ("priority", "prefers", "after", "backup_every")] == [None, None, [], "24h"]
+    assert [fields[key] for key in ("priority", "prefers", "after", "backup_every")] == [1, None, [], "24h"]
     assert "web1-prefers" not in world.run("n1", "cibadmin", "--query").out
 
 

@@ -88,7 +88,8 @@ IMPURE = {"os", "time", "subprocess", "datetime", "random", "socket", "pathlib",
 ONLY_IN = {
     "libvirt": {"kvmha.tools.libvirt.connection", "kvmha.tools.libvirt.shutdown_watch"},
     "libvirt_qemu": {
-        f"kvmha.tools.libvirt{name}" for name in ("", ".backup", ".memory_bitmaps", ".kept_shutdown", ".shutdown_watch")
+        f"kvmha.tools.libvirt{name}"
+        for name in ("", ".backup", ".device_changes", ".memory_bitmaps", ".kept_shutdown", ".shutdown_watch")
     },
     "lxml": {"kvmha.tools.pacemaker.cib"},
     "psutil": {"kvmha.tools.linux.capacity", "kvmha.tools.linux.processes", "kvmha.tools.network.cards"},

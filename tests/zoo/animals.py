@@ -16,7 +16,7 @@ FOLDER = "/srv/zoo"
 OPERATIONS = (
     "add", "set", "edit", "undo", "start", "migrate", "failover", "backup", "prove", "guest try", "rehearse",
     "backup stopped", "restore", "restore new", "export", "stop", "restart", "console", "snapshot", "clone", "disk add",
-    "disk grow", "disk move", "disk remove", "wait", "rename", "restore all", "remove",
+    "disk grow", "disk move", "disk remove", "wait", "rename", "restore all", "cdrom", "nic", "import", "remove",
 )  # fmt: skip
 """The columns, in the order in which a guest goes through them. Each has its method in keeper.py."""
 

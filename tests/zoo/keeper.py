@@ -19,6 +19,7 @@ from kvmha.tools.domain.memory import parse_memory
 from tests.lab.small_guests import BOOT_SECTOR, diskless_definition
 from tests.zoo.animals import FOLDER, NAMED_LATER, SAME_STICK
 from tests.zoo.copies import Copies
+from tests.zoo.devices import Devices
 from tests.zoo.restores import Restores
 
 MIB, BLOCK = 1 << 20, 4096
@@ -57,7 +58,7 @@ def furnish(folder):
 
 def clear_away(place, animal):
     """Remove a guest under each name that it may have, and its copies."""
-    for end in ("", "-new", "-copy", "-old", "-first"):
+    for end in ("", "-new", "-copy", "-old", "-first", "-imported"):
         place.kvmha(("guest", "remove", animal.name + end), None, {})
 
 
@@ -74,7 +75,7 @@ def read_addresses(domain):
     return found
 
 
-class Keeper(Copies, Restores):
+class Keeper(Copies, Devices, Restores):
     """One guest, and what its disks must hold."""
 
     def __init__(self, place, animal):
@@ -91,7 +92,7 @@ class Keeper(Copies, Restores):
 
     def run(self, operation):
         """Do one operation, and check the guest afterwards."""
-        getattr(self, operation.replace(" ", "_"))()
+        getattr(self, "guest_import" if operation == "import" else operation.replace(" ", "_"))()
         self.check_guest()
 
     # ---------------------------------------------------------------- operations
@@ -197,7 +198,9 @@ class Keeper(Copies, Restores):
     def restart(self):
         self.add_title()
         assert self.running().findtext("title") is None
+        assert self.list_waiting() == ["title: added, from its next start on"]
         self.kvmha("guest", "restart", self.name)
+        assert self.list_waiting() == []
         assert self.running().findtext("title") == "edited"
         self.write()
 
@@ -217,14 +220,18 @@ class Keeper(Copies, Restores):
     def snapshot(self):
         if self.is_refused("snapshot", "snapshot", "create", self.name):
             return
-        (made,) = self.ask("snapshot", "create", self.name)["created"]
-        then = copy.deepcopy(self.content)
+        self.kvmha("snapshot", "create", self.name, "--name", "before")
+        then, definition = copy.deepcopy(self.content), self.show()
         self.write()
         self.check_guest()
-        self.kvmha("snapshot", "restore", self.name, made["id"], "--confirm", self.name)
+        self.add_description()
+        if path := self.running().findtext("os/nvram"):
+            self.sh(f"printf lost | dd of={path} bs=1 seek={VARIABLE_AT} conv=notrunc status=none")
+        self.kvmha("snapshot", "restore", self.name, "before", "--with-definition", "--confirm", self.name)
         self.content = then
         self.place.start(self.name)
-        self.kvmha("snapshot", "remove", self.name, made["id"])
+        assert self.show() == definition
+        self.kvmha("snapshot", "remove", self.name, "before")
 
     def clone(self):
         """Clone it while it runs; then each of the two writes to disks of its own."""
@@ -356,6 +363,14 @@ class Keeper(Copies, Restores):
         # Its passwords are in the text that an editor gets, and not in what is shown.
         script = "sed -i '0,/<.name>/s//&<title>edited<\\/title>/'"
         self.kvmha("guest", "edit", self.name, env={"VISUAL": script})
+
+    def add_description(self):
+        self.kvmha(
+            "guest", "edit", self.name, env={"VISUAL": "sed -i '0,/<.name>/s//&<description>x<\\/description>/'"}
+        )
+
+    def list_waiting(self):
+        return self.ask("guest", "show", self.name)["waiting"]
 
     def identity(self):
         running = self.running()

@@ -17,7 +17,7 @@ NEED_A_CLUSTER = ("migrate", "failover")
 COMMON = ("plain", "uefi")
 RARE = pytest.mark.slow(rare="a guest with other disks or devices than the two common ones")
 
-ONLY_WITH_UEFI = ("guest try", "rehearse", "restore new", "wait", "restore all")
+ONLY_WITH_UEFI = ("guest try", "rehearse", "restore new", "wait", "restore all", "import")
 """A run without the slow tests takes one guest through these."""
 
 

@@ -12,7 +12,7 @@ ONLY_READ = {
     "disk list", "double-run", "drbd status", "drbd sync", "drill history", "drill list", "drill plan", "drill report",
     "guest list", "guest log", "guest show", "host check", "lab status", "log", "metrics", "pool list", "preflight",
     "quorum", "replay", "site status", "snapshot list", "status", "update plan", "update status", "whatif",
-    "guest load", "tasks", "guest bridges", "image list",
+    "guest load", "tasks", "guest bridges", "guest nic list", "image list",
 }  # fmt: skip
 TERMINALS = {"lab shell", "lab console", "guest console"}
 
@@ -20,8 +20,8 @@ FOR_THE_OTHER_SITE = {"site answer"}
 
 FOR_A_TIMER = {"cluster watch"}
 
-POWER_CUTS = {"guest stop", "guest restart"}
-"""Their --force cuts a guest's power."""
+POWER_CUTS = {"guest stop", "guest restart", "guest cdrom"}
+"""Their --force does not ask the guest: it cuts its power, or opens its tray."""
 
 
 def commands(parser=None, words=()):
