@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import contextlib
+import json
+import re
 from xml.etree import ElementTree
 
 import pytest
 
 from kvmha.admission import device_addresses, libvirt_access
-from kvmha.tools.domain import addresses, stand_in
+from kvmha.tools.domain import addresses, drives, stand_in
 from kvmha.tools.linux import usb_devices
+from tests import boot_disks
 from tests.sim.tools import libvirt_xml
 from tests.zoo.animals import FOLDER
 from tests.zoo.keeper import read_addresses
@@ -162,3 +165,103 @@ def test_the_played_libvirt_gives_the_addresses_of_the_real_one(node, devices):
         real = libvirt.kept_domain(stand_in.NAME).xml
     assert addresses.is_complete(real)
     assert read_addresses(libvirt_xml.read_domain(xml, "")) == read_addresses(ElementTree.fromstring(real))
+
+
+SERIAL = f"<serial type='file'><source path='{FOLDER}/gate7.log' append='on'/></serial>"
+
+DRIVE = "<disk type='file' device='cdrom'><target dev='{}' bus='{}'/></disk>"
+
+LOCK_TRAY = (
+    "b 0x3f6 4",
+    "b 0x3f6 0",
+    "b 0x1f6 0xa0",
+    "b 0x1f1 0",
+    "b 0x1f7 0xa0",
+    "h 0x1f0 0x1e",
+    "h 0x1f0 0",
+    "h 0x1f0 1",
+    *["h 0x1f0 0"] * 3,
+)
+"""A reset, and ATAPI's PREVENT MEDIUM REMOVAL to the first drive of IDE, as writes to its ports."""
+
+
+def wait_for_boots(node, count):
+    for _ in node.poll(180, 0.2):
+        if len(names := re.findall(rb"BOOT (\w+)\r\n", (node.folder / "gate7.log").read_bytes())) >= count:
+            return [name.decode() for name in names]
+    raise AssertionError("it does not boot")
+
+
+@pytest.mark.parametrize("firmware", ["bios", pytest.param("uefi", marks=pytest.mark.slow(rare="it boots slowly"))])
+def test_a_guest_boots_from_its_drive_once(node, gate, firmware):
+    node.sh("rm -rf cd gate7.log; mkdir cd")
+    xml = GATEWAY.format(devices=SERIAL + DRIVE.format("sda", "sata"), machine="q35")
+    if firmware == "bios":
+        boot_disks.bios_disk(node.folder / "disk.raw", "disk")
+        (node.folder / "cd/boot").write_bytes(boot_disks.bios_code("cd").ljust(2048, b"\0"))
+    else:
+        boot_disks.uefi_disk(node.folder / "disk.raw", "disk")
+        (node.folder / "cd/boot").write_bytes(
+            boot_disks.uefi_disk(node.folder / "cd.raw", "cd").read_bytes()[1 << 20 : 3 << 20]
+        )
+        loader = "<loader readonly='yes' type='pflash'>/usr/share/OVMF/OVMF_CODE_4M.fd</loader></os>"
+        xml = xml.replace("</os>", loader).replace(">32<", ">128<")
+    node.sh(f"xorriso -as mkisofs -quiet -{'b' if firmware == 'bios' else 'e'} boot -no-emul-boot -o rescue.iso cd")
+    node.sh("qemu-img convert -O qcow2 disk.raw gate7.qcow2")
+    (node.folder / "gate7.xml").write_text(xml)
+    kvmha(node, "guest", "add", f"{FOLDER}/gate7.xml", "options.force_stop=true", "--stopped")
+    kvmha(node, "guest", "cdrom", gate, f"{FOLDER}/rescue.iso", "--boot-once")
+    # The agent's own change of the definition goes nowhere here: tests/sim has that.
+    node.write("/usr/sbin/crm_diff", "#!/bin/sh\necho a patch; exit 1\n", 0o755)
+    try:
+        kvmha(node, "guest", "start", gate)
+    finally:
+        node.remove("/usr/sbin/crm_diff")
+    assert wait_for_boots(node, 1) == ["cd"]
+    node.sh("virsh reset gate7")
+    assert wait_for_boots(node, 2) == ["cd", "disk"]
+
+
+def test_a_locked_tray_opens_by_force_and_a_drive_of_scsi_is_plugged_in(node, gate):
+    def read_media():
+        return [drive.source for drive in drives.list_drives(node.sh("virsh dumpxml gate7"))]
+
+    iso = f"{FOLDER}/locked.iso"
+    node.sh(f"truncate -s 1M {iso}")
+    kvmha(node, "guest", "add", write(node, DRIVE.format("hda", "ide"), "pc"), "options.force_stop=true", "--stopped")
+    kvmha(node, "guest", "cdrom", gate, iso)
+    kvmha(node, "guest", "start", gate)
+    words = (f"qemu-monitor-command --hmp gate7 'o/{write}'" for write in LOCK_TRAY)
+    node.sh(f'virsh -q "suspend gate7; {"; ".join(words)}"')
+    assert "has locked the tray of hda" in kvmha(node, "guest", "cdrom", gate, "--eject", code=1)
+    assert read_media() == [iso]
+    kvmha(node, "guest", "cdrom", gate, "--eject", "--force")
+    assert read_media() == [""]
+    kvmha(node, "guest", "edit", gate, write(node, "<controller type='scsi' model='virtio-scsi'/>", "pc"))
+    kvmha(node, "guest", "restart", gate)
+    assert "next start" not in kvmha(node, "guest", "cdrom", gate, iso)
+    assert read_media() == [iso]
+
+
+FILLED_IN = """\
+<graphics type='vnc' port='-1' autoport='yes'><listen type='address'/></graphics><video><model type='virtio'/></video>
+<serial type='pty'/><console type='pty'/><input type='tablet' bus='usb'/><watchdog model='i6300esb' action='reset'/>
+<channel type='unix'><target type='virtio' name='org.qemu.guest_agent.0'/></channel><sound model='ich9'/>
+<interface type='bridge'><source bridge='br0'/></interface><interface type='direct'><source dev='br0'/></interface>
+<controller type='scsi' model='virtio-scsi'/><rng model='virtio'><backend model='random'/></rng>
+<disk type='file' device='cdrom'><driver name='qemu' type='raw'/><target dev='sda' bus='sata'/></disk>
+<tpm model='tpm-crb'><backend type='emulator'/></tpm>"""
+
+
+def test_what_libvirt_fills_in_does_not_wait_for_the_next_start(node, gate):
+    def list_waiting():
+        return json.loads(kvmha(node, "guest", "show", gate, "--json"))["waiting"]
+
+    xml = GATEWAY.format(devices=FILLED_IN, machine="q35").replace(
+        "<os>", "<genid/><cpu mode='host-model'/><os firmware='efi'>"
+    )
+    (node.folder / "gate7.xml").write_text(xml)
+    kvmha(node, "guest", "add", f"{FOLDER}/gate7.xml", "options.force_stop=true")
+    (node.folder / "gate7.xml").write_text(xml.replace("<os ", "<clock offset='localtime'/><os "))
+    kvmha(node, "guest", "edit", gate, f"{FOLDER}/gate7.xml")
+    assert list_waiting() == ["clock: offset utc -> localtime, from its next start on"]
