@@ -224,6 +224,8 @@ def test_a_replica_is_pulled_after_a_switch_that_has_failed_and_people_hear_of_i
     for _ in range(2):
         expect(world, "b1", "site pull --due")
     assert (is_pulled(world), len(alerts(world, "site-switch-unfinished"))) == (True, 1)
+    expect(world, "b1", BACK)
+    check_protected(world)
 
 
 def test_no_pull_makes_a_replica_of_a_guest_that_has_moved_for_good():
