@@ -231,6 +231,8 @@ def _pass_on(handle, request, ask, *arguments):
 def _register_listener(_connection, handle, _event, callback, _opaque, _flags):
     qemu = handle.resolve().running()
     current.process.listener = SimpleNamespace(handle=handle, qemu=qemu, callback=callback, heard=len(qemu.events))
+    # A world that still names the ended process could not be stored with its callback.
+    current.process.on_end.append(lambda process: vars(process).pop("listener", None))
 
 
 programs.library(
