@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import re
 
 from kvmha.cli import main
 from tests.sim.verbs import find_cases
@@ -37,6 +38,8 @@ def list_verbs(parser, words=()):
 
 
 def begins(line, words):
+    # These verbs stand behind the guest.
+    line = re.sub(r"^guest nic \S+ (?=\S)", "guest nic ", line)
     return f"{line} ".startswith(f"{words} ")
 
 

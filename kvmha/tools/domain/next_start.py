@@ -96,6 +96,8 @@ def _without_running_state(domain: Element) -> Element:
     for part in _list_parts(domain, "devices/graphics[@autoport='yes']", "devices/graphics[@port='-1']"):
         for name in ("port", "tlsPort", "websocket", "autoport"):
             part.attrib.pop(name, None)
+    for source in domain.findall("devices/hostdev/source"):
+        source.attrib.pop("missing", None)
     for disk in domain.findall("devices/disk"):
         disk.attrib.pop("type", None)
         for target in disk.findall("target"):
