@@ -16,6 +16,7 @@ from kvmha.status.status_feed import StatusFeed, format_status
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
+    from typing import Any
 
     from kvmha.host import Host
     from kvmha.policy.cluster_snapshot import ClusterSnapshot
@@ -49,8 +50,14 @@ def _feed(args: argparse.Namespace, host: Host) -> int:
     """Print an object to a line until the reader has gone."""
     if args.cib:
         raise UserError("--watch: with --json it needs the running cluster (leave out --cib)")
-    files, losses = cluster_options.chosen_files(args), _count_losses(args)
-    StatusFeed(host, files, losses=losses, send=lambda values: print(json.dumps(values), flush=True)).run()
+    from kvmha.cli.remedy_commands import add_commands
+
+    def send(values: dict[str, Any]) -> None:
+        if "status" in values:
+            add_commands(values["status"])
+        print(json.dumps(values), flush=True)
+
+    StatusFeed(host, cluster_options.chosen_files(args), losses=_count_losses(args), send=send).run()
     return 0
 
 

@@ -54,6 +54,11 @@ def query(access: NodeAccess) -> list[Claim]:
     return sorted((*read_own(access.host), *others), key=lambda claim: claim.since)
 
 
+def query_mark(host: Host) -> str:
+    """Return a text that changes when a command takes or ends a claim, however short. Raises CommandError."""
+    return str(sorted((attrd_updater.query_all(host, ATTRIBUTE, timeout=TIMEOUT_S) or {}).items()))
+
+
 def publish(access: NodeAccess) -> None:
     """End the claims of this node's dead commands, and give the cluster those that it has lost. Raises CommandError."""
     host = access.host
@@ -96,7 +101,7 @@ class Claimant:
             # Where that fails, the claim ends with its task.
             with contextlib.suppress(CommandError, OSError):
                 if is_cluster is not None:
-                    _store(self._host, lambda claims: _without(claims, claim), is_cluster=is_cluster)
+                    _store(self._host, lambda claims: _without(claims, claim), is_cluster=is_cluster, ended=claim.task)
 
     def _confirm(self) -> None:
         """Wait until the cluster has the claim, and no rival that was taken at the same time."""
@@ -140,20 +145,20 @@ def _without(claims: list[Claim], claim: Claim) -> list[Claim]:
     return claims[:index] + claims[index + 1 :]
 
 
-def _store(host: Host, edit: Callable[[list[Claim]], list[Claim]], *, is_cluster: bool) -> None:
-    """Change this node's claims, and publish them."""
+def _store(host: Host, edit: Callable[[list[Claim]], list[Claim]], *, is_cluster: bool, ended: str = "") -> None:
+    """Change this node's claims, and publish them; the task whose claim has ``ended`` stays there as a mark."""
     held = host.lock(f"{FILE}.lock", timeout=TIMEOUT_S)
     if held is None:
         raise CommandError((FILE,), f"is locked by another command for {TIMEOUT_S:.0f} s (see kvmha tasks)")
     try:
         claims = edit(read_own(host))
-        text = json.dumps({"format": FORMAT, "claims": plain(claims)}, separators=(",", ":"))
+        text = json.dumps({"format": FORMAT, "claims": plain(claims), "ended": ended}, separators=(",", ":"))
         if claims:
             host.write(FILE, text)
         if is_cluster:
             # Without the signs that versions of Pacemaker escape in different ways.
             value = re.sub(r"[&<>']|\\\\", lambda sign: f"\\u{ord(sign[0][0]):04x}", text).replace('"', "'")
-            attrd_updater.write(host, ATTRIBUTE, value if claims else "", timeout=TIMEOUT_S)
+            attrd_updater.write(host, ATTRIBUTE, value if claims or ended else "", timeout=TIMEOUT_S)
         if not claims:
             # Last: while it is there, the timer publishes.
             host.remove(FILE)

@@ -21,6 +21,7 @@ from kvmha.nodes.parallel import run_parallel
 from kvmha.operations import claims, unfinished
 from kvmha.policy import (
     libvirt_point,
+    node_losses,
     protection,
     recovery_verdict,
     server_room_losses,
@@ -35,7 +36,7 @@ from kvmha.record import Record
 from kvmha.status import check_table, guest_waits, power_status
 from kvmha.tools import alert_conf, drbd
 from kvmha.tools.pacemaker import attrd_updater, crm_mon, crm_simulate
-from kvmha.tools.pacemaker.cib import guest_order, own_properties, pool_disks
+from kvmha.tools.pacemaker.cib import guest_order, node_status, own_properties, pool_disks
 from kvmha.tools.qemu import qemu_process
 from kvmha.whatif import simulation
 from kvmha.whatif.simulation import Simulation
@@ -49,6 +50,7 @@ if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.policy.cluster_snapshot import ClusterSnapshot
     from kvmha.policy.protection import ProtectionStatus
+    from kvmha.policy.protection.records import NodeLoss
     from kvmha.policy.run_state import LibvirtAnswers
     from kvmha.tools.pacemaker.cib import Cib
     from kvmha.tools.pacemaker.crm_mon import ClusterStatus
@@ -122,7 +124,19 @@ def gather_status(
         own = find_own_definitions(host, source.document.records, source.status)
         roles = _judge_drbd_roles(host, snapshot, source.status)
         status = status.with_more(*live.local_drbd, *roles, *own, *_local_alerts(host), *live.commands)
+        status = status.replace(losses=_list_losses(host, snapshot, source, source.status))
     return snapshot, status
+
+
+def _list_losses(host: Host, snapshot: ClusterSnapshot, source: Source, seen: ClusterStatus) -> tuple[NodeLoss, ...]:
+    """Return the lost nodes; a fencing that somebody has ordered, as for its proof, is no loss."""
+    fenced: dict[str, float] = {}
+    for event in seen.fencings:
+        if event.has_taken_power and (event.is_by_cluster or event.is_confirmed_by_hand):
+            fenced[event.target] = max(fenced.get(event.target, 0.0), crm_mon.parse_time(event.completed) or 0.0)
+    results = node_status.operation_results(source.document.root) if fenced else ()
+    started = {(each.resource, each.node): each.at for each in results if (each.operation, each.rc) == ("start", 0)}
+    return node_losses.list_losses(snapshot, fenced, started, now=host.wall_clock())
 
 
 class _LiveAnswers(Record):

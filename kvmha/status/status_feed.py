@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import math
+import zlib
 
 from kvmha.errors import UserError
 from kvmha.gather import cluster_source
 from kvmha.host import CommandError
 from kvmha.nodes import own_name
+from kvmha.operations import claims
 from kvmha.policy import backup_plan, node_room
 from kvmha.record import plain
 from kvmha.status.cluster_status import SchedulerAnswers, gather_status
@@ -38,14 +40,17 @@ GATHER_TIMEOUT_S = 300.0
 def format_status(snapshot: ClusterSnapshot, status: ProtectionStatus) -> dict[str, Any]:
     """Return the values of the status as JSON."""
     values = {"level": status.level, **plain(status), "nodes": plain(snapshot.nodes)}
-    for name in ("pools", "site"):
+    for name in ("pools", "site", "losses"):
         if not values[name]:
             del values[name]
     backups = backup_plan.judge_backups(snapshot, now=snapshot.at) if snapshot.at is not None else ()
     return {
         **values, "resources": plain(snapshot.resources), "unread": plain(snapshot.unread),
         "cluster": snapshot.cluster, "is_quorate": snapshot.is_quorate, "room": plain(node_room.list_room(snapshot)),
-        "backups": [{"guest": each.guest, "age_s": each.age_s, "is_well": each.is_well} for each in backups],
+        "backups": [
+            {"guest": each.guest, "age_s": each.age_s, "is_well": each.is_well, "at": each.last and each.last.at}
+            for each in backups
+        ],
     }  # fmt: skip
 
 
@@ -53,7 +58,9 @@ class StatusFeed:
     """Sends objects with ``node`` and ``at``, and one of ``is_quorate``, ``status`` and ``error``.
 
     Invariant: ``is_quorate`` comes every few seconds while Pacemaker answers, also while a status is being gathered;
-    and after an ``error`` a new ``status`` comes as soon as there is one.
+    and after an ``error`` a new ``status`` comes as soon as there is one. Beside ``is_quorate``, ``is_behind``
+    tells that the last status is older than the cluster's last change, and ``change`` is another number after each
+    change of the configuration, and after the begin and the end of each command on a guest.
     """
 
     def __init__(self, host: Host, files: ClusterFiles, *, losses: int, send: Callable[[dict[str, Any]], None]) -> None:
@@ -75,13 +82,15 @@ class StatusFeed:
                 self._report(error=str(error))
 
     def _check(self) -> str:
-        """Send whether this node has quorum, and return the CIB's version."""
+        """Send whether this node has quorum, and return the version of the CIB and of the claims."""
         try:
             version = self._host.run(*cib.VERSION_ARGV, timeout=cluster_source.QUERY_TIMEOUT_S).out
         except CommandError as error:
             raise cluster_source.no_cluster_error(self._host, error, "is Pacemaker running on this node?") from None
-        self._report(is_quorate=cib.has_quorum(version))
-        return version
+        mark = claims.query_mark(self._host)
+        change = zlib.crc32(f"{cib.parse_epoch(version)} {mark}".encode())
+        self._report(is_quorate=cib.has_quorum(version), is_behind=version + mark != self._version, change=change)
+        return version + mark
 
     def _gather(self) -> None:
         host, answers, began = self._host, self._answers, self._host.now()

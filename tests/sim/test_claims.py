@@ -82,6 +82,14 @@ def test_a_claim_changes_neither_the_configuration_nor_the_status_of_the_cluster
     assert cib.text == before
 
 
+def test_each_command_leaves_another_mark_on_all_nodes():
+    world, marks = stopped_guest(), set()
+    for _ in range(3):
+        marks.add(world.run("n2", "attrd_updater", "--query", "--all", "--name", claims.ATTRIBUTE).out)
+        world.kvmha("n1", "disk grow web1 vda 1M", rc=2)
+    assert len(marks) == 3
+
+
 def test_the_claim_of_a_killed_command_ends_at_once_where_its_node_can_be_asked():
     world = stopped_guest()
     with held(world, MOVE, COPY) as move:

@@ -62,6 +62,20 @@ class GuestProtection(Record):
         return f"{word}, unmanaged" if is_unmanaged else word
 
 
+class NodeLoss(Record):
+    """A node that is lost, or that the cluster has fenced a short while ago."""
+
+    node: str
+    level: str
+    said: str
+    fenced_at: float | None = None
+    """None while it is not fenced."""
+    guests: tuple[str, ...] = ()
+    """Those that may still run there; after its fencing, those that were started at that time."""
+    outcome: str = ""
+    """The same as a sentence."""
+
+
 class ProtectionStatus(Record):
     """The protection of the cluster: all points, and all guests."""
 
@@ -75,6 +89,7 @@ class ProtectionStatus(Record):
     """The guests that run on more than one node."""
     failed_rules: tuple[str, ...] = ()
     """The rules of the cluster's check that count for the status, and have found something."""
+    losses: tuple[NodeLoss, ...] = ()
 
     @property
     def level(self) -> str:

@@ -111,7 +111,7 @@ def test_any_name_comes_back_from_the_cluster():
     with operate(host, "verb", name):
         assert not set(host.value) & set('"<&>\n')
         assert [claim.guests for claim in claims.query(NodeAccess(host, "other"))] == [(name,)] * 2, "file and cluster"
-    assert host.value == ""
+    assert claims.query(NodeAccess(host, "other")) == []
 
 
 def test_a_refusal_says_that_nothing_was_changed_only_if_that_is_so(host):

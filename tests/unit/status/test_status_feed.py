@@ -61,6 +61,18 @@ def test_a_change_brings_a_status_and_the_loss_of_quorum_comes_before_it(host, c
     assert watch(host, capsys, 9)[0] == "qSqqSqnS"
 
 
+def test_a_status_that_is_outdated_is_said_to_be_and_a_command_counts_as_a_change(host, capsys, monkeypatch):
+    host.after(3, lambda: answer(host, VERSION.format(2, 1)))
+    host.after(7, lambda: monkeypatch.setattr(status_feed.claims, "query_mark", lambda _host: "a task has ended"))
+    host.after(9, lambda: answer(host, VERSION.format(2, 1).replace('"31"', '"32"')))
+    letters, lines = watch(host, capsys, 11)
+    beats = [line for line in lines if "change" in line]
+    assert letters == "qSqqSqqSqS"
+    assert [line["is_behind"] for line in beats] == [True, False, True, False, True, True]
+    changes = [line["change"] for line in beats]
+    assert list(map(changes.index, changes)) == [0, 0, 0, 0, 4, 5]
+
+
 def test_after_an_error_the_same_cluster_is_told_again(host, capsys):
     host.after(1, lambda: answer(host, (102, "", "Could not connect to the CIB")))
     host.after(5, lambda: answer(host, VERSION.format(1, 1)))

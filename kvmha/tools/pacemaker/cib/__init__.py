@@ -63,6 +63,11 @@ VERSION_ARGV = (PROGRAM, "--query", "--no-children")
 """Prints the root element alone, whose counters grow with each change of configuration or status."""
 
 
+def parse_epoch(version: str) -> str:
+    """Return what in the answer of VERSION_ARGV changes with the configuration alone."""
+    return version.partition(' epoch="')[2].partition('"')[0]
+
+
 def has_quorum(version: str) -> bool:
     """Tell whether the answer of VERSION_ARGV says that this node has quorum."""
     return is_true(version.partition(' have-quorum="')[2].partition('"')[0])
