@@ -1,24 +1,28 @@
 // The one way to a change. Invariant: what is started is the command that is shown, and its dry run has passed.
 
 import {access} from "./access.js";
-import {run} from "./commands.js";
+import {query, run} from "./commands.js";
 import {openDialog} from "./dialog.js";
 import {el, fill} from "./dom.js";
+import {renderFields} from "./fields.js";
 import {formatCommand} from "./format.js";
 import {openJob} from "./job-dialog.js";
 import {startJob} from "./jobs.js";
 import {busy, button, hint, menu, notice} from "./widgets.js";
 
+/** @typedef {{argv: string[], input: string | File, guest: string}} Order */
+
 const TYPING_MS = 700;
 
 /**
  * Return an action's button; without administrative access there is none.
- * @param {Action} action
+ * @param {Action | (() => Action)} action A function is called again at the click.
  */
 export function actionButton(action, kind = "secondary") {
     if (!access.isAdmin) return null;
-    const element = button(action.label, () => openAction(action), kind);
-    element.title = action.title;
+    const make = () => typeof action === "function" ? action() : action, {label, title} = make();
+    const element = button(label, () => openAction(make()), kind);
+    element.title = title;
     return element;
 }
 
@@ -31,98 +35,91 @@ export function actionMenu(label, listActions) {
     return access.isAdmin && menu(label, () => listActions().map(action => [action.label, () => openAction(action)]));
 }
 
-/** @param {Field} field */
-function renderField({name, label, value = "", hint: help, isRequired = false, isSwitch, choices}) {
-    if (isSwitch) return el("label", {class: "switch"}, el("input", {type: "checkbox", name}), label);
-    const input = choices
-        ? el("select", {name}, ...choices.map(([choice, text]) => el("option", {value: choice}, text)))
-        : el("input", {
-            name, value, required: isRequired, autocomplete: "off", autocapitalize: "off", spellcheck: "false",
-            // kvmha would take it for an option.
-            pattern: "\\s*[^\\-\\s].*",
-        });
-    return el("label", {class: "field"}, el("span", {}, label), input, help && el("small", {}, help));
-}
-
 /**
  * Return the function that shows the dry run of a command; one runs at a time, and none is cut short.
  * @param {HTMLElement} place
- * @param {(argv: string[]) => void} onPassed
+ * @param {(order: Order) => void} onPassed
  */
 function dryRunner(place, onPassed) {
-    /** @type {string[] | null} */
-    let wanted = null;
-    let timer = 0, isRunning = false;
+    let wanted = /** @type {Order | string} */ (""), timer = 0, isRunning = false;
     /** @returns {Promise<void>} */
     async function start() {
-        const argv = wanted;
-        if (isRunning || !argv || !place.isConnected) return;
+        const order = wanted;
+        if (isRunning || typeof order === "string" || !place.isConnected) return;
         isRunning = true;
-        const {code, out, error} = await run([...argv, "--dry-run"], {err: "out"});
+        const input = typeof order.input === "string" ? order.input : "";
+        const {code, out, error} = await run([...order.argv, "--dry-run"], {err: "out", input});
         isRunning = false;
-        if (argv !== wanted) return start();
+        if (order !== wanted) return start();
         const answer = el("pre", {tabindex: "0"}, (out + error).trim().replace(/^kvmha: /gm, ""));
         fill(place, code ? notice("bad", "Refused", answer) : notice("none", "Dry run", answer));
-        if (!code) onPassed(argv);
+        if (!code) onPassed(order);
     }
-    return (/** @type {string[] | null} */ argv, /** @type {number} */ delayMs) => {
-        wanted = argv;
+    /** The order is a text where there is nothing to try. */
+    return (/** @type {Order | string} */ order, /** @type {number} */ delayMs) => {
+        wanted = order;
         window.clearTimeout(timer);
-        fill(place, argv ? busy("Asking what would happen…") : hint("Fill in the fields. None may begin with a dash."));
+        fill(place, typeof order === "string" ? hint(order) : busy("Asking what would happen…"));
         timer = window.setTimeout(start, delayMs);
     };
 }
 
 /** @param {Action} action */
-export function openAction(action) {
-    /** @type {string[] | null} */
-    let passed = null;
-    let endangered = "";
-    const inputs = (action.fields ?? []).map(renderField);
-    const fields = el("form", {class: "fields", input: () => change(TYPING_MS), submit}, ...inputs);
+export async function openAction(action) {
+    const cancel = button("Cancel", () => dialog.close(), "link");
+    const {dialog, body} = openDialog(action.title, busy("Reading the choices…"), el("footer", {}, cancel));
+    const lists = action.lists ? await Promise.all(action.lists.map(words => query(...words))) : [];
+    const failed = lists.find(list => list.value === null), {fields = []} = action;
+    if (failed) return fill(body, notice("bad", "Not read", el("pre", {}, failed.error)), el("footer", {}, cancel));
+    const own = typeof fields === "function" ? fields(...lists.map(list => list.value)) : fields;
+    fill(body, action.note && el("p", {}, action.note), ...renderForm(action, own, cancel, () => dialog.close()));
+    /** @type {HTMLElement} */ (body.querySelector(":is(input, select):not([name=confirm])") ?? cancel).focus();
+}
+
+/** @param {Action} action @param {Field[]} fields @param {HTMLElement} cancel @param {() => void} close */
+function renderForm(action, fields, cancel, close) {
+    let passed = /** @type {Order | null} */ (null), endangered = "";
+    const {elements, read} = renderFields(fields);
+    const form = el("form", {class: "fields", input: () => change(TYPING_MS), submit}, ...elements);
     const command = el("code", {class: "command"}), answer = el("div", {class: "answer"}), question = el("span");
     const typed = el("input", {
         name: "confirm", autocomplete: "off", autocapitalize: "off", input: () => allow(passed),
     });
     const confirmation = el("label", {class: "field"}, question, typed);
-    const start = el("button", {type: "submit"}, action.label);
-    const footer = el("footer", {}, start, button("Cancel", () => dialog.close(), "link"));
-    const {dialog} = openDialog(
-        action.title, action.note && el("p", {}, action.note), fields, command, answer,
-        el("form", {submit}, confirmation, footer),
-    );
-    const tryOut = dryRunner(answer, allow);
+    const start = el("button", {type: "submit"}, action.submit ?? action.label), tryOut = dryRunner(answer, allow);
 
-    /** @param {string[] | null} argv */
-    function allow(argv) {
-        passed = argv;
+    /** @param {Order | null} order */
+    function allow(order) {
+        passed = order;
         start.disabled = !passed || (endangered !== "" && typed.value.trim() !== endangered);
     }
 
     /** @param {number} delayMs */
     function change(delayMs) {
-        const values = Object.fromEntries([...new FormData(fields)].map(([name, text]) => [name, String(text).trim()]));
-        const argv = ["kvmha", ...action.words(values)];
+        const {values, file} = read(), argv = ["kvmha", ...action.words(values, file)];
+        const order = {argv, input: action.input?.(values, file) ?? "", guest: action.makesGuest?.(values) ?? ""};
         endangered = action.losesDataOf?.(values) ?? "";
         command.textContent = formatCommand(argv);
         question.textContent = `Data can be lost. Type ${endangered} to confirm`;
         confirmation.hidden = !endangered;
         start.className = endangered ? "danger" : "primary";
         allow(null);
-        tryOut(fields.checkValidity() ? argv : null, delayMs);
+        if (!form.checkValidity()) tryOut("Fill in the fields. None may begin with a dash.", 0);
+        else tryOut(action.isUnchanged?.(values) ? "Change a field." : order, delayMs);
     }
 
     /** @param {Event} event */
     async function submit(event) {
         event.preventDefault();
-        const argv = passed;
-        if (start.disabled || !argv) return;
+        const order = passed;
+        if (start.disabled || !order) return;
         allow(null);
-        const {unit, error} = await startJob(argv);
+        const {unit, error} = await startJob(order.argv, order.input);
         if (error) return fill(answer, notice("bad", "Not started", el("pre", {}, error)));
-        dialog.close();
-        openJob(action.title, unit);
+        close();
+        openJob(action.title, unit, order.guest);
     }
 
     change(0);
+    return [form, command, answer, el("form", {submit}, confirmation, el("footer", {}, start, cancel))];
 }

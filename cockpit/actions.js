@@ -1,50 +1,42 @@
-// Every command that the page can start, with its fields. Whether it may run is for kvmha to say.
+// The commands that the page can start, with their fields; new-guest.js and device-actions.js have the others.
+// Whether one may run is for kvmha to say.
 
-/** @typedef {Record<string, string>} Values */
+import {formatBytes} from "./format.js";
 
 /**
  * Return name=value for those of these fields that are filled in.
  * @param {Values} values
  * @param {string[]} names
  */
-const pairs = (values, ...names) => names.filter(name => values[name]).map(name => `${name}=${values[name]}`);
+export function pairs(values, ...names) {
+    return names.filter(name => values[name]).map(name => `${name}=${values[name]}`);
+}
 
 /**
  * Return --name for those of these switches that are on.
  * @param {Values} values
  * @param {string[]} names
  */
-const switches = (values, ...names) => names.filter(name => values[name]).map(name => `--${name}`);
+export const switches = (values, ...names) => names.filter(name => values[name]).map(name => `--${name}`);
 
 /** @param {Status} status @returns {Field[]} */
-function poolField({pools = []}) {
-    return pools.length > 1 ? [{name: "pool", label: "Pool", choices: pools.map(({name}) => [name, name])}] : [];
+export function poolField({pools = []}) {
+    const choices = pools.map(({name, size, used_percent: used}) => [
+        name, size && used !== null ? `${name} (${formatBytes(size * (1 - used / 100))} free)` : name,
+    ]);
+    return pools.length ? [{name: "pool", label: "Pool", choices: [["", "Default"], ...choices]}] : [];
 }
 
-const NAME = {name: "name", label: "Name", isRequired: true};
-const STOPPED = {name: "stopped", label: "Do not start it", isSwitch: true};
+export const NAME = {name: "name", label: "Name", isRequired: true};
+export const STOPPED = {name: "stopped", label: "Do not start it", type: "checkbox"};
 
-/** @param {Status} status @returns {Action} */
-export const createGuest = status => ({
-    label: "Create",
-    title: "New guest",
-    fields: [
-        NAME,
-        {name: "image", label: "Disk image", isRequired: true, hint: "A file on this node, such as a cloud image"},
-        {name: "user-data", label: "cloud-init file", hint: "Optional: user-data on this node"},
-        {name: "memory", label: "Memory", value: "2G", isRequired: true},
-        {name: "vcpu", label: "Processors", value: "2", isRequired: true},
-        {name: "disk", label: "Disk size", value: "20G", isRequired: true},
-        ...poolField(status),
-        {name: "network", label: "Bridge", hint: "Such as br0, or none"},
-        {name: "firmware", label: "Firmware", choices: [["", "Default"], ["bios", "BIOS"], ["uefi", "UEFI"]]},
-        STOPPED,
-    ],
-    words: values => [
-        "guest", "create", values.name,
-        ...pairs(values, "image", "user-data", "memory", "vcpu", "disk", "pool", "network", "firmware"),
-        ...switches(values, "stopped"),
-    ],
+/** @param {RemedyCommand} command @param {string} sentence @returns {Action} */
+export const followRemedy = ({words, confirm}, sentence) => ({
+    label: "Run",
+    title: "Remedy",
+    note: sentence,
+    fields: confirm ? [{name: "confirmed", label: "--confirm", hint: confirm}] : [],
+    words: values => [...words, ...values.confirmed ? ["--confirm", values.confirmed] : []],
 });
 
 /** @param {string} guest @returns {Action} */
@@ -60,7 +52,7 @@ export const resume = guest => ({label: "Resume", title: `Resume ${guest}`, word
 const shutDown = (label, guest) => ({
     label,
     title: `${label} ${guest}`,
-    fields: [{name: "force", label: "Cut its power, without a shutdown", isSwitch: true}],
+    fields: [{name: "force", label: "Cut its power, without a shutdown", type: "checkbox"}],
     words: values => ["guest", label.toLowerCase(), guest, ...switches(values, "force")],
     losesDataOf: values => values.force ? guest : "",
 });
@@ -77,7 +69,7 @@ export const migrate = (guest, targets) => ({
     title: `Migrate ${guest}`,
     fields: [
         {name: "node", label: "To", choices: ["", ...targets].map(node => [node, node || "Where there is most room"])},
-        {name: "cold", label: "Shut it down, and start it there", isSwitch: true},
+        {name: "cold", label: "Shut it down, and start it there", type: "checkbox"},
     ],
     words: values => ["migrate", guest, ...values.node ? [values.node] : [], ...switches(values, "cold")],
 });
@@ -88,7 +80,7 @@ export const clone = (guest, status) => ({
     title: `Clone ${guest}`,
     fields: [
         NAME, ...poolField(status),
-        {name: "keep-identity", label: "Keep its host name, machine-id and ssh keys", isSwitch: true}, STOPPED,
+        {name: "keep-identity", label: "Keep its host name, machine-id and ssh keys", type: "checkbox"}, STOPPED,
     ],
     words: values => [
         "guest", "clone", guest, values.name, ...pairs(values, "pool"), ...switches(values, "keep-identity", "stopped"),
@@ -106,6 +98,7 @@ export const resize = guest => ({
     title: `Change the size of ${guest}`,
     note: "An empty field stays as it is.",
     fields: [{name: "memory", label: "Memory", hint: "Such as 4G"}, {name: "vcpu", label: "Processors"}],
+    isUnchanged: values => !values.memory && !values.vcpu,
     words: values => ["guest", "set", guest, ...pairs(values, "memory", "vcpu")],
 });
 
@@ -135,24 +128,35 @@ export const removeDisk = (guest, disk) => ({
 
 /** @param {string} guest @returns {Action} */
 export const snapshot = guest => ({
-    label: "Make snapshot", title: `Make a snapshot of ${guest}`, words: () => ["snapshot", "create", guest],
+    label: "Make snapshot",
+    title: `Make a snapshot of ${guest}`,
+    fields: [
+        {name: "name", label: "Name", hint: "Optional, such as before-upgrade"},
+        {name: "note", label: "Note", hint: "Optional"},
+    ],
+    words: values => [
+        "snapshot", "create", guest,
+        ...["name", "note"].flatMap(name => values[name] ? [`--${name}`, values[name]] : []),
+    ],
 });
 
-/** @param {string} guest @param {string} id @param {string} time @returns {Action} */
-export const restoreSnapshot = (guest, id, time) => ({
+const WITH_DEFINITION = {
+    name: "with-definition", label: "Also its definition, UEFI variables and TPM of that time", type: "checkbox",
+};
+
+/** @param {string} guest @param {Copy} copy @param {string} title @returns {Action} */
+export const restoreSnapshot = (guest, {id, has_definition: hasDefinition}, title) => ({
     label: "Restore",
-    title: `Restore ${guest} to the snapshot of ${time}`,
+    title: `Restore ${guest} to ${title}`,
     note: "The guest is stopped, and what it has written since then is lost.",
-    words: () => ["snapshot", "restore", guest, id, "--confirm", guest],
+    fields: hasDefinition ? [WITH_DEFINITION] : [],
+    words: values => ["snapshot", "restore", guest, id, ...switches(values, "with-definition"), "--confirm", guest],
     losesDataOf: () => guest,
 });
 
-/** @param {string} guest @param {string} id @param {string} time @returns {Action} */
-export const removeSnapshot = (guest, id, time) => ({
-    label: "Remove",
-    title: `Remove the snapshot of ${time}`,
-    words: () => ["snapshot", "remove", guest, id],
-    losesDataOf: () => guest,
+/** @param {string} guest @param {string} id @param {string} title @returns {Action} */
+export const removeSnapshot = (guest, id, title) => ({
+    label: "Remove", title: `Remove ${title}`, words: () => ["snapshot", "remove", guest, id], losesDataOf: () => guest,
 });
 
 /** @param {string} guest @returns {Action} */
@@ -171,7 +175,11 @@ export const restoreBackup = (guest, id, time) => ({
 export const restoreAsNew = (guest, id, time) => ({
     label: "Restore as new guest",
     title: `A second guest from the backup of ${time}`,
-    fields: [NAME, {name: "network", label: "Bridge", value: "none", hint: "It may have the first guest's addresses"}],
+    lists: [["guest", "bridges"]],
+    fields: (/** @type {BridgeList} */ {common}) => [NAME, {
+        name: "network", label: "Bridge", hint: "It may have the first guest's addresses",
+        choices: [["none", "No network"], ...common.map(name => [name, name])],
+    }],
     words: values => ["backup", "restore", guest, ...pairs(values, "network"), "--id", id, "--new", values.name],
 });
 
@@ -179,7 +187,7 @@ export const restoreAsNew = (guest, id, time) => ({
 export const drain = node => ({
     label: "Drain",
     title: `Move all guests away from ${node}`,
-    fields: [{name: "cold", label: "Shut down guests that cannot migrate live", isSwitch: true}],
+    fields: [{name: "cold", label: "Shut down guests that cannot migrate live", type: "checkbox"}],
     words: values => ["drain", node, ...switches(values, "cold")],
 });
 
@@ -190,6 +198,6 @@ export const undrain = node => ({label: "Undrain", title: `Use ${node} again`, w
 export const update = node => ({
     label: node ? "Update" : "Update all",
     title: node ? `Update the packages of ${node}` : "Update the packages of all nodes",
-    fields: node ? [] : [{name: "continue", label: "Go on with the update that has stopped", isSwitch: true}],
+    fields: node ? [] : [{name: "continue", label: "Go on with the update that has stopped", type: "checkbox"}],
     words: values => ["update", "run", ...node ? ["--node", node] : [], ...switches(values, "continue")],
 });

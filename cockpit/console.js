@@ -87,7 +87,7 @@ class GuestConsole {
         this.guest = guest;
         this.kinds = /** @type {Record<string, ConsoleKind>} */ ({});
         this.connection = /** @type {ReturnType<typeof keepConnected> | null} */ (null);
-        this.offered = this.chosen = this.node = "";
+        this.offered = this.chosen = this.node = this.absence = "";
         this.serial = /** @type {"unasked" | "wanted" | "taken"} */ ("unasked");
         /** Runs while the guest's view is not shown. */
         this.timer = 0;
@@ -112,7 +112,7 @@ class GuestConsole {
         this.connection?.stop();
         this.connection = null;
         // The last words of a guest that has stopped stay.
-        const shown = this.node || isSerial ? kind?.element : hint("It does not run.");
+        const shown = this.node || isSerial ? kind?.element : hint(`${this.absence}.`);
         if (shown !== this.place.firstChild) fill(this.place, shown);
         const [text, control] = isSerial ? this.describeSerial() : ["", null];
         this.state.textContent = text;
@@ -124,7 +124,7 @@ class GuestConsole {
 
     /** @returns {[string, HTMLElement]} */
     describeSerial() {
-        const idle = this.node ? "Not connected" : "It does not run";
+        const idle = this.node ? "Not connected" : this.absence;
         if (this.serial === "wanted") return [idle, button("Disconnect", () => this.restart("unasked"))];
         if (this.serial === "unasked") return [idle, button("Connect", () => this.restart("wanted"), "primary")];
         return ["Somebody else has it", button("Take over", () => this.restart("wanted", true), "danger")];
@@ -149,13 +149,13 @@ class GuestConsole {
         this.restart();
     }
 
-    /** @param {string} node Where the guest runs; empty if it does not. */
-    update(node) {
-        const before = this.node;
-        this.node = node;
+    /** @param {string} node Where the guest is known to run, if anywhere. @param {string} absence Why not. */
+    update(node, absence) {
+        const before = this.node, isOtherAbsence = absence !== this.absence;
+        [this.node, this.absence] = [node, absence];
         if (before && node) {
             if (before !== node) this.connection?.hurry();
-        } else if (before || node) {
+        } else if (before || node || isOtherAbsence) {
             // Who had the console has lost it with the guest's end.
             this.restart(this.serial === "taken" ? "unasked" : this.serial);
         }
@@ -168,7 +168,7 @@ class GuestConsole {
 
     close() {
         window.clearTimeout(this.timer);
-        this.update("");
+        this.update("", this.absence);
         if (consoles.get(this.guest) === this) consoles.delete(this.guest);
     }
 }

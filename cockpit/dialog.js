@@ -1,6 +1,6 @@
 // A modal dialog; the browser keeps the focus in it, and closes it on Escape.
 
-import {run} from "./commands.js";
+import {openCommand} from "./commands.js";
 import {el, fill} from "./dom.js";
 import {busy, button, notice} from "./widgets.js";
 
@@ -20,9 +20,12 @@ export function openDialog(title, ...content) {
  * @param {string} title
  * @param {string[]} words
  */
-export async function openReport(title, words) {
-    const text = el("div", {}, busy("Reading…"));
-    const {dialog} = openDialog(title, text, el("footer", {}, button("Close", () => dialog.close())));
-    const {out, error} = await run(["kvmha", ...words]);
-    fill(text, el("pre", {tabindex: "0"}, out + error));
+export function openReport(title, words) {
+    const lines = el("pre", {tabindex: "0", class: "output"}), state = el("div", {}, busy("Reading…"));
+    const {dialog} = openDialog(title, lines, state, el("footer", {}, button("Close", () => dialog.close())));
+    const channel = openCommand(["kvmha", ...words], {err: "out"});
+    channel.control({command: "done"});
+    channel.addEventListener("message", (_event, data) => lines.append(data));
+    channel.addEventListener("close", (_event, end) => fill(state, end.problem && notice("bad", end.problem)));
+    dialog.addEventListener("close", () => channel.close("terminated"));
 }

@@ -9,10 +9,15 @@ import {watch} from "./commands.js";
  * @property {string} error Why the cluster cannot be read there.
  * @property {boolean} isQuorate
  * @property {Status | null} status
+ * @property {number} at When the node gathered it, in seconds since the epoch.
+ * @property {number} behindS For how long the cluster is known to have changed since; 0 for a moment of that.
+ * @property {number} change Another number after a change of the configuration, or a command on a guest.
  */
 
 // Seconds without an answer. They are counted by a timer, so that a browser that was busy blames no node.
 const NODE_SILENCE = 3, KVMHA_SILENCE = 10;
+
+const BEHIND_S = 3;
 
 const NO_ANSWER = "Pacemaker does not answer.";
 
@@ -25,8 +30,8 @@ let node = "";
  */
 export function watchCluster(onChange) {
     /** @type {Feed} */
-    let feed = {node, isLost: false, error: "", isQuorate: true, status: null};
-    let nodeSilence = 0, kvmhaSilence = 0;
+    let feed = {node, isLost: false, error: "", isQuorate: true, status: null, at: 0, behindS: 0, change: 0};
+    let nodeSilence = 0, kvmhaSilence = 0, changedAt = 0;
 
     /** @param {Partial<Feed>} changes */
     function change(changes) {
@@ -35,12 +40,16 @@ export function watchCluster(onChange) {
         onChange({...feed, status: isCurrent ? feed.status : null});
     }
 
-    /** @param {{node: string, is_quorate?: boolean, status?: Status, error?: string}} line */
-    function read({status, error, is_quorate: isQuorate, node: name}) {
-        [node, kvmhaSilence] = [name, 0];
+    /** @param {FeedLine} line */
+    function read({status, error, is_quorate: isQuorate, is_behind: isBehind, change: mark = 0, node: name, at}) {
+        [node, kvmhaSilence, changedAt] = [name, 0, isBehind ? changedAt || at : 0];
+        const behindS = isBehind && at - changedAt > BEHIND_S ? at - changedAt : 0;
         if (error !== undefined) change({error, status: null});
-        else if (status) change({error: "", status, isQuorate: feed.isQuorate && status.is_quorate !== false});
-        else if (isQuorate !== feed.isQuorate) change({isQuorate});
+        else if (status) {
+            change({error: "", status, at, behindS, isQuorate: feed.isQuorate && status.is_quorate !== false});
+        } else if (isQuorate !== feed.isQuorate || mark !== feed.change || behindS !== feed.behindS) {
+            change({isQuorate, behindS, change: mark});
+        }
     }
 
     const start = () => watch(["status"], read, error => {

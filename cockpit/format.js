@@ -20,8 +20,15 @@ export function formatCount(number, noun) {
 }
 
 /** @param {number} seconds */
-export function formatAge(seconds) {
-    if (seconds < 60) return "just now";
+export function formatDuration(seconds) {
+    if (seconds < 120) return `${seconds.toFixed(seconds < 10 ? 1 : 0)} s`;
+    return seconds < 2 * 3600 ? `${Math.round(seconds / 60)} min` : `${(seconds / 3600).toFixed(1)} h`;
+}
+
+/** @param {number} seconds @param {number} nowS Less than this is no age. */
+export function formatAge(seconds, nowS = 5) {
+    if (seconds < nowS) return "just now";
+    if (seconds < 60) return `${Math.floor(seconds)} s ago`;
     if (seconds < 2 * 3600) return `${formatCount(Math.floor(seconds / 60), "minute")} ago`;
     if (seconds < 2 * 86400) return `${Math.floor(seconds / 3600)} hours ago`;
     return `${Math.floor(seconds / 86400)} days ago`;
@@ -32,6 +39,11 @@ export function formatTime(at) {
     const date = new Date(at * 1000);
     if (Number.isNaN(date.getTime())) return "–";
     return new Date(date.getTime() - date.getTimezoneOffset() * 60000).toISOString().slice(0, 19).replace("T", " ");
+}
+
+/** @param {string} path The file of an image has the first digits of its digest before its name. */
+export function nameFile(path) {
+    return path.replace(/^.*\/([0-9a-f]{16}-)?/, "");
 }
 
 /**

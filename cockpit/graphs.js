@@ -78,16 +78,21 @@ export function graphsCard(guest) {
 
     return {
         element: card("Load", [span], graphs),
-        /** @param {string} node Where the guest runs; empty if it does not. */
-        update(node) {
+        /** @param {string} node Where the guest is known to run, if anywhere. @param {string} absence Why not. */
+        update(node, absence) {
+            if (!node) {
+                fill(graphs, hint(`${absence}.`));
+                span.textContent = "";
+            }
             if (node === place) return;
             // The command follows a migration by itself.
             const goesOn = place && node;
             place = node;
             if (goesOn) return;
             stop();
-            fill(graphs, hint(node ? "Measuring…" : "It does not run."));
-            if (node) stop = watch(["guest", "load", guest], add, reason => fill(graphs, hint(reason)));
+            if (!node) return;
+            fill(graphs, hint("Measuring…"));
+            stop = watch(["guest", "load", guest], add, reason => fill(graphs, hint(reason)));
         },
     };
 }

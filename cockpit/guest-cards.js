@@ -1,21 +1,20 @@
 // A guest's disks, snapshots, backups and log: each card shows the answer of one command.
 
 import {access} from "./access.js";
-import {actionButton, actionMenu, openAction} from "./action-dialog.js";
+import {actionButton, actionMenu} from "./action-dialog.js";
 import * as actions from "./actions.js";
 import {query, run} from "./commands.js";
 import {el} from "./dom.js";
 import {openFiles} from "./files-dialog.js";
 import {formatBytes, formatTime} from "./format.js";
-import {answerPart, button, card, hint, simpleTable} from "./widgets.js";
+import {button, card, controls, hint, simpleTable} from "./widgets.js";
+
+/** @typedef {import("./answers.js").Answers} Answers */
 
 const MOST_LINES = 300;
 
-/** @param {import("./dom.js").Child[]} buttons */
-const controls = (...buttons) => el("div", {class: "controls"}, ...buttons);
-
-/** @param {string} guest @param {() => Status} readStatus */
-export function disksCard(guest, readStatus) {
+/** @param {Answers} answers @param {string} guest @param {() => Status} readStatus */
+export function disksCard(answers, guest, readStatus) {
     const renderDisk = (/** @type {Disk} */ {target, source, size, pool, name, state, command}) => [
         el("div", {}, target || name, el("small", {}, source)), formatBytes(size), pool || "–",
         el("div", {}, state, command && el("small", {}, command)),
@@ -24,53 +23,57 @@ export function disksCard(guest, readStatus) {
             actionMenu(`More for ${target}`, () => [actions.removeDisk(guest, target)]),
         ),
     ];
-    const {element, reload} = answerPart(
-        () => query("disk", "list", guest),
+    const answer = answers.add(() => query("disk", "list", guest));
+    const list = answer.part(
         disks => simpleTable(["Disk", "Size", "Pool", "State", ""], disks.map(renderDisk), "It has no disks."),
     );
-    const add = access.isAdmin && button("Add disk", () => openAction(actions.addDisk(guest, readStatus())));
-    return {element: card("Disks", [add], element), reload};
+    const add = actionButton(() => actions.addDisk(guest, readStatus()));
+    return {answer, element: card("Disks", [answer.age(), add], list)};
 }
 
 /**
  * Return snapshots or backups, the newest first.
+ * @param {string} noun
  * @param {Copy[]} copies
- * @param {(id: string, time: string) => HTMLElement} renderControls
- * @param {string} ifEmpty
+ * @param {(copy: Copy, time: string) => HTMLElement} renderControls
  */
-function renderCopies(copies, renderControls, ifEmpty) {
-    return simpleTable(["Made at", ""], [...copies].reverse().map(({id, at, is_frozen: isFrozen}) => [
-        el("div", {}, formatTime(at), el("small", {}, isFrozen ? "file systems frozen" : "as after a power cut")),
-        renderControls(id, formatTime(at)),
-    ]), ifEmpty);
+function renderCopies(noun, copies, renderControls) {
+    return simpleTable([noun, ""], [...copies].reverse().map(copy => {
+        const {name, note, at, is_frozen: isFrozen, missing = []} = copy, time = formatTime(at);
+        const remarks = [
+            name && time, isFrozen ? "file systems frozen" : "as after a power cut",
+            missing.length > 0 && `missing on ${missing.join(", ")}`,
+        ].filter(Boolean);
+        return [
+            el("div", {}, name || time, note && el("div", {}, note), el("small", {}, remarks.join(", "))),
+            renderControls(copy, time),
+        ];
+    }), `It has no ${noun.toLowerCase()}s.`);
 }
 
-/** @param {string} guest */
-export function snapshotsCard(guest) {
-    const {element, reload} = answerPart(() => query("snapshot", "list", guest), copies => renderCopies(
-        copies,
-        (id, time) => controls(
-            actionButton(actions.restoreSnapshot(guest, id, time)),
-            actionMenu(`More for the snapshot of ${time}`, () => [actions.removeSnapshot(guest, id, time)]),
-        ),
-        "It has no snapshots.",
-    ));
-    return {element: card("Snapshots", [actionButton(actions.snapshot(guest))], element), reload};
+/** @param {Answers} answers @param {string} guest */
+export function snapshotsCard(answers, guest) {
+    const answer = answers.add(() => query("snapshot", "list", guest));
+    const list = answer.part(copies => renderCopies("Snapshot", copies, (copy, time) => {
+        const title = `the snapshot ${copy.name || `of ${time}`}`;
+        return controls(
+            actionButton(actions.restoreSnapshot(guest, copy, title)),
+            actionMenu(`More for ${title}`, () => [actions.removeSnapshot(guest, copy.id, title)]),
+        );
+    }));
+    return {answer, element: card("Snapshots", [answer.age(), actionButton(actions.snapshot(guest))], list)};
 }
 
-/** @param {string} guest */
-export function backupsCard(guest) {
-    const {element, reload} = answerPart(() => query("backup", "list", guest), copies => renderCopies(
-        copies,
-        (id, time) => controls(
-            access.isAdmin && button("Files", () => openFiles(guest, id.slice(0, 8), time)),
-            actionMenu(`More for the backup of ${time}`, () => [
-                actions.restoreBackup(guest, id.slice(0, 8), time), actions.restoreAsNew(guest, id.slice(0, 8), time),
-            ]),
-        ),
-        "It has no backups.",
-    ));
-    return {element: card("Backups", [actionButton(actions.backUp(guest))], element), reload};
+/** @param {Answers} answers @param {string} guest */
+export function backupsCard(answers, guest) {
+    const answer = answers.add(() => query("backup", "list", guest), 600);
+    const list = answer.part(copies => renderCopies("Backup", copies, ({id}, time) => controls(
+        access.isAdmin && button("Files", () => openFiles(guest, id.slice(0, 8), time)),
+        actionMenu(`More for the backup of ${time}`, () => [
+            actions.restoreBackup(guest, id.slice(0, 8), time), actions.restoreAsNew(guest, id.slice(0, 8), time),
+        ]),
+    )));
+    return {answer, element: card("Backups", [answer.age(), actionButton(actions.backUp(guest))], list)};
 }
 
 /** @param {LogLine[]} lines */
@@ -82,18 +85,18 @@ function renderLog(lines) {
     return el("ol", {class: "log", tabindex: "0", "aria-label": "The newest first"}, ...items);
 }
 
-/** @param {string} guest */
-export function logCard(guest) {
+/** @param {Answers} answers @param {string} guest */
+export function logCard(answers, guest) {
     const spans = [["1h", "Last hour"], ["1d", "Last day"], ["7d", "Last week"]];
     const since = el(
-        "select", {"aria-label": "Since", change: () => replace()},
+        "select", {"aria-label": "Since", change: () => answer.replace()},
         ...spans.map(([value, text]) => el("option", {value}, text)),
     );
-    const {element, reload, replace} = answerPart(async () => {
+    const answer = answers.add(async () => {
         const {code, out, error} = await run(["kvmha", "log", "--guest", guest, "--since", since.value, "--json"]);
         // What follows the last newline is no whole line.
         const lines = out.split("\n").slice(-MOST_LINES - 1, -1).reverse().map(line => JSON.parse(line));
         return {value: code && !lines.length ? null : lines, error};
-    }, renderLog);
-    return {element: card("Log", [since, button("Read again", replace)], element), reload};
+    }, 600);
+    return {answer, element: card("Log", [answer.age(), since], answer.part(renderLog))};
 }

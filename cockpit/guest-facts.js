@@ -4,13 +4,16 @@ import {actionButton, actionMenu} from "./action-dialog.js";
 import * as actions from "./actions.js";
 import {el} from "./dom.js";
 import {formatAge} from "./format.js";
-import {badge} from "./widgets.js";
+import {badge, controls} from "./widgets.js";
 
 /** @type {Record<string, string>} */
 const LEVELS = {
     running: "well", stopped: "none", away: "none",
-    failed: "bad", lost: "bad", gone: "bad", blocked: "bad", crashed: "bad", frozen: "bad", "runs twice": "bad",
+    failed: "bad", "not known": "bad", gone: "bad", blocked: "bad", crashed: "bad", frozen: "bad", "runs twice": "bad",
 };
+
+/** @type {Record<string, string>} */
+const WORDS = {twice: "runs twice", lost: "not known"};
 
 const RESUMABLE = ["paused", "asleep"];
 
@@ -20,7 +23,7 @@ const BY_NAME = new Intl.Collator("en", {numeric: true});
 
 /** @param {Guest} guest */
 function formatState({state, run_state: runState}) {
-    const word = runState === "twice" ? "runs twice" : runState;
+    const word = WORDS[runState] ?? runState;
     return state.endsWith(", unmanaged") && word !== "blocked" ? `${word}, unmanaged` : word;
 }
 
@@ -30,16 +33,19 @@ function formatState({state, run_state: runState}) {
  */
 export function listGuests(status) {
     const backups = new Map(status.backups.map(backup => [backup.guest, backup]));
+    const sizes = new Map(status.resources.map(resource => [resource.name, resource]));
     return status.guests.map(guest => {
         const {name, nodes, usual_s: seconds, limit_s: limit, is_within: isWithin, said, remark} = guest;
         const backup = backups.get(name), state = formatState(guest);
         return {
-            name, nodes, state, said,
+            name, nodes, state, said, isLost: guest.run_state === "lost",
+            memory: sizes.get(name)?.memory_mib ?? null, cpus: sizes.get(name)?.cpus ?? null,
             // That of a wait counts its seconds.
             remark: state === "waiting" ? remark.replace(/ \(.*\)$/, "") : remark,
             recovery: seconds === null ? "" : `${seconds.toFixed(0)} s${limit === null ? "" : ` (limit ${limit} s)`}`,
             isLate: isWithin === false,
-            backup: !backup ? "not set up" : backup.age_s === null ? "none yet" : formatAge(backup.age_s),
+            backup: !backup ? "not set up" : backup.age_s === null ? "none yet" : formatAge(backup.age_s, 60),
+            backupAt: backup?.at,
             isBackupWell: backup?.is_well ?? true,
         };
     }).sort((one, other) => BY_NAME.compare(one.name, other.name));
@@ -51,7 +57,14 @@ export function renderState({state}) {
 }
 
 /** @param {GuestFacts} guest */
-export function renderRecovery({recovery, isLate, said}) {
+export function renderNodes({nodes, isLost}) {
+    return isLost ? `may still run on ${nodes.join(", ")}` : nodes.join(", ") || "–";
+}
+
+/** @param {GuestFacts} guest */
+export function renderRecovery({nodes, recovery, isLate, said}) {
+    // Of a guest that does not run it is the reason for that; of any other, why it has no time.
+    if (!recovery && said && nodes.length) return el("span", {class: "alarm bad"}, said);
     if (!recovery) return el("span", {class: "hint"}, said || "–");
     return el("span", {title: said}, isLate ? badge("bad", recovery) : recovery);
 }
@@ -66,7 +79,7 @@ export function renderControls({name, nodes, state}, readStatus) {
     const power = nodes.length ? [actions.stop(name), actions.start(name)] : [actions.start(name), actions.stop(name)];
     const [first, ...more] = RESUMABLE.includes(state) ? [actions.resume(name), power[0]]
         : [power[0], ...nodes.length ? [state.startsWith("running") ? actions.pause(name) : actions.resume(name)] : []];
-    return el("div", {class: "controls"}, actionButton(first), actionMenu(`More for ${name}`, () => [
+    return controls(actionButton(first), actionMenu(`More for ${name}`, () => [
         actions.restart(name), ...more,
         actions.migrate(name, readStatus().room.map(room => room.node).filter(node => !nodes.includes(node))),
         actions.clone(name, readStatus()), actions.snapshot(name), actions.backUp(name), power[1], actions.remove(name),

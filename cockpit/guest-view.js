@@ -3,36 +3,33 @@
 import {access, describeLimit} from "./access.js";
 import {actionButton} from "./action-dialog.js";
 import {resize} from "./actions.js";
+import {Answers} from "./answers.js";
 import {query} from "./commands.js";
 import {consoleCard} from "./console.js";
+import {drivesCard, fieldsCard, networkCard, renderMachine} from "./device-cards.js";
 import {el, fill, show} from "./dom.js";
 import {formatMib} from "./format.js";
 import {graphsCard} from "./graphs.js";
 import {backupsCard, disksCard, logCard, snapshotsCard} from "./guest-cards.js";
-import {listGuests, renderBackup, renderControls, renderRecovery, renderState} from "./guest-facts.js";
-import {jobEvents} from "./jobs.js";
-import {answerPart, card, hint, notice} from "./widgets.js";
+import {listGuests, renderBackup, renderControls, renderNodes, renderRecovery, renderState} from "./guest-facts.js";
+import {findOwnPoints, renderNotice} from "./points.js";
+import {tasksCard} from "./tasks.js";
+import {card, facts, hint, notice} from "./widgets.js";
 
-/** @param {import("./guest-facts.js").GuestFacts & {memory: number | null, cpus: number | null}} guest */
+/** @typedef {import("./guest-facts.js").GuestFacts} GuestFacts */
+
+/** @param {GuestFacts} guest */
 function renderFacts(guest) {
-    const facts = {
-        Node: guest.nodes.join(", ") || "–", Memory: formatMib(guest.memory), Processors: String(guest.cpus ?? "–"),
+    return facts({
+        Node: renderNodes(guest), Memory: formatMib(guest.memory), Processors: String(guest.cpus ?? "–"),
         "Recovery time": renderRecovery(guest), "Last backup": renderBackup(guest),
-    };
-    const pairs = Object.entries(facts).map(([name, value]) => el("div", {}, el("dt", {}, name), el("dd", {}, value)));
-    return el("dl", {}, ...pairs);
+    });
 }
 
-/**
- * Return what is wrong with a guest: the points that name it, or else its remark.
- * @param {Status} status
- * @param {import("./guest-facts.js").GuestFacts} guest
- */
-function listWarnings({points}, {name, remark}) {
-    const own = points.filter(({level, said}) => level !== "well" && said.split(/[\s,:;()]+/).includes(name));
-    const lines = own.map(({level, said, remedy}) => ({level, text: remedy ? `${said}. Remedy: ${remedy}` : said}));
-    const isSaid = !remark || lines.some(({text}) => text.includes(remark));
-    return isSaid ? lines : [{level: "reduced", text: remark}, ...lines];
+/** @param {{points: Point[], remark: string}} warnings The remark counts where no point has it. */
+function renderWarnings({points, remark}) {
+    const isSaid = !remark || points.some(({said}) => said.includes(remark));
+    return el("div", {class: "stack own"}, !isSaid && notice("reduced", remark), ...points.map(renderNotice));
 }
 
 /**
@@ -41,73 +38,74 @@ function listWarnings({points}, {name, remark}) {
  * @param {string} what
  */
 function withheld(title, what) {
-    return {element: card(title, [], hint(describeLimit(what))), offer() {}, update() {}, leave() {}, reload() {}};
+    return {element: card(title, [], hint(describeLimit(what))), answer: null, offer() {}, update() {}, leave() {}};
 }
 
 /**
  * Return what only root can read: it reaches libvirt, other nodes and the repository.
  * @param {string} name
  * @param {() => Status} readStatus
+ * @param {HTMLElement} overview The card that gets the facts of the machine.
  */
-function rootParts(name, readStatus) {
+function rootParts(name, readStatus, overview) {
     const screen = access.isAdmin ? consoleCard(name) : withheld("Console", "consoles"), graphs = graphsCard(name);
-    const details = answerPart(() => query("guest", "show", name), (/** @type {GuestDetails} */ guest) => {
+    const answers = new Answers(), waiting = el("div", {class: "stack"});
+    // A guest gets its addresses without a word to the cluster.
+    const details = answers.add(() => query("guest", "show", name), 60);
+    overview.append(details.part((/** @type {GuestDetails} */ guest) => {
+        const lines = guest.waiting.map(change => el("p", {}, change));
+        fill(waiting, lines.length > 0 && notice("none", "Waits for the next start", ...lines));
         screen.offer(guest.consoles);
-        return el("div", {class: "stack"}, ...guest.waiting.map(change => notice("none", change)));
-    });
-    const log = access.isAdmin ? logCard(name) : withheld("Log", "logs, which can hold secrets,");
-    const cards = [disksCard(name, readStatus), snapshotsCard(name), backupsCard(name), log];
-    let last = "", isStopped = false;
-    // One command after the other, the most wanted first.
-    async function reload() {
-        for (const part of [details, ...cards]) if (!isStopped) await part.reload();
-    }
-    jobEvents.addEventListener("end", reload);
-    reload();
+        return renderMachine(guest);
+    }));
+    const disks = disksCard(answers, name, readStatus), snapshots = snapshotsCard(answers, name);
+    const backups = backupsCard(answers, name), tasks = tasksCard(answers, "--guest", name, "--limit", "8");
+    const log = access.isAdmin ? logCard(answers, name) : withheld("Log", "logs, which can hold secrets,");
     return {
-        screen, graphs, details, cards,
-        /** @param {import("./guest-facts.js").GuestFacts} guest */
-        update({nodes, state}) {
-            const place = state === "lost" ? "" : nodes.join(" ");
-            screen.update(place);
-            graphs.update(place);
-            if (last && last !== `${state} ${place}`) details.reload();
-            last = `${state} ${place}`;
+        elements: [
+            waiting, el("div", {class: "beside"}, screen.element, overview), graphs.element,
+            networkCard(name, details), disks.element,
+            el("div", {class: "halves"}, drivesCard(name, details), fieldsCard(details, readStatus)),
+            el("div", {class: "halves"}, snapshots.element, backups.element), tasks.element, log.element,
+        ],
+        /** @param {GuestFacts} guest @param {number} change */
+        update({nodes, state, isLost, backupAt}, change) {
+            const place = isLost ? "" : nodes.join(" ");
+            const absence = isLost ? `It may still run on ${nodes.join(", ")}, which is lost` : "It does not run";
+            screen.update(place, absence);
+            graphs.update(place, absence);
+            for (const answer of [details, tasks.answer]) answer.follow([change, state, place]);
+            for (const {answer} of [disks, snapshots]) answer.follow([change, isLost]);
+            backups.answer.follow(backupAt);
+            log.answer?.follow([state, place]);
         },
         stop() {
-            isStopped = true;
-            jobEvents.removeEventListener("end", reload);
+            answers.stop();
             screen.leave();
-            graphs.update("");
+            graphs.update("", "");
         },
     };
 }
 
 /** @param {Status} status @param {string} name @returns {View} */
 export function guestView(status, name) {
-    const head = el("div"), warnings = el("div"), facts = el("div"), element = el("div", {class: "cards"});
-    const parts = access.mayRead ? rootParts(name, () => status) : null;
-    const overview = card("Overview", [actionButton(resize(name))], warnings, facts, parts?.details.element);
-    const [disks, snapshots, backups, log] = parts?.cards.map(part => part.element) ?? [];
-    fill(element, head, ...parts ? [
-        el("div", {class: "beside"}, parts.screen.element, overview), parts.graphs.element, disks,
-        el("div", {class: "halves"}, snapshots, backups), log,
-    ] : [overview]);
+    const head = el("div"), warnings = el("div", {class: "warnings"}), own = el("div");
+    const overview = card("Overview", [actionButton(resize(name))], own);
+    const parts = access.mayRead ? rootParts(name, () => status, overview) : null;
     return {
-        element,
-        update(now) {
+        element: el("div", {class: "cards"}, head, warnings, ...parts?.elements ?? [overview]),
+        update(now, {change}) {
             status = now;
             const guest = listGuests(status).find(each => each.name === name);
-            const size = status.resources.find(resource => resource.name === name);
             if (!guest) return;
+            const points = findOwnPoints(status.points, name);
             show(head, [guest.state, guest.nodes], () => el(
                 "div", {class: "title"}, el("h2", {}, name), renderState(guest), renderControls(guest, () => status),
             ));
-            show(warnings, listWarnings(status, guest), lines => el(
-                "div", {class: "stack"}, ...lines.map(({level, text}) => notice(level, text)),
-            ));
-            show(facts, {...guest, memory: size?.memory_mib ?? null, cpus: size?.cpus ?? null}, renderFacts);
-            parts?.update(guest);
+            warnings.hidden = !points.length && !guest.remark;
+            show(warnings, {points, remark: guest.remark}, renderWarnings);
+            show(own, guest, renderFacts);
+            parts?.update(guest, change);
         },
         stop: () => parts?.stop(),
     };

@@ -36,16 +36,20 @@ function interruptQuestion(unit) {
     return question;
 }
 
-/** @param {string} title @param {string} unit */
-export function openJob(title, unit) {
+/** @param {string} title @param {string} unit @param {string} guest One that the job makes. */
+export function openJob(title, unit, guest = "") {
     const findJob = () => jobs.find(job => job.unit === unit);
     const lines = el("pre", {tabindex: "0", role: "log", class: "output"}), state = el("div");
     const question = interruptQuestion(unit);
     const interrupt = button("Interrupt", () => { question.hidden = false; }, "link");
     const close = button("Close", () => dialog.close(), "primary");
+    const visit = button(`Open ${guest}`, () => {
+        dialog.close();
+        cockpit.location.go(["guests", guest]);
+    });
     const {dialog} = openDialog(
         title, el("code", {class: "command"}, findJob()?.command), lines, state, question,
-        el("footer", {}, close, interrupt),
+        el("footer", {}, close, visit, interrupt),
     );
     const stop = followJob(unit, line => {
         lines.append(`${line}\n`);
@@ -55,6 +59,7 @@ export function openJob(title, unit) {
         const code = findJob()?.code, upload = uploads.get(unit);
         if (code !== null) question.hidden = true;
         interrupt.hidden = code !== null;
+        visit.hidden = !guest || code !== 0;
         show(state, {code, upload}, () => {
             if (code === null && upload) return renderUpload(upload);
             if (code === null) return busy("Running. It goes on if you close this dialog or the tab.");

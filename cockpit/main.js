@@ -1,14 +1,18 @@
 // The frame of the page: which view is shown, or why none is. Only a console keeps a hidden page going.
 
 import {access, describeLimit, describeNoAccess, watchAccess} from "./access.js";
-import {clusterView, renderPoints} from "./cluster-view.js";
+import {clusterView} from "./cluster-view.js";
 import {KEPT_MS, closeConsoles, isConsoleShown} from "./console.js";
 import {el, fill, show} from "./dom.js";
 import {watchCluster} from "./feed.js";
+import {formatDuration} from "./format.js";
 import {guestView} from "./guest-view.js";
 import {guestsView} from "./guests-view.js";
+import {imagesView} from "./images-view.js";
 import {jobList} from "./job-dialog.js";
 import {readJobs} from "./jobs.js";
+import {lossList, needsLook, renderPoints} from "./points.js";
+import {tasksView} from "./tasks.js";
 import {followTheme} from "./theme.js";
 import {badge, busy, card, notice} from "./widgets.js";
 
@@ -17,7 +21,10 @@ import {badge, busy, card, notice} from "./widgets.js";
 /** @type {Record<string, string>} */
 const VERDICTS = {well: "Protected", reduced: "Protection is reduced", bad: "Not protected"};
 
+const TABS = {"": "Cluster", guests: "Guests", images: "Images", tasks: "Tasks"};
+
 const title = el("div"), tabs = el("div"), limited = el("div"), jobs = jobList(), content = el("div");
+const losses = lossList();
 
 let feed = /** @type {Feed | null} */ (null), stopFeed = () => {};
 let view = /** @type {View | null} */ (null), viewName = "", hiddenTimer = 0;
@@ -38,30 +45,47 @@ function renderProblem({node, isLost, error, isQuorate, status}) {
     return el(
         "div", {class: "cards"},
         notice("bad", `${name} has no quorum`, el("p", {}, "It cannot know what runs on the other nodes."), elsewhere),
-        status && card("Remedies", [], renderPoints(status.points.filter(point => point.level !== "well"))),
+        status && card("Remedies", [], renderPoints(status.points.filter(needsLook))),
     );
 }
 
 /** @param {Status} status @param {string[]} path @returns {[string, () => View]} */
 function chooseView(status, [tab, guest]) {
+    if (tab === "images" && access.mayRead) return ["images", () => imagesView(status)];
+    if (tab === "tasks" && access.mayRead) return ["tasks", tasksView];
     if (tab !== "guests") return ["cluster", clusterView];
     if (!guest) return ["guests", () => guestsView(status)];
     if (status.guests.some(each => each.name === guest)) return [`guest ${guest}`, () => guestView(status, guest)];
     return [`no ${guest}`, () => ({element: notice("none", `No such guest: ${guest}`), update() {}, stop() {}})];
 }
 
+/** @param {Status | null} status */
+function renderTitle(status) {
+    const names = new Set(status?.points.filter(point => point.level !== "well").map(point => point.name));
+    const why = el("a", {href: "#/", click: () => window.setTimeout(() => {
+        content.querySelector("[aria-label=Protection]")?.scrollIntoView();
+    }, 100)}, [...names].join(", "));
+    return el(
+        "div", {class: "title"}, el("h1", {}, status?.cluster || "Cluster"),
+        status && badge(status.level, VERDICTS[status.level]), names.size > 0 && why,
+        status && (feed?.behindS
+            ? busy(`Outdated: the cluster changed ${formatDuration(feed.behindS)} ago`)
+            : el("span", {class: "hint"}, `as ${feed?.node} sees it`)),
+    );
+}
+
 function render() {
     const status = feed?.isQuorate ? feed.status : null, path = cockpit.location.path;
     document.body.classList.toggle("is-lost", Boolean(feed?.isLost));
-    show(title, [status?.cluster, status?.level, feed?.node], () => el(
-        "div", {class: "title"}, el("h1", {}, status?.cluster || "Cluster"),
-        status && badge(status.level, VERDICTS[status.level]),
-        status && el("span", {class: "hint"}, `as ${feed?.node} sees it`),
+    document.body.classList.toggle("is-behind", Boolean(status && feed?.behindS));
+    const levels = status?.points.map(({name, level}) => [name, level]);
+    show(title, [status?.cluster, levels, feed?.node, feed?.behindS], () => renderTitle(status));
+    show(tabs, [path[0], access.mayRead], () => el(
+        "nav", {}, ...Object.entries(TABS).slice(0, access.mayRead ? undefined : 2).map(([tab, label]) => el(
+            "a", {href: `#/${tab}`, "aria-current": tab === (path[0] ?? "") && "page"}, label,
+        )),
     ));
-    show(tabs, path[0] === "guests", isGuests => el(
-        "nav", {}, el("a", {href: "#/", "aria-current": !isGuests && "page"}, "Cluster"),
-        el("a", {href: "#/guests", "aria-current": isGuests && "page"}, "Guests"),
-    ));
+    losses.update(status, feed?.at ?? 0);
     jobs.hidden = !access.isAdmin || Boolean(feed?.isLost);
     limited.hidden = access.isAdmin || !status;
     const [name, makeView] = status ? chooseView(status, path) : ["", null];
@@ -71,7 +95,7 @@ function render() {
         fill(content, view?.element);
         window.scrollTo(0, 0);
     }
-    if (status) view?.update(status);
+    if (status && feed) view?.update(status, feed);
     else if (feed) show(content, feed, renderProblem);
 }
 
@@ -102,7 +126,7 @@ function startAfresh() {
 }
 
 followTheme();
-document.body.append(el("header", {}, title, tabs), el("main", {}, limited, jobs, content));
+document.body.append(el("header", {}, title, tabs), el("main", {}, losses.element, limited, jobs, content));
 cockpit.addEventListener("locationchanged", render);
 cockpit.addEventListener("visibilitychange", changeVisibility);
 watchAccess(startAfresh);

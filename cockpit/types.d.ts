@@ -24,7 +24,11 @@ declare const cockpit: {
     addEventListener(name: "locationchanged" | "visibilitychange", handler: () => void): void;
 };
 
-interface Point { name: string, level: string, said: string, remedy: string }
+interface RemedyCommand { text: string, words: string[], is_change: boolean, confirm: string }
+
+interface Point { name: string, level: string, said: string, remedy: string, commands?: RemedyCommand[] }
+
+interface NodeLoss { node: string, level: string, said: string, fenced_at: number | null, outcome: string }
 
 interface Guest {
     name: string, nodes: string[], state: string, usual_s: number | null, limit_s: number | null,
@@ -41,8 +45,13 @@ interface Pool {
 
 interface Status {
     cluster: string, level: string, is_quorate: boolean | null, points: Point[], guests: Guest[], room: NodeRoom[],
-    pools?: Pool[], unread: string[], backups: {guest: string, age_s: number | null, is_well: boolean}[],
+    pools?: Pool[], unread: string[], losses?: NodeLoss[],
+    backups: {guest: string, age_s: number | null, at: number | null, is_well: boolean}[],
     resources: {name: string, memory_mib: number | null, cpus: number | null}[],
+}
+
+interface FeedLine {
+    node: string, at: number, is_quorate?: boolean, is_behind?: boolean, change?: number, status?: Status, error?: string,
 }
 
 interface TimeRange { usual_s: number }
@@ -60,13 +69,46 @@ interface Prediction {
 
 interface Incident { id: string, at: number, title: string, drill: string }
 
-interface GuestDetails { waiting: string[], consoles: string[] }
+interface NetworkInterface {
+    mac: string, kind: string, bridge: string, vlan: number, trunk: number[], model: string, is_defined: boolean,
+    is_plugged: boolean | null, addresses: string[],
+}
+
+interface Drive { target: string, source: string, running_source: string | null, is_open: boolean }
+
+interface GuestDetails {
+    name: string, waiting: string[], consoles: string[], interfaces: NetworkInterface[], drives: Drive[],
+    firmware: {kind: string, secure_boot: boolean, tpm: boolean} | null, boot_order: string[], boot_once: string,
+    fields: {
+        priority?: number | null, prefers?: string | null, backup_every?: string | null, after?: string[],
+        nodes?: string[], apart_from?: string[], never_with?: string[],
+    },
+}
+
+interface BridgeList { bridges: {name: string, missing_on: string[]}[], common: string[] }
+
+interface ListedImage {
+    name: string, kind: string, size: number, added_at: number, added_by: string, nodes: string[], lacking: string[],
+    guests: string[],
+}
+
+interface ImageList { images: ListedImage[], unanswered: Record<string, string> }
+
+interface Task {
+    verb: string, guests: string[], details: string, user: string, node: string, started_at: number,
+    ended_at: number | null, result: string, remedy: string,
+}
+
+interface TaskList { tasks: Task[], unfinished: {guest: string, verb: string, said: string, remedy: string}[] }
 
 interface Disk {
     target: string, source: string, size: number | null, pool: string, name: string, state: string, command: string,
 }
 
-interface Copy { id: string, at: number, is_frozen: boolean }
+/** A backup, or a snapshot, which has the rest. */
+interface Copy {
+    id: string, at: number, is_frozen: boolean, name?: string, note?: string, has_definition?: boolean, missing?: string[],
+}
 
 interface FileEntry { name: string, mode: string, size: number, changed_at: number }
 
@@ -79,23 +121,39 @@ interface LogLine { at: number, node: string, by: string, text: string }
 type Load = {at: number} & Record<string, number | null>;
 
 /** A part of the page: it shows each new status, and starts nothing any more once it is stopped. */
-interface View { element: HTMLElement, update(status: Status): void, stop(): void }
+interface View { element: HTMLElement, update(status: Status, feed: {at: number, change: number}): void, stop(): void }
 
 /** What a console tells of its connection; `taken` is an end because somebody else has it. */
 interface ConsoleEvents { takesOver: boolean, opened(): void, closed(reason: string): void, taken(): void }
 
 interface ConsoleKind { element: HTMLElement, connect(events: ConsoleEvents): () => void }
 
+type Values = Record<string, string>;
+
 interface Field {
-    name: string, label: string, value?: string, hint?: string, isRequired?: boolean, isSwitch?: boolean,
-    choices?: [value: string, label: string][],
+    name: string, label: string, value?: string, hint?: string, isRequired?: boolean,
+    /** That of an input: text, password, checkbox or file. */
+    type?: string,
+    /** Pairs of a value and its label. */
+    choices?: string[][],
+    group?: string, isFolded?: boolean,
+    /** It gets the values of the fields before it. */
+    isShown?(values: Values): boolean,
 }
 
-/** A command that changes something. `losesDataOf` returns the name that has to be typed for it, if any. */
+/** A command that changes something. */
 interface Action {
-    label: string, title: string, note?: string, fields?: Field[],
-    words(values: Record<string, string>): string[],
-    losesDataOf?(values: Record<string, string>): string,
+    label: string, title: string, submit?: string, note?: string,
+    /** Commands whose answers `fields` gets. */
+    lists?: string[][],
+    fields?: Field[] | ((...answers: any[]) => Field[]),
+    words(values: Values, file?: File): string[],
+    /** Its standard input: a secret, or a file. */
+    input?(values: Values, file?: File): string | File | undefined,
+    isUnchanged?(values: Values): boolean,
+    /** The name that has to be typed for it, if any. */
+    losesDataOf?(values: Values): string,
+    makesGuest?(values: Values): string,
 }
 
 /** `code` is null while it runs. */

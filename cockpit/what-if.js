@@ -2,7 +2,10 @@
 
 import {query} from "./commands.js";
 import {el, show} from "./dom.js";
-import {answerPart, card, hint, notice} from "./widgets.js";
+import {formatCount} from "./format.js";
+import {card, hint, notice} from "./widgets.js";
+
+const NO_NODE = "No node is online.";
 
 const MOST_GUESTS = 12, MOST_MOMENTS = 12, MOST_CAUTIONS = 5;
 
@@ -57,39 +60,50 @@ function renderTimeline(moments) {
 function renderPrediction({alarming, phases: [{fates, moments, cautions}]}, lost, nodes) {
     const sorted = Object.keys(LEVELS).flatMap(severity => cautions.filter(caution => caution.severity === severity));
     const notices = sorted.map(({severity, subject, said}) => notice(LEVELS[severity], subject, el("span", {}, said)));
+    const errors = sorted.filter(({severity}) => severity === "error").length;
     return el(
         "div", {class: "stack"},
         alarming ? notice("bad", "Not everything would be recovered") : notice("well", "Everything would be recovered"),
         el("div", {class: "boxes"}, ...nodes.map(node => renderNode(node, lost, fates))),
-        renderTimeline(moments), ...firstOf(notices, MOST_CAUTIONS),
+        renderTimeline(moments), ...firstOf(notices.slice(0, errors), MOST_CAUTIONS),
+        notices.length > errors && el(
+            "details", {}, el("summary", {}, formatCount(notices.length - errors, "remark")),
+            el("div", {class: "stack"}, ...firstOf(notices.slice(errors), 4 * MOST_CAUTIONS)),
+        ),
     );
 }
 
-/** The scheduler is asked only once a node is chosen, and again when guests or nodes have changed. */
-export function whatIfCard() {
-    let lost = "", known = "", nodes = /** @type {string[]} */ ([]);
-    const choices = el("div"), place = el("div", {}, hint("Choose a node. Nothing is changed."));
-    const answer = answerPart(() => query("whatif", "kill", lost), value => renderPrediction(value, lost, nodes));
-    const renderChoices = () => show(choices, {nodes, lost}, () => el(
+/**
+ * At first the node with the most guests is lost. The scheduler is asked again when guests or nodes have changed.
+ * @param {import("./answers.js").Answers} answers
+ */
+export function whatIfCard(answers) {
+    let lost = "", online = /** @type {string[]} */ ([]);
+    const choices = el("div");
+    const answer = answers.add(async () => lost ? query("whatif", "kill", lost) : {value: null, error: NO_NODE}, 3600);
+    const renderChoices = () => show(choices, {online, lost}, () => el(
         "div", {class: "toggles", role: "group", "aria-label": "The node that is lost"},
-        ...nodes.map(node => el("button", {type: "button", "aria-pressed": String(node === lost), click: () => {
-            lost = node;
-            renderChoices();
-            place.replaceChildren(answer.element);
-            answer.replace();
-        }}, node)),
+        ...online.map(node => el("button", {
+            type: "button", "aria-pressed": String(node === lost), click: () => choose(node),
+        }, node)),
     ));
+    /** @param {string} node */
+    function choose(node) {
+        lost = node;
+        renderChoices();
+        answer.replace();
+    }
+    const drawing = answer.part(prediction => renderPrediction(prediction, lost, online));
     return {
-        element: card("What if a node is lost?", [choices], place),
+        element: card("What if a node is lost?", [answer.age(), choices], drawing),
         /** @param {Status} status */
-        update(status) {
-            const now = JSON.stringify([
-                status.room, status.guests.map(guest => guest.nodes), status.points.map(point => point.level),
-            ]);
-            nodes = status.room.map(room => room.node);
+        update({room, guests, points}) {
+            const there = room.filter(({states}) => !states.includes("offline") && !states.includes("unclean"));
+            online = there.map(({node}) => node);
+            const busiest = [...there].sort((one, other) => other.guests - one.guests)[0]?.node ?? "";
             renderChoices();
-            if (lost && now !== known) answer.replace();
-            known = now;
+            if (!online.includes(lost) && lost !== busiest) choose(busiest);
+            answer.follow([room, guests.map(guest => guest.nodes), points.map(point => point.level)]);
         },
     };
 }

@@ -9,9 +9,14 @@ export function button(label, click, kind = "secondary") {
     return el("button", {type: "button", class: kind, click}, label);
 }
 
-/** @param {string} title @param {Child[]} controls @param {Child[]} content */
-export function card(title, controls, ...content) {
-    const head = el("header", {}, el("h2", {}, title), el("div", {class: "controls"}, ...controls));
+/** @param {Child[]} buttons */
+export function controls(...buttons) {
+    return el("div", {class: "controls"}, ...buttons);
+}
+
+/** @param {string} title @param {Child[]} buttons @param {Child[]} content */
+export function card(title, buttons, ...content) {
+    const head = el("header", {}, el("h2", {}, title), controls(...buttons));
     return el("section", {class: "card", "aria-label": title}, head, ...content);
 }
 
@@ -65,36 +70,10 @@ export function simpleTable(columns, rows, ifEmpty) {
     return rows.length ? table(columns, el("tbody", {}, ...rows.map(cells => row(columns, cells)))) : hint(ifEmpty);
 }
 
-/**
- * Return a part that shows the answer of a command, and the function that runs it again. One runs at a time, and only
- * the last answer is shown.
- * @param {() => Promise<{value: any, error: string}>} read
- * @param {(value: any) => Child} render
- */
-export function answerPart(read, render) {
-    const element = el("div", {}, busy("Reading…"));
-    let wanted = 0, isReading = false, shown = "";
-    async function reload() {
-        wanted++;
-        if (isReading) return;
-        isReading = true;
-        let answer, own;
-        do {
-            own = wanted;
-            answer = await read();
-        } while (own !== wanted);
-        isReading = false;
-        if (JSON.stringify(answer) === shown) return;
-        shown = JSON.stringify(answer);
-        fill(element, answer.value !== null && render(answer.value), answer.error && hint(answer.error));
-    }
-    /** Do the same, and meanwhile show nothing of the last answer. */
-    function replace() {
-        shown = "";
-        fill(element, busy("Reading…"));
-        return reload();
-    }
-    return {element, reload, replace};
+/** @param {Record<string, Child>} values By their names; one that is empty is left out. */
+export function facts(values) {
+    const pairs = Object.entries(values).filter(([, value]) => value);
+    return el("dl", {}, ...pairs.map(([name, value]) => el("div", {}, el("dt", {}, name), el("dd", {}, value))));
 }
 
 /**

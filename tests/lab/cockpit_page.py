@@ -34,6 +34,11 @@ const height = dialog ? dialog.scrollHeight + 60 : document.body.scrollHeight;
 return window.frameElement.getBoundingClientRect().top + height;
 """
 
+CHOOSE = """\
+arguments[0].value = arguments[1];
+arguments[0].dispatchEvent(new Event("input", {bubbles: true}));
+"""
+
 IS_DARK = "return document.documentElement.classList.contains('dark')"
 
 OVERFLOW = "return document.documentElement.scrollWidth - document.documentElement.clientWidth"
@@ -110,7 +115,11 @@ class Page:
             if value is True:
                 field.click()
                 continue
-            if field.tag_name == "input":
+            if field.tag_name == "select":
+                self.script(CHOOSE, field, value)
+                assert field.get_attribute("value") == value, f"{name} does not offer {value}: {field.text}"
+                continue
+            if field.get_attribute("type") != "file":
                 field.clear()
             field.send_keys(value)
 
@@ -135,6 +144,9 @@ class Page:
     def act(self, command, last_words="", **values):
         self.start(command, **values)
         self.finish(last_words)
+
+    def wait_until_read(self):
+        self.wait("all is read", lambda: not self.has(".busy, .outdated"))
 
     def read_errors(self):
         """Return what the page's own scripts have thrown, or were refused, since the last call."""

@@ -29,6 +29,8 @@ ECHO = "31c0cd16b40e31dbcd10ebf4"
 
 SCREEN = "<graphics type='vnc'><listen type='none'/></graphics><video><model type='vga' vram='1024'/></video>"
 
+SMALL = {"memory": "64", "vcpu": "1", "disk": "64M"}
+
 LIT_PIXELS = """\
 const canvas = document.querySelector(".screen canvas");
 if (!canvas?.width) return 0;
@@ -164,8 +166,12 @@ def test_2_the_protection_is_read_and_the_loss_of_a_node_is_drawn(cluster, visit
     page.find(f"{card('Nodes')} tr", "of 4 GiB free")
     assert " % of " in page.find(f"{card('Pools')} tr", "nas").text
     status = json.loads(cluster.run("n1", "kvmha", "status", "--json", ok=(0, 1)).out)
+    page.find(".box.lost", "n1 is lost")
+    assert not page.has(".points li", "3 nodes are online")
+    page.find("summary", "nodes, quorum").click()
     for point in status["points"]:
         assert point["remedy"] in page.find(".points li", point["said"][:20]).text
+    page.find("summary", "nodes, quorum").click()
     wait_for_row(page, "n2", "online", "1")
     page.click("n2", card("What if a node is lost?"))
     (phase,) = json.loads(cluster.run("n1", "kvmha", "whatif", "kill", "n2", "--json", ok=(0, 1)).out)["phases"]
@@ -186,10 +192,10 @@ def test_3_a_guest_is_found_stopped_and_started_by_keyboard_alone(cluster, page)
             ActionChains(page.driver).send_keys(key).perform()
         pytest.fail(f"no key leads to {name}")
 
-    page.find(".points")
+    page.find(card("Protection"))
     page.find("nav a").send_keys("")
     press_until("Guests").send_keys(Keys.ENTER).perform()
-    page.find("tbody tr", "web1")
+    assert re.search(r"\d+ %\s+256 MiB\s+[\d.]+ MiB on node", page.find("tbody tr", "on node").text)
     page.keep_screenshots("guests")
     press_until("Search").send_keys("web3").perform()
     page.find(card("Guests"), "1 of 3 guests")
@@ -233,11 +239,24 @@ def test_5_a_guest_is_created_from_an_image_cloned_and_removed(cluster, page):
     small_guests.make_image(cluster, "n1", f"{FOLDER}/base.qcow2")
     page.click("Guests", "nav")
     page.click("New guest")
-    fields = {"image": f"{FOLDER}/base.qcow2", "memory": "64", "vcpu": "1", "disk": "64M", "network": "none"}
-    page.fill(name="new1", **fields, stopped=True)
-    page.find(".answer .notice")
-    page.keep_screenshots("new-guest")
-    page.act(f"kvmha guest create new1 {' '.join(map('='.join, fields.items()))} --stopped")
+    page.fill(name="new1", source="image=", path=f"{FOLDER}/base.qcow2", **SMALL, user="admin", password="example")
+    page.fill(network="br0", address="192.0.2.7/24", gateway="192.0.2.1")
+    assert "example" not in page.find(".answer", "Dry run").text + page.text(".command")
+    assert page.text(".command").endswith("user=admin address=192.0.2.7/24 gateway=192.0.2.1 password-file=-")
+    page.keep_screenshots("new-guest-login")
+    page.click("Cancel")
+
+    page.click("Images", "nav")
+    page.click("Download")
+    page.act(f"kvmha image add {FOLDER}/base.qcow2", "added", url=f"{FOLDER}/base.qcow2")
+    page.click("New guest from base.qcow2")
+    page.find("summary", "More").click()
+    command = "kvmha guest create new1 image=base.qcow2 memory=64 vcpu=1 disk=64M network=none --stopped"
+    page.act(command, name="new1", **SMALL, network="none", stopped=True)
+    choose(page, "base.qcow2", "Remove")
+    page.act("kvmha image remove base.qcow2")
+    page.find(card("Images"), "No images yet")
+    page.click("Guests", "nav")
     choose(page, "new1", "Clone")
     page.act("kvmha guest clone new1 new2 --keep-identity --stopped", name="new2", keep_identity=True, stopped=True)
     wait_for_row(page, "new2", "stopped")
@@ -258,7 +277,7 @@ def test_6_a_guest_gets_more_memory_and_a_disk_and_is_restarted(cluster, page):
     page.find(".connection", "Connected")
     page.click("Resize")
     page.act("kvmha guest set new1 memory=48", memory="48")
-    page.find(card("Overview"), "48 MiB from its next start on, now 32")
+    page.find(".notice", "48 MiB from its next start on, now 32")
     page.click("Add disk")
     page.act("kvmha disk add new1 16M", size="16M")
     page.click("Grow vdb of new1")
@@ -267,7 +286,7 @@ def test_6_a_guest_gets_more_memory_and_a_disk_and_is_restarted(cluster, page):
     choose(page, "new1", "Restart")
     page.act("kvmha guest restart new1 --force", force=True, confirm="new1")
     assert "49152 KiB" in cluster.run("n2", "virsh", "dominfo", "new1").out
-    page.wait("nothing waits", lambda: "next start" not in page.text(card("Overview")))
+    page.wait("nothing waits", lambda: not page.has(".notice", "Waits for the next start"))
     page.find(".connection", "Connected")
 
 
@@ -275,16 +294,28 @@ def test_6_a_guest_gets_more_memory_and_a_disk_and_is_restarted(cluster, page):
 def test_7_a_snapshot_is_made_and_restored(cluster, new1, page):
     page.open_guest("new1")
     page.click("Make snapshot")
-    page.act("kvmha snapshot create new1")
+    page.act("kvmha snapshot create new1 --note 'two disks next'", note="two disks next")
     (made,) = json.loads(kvmha(cluster, "n1", "snapshot", "list", "new1", "--json").out)
     write_pattern(cluster, 7)
+    kvmha(cluster, "n3", "guest", "set", "new1", "memory=48")
+    page.find(".notice", "48 MiB from its next start on")
     page.click("Restore", card("Snapshots"))
+    page.fill(with_definition=True)
     page.find(".answer", "Dry run")
     assert not page.find("footer [type=submit]").is_enabled()
     page.keep_screenshots("confirm")
-    page.act(f"kvmha snapshot restore new1 {made['id']} --confirm new1", "restored to", confirm="new1")
+    command = f"kvmha snapshot restore new1 {made['id']} --with-definition --confirm new1"
+    page.act(command, "restored to", confirm="new1")
     assert_pattern(cluster, new1, 0)
+    page.find(card("Overview"), "32 MiB")
     cluster.wait("it runs again", cluster.is_well)
+
+    # This changes nothing in the configuration, and a card that nobody has changed is kept for five minutes.
+    page.wait_until_read()
+    kvmha(cluster, "n3", "snapshot", "create", "new1", "--name", "by-bob")
+    page.find(f"{card('Snapshots')} tr", "by-bob", limit=60)
+    page.find(f"{card('Tasks')} tr", "root on n3", limit=60)
+    page.find(f"{card('Snapshots')} .age", " s ago")
 
 
 @slow
@@ -323,11 +354,13 @@ def test_9_a_node_is_drained_while_the_tab_is_closed_and_used_again(cluster, pag
     page.click("Show", ".jobs")
     page.finish("n3: empty and in standby")
     wait_for_row(page, "n3", "standby", "0")
-    page.find(".remedy", "kvmha undrain n3")
-    page.click("Use n3 again")
+    page.find("button", "Undrain")
+    page.click("kvmha undrain n3", ".remedy")
     page.act("kvmha undrain n3")
     wait_for_row(page, "n3", "online")
     page.wait("both jobs are dismissed", lambda: not page.has(".jobs .notice"))
+    page.click("Tasks", "nav")
+    assert re.match(r"undrain\s.*done.*ann on n1", page.find("tbody tr").text, re.S)
 
 
 @slow

@@ -77,10 +77,10 @@ def test_without_administrative_access_nothing_can_be_changed_until_it_is_turned
     visitor.find(".box.lost")
     visitor.open_guest("web1")
     visitor.find("dd", "n1")
-    assert not visitor.has("button")
+    assert not visitor.has(".cards button")
     visitor.click("Guests", "nav")
     wait_for_row(visitor, "web1", "running", "n1")
-    assert not visitor.has("button")
+    assert not visitor.has(".cards button")
     visitor.keep_screenshots("read-only")
     visitor.driver.switch_to.default_content()
     visitor.find("button", "Limited access").click()
@@ -90,7 +90,7 @@ def test_without_administrative_access_nothing_can_be_changed_until_it_is_turned
     assert not visitor.has(".notice", "Read-only")
 
 
-@pytest.mark.parametrize(("user", "text"), [(READER, "3 nodes are online"), (STRANGER, "only the group haclient")])
+@pytest.mark.parametrize(("user", "text"), [(READER, "nodes, quorum"), (STRANGER, "only the group haclient")])
 def test_a_user_without_sudo_reads_the_cluster_only_in_the_group_haclient(visitor, user, text):
     visitor.log_in(user)
     visitor.find("main", text)
@@ -165,7 +165,7 @@ def test_an_open_page_costs_little_and_a_hidden_one_runs_nothing(cluster, page):
         print(f"{what}: {100 * share:.1f} % of a processor")
         return share
 
-    page.find(card("Last incidents"), "")
+    page.find(".box.lost")
     page.wait("all is read", lambda: not page.has(".busy"))
     assert measure("the view Cluster") < 0.04
     page.open_guest("web1")
@@ -181,6 +181,45 @@ def test_an_open_page_costs_little_and_a_hidden_one_runs_nothing(cluster, page):
     page.driver.switch_to.default_content()
     page.click("Services")
     page.wait("nothing runs", lambda: not list_processes(cluster, "n1", "[k]vmha (status|guest)"))
+
+
+def test_a_lost_node_comes_first_and_its_guest_is_not_said_to_be_off_until_it_is_fenced(cluster, page):
+    page.open_guest("web2")
+    page.wait_until_read()
+    try:
+        cluster.lab.power("n2", "dead")
+        assert "web2 may still run there" in page.find("main > :first-child .bad", "n2 is lost").text
+        page.find(".title .badge", "not known")
+        page.find(card("Console"), "It may still run on n2")
+        assert "does not run" not in page.text(card("Console")) + page.text(card("Load"))
+        page.click("Cluster", "nav")
+        assert "Drain" not in page.find(f"{card('Nodes')} tr", "lost, not fenced").text
+        page.keep_screenshots("unfenced")
+        page.click("kvmha cluster start --without n2", ".losses")
+        page.find("dialog small", "this node has no power")
+        page.act("kvmha cluster start --without n2 --confirm n2", confirmed="n2")
+        page.find("main > :first-child .bad", "has then started web2 on")
+        page.wait_until_read()
+        page.keep_screenshots("failover")
+    finally:
+        cluster.restore()
+    page.find(".losses .reduced", "n2 was fenced, and is back")
+    while page.has(".losses button", "Dismiss"):
+        page.click("Dismiss", ".losses")
+    assert not page.has(".losses .notice")
+
+
+def test_a_guest_has_the_points_that_name_it_and_their_remedy_is_a_button(cluster, page):
+    page.open_guest("web2")
+    cluster.run("n2", "virsh", "suspend", "web2")
+    page.find(".own .notice", "paused by an administrator")
+    page.click("kvmha log --guest web2", ".own")
+    page.find("dialog pre", "web2")
+    page.click("Close")
+    page.keep_screenshots("paused")
+    page.click("kvmha guest resume web2", ".own")
+    page.act("kvmha guest resume web2")
+    page.find(".title .badge", "running")
 
 
 def test_a_node_without_quorum_says_so_and_shows_no_guests(cluster, page):

@@ -1,0 +1,91 @@
+// The points of the status with their remedies, and the nodes that are lost.
+
+import {access} from "./access.js";
+import {openAction} from "./action-dialog.js";
+import {followRemedy} from "./actions.js";
+import {openReport} from "./dialog.js";
+import {el, showList} from "./dom.js";
+import {formatAge, formatTime} from "./format.js";
+import {badge, button, notice} from "./widgets.js";
+
+const DISMISSED = "kvmha-dismissed-loss";
+
+/**
+ * Return a sentence in which each of these commands is a button.
+ * @param {string} sentence
+ * @param {RemedyCommand[]} commands
+ */
+function withButtons(sentence, commands) {
+    let rest = sentence;
+    const parts = commands.flatMap(command => {
+        const {text, words, is_change: isChange} = command, at = rest.indexOf(text), before = rest.slice(0, at);
+        if (at < 0) return [];
+        rest = rest.slice(at + text.length);
+        const act = () => isChange ? openAction(followRemedy(command, sentence)) : openReport(text, words);
+        return [before, access.isAdmin ? button(text, act, "run") : el("code", {}, text)];
+    });
+    return [...parts, rest];
+}
+
+/** @param {Point} point */
+function renderSentences({said, remedy, commands = []}) {
+    if (!remedy) return el("div", {}, ...withButtons(said, commands));
+    return el("div", {}, said, el("p", {class: "remedy"}, el("b", {}, "Remedy: "), ...withButtons(remedy, commands)));
+}
+
+/**
+ * Tell whether a point needs a look: unfinished work does, although it hinders no failover.
+ * @param {Point} point
+ */
+export function needsLook({level, name}) {
+    return level !== "well" || name === "unfinished";
+}
+
+/** @param {Point[]} points */
+export function renderPoints(points) {
+    const worstFirst = [...points].sort((one, other) => Number(other.level === "bad") - Number(one.level === "bad"));
+    return el("ul", {class: "points"}, ...worstFirst.map(point => el(
+        "li", {}, el("strong", {}, point.name),
+        point.name === "unfinished" ? badge("none", "note") : badge(point.level, point.level), renderSentences(point),
+    )));
+}
+
+/**
+ * Return the points that name a guest.
+ * @param {Point[]} points
+ * @param {string} guest
+ */
+export function findOwnPoints(points, guest) {
+    const isNamed = (/** @type {Point} */ {said}) => said.split(/\.?(?:[\s,:;()]+|'s\b|$)/).includes(guest);
+    return points.filter(point => (needsLook(point) || point.name === "commands") && isNamed(point));
+}
+
+/** @param {Point} point */
+export function renderNotice(point) {
+    return notice(point.level === "well" ? "none" : point.level, point.name, renderSentences(point));
+}
+
+/** Return the place of the lost nodes. That of a node which is back can be dismissed, in this browser. */
+export function lossList() {
+    const element = el("div", {class: "stack losses"});
+    const keyOf = (/** @type {NodeLoss} */ {node}) => `${DISMISSED} ${node}`;
+    /** @param {Status | null} status @param {number} now */
+    function update(status, now) {
+        const losses = (status?.losses ?? [])
+            .filter(loss => loss.level === "bad" || localStorage.getItem(keyOf(loss)) !== String(loss.fenced_at))
+            .map(loss => ({...loss, age: loss.fenced_at && formatAge(Math.max(now - loss.fenced_at, 0), 60)}));
+        const point = status?.points.find(({name}) => name === "nodes");
+        const remedy = point?.remedy ? {...point, said: ""} : null;
+        showList(element, losses.map(loss => ({loss, remedy})), ({loss}) => loss.node, ({loss}) => notice(
+            loss.level, loss.said,
+            loss.fenced_at ? el("span", {}, `${formatTime(loss.fenced_at)} (${loss.age})`) : null,
+            loss.level !== "bad" && el("div", {class: "controls"}, button("Dismiss", () => {
+                localStorage.setItem(keyOf(loss), String(loss.fenced_at));
+                update(status, now);
+            }, "link")),
+            loss.outcome && el("p", {class: loss.fenced_at ? "sentence" : ""}, `${loss.outcome}.`),
+            loss.level === "bad" && remedy && renderSentences(remedy),
+        ));
+    }
+    return {element, update};
+}
