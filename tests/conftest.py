@@ -10,7 +10,9 @@ import pytest
 
 from tests.runner.plans import IN_A_NODE, SYSTEM_FOLDERS
 
-pytest.register_assert_rewrite("tests.zoo.keeper", "tests.zoo.copies", "tests.zoo.restores", "tests.zoo.one_node")
+pytest.register_assert_rewrite(
+    "tests.zoo.keeper", "tests.zoo.copies", "tests.zoo.devices", "tests.zoo.restores", "tests.zoo.one_node"
+)
 
 pytest_plugins = ["tests.allowed_skips", "tests.sim.plugin"]
 

@@ -31,8 +31,8 @@ FIXED = {
 FROM_DEFINITION = ("memory", "vcpu", "disks")
 """Fields that follow from the definition, and are therefore not written down a second time."""
 
-EMPTIED = ("priority=", "prefers=", "backup.every=")
-"""The arguments that take a field back to its default; a list is emptied in the same way."""
+EMPTIED = ("priority=null", "prefers=null", "backup.every=null")
+"""The arguments that take a field back to its default. An empty value stays a mistake, but for a list."""
 
 EMPTY_MARK = yaml.Mark("arguments", 0, 0, 0, None, None)
 
@@ -91,7 +91,7 @@ def format_fields(assignments: Iterable[str]) -> dict[str, str]:
         for name in place:
             node = next(value for key, value in node.value if key.value == name)
         if place[0] not in FROM_DEFINITION:
-            is_emptied = f"{'.'.join(place)}=" in {*EMPTIED}.intersection(assignments)
+            is_emptied = f"{'.'.join(place)}=null" in {*EMPTIED}.intersection(assignments)
             fields[".".join(place)] = "" if is_emptied else format_node(node)
     return fields
 

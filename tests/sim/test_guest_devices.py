@@ -143,7 +143,7 @@ def test_the_fields_that_are_set_are_shown_and_can_be_emptied():
     type_lines(world, "guest set web1 priority=7 prefers=n3 after=db1 backup.every=6h")
     fields = ask(world, "guest show web1")["fields"]
     assert [fields[key] for key in ("priority", "prefers", "after", "backup_every")] == [7, "n3", ["db1"], "6h"]
-    type_lines(world, "guest set web1 priority= prefers= after= backup.every=")
+    type_lines(world, "guest set web1 priority=null prefers=null after= backup.every=null")
     fields = ask(world, "guest show web1")["fields"]
     assert [fields[key] for key in ("priority", "prefers", "after", "backup_every")] == [1, None, [], "24h"]
     assert "web1-prefers" not in world.run("n1", "cibadmin", "--query").out
