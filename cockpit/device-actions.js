@@ -134,7 +134,8 @@ export function changeFields({name, fields}, status) {
         isUnchanged: values => Object.keys(now).every(field => values[field] === now[field]),
         words: values => [
             "guest", "set", name,
-            ...Object.keys(now).filter(field => values[field] !== now[field]).map(field => `${field}=${values[field]}`),
+            ...Object.keys(now).filter(field => values[field] !== now[field])
+                .map(field => `${field}=${values[field] || (field === "after" ? "" : "null")}`),
         ],
     };
 }

@@ -90,7 +90,7 @@ def set_guest_fields(text: str, name: str, fields: Mapping[str, str], sizes: Map
         standing = {field: size for field, size in sizes.items() if described[name].get(field, size) != size}
         # Each new one comes first in its group.
         for place, value in reversed({**fields, **standing}.items()):
-            path = ("guests", number, *place.split("."))
+            path: list[str | int] = ["guests", number, *place.split(".")]
             text = yaml_editor.set_value(text, path, value) if value else yaml_editor.remove_field(text, path)
         return text
     guests, entry = yaml_editor.find_node(text, ("guests",)), format_guest(name, fields)

@@ -7,6 +7,7 @@ from xml.etree import ElementTree
 from kvmha.tools.domain import boot_order, differences, drives, find_attribute, interfaces, parse_tree
 from kvmha.tools.domain.disks import parse_lasting_disks
 from kvmha.tools.domain.memory import parse_memory, parse_vcpus
+from kvmha.tools.domain.sizes import forget_plugging
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -45,6 +46,8 @@ def describe_waiting(running: str, xml: str, *, is_edited: bool = True) -> list[
     named = {*changed, *(part.replace("drive", "disk") for part in changed)}
     named.update(["memory with its balloon", "maxMemory"] * ("memory" in changed), ["os"] * ("firmware" in changed))
     trees = parse_tree(running), parse_tree(xml)
+    for tree in trees:
+        forget_plugging(tree)
     _align_processors(*trees, is_resized=bool({"memory", "vcpu"} & named))
     texts = (ElementTree.tostring(_without_running_state(tree), encoding="unicode") for tree in trees)
     others = differences.describe_differences(*texts)
