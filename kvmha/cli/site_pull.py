@@ -1,25 +1,47 @@
-"""kvmha site pull and kvmha site forget."""
+"""kvmha site pull, at either site."""
 
 from __future__ import annotations
 
-from kvmha.cli.backup_choice import confirm_loss
-from kvmha.cli.messages import check_confirmation
+import functools
+
 from kvmha.cli.output import ChangeReport, print_progress, start_report
 from kvmha.errors import UserError
 from kvmha.host import CommandMissing
 from kvmha.operations.frame import operate
-from kvmha.policy.claims import CHANGE, CONTROL
-from kvmha.policy.site import TAKEN, format_slow_line, list_disks
-from kvmha.site import forget, pull_timer, this_site
+from kvmha.policy.site import format_slow_line
+from kvmha.site import pull_timer, this_site
 from kvmha.site.pull_round import FAILED, UPDATED, PullRound
 from kvmha.tools.systemd import background
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
+    from collections.abc import Callable, Iterable
 
     from kvmha.host import Host
-    from kvmha.site.standby import Standby
+    from kvmha.operations.frame import Operation
+    from kvmha.site.pull_round import PullOutcome
+
+
+def _run(
+    args: argparse.Namespace, host: Host, report: ChangeReport, work: Callable[[Operation], Iterable[PullOutcome]]
+) -> tuple[int, list[PullOutcome]]:
+    """Print what comes of each guest; return the exit code too."""
+    background.yield_to_guests(host)
+    outcomes = []
+    with operate(host, "site pull", is_dry_run=args.dry_run, is_background=args.due) as operation:
+        for outcome in work(operation):
+            outcomes.append(outcome)
+            if outcome.result == FAILED:
+                print_progress(f"kvmha: {outcome.guest}: {outcome.message}")
+            elif outcome.result == UPDATED or not args.due:
+                report.step(f"{outcome.guest}: {outcome.message}")
+            if outcome.obstacle and (outcome.result == UPDATED or not args.due):
+                print_progress(f"kvmha: {outcome.guest}: cannot be started here: {outcome.obstacle}")
+        code = operation.end(int(any(it.result == FAILED or (it.obstacle and not args.due) for it in outcomes)))
+        if args.due and not any(outcome.result in (UPDATED, FAILED) for outcome in outcomes):
+            operation.drop_task()
+    return code, outcomes
 
 
 def _copy_home(args: argparse.Namespace, host: Host, report: ChangeReport) -> int | None:
@@ -34,17 +56,7 @@ def _copy_home(args: argparse.Namespace, host: Host, report: ChangeReport) -> in
     guests = home_copies.list_away(cluster, args.guests)
     if not guests:
         return None
-    background.yield_to_guests(host)
-    with operate(host, "site pull", is_dry_run=args.dry_run, is_background=args.due) as operation:
-        outcomes = list(home_copies.copy_backups(cluster, operation, guests))
-        for outcome in outcomes:
-            if outcome.result == FAILED:
-                print_progress(f"kvmha: {outcome.guest}: {outcome.message}")
-            elif outcome.result == UPDATED or not args.due:
-                report.step(f"{outcome.guest}: {outcome.message}")
-        code = operation.end(int(any(outcome.result == FAILED for outcome in outcomes)))
-        if args.due and not any(outcome.result in (UPDATED, FAILED) for outcome in outcomes):
-            operation.drop_task()
+    code, outcomes = _run(args, host, report, lambda operation: home_copies.copy_backups(cluster, operation, guests))
     report.finish(guests=outcomes, slow_line="")
     return code
 
@@ -61,24 +73,10 @@ def pull_guests(args: argparse.Namespace, host: Host) -> int:
     if standby is None or (args.due and not pull_timer.has_turn(standby)):
         report.finish(guests=[], slow_line="")
         return 0
-    background.yield_to_guests(host)
-    outcomes = []
-    with operate(host, "site pull", is_dry_run=args.dry_run, is_background=args.due) as operation:
-        if args.due:
-            work = pull_timer.run_due_work(standby, operation)
-        else:
-            work = PullRound(standby).run(operation, args.guests)
-        for outcome in work:
-            outcomes.append(outcome)
-            if outcome.result == FAILED:
-                print_progress(f"kvmha: {outcome.guest}: {outcome.message}")
-            elif outcome.result == UPDATED or not args.due:
-                report.step(f"{outcome.guest}: {outcome.message}")
-            if outcome.obstacle and (outcome.result == UPDATED or not args.due):
-                print_progress(f"kvmha: {outcome.guest}: cannot be started here: {outcome.obstacle}")
-        code = operation.end(int(any(it.result == FAILED or (it.obstacle and not args.due) for it in outcomes)))
-        if args.due and not any(outcome.result in (UPDATED, FAILED) for outcome in outcomes):
-            operation.drop_task()
+    if args.due:
+        code, outcomes = _run(args, host, report, functools.partial(pull_timer.run_due_work, standby))
+    else:
+        code, outcomes = _run(args, host, report, functools.partial(PullRound(standby).run, guests=args.guests))
     slow_line = format_slow_line(standby.read_state())
     if slow_line:
         print_progress(f"kvmha: {slow_line}")
@@ -86,65 +84,3 @@ def pull_guests(args: argparse.Namespace, host: Host) -> int:
         report.step(f"{standby.settings.of}: no backups yet")
     report.finish(guests=outcomes, slow_line=slow_line)
     return code
-
-
-def _keep_guest(args: argparse.Namespace, report: ChangeReport, standby: Standby) -> int:
-    """Let a guest stay at this site for good."""
-    guest, home = args.guest, standby.settings.of or ""
-    if args.confirm is not None:
-        check_confirmation(home if args.lost else guest, args.confirm)
-    with operate(standby.host, "site forget", is_dry_run=args.dry_run) as operation, standby.hold(guest, CONTROL):
-        replica = forget.check_stay(standby, guest, is_lost=args.lost)
-        if args.lost:
-            confirm_loss(args, f"{guest} can then not go back to {home} by kvmha site back.", home)
-        if operation.proceed(by_transaction=True):
-            forget.let_stay(standby, replica, is_lost=args.lost)
-    return _report_stay(report, standby, guest, "would be" if args.dry_run else "is")
-
-
-def _report_stay(report: ChangeReport, standby: Standby, guest: str, verb: str) -> int:
-    report.step(f"{guest}: {verb} an ordinary guest of {standby.name}; its disks stay")
-    backups = f"its backups go on, to {standby.backup.repository}"
-    backups = backups if standby.backup.of_guest(guest).every_s else "it is not backed up (set backup.every)"
-    report.step(f"{guest}: no other site has a replica of it; {backups}")
-    report.finish(guest=guest, disks=[])
-    return 0
-
-
-def _forget_moved(args: argparse.Namespace, report: ChangeReport, standby: Standby) -> int:
-    """Remove the record of a guest that has stayed, once this site no longer has the guest."""
-    guest = args.guest
-    if standby.is_guest(standby.read_state().moved[guest]):
-        return _report_stay(report, standby, guest, "is already")
-    with operate(standby.host, "site forget", is_dry_run=args.dry_run) as operation:
-        if operation.proceed(by_transaction=True):
-            forget.forget_moved(standby, guest)
-    verb = "would be" if args.dry_run else "is"
-    report.step(f"{guest}: is no longer a guest of {standby.name}, and {verb} forgotten; its backups stay")
-    report.finish(guest=guest, disks=[])
-    return 0
-
-
-def forget_guest(args: argparse.Namespace, host: Host) -> int:
-    """Delete a replica once a person has typed its name."""
-    report = start_report(args)
-    standby, guest = this_site.open_standby(host, report.step), args.guest
-    state = standby.read_state()
-    if guest in state.moved and guest not in state.replicas:
-        return _forget_moved(args, report, standby)
-    found = standby.find(guest)
-    if args.lost or (found.state == TAKEN and found.stage):
-        return _keep_guest(args, report, standby)
-    replica = forget.check_forget(standby, guest)
-    disks = [disk.name for disk in list_disks(replica)]
-    for disk in disks:
-        report.step(f"{guest}: {'would delete' if args.dry_run else 'deletes'} {disk}")
-    confirm_loss(args, f"{guest} can then not be started at {standby.name}; its backups stay.")
-    with operate(host, "site forget", is_dry_run=args.dry_run) as operation, standby.hold(guest, CHANGE):
-        if operation.proceed(by_transaction=True):
-            forget.forget_replica(standby, guest)
-            report.step(f"{guest}: its replica is deleted; its backups stay in {standby.backup.repository}")
-    if not replica.removed_at and guest in (standby.settings.guests or (guest,)):
-        report.step(f"{guest}: the next pull makes a new replica if its home has it (site.guests leaves it out)")
-    report.finish(guest=guest, disks=disks)
-    return 0

@@ -98,6 +98,8 @@ class Reply(Record):
     arrival: Arrival | None = None
     has_twice: bool = False
     """The standby has recorded that a guest is active at both sites."""
+    has_moved: bool = False
+    """A guest that the request has named stays at the standby for good, and is a guest there."""
 
 
 def format_message(message: Record) -> str:

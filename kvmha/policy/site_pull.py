@@ -10,6 +10,7 @@ import uuid as uuids
 from kvmha.policy.backup_plan import DAY_S
 from kvmha.policy.backup_records import is_past
 from kvmha.policy.site import REPLICA, TAKING
+from kvmha.policy.site_switch import is_done
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -65,6 +66,15 @@ def is_backward(replica: Replica, backups: Sequence[Backup], new: Backup) -> boo
     return bool(replica.backup) and new.at < replica.at and not any(each.at == replica.at for each in before)
 
 
+def list_backdated(backups: Sequence[Backup]) -> list[Backup]:
+    """Return the copies, given in the order in which they came, that are dated before one that came earlier."""
+    latest, backdated = 0.0, []
+    for backup in (backup for backup in backups if backup.pulled_at):
+        backdated += [backup] if backup.at < latest else []
+        latest = max(latest, backup.at)
+    return backdated
+
+
 def estimate_copy(replica: Replica, backups: Sequence[Backup], new: Backup) -> int:
     """Return the bytes that cross the line for a backup: what was stored since the replica's, and no more than all."""
     data = sum({**new.disks, **new.data}.values())
@@ -112,8 +122,9 @@ def is_alert_due(record: Replica | Pull, now: float) -> bool:
 
 
 def is_switch_stuck(replica: Replica, now: float) -> bool:
-    """Tell whether people are to hear now that a switch has begun long ago, and has not started its guest."""
-    return replica.state == TAKING and replica.alerted_turn != replica.turn and now - replica.switched_at >= LASTING_S
+    """Tell whether people are to hear now that a switch has begun long ago, and it or its way back is unfinished."""
+    is_unfinished = replica.state != REPLICA and not is_done(replica)
+    return is_unfinished and replica.alerted_turn != replica.turn and now - replica.switched_at >= LASTING_S
 
 
 def is_home_needed(state: SiteState) -> bool:

@@ -215,7 +215,7 @@ def _judge_replica(replica: Replica, pull: Pull, now: float, rehearse_s: float, 
     )  # fmt: skip
     if _is_twice(replica):
         return status.replace(said="at both sites", level=BAD, problems=(site_switch.format_twice(guest, "this site"),))
-    if replica.state == TAKEN and replica.stage != site_switch.STARTED:
+    if site_switch.is_done(replica):
         how = " after the loss of its home" if replica.is_after_loss else ""
         when = (f"switched {format_age(now - replica.switched_at)}{how}",) if replica.switched_at else ()
         status = status.replace(said="runs here", remarks=when)
@@ -231,12 +231,11 @@ def _judge_replica(replica: Replica, pull: Pull, now: float, rehearse_s: float, 
             return status.replace(level=REDUCED, failure=replica.failure, problems=(replica.failure, *status.problems))
         return status
     if replica.state != REPLICA:
-        said, verb = ("returning", "back") if replica.state == RETURNING else ("switching", "switch")
-        lost = " --lost" if replica.state != RETURNING and replica.is_after_loss else ""
-        again = f"kvmha site {verb} {guest}{lost}"
-        problem = f"its switch is not finished ({again} continues)"
+        said = "returning" if replica.state == RETURNING else "switching"
+        problem = f"its switch is not finished ({site_switch.format_continuation(replica)} continues)"
         status = status.replace(said=said, is_switching=True, level=REDUCED, problems=(problem,))
-        return _judge_failed_switch(status, replica, pull, now, load) if replica.state == TAKING else status
+        may_be_at_home = replica.state == TAKING or replica.stage in site_switch.GIVEN_UP
+        return _judge_failed_switch(status, replica, pull, now, load) if may_be_at_home else status
     age_s = site.age_s(replica, pull, now) if replica.backup else None
     status = status.replace(age_s=age_s, said="no replica yet" if age_s is None else f"{format_loss(age_s)} old")
     status = status.replace(
@@ -267,7 +266,7 @@ def _judge_replica(replica: Replica, pull: Pull, now: float, rehearse_s: float, 
 
 
 def _judge_failed_switch(status: ReplicaStatus, replica: Replica, pull: Pull, now: float, load: float) -> ReplicaStatus:
-    """Add the age of a replica whose switch has begun long ago: its guest may run on at home, and it is pulled."""
+    """Add the age of a replica whose switch has begun long ago: its guest may run at home."""
     age_s, limit_s = site.age_s(replica, pull, now), overdue_after_s(replica, load)
     if not replica.backup or not replica.switched_at or now - replica.switched_at < PULL_WAIT_S:
         return status

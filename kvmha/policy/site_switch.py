@@ -8,6 +8,7 @@ turn, or a person has said that the home is lost; the home ends a turn only afte
 from __future__ import annotations
 
 from kvmha.policy.disk_marks import DiskMark
+from kvmha.policy.site import RETURNING, TAKEN
 from kvmha.record import Record
 
 TYPE_CHECKING = False
@@ -44,6 +45,8 @@ class Taken(Record):
     at: float = 0.0
     """The time of the backup that it was started from there."""
     is_after_loss: bool = False
+    since: float = 0.0
+    """When it came there. A turn that ends a double run begins later."""
 
 
 class Absence(Record):
@@ -52,6 +55,8 @@ class Absence(Record):
     turn: int = 0
     is_away: bool = False
     """If not, the turn is over."""
+    since: float = 0.0
+    """Since when the standby has had it, if that is known."""
     at: float = 0.0
     """The time of the backup that its disks here hold; 0 if that is not known."""
     marks: Mapping[str, DiskMark] = {}
@@ -104,8 +109,14 @@ def choose_turn(now: float, *earlier: int) -> int:
 def name_taken(replica: Replica) -> Taken:
     """Return how the standby names a guest to its home."""
     return Taken(
-        guest=replica.guest, uuid=replica.uuid, turn=replica.turn, at=replica.at, is_after_loss=replica.is_after_loss
-    )
+        guest=replica.guest, uuid=replica.uuid, turn=replica.turn, at=replica.at, is_after_loss=replica.is_after_loss,
+        since=replica.switched_at,
+    )  # fmt: skip
+
+
+def find_departure(absence: Absence) -> float:
+    """Return since when a guest may have written at the standby: a turn is the time at which it began."""
+    return min(absence.since or absence.turn, absence.turn)
 
 
 def merge_taken(*lists: Iterable[Taken]) -> tuple[Taken, ...]:
@@ -156,6 +167,18 @@ def end_absence(absence: Absence, turn: int, at: float, *, is_held: bool) -> Abs
     if at and not (is_held and turn == absence.turn and is_same_time(absence.at, at)):
         raise TurnError("its disks do not hold its last backup")
     return Absence(turn=turn, aside=absence.aside if absence.is_away else "")
+
+
+def is_done(replica: Replica) -> bool:
+    """Tell whether a switch of a guest is complete."""
+    return replica.state == TAKEN and replica.stage == SERVED
+
+
+def format_continuation(replica: Replica) -> str:
+    """Return the command that continues a switch, or a way back."""
+    if replica.state == RETURNING:
+        return f"kvmha site back {replica.guest}"
+    return f"kvmha site switch {replica.guest}" + " --lost" * replica.is_after_loss
 
 
 def format_twice(guest: str, standby: str) -> str:

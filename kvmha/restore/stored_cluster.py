@@ -103,7 +103,9 @@ class StoredCluster:
                 named.update(witness.guests or ())
                 stopped = (witness if last is backup else self.read(backup)).stopped
                 is_stopped = {backup.guest, backup.made_as} & set(stopped)
-                state = REMOVED if witness.knows_removed(last) else STOPPED if is_stopped else ""
+                # Unless the standby has run it since, as after an attack that removed it.
+                is_removed = witness.knows_removed(last) and witness.backup.at > backup.at
+                state = REMOVED if is_removed else STOPPED if is_stopped else ""
             count = len(self.catalog.of_guest(backup.guest))
             listed[backup.guest] = ListedGuest(guest=backup.guest, backup=backup, backups=count, state=state)
         old_names = {backup.made_as for backup in self.catalog.backups}

@@ -11,7 +11,7 @@ from kvmha import alert
 from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.policy import site_switch
-from kvmha.policy.site import RETURNING, TAKEN
+from kvmha.policy.site import REPLICA, TAKING
 from kvmha.policy.site_messages import GUESTS, LEAVE, Reply
 from kvmha.policy.site_switch import GIVEN_UP, is_meant, is_over, name_taken
 from kvmha.site.link import link_to_home
@@ -29,8 +29,11 @@ TIMEOUT_S = 20.0
 
 
 def _list_own(standby: Standby, replicas: Iterable[Replica]) -> list[Replica]:
-    """Return the guests that must not run at home, also one that was started by hand after it was given up."""
-    here = (each for each in replicas if each.state in (TAKEN, RETURNING))
+    """Return the guests that must not run at home.
+
+    Also one whose switch broke at its start, and one that was started by hand after it was given up.
+    """
+    here = (each for each in replicas if each.state != REPLICA and (each.state != TAKING or standby.is_guest(each)))
     return [each for each in here if each.stage not in GIVEN_UP or standby.is_active(each)]
 
 
@@ -45,7 +48,11 @@ def answer_watch(standby: Standby, request: Request) -> Reply:
         # The home needs the answer also from a site that cannot write.
         with contextlib.suppress(UserError, CommandError, OSError):
             _record(standby, replica, is_twice=(replica.uuid, replica.turn) in named)
-    return Reply(taken=tuple(map(name_taken, (*own, *moved))), has_twice=any(replica.is_twice for replica in own))
+    asked = (each for each in state.moved.values() if any(is_meant(it, each.guest, each.uuid) for it in request.taken))
+    return Reply(
+        taken=tuple(map(name_taken, (*own, *moved))), has_twice=any(replica.is_twice for replica in own),
+        has_moved=any(map(standby.is_guest, asked)),
+    )  # fmt: skip
 
 
 def _record(standby: Standby, seen: Replica, **changes: object) -> None:

@@ -15,6 +15,7 @@ from kvmha.host import CommandError
 from kvmha.policy.disk_marks import SAME, UNSEEN, WRITTEN
 from kvmha.policy.renamed_backups import is_same_guest
 from kvmha.policy.site import REPLICA, TAKING
+from kvmha.policy.site_pull import list_backdated
 from kvmha.policy.site_switch import GIVEN_UP, SERVED, STARTED, UNDONE
 from kvmha.repositories import catalog, differences, stored_disks
 from kvmha.repositories.repository import open_repository, refuse_unwritable
@@ -63,13 +64,27 @@ class EarlierPoints:
         """Return the backup that was named. A time chooses only among those that this site has got."""
         guest = replica.guest
         if self._id is None:
-            backup = stored_disks.choose_backup(self._catalog, guest, self._until)
+            backup = self._pass_backdated(stored_disks.choose_backup(self._catalog, guest, self._until))
         else:
             backup = stored_disks.choose_by_id(self._catalog, guest, self._translate_id(guest, self._id))
         if not is_same_guest(backup.uuid, replica.uuid):
             remedy = f"choose a later one; kvmha backup restore {guest} --id {backup.id} --as FOLDER writes its disks"
             raise UserError(f"{guest}: backup {backup.id} is of another guest of that name ({remedy})")
         return backup
+
+    def _pass_backdated(self, chosen: Backup) -> Backup:
+        """Return the backup for a time by the dates that can be believed: an attacker can set the home's clock back."""
+        own = [each for each in self._catalog.of_guest(chosen.guest) if each.uuid == chosen.uuid]
+        backdated = list_backdated(own)
+        if chosen not in backdated:
+            return chosen
+        for each in reversed(own):
+            is_early = each.at <= max(self._until) and not each.is_aside
+            if is_early and each not in backdated and not self._catalog.objection(each):
+                return each
+        raise UserError(
+            f"{chosen.guest}: backup {chosen.id} is dated before one that came earlier (choose a backup with --id)"
+        )
 
     def _translate_id(self, guest: str, wanted: str) -> str:
         """Return this site's id of a backup, which may be named by its id in the home's repository."""
@@ -197,10 +212,15 @@ class EarlierPoints:
 
     def _set_later_aside(self, backup: Backup, backups: Sequence[Backup], held: str) -> None:
         """Keep the newest backup for good, and let no restore take it, or one in between, for the guest's state."""
-        later = [each for each in backups if each.at > backup.at or (each.id == held and each.id != backup.id)]
+        came = max((each.order or each.at for each in backups if each.id == backup.id), default=backup.at)
+        backdated = [each for each in list_backdated(backups) if each.order > came]
+        others = (each for each in backups if each.id != backup.id)
+        later = [each for each in others if each.at > backup.at or each.id == held or each in backdated]
         if not later:
             return
         guest, last = backup.guest, max(later, key=lambda each: each.at)
+        for each in (each for each in backdated if each is not last):
+            catalog.set_aside(self.own, each)
         if not last.is_protected or not all(each.is_aside for each in later):
             catalog.set_aside_since(self.own, last, backup.at)
         self._standby.report(

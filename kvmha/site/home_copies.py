@@ -9,7 +9,7 @@ from kvmha.nodes.lock import HeldError
 from kvmha.policy import site_pull
 from kvmha.policy.backup_records import BackupRecord
 from kvmha.policy.claims import READ
-from kvmha.policy.site_switch import Taken, is_over
+from kvmha.policy.site_switch import Taken, find_departure, is_over, is_same_time
 from kvmha.repositories import catalog, cluster_records, differences
 from kvmha.repositories.repository import open_repository
 from kvmha.site import pull
@@ -38,9 +38,9 @@ def list_away(cluster: HomeCluster, names: Sequence[str] = ()) -> list[HomeGuest
 
 
 def find_newest(backups: Iterable[Backup], guest: HomeGuest, now: float) -> Backup | None:
-    """Return the newest of the standby's backups that a guest has got since it left; a turn is the time of that."""
+    """Return the newest of the standby's backups that a guest has got since it left."""
     own = (each for each in backups if each.guest == guest.guest and guest.uuid in ("", site_pull.format_uuid(each)))
-    since = [each for each in own if each.at >= guest.absence.turn and not each.is_aside]
+    since = [each for each in own if each.at >= find_departure(guest.absence) and not each.is_aside]
     return max(site_pull.list_counting(since, now), key=lambda backup: backup.at, default=None)
 
 
@@ -49,6 +49,11 @@ def list_made_there(cluster: HomeCluster, *, timeout: float = float("inf")) -> l
     other = pull.open_other(cluster.host, cluster.settings)
     other.deadline = cluster.host.now() + timeout
     return [backup for backup in differences.list_foreign(other).backups if not backup.pulled_at]
+
+
+def is_given_up(backup: Backup, there: Iterable[Backup]) -> bool:
+    """Tell whether the standby has set the original of a copy aside, as by a switch to an earlier point."""
+    return bool(backup.pulled_at) and any(each.is_aside for each in differences.find_same(there, backup))
 
 
 def copy_backups(cluster: HomeCluster, operation: Operation, guests: Sequence[HomeGuest]) -> Iterator[PullOutcome]:
@@ -60,10 +65,10 @@ def copy_backups(cluster: HomeCluster, operation: Operation, guests: Sequence[Ho
         yield PullOutcome(guest=cluster.standby, result=FAILED, message=f"its backups are not copied: {error}")
         return
     for guest in guests:
-        name, newest = guest.guest, find_newest(backups, guest, cluster.host.wall_clock())
+        name = guest.guest
         try:
             with cluster.hold("site pull", name, READ, is_background=True):
-                result, message = _copy(cluster, name_guest(guest), newest, is_real=is_real)
+                result, message = _copy(cluster, name_guest(guest), backups, is_real=is_real)
         except HeldError as error:
             result, message = LEFT, str(error)
         except FAILURES as error:
@@ -71,17 +76,22 @@ def copy_backups(cluster: HomeCluster, operation: Operation, guests: Sequence[Ho
         yield PullOutcome(guest=name, result=result, message=message.removeprefix(f"{name}: "))
 
 
-def _copy(cluster: HomeCluster, taken: Taken, newest: Backup | None, *, is_real: bool) -> tuple[str, str]:
+def _copy(cluster: HomeCluster, taken: Taken, there: Sequence[Backup], *, is_real: bool) -> tuple[str, str]:
     host, guest = cluster.host, cluster.find(taken)
     if guest is None or is_over(guest.absence, taken.turn) or not guest.absence.is_kept:
         return LEFT, "left alone: a switch is under way, or kvmha site watch has yet to keep its disks"
     result, message, copy_at = CURRENT, f"{cluster.standby} has no newer backup of it", guest.absence.copy_at
+    newest = find_newest(there, guest, host.wall_clock())
+    if is_real and any(each.is_aside and is_same_time(copy_at, each.at) for each in there):
+        _set_given_up_aside(cluster, guest, there)
+        copy_at = 0.0
     if newest is not None and not is_real and newest.at > copy_at:
         return UPDATED, f"would get backup {newest.id} from {cluster.standby}"
     if newest is not None and newest.at > copy_at:
         own = open_repository(host, cluster.backup)
+        copies = (each for each in catalog.find_backups(own, guest.guest) if each.pulled_at and not each.is_aside)
         # A way back may have brought a later one since the list was made.
-        if all(each.at <= newest.at for each in catalog.find_backups(own, guest.guest) if each.pulled_at):
+        if all(each.at <= newest.at for each in copies):
             differences.refuse_full_repository(own, newest.bytes_stored or 0)
             copy = differences.copy_backup(host, pull.open_other(host, cluster.settings), own, newest, say=cluster.say)
             record = BackupRecord(at=copy.at, id=copy.id, node=cluster.here, is_frozen=copy.is_frozen)
@@ -92,3 +102,11 @@ def _copy(cluster: HomeCluster, taken: Taken, newest: Backup | None, *, is_real:
         now = round(host.wall_clock())
         cluster.change(taken, lambda old, _is_held: old.replace(copy_at=copy_at, copied_at=now))
     return result, message
+
+
+def _set_given_up_aside(cluster: HomeCluster, guest: HomeGuest, there: Sequence[Backup]) -> None:
+    """Let no restore here take a backup of this absence that the guest has not gone on from."""
+    own, since = open_repository(cluster.host, cluster.backup), find_departure(guest.absence)
+    copies = [each for each in catalog.find_backups(own, guest.guest) if each.at >= since and not each.is_aside]
+    if given_up := sorted((each for each in copies if is_given_up(each, there)), key=lambda each: each.at):
+        catalog.set_aside_since(own, given_up[-1], given_up[0].at - 0.01)

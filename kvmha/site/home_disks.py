@@ -136,8 +136,10 @@ class HomeDisks:
             if old is None:
                 if new.identity and disk_comparison.is_empty_disk(self.host, disk):
                     return True
-            elif new.place and judge_mark(old, new) in (DOUBT, WRITTEN):
-                return bool(new.identity) or self._home.choose_writer(guest) == self._home.here
+                continue
+            is_doubtful = new.place and judge_mark(old, new) in (DOUBT, WRITTEN)
+            if is_doubtful and (new.identity or self._home.choose_writer(guest) == self._home.here):
+                return True
         return False
 
     def plan_write(self, guest: str, absence: Absence, at: float, *, is_next: bool = False) -> WritePlan | None:
@@ -165,7 +167,9 @@ class HomeDisks:
                 before, now = absence.marks.get(target), marks.get(target)
                 if old is None or absence.next_at:
                     # They are half written, or nothing is left to compare them with.
-                    if before and now and before.place not in ("", now.place) and self._has_data(disk):
+                    is_moved = before is not None and now is not None and before.place not in ("", now.place)
+                    is_written = not absence.next_at and judge_mark(before, now) == WRITTEN
+                    if (is_moved or is_written) and self._has_data(disk):
                         foreign.append(target)
                 elif target in old.disks and (
                     judge_mark(before, now) in trusted or self._compare(own, old, target, disk)

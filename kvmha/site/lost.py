@@ -58,7 +58,7 @@ class LostSwitch:
         replicas = switch.choose_replicas(standby, names)
         self.refuse_alive()
         for replica in replicas:
-            if not names and switch.is_done(replica) and not self._points.is_given:
+            if not names and site_switch.is_done(replica) and not self._points.is_given:
                 standby.report(f"{replica.guest}: has been switched already")
             elif not names and replica.state == REPLICA and self._is_left_out(replica):
                 why = "removed" if replica.removed_at else "stopped"

@@ -10,9 +10,9 @@ from kvmha.policy import site_pull
 from kvmha.policy.backup_plan import ClusterBackups
 from kvmha.policy.backup_upkeep import RETRY_S
 from kvmha.policy.site import REPLICA, describe_pulled
-from kvmha.policy.site_switch import GIVEN_UP
+from kvmha.policy.site_status import NOT_BACKED_UP
 from kvmha.site.pull_disks import FAILURES
-from kvmha.site.pull_round import FAILED, NOT_BACKED_UP, UPDATED, PullOutcome, update_moved
+from kvmha.site.pull_round import FAILED, UPDATED, PullOutcome
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -39,19 +39,19 @@ def back_up_guests(standby: Standby, operation: Operation) -> Iterator[PullOutco
         except HeldError:
             continue
         except FAILURES as error:
-            message = failure = NOT_BACKED_UP + str(error).removeprefix(f"{guest}: ")
+            message = failure = f"{NOT_BACKED_UP}: " + str(error).removeprefix(f"{guest}: ")
         if operation.proceed() and record is not None:
             fields = site_pull.note_failure(record, failure, standby.host.wall_clock())
             if guest in standby.read_state().replicas:
                 standby.update(guest, **fields)
             else:
-                update_moved(standby, guest, **fields)
+                standby.update_moved(guest, **fields)
         yield PullOutcome(guest=guest, result=FAILED if failure else UPDATED, message=message)
 
 
 def _list_guests(state: SiteState) -> dict[str, Replica]:
-    """Return the records of all that may run here: also after a way back that has failed, and for good."""
-    here = {name: each for name, each in state.replicas.items() if each.state != REPLICA and each.stage not in GIVEN_UP}
+    """Return the records of all that may run here: also by hand after they were given up, and for good."""
+    here = {name: each for name, each in state.replicas.items() if each.state != REPLICA}
     return {**state.moved, **here}
 
 

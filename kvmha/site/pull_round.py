@@ -1,11 +1,10 @@
-"""Pull all guests of the other site, or some: follow its renames and removals, and keep the records and alerts."""
+"""Pull all guests of the other site, or some: follow its renames and removals, and keep the records."""
 
 from __future__ import annotations
 
 import contextlib
 import functools
 
-from kvmha import alert
 from kvmha.description import backup_settings, cluster_yaml
 from kvmha.errors import UserError, no_such
 from kvmha.host import CommandError
@@ -32,10 +31,6 @@ if TYPE_CHECKING:
     from kvmha.site.standby import Standby
 
 UPDATED, CURRENT, LEFT, FAILED = "updated", "current", "left", "failed"
-
-
-NOT_BACKED_UP = "not backed up: "
-"""What the failure of a guest that runs on a single machine begins with."""
 
 STALE_S = 60.0
 """After so long the other site's backups are listed again."""
@@ -365,41 +360,3 @@ class PullRound:
 
 class _UnknownGuestError(UserError):
     """A person has named a guest that is not pulled; no pull has failed by that."""
-
-
-def send_alerts(standby: Standby) -> None:
-    """Tell people once of each failure that has lasted. Raises UserError, CommandError."""
-    host, state, home = standby.host, standby.read_state(), standby.settings.of or ""
-    now, replicas = host.wall_clock(), state.replicas.values()
-    # Once all guests are here, their home may be gone for good.
-    is_needed = site_pull.is_home_needed(state)
-    if is_needed and site_pull.is_alert_due(state.pull, now):
-        alert.tell(host, "site-pull-failed", home, f"{standby.name}: gets no backups of {home}: {state.pull.failure}")
-        standby.change_state(lambda each: each.replace(pull=each.pull.replace(is_alerted=True)))
-    for replica in (replica for replica in replicas if site_pull.is_alert_due(replica, now)):
-        is_backup = replica.failure.startswith(NOT_BACKED_UP)
-        if replica.state not in (REPLICA, TAKING) and not is_backup:
-            continue
-        kind = "backup-failed" if is_backup else "site-pull-failed"
-        alert.tell(host, kind, replica.guest, f"{replica.guest}: at {standby.name}: {replica.failure}")
-        standby.update(replica.guest, is_alerted=True)
-    for moved in (each for each in state.moved.values() if site_pull.is_alert_due(each, now)):
-        alert.tell(host, "backup-failed", moved.guest, f"{moved.guest}: at {standby.name}: {moved.failure}")
-        update_moved(standby, moved.guest, is_alerted=True)
-    for replica in (replica for replica in replicas if site_pull.is_switch_stuck(replica, now)):
-        # A switch that still runs holds it.
-        with contextlib.suppress(HeldError), standby.hold(replica.guest):
-            guest = replica.guest
-            ways = f"at {standby.name}, run kvmha site switch {guest} to continue, or kvmha site back {guest} to revert"
-            alert.tell(host, "site-switch-unfinished", guest, f"{guest}: its switch is not finished ({ways})")
-            standby.update(guest, alerted_turn=replica.turn)
-
-
-def update_moved(standby: Standby, guest: str, **changes: object) -> None:
-    """Change the record of a guest that stays at this site for good. Raises UserError, CommandError."""
-
-    def change(state: SiteState) -> SiteState:
-        moved = {name: each.replace(**changes) if name == guest else each for name, each in state.moved.items()}
-        return state.replace(moved=moved)
-
-    standby.change_state(change)

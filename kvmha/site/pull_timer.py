@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from kvmha.description import site_yaml
 from kvmha.errors import UserError
-from kvmha.site import double_run, link, pull_maintenance, pull_round
+from kvmha.site import double_run, link, pull_alerts, pull_maintenance
 from kvmha.site.pull_disks import FAILURES
 from kvmha.site.pull_round import FAILED, LEFT, PullOutcome, PullRound
 
@@ -38,6 +38,6 @@ def run_due_work(standby: Standby, operation: Operation) -> Iterator[PullOutcome
     if operation.proceed(by_transaction=True):
         link.record_clock(standby)
         double_run.look_at_home(standby)
-        pull_round.send_alerts(standby)
+        pull_alerts.send_alerts(standby)
     if is_machine:
         yield from pull_maintenance.maintain_repository(standby, operation)

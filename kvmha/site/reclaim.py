@@ -5,7 +5,7 @@ from __future__ import annotations
 from kvmha.errors import UserError, no_such
 from kvmha.host import CommandError
 from kvmha.policy.site_messages import WRITE, Arrival, HomeGuest
-from kvmha.policy.site_switch import HOME
+from kvmha.policy.site_switch import HOME, find_departure
 from kvmha.record import Record
 from kvmha.repositories import catalog
 from kvmha.repositories.repository import open_repository
@@ -56,7 +56,8 @@ def _list_backups(cluster: HomeCluster) -> list[Backup]:
     except (UserError, CommandError) as error:
         cluster.say(f"the repository of {cluster.name} {silent}: {error}")
     try:
-        backups += home_copies.list_made_there(cluster, timeout=REPOSITORY_TIMEOUT_S)
+        there = home_copies.list_made_there(cluster, timeout=REPOSITORY_TIMEOUT_S)
+        backups = [*(each for each in backups if not home_copies.is_given_up(each, there)), *there]
     except (UserError, CommandError) as error:
         cluster.say(f"the repository of {cluster.standby} {silent}: {error}")
     return backups
@@ -68,8 +69,7 @@ def plan_reclaim(cluster: HomeCluster, guests: Sequence[HomeGuest], keep: str) -
     now, plans = cluster.host.wall_clock(), []
     for guest in guests:
         newest = home_copies.find_newest(backups, guest, now) if guest.absence.is_away else None
-        # A turn is the time at which its switch began.
-        since = guest.absence.turn if newest is None else newest.at
+        since = find_departure(guest.absence) if newest is None else newest.at
         loss_s = max(now - since, 1.0) if since else None
         is_overwritten = bool(guest.absence.next_at) or guest.absence.at != guest.absence.own_at
         own_at = guest.absence.own_at if keep == HOME and is_overwritten else 0.0

@@ -67,6 +67,15 @@ class Standby(abc.ABC):
         self.change_state(change)
         return self.find(guest)
 
+    def update_moved(self, guest: str, **changes: object) -> None:
+        """Change fields of the record of a guest that stays here for good, if there still is one."""
+
+        def change(state: SiteState) -> SiteState:
+            moved = {name: each.replace(**changes) if name == guest else each for name, each in state.moved.items()}
+            return state.replace(moved=moved)
+
+        self.change_state(change)
+
     def forget(self, guest: str) -> None:
         """Remove a guest's record, after its disks."""
 

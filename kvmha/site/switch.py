@@ -14,7 +14,7 @@ from kvmha.policy.claims import CONTROL
 from kvmha.policy.fencing_proof import CLOCK_AHEAD_S
 from kvmha.policy.site import REPLICA, RETURNING, TAKEN, TAKING
 from kvmha.policy.site_messages import BACK_UP, CHECK_LEAVE, GUESTS, LEAVE
-from kvmha.policy.site_switch import GIVEN_UP, SERVED, STARTED, is_same_time, name_taken
+from kvmha.policy.site_switch import GIVEN_UP, SERVED, STARTED, is_done, is_same_time, name_taken
 from kvmha.repositories.stored_guest import read_priority, sort_for_arrival
 from kvmha.site import arrival, double_run, pull, replica_checks
 from kvmha.site.earlier_point import EarlierPoints
@@ -63,11 +63,6 @@ def read_whole(standby: Standby, replica: Replica) -> StoredGuest:
 def is_at_home(standby: Standby, replica: Replica) -> bool:
     """Tell whether a guest's data have yet to come from its home."""
     return replica.state == REPLICA or (replica.state == TAKING and not standby.is_guest(replica))
-
-
-def is_done(replica: Replica) -> bool:
-    """Tell whether a switch of a guest is complete."""
-    return replica.state == TAKEN and replica.stage == SERVED
 
 
 def _refuse_given_up(replica: Replica) -> None:
@@ -151,7 +146,7 @@ def switch_guest(
         _refuse_given_up(replica)
         points = points or EarlierPoints(standby)
         replica = points.record(replica)
-        if is_at_home(standby, replica):
+        if is_fetched := is_at_home(standby, replica):
             replica, stopped_at = _fetch(standby, link, replica)
         with tell_ways_on(guest, link.other):
             if replica.state == RETURNING:
@@ -160,7 +155,7 @@ def switch_guest(
             stored = read_whole(standby, replica)
             standby.start(replica, stored)
             standby.update(guest, state=TAKEN, stage=STARTED)
-            if replica.stage:
+            if not is_fetched:
                 double_run.take_again(standby, link, standby.find(guest))
             result = welcome(standby, replica, stored, wait_s)
             outage_s = None if stopped_at is None or result.error else standby.host.now() - stopped_at
@@ -233,4 +228,4 @@ def welcome(standby: Standby, replica: Replica, stored: StoredGuest, wait_s: flo
 def record_served(standby: Standby, result: Arrival) -> None:
     """Record a switch as complete, if nothing has failed."""
     if not result.error and not result.hook_error:
-        standby.update(result.guest, stage=SERVED)
+        standby.update(result.guest, stage=SERVED, alerted_turn=0)

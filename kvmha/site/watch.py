@@ -13,7 +13,7 @@ from kvmha.policy import site_switch
 from kvmha.policy.claims import CHANGE
 from kvmha.policy.site_messages import TAKEN_GUESTS, TELL
 from kvmha.policy.site_records import format_record
-from kvmha.policy.site_switch import WATCH
+from kvmha.policy.site_switch import WATCH, Taken
 from kvmha.record import Record
 from kvmha.site.link import Link
 from kvmha.tools import ssh
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
     from kvmha.description.fields import ClusterDescription
     from kvmha.host import Host
-    from kvmha.policy.site_switch import Taken, Watch
+    from kvmha.policy.site_switch import Watch
     from kvmha.site.home_cluster import HomeCluster
 
 LOCK = "/run/kvmha/locks/site-watch.file"
@@ -92,13 +92,21 @@ def find_reason_to_stay_stopped(host: Host, described: ClusterDescription, guest
         return ""
     link = Link(host, described.cluster, site.standby, site.hosts, say_nothing)
     try:
-        taken = link.open(TAKEN_GUESTS, timeout=TIMEOUT_S)[0].taken
-    except (UserError, CommandError) as error:
-        why = " ".join(str(error).split())
+        contacts = link.contact_all(TAKEN_GUESTS, timeout=TIMEOUT_S, taken=(Taken(guest=guest, uuid=uuid or guest),))
+        why = "; ".join(f"{contact.host}: {contact.problem}" for contact in contacts)
+    except CommandError as error:
+        contacts, why = [], str(error)
+    # A host that is cut off from the others answers from old records.
+    replies = [contact.reply for contact in contacts if contact.reply is not None]
+    if not replies:
         remedy = (
             f"once kvmha site watch gets an answer, or {site.standby} is gone for good, run kvmha guest start {guest}"
         )
-        return f"stays stopped, as the standby site may run it: {why} ({remedy})"
+        return f"stays stopped, as the standby site may run it: {site.standby}: no host answers: {why} ({remedy})"
+    if any(reply.has_moved for reply in replies):
+        remedy = f"remove it there and run kvmha site forget {guest}, before you run kvmha guest start {guest} here"
+        return f"stays stopped, as it has moved to {site.standby} for good ({remedy})"
+    taken = (each for reply in replies for each in reply.taken)
     if meant := next((each for each in taken if site_switch.is_meant(each, guest, uuid)), None):
         return f"stays stopped, as {site.standby} has taken it (run kvmha site back {meant.guest} there)"
     return ""

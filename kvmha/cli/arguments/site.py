@@ -69,7 +69,7 @@ def _add_pull(verbs: Any) -> None:
         "--confirm", metavar="NAME", help="the guest's name again, or with --lost the home's, which is else asked"
     )
     add_change_options(forget)
-    forget.set_defaults(handler=run_late("site_pull.forget_guest"))
+    forget.set_defaults(handler=run_late("site_forget.forget_guest"))
 
 
 def _add_point(parser: Any) -> None:

@@ -32,7 +32,15 @@ def machine(**changes):
         guest="web1", uuid="u", backup="b", at=now - 1300, every_s=900, change_rate=566_000,
         rehearsal=Rehearsal(at=now - 12 * 86_400, state="answers", seconds=48),
     ).replace(**changes)  # fmt: skip
-    db1 = Replica(guest="db1", uuid="v", state="taken", switched_at=now - 7200, is_after_loss=True, copied_at=now - 60)
+    db1 = Replica(
+        guest="db1",
+        uuid="v",
+        state="taken",
+        stage="served",
+        switched_at=now - 7200,
+        is_after_loss=True,
+        copied_at=now - 60,
+    )
     state = SiteState(replicas={"web1": web1, "db1": db1}, pull=Pull(at=now - 120, line_rate=6_250_000))
     host.files[site_yaml.PATH] = SITE_YAML
     host.files[site_state.PATH] = json.dumps(site_records.format_state(state)).encode()

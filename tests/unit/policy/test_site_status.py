@@ -51,7 +51,11 @@ def judge(*replicas, pull=PULL, settings=SETTINGS):
         ({"state": "returning", "is_after_loss": True}, "reduced", "(kvmha site back web1 continues)"),
         ({"state": "taken", "stage": "started"}, "reduced", "(kvmha site switch web1 continues)"),
         ({"state": "taken", "stage": "served", "failure": "not backed up: full"}, "reduced", "web1: not backed up"),
-        ({"state": "taken", "at": 1.0, "failure": "old", "rehearsal": None}, "well", "taken over: web1"),
+        (
+            {"state": "taken", "stage": "served", "at": 1.0, "failure": "old", "rehearsal": None},
+            "well",
+            "taken over: web1",
+        ),
     ],
 )
 def test_a_replica_is_judged(changes, level, said):
@@ -73,7 +77,7 @@ def test_a_site_without_replicas_and_a_guest_that_never_came_are_not_well():
 def test_a_home_that_does_not_answer_is_a_fault_only_while_a_replica_needs_it():
     pull = PULL.replace(failure="no route")
     assert judge(WEB1, pull=pull).problems == ("the pull fails: no route",)
-    taken = judge(WEB1.replace(state="taken"), pull=pull)
+    taken = judge(WEB1.replace(state="taken", stage="served"), pull=pull)
     assert taken.level == "well"
     assert site_status.format_pull(taken).endswith("since then: no route")
 

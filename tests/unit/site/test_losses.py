@@ -12,6 +12,7 @@ from lxml import etree
 from kvmha.errors import UserError
 from kvmha.host import CommandTimeout, Host
 from kvmha.policy import site_messages as messages
+from kvmha.policy.disk_marks import DiskMark
 from kvmha.policy.site_messages import HomeGuest, Reply
 from kvmha.policy.site_switch import Absence, Watch
 from kvmha.site import home_cluster, home_disks, pull, pull_round, watch
@@ -47,6 +48,15 @@ def test_a_disk_of_the_standby_does_not_overwrite_one_that_no_backup_has(home):
     home.disks.check_disks(guest, {"vda": 1})
     with pytest.raises(UserError, match="vdb would overwrite a disk that no backup of demo has"):
         home.disks.check_disks(guest, {"vda": 1, "vdb": 1})
+
+
+def test_a_device_that_another_node_judges_does_not_hide_a_file_that_was_written_to(home, mocker):
+    before = {"vda": DiskMark(place="a", counter="n2"), "vdc": DiskMark(place="c", identity="1", writes="1")}
+    now = {"vda": DiskMark(place="a", counter="n1"), "vdc": DiskMark(place="c", identity="2", writes="2")}
+    home.disks._list_own, home.choose_writer = (lambda _guest: now), (lambda _guest: "n2")
+    mocker.patch.object(home_disks, "read_mark", lambda _host, mark: mark)
+    assert home.disks.has_changed(GUEST, Absence(marks=before))
+    assert not home.disks.has_changed(GUEST, Absence(marks={**before, "vdc": now["vdc"]}))
 
 
 def test_a_disk_that_stays_at_home_is_named_before_the_stop(home, mocker):

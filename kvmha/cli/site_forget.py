@@ -1,0 +1,80 @@
+"""kvmha site forget."""
+
+from __future__ import annotations
+
+from kvmha.cli.backup_choice import confirm_loss
+from kvmha.cli.messages import check_confirmation
+from kvmha.cli.output import ChangeReport, start_report
+from kvmha.operations.frame import operate
+from kvmha.policy.claims import CHANGE, CONTROL
+from kvmha.policy.site import TAKEN, list_disks
+from kvmha.site import forget, this_site
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    import argparse
+
+    from kvmha.host import Host
+    from kvmha.site.standby import Standby
+
+
+def _keep_guest(args: argparse.Namespace, report: ChangeReport, standby: Standby) -> int:
+    """Let a guest stay at this site for good."""
+    guest, home = args.guest, standby.settings.of or ""
+    if args.confirm is not None:
+        check_confirmation(home if args.lost else guest, args.confirm)
+    with operate(standby.host, "site forget", is_dry_run=args.dry_run) as operation, standby.hold(guest, CONTROL):
+        replica = forget.check_stay(standby, guest, is_lost=args.lost)
+        if args.lost:
+            confirm_loss(args, f"{guest} can then not go back to {home} by kvmha site back.", home)
+        if operation.proceed(by_transaction=True):
+            forget.let_stay(standby, replica, is_lost=args.lost)
+    return _report_stay(report, standby, guest, "would be" if args.dry_run else "is")
+
+
+def _report_stay(report: ChangeReport, standby: Standby, guest: str, verb: str) -> int:
+    report.step(f"{guest}: {verb} an ordinary guest of {standby.name}; its disks stay")
+    backups = f"its backups go on, to {standby.backup.repository}"
+    backups = backups if standby.backup.of_guest(guest).every_s else "it is not backed up (set backup.every)"
+    report.step(f"{guest}: no other site has a replica of it; {backups}")
+    report.finish(guest=guest, disks=[])
+    return 0
+
+
+def _forget_moved(args: argparse.Namespace, report: ChangeReport, standby: Standby) -> int:
+    """Remove the record of a guest that has stayed, once this site no longer has the guest."""
+    guest = args.guest
+    if standby.is_guest(standby.read_state().moved[guest]):
+        return _report_stay(report, standby, guest, "is already")
+    with operate(standby.host, "site forget", is_dry_run=args.dry_run) as operation:
+        if operation.proceed(by_transaction=True):
+            forget.forget_moved(standby, guest)
+    verb = "would be" if args.dry_run else "is"
+    report.step(f"{guest}: is no longer a guest of {standby.name}, and {verb} forgotten; its backups stay")
+    report.finish(guest=guest, disks=[])
+    return 0
+
+
+def forget_guest(args: argparse.Namespace, host: Host) -> int:
+    """Delete a replica once a person has typed its name."""
+    report = start_report(args)
+    standby, guest = this_site.open_standby(host, report.step), args.guest
+    state = standby.read_state()
+    if guest in state.moved and guest not in state.replicas:
+        return _forget_moved(args, report, standby)
+    found = standby.find(guest)
+    if args.lost or (found.state == TAKEN and found.stage):
+        return _keep_guest(args, report, standby)
+    replica = forget.check_forget(standby, guest)
+    disks = [disk.name for disk in list_disks(replica)]
+    for disk in disks:
+        report.step(f"{guest}: {'would delete' if args.dry_run else 'deletes'} {disk}")
+    confirm_loss(args, f"{guest} can then not be started at {standby.name}; its backups stay.")
+    with operate(host, "site forget", is_dry_run=args.dry_run) as operation, standby.hold(guest, CHANGE):
+        if operation.proceed(by_transaction=True):
+            forget.forget_replica(standby, guest)
+            report.step(f"{guest}: its replica is deleted; its backups stay in {standby.backup.repository}")
+    if not replica.removed_at and guest in (standby.settings.guests or (guest,)):
+        report.step(f"{guest}: the next pull makes a new replica if its home has it (site.guests leaves it out)")
+    report.finish(guest=guest, disks=disks)
+    return 0
