@@ -14,7 +14,7 @@ from kvmha.record import Record
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping
+    from collections.abc import Collection, Iterable, Iterator, Mapping
 
     from kvmha.policy.site import Pull, Replica, SiteSettings, SiteState
     from kvmha.policy.site_switch import Absence, Watch
@@ -122,8 +122,13 @@ class SiteStatus(Record):
         return REDUCED if REDUCED in levels or self.problems else WELL
 
 
-def judge_standby(settings: SiteSettings, state: SiteState, *, now: float) -> SiteStatus:
-    """Return the status of a site that stands by. A guest of ``site.guests`` without a record has no replica yet."""
+def judge_standby(
+    settings: SiteSettings, state: SiteState, *, now: float, guests: Collection[str] | None = None
+) -> SiteStatus:
+    """Return the status of a site that stands by. A guest of ``site.guests`` without a record has no replica yet.
+
+    ``guests`` are the names of the site's resources, where they are known.
+    """
     pull, rehearse_s = state.pull, units.parse_duration(settings.rehearse)
     kept_up = [each for each in state.replicas.values() if each.state == REPLICA and not each.removed_at]
     change_rate = sum(replica.change_rate for replica in kept_up)
@@ -132,6 +137,8 @@ def judge_standby(settings: SiteSettings, state: SiteState, *, now: float) -> Si
     wanted = [name for name in settings.guests if name not in state.moved]
     records = {**{name: site.Replica(guest=name, uuid="") for name in wanted}, **state.replicas}
     replicas = tuple(_judge_replica(records[name], pull, now, rehearse_s, load) for name in sorted(records))
+    gone = {name for name, each in records.items() if site_switch.is_done(each) and name not in (guests or ())}
+    replicas = tuple(_judge_gone(each) if guests is not None and each.guest in gone else each for each in replicas)
     problems = [] if replicas or state.moved else ["no replica yet (run kvmha site pull)"]
     problems += [f"{name}: {each.failure}" for name, each in sorted(state.moved.items()) if each.failure]
     is_needed = any(each.is_kept_up or each.state == TAKING for each in replicas) or not (replicas or state.moved)
@@ -263,6 +270,11 @@ def _judge_replica(replica: Replica, pull: Pull, now: float, rehearse_s: float, 
     )
     problems = sorted(_find_problems(status, pull), key=lambda problem: problem[0] != BAD)
     return status.replace(level=problems[0][0] if problems else WELL, problems=tuple(text for _, text in problems))
+
+
+def _judge_gone(status: ReplicaStatus) -> ReplicaStatus:
+    problem = f"was removed here, and its home keeps it stopped (kvmha site switch {status.guest} adds it again)"
+    return status if status.level == BAD else status.replace(said="runs nowhere", level=REDUCED, problems=(problem,))
 
 
 def _judge_failed_switch(status: ReplicaStatus, replica: Replica, pull: Pull, now: float, load: float) -> ReplicaStatus:

@@ -102,11 +102,15 @@ def read_stored(standby: Standby, replica: Replica) -> StoredGuest:
     return parse_stored_guest(backup, files)
 
 
+def find_last_id(standby: Standby, replica: Replica) -> str:
+    """Return the id of a guest's last backup at this site; nothing without one. Raises UserError, CommandError."""
+    backups = catalog.find_backups(open_repository(standby.host, standby.backup, is_read_only=True), replica.guest)
+    return backups[-1].id if backups else ""
+
+
 def _read_from_repository(standby: Standby, replica: Replica) -> tuple[Backup, dict[str, bytes]]:
     own = open_repository(standby.host, standby.backup, is_read_only=True)
-    backup = next((each for each in catalog.find_backups(own) if each.id == replica.backup), None)
-    if backup is None:
-        raise UserError(f"{replica.guest}: its backup {replica.backup} was removed (run kvmha site pull)")
+    backup = replica_checks.find_backup(own, replica)
     return backup, read_guest_files(own, backup)
 
 

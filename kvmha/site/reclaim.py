@@ -83,7 +83,7 @@ def reclaim_guest(cluster: HomeCluster, plan: Reclaim, *, wait_s: float) -> Arri
     try:
         if at := plan.at or plan.own_at or guest.absence.next_at:
             _write(cluster, plan, at)
-        return home.resume(cluster, taken, 0.0, wait_s) or Arrival(guest=guest.guest)
+        return home.resume(cluster, taken, plan.at, wait_s) or Arrival(guest=guest.guest)
     except (UserError, CommandError) as error:
         return arrival.describe_failure(guest.guest, error)
 

@@ -57,7 +57,7 @@ def verify_after_loss(standby: Standby, replica: Replica) -> Replica:
         try:
             # Without a lock, which a prune would refuse.
             own = open_repository(standby.host, standby.backup, is_read_only=True)
-            return _compare_all(standby, own, replica, _find_backup(own, replica))
+            return _compare_all(standby, own, replica, find_backup(own, replica))
         except FAILURES as error:
             reason = str(error).removeprefix(f"{replica.guest}: ")
         if verdict == WRITTEN or standby.find(replica.guest).damage:
@@ -78,7 +78,7 @@ def compare_due(standby: Standby, replica: Replica) -> Replica:
     own = open_repository(host, standby.backup)
     # The part of a day on which the repository is pruned waits for the next pull.
     with contextlib.suppress(RepositoryLockedError):
-        backup = _find_backup(own, replica)
+        backup = find_backup(own, replica)
         for target in sorted(replica.disks.keys() & backup.disks.keys()):
             pieces = disk_marks.choose_pieces(backup.disks[target], last_at, now)
             disk = standby.open_disk(replica.disks[target])
@@ -98,13 +98,15 @@ def _compare_unless(standby: Standby, replica: Replica, trusted: tuple[str, ...]
     if not _is_comparable(replica) or standby.judge_disks(replica) in trusted or standby.is_guest(replica):
         return replica
     own = open_repository(standby.host, standby.backup)
-    return _compare_all(standby, own, replica, _find_backup(own, replica))
+    return _compare_all(standby, own, replica, find_backup(own, replica))
 
 
-def _find_backup(own: Restic, replica: Replica) -> Backup:
+def find_backup(own: Restic, replica: Replica) -> Backup:
+    """Return the backup that a replica's record names. Raises UserError, CommandError."""
     for backup in catalog.find_backups(own):
         if backup.id == replica.backup:
-            return backup.replace(guest=replica.guest)
+            made_as = backup.made_as if backup.guest == replica.guest else backup.made_as or backup.guest
+            return backup.replace(guest=replica.guest, made_as=made_as)
     raise UserError(f"{replica.guest}: its backup {replica.backup} was removed (run kvmha site pull)")
 
 

@@ -55,6 +55,9 @@ def open_home(standby: Standby, link: Link) -> tuple[HomeGuest, ...]:
 
 def read_whole(standby: Standby, replica: Replica) -> StoredGuest:
     """Return what a replica's backup has. Raises UserError if there is none."""
+    if not replica.backup and replica.stage and standby.is_guest(replica):
+        # A way back has found other disks than those of the record. The guest has them, and starts from them.
+        replica = replica.replace(backup=pull.find_last_id(standby, replica))
     if not replica.backup:
         raise UserError(f"{replica.guest}: has no whole replica yet (kvmha site pull {replica.guest} makes one)")
     return pull.read_stored(standby, replica)

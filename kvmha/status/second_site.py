@@ -75,6 +75,7 @@ def _judge_cluster(
         records = absences.parse_all(own_properties.read(live, absences.BLOCK)).values()
         return site_status.judge_home(settings, stopped, running, now=now, absences=records, watch=watch)
     try:
-        return site_status.judge_standby(settings, site_records.read(live), now=now)
+        guests = {resource.id for resource in live.primitives()}
+        return site_status.judge_standby(settings, site_records.read(live), now=now, guests=guests)
     except ValueError as error:
         raise UserError(f"{error} (in the cluster's configuration)") from None

@@ -19,6 +19,7 @@ from tests.sim.test_sites_twice import (
     RECLAIM,
     away,
     backed_up_there,
+    break_at_resume,
     list_alerts,
     read_disks,
     read_levels,
@@ -85,7 +86,69 @@ def test_people_hear_of_a_way_back_whose_last_answer_was_lost():
     assert ["kvmha site back web1" in text for text in list_alerts(world, STANDBY, UNFINISHED)] == [True]
 
 
+@RARE
+def test_a_guest_with_a_new_disk_is_started_again_after_a_way_back_that_broke_at_its_end():
+    world = away()
+    for node in ("b1", "n1"):
+        expect(world, node, "disk add web1 16M")
+    break_at_resume(world)
+    expect(world, "b1", LOST)
+    assert sites.find_sites(world, GUEST) == [STANDBY]
+    written = write(world, STANDBY)
+    world.cut_line(False)
+    for line in (BACK, "site pull"):
+        expect(world, "b1", line)
+    assert read_disks(world, HOME) == written
+
+
+@RARE
+def test_a_guest_that_was_removed_at_the_standby_does_not_run_there():
+    world = away()
+    expect(world, "b1", "guest remove web1")
+    assert "kvmha site switch web1 adds it again" in world.kvmha("b1", "site status", rc=1).out
+    for line in (SWITCH, "site status"):
+        expect(world, "b1", line)
+
+
 # ---------------------------------------------------------------- and then a loss
+
+
+@RARE
+def test_a_rebuilt_home_starts_its_guest_when_the_standby_is_lost_in_turn():
+    world = without_home()
+    world.watchers = []
+    world.guests.allow(GUEST, END, REWIND)
+    expect(world, "b1", LOST)
+    sites.rebuild(world, HOME)
+    expect(world, "n1", f"backup restore --all --confirm demo {NAS_B}")
+    sites.watch(world)
+    written = write(world, STANDBY)
+    for node, line in (("b1", "backup run web1"), ("n1", "site pull")):
+        expect(world, node, line)
+    sites.lose(world, STANDBY)
+    reclaim(world)
+    assert read_disks(world, HOME) == written
+
+
+@RARE
+def test_an_earlier_point_is_from_before_a_rename_and_a_larger_disk():
+    world = attacked()
+    world.guests.allow(GUEST, STOP)
+    for line in ("disk grow web1 vda 32M", "guest stop web1", "guest rename web1 shop", "guest start shop"):
+        expect(world, "n1", line)
+    world.watchers = []
+    world.guests.allow("shop", END, REWIND)
+    for node, line in (
+        ("n1", "backup run shop"),
+        ("b1", "site pull"),
+        ("b1", f"site switch shop --at {world.good_at}"),
+    ):
+        expect(world, node, line)
+    assert read_disks(world, STANDBY) == world.good[1]
+    written = write(world, STANDBY)
+    for node, line in (("b1", "site back shop"), ("n1", "backup run shop"), ("b1", "site pull")):
+        expect(world, node, line)
+    assert read_disks(world, HOME) == sites.read_backups(world, STANDBY)[-1][1] == written
 
 
 def test_a_guest_that_was_left_at_the_standby_after_a_double_run_loses_no_more_than_is_estimated():
