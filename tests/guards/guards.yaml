@@ -1953,6 +1953,22 @@ keep-last-of-home:
   tests:
     - unit/policy/test_renamed_backups.py::test_a_standby_keeps_the_last_backup_by_the_home
 
+half-switched-guest-is-told:
+  harm: a guest whose switch was killed after its start runs at both sites, and neither says so
+  file: site/double_run.py
+  text: '(each.state != TAKING or standby.is_guest(each))'
+  instead: 'each.state != TAKING'
+  tests:
+    - sim/test_sites_meetings.py::test_a_guest_whose_switch_was_killed_after_its_start_is_reported_if_it_runs_twice
+
+moved-guest-stays-stopped:
+  harm: a restore at its old home starts a guest that runs at the standby site for good
+  file: site/watch.py
+  text: 'if any(reply.has_moved for reply in replies):'
+  instead: 'if False:'
+  tests:
+    - sim/test_sites_meetings.py::test_a_guest_that_has_moved_for_good_is_not_started_by_a_restore_at_its_old_home
+
 earlier-point-keeps-newest:
   harm: the newest data expire after a switch to an earlier point, or a restore takes them for the guest's
   file: site/earlier_point.py
