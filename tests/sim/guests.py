@@ -20,6 +20,7 @@ class Guest:
         self.names, self.count = set(), 0
         self.disks = {}
         """The records that were flushed, by target."""
+        self.booted_with = {}
 
 
 class Guests:
@@ -88,6 +89,7 @@ class Guests:
         if loss and self.is_watched:
             self.world.fail(Violation("no record is lost", f"{qemu.name} boots on {qemu.node.name}, and {loss}"))
         guest.disks = {target: own_records(records) for target, records in disks.items()}
+        guest.booted_with = dict(guest.disks)
 
     def ended(self, qemu, reason):
         self.world.note(f"{qemu.name}: ends on {qemu.node.name} ({reason})")

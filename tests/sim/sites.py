@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import functools
 import json
+import time
 from collections import UserDict
 
 from kvmha.policy.disk_pieces import piece_index, piece_size
@@ -27,6 +28,7 @@ from tests.sim.world import World
 
 HOME, STANDBY = "demo", "lyon"
 
+OTHER = {HOME: STANDBY, STANDBY: HOME}
 NODES = {HOME: ["n1", "n2"], STANDBY: ["b1", "b2"]}
 SERVERS = {HOME: "nas-a", STANDBY: "nas-b"}
 FOLDERS = {HOME: clusters.SHARED, STANDBY: "/srv/standby"}
@@ -40,6 +42,9 @@ SECTIONS = {
     HOME: f"site: {{standby: lyon, hosts: [b1, b2], repository: 'sftp:reader@nas-b:{FOLDERS[STANDBY]}/repository'}}\n",
     STANDBY: f"site: {{of: demo, hosts: [n1, n2], repository: 'sftp:reader@nas-a:{FOLDERS[HOME]}/repository'}}\n",
 }
+
+STRAY_AT, STRAY = 13 << 20, b"record 0 of nobody"
+"""No guest writes there."""
 
 
 class LastPulled(UserDict):
@@ -82,10 +87,36 @@ def _read_records(configuration):
     return site_records.read(live).replicas, pool_disks.read(live)
 
 
+def find_partition(world, site):
+    """Return the cluster of a site; None unless just one part of it has quorum."""
+    partitions = [each for each in invariants.find_partitions(world) if each.members[0].node.site == site]
+    return partitions[0] if len(partitions) == 1 else None
+
+
+def list_defined(world, site):
+    return invariants.defined_guests(find_partition(world, site))
+
+
 def read_replicas(world):
     """Return the records of the standby, by guest."""
-    (partition,) = (each for each in invariants.find_partitions(world) if each.members[0].node.site == STANDBY)
-    return _read_records(partition.cib.text_on_disk)[0]
+    return _read_records(find_partition(world, STANDBY).cib.text_on_disk)[0]
+
+
+def find_replica_disks(world, guest):
+    """Return their paths by target."""
+    replicas, disks = _read_records(find_partition(world, STANDBY).cib.text_on_disk)
+    return {target: disks[disk.name].source for target, disk in replicas[guest].disks.items()}
+
+
+def read_replica_disks(world, guest):
+    """Return the guest's own records in them, by target."""
+    server, paths = world.nodes[SERVERS[STANDBY]], find_replica_disks(world, guest)
+    return {target: own_records(images.read_records(server, path, "qcow2") or {}) for target, path in paths.items()}
+
+
+def format_time(at):
+    """Return a time as --at takes it."""
+    return time.strftime("%Y-%m-%dT%H:%M:%S+00:00", time.gmtime(at))
 
 
 def read_backups(world, site):
@@ -105,20 +136,12 @@ def read_backups(world, site):
 
 def check_replicas(world):
     """Check that a replica has the backup that its record names: the next pull writes only differences."""
-    server = world.nodes[SERVERS[STANDBY]]
-    partitions = [each for each in invariants.find_partitions(world) if each.members[0].node.site == STANDBY]
     # The halves of a pair start nothing until one has fenced the other; then the winner is judged.
-    for partition in partitions if len(partitions) == 1 else ():
-        replicas, disks = _read_records(partition.cib.text_on_disk)
-        for replica in replicas.values():
-            if replica.state == REPLICA and replica.backup and not replica.next_backup:
-                named = [records for backup, records in read_backups(world, STANDBY) if backup.id == replica.backup]
-                found = {
-                    target: own_records(images.read_records(server, disks[disk.name].source, "qcow2") or {})
-                    for target, disk in replica.disks.items()
-                }
-                if [found] != named:
-                    raise Violation("a replica has its backup", f"{replica.guest} differs from {replica.backup}")
+    for replica in read_replicas(world).values() if find_partition(world, STANDBY) else ():
+        if replica.state == REPLICA and replica.backup and not replica.next_backup:
+            named = [records for backup, records in read_backups(world, STANDBY) if backup.id == replica.backup]
+            if [read_replica_disks(world, replica.guest)] != named:
+                raise Violation("a replica has its backup", f"{replica.guest} differs from {replica.backup}")
 
 
 def find_sites(world, guest):
@@ -187,12 +210,22 @@ def expect(world, node, line):
     return done
 
 
-def lose(world, site):
+def write_stray(world, node, path, image_format="qcow2"):
+    """Write into an image, as a boot by hand does."""
+    world.skip_time(1)
+    images.Image(world.nodes[node], path, image_format).write(STRAY_AT, STRAY.ljust(512, b"\0"))
+
+
+def cut_power(world, site):
     """Cut the power of a site, with its file server. It stays off."""
     for node in world.nodes.values():
         if node.site == site:
             node.is_broken = True
             invariants.cut_power(world, node)
+
+
+def lose(world, site):
+    cut_power(world, site)
     world.settle()
     world.guests.failed_nodes.clear()
 
@@ -203,3 +236,15 @@ def give_power(world, site):
             node.is_broken = False
             node.power_on()
     world.settle()
+
+
+def rebuild(world, site):
+    """Put new hosts and an empty file server in the place of a site's. A home is set up as the backups describe it."""
+    names, text = [*NODES[site], SERVERS[site]], world.nodes[NODES[site][0]].files.read("/root/cluster.yaml").decode()
+    for name in names:
+        world.add_node(name, world.nodes[name].addresses).site = site
+    world.nodes[SERVERS[site]].power_on()
+    clusters.share_folder(world, names, FOLDERS[site])
+    if site == HOME:
+        text = expect(world, "b1", f"backup describe --repository {FOLDERS[STANDBY]}/repository").out
+    clusters.start_cluster(world, text.replace("password: ...", "password: kvmha"))

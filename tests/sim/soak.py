@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import itertools
 import random
 import sys
 import time
@@ -10,13 +11,15 @@ import traceback
 from collections import Counter
 
 from tests.sim.programs import NotPlayed
+from tests.sim.site_walk import SiteWalk
 from tests.sim.walk import Walk
 
 
-def soak(minutes, seed):
+def soak(minutes, first_seed):
+    walks = (kind(seed) for seed in itertools.count(first_seed) for kind in (Walk, SiteWalk))
     until, ends = time.monotonic() + 60 * minutes, Counter()
     while not ends or time.monotonic() < until:
-        walk = Walk(seed)
+        walk = next(walks)
         try:
             violation = walk.run()
         except (NotPlayed, Exception):
@@ -27,7 +30,6 @@ def soak(minutes, seed):
         ends[
             f"met a known fault (issue {known.issue}: {known.what})" if known else "failed" if violation else "passed"
         ] += 1
-        seed += 1
     for end, count in ends.most_common():
         print(f"{count} walks {end}")
     return 1 if ends["failed"] else 0

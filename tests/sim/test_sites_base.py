@@ -11,14 +11,12 @@ import pytest
 
 from kvmha.site import replica_checks, replica_files
 from kvmha.site.this_site import open_standby
-from kvmha.tools.pacemaker import cib
-from kvmha.tools.pacemaker.cib import pool_disks
 from tests.sim import clusters, invariants, sites
 from tests.sim.disk import Disk
 from tests.sim.files import Device
 from tests.sim.guests import END, REWIND
 from tests.sim.moments import held
-from tests.sim.sites import HOME, STANDBY, expect
+from tests.sim.sites import HOME, STANDBY, STRAY, STRAY_AT, expect, write_stray
 from tests.sim.test_needless_restarts import alerts
 from tests.sim.tools import images
 from tests.sim.verbs.backups import AGENT
@@ -29,15 +27,7 @@ RARE = pytest.mark.slow(rare="more kinds of what the default run tries one of")
 
 VDA, VDB, DEVICE = f"{clusters.SHARED}/web1-vda.qcow2", f"{clusters.SHARED}/web1-vdb.raw", "/dev/sdw"
 
-STRAY_AT, STRAY = 13 << 20, b"record 0 of nobody"
-"""No guest writes there."""
-
 REPOSITORY = f"{sites.FOLDERS[STANDBY]}/repository/config"
-
-
-def write_stray(world, node, path, image_format="qcow2"):
-    world.skip_time(1)
-    images.Image(world.nodes[node], path, image_format).write(STRAY_AT, STRAY.ljust(512, b"\0"))
 
 
 def has_stray(world, node, path, image_format="qcow2"):
@@ -58,11 +48,6 @@ def edit_at_home(world, *replacements):
 
 def empty_image(world):
     images.create(world.nodes["n1"], VDA, "qcow2", 16 << 20)
-
-
-def other_path(world):
-    images.create(world.nodes["n1"], f"{clusters.SHARED}/new.qcow2", "qcow2", 16 << 20)
-    edit_at_home(world, (VDA, f"{clusters.SHARED}/new.qcow2"))
 
 
 def swapped_targets(world):
@@ -86,7 +71,6 @@ def go_back(world):
     [
         (empty_image, False),
         (started_by_hand, True),
-        pytest.param(other_path, False, marks=RARE),
         pytest.param(swapped_targets, True, marks=RARE),
     ],
 )
@@ -151,10 +135,7 @@ def test_a_device_is_compared_once_and_before_the_stop(is_replaced):
 
 def find_replica(world):
     """Return the path of its first disk."""
-    (standby,) = (each for each in invariants.find_partitions(world) if each.members[0].node.site == STANDBY)
-    return pool_disks.read(cib.parse(standby.cib.text_on_disk))[
-        sites.read_replicas(world)[GUEST].disks["vda"].name
-    ].source
+    return sites.find_replica_disks(world, GUEST)["vda"]
 
 
 def touched():

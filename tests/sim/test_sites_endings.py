@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import time
 
 import pytest
 
@@ -42,18 +41,6 @@ def check_protected(world):
 # ------------------------------------------------------------------- the home burns
 
 
-def rebuild_home(world):
-    """Put new hosts and an empty file server in the place of the home's, and set them up as the backups describe."""
-    names = [*sites.NODES[HOME], sites.SERVERS[HOME]]
-    for name in names:
-        world.add_node(name, world.nodes[name].addresses).site = HOME
-    world.nodes["nas-a"].power_on()
-    clusters.share_folder(world, names, sites.FOLDERS[HOME])
-    done = expect(world, "b1", f"backup describe --repository {sites.FOLDERS[STANDBY]}/repository")
-    assert "this describes demo (--cluster chooses another: lyon)" in done.err
-    clusters.start_cluster(world, done.out.replace("password: ...", "password: kvmha"))
-
-
 def test_a_home_is_rebuilt_from_its_standby_after_months():
     world = replicated()
     for node, line in (
@@ -70,11 +57,14 @@ def test_a_home_is_rebuilt_from_its_standby_after_months():
         world.skip_time(100 * DAY_S)
         expect(world, "b1", "backup run web1")
     expect(world, "b1", "backup prune")
+    assert (
+        "this describes demo (--cluster chooses another: lyon)" in expect(world, "b1", f"backup describe {NAS_B}").err
+    )
     assert "cluster: lyon" in expect(world, "b1", "backup describe --cluster lyon").out
     assert "no such cluster: paris" in world.kvmha("b1", "backup describe --cluster paris", rc=2).err
     # The disks of the new home are behind until the way back.
     watchers, world.watchers = world.watchers, []
-    rebuild_home(world)
+    sites.rebuild(world, HOME)
     assert "vdc: was added at the standby" in expect(world, "n1", f"backup restore --all --confirm demo {NAS_B}").out
     sites.watch(world)
     assert sites.find_sites(world, GUEST) == [STANDBY]
@@ -115,16 +105,12 @@ def test_guests_that_swap_their_names_keep_their_replicas_and_backups():
 # ------------------------------------------------------------------ an earlier point
 
 
-def format_at(world):
-    return time.strftime("%Y-%m-%dT%H:%M:%S+00:00", time.gmtime(world.wall_clock()))
-
-
 @clusters.stored
 def attacked():
     """The standby has pulled a good backup, and two later ones. The good one's id and a time are in the world."""
     world = replicated()
     expect(world, "b1", "site pull")
-    world.good, world.good_at = sites.read_backups(world, STANDBY)[-1], format_at(world)
+    world.good, world.good_at = sites.read_backups(world, STANDBY)[-1], sites.format_time(world.wall_clock())
     for _ in range(2):
         world.skip_time(900)
         invariants.write_records(world, 8)
@@ -236,13 +222,8 @@ def test_no_pull_makes_a_replica_of_a_guest_that_has_moved_for_good():
     assert not sites.read_replicas(world)
 
 
-def test_a_guest_stays_whose_home_is_gone_for_good_and_does_not_run_there_if_that_returns():
+def test_a_guest_stays_with_lost_only_if_its_home_is_silent():
     world = switched()
     assert "not lost: a host answers" in world.kvmha("b1", "site forget web1 --lost --confirm demo", rc=2).err
     sites.lose(world, HOME)
     assert "run kvmha site forget web1 --lost" in world.kvmha("b1", "site forget web1", rc=2).err
-    for line in ("site forget web1 --lost --confirm demo", "site pull --due", "site status", "backup run web1"):
-        expect(world, "b1", line)
-    sites.give_power(world, HOME)
-    assert "taken by the standby: web1" in expect(world, "n1", "site watch").out
-    assert (sites.find_sites(world, GUEST), sites.read_replicas(world)) == ([STANDBY], {})

@@ -13,7 +13,7 @@ from tests.sim.moments import held
 from tests.sim.sites import HOME, STANDBY, expect
 from tests.sim.test_sites_faults import run_until, wrong_loss
 from tests.sim.verbs.disks import DAY_S
-from tests.sim.verbs.sites import BACK, GUEST, SWITCH, check_stays, end_orders, is_back, is_switched, switched
+from tests.sim.verbs.sites import BACK, GUEST, check_stays, end_orders, is_back, switched
 
 RECLAIM = "site back web1 --lost --confirm lyon"
 
@@ -161,12 +161,11 @@ def test_a_standby_that_is_silent_for_long_is_not_well():
     ("build", "keep"),
     [
         (taken_back, "standby"),
-        *(pytest.param(*each, marks=RARE) for each in (
-            (taken_back, "home"), (wrongly_lost, "home"), (wrongly_lost, "standby"), (stopped_at_home, "home"),
-            (half_returned, "home"),
-        )),
+        pytest.param(wrongly_lost, "home", marks=RARE),
+        pytest.param(wrongly_lost, "standby", marks=RARE),
+        pytest.param(half_returned, "home", marks=RARE),
     ],
-)  # fmt: skip
+)
 def test_the_chosen_data_win_the_others_are_protected_and_nothing_boots_on_those(build, keep):
     world = build()
     winner, loser = (HOME, STANDBY) if keep == "home" else (STANDBY, HOME)
@@ -194,16 +193,6 @@ def test_a_way_out_that_is_killed_is_continued(build, keep, number):
     expect(world, "b1", BACK if sites.read_replicas(world)[GUEST].keep else line)
     assert (is_back(world), read_disks(world, HOME)) == (True, world.written[winner])
     assert world.written[loser] in list_aside(world, loser)
-
-
-def test_a_switch_leaves_the_guest_at_the_standby_and_stops_the_other_copy():
-    world = taken_back()
-    expect(world, "b1", SWITCH)
-    assert (is_switched(world), read_disks(world, STANDBY)) == (True, world.written[STANDBY])
-    sites.watch(world)
-    assert world.written[HOME] in list_aside(world, HOME)
-    for node in ("n1", "b1"):
-        expect(world, node, "site status")
 
 
 # ------------------------------------------------------------------ started by hand

@@ -2,20 +2,37 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.sim.plugin import judge
+from tests.sim.site_walk import SiteWalk
 from tests.sim.walk import Walk
 
 SEEDS = range(1, 21)
+
+QUICK_SITE_SEEDS = (2, 7)
+
+RARE = pytest.mark.slow(rare="more walks on two sites")
+
+SITE_SEEDS = [pytest.param(seed, marks=() if seed in QUICK_SITE_SEEDS else RARE) for seed in range(1, 41)]
 
 
 def pytest_generate_tests(metafunc):
     if "seed" in metafunc.fixturenames:
         chosen = metafunc.config.getoption("--seed")
-        metafunc.parametrize("seed", SEEDS if chosen is None else [chosen])
+        fixed = SEEDS if metafunc.function is test_walk else SITE_SEEDS
+        metafunc.parametrize("seed", fixed if chosen is None else [chosen])
 
 
 def test_walk(seed):
-    walk = Walk(seed)
+    try_walk(Walk(seed))
+
+
+def test_walk_on_two_sites(seed):
+    try_walk(SiteWalk(seed))
+
+
+def try_walk(walk):
     violation = walk.run()
     known = violation and walk.find_known(violation)
     judge([known] if known else [], [walk.story(violation)] if violation and not known else [])

@@ -59,19 +59,15 @@ def backed_up_guests():
     return world
 
 
-class Walk:
-    def __init__(self, seed, length=15):
-        self.seed, self.length, self.chance = seed, length, random.Random(seed)
-        self.world, self.unfinished, self.lines, self._number = backed_up_guests(), [], [], 0
-        self._guest = None
-        self.world.events.clear()
+class BaseWalk:
+    """Moves, and now and then the end of all faults."""
 
     def run(self):
         """Return the violation that the walk meets, or None."""
         try:
             for _ in range(self.length):
                 self._make_move()
-                if self.chance.random() < 0.4:
+                if self._is_end_due():
                     self._end_faults()
             self._end_faults()
         except Violation as violation:
@@ -88,6 +84,17 @@ class Walk:
     def find_known(self, violation):
         text = "\n".join([*self.lines, f"=> {violation}"])
         return next((known for known in KNOWN if re.search(known.pattern, text, re.DOTALL)), None)
+
+
+class Walk(BaseWalk):
+    def __init__(self, seed, length=15):
+        self.seed, self.length, self.chance = seed, length, random.Random(seed)
+        self.world, self.unfinished, self.lines, self._number = backed_up_guests(), [], [], 0
+        self._guest = None
+        self.world.events.clear()
+
+    def _is_end_due(self):
+        return self.chance.random() < 0.4
 
     def _choose_node(self):
         return self.chance.choice([node for node in self.world.nodes.values() if node.is_up and not node.is_cut_off])

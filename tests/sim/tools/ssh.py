@@ -10,6 +10,8 @@ from tests.sim.descriptors import PipeEnd, PipeReader
 from tests.sim.files import File
 from tests.sim.programs import Exit, NotPlayed, program
 
+KEYS = "/root/.ssh/authorized_keys"
+
 ALIVE_COUNT = 3
 """Unanswered questions of ServerAliveInterval after which ssh gives up (ssh_config(5))."""
 
@@ -51,6 +53,9 @@ def connect(process, there, name, options):
         here.files.remove(path)
     if not world.wait_until(lambda: world.can_reach(here, there), float(options.get("ConnectTimeout", 130))):
         raise Exit(255, f"ssh: connect to host {name} port 22: Connection timed out")
+    # A node without that file lets all in; a key goes by its comment.
+    if there.files.find(KEYS) and f"root@{here.name}".encode() not in there.files.read(KEYS).split():
+        raise Exit(255, f"root@{name}: Permission denied (publickey).")
     there.logins += 1
     return None if path == "none" else here.files.add(path, Master(there.boots, math.inf))
 

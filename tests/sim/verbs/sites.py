@@ -11,9 +11,13 @@ from tests.sim.driver import Case
 from tests.sim.guests import END, REWIND
 from tests.sim.sites import HOME, STANDBY, expect
 from tests.sim.verbs.backups import AGENT
+from tests.sim.verbs.disks import DAY_S
 from tests.sim.violation import Violation
+from tests.sim.world import EPOCH
 
 GUEST = "web1"
+
+EARLIER = sites.format_time(EPOCH + DAY_S // 2)
 
 SWITCH, BACK, LOST = "site switch web1", "site back web1", "site switch web1 --lost --confirm demo"
 
@@ -85,6 +89,22 @@ def is_kept_aside(world):
     """Tell whether the home keeps the guest stopped, and what it had written until the loss in a protected backup."""
     (home,) = (each for each in invariants.find_partitions(world) if each.members[0].node.site == HOME)
     return invariants.defined_guests(home)[0].is_at_other_site and read_flushed(without_home()) in list_aside(world)
+
+
+def goes_on_from(site, find_disks):
+    """Return the test that the guest has arrived at a site, and has booted last with these disks."""
+    has_arrived = is_switched if site == STANDBY else is_back
+    return lambda world: has_arrived(world) and read_booted(world) == find_disks(world)
+
+
+def read_booted(world):
+    (guest,) = world.guests.by_uuid.values()
+    return guest.booted_with
+
+
+def read_left(world):
+    """Return what the guest had at home when it was switched."""
+    return sites.read_backups(switched(), HOME)[-1][1]
 
 
 def let_home_return(world):
@@ -160,6 +180,17 @@ def home_returned():
     return world
 
 
+@clusters.stored
+def with_later_backup():
+    """The standby has a backup from before EARLIER, and a later one."""
+    world = replicated()
+    world.earlier = sites.read_backups(world, STANDBY)[-1][1]
+    world.skip_time(DAY_S)
+    for node, line in (("n1", "backup run web1"), ("b1", "site pull")):
+        expect(world, node, line)
+    return world
+
+
 StandbyCase = functools.partial(Case, node="b1")
 
 CASES = [
@@ -167,9 +198,17 @@ CASES = [
     StandbyCase("site pull", is_pulled, replicated, node="b2", points=20),
     StandbyCase(SWITCH, is_switched, replicated, orders={GUEST: [END]}, then=check_stays, points=10),
     StandbyCase(BACK, is_back, switched, orders={GUEST: [END]}, then=check_stays, points=10),
+    StandbyCase(
+        f"{SWITCH} --at {EARLIER}", goes_on_from(STANDBY, lambda world: world.earlier), with_later_backup,
+        orders={GUEST: [END, REWIND]}, then=check_stays, points=5,
+    ),
+    StandbyCase(
+        f"{BACK} --keep home", goes_on_from(HOME, read_left), switched, orders={GUEST: [END, REWIND]},
+        then=check_stays, points=5,
+    ),
     Case(LOST, is_switched, without_home, "b1", orders={GUEST: [REWIND]}, then=let_home_return, points=8),
     Case("site back web1 --lost --confirm lyon", is_reclaimed, without_standby, orders={GUEST: [REWIND]}, points=24),
     Case("site watch", is_kept_aside, home_returned, points=15),
     StandbyCase("site forget web1 --confirm web1", is_forgotten, replicated, points=30),
     Case("site forget web1", is_own_guest, removed_at_home, node="b1", name="a final move", points=20),
-]
+]  # fmt: skip
