@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kvmha.errors import UserError
-from kvmha.site import pull, this_site
+from kvmha.site import last_changes, pull, this_site
 from tests.sim import clusters, sites
 from tests.sim.guests import END, STOP
 from tests.sim.sites import HOME, STANDBY, expect
@@ -38,6 +38,8 @@ def test_a_switch_does_not_start_a_guest_whose_pull_has_brought_an_older_backup(
         return choose(puller, replica, at) if sites.find_sites(world, "web1") else puller.guests["web1"][-2]
 
     monkeypatch.setattr(pull.Puller, "choose", choose_before_the_stop)
+    # The last backup is pulled if no changes are sent.
+    monkeypatch.setattr(last_changes.ReplicaListener, "prepare", lambda _listener: False)
     assert "its replica has not got the backup" in world.kvmha("b1", "site switch web1", rc=1).err
     assert sites.find_sites(world, "web1") == []
 

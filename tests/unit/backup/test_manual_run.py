@@ -34,7 +34,7 @@ class FirstNode(FakeHost):
 
     output, code = "", 0
 
-    def start_streaming(self, *argv):
+    def start_streaming(self, *argv, given=""):
         self.ran.append(argv[-2:])
         read, write = os.pipe()
         os.write(write, f"{self.output}\n".encode())
