@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
     from kvmha.changes.guest_store import GuestStore
+    from kvmha.description.fields import ClusterDescription
     from kvmha.policy.processors import Cpu
 
 FIELDS = ("cpu", "machine")
@@ -66,15 +67,24 @@ def choose_chipset(store: GuestStore, values: Mapping[str, str]) -> str:
     return next((find_chipset(name) for name in names if name and name != CLUSTER), "")
 
 
+def list_allowed(store: GuestStore, name: str, fields: Sequence[str]) -> tuple[str, ...]:
+    """Return the nodes that a guest with these fields is limited to; none for all. Raises UserError."""
+    return _describe_placed(store, name, fields)[1].nodes
+
+
+def _describe_placed(store: GuestStore, name: str, fields: Sequence[str]) -> tuple[ClusterDescription, Guest]:
+    cluster = change.describe_cluster(store.host, store.live.records, store.described, name)
+    known = next((guest for guest in cluster.guests if guest.name == name), None)
+    placing = [field for field in fields if field.partition("=")[0].partition(".")[0] in ("nodes", "options")]
+    return cluster, guest_fields.parse_guest(cluster, known or Guest(**{**defaults(GUEST), "name": name}), placing)
+
+
 class GuestNodes:
     """The nodes that may run a guest of that type, each with its processor. One that is away counts as it last was."""
 
     def __init__(self, store: GuestStore, name: str, kind: str, fields: Sequence[str]) -> None:
         self._store, self._name, self._kind, host = store, name, kind, store.host
-        cluster = change.describe_cluster(host, store.live.records, store.described, name)
-        known = next((guest for guest in cluster.guests if guest.name == name), None)
-        placing = [field for field in fields if field.partition("=")[0].partition(".")[0] in ("nodes", "options")]
-        guest = guest_fields.parse_guest(cluster, known or Guest(**{**defaults(GUEST), "name": name}), placing)
+        cluster, guest = _describe_placed(store, name, fields)
         resource = store.live.records.resource(name)
         params = resource.params if resource is not None else guest_params(guest, cluster)
         self._named = cluster.new_guests or NewGuests()

@@ -70,6 +70,8 @@ def print_images(args: argparse.Namespace, host: Host) -> int:
         print_table(("image", "kind", "size", "on", "missing on", "in a drive of"), rows)
         for node, reason in listed.unanswered.items():
             print_progress(f"{node}: its copies are not known: {reason}")
+    for path in () if args.json else listed.unlisted:
+        print_progress(f"{path}: is no image of the cluster (delete it, or list it again: kvmha image add {path})")
     return 0
 
 

@@ -32,12 +32,7 @@ def remove_record(host: Host, snapshot_id: str) -> None:
 
 def read(live: Cib, node: str) -> set[str]:
     """Return the ids of the snapshots that are removed, and that a node may still have."""
-    return set(own_properties.read(live, BLOCK).get(f"{BLOCK}-{node}", "").split())
-
-
-def _write(root: Element, node: str, ids: Collection[str]) -> None:
-    values = {**own_properties.read(cib.read_records(root), BLOCK), f"{BLOCK}-{node}": " ".join(sorted(ids))}
-    own_properties.write(root, BLOCK, {name: text for name, text in values.items() if text})
+    return own_properties.read_notes(live, BLOCK, node)
 
 
 def note(host: Host, snapshot_id: str, nodes: Collection[str]) -> None:
@@ -45,7 +40,7 @@ def note(host: Host, snapshot_id: str, nodes: Collection[str]) -> None:
 
     def edit(root: Element) -> None:
         for node in nodes:
-            _write(root, node, read(cib.read_records(root), node) | {snapshot_id})
+            own_properties.change_notes(root, BLOCK, node, added=[snapshot_id])
 
     cib.apply_edit(host, edit)
 
@@ -58,5 +53,5 @@ def remove(host: Host, node: str, ids: set[str]) -> list[str]:
     snapshot_volumes.remove_snapshots(host, own.values())
     for snapshot_id in sorted(ids):
         remove_record(host, snapshot_id)
-    cib.apply_edit(host, lambda root: _write(root, node, read(cib.read_records(root), node) - ids))
+    cib.apply_edit(host, lambda root: own_properties.change_notes(root, BLOCK, node, done=ids))
     return sorted(own)

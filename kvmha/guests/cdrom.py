@@ -56,6 +56,7 @@ def change_medium(
         if known := catalog.name_image(path):
             node_copies.provide(guest.store, known, catalog.ISO, option=name, nodes=guest.allowed_nodes)
         xml = _with_medium(xml, target, path)
+        xml = xml if boot_order.has_installer(xml) else boot_order.with_installer(xml, "")
         if boots_once or boot_order.read_boot_once(xml) == target:
             xml = boot_order.with_boot_once(xml, target if boots_once else "")
         is_changed = xml != guest.xml and guest.store_devices(xml, (), functools.partial(catalog.require, path))
@@ -69,7 +70,7 @@ def change_medium(
 
 
 def _find_path(guest: LiveGuest, word: str) -> str:
-    if "/" not in word and (word in catalog.read(guest.live.records) or not guest.host.exists(word)):
+    if catalog.is_meant(guest.host, guest.live.records, word):
         return catalog.find(guest.live.records, word, option=guest.name).path
     path = os.path.abspath(word)
     if not path.isprintable():

@@ -26,9 +26,10 @@ from kvmha.operations.progress import Progress
 from kvmha.pools import held_disks
 from kvmha.storage.copier import DiskImage, copy_disk
 from kvmha.tools import openssl
-from kvmha.tools.domain import drives, interfaces, parse_identity, sizes
+from kvmha.tools.domain import boot_order, drives, interfaces, parse_identity, sizes
 from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.guest_images import virt_install, xorriso
+from kvmha.tools.network import bridges
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.qemu import qemu_img
 
@@ -150,9 +151,10 @@ class _Creation:
         guest = PoolGuest(self._operation, store, new.name, "create", self._arguments, new.fields)
         guest.pools.storage(new.pool)
         guest.hold_disks()
-        guest.set_source("its image or a file for cloud-init", self._query_stamp())
+        password = ", its password" * ("password-file" in new.login)
+        guest.set_source(f"its image{password} or a file for cloud-init", self._query_stamp())
         if added := guest.find_added(trusts_unknown=True):
-            self.is_installing = install_media.has_installer(change.read_kept_text(store.live, new.name), new)
+            self.is_installing = boot_order.has_installer(change.read_kept_text(store.live, new.name))
             if self.is_installing and self._operation.proceed(by_transaction=True):
                 self._listen(effective_params(store.live.records, new.name), ())
             return added
@@ -195,14 +197,17 @@ class _Creation:
         )
 
     def _query_stamp(self) -> str:
-        """Return a word that is another one once the image or the seed has changed; nothing if the image is gone."""
+        """Return a word that is another one once the image or the seed has changed; nothing if that is not known."""
         host, path = self._host, self.new.image or self.new.iso
         try:
             # Each node's copy of an image has another time, and its path has its digest.
-            file = (path,) if catalog.name_image(path) else (host.size(path), host.changed_at(path))
+            file: list[object] = [path] if catalog.name_image(path) else [host.size(path), host.changed_at(path)]
+            # The cluster keeps the digest of this word, so a password counts by its file's time, and not by its text.
+            if password := self.new.login.get("password-file"):
+                file = [*file, host.changed_at(password)] if password != "-" else []
         except OSError:
             return ""
-        return repr((*file, self._seed.describe()))
+        return repr((*file, self._seed.describe())) if file else ""
 
     def _plan_boot(self, planned: GuestChange) -> None:
         """Decide where the guest boots first: with an installer in the cluster, if all its nodes can have that."""
@@ -285,8 +290,10 @@ def _make_fitting_machine(store: GuestStore, new: NewGuest, path: str, image_for
     xml = _make_machine(store.host, new, path, image_format, is_file=is_file, chipset=chipset, has_virtio=has_virtio)
     if has_virtio and virt_install.is_windows(xml):
         store.options.report(f"{new.name}: its disk is virtio (in the installer, load viostor from the second drive)")
-    if new.vlan:
-        port, objections = guest_ports.plan_port(store, new.name, new.network, new.vlan)
+    # virt-install takes each bridge for one of Linux.
+    if new.vlan or bridges.is_switch(store.host, new.network):
+        nodes = guest_processor.list_allowed(store, new.name, new.fields)
+        port, objections = guest_ports.plan_port(store, new.name, new.network, new.vlan, nodes=nodes)
         store.refuse(objections)
         xml = interfaces.connect(xml, interfaces.list_interfaces(xml)[0].mac, port)
     xml = guest_processor.fit_new_guest(store, new.name, xml, new.processor, new.fields)

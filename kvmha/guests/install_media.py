@@ -19,25 +19,23 @@ from kvmha.tools.linux import mountinfo
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
+    from collections.abc import Collection, Iterable, Mapping
 
     from kvmha.changes.guest_store import ChangeOptions, GuestStore
     from kvmha.guests.new_guest import NewGuest
     from kvmha.host import Host
+    from kvmha.tools.pacemaker.cib import Cib
 
 ROLES = {"iso": "installer", "drivers": "drivers"}
 """By field, in the order of the guest's drives."""
 
 
 def resolve_names(store: GuestStore, new: NewGuest) -> NewGuest:
-    """Return a guest with paths in place of the names of images. Raises UserError.
-
-    A word without a slash that names no image is a file of the current folder, if there is one.
-    """
+    """Return a guest with paths in place of the names of images. Raises UserError."""
     here, paths = safety.own_node(store.host, store.status), {}
     for field in ("image", *ROLES):
         value: str = getattr(new, field)
-        if value and "/" not in value and (value in catalog.read(store.live.records) or not store.host.exists(value)):
+        if value and catalog.is_meant(store.host, store.live.records, value):
             kind, nodes = (catalog.DISK, (here,)) if field == "image" else (catalog.ISO, ())
             paths[field] = node_copies.provide(store, value, kind, option=f"{new.name}: {field}", nodes=nodes).path
         elif value and field in ROLES:
@@ -68,9 +66,12 @@ def _is_shared(host: Host, path: str, uris: Iterable[str]) -> bool:
     return all(each is not None and file in each.names for each in folders)
 
 
-def find_obstacle(store: GuestStore, new: NewGuest, fields: Iterable[str]) -> str:
+def find_obstacle(store: GuestStore, new: NewGuest, fields: Collection[str]) -> str:
     """Return why the files of these fields cannot become images of the cluster; nothing if they can."""
     host, size = store.host, sum(store.host.size(getattr(new, field)) for field in fields)
+    for image in catalog.read(store.live.records).values():
+        if image.made_for != new.name and image.name in (name_copy(new.name, field) for field in fields):
+            return f"the cluster has another image {image.name}"
     access = NodeAccess(host, safety.own_node(host, store.status))
     for node, answer in node_copies.query(access, store.live.records, safety.list_online(store.status)).items():
         if answer.error or (answer.has_libvirt and answer.room < size):
@@ -82,8 +83,8 @@ def copy_files(store: GuestStore, new: NewGuest, fields: Iterable[str]) -> NewGu
     """Return a guest whose files of these fields have become images. Raises UserError, CommandError."""
     host, options = store.host, store.options
     for field in fields:
-        order = ImageOrder(source=getattr(new, field), name=name_copy(new.name, field))
-        if order.name in catalog.read(store.live.records):
+        order = ImageOrder(source=getattr(new, field), name=name_copy(new.name, field), made_for=new.name)
+        if _is_copy(store.live.records, order.name, new.name):
             # An earlier attempt has left it, perhaps of another file; adding refuses that if it is still in use.
             with contextlib.suppress(UserError):
                 remove_image(host, order.name, options)
@@ -91,11 +92,16 @@ def copy_files(store: GuestStore, new: NewGuest, fields: Iterable[str]) -> NewGu
     return new
 
 
+def _is_copy(live: Cib, name: str, guest: str) -> bool:
+    """Tell whether guest create has made an image: a user's may have the same name."""
+    return any((image.name, image.made_for) == (name, guest) for image in catalog.read(live).values())
+
+
 def remove_copy(host: Host, guest: str, options: ChangeOptions) -> None:
     """Remove the image that was made of a guest's installer, if there is one."""
     name = name_copy(guest, "iso")
     try:
-        if name in catalog.read(query_cluster(host).records):
+        if _is_copy(query_cluster(host).records, name, guest):
             remove_image(host, name, options.replace(command="image remove"))
     except (UserError, CommandError) as error:
         options.warn(f"{name}: the image stays (kvmha image remove {name}): {error}")
@@ -110,10 +116,6 @@ def with_media(machine: str, new: NewGuest, *, has_installer: bool = True) -> st
     targets = [drive.target for drive in drives.list_drives(machine)]
     for target, path in zip(targets, (new.iso * has_installer, new.drivers)):
         machine = drives.with_medium(machine, target, path, is_optional=True)
-    return boot_order.with_order(machine, [*parse_hard_disks(machine), targets[0]]) if has_installer else machine
-
-
-def has_installer(xml: str, new: NewGuest) -> bool:
-    """Tell whether a definition still has the installer of a new guest in its first drive."""
-    source = next((drive.source for drive in drives.list_drives(xml)), "")
-    return bool(source) and (source == new.iso or catalog.name_image(source) == name_copy(new.name, "iso"))
+    if not has_installer:
+        return machine
+    return boot_order.with_installer(boot_order.with_order(machine, [*parse_hard_disks(machine), targets[0]]), new.iso)

@@ -21,7 +21,7 @@ from kvmha.interruption import InterruptibleByDefault
 from kvmha.nodes.access import NodeAccess
 from kvmha.operations import claims
 from kvmha.operations.frame import UnfinishedError
-from kvmha.tools.domain import drives
+from kvmha.tools.domain import boot_order, drives
 from kvmha.tools.libvirt import guest_events
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import target_role
@@ -157,7 +157,7 @@ def _wait_for_end(
             # The cluster may be electing, or fencing the guest's node.
             with contextlib.suppress(CommandError):
                 live = cib.query_document(host)
-                if not install_media.has_installer(change.read_kept_text(live, name), new):
+                if not boot_order.has_installer(change.read_kept_text(live, name)):
                     return EJECTED, ""
                 if target_role.is_stopped(live.records, change.find_guest(live.records, name)):
                     raise UserError(f"{name}: was stopped during its installation (kvmha guest start {name} starts it)")

@@ -7,6 +7,7 @@ import os
 import re
 
 from kvmha.host import CommandError
+from kvmha.images import formats
 from kvmha.tools.guest_images import virt_install
 
 TYPE_CHECKING = False
@@ -16,7 +17,7 @@ if TYPE_CHECKING:
 LINUX, WINDOWS = "linux2022", "win10"
 """virt-install gives the first virtio, and the second SATA and e1000e, for which its installer has drivers."""
 
-DESCRIPTOR = slice(16 * 2048, 17 * 2048)
+DESCRIPTOR = slice(formats.DESCRIPTORS, formats.HEAD_BYTES)
 """The primary volume descriptor, with the names of the volume and of its publisher (ECMA-119)."""
 
 HEAD_BYTES = 2 << 20

@@ -11,7 +11,7 @@ from kvmha.guests import overview
 from kvmha.guests.update_definition import store_definition
 from kvmha.policy.claims import CONTROL
 from kvmha.record import Record
-from kvmha.tools.domain import graphics_passwords
+from kvmha.tools.domain import boot_order, graphics_passwords
 from kvmha.tools.pacemaker import cib, guest_definitions
 from kvmha.tools.pacemaker.cib import own_properties
 
@@ -53,6 +53,9 @@ def undo_change(host: Host, name: str, revision: int | None, options: ChangeOpti
         revisions = list_revisions(host, store.live, name, options.warn)
         followed = [each.replace(xml=old_configurations.follow_disks(revisions, each)) for each in revisions]
         followed = [each.replace(xml=renamed_definition.follow_rename(each.xml, current.xml)) for each in followed]
+        if not boot_order.read_boot_once(current.xml):
+            # That start is over.
+            followed = [each.replace(xml=boot_order.with_boot_once(each.xml, "")) for each in followed]
         others = [each for each in followed if each.xml != current.xml and revision in (None, each.revision)]
         if not others:
             which = "earlier definition" if revision is None else f"revision {revision}"

@@ -44,6 +44,7 @@ class ImageOrder(Record):
     sha256: str = ""
     size: int = 0
     """The bytes that must arrive, where they are known."""
+    made_for: str = ""
 
 
 class ImageChange(Record):
@@ -172,7 +173,10 @@ class _Addition:
             if image_format == "qcow2" and self._is_corrupt(path):
                 raise UserError(f"{subject} is cut off or damaged, as qemu-img check shows (fetch it again)")
         author = self._store.options.author
-        return Image(name=order.name, kind=kind, size=size, sha256=sha256, added_at=author.at, added_by=author.name)
+        return Image(
+            name=order.name, kind=kind, size=size, sha256=sha256, added_at=author.at, added_by=author.name,
+            made_for=order.made_for,
+        )  # fmt: skip
 
     def _is_corrupt(self, path: str) -> bool:
         done = self._host.run(*qemu_img.check_argv(path, "qcow2"), timeout=CHECK_TIMEOUT_S, ok=None)

@@ -18,11 +18,17 @@ from kvmha.tools.pacemaker.cib import own_properties
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from kvmha.host import Host
     from kvmha.tools.pacemaker.cib import Cib, Element
 
 FOLDER = "/var/lib/kvmha/images"
 
 BLOCK, PREFIX, FORMAT = "kvmha-images", "kvmha-image-", 1
+
+REMOVED = "kvmha-removed-images"
+"""By node, the files that it is to delete. It deletes no other: a configuration may be new, or an old one."""
 
 ISO, DISK = "iso", "disk"
 
@@ -44,6 +50,8 @@ class Image(Record):
     sha256: str
     added_at: float = 0.0
     added_by: str = ""
+    made_for: str = ""
+    """The guest for whose installation guest create has copied a file; it may remove such an image, and no other."""
 
     @property
     def file(self) -> str:
@@ -93,10 +101,17 @@ def refuse_other(known: Image | None, sha256: str) -> None:
         raise UserError(f"{known.name}: the cluster has another image of that name ({remedy})")
 
 
-def remove(root: Element, name: str) -> None:
-    """Forget an image."""
+def remove(root: Element, image: Image, nodes: Iterable[str]) -> None:
+    """Forget an image, and have these nodes delete their copies."""
     values = own_properties.read(cib.read_records(root), BLOCK)
-    own_properties.write(root, BLOCK, {key: text for key, text in values.items() if key != PREFIX + name})
+    own_properties.write(root, BLOCK, {key: text for key, text in values.items() if key != PREFIX + image.name})
+    for node in nodes:
+        own_properties.change_notes(root, REMOVED, node, added=[image.file])
+
+
+def is_meant(host: Host, live: Cib, word: str) -> bool:
+    """Tell whether a user's word is the name of an image, known or not, rather than a file of the current folder."""
+    return "/" not in word and (word in read(live) or not host.exists(word))
 
 
 def require(path: str, root: Element) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 
 from kvmha.admission import safety
 from kvmha.changes.guest_store import query_cluster
@@ -11,6 +12,8 @@ from kvmha.host import CommandError
 from kvmha.images import catalog, listing, node_copies, own_copies
 from kvmha.nodes.access import NodeAccess
 from kvmha.nodes.lock import HeldError
+from kvmha.tools.pacemaker import cib
+from kvmha.tools.pacemaker.cib import own_properties
 from kvmha.tools.systemd import background, systemctl
 
 TYPE_CHECKING = False
@@ -25,13 +28,14 @@ if TYPE_CHECKING:
 UNIT, RETRY, TIMEOUT_S = "kvmha-images", "5min", 30.0
 
 
-def start_if_due(host: Host, live: Document) -> bool:
+def start_if_due(host: Host, live: Document, here: str) -> bool:
     """Start the service that catches up, if there is work: a copy takes too long for the watch.
 
     Tell whether no image is being written, whose command may yet die. Raises CommandError.
     """
     drafts = own_copies.list_drafts(host)
-    if _list_lacking(host, live) or _list_surplus(host, live) or any(own_copies.is_free(host, name) for name in drafts):
+    has_leftovers = _list_removed(host, live, here) or any(own_copies.is_free(host, name) for name in drafts)
+    if has_leftovers or _list_lacking(host, live):
         settings = ("Restart=on-failure", f"RestartSec={RETRY}", f"Nice={background.NICENESS}")
         words = (*(f"--property={setting}" for setting in settings), *node_copies.AT_NODE, "--catch-up")
         done = host.run(*systemctl.transient_argv(UNIT, *words), timeout=TIMEOUT_S, ok=None)
@@ -42,7 +46,7 @@ def start_if_due(host: Host, live: Document) -> bool:
 
 
 def catch_up(host: Host, say: Say) -> list[str]:
-    """Remove the copies of no image, and fetch those that are missing; return the errors. Raises UserError."""
+    """Delete the copies of removed images, and fetch those that are missing; return the errors. Raises UserError."""
     errors, tried = list[str](), set[str]()
     while True:
         tidy_up(host, say)
@@ -66,17 +70,23 @@ def fetch_image(host: Host, name: str, holders: Iterable[str]) -> None:
 
 
 def tidy_up(host: Host, say: Say) -> None:
-    """Remove the drafts of dead commands, and the copies that neither an image nor a guest has. Raises UserError."""
-    safety.refuse_without_majority(host, safety.query_status(host))
+    """Delete the drafts of dead commands, and the copies of removed images. Raises UserError, CommandError."""
+    status = safety.query_status(host)
+    safety.refuse_without_majority(host, status)
+    here = safety.own_node(host, status)
     for name in own_copies.list_drafts(host):
         with contextlib.suppress(HeldError), own_copies.hold(host, name):
             say(f"{name}: deleting a part of the image, which an interrupted command has left")
-    for path in _list_surplus(host, query_cluster(host)):
+    for file in _list_removed(host, query_cluster(host), here):
+        path = f"{catalog.FOLDER}/{file}"
         # Who adds an image holds it until it is listed.
         with contextlib.suppress(HeldError), own_copies.hold(host, catalog.name_image(path)):
-            if path in _list_surplus(host, query_cluster(host)):
-                say(f"{path}: deleting it, as the cluster lists no such image")
-                host.remove(path)
+            if file in _list_removed(host, live := query_cluster(host), here):
+                if host.exists(path) and path in listing.list_unlisted(host, live.records):
+                    say(f"{path}: deleting it, as the image was removed")
+                    host.remove(path)
+                note = functools.partial(own_properties.change_notes, block=catalog.REMOVED, node=here, done=[file])
+                cib.apply_edit(host, note)
 
 
 def _access(host: Host) -> NodeAccess:
@@ -89,8 +99,8 @@ def _list_lacking(host: Host, live: Document) -> list[Image]:
     return [image for image in images if own is not None and own.lacks(image)]
 
 
-def _list_surplus(host: Host, live: Document) -> list[str]:
-    files = own_copies.list_sizes(host).keys() - {image.file for image in catalog.read(live.records).values()}
+def _list_removed(host: Host, live: Document, here: str) -> list[str]:
+    """Return the files that this node is to delete, but those that a guest still has."""
+    files = set(filter(catalog.FILE.fullmatch, own_properties.read_notes(live.records, catalog.REMOVED, here)))
     unused = files - node_copies.read_own(host, live.records).users.keys() if files else ()
-    paths = (f"{catalog.FOLDER}/{file}" for file in sorted(unused))
-    return [path for path in paths if not listing.list_defined(path, live.root)]
+    return [file for file in sorted(unused) if not listing.list_defined(f"{catalog.FOLDER}/{file}", live.root)]

@@ -5,7 +5,7 @@ from __future__ import annotations
 from kvmha.admission import safety
 from kvmha.changes.change import read_definitions
 from kvmha.changes.guest_store import query_cluster
-from kvmha.images import catalog, node_copies
+from kvmha.images import catalog, node_copies, own_copies
 from kvmha.nodes.access import NodeAccess
 from kvmha.record import Record, plain
 
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.images.catalog import Image
     from kvmha.images.node_copies import NodeImages
-    from kvmha.tools.pacemaker.cib import Element
+    from kvmha.tools.pacemaker.cib import Cib, Element
     from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 
 
@@ -29,6 +29,7 @@ class ListedImage(Record):
     sha256: str
     added_at: float
     added_by: str
+    made_for: str
     path: str
     nodes: tuple[str, ...]
     """Those that have a copy."""
@@ -43,14 +44,16 @@ class Listing(Record):
     images: tuple[ListedImage, ...]
     unanswered: Mapping[str, str]
     """The nodes whose copies are not known, each with the reason."""
+    unlisted: tuple[str, ...]
+    """The paths of this node's copies of no image, as a rebuilt cluster has them."""
 
 
 def list_images(host: Host) -> Listing:
     """Return the images; the nodes are asked only if there are any. Raises UserError, CommandError."""
     live = query_cluster(host)
-    images = catalog.read(live.records).values()
+    images, unlisted = catalog.read(live.records).values(), tuple(list_unlisted(host, live.records))
     if not images:
-        return Listing(images=(), unanswered={})
+        return Listing(images=(), unanswered={}, unlisted=unlisted)
     status = safety.query_status(host)
     access = NodeAccess(host, safety.own_node(host, status))
     answers = node_copies.query(access, live.records, safety.list_online(status))
@@ -58,7 +61,14 @@ def list_images(host: Host) -> Listing:
     return Listing(
         images=tuple(describe(image, live.root, answers) for image in images),
         unanswered={**errors, **dict.fromkeys(list_offline(status), "offline")},
+        unlisted=unlisted,
     )
+
+
+def list_unlisted(host: Host, live: Cib) -> list[str]:
+    """Return the paths of this node's copies that the cluster does not list."""
+    files = own_copies.list_sizes(host).keys() - {image.file for image in catalog.read(live).values()}
+    return [f"{catalog.FOLDER}/{file}" for file in sorted(files)]
 
 
 def list_offline(status: ClusterStatus) -> list[str]:

@@ -36,13 +36,13 @@ def remove_image(host: Host, name: str, options: ChangeOptions) -> ImageChange:
         def edit(root: Element) -> None:
             # A colleague may have put it into a drive since.
             _refuse_used(name, listing.list_defined(image.path, root))
-            catalog.remove(root, name)
+            catalog.remove(root, image, [*answers, *listing.list_offline(store.status)])
 
         if operation.proceed(by_transaction=True):
             cib.apply_edit(host, edit)
             # The record of a node that is cut off would come back, without a copy.
             safety.confirm_majority(host)
-            for node in listed.nodes:
+            for node in (node for node in answers if node not in unknown):
                 try:
                     access.run(node, *node_copies.AT_NODE, "--tidy", timeout=node_copies.ASK_TIMEOUT_S)
                 except CommandError as error:

@@ -8,6 +8,7 @@ import re
 from urllib.parse import unquote
 
 from kvmha.errors import UserError, cannot_read
+from kvmha.images import catalog
 from kvmha.policy.secret_names import hide_addresses
 from kvmha.record import Record
 
@@ -46,7 +47,7 @@ def suggest_name(source: str) -> str:
     """Return the name of a source's file, with the signs that the name of an image may have."""
     if URL.match(source):
         source = unquote(re.split(r"[?#]", source.partition("://")[2].rpartition("@")[2])[0].partition("/")[2])
-    return re.sub(r"[^A-Za-z0-9_.+-]+", "-", os.path.basename(source)).lstrip(".+-")
+    return catalog.name_image(source) or re.sub(r"[^A-Za-z0-9_.+-]+", "-", os.path.basename(source)).lstrip(".+-")
 
 
 @contextlib.contextmanager

@@ -166,6 +166,7 @@ class _Import:
         if source.machine.disks:
             guest.pools.storage(self._pool)
         self._define(self._choose_devices())
+        node_fit.refuse_lost_vlans(guest.store, self._machine, source.machine, self._fields)
         source.open_disks()
         self._stamp = source.query_stamp()
         self._contents = {drive.key: self._examine(drive.key) for drive in source.machine.disks}

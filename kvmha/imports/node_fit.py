@@ -5,21 +5,22 @@ from __future__ import annotations
 import uuid
 
 from kvmha.admission import definition, libvirt_access
+from kvmha.changes import guest_ports, guest_processor
 from kvmha.policy.foreign_machine import SourceError, connect_cards
 from kvmha.tools.domain import imported_definition, new_machine
 from kvmha.tools.libvirt import LibvirtError, LibvirtUnreachable
+from kvmha.tools.network import bridges
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Mapping, Sequence
 
+    from kvmha.changes.guest_store import GuestStore
     from kvmha.host import Host
     from kvmha.policy.foreign_machine import Card, Machine
 
 TAGS_ON_LINUX_BRIDGES = 11_000_000
 """The first libvirt that sets the VLANs of a card on a bridge which is not Open vSwitch's."""
-
-TIMEOUT_S = 30.0
 
 
 def with_identity(machine: Machine, name: str, digest: str) -> Machine:
@@ -42,12 +43,9 @@ def with_bridges(host: Host, machine: Machine, networks: Mapping[str, str]) -> M
 
 
 def _plug_in(host: Host, card: Card, old: str) -> Card:
-    link = f"/sys/class/net/{card.network}"
+    link = f"{bridges.LINKS}/{card.network}"
     if not host.exists(f"{link}/bridge"):
-        if (
-            host.which("ovs-vsctl")
-            and not host.run("ovs-vsctl", "br-exists", card.network, timeout=TIMEOUT_S, ok=None).rc
-        ):
+        if bridges.query_kind(host, card.network) == bridges.OPEN_VSWITCH:
             return card.replace(is_on_open_vswitch=True)
         raise SourceError(
             f'{card.key}: no such bridge on {host.name()}: {card.network} (network="{old}:br0" names one)'
@@ -56,10 +54,25 @@ def _plug_in(host: Host, card: Card, old: str) -> Card:
         filtering = f"{link}/bridge/vlan_filtering"
         is_filtering = host.exists(filtering) and host.read(filtering).strip() == "1"
         if not is_filtering or libvirt_access.connect(host).versions()[0] < TAGS_ON_LINUX_BRIDGES:
+            if not card.trunks:
+                return card.replace(has_vlan_bridge=True)
             remedy = "expected Open vSwitch, or libvirt 11 and a bridge with vlan_filtering"
-            remedy += f"; network={old}.{card.vlan}:br{card.vlan} names a bridge that is this VLAN" * bool(card.vlan)
+            remedy += f"; {_suggest_bridge(card, old)}" * bool(card.vlan)
             raise SourceError(f"{card.key}: libvirt cannot give it its VLANs on {card.network} ({remedy})")
     return card
+
+
+def _suggest_bridge(card: Card, old: str) -> str:
+    return f"network={old}.{card.vlan}:br{card.vlan} names a bridge that is this VLAN"
+
+
+def refuse_lost_vlans(store: GuestStore, machine: Machine, source: Machine, fields: Sequence[str]) -> None:
+    """Raise UserError if a node of the guest with these fields cannot make the bridge of a card's VLAN."""
+    old = {card.key: card.network for card in source.cards}
+    for card in (card for card in machine.cards if card.has_vlan_bridge):
+        nodes = guest_processor.list_allowed(store, machine.name, fields)
+        _, objections = guest_ports.plan_port(store, machine.name, card.network, card.vlan, nodes=nodes)
+        store.refuse([f"{objection}; or {_suggest_bridge(card, old[card.key])}" for objection in objections])
 
 
 def with_machine_type(host: Host, machine: Machine) -> tuple[Machine, str]:

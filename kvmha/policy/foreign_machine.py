@@ -109,6 +109,8 @@ class Card(Record):
     slot_number: int = 0
     boot: int = 0
     is_on_open_vswitch: bool = False
+    has_vlan_bridge: bool = False
+    """libvirt cannot set its tag, so it is on the bridge of its VLAN."""
 
 
 class Machine(Record):

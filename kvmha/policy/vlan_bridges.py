@@ -38,7 +38,7 @@ def parse_bridge(name: str) -> tuple[str, int]:
 def find_needed(name: str, links: Collection[str]) -> str:
     """Return the bridge that a node with these links needs for a guest on this one: of a VLAN, its parent."""
     parent = parse_bridge(name)[0]
-    return parent if parent in links else name
+    return parent if parent in links and len(name) <= LONGEST_NAME else name
 
 
 def name_links(name: str) -> str:

@@ -8,7 +8,7 @@ import uuid as uuids
 from kvmha.firmware import paths
 from kvmha.record import Record
 from kvmha.repositories import stored_fields
-from kvmha.tools.domain import foreign_definition, moved_definition, new_machine, parse_identity
+from kvmha.tools.domain import boot_order, foreign_definition, moved_definition, new_machine, parse_identity
 from kvmha.tools.domain.disks import parse_disks
 
 TYPE_CHECKING = False
@@ -63,7 +63,7 @@ def adapt_guest(
     that are ``coming`` too. ``has_file`` tells whether the new hosts have a medium or a command, and is asked only if
     the backup ``is_trusted``.
     """
-    xml, notes = stored.definition, [*stored.notes, *_describe_disks(stored, disks)]
+    xml, notes = boot_order.with_boot_once(stored.definition, ""), [*stored.notes, *_describe_disks(stored, disks)]
     if not is_trusted:
         xml, lost = foreign_definition.keep_allowed(xml, mapped=networks)
         notes += [f"{part}: left out, as it belongs to a host" for part in lost]

@@ -71,7 +71,7 @@ def _run_steps(host: Host, say: Callable[[str], None]) -> list[str]:
         functools.partial(apply_when_quiet, host, functools.partial(_tidy_up, context, facts)),
         functools.partial(networks.publish_and_rank, context, facts, say),
         functools.partial(_publish_files, context, facts),
-        functools.partial(catch_up.start_if_due, host, context.document),
+        functools.partial(catch_up.start_if_due, host, context.document, context.here),
         functools.partial(dead_moves.remove_dead_moves, context, say),
         functools.partial(closed_disks.untie_closed_disks, context, say),
         functools.partial(blocked_guests.resume_blocked_guests, context, say),

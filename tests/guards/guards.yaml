@@ -1897,6 +1897,45 @@ image-copy-digest:
   tests:
     - sim/test_images.py::test_a_damaged_copy_is_not_passed_on
 
+image-only-deleted-on-order:
+  harm: the nodes delete all images when the configuration is new, or an old one
+  file: images/catch_up.py
+  text: 'own_properties.read_notes(live.records, catalog.REMOVED, here)'
+  instead: 'own_copies.list_sizes(host).keys() - {each.file for each in catalog.read(live.records).values()}'
+  tests:
+    - sim/test_devices_beside_verbs.py::test_copies_outlive_a_configuration_that_has_lost_their_records
+
+image-of-a-user-stays:
+  harm: guest create removes a user's image that has the name of its own copy
+  file: guests/install_media.py
+  text: '(image.name, image.made_for) == (name, guest)'
+  instead: 'image.name == name'
+  tests:
+    - sim/test_devices_beside_verbs.py::test_an_installation_removes_no_image_of_its_user
+
+installer-not-restarted:
+  harm: the service check restarts a guest in the middle of its installation
+  file: resources/virtual_domain/service_check.py
+  text: 'if self._is_being_installed():'
+  instead: 'if False:'
+  tests:
+    - sim/test_devices_beside_verbs.py::test_the_service_check_restarts_no_installer
+
+boot-once-not-undone:
+  harm: after guest undo, a failover boots the installer in the guest's drive
+  file: guests/undo.py
+  text: 'if not boot_order.read_boot_once(current.xml):'
+  instead: 'if False:'
+  tests:
+    - sim/test_devices_beside_verbs.py::test_a_boot_from_a_drive_is_not_asked_for_again
+
+waiting-without-texts:
+  harm: somebody who may only watch reads a password of sysinfo or QEMU's arguments in what waits for the next start
+  file: tools/domain/next_start.py
+  text: ', hides_texts=True'
+  tests:
+    - sim/test_devices_beside_verbs.py::test_what_waits_tells_a_watcher_no_text_of_a_definition
+
 installation-not-ended-by-a-stop:
   harm: guest create takes a colleague's stop for the end of an installation, and starts the guest again
   file: guests/installation.py

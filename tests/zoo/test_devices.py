@@ -10,6 +10,7 @@ from xml.etree import ElementTree
 import pytest
 
 from kvmha.admission import device_addresses, libvirt_access
+from kvmha.firmware.paths import TPM_FOLDER
 from kvmha.tools.domain import addresses, drives, stand_in
 from kvmha.tools.linux import usb_devices
 from tests import boot_disks
@@ -251,6 +252,34 @@ FILLED_IN = """\
 <controller type='scsi' model='virtio-scsi'/><rng model='virtio'><backend model='random'/></rng>
 <disk type='file' device='cdrom'><driver name='qemu' type='raw'/><target dev='sda' bus='sata'/></disk>
 <tpm model='tpm-crb'><backend type='emulator'/></tpm>"""
+
+
+@pytest.mark.slow(rare="the zoo's guest with UEFI goes the same way, and its variables are compared")
+def test_a_snapshot_brings_back_the_tpm_on_request(node, gate):
+    """Each new TPM has seeds of its own, from which its keys follow; they stand in its state as they are."""
+
+    def read_state():
+        return node.read_bytes(path)
+
+    def start_with(line):
+        kvmha(node, *line.split())
+        if gate not in node.sh("virsh list --name"):
+            node.start(gate)
+        return read_state()
+
+    tpm = "<tpm model='tpm-crb'><backend type='emulator' version='2.0' persistent_state='yes'/></tpm>"
+    path = f"{TPM_FOLDER}/6a7e0000-0000-4000-8000-000000000007/tpm2/tpm2-00.permall"
+    kvmha(node, "guest", "add", write(node, tpm), "options.force_stop=true")
+    node.sh("virsh suspend gate7")
+    first = read_state()
+    kvmha(node, "snapshot", "create", gate, "--name", "before")
+    node.sh(f"mkdir other; swtpm_setup --tpm2 --tpmstate {FOLDER}/other; cat other/tpm2-00.permall > {path}")
+    other = read_state()
+    # What two TPMs do not have in common.
+    own = [part for at in range(len(first) - 32) if (part := first[at : at + 32]) not in other]
+    kept = start_with(f"snapshot restore {gate} before --confirm {gate}")
+    restored = start_with(f"snapshot restore {gate} before --with-definition --confirm {gate}")
+    assert sum(part in kept for part in own) < len(own) / 2 < sum(part in restored for part in own)
 
 
 def test_what_libvirt_fills_in_does_not_wait_for_the_next_start(node, gate):

@@ -16,14 +16,14 @@ from kvmha.host import Host
 from kvmha.images import catalog
 from tests import installer_iso
 from tests.zoo import keeper, one_node
-from tests.zoo.animals import FOLDER
+from tests.zoo.animals import FOLDER, OPEN_VSWITCH
 
 LOGIN = f"Basic {base64.b64encode(b'me:se/cret7').decode()}"
 
 
 @pytest.fixture(scope="module")
 def node(tmp_path_factory):
-    missing = [name for name in ("libvirtd", "virt-install", "xorriso") if Host().which(name) is None]
+    missing = [name for name in ("libvirtd", "virt-install", "xorriso", "ovs-vsctl") if Host().which(name) is None]
     if missing:
         pytest.skip(f"{missing[0]} is not installed")
     with one_node.one_node(tmp_path_factory.mktemp("n1")) as started:
@@ -42,8 +42,8 @@ def make_iso(node, name, ending=installer_iso.RESTART, volume="installer"):
     return f"{FOLDER}/{name}"
 
 
-def create(node, name, words):
-    fields = f"memory=128M vcpu=1 disk={FOLDER}/{name}.raw size=8M network=br0 {shlex.join(keeper.FIELDS)}"
+def create(node, name, words, network="br0"):
+    fields = f"memory=128M vcpu=1 disk={FOLDER}/{name}.raw size=8M network={network} {shlex.join(keeper.FIELDS)}"
     return kvmha(node, f"guest create {name} {fields} {words} --timeout 10")
 
 
@@ -81,6 +81,17 @@ def test_a_template_powers_off_and_has_not_booted(node):
     assert "has ended with a power-off" in create(node, "base", f"iso={iso} os=debian11 --stopped").out
     assert node.read_bytes(f"{FOLDER}/base.raw", 1024) == installer_iso.SYSTEM + bytes(512)
     assert list_media(json.loads(kvmha(node, "guest show base --json").out)["xml"]) == [""]
+
+
+@pytest.mark.slow(rare="the simulation has a VLAN on a Linux bridge")
+def test_a_new_guest_runs_on_open_vswitch_with_a_tag_and_without(node):
+    node.sh(OPEN_VSWITCH)
+    node.write(f"{FOLDER}/plain.raw", installer_iso.SYSTEM * 2048)
+    for name, network, tag in (("tagged", "ovs0,vlan=20", "20"), ("untagged", "ovs0", "[]")):
+        create(node, name, f"image={FOLDER}/plain.raw", network)
+        port = ElementTree.fromstring(node.sh(f"virsh dumpxml {name}")).find("devices/interface/target").get("dev")
+        assert node.sh(f"ovs-vsctl get port {port} tag").strip() == tag
+        node.stop(name)
 
 
 @contextlib.contextmanager

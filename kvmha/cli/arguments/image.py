@@ -50,6 +50,6 @@ def add(subparsers: Any) -> None:
     at_node = verbs.add_parser("at-node", description="For kvmha image: this node's copies, as JSON.")
     work = at_node.add_mutually_exclusive_group()
     work.add_argument("--fetch", nargs="+", metavar=("NAME", "NODE"), help="fetch an image from one of these nodes")
-    work.add_argument("--tidy", action="store_true", help="delete the copies of no image")
+    work.add_argument("--tidy", action="store_true", help="delete the copies of removed images")
     work.add_argument("--catch-up", action="store_true", help="do that, and fetch all that are missing")
     at_node.set_defaults(handler=run_late("image.work_at_node"))

@@ -6,6 +6,7 @@ apart: those in guest and node alone (``static_reasons``), and those that depend
 
 from __future__ import annotations
 
+from kvmha.policy import vlan_bridges
 from kvmha.policy.cluster_snapshot import INFINITY
 from kvmha.policy.placement.hosts_and_guests import (
     MEMORY_UNKNOWN,
@@ -83,7 +84,8 @@ def static_reasons(guest: GuestDemand, host: HostCapacity) -> Iterator[Placement
         yield _reason(CPUS, guest, host, message, need=guest.cpus, has=host.cpus)
     yield from _missing_features("cpu-feature", guest, host, guest.features, host.features, "its processors lack")
     yield from _missing_features("device", guest, host, guest.devices, host.devices, "it has no device")
-    yield from _missing_features("network", guest, host, guest.networks, host.networks, "it has no network")
+    networks = tuple(vlan_bridges.find_needed(name, host.networks or ()) for name in guest.networks)
+    yield from _missing_features("network", guest, host, networks, host.networks, "it has no network")
     covered = tuple(path for path in guest.storage if any(_covers(folder, path) for folder in host.storage or ()))
     there = None if host.storage is None else (*host.storage, *covered)
     yield from _missing_features("storage", guest, host, guest.storage, there, "it has no storage")

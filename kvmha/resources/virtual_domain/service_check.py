@@ -124,12 +124,22 @@ class ServiceCheck:
 
         The cluster keeps the first reason for as long as the exit code stays, so the words have to stay true.
         """
+        if self._is_being_installed():
+            return "but its installer is still in its drive"
         if self._may_have_rebooted():
             return "perhaps since a reboot"
         fault = self._agent.find_outer_fault(self._guest) or self._find_cut_network() or self._find_silent_guests()
         if not fault and self._is_due:
             fault = self._agent.find_shared_fault(self._guest)
         return f"but {fault}" if fault else ""
+
+    def _is_being_installed(self) -> bool:
+        from kvmha.tools.domain import DomainXmlError, boot_order
+
+        with contextlib.suppress(DomainXmlError):
+            status = qemu_process.read_status_xml(self._host, self._guest)
+            return boot_order.has_installer(qemu_process.parse_definition(status))
+        return False
 
     def _find_cut_network(self) -> str:
         """Return why a network of the guest does not lead out of this node; it then leaves by a migration."""

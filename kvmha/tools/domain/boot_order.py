@@ -7,6 +7,7 @@ import html
 from kvmha.record import Record
 from kvmha.tools.domain import find_attribute, parse_number, parse_tree
 from kvmha.tools.domain.device_pairs import disk_bus
+from kvmha.tools.domain.drives import list_drives
 from kvmha.tools.domain.text import DomainText
 
 TYPE_CHECKING = False
@@ -19,6 +20,9 @@ KINDS = {"hd": "disk", "cdrom": "cdrom", "fd": "floppy", "network": "interface"}
 
 ONCE_URI, ONCE_TAG = "urn:kvmha:boot-once:1", "kvmha-boot:once"
 """Of the metadata that name the drive from which the agent's next start boots."""
+
+INSTALLER_URI, INSTALLER_TAG = "urn:kvmha:installer:1", "kvmha-installer:installer"
+"""Of the metadata that name the file from which guest create has a guest installed."""
 
 
 class Firmware(Record):
@@ -87,21 +91,42 @@ def with_order(xml: str, names: Sequence[str]) -> str:
 
 def read_boot_once(xml: str) -> str:
     """Return the drive from which the next start boots; empty for the usual order."""
-    return find_attribute(parse_tree(xml), f"metadata/{{{ONCE_URI}}}once", "drive") if ONCE_URI in xml else ""
+    return _read_mark(xml, ONCE_URI, ONCE_TAG, "drive")
 
 
 def with_boot_once(xml: str, target: str) -> str:
     """Return a definition whose next start, and only that, boots from a drive; for an empty target none does."""
-    if read_boot_once(xml) == target:
+    return _with_mark(xml, ONCE_URI, ONCE_TAG, "drive", target)
+
+
+def has_installer(xml: str) -> bool:
+    """Tell whether a guest still has the installer of guest create in a drive."""
+    path = _read_mark(xml, INSTALLER_URI, INSTALLER_TAG, "file")
+    return bool(path) and any(drive.source == path for drive in list_drives(xml))
+
+
+def with_installer(xml: str, path: str) -> str:
+    """Return a definition that names the file of its installer; for an empty path, none."""
+    return _with_mark(xml, INSTALLER_URI, INSTALLER_TAG, "file", path)
+
+
+def _read_mark(xml: str, uri: str, tag: str, attribute: str) -> str:
+    return (
+        find_attribute(parse_tree(xml), f"metadata/{{{uri}}}{tag.partition(':')[2]}", attribute) if uri in xml else ""
+    )
+
+
+def _with_mark(xml: str, uri: str, tag: str, attribute: str, value: str) -> str:
+    if _read_mark(xml, uri, tag, attribute) == value:
         return xml
     text = DomainText(xml)
-    mark = f"<{ONCE_TAG} xmlns:{ONCE_TAG.partition(':')[0]}='{ONCE_URI}' drive='{html.escape(target)}'/>"
+    mark = f"<{tag} xmlns:{tag.partition(':')[0]}='{uri}' {attribute}='{html.escape(value)}'/>"
     if not text.find("metadata"):
         text.insert_after(text.find("name")[0], f"<metadata>{mark}</metadata>")
     for metadata in text.find("metadata")[:1]:
-        old = [each for each in text.children(metadata) if ONCE_URI in each.attributes.values()]
-        for element in [metadata] if not target and old == text.children(metadata) else old:
+        old = [each for each in text.children(metadata) if uri in each.attributes.values()]
+        for element in [metadata] if not value and old == text.children(metadata) else old:
             text.remove(element)
-        if target:
+        if value:
             text.insert_into(metadata, mark)
     return text.text

@@ -52,7 +52,11 @@ ADDED_VALUES = re.compile(
 """Values that libvirt adds where a definition has none in that place."""
 
 
-def describe_differences(old: str, new: str) -> list[str]:
+FREE_TEXTS = re.compile(r"(description|sysinfo|commandline|override|bootloader_args|os (cmdline|init))")
+"""Where people hand passwords to a guest's system, or note them."""
+
+
+def describe_differences(old: str, new: str, *, hides_texts: bool = False) -> list[str]:
     """Return a line for each setting or device that is another in ``new``. Raises DomainXmlError."""
     before, after = _read_parts(old), _read_parts(new)
     lines = []
@@ -63,7 +67,12 @@ def describe_differences(old: str, new: str) -> list[str]:
             source = next((f" ({value})" for place, value in values.items() if place.startswith("source ")), "")
             lines.append(f"{name}: {'added' if name in after else 'removed'}{source}")
         elif changes:
-            lines.append(f"{name}: {', '.join(_format_change(place, *values) for place, values in changes.items())}")
+            hidden = [place for place in changes if hides_texts and FREE_TEXTS.match(f"{name} {place}")]
+            texts = (
+                f"{place} changed".lstrip() if place in hidden else _format_change(place, *values)
+                for place, values in changes.items()
+            )
+            lines.append(f"{name}: {', '.join(texts)}")
     return lines
 
 

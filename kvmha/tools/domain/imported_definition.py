@@ -5,6 +5,7 @@ from __future__ import annotations
 from xml.etree import ElementTree
 
 from kvmha.policy.foreign_machine import printable
+from kvmha.policy.vlan_bridges import name_bridge
 from kvmha.tools.domain import slot_numbers
 from kvmha.tools.domain.proof_definition import AGENT
 
@@ -124,11 +125,11 @@ class _Devices:
     def _add_card(self, card: Card) -> None:
         interface = self._add_device("interface", card.address, type="bridge")
         _add(interface, "mac", address=card.mac)
-        _add(interface, "source", bridge=card.network)
+        _add(interface, "source", bridge=name_bridge(card.network, card.vlan if card.has_vlan_bridge else 0))
         _add(interface, "model", type=card.model)
         if card.is_on_open_vswitch:
             _add(interface, "virtualport", type="openvswitch")
-        if card.vlan or card.trunks:
+        if (card.vlan or card.trunks) and not card.has_vlan_bridge:
             vlan = _add(interface, "vlan", trunk="yes" if card.trunks else None)
             for tag in dict.fromkeys(filter(None, (card.vlan, *card.trunks))):
                 _add(vlan, "tag", id=tag, nativeMode="untagged" if card.trunks and tag == card.vlan else None)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.policy import normalize, vlan_bridges
+from kvmha.policy import normalize
 from kvmha.policy.guest_needs import GuestNeeds
 from kvmha.tools.domain import parse_number, parse_tree
 from kvmha.tools.domain.disks import read_disks
@@ -85,8 +85,7 @@ def find_host_devices(domain: Element, *, is_needed: bool = False) -> Iterator[s
 def _networks(domain: Element) -> Iterator[str]:
     for kind, attribute in (("bridge", "bridge"), ("network", "network"), ("direct", "dev")):
         for source in domain.findall(f"devices/interface[@type='{kind}']/source"):
-            name = source.get(attribute, "")
-            yield vlan_bridges.parse_bridge(name)[0] if kind == "bridge" else name
+            yield source.get(attribute, "")
 
 
 def _storage(domain: Element) -> Iterator[str]:

@@ -7,6 +7,7 @@ import uuid as uuids
 from xml.etree import ElementTree
 
 from kvmha.tools.domain import parse_tree
+from kvmha.tools.domain.boot_order import with_boot_once
 from kvmha.tools.domain.disk_elements import NATIVE
 from kvmha.tools.domain.disk_order import place_new_disks
 from kvmha.tools.domain.disks import parse_disks, read_disk
@@ -90,7 +91,7 @@ def as_clone(xml: str, name: str) -> str:
         for place, device in zip(text.find(f"devices/{tag}"), domain.findall(f"devices/{tag}")):
             if device.get("type") in ON_THE_HOST or device.find("log") is not None:
                 text.replace(place, _format(_without_host_end(device)))
-    return without_listeners(text.text)
+    return with_boot_once(without_listeners(text.text), "")
 
 
 def _without_host_end(device: ElementTree.Element) -> ElementTree.Element:

@@ -50,7 +50,8 @@ def describe_waiting(running: str, xml: str, *, is_edited: bool = True) -> list[
         forget_plugging(tree)
     _align_processors(*trees, is_resized=bool({"memory", "vcpu"} & named))
     texts = (ElementTree.tostring(_without_running_state(tree), encoding="unicode") for tree in trees)
-    others = differences.describe_differences(*texts)
+    # Those who may only watch read these lines too.
+    others = differences.describe_differences(*texts, hides_texts=True)
     return lines + [f"{line}, {LATER}" for line in others if line.partition(": ")[0] not in named]
 
 

@@ -76,6 +76,12 @@ def query_kind(host: Host, name: str) -> str:
     return OPEN_VSWITCH if name in _list_switches(host) else ""
 
 
+def is_switch(host: Host, name: str) -> bool:
+    """Tell whether a link of this node is a bridge of Open vSwitch. Raises CommandError."""
+    is_other = host.exists(f"{LINKS}/{name}") and not host.exists(f"{LINKS}/{name}/bridge")
+    return is_other and bool(host.which(OVS)) and name in _list_switches(host)
+
+
 def list_own(host: Host) -> dict[str, str]:
     """Return the kind of each bridge of this node, without those of VLANs."""
     links = host.list_names(LINKS)

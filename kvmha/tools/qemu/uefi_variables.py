@@ -46,12 +46,14 @@ def with_boot_entry(variables: bytes, loader: EfiLoader) -> bytes:
     if variables[STORE : STORE + 16] != AUTHENTICATED_STORE:
         raise ValueError("the template of OVMF's variables has an unknown format")
     store, at = bytearray(variables), STORE + STORE_HEADER
-    while (header := VARIABLE.unpack_from(store, at))[0] == MARK:
+    while at + VARIABLE.size <= len(store) and (header := VARIABLE.unpack_from(store, at))[0] == MARK:
         if store.startswith(_encode("BootOrder"), at + VARIABLE.size):
             store[at + 2] = DELETED
         at += -(-(VARIABLE.size + header[3] + header[4]) // 4) * 4
     for name, value in ((f"Boot{ENTRY:04X}", _format_entry(loader)), ("BootOrder", struct.pack("<H", ENTRY))):
         variable = VARIABLE.pack(MARK, ADDED, LASTING, len(_encode(name)), len(value), GLOBAL) + _encode(name) + value
+        if at + len(variable) > len(store):
+            raise ValueError("the template of OVMF's variables is cut off or full")
         store[at : at + len(variable)] = variable
         at += -(-len(variable) // 4) * 4
     return bytes(store)

@@ -19,9 +19,9 @@ from kvmha.drill.node_observer import NodeObserver
 from kvmha.host import Host
 from kvmha.policy.guest import GuestIdentity
 from kvmha.policy.processors import Cpu
-from kvmha.tools.domain import disk_elements, drives, interfaces, parse_tree
+from kvmha.tools.domain import boot_order, disk_elements, drives, interfaces, parse_tree
 from kvmha.tools.domain.disk_elements import find_mirror
-from kvmha.tools.libvirt import Libvirt, connection, domain_log
+from kvmha.tools.libvirt import Libvirt, connection, domain_log, guest_events
 from kvmha.tools.libvirt.device_changes import DeviceChanges
 from kvmha.tools.libvirt.disk_changes import DiskChanges
 from kvmha.tools.libvirt.states import guest_state
@@ -122,6 +122,14 @@ class Real(Bench):
         self.host.run("qemu-img", "convert", "-O", "raw", copy, f"{copy}.raw", timeout=60)
         return images.split_records(self.host.read_bytes(f"{copy}.raw", limit=8 * MIB))
 
+    def reboot(self):
+        self.host.run("virsh", "qemu-monitor-command", "--hmp", WEB1.name, "system_reset", timeout=60)
+
+    def power_off(self):
+        """Write ACPI's S5 to the port, which is there once the BIOS has run."""
+        argv = ("virsh", "qemu-monitor-command", "--hmp", WEB1.name, "o/h 0x604 0x2000")
+        self.wait(lambda: self.host.run(*argv, timeout=60, ok=None).rc)
+
     def start_client(self, code):
         """Run code in another process, and return what kills that."""
         process = subprocess.Popen([sys.executable, "-c", CLIENT.format(code)])
@@ -135,6 +143,12 @@ class Played(Bench):
 
     def read(self, name):
         return images.read_records(self.host.node, f"{self.folder}/{name}", name.rpartition(".")[2])
+
+    def reboot(self):
+        qemu.running(self.host.node)[0].reboot()
+
+    def power_off(self):
+        qemu.running(self.host.node)[0].shut_down()
 
     def start_client(self, code):
         return self.host.node.spawn(("client",), play=lambda _process: exec(CLIENT.format(code), {})).end
@@ -372,6 +386,11 @@ def shell_agent(bench):
     yield "paused", call("monitor", "stop", "monitor"), bench.read_end()
 
 
+def list_media(xml):
+    """Without their trays: just after a change, libvirt may still show one as open."""
+    return [drive.replace(is_open=False) for drive in drives.list_drives(xml)]
+
+
 def devices(bench):
     """Change a medium and an interface, and migrate; a guest without a system releases nothing."""
     product, mac, iso = DeviceChanges(bench.host, URI, lambda: 60.0), "52:54:00:00:00:01", f"{bench.folder}/a.raw"
@@ -379,7 +398,7 @@ def devices(bench):
     def read(uri=URI):
         xml = Libvirt(bench.host, uri, lambda: 60.0).live_definition(WEB1)
         aliases = [alias.get("name") for alias in parse_tree(xml).findall("devices/interface/alias")]
-        return drives.list_drives(xml), interfaces.list_interfaces(xml), aliases
+        return list_media(xml), interfaces.list_interfaces(xml), aliases
 
     def insert(path):
         xml = drives.with_medium(product.query_running(WEB1), "hda", path)
@@ -403,6 +422,46 @@ def devices(bench):
     domain.migrate3(there, {"migrate_uri": f"unix://{bench.folder}/memory"}, flags)
     yield "arrived", read(bench.peer_uri)
     there.lookupByName(WEB1.name).destroy()
+
+
+def installations(bench):
+    """An image that a node lacks at a start or at a migration, and the events that end an installation."""
+    host, iso, log = bench.host, f"{bench.folder}/installer.raw", f"{bench.folder}/events"
+    product, there = DeviceChanges(host, URI, lambda: 60.0), bench.libvirt.open(bench.peer_uri)
+    empty = drives.add_drive(bench.xml().replace("<devices>", "<features><acpi/></features><devices>"))[0]
+    xml = boot_order.with_installer(drives.with_medium(empty, "hda", iso, is_optional=True), iso)
+
+    def read(uri=URI):
+        status = qemu_process.parse_definition(qemu_process.read_status_xml(host, WEB1))
+        running = Libvirt(host, uri, lambda: 60.0).live_definition(WEB1)
+        return list_media(running), uri == URI and boot_order.has_installer(status)
+
+    def read_endings(last):
+        """SeaBIOS answers a reset with further ones."""
+        bench.wait(lambda: last in guest_events.parse_endings(host.read(log), WEB1.name))
+        return list(dict.fromkeys(guest_events.parse_endings(host.read(log), WEB1.name)))
+
+    listener = host.start(*guest_events.listen_argv(URI), log=log)
+    try:
+        bench.wait(lambda: host.read(log).startswith(guest_events.READY))
+        domain = bench.connection.createXML(xml, 0)
+        yield "without its image", read()
+        bench.disk("installer.raw")
+        loaded = drives.with_medium(product.query_running(WEB1), "hda", iso, is_optional=True)
+        yield "inserted", product.update(WEB1, disk_elements.find_element(loaded, "hda")), read()
+        host.remove(iso)
+        flags = bench.libvirt.VIR_MIGRATE_LIVE | bench.libvirt.VIR_MIGRATE_UNSAFE
+        domain.migrate3(there, {"migrate_uri": f"unix://{bench.folder}/memory"}, flags)
+        yield "arrived without it", read(bench.peer_uri)
+        there.lookupByName(WEB1.name).destroy()
+        bench.connection.createXML(empty, 0).destroy()
+        bench.connection.createXML(empty, 0)
+        bench.reboot()
+        yield "restart", read_endings(guest_events.RESTART)
+        bench.power_off()
+        yield "power-off", read_endings(guest_events.POWER_OFF)
+    finally:
+        host.end(listener)
 
 
 @pytest.fixture(scope="module")
@@ -434,7 +493,7 @@ def two_nodes(folder):
 
 
 @pytest.mark.parametrize(
-    "scenario", [starts_and_ends, nodes_and_files, disks, migrations, copies, shell_agent, devices]
+    "scenario", [starts_and_ends, nodes_and_files, disks, migrations, copies, shell_agent, devices, installations]
 )
 def test_the_played_libvirt_answers_as_the_real_one(scenario, daemons, tmp_path_factory):
     folder = str(tmp_path_factory.mktemp("images"))

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import re
+
 from kvmha.host import Host
+from kvmha.tools import openssl
 from kvmha.tools.linux import stat
 from tests.sim.contract.two_hosts import assert_same, run_played
 
@@ -31,6 +34,8 @@ def programs(host, folder):
         yield script, done.rc, done.out, done.err
     done = host.run(*stat.file_system_argv(f"{folder}/missing"), timeout=60, ok=None)
     yield "no file system", done.rc, done.out, done.err
+    hashes = [openssl.hash_password(host, "-pass wörd$") for _ in range(2)]
+    yield "hashes", len(set(hashes)), [bool(re.fullmatch(r"\$6\$[./\w]{16}\$[./\w]{86}", each)) for each in hashes]
 
 
 def test_the_played_programs_end_as_the_real_ones(tmp_path):

@@ -38,7 +38,7 @@ def cluster(guest_cluster):
     """A node that can describe a machine and an image, and neither write a disk nor start a guest."""
     host = guest_cluster
     host.files |= {
-        IMAGE: b"QFI\xfb", "/sys/class/net/br0/mtu": b"1500", "/srv/other": b"",
+        IMAGE: b"QFI\xfb", "/sys/class/net/br0/bridge/stp_state": b"0", "/srv/other": b"",
         "/root/web4.yaml": b"#cloud-config\npassword: secret7\n",
         "/proc/meminfo": b"MemAvailable: 8388608 kB\n",
     }  # fmt: skip

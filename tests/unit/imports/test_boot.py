@@ -9,16 +9,19 @@ import shutil
 import pytest
 
 from kvmha.policy import boot_choice
-from kvmha.policy.boot_choice import CAN, CANNOT, MAY, SHOULD, Chance, DiskContent
+from kvmha.policy.boot_choice import CAN, CANNOT, MAY, SHOULD, Chance, DiskContent, EfiLoader
 from kvmha.policy.foreign_machine import SourceError
 from kvmha.policy.vmware_devices import AS_IS, choose_devices
 from kvmha.tools.domain import slot_numbers
 from kvmha.tools.guest_images import boot_sectors, virt_v2v
+from kvmha.tools.qemu import uefi_variables
 from tests.boot_disks import BIOS_BOOT, ESP, FREEBSD_BOOT, LINUX, MIB, WINDOWS_CODE, bios_code, gpt, mbr, uefi_disk
 from tests.foreign_guests import CONF, OVF, VIRTUALBOX, VMX
 from tests.unit.imports.test_readers import define, pci_path, read
 
 CODE = bios_code("a")
+
+VARIABLES = (bytes(uefi_variables.STORE) + uefi_variables.AUTHENTICATED_STORE).ljust(1024, b"\xff")
 
 needs_mtools = pytest.mark.skipif(not shutil.which("mcopy"), reason="mtools is not installed")
 
@@ -79,18 +82,46 @@ def test_what_uefi_boots(tmp_path, files, how, rank, path):
 
 
 @needs_mtools
-def test_any_bytes_get_an_answer(tmp_path):
-    whole, chance = uefi_disk(tmp_path / "disk", "a", files=["EFI/a/grubx64.efi"]).read_bytes(), random.Random(1)
-    used = [*range(446, 620), *range(1024, 1080), *(at for at in range(MIB, MIB + 65536) if whole[at]), MIB + 13]
-    disk, ranks = bytearray(whole[: 2 * MIB]), set()
+@pytest.mark.parametrize(("bits", "has_gpt"), [(12, True), (16, False), (32, True)])
+def test_any_bytes_get_an_answer_in_few_reads(tmp_path, bits, has_gpt):
+    def read(at, size):
+        reads.append(size)
+        assert (at >= 0, size >= 0, sum(reads) < 8 * MIB) == (True, True, True)
+        return bytes(disk[at : at + size]).ljust(size, b"\0")
+
+    with open(uefi_disk(tmp_path / "disk", "a", files=["EFI/a/grubx64.efi"], bits=bits, has_gpt=has_gpt), "rb") as file:
+        whole, chance = file.read(2 * MIB), random.Random(1)
+    written = (found.start() for found in re.finditer(rb"[^\0]", whole))
+    used = [*range(446, 620), *range(1024, 1080), *range(MIB + 11, MIB + 48), *written]
+    disk, ranks = bytearray(whole), set()
     for _ in range(1000):
-        places = chance.sample(used, 8)
+        places, reads = chance.sample(used, 8), []
         for at in places:
             disk[at] = chance.choice((0, 255, chance.randrange(256)))
-        ranks.add(boot_sectors.examine(lambda at, size: bytes(disk[at : at + size]).ljust(size, b"\0")).uefi.rank)
+        content = boot_sectors.examine(read)
+        ranks.add(content.uefi.rank)
+        if content.loader:
+            assert len(uefi_variables.with_boot_entry(VARIABLES, content.loader)) == len(VARIABLES)
         for at in places:
             disk[at] = whole[at]
     assert ranks == {CANNOT, MAY, CAN}
+
+
+def test_any_template_of_variables_gets_an_entry_or_is_refused():
+    loader = EfiLoader(path="\\EFI\\a\\grubx64.efi", number=1, start=2048, size=2048, signature=b"disk")
+    whole, chance, outcomes = uefi_variables.with_boot_entry(VARIABLES, loader), random.Random(1), set()
+    for _ in range(2000):
+        template = bytearray(whole)
+        for at in chance.sample(range(80, 420), 4):
+            template[at] = chance.choice((0, 255, chance.randrange(256)))
+        template = bytes(template[: chance.randrange(len(whole))])
+        try:
+            written = uefi_variables.with_boot_entry(template, loader)
+        except ValueError:
+            outcomes.add("refused")
+        else:
+            outcomes.add((len(written) == len(template), loader.path.encode("utf-16-le") in written))
+    assert outcomes == {"refused", (True, True)}
 
 
 def contents(machine, ranks, uefi=()):

@@ -12,7 +12,7 @@ from kvmha.tools.pacemaker.cib import editor
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Collection, Mapping
 
     from kvmha.tools.pacemaker import cib
     from kvmha.tools.pacemaker.cib import Element
@@ -42,6 +42,21 @@ def write(root: Element, block: str, values: Mapping[str, str]) -> None:
         # The name of a domain may have any letters.
         identifier = re.sub(r"[^\w.:-]", lambda letter: f"_{ord(letter[0]):x}", identifier, flags=re.ASCII)
         element.append(root.makeelement("nvpair", {"id": identifier, "name": name, "value": value}))
+
+
+def read_notes(live: cib.Cib, block: str, node: str) -> set[str]:
+    """Return the words that a block has for a node: what that has yet to delete."""
+    return set(read(live, block).get(f"{block}-{node}", "").split())
+
+
+def change_notes(
+    root: Element, block: str, node: str, *, added: Collection[str] = (), done: Collection[str] = ()
+) -> None:
+    """Change the words that a block has for a node."""
+    element, name = editor.find_element(root, block), f"{block}-{node}"
+    values = {pair.get("name", ""): pair.get("value", "") for pair in (() if element is None else element)}
+    values[name] = " ".join(sorted({*values.get(name, "").split(), *added} - {*done}))
+    write(root, block, {key: text for key, text in values.items() if text})
 
 
 def remove(root: Element, block: str, name: str) -> None:
