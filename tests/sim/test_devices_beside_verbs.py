@@ -42,6 +42,7 @@ def test_an_installation_removes_no_image_of_its_user():
     find_qemu(world, "new1").reboot()
     assert world.finish(command).rc == 0
     assert sorted(list_copies(world)["n2"]) == [CONTENT, OTHER]
+    type_lines(world, f"image remove {name}")
 
 
 def test_the_service_check_restarts_no_installer():

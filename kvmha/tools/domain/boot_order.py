@@ -22,7 +22,9 @@ ONCE_URI, ONCE_TAG = "urn:kvmha:boot-once:1", "kvmha-boot:once"
 """Of the metadata that name the drive from which the agent's next start boots."""
 
 INSTALLER_URI, INSTALLER_TAG = "urn:kvmha:installer:1", "kvmha-installer:installer"
-"""Of the metadata that name the file from which guest create has a guest installed."""
+"""Of the metadata that name the file from which guest create has a guest installed.
+
+Without its folder: a running guest keeps them, and an image whose path it has is not removed."""
 
 
 class Firmware(Record):
@@ -101,13 +103,13 @@ def with_boot_once(xml: str, target: str) -> str:
 
 def has_installer(xml: str) -> bool:
     """Tell whether a guest still has the installer of guest create in a drive."""
-    path = _read_mark(xml, INSTALLER_URI, INSTALLER_TAG, "file")
-    return bool(path) and any(drive.source == path for drive in list_drives(xml))
+    file = _read_mark(xml, INSTALLER_URI, INSTALLER_TAG, "file")
+    return bool(file) and any(drive.source.endswith(f"/{file}") for drive in list_drives(xml))
 
 
 def with_installer(xml: str, path: str) -> str:
     """Return a definition that names the file of its installer; for an empty path, none."""
-    return _with_mark(xml, INSTALLER_URI, INSTALLER_TAG, "file", path)
+    return _with_mark(xml, INSTALLER_URI, INSTALLER_TAG, "file", path.rpartition("/")[2])
 
 
 def _read_mark(xml: str, uri: str, tag: str, attribute: str) -> str:
