@@ -12,6 +12,9 @@ if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.tools.systemd.cluster_log import LogLine
 
+CLAIMS = "Setting kvmha-claims["
+"""Each node logs each claim of a command as JSON; kvmha tasks tells the same in words."""
+
 
 def select_guest_lines(host: Host, name: str, lines: tuple[LogLine, ...]) -> tuple[LogLine, ...]:
     """Return the lines about a guest, also those in which libvirt calls it by its own name or UUID. Raises UserError if
@@ -25,7 +28,7 @@ def select_guest_lines(host: Host, name: str, lines: tuple[LogLine, ...]) -> tup
     except (CommandError, UserError):
         # The log is read just because the cluster does not answer.
         live, is_known = None, True
-    selected = tuple(line for line in lines if line.is_about(names))
+    selected = tuple(line for line in lines if line.is_about(names) and CLAIMS not in line.text)
     if not selected and live is not None and not is_known:
         guests = (resource.id for resource in live.walk() if resource.agent.endswith(":VirtualDomain"))
         raise no_such("guest", name, guests)

@@ -8,6 +8,7 @@ from kvmha.admission import libvirt_access
 from kvmha.changes import change
 from kvmha.changes.guest_store import read_description
 from kvmha.changes.live_description import LIVE_FIELDS
+from kvmha.gather.cluster_source import read_applied_description
 from kvmha.gather.guest_identity import effective_params
 from kvmha.guest_data.running_guest import find_identity
 from kvmha.host import CommandError
@@ -108,7 +109,9 @@ def _query_running(host: Host, live: Document, guest: GuestOverview) -> tuple[st
 
 def read_fields(host: Host, live: Document, name: str) -> dict[str, object]:
     """Return the fields of cluster.yaml that place a guest, as the cluster has them, and its backup's interval."""
-    cluster = change.describe_cluster(host, live.records, read_description(host, live)[0], name, LIVE_FIELDS)
+    # Backups follow what was applied, also where this node has a cluster.yaml.
+    described = read_applied_description(live.records)[0] or read_description(host, live)[0]
+    cluster = change.describe_cluster(host, live.records, described, name, LIVE_FIELDS)
     guest = next((guest for guest in cluster.guests if guest.name == name), None)
     if guest is None:
         return {}

@@ -140,6 +140,9 @@ def test_what_waits_is_said_by_the_command_and_until_the_next_start(change, line
 
 def test_the_fields_that_are_set_are_shown_and_can_be_emptied():
     world = clusters.three_nodes()
+    applied = world.kvmha("n1", "cluster show", rc=0).out
+    for node in world.nodes.values():
+        node.files.put("/etc/kvmha/cluster.yaml", applied)
     type_lines(world, "guest set web1 priority=7 prefers=n3 after=db1 backup.every=6h")
     fields = ask(world, "guest show web1")["fields"]
     assert [fields[key] for key in ("priority", "prefers", "after", "backup_every")] == [7, "n3", ["db1"], "6h"]

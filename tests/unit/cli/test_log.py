@@ -78,6 +78,8 @@ def test_no_line_sends_commands_to_the_terminal(host, capsys):
 
 
 def test_of_one_guest_its_lines_by_fields_by_name_and_by_libvirts_name(host, capsys):
+    claim = entry(NOW - 4, "pacemaker-attrd", "notice: Setting kvmha-claims[n1]: (unset) -> {'guests':['web1']}")
+    host.commands[cluster_log.all_argv(SINCE)] += f"\n{claim}"
     assert main(["log", "--guest", "web1", "--node", "n1", "--node", "n2"], host) == 0
     out = capsys.readouterr().out
     assert [line.split()[2] for line in out.splitlines()] == ["n1", "n2", "n1"]
