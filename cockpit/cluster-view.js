@@ -41,7 +41,7 @@ function renderPools(pools) {
         el("div", {}, name, el("small", {}, `${kind}, ${formatCount(disks, "disk")}`)),
         badge(level, level),
         used === null ? "not measured" : meter(used / 100, level, `${used.toFixed(0)} % of ${formatBytes(size)}`),
-    ]), "No pools are set up.");
+    ]), "No pool is set up, or none was measured yet.");
 }
 
 /** @param {Incident[]} incidents */

@@ -33,14 +33,15 @@ export const uploadImage = () => ({
 
 /** @returns {Action} */
 export const downloadImage = () => ({
-    label: "Download",
+    label: "From a URL",
+    submit: "Download",
     title: "Download an image",
     note: "This node fetches it, and each node gets a copy.",
     fields: [
-        {name: "url", label: "Address", isRequired: true, hint: "https://…, or the path of a file on this node"},
+        {name: "url", label: "URL", isRequired: true, hint: "https://…, or the path of a file on this node"},
         ...IMAGE_FIELDS,
     ],
-    // An address may have a password or a token.
+    // A URL may have a password or a token.
     words: values => [
         "image", "add", ...values.url.startsWith("/") ? [values.url] : ["--url-file", "-"],
         ...imageOptions(values, values.name),
@@ -106,13 +107,12 @@ export const createGuest = (status, image = "") => ({
         NAME, ...sourceFields(images, image),
         {name: "memory", label: "Memory", value: "2G", isRequired: true, group: "Machine"},
         {name: "vcpu", label: "Processors", value: "2", isRequired: true, group: "Machine"},
-        status.pools?.length
-            ? {name: "disk", label: "Disk size", value: "20G", isRequired: true, group: "Machine"}
-            : {
-                name: "disk", label: "Disk", isRequired: true, group: "Machine",
-                hint: "No pool is set up: name a DRBD resource, a device or a shared file",
-            },
-        ...[...poolField(status), ...portFields(bridges, {hasNone: true})].map(field => ({...field, group: "Machine"})),
+        {
+            name: "disk", label: "Disk", value: "20G", isRequired: true, group: "Machine",
+            hint: "A size in a pool; or a DRBD resource, or a path",
+        },
+        ...poolField(status).map(field => ({...field, group: "Machine"})),
+        ...portFields(bridges, {hasNone: true}).map(field => ({...field, group: "Network"})),
         ...LOGIN.map(field => ({
             ...field, group: "Login, for an image with cloud-init",
             isShown: (/** @type {Values} */ values) => !isInstaller(values) && (field.isShown?.(values) ?? true),

@@ -29,8 +29,11 @@ function withButtons(sentence, commands) {
 
 /** @param {Point} point */
 function renderSentences({said, remedy, commands = []}) {
-    if (!remedy) return el("div", {}, ...withButtons(said, commands));
-    return el("div", {}, said, el("p", {class: "remedy"}, el("b", {}, "Remedy: "), ...withButtons(remedy, commands)));
+    const findIn = (/** @type {string} */ key) => commands.filter(command => command.key === key);
+    return el(
+        "div", {}, ...withButtons(said, findIn("said")),
+        remedy && el("p", {class: "remedy"}, el("b", {}, "Remedy: "), ...withButtons(remedy, findIn("remedy"))),
+    );
 }
 
 /**

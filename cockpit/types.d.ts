@@ -24,7 +24,7 @@ declare const cockpit: {
     addEventListener(name: "locationchanged" | "visibilitychange", handler: () => void): void;
 };
 
-interface RemedyCommand { text: string, words: string[], is_change: boolean, confirm: string }
+interface RemedyCommand { key: string, text: string, words: string[], is_change: boolean, confirm: string }
 
 interface Point { name: string, level: string, said: string, remedy: string, commands?: RemedyCommand[] }
 

@@ -30,10 +30,12 @@ ONLY_SHOW = ("--dry-run", "--show", "alerts")
 
 
 def add_commands(status: dict[str, Any]) -> None:
-    """Give each point of a status as JSON the ``commands`` of its remedy; without a remedy, those of its sentence."""
+    """Give each point of a status as JSON its ``commands``; ``key`` says which of its texts has each."""
     names = {each["name"] for key in ("guests", "nodes", "pools") for each in status.get(key, ())}
     for point in status["points"]:
-        point["commands"] = list(find_commands(point["remedy"] or point["said"], names))
+        # Beside a remedy, a sentence may quote an agent or another program.
+        keys = ("said", "remedy") if not point["remedy"] or point["name"] == "fencing" else ("remedy",)
+        point["commands"] = [{"key": key, **each} for key in keys for each in find_commands(point[key], names)]
 
 
 def find_commands(text: str, names: Collection[str]) -> Iterator[dict[str, Any]]:

@@ -247,7 +247,7 @@ def test_5_a_guest_is_created_from_an_image_cloned_and_removed(cluster, page):
     page.click("Cancel")
 
     page.click("Images", "nav")
-    page.click("Download")
+    page.click("From a URL")
     page.act(f"kvmha image add {FOLDER}/base.qcow2", "added", url=f"{FOLDER}/base.qcow2")
     page.click("New guest from base.qcow2")
     page.find("summary", "More").click()

@@ -64,7 +64,12 @@ def empty_cluster(cluster, tmp_path):
         stack.callback(remove_guests, cluster, "new1")
         cluster.run("n1", "tee", DESCRIPTION, given=text)
         kvmha(cluster, "n1", "guest", "stop", *cluster.guests)
-        kvmha(cluster, "n1", "cluster", "apply", DESCRIPTION, "--allow-restart")
+        is_named = " or ".join(f".//@*='{name}'" for name in (*cluster.guests, "vip"))
+        for section in ("constraints", "resources"):
+            cluster.run("n1", "cibadmin", "--delete-all", "--force", "--xpath", f"//{section}/*[{is_named}]")
+        kvmha(cluster, "n1", "cluster", "apply", DESCRIPTION)
+        # What the masked timer does each minute.
+        cluster.run("n1", "kvmha", "pool", "list")
         yield cluster
 
 
@@ -89,10 +94,10 @@ def install(page, iso):
     page.click("Upload")
     page.act(f"kvmha image add - --name {ISO} --size {iso.stat().st_size}", "on n1, n2, n3", file=str(iso))
     page.click(f"New guest from {ISO}")
-    page.fill(name="new1", memory="256", vcpu="1", disk="64M", network="br0")
+    page.fill(name="new1", memory="256", vcpu="1", disk="64M", pool="nas", network="br0")
     page.find(".answer .notice")
     page.keep_screenshots("new-guest")
-    page.start(f"kvmha guest create new1 iso={ISO} memory=256 vcpu=1 disk=64M network=br0 --no-wait")
+    page.start(f"kvmha guest create new1 iso={ISO} memory=256 vcpu=1 disk=64M pool=nas network=br0 --no-wait")
     assert page.find("[role=log] + div .notice", limit=600).text == "Done", page.text("dialog")
     page.click("Open new1")
     page.find(card("CD and boot"), ISO)

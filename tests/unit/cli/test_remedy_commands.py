@@ -43,8 +43,12 @@ def test_commands_are_found(text, expected, capsys):
 
 def test_the_sentence_counts_only_without_a_remedy_and_confirm_is_explained():
     points = [
-        {"said": "its monitor says kvmha guest stop web1", "remedy": "kvmha cluster start --without n2"},
-        {"said": "they run together (kvmha migrate web1 n2 separates them)", "remedy": ""},
+        {
+            "name": "actions",
+            "said": "its monitor says kvmha guest stop web1",
+            "remedy": "kvmha cluster start --without n2",
+        },
+        {"name": "apart", "said": "they run together (kvmha migrate web1 n2 separates them)", "remedy": ""},
     ]
     add_commands({"points": points, "guests": [{"name": "web1"}], "nodes": [{"name": "n2"}]})
     (start,), (migrate,) = (point["commands"] for point in points)
