@@ -2015,3 +2015,30 @@ earlier-point-keeps-newest:
   instead: 'pass'
   tests:
     - sim/test_sites_endings.py::test_the_day_of_ransomware
+
+lost-estimate:
+  harm: a switch after a loss loses more than it has printed
+  file: site/lost.py
+  text: 'max(age_s(replica, state.pull, now), 1.0) if is_behind else 0.0'
+  instead: '1.0 if is_behind else 0.0'
+  tests:
+    - sim/test_walk.py::test_walk_on_two_sites
+    - sim/test_sites.py::test_the_quote_has_what_a_home_has_written_since_it_has_taken_a_guest_back
+
+watch-reports-twice:
+  harm: a guest runs at both sites, and the home says nothing
+  file: site/watch.py
+  text: '_report_twice(cluster, result) if result.is_answered else ()'
+  instead: '()'
+  tests:
+    - sim/test_walk.py::test_walk_on_two_sites
+    - sim/test_sites_twice.py::test_one_look_of_the_home_makes_both_sites_bad_and_each_alerts_once
+
+pull-follows-renames:
+  harm: a guest that was renamed is no longer pulled
+  file: site/pull_round.py
+  text: 'self._follow_renames(self._rename if is_real else self._plan_rename)'
+  instead: 'dict[str, str]()'
+  tests:
+    - sim/test_walk.py::test_walk_on_two_sites
+    - sim/test_sites_endings.py::test_guests_that_swap_their_names_keep_their_replicas_and_backups

@@ -59,6 +59,14 @@ def protected_guests():
     return world
 
 
+@clusters.stored
+def one_guest_away():
+    operator = Operator()
+    operator.expect(STANDBY, "site switch web1")
+    sites.watch(operator.world)
+    return operator.world
+
+
 class Way:
     """One way of a row of the table, which is typed command by command."""
 
@@ -77,8 +85,8 @@ class Way:
 
 
 class Operator:
-    def __init__(self):
-        self.world, self.lines, self.burnt = protected_guests(), [], None
+    def __init__(self, build=protected_guests):
+        self.world, self.lines, self.burnt = build(), [], None
         self.histories, self._alerts = self.world.guests.histories, {}
         self.world.events.clear()
 

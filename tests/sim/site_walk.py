@@ -7,7 +7,7 @@ import re
 
 from tests.sim import driver, faults, invariants, sites
 from tests.sim.faults import ERROR, KILL, LINE, POWER
-from tests.sim.site_operator import BURNT_HOME, LOST_STANDBY, PROTECTED, Operator, Way
+from tests.sim.site_operator import BURNT_HOME, LOST_STANDBY, PROTECTED, Operator, Way, one_guest_away, protected_guests
 from tests.sim.sites import HOME, NODES, STANDBY
 from tests.sim.tools import images, restic
 from tests.sim.violation import Violation
@@ -15,34 +15,37 @@ from tests.sim.walk import BaseWalk
 
 DARK, FIRE = "site without power", "site lost for good"
 
-FAULTS = (*[None] * 7, KILL, KILL, KILL, ERROR, ERROR, LINE, LINE, LINE, POWER, DARK, FIRE)
+FAULTS = (*[None] * 13, KILL, KILL, KILL, ERROR, ERROR, LINE, LINE, LINE, POWER, DARK, FIRE)
 
 REMEDY = re.compile(r"kvmha (site (?:switch|back) \w+)((?: --keep home)?)")
 """What a message may tell to type at the standby. Once the faults have ended, nobody adds --lost."""
 
 
 class SiteWalk(BaseWalk):
-    def __init__(self, seed, length=10):
+    def __init__(self, seed, length=9):
         self.seed, self.length, self.chance = seed, length, random.Random(f"sites {seed}")
-        self.operator, self._locks, self._number = Operator(), [], 2
+        self.operator = Operator(self.chance.choice((protected_guests, one_guest_away, one_guest_away)))
+        self._locks, self._number = [], 2
         self.world, self.lines = self.operator.world, self.operator.lines
         self._times = [self.world.wall_clock()]
         """Moments up to which the standby has pulled a backup of each guest."""
 
     def _make_move(self):
         moves = {
-            self._work: 4, self._switch: 5, self._go_back: 5, self._lose_wrongly: 4, self._change_link: 1,
-            self._lose_power: 1, self._burn: 0.5, self._replace_storage: 3, self._touch_replica: 1.5,
-            self._start_by_hand: 2, self._rename: 1.5, self._lock: 1,
+            self._work: 3, self._switch: 5, self._go_back: 6, self._lose_wrongly: 4, self._change_link: 1,
+            self._lose_power: 1.5, self._burn: 0.5, self._replace_storage: 3, self._touch_replica: 1,
+            self._start_by_hand: 2, self._rename: 2.5, self._lock: 1,
         }  # fmt: skip
         # A move that does not fit the state returns False.
         while self.chance.choices(list(moves), list(moves.values()))[0]() is False:
             pass
+        if self.chance.random() < 0.4:
+            self._bring_back()
         if self.operator.is_linked() and self.chance.random() < 0.6:
             self.operator.check_reported()
 
     def _is_end_due(self):
-        return self.chance.random() < (0.6 if self.operator.burnt else 0.1 if self.operator.is_linked() else 0.2)
+        return self.chance.random() < (0.6 if self.operator.burnt else 0.05)
 
     # ------------------------------------------------------------------ commands
 
@@ -184,7 +187,8 @@ class SiteWalk(BaseWalk):
         path = self.chance.choice(defined.paths)
         self.operator.note(f"{path} is replaced")
         node = self.world.nodes[self.operator.list_nodes(HOME)[0]]
-        return images.create(node, path, "raw" if path.endswith(".raw") else "qcow2", 16 << 20)
+        images.create(node, path, "raw" if path.endswith(".raw") else "qcow2", 16 << 20)
+        return self._go_back() if self.chance.random() < 0.5 else None
 
     def _touch_replica(self):
         guest = self._choose_guest(STANDBY, HOME)
@@ -210,10 +214,11 @@ class SiteWalk(BaseWalk):
 
     # ----------------------------------------------------------------- their end
 
-    def _end_faults(self):
-        """Bring back what is not lost for good, do what the manual and the messages say, and check what holds then."""
+    def _bring_back(self):
+        """End the locks, mend the link, and switch on what is not lost for good."""
         world, operator = self.world, self.operator
-        operator.note("the faults end")
+        if self._locks or any(not node.is_up and node.site != operator.burnt for node in world.nodes.values()):
+            operator.note("no lock is left, and the power is back")
         for repository, lock in self._locks:
             repository.locks = [each for each in repository.locks if each is not lock]
         self._locks = []
@@ -221,6 +226,12 @@ class SiteWalk(BaseWalk):
         for site in sorted(NODES.keys() - {operator.burnt}):
             sites.give_power(world, site)
         world.guests.failed_nodes.clear()
+
+    def _end_faults(self):
+        """Do what the manual and the messages say, and check what must hold then."""
+        world, operator = self.world, self.operator
+        operator.note("the faults end")
+        self._bring_back()
         if operator.burnt == HOME:
             operator.end_burnt_home(Way(operator, BURNT_HOME))
         elif operator.burnt:

@@ -211,7 +211,7 @@ STORIES = {
     "the home is gone for good": home_gone,
 }
 
-QUICK = (refused_login, wrong_loss, home_gone)
+QUICK = (refused_login, wrong_loss)
 
 
 def test_each_row_has_a_story_and_each_of_its_ways_a_command():

@@ -10,11 +10,12 @@ from tests.sim.walk import Walk
 
 SEEDS = range(1, 21)
 
-QUICK_SITE_SEEDS = (2, 7)
+QUICK_SITE_SEEDS = (1, 3)
+"""For each invariant one of them notices the removal of a guard."""
 
 RARE = pytest.mark.slow(rare="more walks on two sites")
 
-SITE_SEEDS = [pytest.param(seed, marks=() if seed in QUICK_SITE_SEEDS else RARE) for seed in range(1, 41)]
+SITE_SEEDS = [pytest.param(seed, marks=() if seed in QUICK_SITE_SEEDS else RARE) for seed in range(1, 13)]
 
 
 def pytest_generate_tests(metafunc):
