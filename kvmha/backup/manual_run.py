@@ -48,10 +48,12 @@ def back_up_guests(
     make = functools.partial(run.back_up_guest, request=BackupRequest(is_full=is_full, is_by_hand=True), say=say)
     order = schedule.RunOrder(make=make, override=override, is_dry_run=is_dry_run)
     for guest in [guest for guest in snapshot.guests if guest.name in chosen]:
-        if guest.is_at_other_site and not (names or guest.nodes):
-            # Its old disks here would become its newest backup.
-            say(f"{guest.name}: left out: it has left for another site, which backs it up")
-            continue
+        if guest.is_at_other_site and not guest.nodes:
+            if not names:
+                # Its old disks here would become its newest backup.
+                say(f"{guest.name}: left out: it has left for another site, which backs it up")
+                continue
+            say(f"{guest.name}: it has left for another site, so this backup lacks what it has written there")
         node, obstacle = backup_plan.choose_node(snapshot, guest) if guest.nodes else (access.here, "")
         if obstacle:
             yield BackupOutcome(guest=guest.name, failure=obstacle)

@@ -174,7 +174,8 @@ def judge_home(
         f"{name}: is to be stopped for {standby}, and still runs here" for name in sorted(still_here - {*twice})
     ]
     watch = watch if watch is not None and watch.standby == standby else None
-    silence = _judge_silence(watch, now) if watch is not None else ""
+    never = f"{standby}: this node has not asked it yet which guests it runs (run kvmha site watch)"
+    silence = never if watch is None else _judge_silence(watch, now)
     copies = {guest: records[guest] for guest in away if guest in records and records[guest].is_away}
     one_site = [guest for guest, each in copies.items() if now - (each.copied_at or each.turn) > ONE_SITE_S]
     lacks = f"is at one site only: its newest backups are not copied from {standby} (run kvmha site pull here)"

@@ -7,6 +7,7 @@ import pytest
 from kvmha.policy import site_status
 from kvmha.policy.backup_records import UpkeepRecord
 from kvmha.policy.site import Pull, Rehearsal, Replica, SiteSettings, SiteState
+from kvmha.policy.site_switch import Watch
 
 NOW, DAY = 1_800_000_000.0, 86_400
 SETTINGS = SiteSettings(of="demo", password_file="/key")
@@ -98,6 +99,14 @@ def test_the_line_is_too_slow_for_the_sum_of_the_guests_that_are_at_home():
 
 def test_at_home_a_guest_is_away_only_once_it_has_stopped():
     settings = SiteSettings(standby="lyon", password_file="/key")
-    status = site_status.judge_home(settings, ["web1", "web2"], ["web2", "web4"], now=NOW)
+    watch = Watch(home="demo", standby="lyon", answered_at=NOW - 30)
+    status = site_status.judge_home(settings, ["web1", "web2"], ["web2", "web4"], now=NOW, watch=watch)
     assert (status.away, status.level) == (("web1",), "reduced")
     assert status.problems == ("web2: is to be stopped for lyon, and still runs here",)
+
+
+@pytest.mark.parametrize("watch", [None, Watch(home="demo", standby="paris", answered_at=NOW)])
+def test_a_home_that_has_never_asked_its_standby_site_is_not_well(watch):
+    status = site_status.judge_home(SiteSettings(standby="lyon", password_file="/key"), [], [], now=NOW, watch=watch)
+    assert status.level == "reduced"
+    assert "run kvmha site watch" in status.problems[0]
