@@ -28,11 +28,11 @@ def data_files(checkout: Path) -> dict[str, list[str]]:
     }
 
 
-def test_every_agent_and_template_is_packaged(checkout: Path) -> None:
+def test_every_agent_template_page_and_drawing_is_packaged(checkout: Path) -> None:
     packaged = {
         file for patterns in data_files(checkout).values() for pattern in patterns for file in checkout.glob(pattern)
     }
-    rooms = [checkout / "agents", checkout / "cluster-templates"]
+    rooms = [checkout / "agents", checkout / "cluster-templates", checkout / "docs"]
     files = {path for room in rooms for path in room.rglob("*") if path.is_file()}
     assert files
     assert files - packaged == set()
