@@ -79,7 +79,7 @@ def find_at_home(guests: Iterable[HomeGuest], replica: Replica) -> HomeGuest | N
     return next((each for each in meant if not each.damage), None)
 
 
-def look_at_home(standby: Standby) -> None:
+def query_home(standby: Standby) -> None:
     """Record the same by asking, for a home that cannot log in here or is older; and how far its copies are.
 
     Silence changes nothing. Raises UserError, CommandError.

@@ -87,9 +87,9 @@ class DiskUpdate:
         replica, new = self._replica, self._new
         disks = {target: replica.next_disks.get(target) or replica.disks[target] for target in sorted(new.disks)}
         uuid, now = format_uuid(new) or replica.uuid, self._standby.host.wall_clock()
-        is_anew = self._is_base_known and not self._kept
+        is_all_written = self._is_base_known and not self._kept
         self._record(
-            **({"compared_at": now, "part_compared_at": now, "damage": ""} if is_anew else {}),
+            **({"compared_at": now, "part_compared_at": now, "damage": ""} if is_all_written else {}),
             disks=disks, marks=self._read_marks(replica.replace(disks=disks)), backup=new.id, at=new.at,
             pulled_at=now, next_backup="",
             next_disks={}, uuid=uuid, rehearsal=replica.rehearsal if uuid == replica.uuid else None,

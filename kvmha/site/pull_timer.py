@@ -37,7 +37,7 @@ def run_due_work(standby: Standby, operation: Operation) -> Iterator[PullOutcome
         yield PullOutcome(guest=standby.settings.of or "", result=result, message=f"not pulled: {error}")
     if operation.proceed(by_transaction=True):
         link.record_clock(standby)
-        double_run.look_at_home(standby)
+        double_run.query_home(standby)
         pull_alerts.send_alerts(standby)
     if is_machine:
         yield from pull_maintenance.maintain_repository(standby, operation)
