@@ -21,7 +21,17 @@ REMEDY = re.compile(r"kvmha (site (?:switch|back) \w+)((?: --keep home)?)")
 """What a message may tell to type at the standby. Once the faults have ended, nobody adds --lost."""
 
 
+RENAME_BACK = re.compile(r"kvmha guest rename (\w+) (\w+),")
+
+
 class SiteWalk(BaseWalk):
+    known = (
+        driver.Known(
+            69, "a guest that was renamed at home, and is kept stopped for the standby, cannot get its name back",
+            r"=> .*in a circle: .* is called \w+ at demo",
+        ),
+    )  # fmt: skip
+
     def __init__(self, seed, length=9):
         self.seed, self.length, self.chance = seed, length, random.Random(f"sites {seed}")
         self.operator = Operator(self.chance.choice((protected_guests, one_guest_away, one_guest_away)))
@@ -242,6 +252,14 @@ class SiteWalk(BaseWalk):
         operator.check_protected()
         self._times.append(world.wall_clock())
 
+    def _rename_back(self, old, new):
+        """Give a guest at home the name that the standby knows; another guest may have to make way."""
+        self._number += 1
+        for before, after in [(new, f"web{self._number}")] * (new in self.operator.name_guests(HOME)) + [(old, new)]:
+            self.operator.type(HOME, f"guest stop {before}")
+            is_refused = self.operator.type(HOME, f"guest rename {before} {after}").rc
+            self.operator.type(HOME, f"guest start {before if is_refused else after}")
+
     def _follow_messages(self):
         """Type one of the commands that the standby's status names, or that the last one names if it has failed."""
         text = ""
@@ -253,5 +271,7 @@ class SiteWalk(BaseWalk):
             if not remedies:
                 return
             text = self.operator.type(STANDBY, self.chance.choice(remedies)).err
+            if match := RENAME_BACK.search(text):
+                self._rename_back(*match.groups())
             self.operator.run_timers("site watch")
         raise Violation(PROTECTED, f"the messages lead in a circle: {text}")

@@ -195,6 +195,17 @@ def test_a_way_out_that_is_killed_is_continued(build, keep, number):
     assert world.written[loser] in list_aside(world, loser)
 
 
+def test_a_home_that_has_renamed_its_copy_is_told_to_rename_it_back():
+    world = taken_back()
+    for line in ("guest stop web1", "guest rename web1 www", "guest start www"):
+        expect(world, "n1", line)
+    assert "run kvmha guest rename www web1" in world.kvmha("b1", f"{BACK} --keep home", rc=2).err
+    for line in ("guest stop www", "guest rename www web1", "guest start web1"):
+        expect(world, "n1", line)
+    expect(world, "b1", f"{BACK} --keep home")
+    assert (is_back(world), read_disks(world, HOME)) == (True, world.written[HOME])
+
+
 # ------------------------------------------------------------------ started by hand
 
 

@@ -46,9 +46,6 @@ FOR_STOPPED = (
 
 FAULTS = (None, None, None, KILL, KILL, ERROR, ERROR, POWER, POWER, CUT, QUORUM, driver.COMMAND)
 
-KNOWN = ()
-"""Their patterns are sought in the walk's lines, followed by "=> VIOLATION"."""
-
 
 @clusters.stored
 def backed_up_guests():
@@ -61,6 +58,9 @@ def backed_up_guests():
 
 class BaseWalk:
     """Moves, and now and then the end of all faults."""
+
+    known = ()
+    """Their patterns are sought in the walk's lines, followed by "=> VIOLATION"."""
 
     def run(self):
         """Return the violation that the walk meets, or None."""
@@ -83,7 +83,7 @@ class BaseWalk:
 
     def find_known(self, violation):
         text = "\n".join([*self.lines, f"=> {violation}"])
-        return next((known for known in KNOWN if re.search(known.pattern, text, re.DOTALL)), None)
+        return next((known for known in self.known if re.search(known.pattern, text, re.DOTALL)), None)
 
 
 class Walk(BaseWalk):
