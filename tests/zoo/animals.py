@@ -180,7 +180,7 @@ ANIMALS = (
         refused={"set": "its memory is divided among <numa> cells or memory devices"},
     ),
     with_qcow2(
-        "vlans", "two cards with VLAN tags", "devices/interface/vlan/tag[@id='10']",
+        "vlans", "two interfaces with VLAN tags", "devices/interface/vlan/tag[@id='10']",
         "devices/interface/vlan/tag[@id='20']", on_nodes=OPEN_VSWITCH,
     ),
     with_qcow2(
