@@ -45,7 +45,7 @@ function renderCopies(noun, copies, renderControls) {
             missing.length > 0 && `missing on ${missing.join(", ")}`,
         ].filter(Boolean);
         return [
-            el("div", {}, name || time, note && el("div", {}, note), el("small", {}, remarks.join(", "))),
+            el("div", {}, name ? el("b", {}, name) : time, el("div", {}, note), el("small", {}, remarks.join(", "))),
             renderControls(copy, time),
         ];
     }), `It has no ${noun.toLowerCase()}s.`);

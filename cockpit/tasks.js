@@ -15,7 +15,7 @@ const MOST_GUESTS = 3;
 function renderTask({verb, guests, details, user, node, started_at: began, ended_at: ended, result, remedy}) {
     const named = guests.slice(0, MOST_GUESTS).join(", ") + (guests.length > MOST_GUESTS ? ", …" : "");
     return [
-        el("div", {}, `${verb} ${named}`, details && el("small", {}, details)),
+        el("div", {}, `${verb} ${named} `, el("span", {class: "hint"}, details)),
         el("div", {}, badge(LEVELS[result] ?? "bad", result), remedy && el("small", {}, remedy)),
         formatTime(began), ended === null ? "–" : formatDuration(ended - began), `${user} on ${node}`,
     ];

@@ -35,8 +35,10 @@ return window.frameElement.getBoundingClientRect().top + height;
 """
 
 CHOOSE = """\
+if (![...arguments[0].options].some(option => option.value === arguments[1])) return false;
 arguments[0].value = arguments[1];
-arguments[0].dispatchEvent(new Event("input", {bubbles: true}));
+for (const name of ["input", "change"]) arguments[0].dispatchEvent(new Event(name, {bubbles: true}));
+return true;
 """
 
 IS_DARK = "return document.documentElement.classList.contains('dark')"
@@ -116,8 +118,7 @@ class Page:
                 field.click()
                 continue
             if field.tag_name == "select":
-                self.script(CHOOSE, field, value)
-                assert field.get_attribute("value") == value, f"{name} does not offer {value}: {field.text}"
+                assert self.script(CHOOSE, field, value), f"{name} does not offer {value}: {field.text}"
                 continue
             if field.get_attribute("type") != "file":
                 field.clear()

@@ -140,7 +140,7 @@ def download_name(cluster, page, folder):
     with libguestfs_on(cluster.lab, "n1", folder):
         page.click("Files")
         page.find("[name=from]", limit=600)
-        page.find("[name=from] option", "").find_element("xpath", "../option[@value='/dev/sda1']").click()
+        page.fill(**{"from": "/dev/sda1"})
         page.click("Download name.txt")
         page.wait("the browser has it", (folder / "name.txt").exists)
         page.click("Close")
@@ -186,9 +186,9 @@ def try_as_watcher(cluster, page):
     assert page.read_errors() == []
 
 
-def test_a_first_guest_is_installed_changed_moved_and_backed_up_without_a_terminal(empty_cluster, page, tmp_path):
-    cluster = empty_cluster
-    install(page, small_installer.make_iso(tmp_path))
+def test_a_first_guest_is_installed_moved_and_backed_up_without_a_terminal(empty_cluster, page, tmp_path_factory):
+    cluster, tmp_path = empty_cluster, tmp_path_factory.mktemp("downloads")
+    install(page, small_installer.make_iso(tmp_path_factory.mktemp("iso")))
     mac = change_devices_and_fields(page)
 
     page.click("Make snapshot")
