@@ -1,10 +1,11 @@
-"""The packages for RHEL and SLES have the files of the Debian package, and pip's wheel does the main job."""
+"""The Debian packages pass lintian, those for RHEL and SLES have their files, and pip's wheel does the main job."""
 
 from __future__ import annotations
 
 import hashlib
 import os
 import re
+import shutil
 import subprocess
 import sys
 import tarfile
@@ -21,6 +22,7 @@ TIMEOUT_S = 600.0
 
 ONLY_DEBIAN = {
     r"/usr/share/doc/kvmha/(changelog\.gz|copyright)": "Debian's policy asks for them",
+    r"/usr/share/lintian/overrides/kvmha": "what Debian's checker is to pass, and why",
     r"/usr/lib/ocf/resource\.d/kvmha/\w+": "links in the RPM, which an upgrade changes last; dpkg diverts them instead",
     r"LIBRARY/kvmha-[\d.]+\.dist-info/.*": "what pip's tools write about a package",
 }
@@ -113,6 +115,14 @@ def test_the_rpm_has_what_the_debian_package_has(checkout, tmp_path):
     assert unexplained(set(rhel) - set(debian), ONLY_RPM) == []
     both = set(rhel) & set(debian)
     assert {path for path in both if rhel[path] != debian[path]} == set(OTHER_CONTENT)
+
+
+def test_lintian_has_no_error_and_no_warning(checkout):
+    if not shutil.which("lintian"):
+        pytest.skip("needs lintian")
+    run("./dev", "deb", cwd=checkout)
+    packages = [f"dist/{name}_{kvmha.__version__}_all.deb" for name in ("kvmha", "kvmha-lab", "cockpit-kvmha")]
+    assert run("lintian", "--no-cfg", "--fail-on", "error,warning", *packages, cwd=checkout) == ""
 
 
 def test_an_upgrade_by_apt_keeps_the_lab(checkout, tmp_path):
