@@ -1,6 +1,6 @@
 """High availability for KVM guests on two- and three-node Pacemaker clusters."""
 
-__version__ = "0.2.0"
+__version__ = "0.3.0"
 
 # Names of things outside that agents, decisions and drills share. Every process has loaded this module already, so
 # that they cost a monitor nothing.
