@@ -64,7 +64,7 @@ TESTS = {
     "cockpit/": "lab/cockpit* contract/page_programs",
     "handlers/": "lab/drbd/faults",
     "kvmha/tools/network/": "contract/vlan_bridges zoo/* lab/contract_in_node lab/debian_13",
-    "packaging/": "contract/packages lab/upgrade lab/release_upgrade",
+    "packaging/": "contract/packages lab/upgrade lab/release_upgrade lab/site_upgrade",
     "packaging/ansible/": "lab/ansible",
     "packaging/prometheus/": "lab/monitoring",
     "tests/sim/tools/": "sim/* lab/*played_*",
