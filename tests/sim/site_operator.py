@@ -23,6 +23,8 @@ PROTECTED = "each guest is protected again"
 
 BURNT_HOME, LOST_STANDBY = "the home has burnt, with its repository", "the standby is lost while it has guests"
 
+TWICE_ALERTS = ("site-taken", "site-twice")
+
 NEXT_WAY = re.compile(r"; or |\. Or\b|; without the link ")
 PLACE_OR_COMMAND = re.compile(
     r"(?i)(at the standby|at the home|each host of the home|returns[^`]* there)|`kvmha (.*?)`"
@@ -87,7 +89,7 @@ class Way:
 class Operator:
     def __init__(self, build=protected_guests):
         self.world, self.lines, self.burnt = build(), [], None
-        self.histories, self._alerts = self.world.guests.histories, {}
+        self.histories, self._logged = self.world.guests.histories, {}
         self.world.events.clear()
 
     def note(self, text):
@@ -114,10 +116,12 @@ class Operator:
     def read_backups(self, site):
         return [(backup, freeze(disks)) for backup, disks in sites.read_backups(self.world, site)]
 
-    def count_alerts(self, name):
-        logs = ((node.site, entry) for node in self.world.nodes.values() for entry in node.log)
-        own = [(site, fields.get("ALERT_KIND")) for site, (_at, _name, text, fields) in logs if f"{name}: " in text]
-        return {key: own.count(key) for key in ((HOME, "site-taken"), (HOME, "site-twice"), (STANDBY, "site-twice"))}
+    def list_alerts(self, uuid):
+        """Return site and kind of each alert on a guest, by any of its names, since it may run twice."""
+        names, read = tuple(f"{name}: " for name in self.world.guests.by_uuid[uuid].names), self._logged[uuid]
+        logs = ((node.site, entry) for node in self.world.nodes.values() for entry in node.log[read[node.name] :])
+        named = ((site, fields) for site, (_at, _name, text, fields) in logs if any(name in text for name in names))
+        return {(site, fields["ALERT_KIND"]) for site, fields in named if fields.get("ALERT_KIND") in TWICE_ALERTS}
 
     def read_levels(self, site, *points):
         """Return what the site's status says, and these points of the cluster's."""
@@ -168,9 +172,10 @@ class Operator:
         return done
 
     def _allow_twice(self, named):
-        for name, uuid in named.items():
+        for uuid in named.values():
             if not self.histories[uuid].may_run_twice:
-                self.histories[uuid].may_run_twice, self._alerts[uuid] = True, self.count_alerts(name)
+                self.histories[uuid].may_run_twice = True
+                self._logged[uuid] = {name: len(node.log) for name, node in self.world.nodes.items()}
 
     def _read_losses(self, text, uuids, *, is_estimated):
         for line in text.splitlines():
@@ -233,7 +238,7 @@ class Operator:
                 history.counting = sites.OTHER[site]
                 history.last.pop(site, None)
         sites.rebuild(self.world, site)
-        self.burnt, self._alerts = None, {}
+        self.burnt = None
 
     def end_burnt_home(self, way):
         way.type(1)
@@ -258,7 +263,7 @@ class Operator:
         watches = [world.start(node, "kvmha", "site", "watch") for node in self.list_nodes(HOME)]
         world.sleep(60)
         for name, uuid in twice.items():
-            news = {key for key, count in self.count_alerts(name).items() if count > self._alerts[uuid][key]}
+            news = self.list_alerts(uuid)
             if len(find_sites(uuid)) < 2:
                 is_reported = bool(news)
             else:

@@ -21,6 +21,8 @@ REMEDY = re.compile(r"kvmha (site (?:switch|back) \w+)((?: --keep home)?)")
 """What a message may tell to type at the standby. Once the faults have ended, nobody adds --lost."""
 
 
+SAME_DAY = "(?:(?!a day passes).)*"
+
 RENAME_BACK = re.compile(r"kvmha guest rename (\w+) (\w+),")
 
 
@@ -28,7 +30,8 @@ class SiteWalk(BaseWalk):
     known = (
         driver.Known(
             69, "a guest that was renamed at home, and is kept stopped for the standby, cannot get its name back",
-            r"=> .*in a circle: .* is called \w+ at demo",
+            rf"(guest rename{SAME_DAY}switch \S+ --lost|switch \S+ --lost{SAME_DAY}guest rename).*=> {PROTECTED}"
+            r"|=> .* is called \w+ at demo \(there, kvmha guest remove",
         ),
     )  # fmt: skip
 
