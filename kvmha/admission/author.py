@@ -24,3 +24,8 @@ class Author(Record):
 def find_author(host: Host) -> Author:
     """Return who runs this command, also behind sudo."""
     return Author(name=os.environ.get("SUDO_USER") or getpass.getuser(), node=own_name(host), at=host.wall_clock())
+
+
+def list_author_variables() -> list[str]:
+    """Return the words for env by which a command on another node has the same author."""
+    return [f"SUDO_USER={name}"] if (name := os.environ.get("SUDO_USER")) else []

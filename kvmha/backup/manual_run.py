@@ -5,6 +5,7 @@ from __future__ import annotations
 import functools
 import json
 
+from kvmha.admission.author import list_author_variables
 from kvmha.backup import alerts, run, schedule
 from kvmha.backup.schedule import BackupOutcome
 from kvmha.errors import UserError, no_such
@@ -92,7 +93,11 @@ def back_up_on_node(
 
 def format_command(guest: str, *options: str, variables: Sequence[str] = ()) -> tuple[str, ...]:
     """Return kvmha backup run for another node, as a step of this command if that is in a frame."""
-    variables = [*variables, *(f"{name}={value}" for name, value in step_environment().items())]
+    variables = [
+        *variables,
+        *list_author_variables(),
+        *(f"{name}={value}" for name, value in step_environment().items()),
+    ]
     return (*(("env", *variables) if variables else ()), "kvmha", "backup", "run", guest, *options)
 
 

@@ -7,6 +7,7 @@ import functools
 import secrets
 
 from kvmha import system_log
+from kvmha.admission.author import list_author_variables
 from kvmha.guest_data import snapshot_volumes, thin_replicas
 from kvmha.guest_data.freeze import FrozenGuest, has_agent
 from kvmha.guest_data.snapshot_create import NewSnapshot, SnapshotMaker
@@ -178,7 +179,8 @@ class _ImageMaker:
 
 def run_on_node(host: Host, node: str, words: Sequence[str]) -> int:
     """Have the guest's node run kvmha snapshot and print the result; return its exit code. Raises CommandError."""
-    code = NodeAccess(host).run_interactive(node, "kvmha", "snapshot", *words)
+    as_author = ("env", *variables) if (variables := list_author_variables()) else ()
+    code = NodeAccess(host).run_interactive(node, *as_author, "kvmha", "snapshot", *words)
     if code == UNREACHED:
         raise CommandError((f"{node}:",), "cannot log in as root (run the command there)")
     return code

@@ -82,6 +82,15 @@ def test_a_claim_changes_neither_the_configuration_nor_the_status_of_the_cluster
     assert cib.text == before
 
 
+@pytest.mark.parametrize("verb", ["snapshot create", "backup run"])
+def test_a_command_that_the_guests_node_carries_out_has_its_user(verb):
+    world = clusters.three_nodes()
+    other = next(node for node in world.nodes if node != invariants.find_places(world)["db1"])
+    assert world.run(other, "env", "SUDO_USER=ann", "kvmha", *verb.split(), "db1").rc == 0
+    found = json.loads(world.kvmha(other, "tasks --guest db1 --json").out)["tasks"]
+    assert (found[0]["verb"], found[0]["user"]) == (verb, "ann")
+
+
 def test_each_command_leaves_another_mark_on_all_nodes():
     world, marks = stopped_guest(), set()
     for _ in range(3):
