@@ -11,7 +11,9 @@ from pathlib import Path
 import pytest
 
 from kvmha.cli import main
-from manual import headline_figures, verb_pages
+from kvmha.drill.faults.network import QNETD_PORT
+from kvmha.metrics import server
+from manual import headline_figures, site_pages, verb_pages
 from tests.lab import typed_page
 
 CHECKOUT = Path(__file__).resolve().parents[2]
@@ -30,7 +32,7 @@ def read(name):
 def anchors(text):
     """Return the anchors that GitHub makes of a page's headings."""
     titles = re.findall(r"^#+ (.+)$", FENCE.sub("", text), re.MULTILINE)
-    return {re.sub(r"[^\w\- ]", "", title.lower()).replace(" ", "-") for title in titles}
+    return {site_pages.make_anchor(title) for title in titles}
 
 
 @pytest.mark.parametrize("page", [*PAGES, "CHANGELOG.md"])
@@ -46,9 +48,60 @@ def test_every_link_leads_to_a_page_and_a_heading(page):
     assert broken == []
 
 
-def test_every_page_is_in_the_table_of_the_readme():
-    linked = set(re.findall(r"\]\((docs/[\w-]+\.md)\)", read("README.md")))
-    assert linked == {page for page in PAGES if page.startswith("docs/")}
+def test_every_page_is_in_a_chapter_and_every_drawing_on_a_page():
+    linked = set(re.findall(r"\]\(([\w-]+\.md)\)", read("docs/index.md").partition("## Chapters")[2]))
+    assert linked | {"index.md"} == {path.name for path in CHECKOUT.glob("docs/*.md")}
+    shown = {name for page in PAGES for name in re.findall(r"\]\(drawings/(.+?)\)", read(page))}
+    assert shown == {path.name for path in CHECKOUT.glob("docs/drawings/*")}
+
+
+@pytest.mark.parametrize(
+    ("page", "target", "on_the_site"),
+    [
+        ("index.md", "../CHANGELOG.md", "changelog.md"),
+        ("drbd.md", "../vagrant/README.md#a", "vagrant.md#a"),
+        ("drbd.md", "drawings/migration.svg", "drawings/migration.svg"),
+        ("drbd.md", "../setup.cfg", "../setup.cfg"),
+        ("vagrant.md", "../docs/development.md#the-lab", "development.md#the-lab"),
+        ("changelog.md", "docs/drbd.md", "drbd.md"),
+        ("changelog.md", "https://example.org/docs/a.md", "https://example.org/docs/a.md"),
+    ],
+)
+def test_links_into_and_out_of_docs_lead_to_pages_of_the_site(page, target, on_the_site):
+    assert site_pages.with_site_links(f"[a]({target})", page) == f"[a]({on_the_site})"
+
+
+@pytest.mark.parametrize(
+    ("wrong", "right"),
+    [
+        ("a:\n- b", "a:\n\n- b"),
+        ("a:\n| b |", "a:\n\n| b |"),
+        ("- a\n  - b", "- a\n    - b"),
+        ("1. a\n\n   b", "1. a\n\n    b"),
+        ("1. a\n\n       ls", "1. a\n\n        ls"),
+        ("1. a\n\n    b\n2. c", "1. a\n\n    b\n\n2. c"),
+    ],
+)
+def test_markdown_that_only_a_forge_shows_rightly_is_found(wrong, right):
+    assert len(site_pages.markdown_errors(wrong)) == 1
+    assert site_pages.markdown_errors(right) == []
+
+
+def test_the_tables_of_files_have_what_the_code_keeps_and_nothing_else():
+    pattern = r"/(?:etc/kvmha/|var/lib/kvmha/|var/lib/pacemaker/kvmha-|var/log/kvmha-)[\w.-]*\w|/var/cache/kvmha"
+    sources = (*CHECKOUT.glob("kvmha/**/*.py"), *CHECKOUT.glob("handlers/*"), *CHECKOUT.glob("packaging/systemd/*"))
+    sources = [path for path in sources if path.is_file() and CHECKOUT / "kvmha/lab" not in path.parents]
+    used = {name for path in sources for name in re.findall(pattern, path.read_text())}
+    listed = set()
+    for table in re.findall(r"(?m)(?:^\|.*\n)+", typed_page.section(read("docs/files-ports-security.md"), "Files")):
+        head, _rule, *rows = (re.findall(r"`(.+?)`", line.split("|")[1]) for line in table.splitlines())
+        listed |= {path for row in rows for name in row for path in re.findall(pattern, "".join((*head, name)))}
+    assert listed == used
+
+
+def test_the_ports_beside_the_generated_table_are_those_of_the_code():
+    text = typed_page.section(read("docs/files-ports-security.md"), "Ports").partition("<!-- end -->")[2]
+    assert re.findall(r"TCP (\d+)", text) == [QNETD_PORT, str(server.PORT)]
 
 
 def test_code_and_messages_name_pages_that_exist():
