@@ -64,7 +64,7 @@ class ApplyRun:
             conversion.convert(self._host, self._wanted.description, self._report_progress)
         manual_steps = self._change_corosync(offline)
         self._change_fencing(_fencing_differences, self._list_devices())
-        self._run_step("guests, addresses, and everything else that is new or changed", _other_differences)
+        self._run_step("apply the guests, the addresses, and all other changes", _other_differences)
         self._run_step("stop what is no longer described", _removals, edit=self._stop_removed)
         self._run_step("remove what is no longer described", _removals)
         if fence_trial.remove_trials(self._host):

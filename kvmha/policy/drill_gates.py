@@ -202,7 +202,7 @@ def check_quorum(snapshot: ClusterSnapshot, lost: str) -> Gate:
             else "the nodes that are online would have no quorum"
         )
         return Gate(name=QUORUM, is_open=False, said=message, remedy="kvmha quorum shows who would go on")
-    return Gate(name=QUORUM, is_open=True, said=f"{', '.join(left)} keep quorum")
+    return Gate(name=QUORUM, is_open=True, said=f"quorum remains with {', '.join(left)}")
 
 
 def _room_gate(snapshot: ClusterSnapshot) -> Gate:

@@ -44,7 +44,7 @@ HEADROOM = 1.5
 split than when a fence device was asked last. A delay is laid over with so much room, and stays while it is enough
 without it."""
 
-AS_NOW = "it would survive one now as well"
+AS_NOW = "it would survive a split today as well"
 
 CRITERIA = (
     "disks that only it has up to date",

@@ -303,7 +303,7 @@ def test_a_guest_that_a_failed_migration_has_blocked_runs_once_and_the_remedy_fr
     status = Status(world)
     assert (status.guests["web1"]["nodes"], status.guests["web1"]["run_state"]) == (["n1", "n3"], "blocked")
     assert (status.values["double_runs"], status.levels) == ([], {("actions", "bad")})
-    assert status.amiss[0]["remedy"].endswith("then kvmha guest start web1 (it only clears that)")
+    assert status.amiss[0]["remedy"].endswith("then kvmha guest start web1 (it only clears the failure)")
     world.kvmha("n1", "guest start web1", rc=0)
     assert (Status(world).guests["web1"]["run_state"], process.is_alive) == ("running", True)
 

@@ -52,8 +52,8 @@ MIGRATION = (
            help="What happens to a guest whose migration is given up. stay (on-fail=block): it goes on running "
            "where it is, and the cluster does nothing for it unless its node is lost, until you run kvmha "
            "guest start; until then the cluster services of its "
-           "node do not stop. restart: the cluster stops it and starts it on the target. A guest on DRBD is "
-           "always restarted."),
+           "node do not stop. restart: the cluster stops it and starts it on the target. A guest whose disk "
+           "has a DRBDPrimary resource is always restarted."),
 )  # fmt: skip
 
 REPLICATION = (

@@ -97,7 +97,7 @@ def _clear_command(snapshot: ClusterSnapshot, name: str) -> str:
     remarks = (each.reason for each in snapshot.failures if each.resource == name and each.rc in DEGRADED)
     if any(reason.endswith(ENDED_BY_RESUME) for reason in remarks):
         return f"kvmha guest resume {name}"
-    return f"kvmha guest {'start' if guest.is_wanted else 'stop'} {name} (it only clears that)"
+    return f"kvmha guest {'start' if guest.is_wanted else 'stop'} {name} (it only clears the failure)"
 
 
 def judge_actions(snapshot: ClusterSnapshot, twice: Sequence[ClusterGuest], answers: LibvirtAnswers) -> ProtectionPoint:

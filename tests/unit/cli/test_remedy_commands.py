@@ -17,7 +17,7 @@ NAMES = {"web1", "web2", "n1", "n2", "nas"}
         (NODE_REMEDIES["offline"].format(node="n2"), ["? log --node n2"]),
         (NODE_REMEDIES["unclean"].format(node="n2"), ["! cluster start --without n2"]),
         (NODE_REMEDIES["being updated"].format(node="n2"), ["? update status"]),
-        ("kvmha log --guest web1 shows why; then kvmha guest start web1 (it only clears that)",
+        ("kvmha log --guest web1 shows why; then kvmha guest start web1 (it only clears the failure)",
          ["? log --guest web1", "! guest start web1"]),
         ("kvmha guest remove web1 continues it; kvmha guest start web1 gives it up",
          ["! guest remove web1", "! guest start web1"]),

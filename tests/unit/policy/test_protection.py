@@ -280,7 +280,7 @@ def test_the_failure_of_a_guest_is_cleared_by_a_verb_that_leaves_it_as_it_is_mea
     failure = FailedOperation(resource="web1", node="n1", operation="monitor", rc=7)
     snapshot = WHOLE.replace(resources=(*FENCES, WEB1.replace(nodes=nodes, target_role=role)), failures=(failure,))
     (point,) = (each for each in protection.judge_protection(snapshot, now=NOW).points if each.name == "actions")
-    assert f"; then kvmha guest {command} web1 (it only clears that)" in point.remedy
+    assert f"; then kvmha guest {command} web1 (it only clears the failure)" in point.remedy
 
 
 BANS = tuple(LocationScore(id=f"ban-{node}", resource="web1", node=node, score=-INFINITY) for node in ("n2", "n3"))
