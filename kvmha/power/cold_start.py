@@ -197,7 +197,7 @@ class ColdStart:
     def _refuse_members(self, named: Sequence[str]) -> None:
         votes = self._nodes.query_votes()
         if votes is None and not self._is_dry_run:
-            raise UserError("corosync: does not tell which nodes are members (see systemctl status corosync)")
+            raise UserError("corosync: does not report which nodes are members (see systemctl status corosync)")
         members = (self._nodes.here, *self._nodes.find_members(votes))
         if error := cold_start.without_error(named, self._nodes.names, members):
             raise UserError(error)
@@ -261,7 +261,9 @@ class ColdStart:
             with contextlib.suppress(CommandError):
                 crm_resource.wait_idle(self._host, timeout=POLL_S)
             status = self._query_status() or status
-        self._send_confirmations([node.name for node in status.nodes if node.name in named and node.is_unclean], named)
+        # With fencing off Pacemaker calls no node unclean, but the guests' agents still wait for the confirmation.
+        lost = [node.name for node in status.nodes if node.is_unclean or not status.is_fencing_on]
+        self._send_confirmations([name for name in lost if name in named], named)
         self._wait_for("end of the fencing", lambda now: not any(n.is_unclean for n in now.nodes if n.name in named))
 
     def _send_confirmations(self, nodes: Sequence[str], named: Sequence[str]) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kvmha.tools.pacemaker.cib import shutdown_hold
-from tests.sim import clusters, driver, invariants
+from tests.sim import clusters, driver, faults, invariants
 from tests.sim.faults import POWER
 from tests.sim.guests import STOP
 from tests.sim.plugin import judge
@@ -59,7 +59,7 @@ def test_a_guest_migrates_live_if_the_battery_lasts():
 def test_one_failed_query_does_not_turn_the_drain_of_a_node_into_a_stop_of_all_guests(query):
     world = power.low_battery()()
     fail_once(world, query)
-    assert "only its UPS fails" in world.kvmha("n2", "cluster shutdown --ups", rc=0).out
+    assert "only this node's UPS fails" in world.kvmha("n2", "cluster shutdown --ups", rc=0).out
     world.settle()
     assert power.has_left_alone(world)
 
@@ -72,7 +72,7 @@ def test_a_guest_that_ignores_its_button_does_not_keep_the_nodes_on_a_battery():
     for node in world.nodes:
         world.kvmha(node, "cluster shutdown --ups", rc=0)
     assert world.wait_until(lambda: not power.list_powered(world), 90)
-    assert "db1: no time is left, its power is cut" in world.story(100)
+    assert "db1: no time is left for a clean shutdown, so its power is cut" in world.story(100)
 
 
 @pytest.mark.parametrize(
@@ -118,7 +118,23 @@ def test_a_node_that_is_back_during_the_shutdown_leaves_the_hold_and_goes_off_ag
     world.sleep(15)
     world.nodes["n3"].power_on()
     world.sleep(30)
-    assert "n3: kvmha-shutdown-boot: the cluster still shuts down" in world.story()
+    assert "n3: kvmha-shutdown-boot: the cluster is still shutting down" in world.story()
     assert shutdown_hold.read_end(world.nodes["n3"].part(Pacemaker).partition.cib.root) > world.wall_clock()
     world.settle()
     assert not power.list_powered(world)
+
+
+@pytest.mark.parametrize("restarted", [(), ("n2", "n3")], ids=["lost", "never seen"])
+def test_with_fencing_off_a_guest_starts_once_its_dead_node_is_named(restarted):
+    world = clusters.three_nodes()
+    assert world.run("n2", "crm_attribute", "--name", "stonith-enabled", "--update", "false").rc == 0
+    world.settle()
+    faults.inject(world, POWER, world.nodes["n1"], None)
+    for name in restarted:
+        invariants.cut_power(world, world.nodes[name])
+    for name in restarted:
+        world.nodes[name].power_on()
+    world.settle()
+    assert not invariants.find_places(world).get("web1")
+    world.kvmha("n2", "cluster start --without n1", rc=0)
+    assert invariants.find_places(world)["web1"] in ("n2", "n3")
