@@ -231,7 +231,7 @@ backup:
   # The server of the second one lets nothing be removed: see backup.md.
   append_only: [offsite]
   keep: {within: 3d, by_hand: 30, hourly: 24, daily: 7, weekly: 5, monthly: 12, yearly: 0}
-  # How often a guest is started from its backup, to prove that it can be.
+  # How often a guest is started from its backup, to prove that the backup works.
   prove: 30d
   # By the nodes' clocks.
   window: 22:00-06:00

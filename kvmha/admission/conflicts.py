@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from kvmha.policy.pools import PoolDisk
     from kvmha.tools.pacemaker.cib import Cib
 
-REMEDY = "take it out of the definition"
+REMEDY = "remove it from the definition"
 
 
 def find_objections(host: Host, before: str, after: str, *, warn: Callable[[str], object], name: str = "") -> list[str]:

@@ -148,4 +148,4 @@ def refuse_taken_uuid(uuids: Mapping[str, str], new: Definition, source: str) ->
     """Raise UserError if another guest has the UUID of this definition; ``uuids`` are those of all by name."""
     for name, taken in uuids.items():
         if taken == new.uuid and name != new.name:
-            raise UserError(f"{source}: has the UUID of {name} (give it one of its own, or leave <uuid> out)")
+            raise UserError(f"{source}: has the UUID of {name} (give the guest a new UUID, or leave <uuid> out)")

@@ -50,7 +50,7 @@ def find_objections(host: Host, change: ConfigurationChange) -> tuple[str, ...]:
             return ()
         placed_after = with_new_guests_placed(host, change.after, cluster.with_own_votes(host, after))
     except (OSError, CommandError, UserError) as error:
-        return (f"not known whether every guest keeps its room: {error}",)
+        return (f"cannot tell whether the cluster still has capacity for every guest: {error}",)
     placed_before = placement.cluster_from_snapshot(before)
     # What the nodes have reported under the name of a new guest is about an earlier one.
     known = {guest.name for guest in placed_before.guests}
@@ -105,7 +105,7 @@ def _guests_without_place(placed_before: PlacementCluster, placed_after: Placeme
     known_names = {guest.name for guest in placed_before.guests}
     new = [guest for guest in placed_after.guests if guest.name not in known_names and not guest.node]
     return tuple(
-        f"{guest.name}: no node has room: {'; '.join(reason.said for reason in reasons)}"
+        f"{guest.name}: no node has capacity for it: {'; '.join(reason.said for reason in reasons)}"
         for guest in new
         for reasons in [
             [reason for choice in placement.rank_hosts(placed_after, guest.name) for reason in choice.reasons]

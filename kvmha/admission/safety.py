@@ -61,7 +61,7 @@ def confirm_majority(host: Host) -> None:
     """
     status = query_status(host)
     if not status.has_majority:
-        problem = "has lost sight of a node, so its last change may not last (see kvmha status; repeat the command)"
+        problem = "has lost contact with a node, so its last change may be lost (see kvmha status; repeat the command)"
         raise CommandError((f"{own_node(host, status)}:",), problem)
 
 

@@ -121,7 +121,7 @@ def _guest_to_kvmha(translator: _Translator) -> None:
         translator.refusals.append(f"monitor_scripts: not an absolute path: {', '.join(relative)} (change it first)")
     if scripts:
         translator.monitor = {"name": "monitor", "interval": "120s", "timeout": "120s", DEPTH: "20"}
-        translator.notes.append("a monitor of depth 20 every 120 s is added: only there monitor_scripts run")
+        translator.notes.append("a monitor of depth 20 every 120 s is added: monitor_scripts run only in that monitor")
 
 
 def _drop_unused_port(translator: _Translator) -> None:

@@ -153,7 +153,10 @@ class Adoption:
         self._states = guest_processes.resource_states(status, self._names)
         failed = [name for name, place in self._states.items() if place.is_failed]
         if failed:
-            remedy = "once the cause is gone, kvmha guest start clears that of a guest, and a cleanup that of others"
+            remedy = (
+                "once the cause is gone, clear the failure: kvmha guest start for a guest, a cleanup for other "
+                "resources"
+            )
             raise AdoptError(f"{', '.join(failed)}: failed ({remedy}; nothing was changed)")
         self._require_replicas_in_sync()
         self._runs = {(run.guest, run.node): run for run in self._gather_runs()}

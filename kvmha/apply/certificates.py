@@ -86,7 +86,7 @@ def plan_certificates(
         return CertificatePlan(folder=folder)
     stale = tuple(node for node in receivers if not _is_ready(host, f"{folder}/{node}", authority, names[node]))
     if stale and authority and not can_sign:
-        problem = "is of another authority than the certificates in use" if has_key else "is missing"
+        problem = "belongs to another authority than the certificates in use" if has_key else "is missing"
         remedy = f"put the right one there, or name its folder with --certificates; if it is lost, {REPLACE_ALL}"
         raise UserError(f"{', '.join(stale)}: no certificate, and {folder}/{KEY} {problem} ({remedy})")
     return CertificatePlan(folder=folder, receivers=receivers, stale=stale, authority=authority)
@@ -109,7 +109,7 @@ def install_certificates(shell: RootShell, plan: CertificatePlan, script: str, p
                     host.remove(f"{folder}/{KEY}")
         except OSError as error:
             raise ApplyError(
-                f"{folder}: cannot write: {error.strerror} (name another one with --certificates)"
+                f"{folder}: cannot write: {error.strerror} (name another folder with --certificates)"
             ) from None
         shell.run(shell.here, script, folder)
 

@@ -138,7 +138,7 @@ def _node_errors(host: Host, status: ClusterStatus) -> Iterator[str]:
             continue
         elif not (hook.is_installed(host) if node.name == here else _has_hook(host, here, node.name)):
             remedy = hook.REMEDY if node.name == here else f"{hook.REMEDY}; then kvmha cluster facts there"
-            yield f"{node.name}: has not shown to have {hook.PATH} ({remedy})"
+            yield f"{node.name}: has not reported that it has {hook.PATH} ({remedy})"
 
 
 def _has_hook(host: Host, here: str, node: str) -> bool:
@@ -173,7 +173,10 @@ def _work_errors(before: Document) -> Iterator[str]:
         yield f"{name}: has a constraint of kvmha migrate (wait for the end of that, or migrate it again)"
     for disk in pool_disks.read(live).values():
         if disk.kind == "drbd" and disk.work not in RESTING_WORKS:
-            yield f"{disk.name}: a command has not finished its {disk.work} (wait, or run it again: kvmha disk list)"
+            yield (
+                f"{disk.name}: a command has not finished its {disk.work} (wait, or repeat that command; see kvmha "
+                "disk list)"
+            )
 
 
 def _configuration_errors(before: Document) -> Iterator[str]:
@@ -184,21 +187,26 @@ def _configuration_errors(before: Document) -> Iterator[str]:
         primary, replica = live.resource(role), live.resource(drbd_device_id(disk))
         assert primary is not None
         if primary.parent or replica is None or replica.parent != drbd_clone_id(disk):
-            yield f"{role}: is not as cluster.yaml makes it (expected in no group, beside {drbd_clone_id(disk)})"
+            yield f"{role}: differs from what cluster.yaml creates (expected in no group, beside {drbd_clone_id(disk)})"
             continue
         for name, value in primary.params.items():
             if replica.params.get(name) != value:
-                yield f"{role}: has {name}={value}, and {replica.id} has not (set it there too, or remove it)"
+                yield f"{role}: has {name}={value}, but {replica.id} does not (set it there too, or remove it)"
     for item in configuration_items.items(live).values():
         roles = [name for name in item.refers if name in primaries]
         if not roles or _is_own(item, live):
             continue
         if item.id.startswith("drbd-fence-"):
-            yield f"{primaries[roles[0]]}: a replica is behind ({item.id}; wait until kvmha drbd status is well)"
+            yield (
+                f"{primaries[roles[0]]}: a replica is behind ({item.id}; wait until kvmha drbd status shows no problem)"
+            )
         elif "-being-made" in item.id:
             yield f"{primaries[roles[0]]}: is being made or moved (wait, or run that command again: kvmha disk list)"
         else:
-            yield f"{item.id}: is about {roles[0]}, which would go (remove it, or have it name the guest)"
+            yield (
+                f"{item.id}: refers to {roles[0]}, which would be removed (remove the constraint, or make it refer to "
+                "the guest)"
+            )
 
 
 def _is_own(item: configuration_items.Item, live: Cib) -> bool:

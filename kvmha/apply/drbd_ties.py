@@ -34,8 +34,8 @@ def needs_conversion(described: ClusterDescription, live: Cib) -> bool:
         return primary_role.find(live) != GUEST and not primary_role.is_new(live)
     if primary_role.find(live) == GUEST and primary_role.list_held(live):
         raise UserError(
-            "replication.primary: resource, and the guests of this cluster hold their disks, which cannot be taken "
-            "back (write guest, or leave the field out)"
+            "replication.primary: resource, but the guests of this cluster hold their disks, and that cannot be "
+            "undone (write guest, or leave the field out)"
         )
     return False
 

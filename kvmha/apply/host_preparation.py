@@ -113,7 +113,7 @@ class HostPreparation:
         for name in self.list_hosts(MEMBER):
             others = ", ".join(node for node in find_nodes(self.surveys[name].conf) if node not in self.surveys)
             if others:
-                remedy = "add it to cluster.yaml, or take it out by pcs cluster node remove"
+                remedy = "add it to cluster.yaml, or remove it with pcs cluster node remove"
                 errors.append(f"{name}: in a cluster with {others}, which is not described ({remedy})")
         refuse(errors)
 

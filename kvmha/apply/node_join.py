@@ -128,15 +128,18 @@ class NodeJoin:
             new_cluster.wait_for_nodes(self._host, (node,), patience=self._wanted.description.timing.patience)
             result = cluster_setup.apply_and_prove(hosts, self._wanted)
             if lost := self._list_awaited(result):
-                hosts.options.warn(f"{', '.join(lost)}: lost meanwhile (run this again when all nodes are online)")
+                hosts.options.warn(
+                    f"{', '.join(lost)}: left the cluster during this command (run this again when all nodes are "
+                    "online)"
+                )
             else:
                 self._shell.run(node, f"rm -f {JOIN_MARK}")
         if any(each.name == node and each.is_standby and not each.is_pending for each in self._status.nodes):
-            hosts.options.warn(f"{node}: in standby, as the old host was (kvmha undrain {node})")
+            hosts.options.warn(f"{node}: in standby, as the old host was (run kvmha undrain {node})")
         if self._verb == ADD and self._is_waiting_for_all():
             hosts.options.warn(
-                f"{', '.join(self._others)}: after a loss of quorum they wait for all nodes, as a pair does, until "
-                "their corosync is restarted (reboot one after the other when it suits: kvmha drain)"
+                f"{', '.join(self._others)}: until corosync is restarted there, these nodes wait for all nodes after "
+                "a loss of quorum (when it suits you, drain and reboot one after the other)"
             )
         return result
 
@@ -195,12 +198,12 @@ class NodeJoin:
             yield "no quorum (kvmha quorum says why; docs/troubleshooting.md has the steps for a node that is alone)"
         for name in self._others:
             if name not in listed or not self._is_online(name) or name not in self._hosts.list_hosts(MEMBER):
-                yield f"{name}: not online in the cluster (all other nodes have to be)"
+                yield f"{name}: not online in the cluster (all other nodes must be online)"
         for key, address in listed[node].values if node in listed else ():
             # A name stands for whatever it is resolved to.
             is_address = key.startswith("ring") and (":" in address or address.replace(".", "").isdigit())
             if is_address and address != described[node].value(key):
-                yield f"{node}: has the address {address} in the cluster (give the new host that of the old one)"
+                yield f"{node}: has the address {address} in the cluster (give the new host the address of the old one)"
         if node in listed:
             return
         # The ids of DRBD 9 follow from the order too.
@@ -232,7 +235,7 @@ class NodeJoin:
             )  # fmt: skip
             run.prepare_node(node)
         live = cib.query_document(self._host, timeout=self._wanted.query_timeout_s).records
-        if self._wanted.description.pools and hosts.announce(f"give {node} what it needs of the pools"):
+        if self._wanted.description.pools and hosts.announce(f"prepare the pools on {node}"):
             pools = ClusterPools(self._host, live, self._wanted.description, self._status, options.progress)
             try:
                 for problem in repair_node(pools, node).problems:
@@ -250,7 +253,9 @@ class NodeJoin:
         missing = self._shell.run(node, LIST_WITHOUT_METADATA, *names).split() if names else []
         if missing:
             option = "" if self._wanted.description.replication.version == "8.4" else "--max-peers=2 "
-            remedy = f"make their disks there, then: drbdadm create-md {option}{' '.join(missing)}; and run this again"
+            remedy = (
+                f"create their disks there, then run drbdadm create-md {option}{' '.join(missing)}; and run this again"
+            )
             raise apply_steps.ApplyError(f"{node}: no replica of {', '.join(missing)} ({remedy})")
 
     def _start(self) -> None:

@@ -52,7 +52,7 @@ class RootShell:
                 raise ApplyError(f"{node}: {message[-400:] or error}") from None
             if CHANGED_KEY in message:
                 remedy = f"if it was installed again: ssh-keygen -R {node}, then ssh-copy-id {node}"
-                raise ApplyError(f"{node}: has another key than ssh knows ({remedy})") from None
+                raise ApplyError(f"{node}: its host key differs from the one that ssh knows ({remedy})") from None
             raise ApplyError(
                 f"{node}: cannot be reached by ssh as root: {message[-200:]} (ssh-copy-id {node})"
             ) from None

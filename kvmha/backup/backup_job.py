@@ -250,7 +250,7 @@ def _end_reason(libvirt: GuestBackup, guest: GuestIdentity, folder: str) -> View
     except LibvirtError:
         return None
     who = "another program or the cluster has ended it" if is_here else "the guest moves or stops"
-    return ViewInterruptedError(guest.name, f"backup interrupted: {who} (it can be made again)")
+    return ViewInterruptedError(guest.name, f"backup interrupted: {who} (run the backup again)")
 
 
 def _clean_up(
@@ -291,8 +291,8 @@ class _Watch:
         if free < wanted:
             raise ViewError(
                 self._guest.name,
-                f"{free // MIB} MiB are free in {self._folder} ({wanted // MIB} MiB for what the guest overwrites "
-                "during the backup)",
+                f"{free // MIB} MiB are free in {self._folder} ({wanted // MIB} MiB are needed for what the guest "
+                "overwrites during the backup)",
             )
 
     def check(self, *, is_last: bool = False) -> None:
@@ -300,7 +300,7 @@ class _Watch:
         if self.reason is not None:
             raise self.reason
         if is_last and not self._libvirt.has_lasted(self._guest, socket_path(self._folder), self._disks):
-            raise ViewInterruptedError(self._guest.name, "backup interrupted at its end (it can be made again)")
+            raise ViewInterruptedError(self._guest.name, "backup interrupted at its end (run the backup again)")
 
     @contextlib.contextmanager
     def naming_reason(self) -> Iterator[None]:

@@ -116,7 +116,7 @@ def check_last(host: Host, guest: str) -> str:
         "is being moved by kvmha migrate or drain (wait for the end of that": (
             move_constraint.moving_until(root, guest) > host.wall_clock()
         ),
-        "its memory is saved at each stop, and no backup has that (remove its parameter snapshot": (
+        "its memory is saved at each stop, and backups do not include saved memory (remove its parameter snapshot": (
             live_cluster.find_params(document, guest).get("snapshot")
         ),
     }
@@ -180,7 +180,9 @@ def _require_record(outcome: BackupOutcome) -> BackupRecord:
 def _find_backup(host: Host, settings: BackupSettings, guest: str, record: BackupRecord) -> Backup:
     backup = next((each for each in find_backups(open_repository(host, settings), guest) if each.id == record.id), None)
     if backup is None:
-        raise ViewError(guest, f"{settings.repository} lacks its backup {record.id} (expected the same on all nodes)")
+        raise ViewError(
+            guest, f"{settings.repository} lacks its backup {record.id} (expected the same repository on all nodes)"
+        )
     return backup
 
 
@@ -195,7 +197,7 @@ def back_up_when_idle(host: Host, guest: str, say: Say) -> BackupOutcome:
 def back_up_last_here(host: Host, guest: str, note: str, say: Say, *, sends_changes: bool = False) -> BackupOutcome:
     """Do the work of ``leave`` on this node. Raises UserError, CommandError."""
     if not note.startswith(kept_stopped.SITE):
-        raise UserError(f"{guest}: no note of a site: {note} (expected {kept_stopped.SITE} at its beginning)")
+        raise UserError(f"{guest}: not a valid site note: {note} (expected {kept_stopped.SITE} at its beginning)")
     # A command that has lost its caller may still be making it.
     with _hold(host, guest):
         document = cib.query_document(host)
@@ -271,7 +273,7 @@ def _make_last(
 
         def edit(root: Element) -> None:
             if kept_stopped.read_stop_note(root, guest) != note:
-                raise ViewError(guest, "was given back during its last backup")
+                raise ViewError(guest, "was returned to its site during its last backup")
             kept_stopped.write_last_backup(root, guest, note, last_id)
 
         cib.apply_edit(host, edit)

@@ -93,7 +93,7 @@ class LeavingGuest:
     def _count_requests(self) -> str:
         counters = self._libvirt.counters(self._identity)
         if counters is None:
-            raise LibvirtError(f"counts no requests of {self._identity.label}")
+            raise LibvirtError(f"reports no I/O counters for {self._identity.label}")
         return str(counters.requests)
 
     def _read_note(self) -> dict[str, str]:

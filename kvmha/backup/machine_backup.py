@@ -139,7 +139,7 @@ class _DomainBackup:
         host, name, identity = self._host, self._name, self._identity
         if self._domain.is_saved:
             remedy = f"first: virsh start {identity.name}"
-            raise UserError(f"{name}: its memory is saved, and no backup has that ({remedy})")
+            raise UserError(f"{name}: its memory is saved, and backups do not include saved memory ({remedy})")
         if not self._is_active():
             backup = self._find_unchanged() or self.make()
             self._definitions.disable_autostart(identity.name)
@@ -184,7 +184,7 @@ class _DomainBackup:
 
         def check(*, is_last: bool = False) -> None:
             if qemu_process.read_status(host, self._identity) or (is_last and self._is_active()):
-                raise ViewInterruptedError(name, "backup interrupted: the guest starts (it can be made again)")
+                raise ViewInterruptedError(name, "backup interrupted: the guest starts (run the backup again)")
 
         at = host.wall_clock()
         with stopped_disks.serve_disks(host, name, xml, self._own.without) as disks:

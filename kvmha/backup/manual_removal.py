@@ -62,9 +62,11 @@ def _choose(catalog: Catalog, guest: str, ids: Sequence[str], needed: Sequence[s
     if not chosen:
         raise UserError(f"{guest}: no backup in the repository")
     if held := next((backup.id for backup in chosen if backup.id in needed), ""):
-        raise UserError(f"{guest}: its replica needs backup {held} (kvmha site forget {guest} deletes the replica)")
+        raise UserError(
+            f"{guest}: its site replica needs backup {held} (kvmha site forget {guest} deletes the replica)"
+        )
     owner = catalog.find_owner(guest)
     left = (each for each in catalog.of_guest(guest) if each not in chosen and is_same_guest(each.uuid, owner))
     if ids and catalog.newest(guest) in chosen and all(catalog.objection(backup) for backup in left):
-        raise UserError(f"{guest}: no backup that counts would be left (--all removes all)")
+        raise UserError(f"{guest}: no usable backup would be left (give --all to remove all backups)")
     return chosen

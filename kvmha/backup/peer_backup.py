@@ -87,7 +87,7 @@ def back_up_by_peer(
         with _only_base([nodes[name] for name in new.nodes], guest, new.snapshot.id):
             reader = _choose_reader(peers, maker)
             if len(disks) > 1 and not (new.is_identical or new.snapshot.is_frozen):
-                raise UserError("its disks would be from different moments (install the guest agent)")
+                raise UserError("its disks would be backed up at different moments (install the guest agent)")
             for name in () if new.is_identical else set(new.nodes) - {reader}:
                 snapshot_volumes.remove_by_id(nodes[name], new.snapshot.id)
             files.update(cluster_files(new.snapshot.is_frozen))
@@ -162,7 +162,7 @@ def _store_on(node: Host, order: Mapping[str, object], request: BackupRequest) -
         if "interrupted" in answer:
             raise InterruptedBackup(answer["interrupted"])
         if request.is_full and "warning" not in answer:
-            raise CommandError(("kvmha",), "on the other node is too old to read all")
+            raise CommandError(("kvmha",), "on the other node is too old for a full backup")
         cost = from_plain(BackupCost, answer["cost"]).replace(warning=answer.get("warning", ""))
         return from_plain(Backup, answer["backup"]), cost
     except (KeyError, TypeError, ValueError):
@@ -249,7 +249,7 @@ class _Watch:
         replicas = drbd.replicas(self._host, timeout=thin_replicas.TIMEOUT_S)
         if not self._resources <= {replica.resource for replica in replicas if not replica.is_promoted}:
             reason = f"the cluster needs {own_name(self._host)}"
-            raise InterruptedBackup(f"{self._guest}: backup interrupted: {reason} (it can be made again)")
+            raise InterruptedBackup(f"{self._guest}: backup interrupted: {reason} (run the backup again)")
         if now >= self._next_pool_check:
             self._next_pool_check = now + POOL_INTERVAL_S
             for pool in {volume.pool for volume in lvm.query_thin_volumes(self._host)}:

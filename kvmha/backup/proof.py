@@ -47,7 +47,7 @@ def prove_guest(
     or else unknown. Raises UserError; ProofInterruptedError if the cluster needs the node for something else;
     CommandError.
     """
-    remedy = "nothing of the copy stays"
+    remedy = "the test copy is deleted"
     with operate(host, "backup prove", remedy=remedy, is_dry_run=is_dry_run, is_background=is_by_timer) as operation:
         operation.name_guests(guest)
         settings = cluster_records.read_known(host).settings
@@ -102,7 +102,7 @@ def _prepare(host: Host, restic: Restic, backup: Backup, probe: str) -> tuple[Ma
     """
     stored = restic.list_files(backup.id)
     if not is_whole(backup, stored):
-        raise _UnusableBackupError("it lacks a part of its disks")
+        raise _UnusableBackupError("the backup lacks a part of the guest's disks")
     files = read_files(restic, backup)
     if problem := find_firmware_error(files):
         raise _UnusableBackupError(problem)

@@ -76,7 +76,7 @@ def _read_pulled_of_node(host: Host) -> Mapping[str, Sequence[str]]:
     except OSError as error:
         raise cannot_read(CIB_FILE, error) from None
     except ValueError as error:
-        raise UserError(f"cannot tell which backups the replicas need: {error}") from None
+        raise UserError(f"cannot tell which backups the site replicas need: {error}") from None
 
 
 def choose_all_old(

@@ -39,16 +39,19 @@ class StoredCopies:
                 self._refuse_foreign(restic, old)
                 if catalog.find_backups(restic, new):
                     objections.append(
-                        f"{new}: an earlier guest has backups under that name, which would become {old}'s"
+                        f"{new}: an earlier guest has backups under that name, and they would be mixed with those of "
+                        f"{old}"
                     )
         except CommandError as error:
-            raise UserError(f"{old}: its backups could not follow: {error}") from None
+            raise UserError(f"{old}: its backups could not be renamed: {error}") from None
         by_node, silent = self._find_snapshots()
         guests = {stored.snapshot.guest for _node, snapshots in by_node for stored in snapshots}
         if new in guests:
-            objections.append(f"{new}: an earlier guest has snapshots under that name, which would become {old}'s")
+            objections.append(
+                f"{new}: an earlier guest has snapshots under that name, and they would be mixed with those of {old}"
+            )
         if old in guests:
-            objections += [f"{old}: its snapshots cannot follow on {node}" for node in silent]
+            objections += [f"{old}: its snapshots cannot be renamed on {node}" for node in silent]
         return objections
 
     def follow(self, old: str, new: str, at: float) -> None:

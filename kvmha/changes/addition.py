@@ -43,12 +43,14 @@ def add_planned(
     if is_changed:
         store.report_definition(planned)
     if planned.previous is None and name != planned.definition.name:
-        options.report(f"{name}: the cluster's name for {planned.definition.name} (name= chooses another)")
+        options.report(
+            f"{name}: this is the cluster's name for {planned.definition.name} (give name= to choose another)"
+        )
     result = "unchanged" if not is_changed else "added" if planned.previous is None else "changed"
     addition = Addition(guest=name, result=result, completed=planned.notes if result == "added" else ())
     if not operation.proceed(by_transaction=True):
         if domain is not None and domain.is_persistent:
-            options.report(f"{name}: libvirt on {own_name(host)} would be told to give up its own definition")
+            options.report(f"{name}: libvirt on {own_name(host)} would drop its own definition of the guest")
         return addition
     if is_changed:
         store.write(planned)

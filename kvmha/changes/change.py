@@ -128,7 +128,7 @@ def plan_addition(
     has_resource = live.resource(name) is not None
     if has_resource and previous is not None and not definitions.is_same(host, new.xml, previous):
         remedy = f"kvmha guest edit {name} and kvmha guest set {name} change it"
-        raise UserError(f"{name}: is there already, with another definition ({remedy})")
+        raise UserError(f"{name}: exists already, with a different definition ({remedy})")
     complete = describe_cluster(host, live, described, name, assignments)
     own = _find_guest(complete, name) or Guest(**{**defaults(GUEST), "name": name})
     if not has_resource:
@@ -167,7 +167,7 @@ def plan_update(
     if new.name != known.name:
         raise UserError(f"{source}: <name>: {new.name} (expected {known.name}; kvmha guest add makes another guest)")
     if new.uuid not in ("", known.uuid):
-        raise UserError(f"{source}: <uuid>: {new.uuid} (expected {known.uuid}, which tells the guest from others)")
+        raise UserError(f"{source}: <uuid>: {new.uuid} (expected {known.uuid}, which identifies the guest)")
     complete = describe_cluster(host, live, described, name, assignments)
     own = _find_guest(complete, name)
     assert own is not None, "it is a resource"
@@ -268,7 +268,7 @@ def _refuse_taken_name(live: Cib, name: str, domain: str, source: str) -> None:
         return
     if resource.agent in GUEST_AGENTS and not is_kept:
         remedy = f"kvmha guest add {name} takes it over"
-        raise UserError(f"{source}: the cluster has the guest {name}, with a definition elsewhere ({remedy})")
+        raise UserError(f"{source}: the cluster has the guest {name}, but does not keep its definition ({remedy})")
     kind = resource.agent or resource.kind
     raise UserError(
         f"{source}: the name {name} is taken by a resource of {kind} (give the guest another <name>, or name=)"
@@ -286,7 +286,7 @@ def _refuse_other_size(new: Definition, guest: Guest) -> None:
         ("memory", guest.memory, new.memory_mib, " MiB"), ("vcpu", guest.vcpu, new.vcpus, ""),
     ):  # fmt: skip
         if given not in (None, own):
-            raise UserError(f"{guest.name}: {field}: {given}{unit}, and its definition says {own} (leave {field} out)")
+            raise UserError(f"{guest.name}: {field}: {given}{unit}, but its definition says {own} (leave {field} out)")
 
 
 def read_kept_text(document: Document, name: str) -> str:

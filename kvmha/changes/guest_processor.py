@@ -51,7 +51,7 @@ def set_values(store: GuestStore, name: str, xml: str, values: Mapping[str, str]
     refuse_bad_values(name, values)
     nodes = GuestNodes(store, name, parse_tree(xml).get("type", ""), fields)
     if CLUSTER in values.values() and not nodes.are_known:
-        raise UserError(f"{name}: no node tells its processor (name one, such as cpu=x86-64-v2-AES)")
+        raise UserError(f"{name}: no node reports its processor (name a model, such as cpu=x86-64-v2-AES)")
     return nodes.set_values(xml, values)
 
 
@@ -99,7 +99,7 @@ class GuestNodes:
             if node in last and last[node].kind == kind:
                 self._nodes[node] = last[node]
             else:
-                remedy = "kvmha cluster check --live tells once it is back"
+                remedy = "run kvmha cluster check --live once it is back"
                 store.warn_once(f"{name}: may not run on {node}, whose processor is not known: {reason} ({remedy})")
 
     @property
@@ -155,7 +155,7 @@ class GuestNodes:
         """Return the versioned machine type of a valid name, in place of ``present``. Raises UserError."""
         chipset = find_chipset(present)
         if text != CLUSTER and find_chipset(text) != chipset:
-            problem = f"{text} is another chipset than its {present}, with other devices"
+            problem = f"{text} is another chipset than the guest's {present}, and has other devices"
             raise UserError(f"{self._name}: machine: {problem} (expected {chipset or present}, or a version of it)")
         if text not in (CLUSTER, chipset):
             return text

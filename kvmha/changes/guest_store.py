@@ -131,7 +131,7 @@ class GuestStore:
         if self.described is not None and (planned.fields or planned.previous is None):
             entry = description_text.format_guest(planned.name, planned.fields)
             entry += "".join(f", without {place}" for place, value in planned.fields.items() if not value)
-            self.options.report(f"for guests in your cluster.yaml: {entry}")
+            self.options.report(f"add this under guests in your cluster.yaml: {entry}")
 
     def report_definition(self, planned: GuestChange) -> None:
         """Report what a new definition has got, exposes and loses, as far as the earlier one has not."""
@@ -146,7 +146,7 @@ class GuestStore:
         for kind in sorted(previous.passwords.keys() - planned.stored.passwords.keys()):
             report(f"{name}: {kind} without its password from its next start on (passwd of <graphics> sets one)")
         if planned.still_open and planned.stored != previous:
-            report(f"{name}: stays tied to {', '.join(planned.still_open)} for as long as its QEMU has that open")
+            report(f"{name}: stays tied to {', '.join(planned.still_open)} for as long as its QEMU has that disk open")
         if planned.stored != previous:
             self.report_limits(name, planned.stored.xml, previous.xml)
 

@@ -54,9 +54,7 @@ class DiskOrder(Record):
 def refuse_known_guest(host: Host, live: cib.Document, name: str) -> None:
     """Raise UserError if the cluster, or this node's libvirt, has something of that name."""
     if live.records.resource(name) is not None or name in change.read_definitions(live.root):
-        raise UserError(
-            f"{name}: the cluster has it already (expected a new name; kvmha guest remove {name} removes it)"
-        )
+        raise UserError(f"{name}: the cluster has it already (choose a new name, or run kvmha guest remove {name})")
     if libvirt_access.domains_at(host).kept_domain(name) is not None:
         remedy = f"kvmha guest add {name} gives it to the cluster; virsh destroy and undefine remove it"
         raise UserError(f"{name}: libvirt on {host.name()} has a domain of that name ({remedy})")
@@ -135,7 +133,7 @@ class PoolGuest:
             problem = f"{self._source} has changed since" if stamp != now else ""
         if problem:
             since = time.strftime(" since %Y-%m-%d %H:%M", time.localtime(disk.made_at)) if disk else ""
-            raise UserError(f"{name}: is there already{since}, and {problem} (kvmha guest remove {name} comes first)")
+            raise UserError(f"{name}: exists already{since}, and {problem} (run kvmha guest remove {name} first)")
 
     def find_added(self, *, trusts_unknown: bool = False) -> Addition | None:
         """Return the guest if the same command has added it already. Raises UserError if its name is taken."""
@@ -146,7 +144,7 @@ class PoolGuest:
             refuse_known_guest(self.host, self.store.live, self.name)
             return None
         self.refuse_other_order(trusts_unknown=trusts_unknown)
-        self.options.report(f"{self.name}: is there already, made by the same command")
+        self.options.report(f"{self.name}: exists already, made by the same command")
         return self.wait_for_added()
 
     def wait_for_added(self) -> Addition:
@@ -233,10 +231,12 @@ class PoolGuest:
                 continue
             is_changed = True
             if disk.id in planned or disk.state == DELETING:
-                self.options.report(f"{self.name}: {disk.name} is half made, and is made again")
+                self.options.report(f"{self.name}: {disk.name} was left incomplete, and is created again")
                 self.pools.delete(disk)
             else:
-                self.options.report(f"{self.name}: {disk.name} is of another attempt, and is kept for seven days")
+                self.options.report(
+                    f"{self.name}: {disk.name} is left from an earlier attempt, and is kept for seven days"
+                )
                 cib.apply_edit(self.host, functools.partial(self._give_up, disk))
         if is_changed and not self.is_filled:
             self._read_cluster()

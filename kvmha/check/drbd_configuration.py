@@ -295,7 +295,7 @@ def _check_drbd_max_peers(facts: Facts) -> Iterator[RuleResult]:
                 yield Problem(
                     subject=subject,
                     message="after a power cut while the peer is away, DRBD 9.2.16 can lose acknowledged writes",
-                    chain="metadata with room for one peer",
+                    chain="metadata with space for one peer",
                     by_hand=(
                         f"kvmha drain {node.node}   # one node at a time, while kvmha drbd status shows all UpToDate",
                         f"extend the disk with the metadata of {name} by 32 MiB per TiB, and 4 MiB at least   # on "
@@ -341,8 +341,8 @@ RULES = (
          looks_at="DRBD's quorum, with three hosts and more.",
          why="With three nodes, quorum stops a replica that is cut off."),
     Rule(id="drbd-max-peers", severity=ERROR, area=AREA, needs=(CIB, NODES), find=_check_drbd_max_peers,
-         looks_at="For how many peers the metadata of each replica of DRBD 9 have room.",
-         why="With room for one, a replica that was promoted may lack extents in its activity log."),
+         looks_at="How many peers the metadata of each replica of DRBD 9 have space for.",
+         why="With space for one peer, a replica that was promoted may lack extents in its activity log."),
     Rule(id="drbd-verify", severity=NOTE, area=AREA, needs=(CIB,), find=_check_drbd_verify,
          looks_at="verify-alg.",
          why="Online verification needs a digest algorithm."),

@@ -24,7 +24,9 @@ def _check_no_kvm(facts: Facts) -> Iterator[RuleResult]:
                 subject=node.node,
                 message="has no KVM: guests that need it do not start there, and new ones are emulated",
                 chain=f"there is no {DEVICE}",
-                by_hand=("switch on VT-x or AMD-V (SVM) in the host's firmware; dmesg | grep -i kvm says what lacks",),
+                by_hand=(
+                    "switch on VT-x or AMD-V (SVM) in the host's firmware; dmesg | grep -i kvm shows what is missing",
+                ),
             )
 
 

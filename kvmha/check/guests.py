@@ -270,7 +270,7 @@ def _check_no_spare(facts: Facts) -> Iterator[RuleResult]:
                 total = sum(guest.memory_mib or 0 for guest in facts.guests)
                 yield Problem(
                     subject=lost,
-                    message=f"if this node fails, no other node has room for {guest.id}",
+                    message=f"if this node fails, no other node has capacity for {guest.id}",
                     chain=f"guests {total} MiB in all; left "
                     + ", ".join(f"{name} {size_} MiB" for name, size_ in sorted(rest.items()))
                     + f"; {guest.id} {size} MiB, most free on one node {max(left.values(), default=0)} MiB",
@@ -314,7 +314,7 @@ RULES = (
     Rule(id="same-mac", severity=ERROR, area=AREA, needs=(CIB, NODES), reads=("claims",),
          find=lambda facts: _check_conflicts(facts, guest_claims.SAME_ADDRESS),
          looks_at="The MAC addresses in the definitions.",
-         why="Two cards with one MAC address in a network take each other's packets."),
+         why="Two network interfaces with one MAC address in a network take each other's packets."),
     Rule(id="same-port-or-device", severity=ERROR, area=AREA, needs=(CIB, NODES), reads=("claims",),
          find=lambda facts: _check_conflicts(facts, guest_claims.SAME_ON_NODE),
          looks_at="Fixed ports, sockets, names of links, and devices of the host, of guests that may run on one node.",

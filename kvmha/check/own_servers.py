@@ -31,9 +31,9 @@ EFFECTS = {
     QUORUM_DEVICE: "its vote is missing when its node is lost, and in a cold start",
     FENCE_DEVICE: "a lost node cannot be fenced while that is down, and then no guest is recovered",
     STORAGE_SERVER: "in a cold start the storage is missing when the nodes mount it",
-    UPS_SERVER: "the nodes lose sight of the battery when the guests stop, and in a cold start",
+    UPS_SERVER: "the nodes cannot read the battery's state when the guests stop, and in a cold start",
     TIME_SERVER: "in a cold start the nodes have no time but that of their own clocks",
-    NAME_SERVER: "in a cold start nobody resolves {names}",
+    NAME_SERVER: "in a cold start no server resolves {names}",
 }
 
 NEEDED_BY_NAME = (COROSYNC, QUORUM_DEVICE, FENCE_DEVICE, STORAGE_SERVER, UPS_SERVER)
@@ -107,7 +107,7 @@ RULES = (
          "names, their `service.probe`, and the floating IPs.",
          why="A cluster that needs one of its own guests works until the day when everything is off."),
     Rule(id="own-server-of-node", severity=WARNING, area=AREA, needs=(CIB, NODES), find=_check_nodes,
-         looks_at="The same for each node's servers of guests' storage, its time servers, and its name servers if a "
-         "name that the cluster needs is not in /etc/hosts.",
+         looks_at="The same check for each node's servers of guests' storage, its time servers, and its name "
+         "servers if a name that the cluster needs is not in /etc/hosts.",
          why="A node needs them before any guest runs."),
 )  # fmt: skip

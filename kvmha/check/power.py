@@ -27,7 +27,7 @@ def _check_battery_warning(facts: Facts) -> Iterator[RuleResult]:
         elif warning_s < needed_s:
             yield Problem(
                 subject=ups,
-                message="warns too late: the power of guests that shut down slowly is cut",
+                message="the UPS warns too late: guests that shut down slowly lose their power",
                 chain=f"upsmon {NOTICE_S:g} s; {format_waves(waves)}; nodes {NODES_S:g} s: {needed_s:g} s > "
                 f"{warning_s:g} s left at the warning",
                 yaml="guests: a shorter shutdown_time",
@@ -40,5 +40,6 @@ def _check_battery_warning(facts: Facts) -> Iterator[RuleResult]:
 RULES = (
     Rule(id="battery-warning", severity=WARNING, area="recovery", needs=(CIB,), find=_check_battery_warning,
          looks_at="The longest time of a shutdown against what the UPS has left when it calls its battery low.",
-         why="Most warn two minutes before their end, which is less than two waves of guests may take."),
+         why="Most UPS models warn two minutes before the battery is empty. Two waves of guests may need longer to "
+         "shut down."),
 )  # fmt: skip

@@ -31,9 +31,9 @@ def _check_nodes(facts: Facts) -> Iterator[RuleResult]:
         model = describe_cpu(choose_cpu(list(nodes.values())))
         yield Problem(
             subject="processors",
-            message=f"the nodes' processors differ; new guests get what all have, {model}",
+            message=f"the nodes' processors differ; new guests get the model that all nodes support, {model}",
             chain=describe_lacks(lacks),
-            yaml="new_guests: cpu names a model, also for a node that is yet to come",
+            yaml="new_guests: cpu names a model, also for a node that will be added later",
         )
 
 

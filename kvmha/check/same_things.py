@@ -33,7 +33,7 @@ def _check_local_disk(facts: Facts) -> Iterator[RuleResult]:
 
 
 def _describe_local_disk(facts: Facts, guest: GuestFacts, path: str, others: list[str]) -> Problem:
-    harm = f"it does not start on {', '.join(others)}" if others else "a failover would not find what it has written"
+    harm = f"it does not start on {', '.join(others)}" if others else "a failover would not find the guest's data"
     forget = disk_places.forget_command(guest_disks.find_key(facts, guest.resource))
     return Problem(
         subject=guest.id,

@@ -324,7 +324,7 @@ def _check_sbd_node_name(facts: Facts) -> Iterator[RuleResult]:
             result = (
                 "the node cannot be fenced by the disk"
                 if node.sbd.get("SBD_DEVICE")
-                else "without quorum it is not reset, yet counts as fenced, and its guests run twice"
+                else "without quorum the node is not reset, but counts as fenced, and its guests run twice"
             )
             yield Problem(
                 subject=node.node,

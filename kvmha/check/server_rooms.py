@@ -55,7 +55,7 @@ def _check_votes(facts: Facts) -> Iterator[RuleResult]:
             message=f"{'has the quorum device too, so ' if is_device_lost else ''}its loss takes the quorum from the "
             "others: no guest is started, and running ones may be stopped",
             chain=f"{' '.join(rest.part.members)} without it: {rest.said[0]}",
-            yaml="quorum.device: a host at a third place, without room"
+            yaml="quorum.device: a host at a third place, without the field room"
             if is_device_lost
             else f"quorum: {{device: {{host: HOST, algorithm: {algorithm}}}}}, with a host at a third place",
         )
@@ -76,13 +76,11 @@ def _check_fencing(facts: Facts) -> Iterator[RuleResult]:
         if nodes:
             yield Problem(
                 subject=rooms.describe(room),
-                message="its fence devices are lost with it, so the others cannot fence it, and start none of its "
-                "guests until a person confirms that it is off",
+                message="the fence devices are lost with this server room: the other nodes cannot fence its nodes, "
+                "and start none of their guests until an administrator confirms that those nodes are off",
                 chain=f"{', '.join(nodes)}: fenced by {', '.join(devices) or 'nothing'}",
                 yaml=server_rooms.FENCING_REMEDY,
-                by_hand=tuple(
-                    f"pcs stonith confirm {node}   # after the loss, once it surely is off" for node in nodes
-                ),
+                by_hand=(f"kvmha cluster start --without {' --without '.join(nodes)}   # after the loss",),
             )
 
 
@@ -116,7 +114,7 @@ def _check_replicas(facts: Facts) -> Iterator[RuleResult]:
             if replicas and set(replicas) <= set(nodes):
                 yield Problem(
                     subject=f"DRBD {resource.name}",
-                    message=f"all replicas are in {rooms.describe(room)}: the data are lost with it",
+                    message=f"all replicas are in {rooms.describe(room)}: the data are lost with that server room",
                     yaml="nodes of the DRBD resource or its pool: one of each server room",
                 )
             elif (
@@ -232,27 +230,27 @@ def _check_writes(facts: Facts, *, least_ms: float, below_ms: float) -> Iterator
 
 RULES = (
     Rule(id="server-room-votes", severity=WARNING, area=AREA, needs=(RING, CIB), find=_check_votes,
-         looks_at="The votes that are left without each server room, and the room of the quorum device.",
+         looks_at="The votes that are left without each server room, and the server room of the quorum device.",
          why="Without quorum the nodes that are left start nothing."),
     Rule(id="server-room-fencing", severity=WARNING, area=AREA, needs=(RING, CIB), find=_check_fencing,
          looks_at="Whether the nodes of each server room can be fenced when nothing in it answers.",
-         why="Controllers and sockets are lost with their room, and no guest starts before its node is fenced."),
+         why="Controllers and sockets are lost with their server room, and no guest starts before its node is fenced."),
     Rule(id="server-room-replicas", severity=WARNING, area=AREA, needs=(RING, CIB), find=_check_replicas,
          looks_at="The server rooms of each DRBD resource's replicas and votes.",
-         why="A guest starts in another room only if its disk is there, and may be written."),
+         why="A guest starts in another server room only if its disk is there, and may be written."),
     Rule(id="server-room-corosync", severity=WARNING, area=AREA, needs=(RING, CIB, NODES), find=_check_corosync_times,
          looks_at=f"{MARGIN} times knet's round trip between server rooms, against the token's retransmission, "
          "knet_ping_timeout and consensus.",
-         why="A late answer counts as none."),
+         why="An answer that comes too late counts as no answer."),
     Rule(id="server-room-drbd", severity=WARNING, area=AREA, needs=(RING, CIB, NODES), find=_check_drbd_times,
-         looks_at="The same against DRBD's ping-timeout and timeout.",
+         looks_at="The round trip between server rooms, against DRBD's ping-timeout and timeout.",
          why="A peer that answers late counts as lost, and is fenced."),
     Rule(id="server-room-writes-slow", severity=WARNING, area=AREA, needs=(RING, CIB, NODES),
          find=functools.partial(_check_writes, least_ms=SLOW_MS, below_ms=math.inf),
          looks_at=f"Whether the round trip between replicas in different server rooms is {SLOW_MS:g} ms or more.",
-         why="With protocol C each write waits for it."),
+         why="With protocol C each write waits for one round trip."),
     Rule(id="server-room-writes", severity=NOTE, area=AREA, needs=(RING, CIB, NODES),
          find=functools.partial(_check_writes, least_ms=NOTICED_MS, below_ms=SLOW_MS),
-         looks_at=f"The same from {NOTICED_MS:g} ms on.",
-         why="That is more than a flash disk takes."),
+         looks_at=f"Whether that round trip is {NOTICED_MS:g} ms or more.",
+         why="That is longer than a write to a flash disk takes."),
 )  # fmt: skip

@@ -46,7 +46,7 @@ def print_status(args: argparse.Namespace, host: Host) -> int:
         lines += [f"{each.guest}: not backed up: {repository.format_foreign(each)}" for each in stored.foreign]
         lines += [*map(format_ahead, stored.ahead), *map(_format_repository, places)]
         if problem:
-            lines.append(f"{known.settings.repository}: {problem}; the ages are those that the cluster knows")
+            lines.append(f"{known.settings.repository}: {problem}; the ages shown are from the cluster's own records")
         if failure:
             lines.append(
                 f"maintenance of the repositories: failed {format_age(now - known.upkeep.failed_at)}: {failure}"
@@ -77,7 +77,7 @@ def format_state(state: GuestBackupState, now: float) -> str:
     if state.running_since is not None:
         parts.append(f"{state.node} has been making one since {_format_time(state.running_since, now)}")
     elif state.next_at is None:
-        parts.append(f"nobody makes the next: {state.obstacle}")
+        parts.append(f"no node makes the next backup: {state.obstacle}")
     else:
         when = "now" if state.next_at <= now else f"at {_format_time(state.next_at, now)}"
         parts.append(f"{state.node} makes the {'first' if state.last is None else 'next'} {when}")

@@ -99,8 +99,8 @@ def format_backup(backup: Backup, now: float) -> str:
 def format_ahead(backup: Backup) -> str:
     """Return the line about a backup from the future."""
     return (
-        f"{backup.guest}: backup {backup.id} is dated ahead, {format_made_at(backup)}, and does not count "
-        "(check the clocks; --id chooses it)"
+        f"{backup.guest}: backup {backup.id} is dated ahead, {format_made_at(backup)}, and is ignored (check the "
+        "clocks; --id chooses it)"
     )
 
 

@@ -128,7 +128,7 @@ def restore_all(args: argparse.Namespace, host: Host) -> int:
     failed = [outcome.guest for outcome in outcomes if outcome.error]
     report.finish(guests=outcomes)
     if failed:
-        print_progress(f"kvmha: not back: {', '.join(failed)} (the same command continues with these)")
+        print_progress(f"kvmha: not restored: {', '.join(failed)} (repeat the command to continue with these)")
     return FAILED if failed else 0
 
 

@@ -78,7 +78,7 @@ def _write_folder(
         report.step(
             "domain.xml there has the guest's own name, UUID and disks: change them before you start a guest from it"
         )
-        report.step("the images are raw and not encrypted, whatever domain.xml says of the guest's own")
+        report.step("the images are raw and not encrypted, whatever domain.xml says about the original disks")
     return {"folder": folder, "disks": dict(zip(targets, images)), "objections": [], "notes": []}
 
 

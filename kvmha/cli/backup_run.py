@@ -68,7 +68,7 @@ def _back_up(args: argparse.Namespace, host: Host, printer: _Printer) -> None:
 def _work_for_site(args: argparse.Namespace, host: Host) -> int:
     """Do what another node asks for a switch of sites, at the usual priority: the guest's users are waiting."""
     if len(args.guests) != 1 or args.dry_run or args.full or args.override:
-        raise UserError("expected one GUEST, and no other option (run kvmha site switch at the standby)")
+        raise UserError("expected one GUEST, and no other option (run kvmha site switch at the standby site)")
     printer, (guest,) = _Printer(start_report(args), is_due=False), args.guests
     with Interruptible():
         if args.give_back:

@@ -200,7 +200,7 @@ def _format_change(change: FieldChange) -> str:
         return f"{field}: {_format_value(change, change.wanted)}"
     if change.wanted is None:
         return f"{field}: {_format_value(change, change.live)} goes"
-    suffix = " (holds from the guest's next start on)" if change.field == definition_changes.FIELD else ""
+    suffix = " (applies from the guest's next start on)" if change.field == definition_changes.FIELD else ""
     return f"{field}: {_format_value(change, change.live)} -> {_format_value(change, change.wanted)}{suffix}"
 
 

@@ -53,7 +53,7 @@ def _run(args: argparse.Namespace, work: Callable[[ApplyOptions, CertificateOpti
         return 0
     kept = [difference.item.id for difference in result.plan.comparison.by_hand()]
     if kept:
-        report.step(f"beyond the description, and kept: {', '.join(kept)} (see kvmha cluster diff)")
+        report.step(f"not in the description, and kept: {', '.join(kept)} (see kvmha cluster diff)")
     code = cluster_apply.print_applied(result.plan, result.applied, report, is_fencing_proven=result.is_fencing_proven)
     if result.is_fencing_proven:
         return code

@@ -51,7 +51,7 @@ def shut_down(args: argparse.Namespace, host: Host) -> int:
 def _format_plan(plan: shutdown.ShutdownPlan) -> Iterator[str]:
     yield from plan.notes
     if plan.request.drains:
-        yield f"{plan.nodes[0]}: only its UPS fails, so its guests move, and it powers off alone"
+        yield f"{plan.nodes[0]}: only this node's UPS fails, so its guests move away and it alone powers off"
         return
     yield f"shut down: {format_waves(plan.waves)}"
     yield f"power off: {', '.join(plan.nodes)}, after {format_duration(plan.seconds)} at most"

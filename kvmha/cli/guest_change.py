@@ -23,7 +23,7 @@ FAILED, REFUSED = 1, 2
 ENDINGS = {
     running_guest.SHUTDOWN: "shut down",
     running_guest.POWER_CUT: "did not shut down: its power was cut",
-    running_guest.SAVED: "its memory is saved, and its next start goes on from there",
+    running_guest.SAVED: "its memory is saved, and its next start continues from there",
     running_guest.CRASHED: "crashed",
     running_guest.UNKNOWN: "not known whether it shut down or lost its power (libvirt does not tell)",
 }
@@ -100,7 +100,7 @@ def _print_switched(
         _print_text(report, f"{change.guest}: {'its power was cut' if is_asked_for else ENDINGS[change.ended]}")
     standstill = run_states.query_standstill(host, change.guest) if change.node and args.verb == "start" else ""
     state = f"{standstill or 'running'} on {change.node}" if change.node else "stopped"
-    state += f" (kvmha guest resume {change.guest} lets it go on)" if standstill in ("paused", "asleep") else ""
+    state += f" (kvmha guest resume {change.guest} resumes it)" if standstill in ("paused", "asleep") else ""
     if change.result == "unchanged":
         _print_text(report, f"{change.guest}: unchanged, {state}")
     elif args.dry_run:
@@ -173,7 +173,9 @@ def _remove(args: argparse.Namespace, host: Host, options: ChangeOptions, report
         _print_text(report, f"{name}: {'would be stopped and ' if is_dry_run else ''}removed{where}; its disks stay")
         if removal.pool_disks:
             back = f"kvmha guest add {removal.definition} brings the guest back until then"
-            _print_text(report, f"{', '.join(removal.pool_disks)}: kvmha pool prune deletes that after 7 days ({back})")
+            _print_text(
+                report, f"{', '.join(removal.pool_disks)}: kvmha pool prune deletes the data after 7 days ({back})"
+            )
     report.finish(**plain(removal))
     return 0
 

@@ -27,7 +27,7 @@ def run(args: argparse.Namespace, host: Host) -> int:
     outcome = import_guest(host, order, options)
     name = outcome.addition.guest
     if outcome.addition.result == "added" and not args.json:
-        remedy = f"keep the old one off for good, then kvmha guest start {name}"
+        remedy = f"keep the old guest off for good, then run kvmha guest start {name}"
         print(f"{name}: would be added, stopped" if args.dry_run else f"{name}: added, stopped ({remedy})")
     report.finish(
         **plain(outcome.addition), firmware=outcome.firmware, boot=outcome.boot, interfaces=outcome.interfaces,

@@ -37,4 +37,4 @@ def _format_load(sample: GuestLoad) -> str:
     for what, amount in amounts.items():
         if amount is not None:
             parts.append(f"{format_bytes(round(amount))}{'' if what.endswith('memory') else '/s'} {what}")
-    return ", ".join(parts) or "libvirt tells nothing at the moment"
+    return ", ".join(parts) or "libvirt reports no figures at the moment"

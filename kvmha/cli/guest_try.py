@@ -29,7 +29,7 @@ def run(args: argparse.Namespace, host: Host) -> int:
         raise UserError(f"--for: not a time: {args.stay or 'nothing'} (expected one such as 30m or 8h)") from None
     until = backup_choice.parse_until(args.at) if args.at is not None else ()
     settings, report = backup_choice.read_settings(args, host), start_report(args)
-    with operate(host, "guest try", remedy="nothing of the copies stays", is_dry_run=args.dry_run) as operation:
+    with operate(host, "guest try", remedy="the copies are deleted", is_dry_run=args.dry_run) as operation:
         operation.name_guests(*args.guests)
         restic, names = repository.open_repository(host, settings), dict.fromkeys(args.guests)
         backups = [stored_disks.choose_backup(Catalog(host, restic, name), name, until) for name in names]

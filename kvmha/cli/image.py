@@ -71,7 +71,9 @@ def print_images(args: argparse.Namespace, host: Host) -> int:
         for node, reason in listed.unanswered.items():
             print_progress(f"{node}: its copies are not known: {reason}")
     for path in () if args.json else listed.unlisted:
-        print_progress(f"{path}: is no image of the cluster (delete it, or list it again: kvmha image add {path})")
+        print_progress(
+            f"{path}: not in the cluster's list of images (delete the file, or add it again: kvmha image add {path})"
+        )
     return 0
 
 

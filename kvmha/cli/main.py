@@ -53,7 +53,7 @@ VERBS = {
     "quorum": "show which part of a split cluster has quorum",
     "replay": "make a decision again from its recorded inputs",
     "rto": "show each guest's recovery time, predicted and measured",
-    "site": "keep replicas at a second site, rehearse them, and switch to them",
+    "site": "keep site replicas at a second site, rehearse them, and switch to them",
     "snapshot": "make, list and restore local snapshots of guests",
     "status": "show what runs where, and whether the cluster is protected",
     "survivor": "show which node of a pair survives a split, and set the fencing delay for it",

@@ -36,7 +36,7 @@ def handler(args: argparse.Namespace, host: Host) -> int:
         raise UserError("name a guest, or a definition with --domain-xml FILE (one of the two)")
     if args.domain_xml:
         if target_of(args):
-            raise UserError("--domain-xml: takes no target, as it judges without a cluster")
+            raise UserError("--domain-xml: takes no target, as it checks without a cluster")
         return _judge_definition(args, host)
     context = MigrationContext(host)
     context.measures_path = args.measure_path

@@ -33,7 +33,7 @@ def show(args: argparse.Namespace, host: Host) -> int:
     if comparison.is_same:
         print("same answer")
         return 0
-    print(f"another answer than that of kvmha {entry.version}:")
+    print(f"the answer differs from that of kvmha {entry.version}:")
     for difference in comparison.differences:
         print(f"    {difference}")
     return DIFFERENT

@@ -26,7 +26,7 @@ def _keep_guest(args: argparse.Namespace, report: ChangeReport, standby: Standby
     with operate(standby.host, "site forget", is_dry_run=args.dry_run) as operation, standby.hold(guest, CONTROL):
         replica = forget.check_stay(standby, guest, is_lost=args.lost)
         if args.lost:
-            confirm_loss(args, f"{guest} can then not go back to {home} by kvmha site back.", home)
+            confirm_loss(args, f"After this, {guest} cannot go back to {home} with kvmha site back.", home)
         if operation.proceed(by_transaction=True):
             forget.let_stay(standby, replica, is_lost=args.lost)
     return _report_stay(report, standby, guest, "would be" if args.dry_run else "is")
@@ -36,7 +36,7 @@ def _report_stay(report: ChangeReport, standby: Standby, guest: str, verb: str) 
     report.step(f"{guest}: {verb} an ordinary guest of {standby.name}; its disks stay")
     backups = f"its backups go on, to {standby.backup.repository}"
     backups = backups if standby.backup.of_guest(guest).every_s else "it is not backed up (set backup.every)"
-    report.step(f"{guest}: no other site has a replica of it; {backups}")
+    report.step(f"{guest}: no other site has a site replica of it; {backups}")
     report.finish(guest=guest, disks=[])
     return 0
 
@@ -69,12 +69,15 @@ def forget_guest(args: argparse.Namespace, host: Host) -> int:
     disks = [disk.name for disk in list_disks(replica)]
     for disk in disks:
         report.step(f"{guest}: {'would delete' if args.dry_run else 'deletes'} {disk}")
-    confirm_loss(args, f"{guest} can then not be started at {standby.name}; its backups stay.")
+    confirm_loss(args, f"After this, {guest} cannot be started at {standby.name}; its backups stay.")
     with operate(host, "site forget", is_dry_run=args.dry_run) as operation, standby.hold(guest, CHANGE):
         if operation.proceed(by_transaction=True):
             forget.forget_replica(standby, guest)
-            report.step(f"{guest}: its replica is deleted; its backups stay in {standby.backup.repository}")
+            report.step(f"{guest}: its site replica is deleted; its backups stay in {standby.backup.repository}")
     if not replica.removed_at and guest in (standby.settings.guests or (guest,)):
-        report.step(f"{guest}: the next pull makes a new replica if its home has it (site.guests leaves it out)")
+        report.step(
+            f"{guest}: the next pull makes a new site replica if the home site has the guest (leave it out of "
+            "site.guests to prevent that)"
+        )
     report.finish(guest=guest, disks=disks)
     return 0

@@ -39,11 +39,11 @@ def _format_home(status: SiteStatus) -> Iterator[str]:
         yield f"{guest:{width}}  away at {status.standby} (kvmha site back {guest} there brings it home)"
         age_s = status.copy_age_s.get(guest)
         yield (
-            "  no backup from there is here yet"
+            "  no backup from that site has arrived yet"
             if age_s is None
             else f"  its newest backup here is {format_loss(age_s)} old"
         )
-    yield f"{'' if status.away else 'no guest is away; '}kvmha site status at {status.standby} shows the replicas"
+    yield f"{'' if status.away else 'no guest is away; '}kvmha site status at {status.standby} shows the site replicas"
     yield from filter(None, [site_status.format_answer(status)])
 
 

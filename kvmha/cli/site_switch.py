@@ -79,7 +79,7 @@ def return_guests(args: argparse.Namespace, host: Host) -> int:
 
     report = _start(args)
     if args.lost and args.keep == STANDBY:
-        raise UserError(f"--keep {STANDBY}: not with --lost, which takes the standby's newest backup by itself")
+        raise UserError(f"--keep {STANDBY}: not with --lost, which always uses the newest backup of the standby site")
     with _operate(args, host, "site back") as operation:
         if args.lost:
             return operation.end(_reclaim(args, host, operation, report))
@@ -137,7 +137,7 @@ def _switch_lost(
             raise UserError("no guest can be started")
         results = [Arrival(guest=quote.guest, error=quote.error) for quote in quotes]
         if quotes and operation.proceed(by_transaction=True):
-            _confirm(args, home, f"If {home} is only cut off, these guests run at both sites until the line is back.")
+            _confirm(args, home, f"If {home} is only cut off, these guests run at both sites until the link is back.")
             if args.confirm is None:
                 # The question may have stood there for an hour.
                 plan.refuse_alive()
@@ -207,7 +207,7 @@ def watch_standby(args: argparse.Namespace, host: Host) -> int:
     with Interruptible():
         result = (watch.watch_at_boot if args.boot else watch.watch_once)(host, report.step, is_dry_run=args.dry_run)
     if result.taken or result.is_answered:
-        report.step(f"taken by the standby: {', '.join(taken.guest for taken in result.taken) or 'nothing'}")
+        report.step(f"taken by the standby site: {', '.join(taken.guest for taken in result.taken) or 'nothing'}")
     _warn("\n".join(result.errors))
     report.finish(is_answered=result.is_answered, taken=result.taken, errors=result.errors)
     return int(bool(result.errors))

@@ -33,7 +33,7 @@ def _points_table(status: ProtectionStatus) -> Table:
     table.add_column(overflow="fold")
     for point in status.points:
         message = f"{point.said}\nremedy: {point.remedy}" if point.remedy else point.said
-        table.add_row(point.name, Text(point.level, style=STYLES[point.level]), Text(message))
+        table.add_row(point.title, Text(point.level, style=STYLES[point.level]), Text(message))
     return table
 
 

@@ -72,7 +72,7 @@ def answer(words: list[str], run: Callable[[list[str]], int]) -> int:
     """Have ``run`` do a question, and return its exit code. Raises UserError for any other command."""
     if not is_question(words):
         listed = "".join(f"\n    {question}" for question in QUESTIONS)
-        raise UserError(f"you may only watch (ask an administrator, or one of these questions):{listed}")
+        raise UserError(f"you may only watch (ask an administrator, or run one of these commands):{listed}")
     if "--watch" in words:
         _end_with_input()
     out = _Lines(sys.stdout, _hide_in_json if "--json" in words else hide_addresses)

@@ -117,7 +117,7 @@ class BootWatch:
             self._restarts, self._activity = self._restarts + 1, Activity()
             return self.start()
         if statistics.state in STILL:
-            return _failure(host, f"it stood still after {took_s:.0f} s")
+            return _failure(host, f"it stopped running after {took_s:.0f} s")
         activity = self._activity = self._activity.with_sample(statistics, host.now())
         is_up = activity.agent_at is not None or (activity.booted_at is not None and not copy.has_agent)
         if took_s < limit_s and (not is_up or self._network.has_service(copy.guest)):

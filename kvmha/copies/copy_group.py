@@ -149,7 +149,7 @@ def refuse_no_room(host: Host, copies: Sequence[GuestCopy]) -> None:
     if reason:
         sizes = ", ".join(f"{copy.guest} ({copy.memory_kib >> 10} MiB)" for copy in copies)
         remedy = "name fewer guests, or use another node" if len(copies) > 1 else "use another node"
-        raise UserError(f"{sizes}: no room: {reason} ({remedy})")
+        raise UserError(f"{sizes}: not enough capacity: {reason} ({remedy})")
 
 
 @contextlib.contextmanager

@@ -102,7 +102,7 @@ class CopyWatch:
 
     def _find_reason_here(self) -> str:
         is_full = shutil.disk_usage(nbdkit.SCRATCH).free < self._least_free
-        return self._find_need() or (f"what it writes fills {nbdkit.SCRATCH}" if is_full else "")
+        return self._find_need() or (f"the copy's writes fill {nbdkit.SCRATCH}" if is_full else "")
 
     def _find_need(self) -> str:
         """Return who needs the copies' memory: a start and a migration count it as free."""

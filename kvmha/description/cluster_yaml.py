@@ -191,7 +191,7 @@ def parse_yaml(text: str, source: str, read_nodes: Callable[[yaml.Node | None], 
     except yaml.YAMLError as error:
         raise DescriptionError(source, [_yaml_mistake(text, error)]) from error
     except TooManyValues:
-        problem = f"more than {MOST_VALUES:,} values once aliases (*) are followed (write out what is meant)"
+        problem = f"more than {MOST_VALUES:,} values once aliases (*) are followed (write the values without aliases)"
         raise DescriptionError(source, [Mistake(line=1, place="", message=problem)]) from None
     except RecursionError:
         problem = "groups or lists nested without end"

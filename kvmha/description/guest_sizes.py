@@ -145,4 +145,4 @@ def _contradiction(field: str, given: Any, defined: Any) -> str:
         return (
             f"{', '.join(filter(None, given))}, and its definition uses {', '.join(missing)} as well" if missing else ""
         )
-    return f"{given}{' MiB' if field == 'memory' else ''}, and its definition says {defined}"
+    return f"{given}{' MiB' if field == 'memory' else ''}, but its definition says {defined}"

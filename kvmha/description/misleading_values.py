@@ -33,7 +33,7 @@ def _room_errors(values: dict[str, Any]) -> Errors:
     for place, node in _list_groups(values, "nodes"):
         room = node.get("room") or ""
         if (first := spelled.setdefault(room.lower(), room)) != room:
-            yield f"{place}.room", f"{room} would be another room than {first} (spell both alike)"
+            yield f"{place}.room", f"{room} would be another server room than {first} (spell both alike)"
 
 
 def _port_errors(values: dict[str, Any]) -> Errors:

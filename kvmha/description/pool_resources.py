@@ -56,7 +56,10 @@ def fill_in(values: dict[str, Any], disks: Iterable[PoolDisk]) -> Iterator[tuple
     for number, guest in enumerate(values.get("guests") or ()):
         # The text is read again without the cluster's records, once it is applied.
         for name in (disk.name for disk in disks if disk.kind == "drbd" and disk.name in (guest.get("disks") or ())):
-            yield f"guests[{number}].disks", f"a disk of a pool: {name} (leave disks out: the definition tells them)"
+            yield (
+                f"guests[{number}].disks",
+                f"a disk of a pool: {name} (leave disks out: the guest's definition names them)",
+            )
     yield from (("pools", error) for error in lost_pool_errors(values["pools"], disks))
 
 

@@ -24,7 +24,7 @@ def find_errors(values: dict[str, Any]) -> Errors:
     if site.get("of") and site.get("folder"):
         yield "site.folder", "only for a single machine (name a pool with site.pool)"
     elif site.get("of") and not pools:
-        yield "site.of", "the cluster has no pool for the replicas (add pools)"
+        yield "site.of", "the cluster has no pool for the site replicas (add pools)"
     elif site.get("of") and site.get("pool") not in (None, *pools):
         yield "site.pool", f"no such pool: {site['pool']} (pools: {', '.join(filter(None, pools))})"
 
@@ -35,13 +35,16 @@ def find_machine_errors(values: dict[str, Any]) -> Errors:
     if not site:
         return
     if site.get("standby"):
-        yield "site.standby", "only for a cluster (a single machine stands by: name the cluster with site.of)"
+        yield "site.standby", "only for a cluster (a single machine is a standby site: name the cluster with site.of)"
         return
     yield from _common_errors(values, values.get("name"))
     if site.get("pool"):
         yield "site.pool", "only for a cluster (name a folder with site.folder)"
     elif site.get("folder", "") is None:
-        yield "site", "folder is missing (expected where the replicas' disks go, such as /var/lib/libvirt/images/site)"
+        yield (
+            "site",
+            "folder is missing (expected where the site replicas' disks go, such as /var/lib/libvirt/images/site)",
+        )
 
 
 def _common_errors(values: dict[str, Any], own_name: str | None) -> Errors:
@@ -49,11 +52,11 @@ def _common_errors(values: dict[str, Any], own_name: str | None) -> Errors:
     roles = [name for name in ("of", "standby") if site.get(name, "") is not None]
     if len(roles) != 1:
         problem = "has both of and standby" if roles else "has neither of nor standby"
-        yield "site", f"{problem} (expected of at the site that stands by, and standby at the guests' home)"
+        yield "site", f"{problem} (expected of at the standby site, and standby at the home site)"
         return
     (role,) = roles
     if own_name and site.get(role) == own_name:
-        yield f"site.{role}", f"the name of this site: {own_name} (expected that of the other one)"
+        yield f"site.{role}", f"the name of this site: {own_name} (expected the name of the other site)"
     if backup is None:
         yield "site", "needs the section backup (each site keeps the backups in a repository of its own)"
     # This site writes to both, and removes old backups there.
@@ -63,10 +66,10 @@ def _common_errors(values: dict[str, Any], own_name: str | None) -> Errors:
     if role == "of" and site.get("repository", "") is None:
         yield "site", "repository is missing (expected the other site's backup.repository)"
     if role == "standby" and site.get("hosts") == ():
-        yield "site", "hosts is missing (expected those of the standby, which are asked what it has taken)"
+        yield "site", "hosts is missing (expected the hosts of the standby site)"
     for name in OF_STANDBY if role == "standby" else ():
         if site.get(name):
-            yield f"site.{name}", "only for the site that stands by (leave it out)"
+            yield f"site.{name}", "only for the standby site (leave it out)"
     for name, parse, expected in (
         ("networks", parsers.interface, "the name of a bridge"),
         ("services", parsers.probe, "a probe, such as tcp://192.0.2.7:443"),

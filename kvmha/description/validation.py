@@ -309,7 +309,7 @@ def _placement_errors(values: Values) -> Errors:
     after = {guest.get("name", ""): guest.get("after") or () for _, guest in _groups(values, "guests")}
     for place, guest in _groups(values, "guests"):
         if guest.get("name") and len(circle := find_circle(after, guest["name"])) > 2:
-            yield f"{place}.after", f"a circle: {' after '.join(circle)} (one of them has to start first)"
+            yield f"{place}.after", f"a circular order: {' after '.join(circle)} (one of them has to start first)"
         for field in ("apart_from", "never_with", "after"):
             for number, other in _entries(guest, field):
                 if other == guest.get("name"):

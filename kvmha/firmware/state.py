@@ -186,7 +186,7 @@ class GuestFirmware:
             return
         peer.write_secret_file(path, packed, limit=CALL_LIMIT)
         if peer.read_file(path, limit=CALL_LIMIT) != packed:
-            raise CommandError((path,), "has not arrived whole")
+            raise CommandError((path,), "has arrived incomplete")
         for old in self._list_generations(peer)[copies.KEPT :]:
             peer.remove_file(self._copies.path(old))
 

@@ -176,7 +176,7 @@ def read_identity(host: Host, params: Mapping[str, str]) -> GuestIdentity:
     try:
         return parse_identity(host.read_bytes(params["config"]))
     except (OSError, ValueError, KeyError) as error:
-        raise CommandError(("config",), f"cannot be read, so the guest is not known: {error}") from None
+        raise CommandError(("config",), f"cannot be read, so the guest cannot be identified: {error}") from None
 
 
 def libvirt_uri(params: Mapping[str, str], node: str) -> str:

@@ -103,7 +103,7 @@ def _refuse_running(
     if reason:
         raise UserError(f"{guest}: {reason}")
     if not runs_here and qemu_process.find_processes(host, identity):
-        raise UserError(f"{guest}: runs on this node, and the cluster does not know it (virsh list)")
+        raise UserError(f"{guest}: runs on this node, but the cluster does not know that (see virsh list)")
     _refuse_running_elsewhere(host, snapshot, guest, params, identity)
 
 
@@ -120,7 +120,7 @@ def _check_guest(
     for target in kept_stopped.read_stop_note(document.root, guest).split(","):
         if target in images and target not in targets:
             raise UserError(
-                f"{guest}: {target} may be half written by a restore before (restore it too: --disk {target})"
+                f"{guest}: {target} may be half written by an earlier restore (restore it too: --disk {target})"
             )
     for target in targets:
         if target not in images:
@@ -151,7 +151,7 @@ def _refuse_running_elsewhere(
         if isinstance(answer, BaseException):
             raise UserError(f"{guest}: cannot tell whether it runs on {node}: {answer}")
         if answer:
-            raise UserError(f"{guest}: runs on {node}, and the cluster does not know it (virsh list)")
+            raise UserError(f"{guest}: runs on {node}, but the cluster does not know that (see virsh list)")
 
 
 def _refuse_saved_memory(host: Host, guest: str, folder: str, name: str) -> None:
@@ -262,7 +262,7 @@ def write_disks(
     try:
         keep_stopped(host, guest, ",".join(disk.target for disk in disks))
     except CommandError as error:
-        raise UserError(f"{guest}: cannot have the cluster keep it stopped: {error} (try again)") from None
+        raise UserError(f"{guest}: cannot tell the cluster to keep it stopped: {error} (try again)") from None
     operation.note_change()
     with contextlib.ExitStack() as held:
         try:

@@ -75,7 +75,10 @@ def find_disks(host: Host, guest: str, definition: str, without: Sequence[str] =
         is_closed = minor not in by_minor or not by_minor[minor][0].is_promoted
         can_be_held = is_closed and bool(held_disks.query_closed(host, [paths[target]]))
         if is_closed and (not can_be_held or any(peer.role == PRIMARY for peer in by_minor[minor][0].peers)):
-            raise UserError(f"{guest}: {target} is not primary on this node (run it where it is: kvmha drbd status)")
+            raise UserError(
+                f"{guest}: {target} is not primary on this node (run the command on the primary node; see kvmha drbd "
+                "status)"
+            )
         replica, volume = by_minor[minor]
         if any(peer.role == PRIMARY for peer in replica.peers):
             raise UserError(f"{guest}: {replica.resource} is primary on two nodes (wait for the end of the migration)")

@@ -95,7 +95,7 @@ def add_guest(
 def _find_resource(live: Document, name: str) -> Resource | None:
     resource = live.records.resource(name)
     if resource is not None and resource.agent in SHELL_AGENTS:
-        raise UserError(f"{resource.id}: a guest of {resource.agent} (kvmha adopt {resource.id} comes first)")
+        raise UserError(f"{resource.id}: a guest of {resource.agent} (run kvmha adopt {resource.id} first)")
     return resource
 
 

@@ -50,7 +50,9 @@ def change_medium(
         target, xml = _choose_drive(guest, path, drive), guest.xml
         if boots_once and (parse_tree(xml).findtext("on_reboot") or "restart").strip() == "destroy":
             remedy = f"kvmha guest set {name} boot= changes its order"
-            raise UserError(f"{name}: --boot-once needs a reset, which its <on_reboot> makes its end ({remedy})")
+            raise UserError(
+                f"{name}: --boot-once needs a reset, but its <on_reboot> turns a reset into a power-off ({remedy})"
+            )
         if not target and path:
             xml, target = _add_drive(guest)
         if known := catalog.name_image(path):
@@ -134,7 +136,7 @@ def _change_running(guest: LiveGuest, target: str, path: str, *, is_forced: bool
     if running is None:
         element = disk_elements.find_element(guest.xml, target)
         if element is None or disk_elements.find_bus(guest.xml, target) != "scsi":
-            return "the running guest has no such drive, and only one of SCSI can be plugged in"
+            return "the running guest has no such drive, and only a SCSI drive can be added while it runs"
         return guest.plug(element) if guest.operation.proceed() else ""
     # libvirt closes the tray only behind another medium.
     for each in ("", path) if running.source == path else (path,):

@@ -74,10 +74,12 @@ def clone_guest(host: Host, order: CloneOrder, options: ChangeOptions) -> Clone:
     """Make a clone, or continue with that. Raises UserError, CommandError."""
     values, fields = guest_fields.split_arguments(order.name, order.arguments, machine_fields.OF_CLONE)
     if order.name == order.origin:
-        raise UserError(f"{order.name}: the name of its origin (expected a new name)")
+        raise UserError(f"{order.name}: is the name of the original guest (choose a new name)")
     seed = first_boot.read_seed(host, values.get("user-data", ""), values.get("network-config", ""), NEW_MACHINE_ID)
     if seed and order.keeps_identity:
-        raise UserError("--keep-identity: not with user-data or network-config, by which cloud-init renews it")
+        raise UserError(
+            "--keep-identity: cannot be used with user-data or network-config, as cloud-init then renews the identity"
+        )
     if seed and host.which(xorriso.PROGRAM) is None:
         raise UserError(f"not installed: {xorriso.PROGRAM} (apt install xorriso)")
     arguments = (f"origin={order.origin}", *order.arguments)
@@ -279,5 +281,7 @@ class _Cloning:
             self._options.warn(f"{self._name}: its TPM is empty: a disk that the TPM unlocks needs its recovery key")
         if kept:
             why = system.obstacle or "change them in the guest, if it has any"
-            self._options.warn(f"{self._name}: not renewed, and as in {self._origin.name}: {', '.join(kept)} ({why})")
+            self._options.warn(
+                f"{self._name}: not renewed, and still the same as in {self._origin.name}: {', '.join(kept)} ({why})"
+            )
         return kept

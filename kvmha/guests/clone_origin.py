@@ -50,7 +50,10 @@ class Origin:
         self.access = NodeAccess(self.host, safety.own_node(self.host, store.status))
         self.disks = _list_written_disks(self.xml)
         if not self.disks:
-            raise UserError(f"{name}: has no disk to copy (kvmha guest show {name} --xml, and guest add, make another)")
+            raise UserError(
+                f"{name}: has no disk to copy (to copy its definition, use kvmha guest show {name} --xml and kvmha "
+                "guest add)"
+            )
         for target, disk in self.disks.items():
             if obstacle := limits.find_clone_error(disk):
                 raise UserError(f"{name}: {target}: cannot be cloned: {obstacle}")
@@ -117,7 +120,7 @@ class Origin:
                 if has_stayed():
                     return
             self.report(f"{self.name}: may have written to its disks meanwhile")
-        raise self.error(f"did not stand still in {len(PAUSE_LIMITS_S)} attempts")
+        raise self.error(f"could not be paused in {len(PAUSE_LIMITS_S)} attempts")
 
     @contextlib.contextmanager
     def stopped(self) -> Iterator[Callable[[], bool]]:

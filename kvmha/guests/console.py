@@ -50,7 +50,7 @@ def open_console(host: Host, name: str, kind: str, *, stdio: int | None = None, 
     if kind == SERIAL and not os.isatty(0):
         raise UserError(f"{name}: its console needs a terminal (ssh -t gives one)")
     if kind == SCREEN and stdio is None and os.isatty(1):
-        raise UserError(f"--stdio: is for programs (kvmha guest console {name} --vnc shows a person the screen)")
+        raise UserError(f"--stdio: is for programs (to see the screen, run kvmha guest console {name} --vnc)")
     if node == access.here and stdio is None:
         return open_here(host, name, kind, takes_over=takes_over)
     if kind == SERIAL:
@@ -150,7 +150,7 @@ def find_screen(name: str, xml: str) -> int:
     """Return the place of a guest's VNC among its displays. Raises UserError."""
     kinds = [graphics.get("type", "") for graphics in parse_tree(xml).findall("devices/graphics")]
     if "vnc" not in kinds:
-        problem = f"has no screen of VNC, only {', '.join(kinds)}" if kinds else "has no screen"
+        problem = f"has no screen of the type VNC, only {', '.join(kinds)}" if kinds else "has no screen"
         raise UserError(
             f"{name}: {problem} (kvmha guest set {name} -- --add-device --graphics vnc,listen=none adds one)"
         )
@@ -189,7 +189,9 @@ def serve_screen(host: Host, name: str, announce: Callable[[str], None], warn: C
     os.makedirs(FOLDER, mode=0o700, exist_ok=True)
     lock = host.lock(f"{FOLDER}/.{name}.lock", timeout=0.0)
     if lock is None:
-        raise UserError(f"{name}: another command offers its screen on this node (connect to {path}, or end that one)")
+        raise UserError(
+            f"{name}: another command offers its screen on this node (connect to {path}, or end that command)"
+        )
     try:
         host.remove(path)
         with Interruptible(), contextlib.suppress(KeyboardInterrupt), socket.socket(socket.AF_UNIX) as listener:

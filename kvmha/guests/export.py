@@ -69,9 +69,7 @@ def _read_definition(host: Host, root: Element, resource: Resource) -> str:
     if resource.params.get("definition") == IN_CLUSTER:
         stored = read_definitions(root)
         if name not in stored:
-            raise UserError(
-                f"{resource.id}: the cluster has no definition of it (kvmha guest undo --all takes it back)"
-            )
+            raise UserError(f"{resource.id}: the cluster has no definition of it (kvmha guest undo --all restores it)")
         return graphics_passwords.put_back(stored[name].xml, stored[name].passwords)
     if resource.params.get("config"):
         return definitions.read_file(host, resource.params["config"])

@@ -112,7 +112,7 @@ def _check_disk(host: Host, new: NewGuest, path: str, needed: int, is_overwritte
     if not host.exists(path):
         return _new_file(host, new, path, needed)
     if new.image and host.is_same_file(path, new.image):
-        raise UserError(f"{new.name}: disk: {path} is the image itself (expected another file, or kvmha guest add)")
+        raise UserError(f"{new.name}: disk: {path} is the image itself (name another file, or use kvmha guest add)")
     kind = host.kind(path)
     if kind not in ("file", "block device"):
         raise UserError(f"{new.name}: disk: {path} is a {kind} (expected a device or a file)")
@@ -142,7 +142,7 @@ def _refuse_other_primary(host: Host, name: str, resource: str, status: ClusterS
 
 def _refuse_size(new: NewGuest, path: str) -> None:
     if new.size is not None:
-        raise UserError(f"{new.name}: size: {path} is a device, which has its own (leave size out)")
+        raise UserError(f"{new.name}: size: {path} is a device, which has a fixed size (leave size out)")
 
 
 def _refuse_used_device(host: Host, new: NewGuest, path: str) -> None:

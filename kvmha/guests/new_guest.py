@@ -99,10 +99,10 @@ def _parse_pool_size(name: str, values: dict[str, str]) -> int:
     disk = values["disk"]
     if "/" in disk or not disk[0].isdigit():
         if "pool" in values:
-            raise UserError(f"{name}: pool: not with disk={disk} (expected a size there, such as disk=40G)")
+            raise UserError(f"{name}: pool: cannot be used with disk={disk} (expected a size there, such as disk=40G)")
         return 0
     if "size" in values:
-        raise UserError(f"{name}: size: not with disk={disk}, which is a size (leave size out)")
+        raise UserError(f"{name}: size: cannot be used with disk={disk}, which is a size (leave size out)")
     return _parse_size(name, "disk", disk)
 
 
@@ -127,9 +127,11 @@ def _refuse_combination(name: str, values: dict[str, str]) -> None:
         raise UserError(f"{name}: drivers: only for an installer (add iso=, or use kvmha guest cdrom afterwards)")
     for field in (field for field in ("vlan", *first_login.NETWORK_FIELDS) if field in values):
         if values["network"] == "none":
-            raise UserError(f"{name}: {field}: not with network=none (expected a bridge there)")
+            raise UserError(f"{name}: {field}: cannot be used with network=none (expected a bridge there)")
         if field != "vlan" and "network-config" in values:
-            raise UserError(f"{name}: {field}: not with network-config, which has the addresses (leave one out)")
+            raise UserError(
+                f"{name}: {field}: cannot be used with network-config, which has the addresses (leave one out)"
+            )
     for field in ("user-data", "network-config", *first_login.FIELDS):
         if "iso" in values and field in values:
             raise UserError(f"{name}: {field}: not used by an installer (it belongs to image=)")

@@ -84,7 +84,7 @@ def set_interface(
         port, objections = guest_ports.plan_port(guest.store, name, bridge, vlan, nodes=guest.allowed_nodes)
         trunk = () if fields else own.trunk
         if trunk and not port.is_open_vswitch:
-            raise UserError(f"{name}: {mac} is a trunk, and {bridge} is no Open vSwitch (give vlan=, or vlan=none)")
+            raise UserError(f"{name}: {mac} is a trunk, and {bridge} is not an Open vSwitch (give vlan=, or vlan=none)")
         wanted = own.replace(kind="bridge", bridge=bridge, vlan=vlan, trunk=trunk)
         if wanted != own:
             guest.store_devices(interfaces.connect(guest.xml, mac, port, keeps_trunk=bool(trunk)), objections)
@@ -233,7 +233,9 @@ def _unplug(guest: LiveGuest, mac: str, timeout_s: float) -> None:
     guest.read()
     if _find(guest.running_xml, mac) is not None:
         remedy = f"repeat the command once its system runs, or kvmha guest restart {guest.name}"
-        raise UnfinishedError(f"{guest.name}: {reason}. It does not have it after its next start ({remedy})")
+        raise UnfinishedError(
+            f"{guest.name}: {reason}. The guest will not have the interface after its next start ({remedy})"
+        )
 
 
 def _cut_link(guest: LiveGuest, mac: str) -> str:

@@ -45,11 +45,11 @@ class PauseChange(Record):
 
 def pause_guest(host: Host, name: str, *, is_dry_run: bool) -> PauseChange:
     """Have a guest's processors stand still. Raises UserError, CommandError."""
-    remedy = f"it may be paused: kvmha guest resume {name} lets it go on"
+    remedy = f"it may be paused: kvmha guest resume {name} resumes it"
     with operate(host, "guest pause", name, kind=CONTROL, remedy=remedy, is_dry_run=is_dry_run) as operation:
         guest = _ActiveGuest(host, name, operation)
         if guest.run_state == run_state.WAITING:
-            raise UserError(f"{name}: waits for other guests, and is resumed when they answer (pause it then)")
+            raise UserError(f"{name}: waits for other guests, and is resumed when they answer (pause it after that)")
         if (guest.seen.state, guest.seen.reason) == ("paused", "user"):
             if guest.waits_for_room() and operation.proceed():
                 guest.libvirt.mark_no_room(guest.identity)
@@ -59,7 +59,9 @@ def pause_guest(host: Host, name: str, *, is_dry_run: bool) -> PauseChange:
         if guest.params.get("on_paused") == guest_state.FAILED:
             raise UserError(f"{name}: has on_paused=failed, so the cluster would restart it (expected degraded)")
         if guest.as_node:
-            raise UserError(f"{name}: is the node {guest.as_node} of the cluster, which restarts it when it is silent")
+            raise UserError(
+                f"{name}: is the node {guest.as_node} of the cluster, which restarts it when it does not answer"
+            )
         if operation.proceed():
             if guest.waits_for_room():
                 guest.libvirt.mark_no_room(guest.identity)

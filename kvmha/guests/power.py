@@ -200,7 +200,7 @@ class GuestPower:
         if source := move_constraint.held_node(self._live.root, name):
             # A restart's constraints would replace that which keeps it from the half of a copy on another node.
             remedy = f"kvmha migrate {name} on {source} reverts it"
-            raise UserError(f"{name}: a migration with its disks was cut short ({remedy})")
+            raise UserError(f"{name}: a migration with its disks was interrupted ({remedy})")
         if self._live.records.effective(self._resource).params.get("snapshot"):
             raise UserError(f"{name}: its memory is saved at each stop, so it would not boot (reboot it from inside)")
         self._store.refuse(failures.find_start_errors(self._live.root, name))
@@ -233,17 +233,20 @@ class GuestPower:
         if not kept_stopped.is_at_other_site(self._live.root, name):
             return
         problem = f"{name}: is kept stopped, as it has left for another site"
-        way_back = f"kvmha site back {name} at the standby returns it"
+        way_back = f"kvmha site back {name} at the standby site returns it"
         if described is not None and described.site is not None and described.site.standby:
             # Only that command knows of half written disks, and ends what the nodes have heard from the standby.
             if_lost = f"if {described.site.standby} is gone for good: kvmha site back {name} --lost, here"
             raise UserError(f"{problem} ({way_back}; {if_lost})")
         if described is not None and described.site is not None and described.site.of:
-            ways = f"run kvmha site back {name}; or kvmha site switch {name}, with --lost if its home is lost"
+            ways = f"run kvmha site back {name}; or kvmha site switch {name}, with --lost if its home site is lost"
             problem = f"{name}: is kept stopped for its way back, and may run at {described.site.of} ({ways})"
             self._store.refuse([problem])
             return
-        risk = "started here, it lacks all that it has written there, and runs twice unless that site is gone for good"
+        risk = (
+            "if started here, the guest lacks all that it has written at the other site, and runs twice unless that "
+            "site is gone for good"
+        )
         self._store.refuse([f"{problem} ({way_back}); {risk}"])
 
     def _refuse_unmanaged(self) -> None:
@@ -372,7 +375,9 @@ class GuestPower:
         try:
             running.cut_power()
         except CommandError as error:
-            self._options.warn(f"{self._name}: cannot cut its power: {error} (its agent does, by the stop's timeout)")
+            self._options.warn(
+                f"{self._name}: cannot cut its power: {error} (its agent cuts the power when the stop times out)"
+            )
 
     def _wait_while_stopping(self) -> None:
         def has_ended(seen: Resource | ResourceStatus) -> bool:

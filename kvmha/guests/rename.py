@@ -92,7 +92,8 @@ def rename_guest(host: Host, old: str, new: str, options: ChangeOptions, copies:
         if is_continued and live.records.resource(old) is not None:
             operation.remedy = "choose another name"
             raise UserError(
-                f"{old}: not renamed: {new} is an earlier guest of that name, whose renaming is finished now"
+                f"{old}: not renamed: {new} is an earlier guest of that name, whose interrupted renaming has just "
+                "been finished"
             )
     return renaming
 
@@ -113,7 +114,7 @@ def _check(store: GuestStore, old: str, new: str, edit: Callable[[Element], None
     if new != definition.resource_name(new) or len(new) > LONGEST_NAME:
         raise UserError(f'not a name: "{new}" (expected a letter or _, then letters, digits, dots, _ and -)')
     if seen is not None and (seen.nodes or seen.pending):
-        remedy = f"kvmha guest stop {old} comes first"
+        remedy = f"run kvmha guest stop {old} first"
         raise UserError(f"{old}: runs on {', '.join(seen.nodes)} ({remedy})")
     after = live.edited(edit)
     safety.refuse_too_large(host, live.records, after.text)
@@ -175,7 +176,7 @@ def _refuse_busy(root: Element, old: str, new: str) -> None:
     is_backed_up = any(backup_records.RUNNING + old in own for own in node_status.transient_attributes(root).values())
     problems = {
         f"the name {new} is taken in the cluster (choose another one": editor.find_element(root, new) is not None,
-        f"is not stopped on purpose (kvmha guest stop {old} comes first": not target_role.is_stopped(
+        f"is not stopped on purpose (run kvmha guest stop {old} first": not target_role.is_stopped(
             live, find_guest(live, old)
         ),
         "is being backed up (wait for the end of that": is_backed_up,

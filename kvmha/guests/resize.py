@@ -36,7 +36,7 @@ def grow_running(
     try:
         running = libvirt.live_definition(guest)
     except CommandError as error:
-        options.warn(f"{name}: not known what it has on {node}: {error} (the same command tries again)")
+        options.warn(f"{name}: cannot read its current size on {node}: {error} (repeat the command)")
         return False
     if not running:
         return False
@@ -63,7 +63,7 @@ def grow_running(
     if "vcpu" in fields and wanted.vcpus > now.vcpus and now.most_vcpus > now.vcpus:
         has_grown |= grow(
             f"vcpu {wanted.vcpus}", now.vcpus,
-            lambda: f"it runs with room for {now.most_vcpus}" if wanted.vcpus > now.most_vcpus else "",
+            lambda: f"it was started with a maximum of {now.most_vcpus}" if wanted.vcpus > now.most_vcpus else "",
             functools.partial(libvirt.set_vcpus, guest, wanted.vcpus),
         )  # fmt: skip
     return has_grown
@@ -71,7 +71,7 @@ def grow_running(
 
 def _memory_error(libvirt: resize.GuestResize, node: str, now: Room, added: int) -> str:
     if now.memory_mib + added > now.most_memory_mib:
-        return f"it runs with room for {now.most_memory_mib} MiB"
+        return f"it was started with a maximum of {now.most_memory_mib} MiB"
     if now.free_slot is None:
         return "all its slots for memory are taken"
     if added % BLOCK_MIB:

@@ -71,9 +71,7 @@ def plan_takeover(host: Host, root: Element, resource: Resource, status: Cluster
         # An interrupted run has replaced the parameters already.
         domain = resource.params["domain"]
         if domain not in known:
-            raise UserError(
-                f"{resource.id}: the cluster has no definition of it (kvmha guest undo --all takes it back)"
-            )
+            raise UserError(f"{resource.id}: the cluster has no definition of it (kvmha guest undo --all restores it)")
         return Takeover(swap=_swap(resource, resource.params), domain=domain, stored=known[domain])
     xml, live_xml, source = _read_definition(host, resource, node)
     new = definitions.parse(xml, source)

@@ -74,7 +74,9 @@ def restore_all(host: Host, options: ChangeOptions) -> Restoration:
         if guest.agent in GUEST_AGENTS and guest.params.get("definition") and overview.domain_name(guest) not in stored
     }
     if not guests:
-        raise UserError("the guests' definitions can be read (kvmha guest undo GUEST goes back for one guest)")
+        raise UserError(
+            "the guests' definitions are not damaged (to go back for one guest, run kvmha guest undo GUEST)"
+        )
     remedy = "the definitions are back; kvmha guest start starts a guest that is down"
     with claim_guests(host, options, *guests, kind=CONTROL, details="--all", remedy=remedy) as (operation, store):
         known = {

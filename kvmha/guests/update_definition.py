@@ -95,7 +95,7 @@ def set_values(host: Host, name: str, changes: Sequence[str], options: ChangeOpt
     foreign = [option for option in virt_options if option.partition("=")[0] in virt_xml.DOMAIN_OPTIONS]
     if foreign or (virt_options and not virt_options[0].startswith("--")):
         raise UserError(
-            f"{(foreign or virt_options)[0]}: not possible here (expected options that change the definition)"
+            f"{(foreign or virt_options)[0]}: cannot be used here (expected options that change the definition)"
         )
     # Values may be passwords.
     details = " ".join((*(field for _assignment, field, _value in pairs), *virt_options[:1])).partition("=")[0]

@@ -167,11 +167,11 @@ class _Addition:
         head = host.read_bytes(path, formats.HEAD_BYTES)
         kind = catalog.ISO if formats.is_iso(head) else catalog.DISK
         if kind == catalog.ISO and not order.sha256 and size < (whole := formats.parse_iso_size(head)):
-            raise UserError(f"{subject} is cut off after {size} of {whole} bytes (fetch it again)")
+            raise UserError(f"{subject} is truncated after {size} of {whole} bytes (fetch it again)")
         if kind == catalog.DISK:
             image_format, _ = formats.read_disk_image(host, path, head, subject, expected="qcow2, raw or an ISO image")
             if image_format == "qcow2" and self._is_corrupt(path):
-                raise UserError(f"{subject} is cut off or damaged, as qemu-img check shows (fetch it again)")
+                raise UserError(f"{subject} is truncated or damaged, as qemu-img check shows (fetch it again)")
         author = self._store.options.author
         return Image(
             name=order.name, kind=kind, size=size, sha256=sha256, added_at=author.at, added_by=author.name,

@@ -59,7 +59,7 @@ def catch_up(host: Host, say: Say) -> list[str]:
         answers = node_copies.query(_access(host), live.records, safety.list_online(status))
         try:
             node_copies.fetch(_access(host), image, [node for node, each in answers.items() if each.has(image)])
-            say(f"{image.name}: this node has its copy of the image")
+            say(f"{image.name}: this node now has a copy of the image")
         except UserError as error:
             errors.append(str(error))
 

@@ -47,7 +47,7 @@ def read_disk_image(
         raise UserError(f"{subject}: {error}") from None
     if other := other or qemu_img.parse_backing(info):
         remedy = "expected an image in one file; if you trust it, qemu-img convert makes one"
-        raise UserError(f"{subject} has its data in {other!r} too ({remedy})")
+        raise UserError(f"{subject} keeps part of its data in {other!r} too ({remedy})")
     image_format = qemu_img.parse_format(info)
     if qemu_img.is_encrypted(info):
         raise UserError(f"{subject} is encrypted (kvmha guest add takes a definition with its secret)")

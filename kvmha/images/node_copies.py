@@ -101,7 +101,7 @@ def _explain(done: Completed) -> str:
     reason = done.err.strip().rpartition("\n")[2].removeprefix("kvmha: ") or f"exit code {done.rc}"
     if done.rc == UNREACHED:
         return f"{reason} (let root log in there by ssh)"
-    return "its kvmha knows no images (upgrade kvmha there)" if "invalid choice" in reason else reason
+    return "its kvmha is too old for images (upgrade kvmha there)" if "invalid choice" in reason else reason
 
 
 def fetch(access: NodeAccess, image: Image, holders: Iterable[str], say: Say = say_nothing) -> None:

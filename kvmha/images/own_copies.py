@@ -48,7 +48,9 @@ def query_room(host: Host) -> int:
 def no_room_error(name: str, node: str, size: int, room: int) -> UserError:
     """Return the error for an image that does not fit on a node."""
     sizes = f"needs {format_bytes(size)}, and {node} has {format_bytes(room)} for it in {FOLDER}"
-    return UserError(f"{name}: the image {sizes} (make room there, or remove another with kvmha image remove)")
+    return UserError(
+        f"{name}: the image {sizes} (free some space there, or remove another image with kvmha image remove)"
+    )
 
 
 def list_sizes(host: Host) -> dict[str, int]:

@@ -148,7 +148,7 @@ class _Import:
             self.guest.refuse_other_order(
                 other="with other arguments" + ", or has not passed --try" * self._order.is_tried
             )
-            self._options.report(f"{name}: is there already, made by the same command from the same source")
+            self._options.report(f"{name}: exists already, made by the same command from the same source")
             return True
         refuse_known_guest(self._host, live, name)
         return False
@@ -363,4 +363,4 @@ class _Import:
     def _refuse_changed_source(self) -> None:
         with _refusing(self._order.source):
             if self._source.query_stamp() != self._stamp:
-                raise SourceError("has changed during the copy, which therefore begins again")
+                raise SourceError("has changed during the copy, so the copy begins again")

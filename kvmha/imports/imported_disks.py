@@ -110,7 +110,11 @@ class ImportedGuest(PoolGuest):
     def _describe_useless(self, disk: PoolDisk) -> str:
         if self._read_step(disk) == CONVERTING:
             return "its conversion has not ended"
-        return "it is of another attempt" if self._read_step(disk) else "the source may have changed since its copy"
+        return (
+            "it is left from an earlier attempt"
+            if self._read_step(disk)
+            else "the source may have changed since its copy"
+        )
 
     def reach(self, disk: PoolDisk, *, write: bool) -> contextlib.AbstractContextManager[BlockAccess]:
         """Give what QEMU's programs open a disk with."""
@@ -191,5 +195,5 @@ def run_virt_v2v(
     if code != 0 and virt_v2v.has_refused_system(lines):
         return AS_IS
     if code != 0:
-        raise CommandError(argv, "has failed; --as-is imports the guest without it")
+        raise CommandError(argv, "has failed; give --as-is to import the guest without conversion")
     return VIRTIO if virt_v2v.has_virtio(lines) else EMULATED

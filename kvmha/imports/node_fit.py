@@ -48,7 +48,7 @@ def _plug_in(host: Host, card: Card, old: str) -> Card:
         if bridges.query_kind(host, card.network) == bridges.OPEN_VSWITCH:
             return card.replace(is_on_open_vswitch=True)
         raise SourceError(
-            f'{card.key}: no such bridge on {host.name()}: {card.network} (network="{old}:br0" names one)'
+            f'{card.key}: no such bridge on {host.name()}: {card.network} (network="{old}:br0" chooses another bridge)'
         )
     if card.vlan or card.trunks:
         filtering = f"{link}/bridge/vlan_filtering"

@@ -83,7 +83,7 @@ def open_image(host: Host, storage: Mapping[str, Any], image_format: str, head: 
         raise SourceError("is empty")
     if image_format != "raw":
         # What is cut off would be read as zeros.
-        with about("is damaged or cut off"):
+        with about("is damaged or truncated"):
             _run(host, *qemu_img.check_argv(name, image_format), ok=qemu_img.CHECK_PASSED)
             _refuse_cut_end(host, options, head, length)
     return SourceDisk(size=size, pieces=(Piece(start=0, size=size, options=options),))
@@ -158,7 +158,7 @@ def _open_extents(host: Host, folder: Folder, descriptor: SourceFile) -> SourceD
                 else:
                     whole = Piece(start=0, size=file.size, options=folder.reach(file))
                 if whole.size < extent.offset + extent.size:
-                    raise SourceError(f"is cut off at {format_bytes(whole.size)} (copy it again)")
+                    raise SourceError(f"the file is truncated at {format_bytes(whole.size)} (copy it again)")
             options = qemu_block.format_slice(whole.options, extent.offset, extent.size)
             pieces.append(Piece(start=start, size=extent.size, options=options))
             files.append(file)

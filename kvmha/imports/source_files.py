@@ -203,11 +203,11 @@ class Archive(Folder):
         if member.isdir():
             return
         if member.issparse():
-            raise SourceError(f"{name}: unpacks to more than the archive has of it (expected a tar without --sparse)")
+            raise SourceError(f"{name}: is a sparse file in the archive (expected a tar without --sparse)")
         if not member.isreg():
             raise SourceError(f"{name}: this member is a link or a device (expected plain files)")
         if not 0 <= member.size <= size - member.offset_data:
-            raise SourceError(f"{name}: is cut off (copy the archive again)")
+            raise SourceError(f"{name}: is truncated (copy the archive again)")
         if name in self._members:
             raise SourceError(f"{name}: is in the archive twice (expected once)")
         self._members[name] = (member.offset_data, member.size)
@@ -241,10 +241,12 @@ def unpack(file: SourceFile, most: int, stack: contextlib.ExitStack) -> SourceFi
         with open(file.path, "rb") as opened, gzip.GzipFile(fileobj=_Part(opened, file), mode="rb") as packed:  # type: ignore[call-overload]
             while block := packed.read(BLOCK):
                 if plain.tell() + len(block) > most:
-                    raise SourceError(f"{file.name}: unpacks to more than the disk that the descriptor names")
+                    raise SourceError(f"{file.name}: unpacks to more than the disk size in the descriptor")
                 room = os.fstatvfs(plain.fileno())
                 if room.f_bavail < room.f_blocks // 20:
-                    raise SourceError(f"{file.name}: no room to unpack it in {nbdkit.SCRATCH} (export it uncompressed)")
+                    raise SourceError(
+                        f"{file.name}: not enough free space to unpack it in {nbdkit.SCRATCH} (export it uncompressed)"
+                    )
                 plain.write(block)
     except (gzip.BadGzipFile, EOFError, zlib.error) as error:
         raise SourceError(f"{file.name}: cannot be unpacked: {error}") from None

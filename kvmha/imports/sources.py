@@ -212,7 +212,7 @@ class _VmxSource(_FolderSource):
     def _refuse_running(self) -> None:
         for name in self._folder.list_names():
             if name.lower().endswith((".lck", ".vswp")):
-                remedy = "shut it down and close it; of a guest that is off, remove that file"
+                remedy = "shut the guest down and close it; if it is off already, remove that file"
                 raise SourceError(f"{name}: it runs, and must be off ({remedy})")
 
     def _open_disk(self, drive: Drive) -> SourceDisk:
@@ -268,7 +268,7 @@ class _OvfSource(_FolderSource):
         for file, (algorithm, checksum) in files:
             if source_files.compute_checksum(file, algorithm, progress.add) != checksum:
                 remedy = f"copy it again; if you have edited it, remove its line from {manifest}"
-                raise SourceError(f"{file.name}: its checksum does not fit that of {manifest} ({remedy})")
+                raise SourceError(f"{file.name}: its checksum does not match the one in {manifest} ({remedy})")
         return {file.name for file, _ in files}
 
     def _open_disk(self, drive: Drive) -> SourceDisk:

@@ -349,7 +349,8 @@ def find_savings(evidence: Evidence, phases: Mapping[str, float], recoveries: Se
     savings = recovery_savings.find_savings(evidence.before or evidence.now, node, phases)
     waits = [
         f"the cluster {'still has no quorum' if back_at is None else f'waited {back_at - lost_at:.1f} s for quorum'}, "
-        "without which it fences and starts nothing (kvmha quorum shows how many nodes may be missing at a time)"
+        "and without quorum it neither fences nor starts anything (kvmha quorum shows how many nodes may be missing "
+        "at a time)"
         for lost_at, back_at in find_quorum_waits(evidence, find_faults(evidence))
     ]
     return (*waits, *savings, *filter(None, map(_describe_saving, failures.values())))

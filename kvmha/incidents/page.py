@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from kvmha.incidents.store import Incident
     from kvmha.outages.drill_records import Recovery
 
-UNTIL = "Counted until it runs; the time in which a guest boots comes on top."
+UNTIL = "Counted until it runs; the time in which a guest boots is not included."
 
 NO_SAVINGS = "Nothing that kvmha knows of."
 
@@ -68,7 +68,7 @@ def _text_lines(incident: Incident) -> Iterator[str]:
         yield from (f"  - {saving}" for saving in incident.savings or (NO_SAVINGS,))
     yield from ("", f"Still unsafe at {format_clock(incident.until)[:-2]}")
     for point in incident.points:
-        yield f"  {point.name} ({point.level}): {point.said}"
+        yield f"  {point.title} ({point.level}): {point.said}"
         yield from (f"    {remedy}" for remedy in [point.remedy] if remedy)
     if not incident.points:
         yield "  nothing"

@@ -28,8 +28,8 @@ COLLECTORS = {
     "drbd": "`drbdsetup events2` on this node, DRBD 8.4 and 9",
     "ups": "`upsc`, for the UPS in this node's `upsmon.conf`",
     "libvirt": "libvirt on this node, by its read-only socket; no guest's lock is waited for",
-    "protection": "the CIB, and what `kvmha status` says of the cluster; on a single machine that stands by, its "
-    "records alone",
+    "protection": "the CIB, and what `kvmha status` says of the cluster; on a single machine that is a standby site, "
+    "its records alone",
     "history": "files of this node below /var/lib/kvmha; they survive a restart of the exporter and a reboot",
     "scrape": "the exporter itself",
 }
@@ -70,7 +70,7 @@ COROSYNC = _metrics("corosync", "ha_cluster_corosync_", {
     "quorum_votes": ("type", "Votes: expected_votes, highest_expected, total_votes, quorum"),
     "member_votes": ("node_id node local", "Votes of a member"),
     "rings": ("ring_id node_id number address", "1 if a link of this node reaches all nodes"),
-    "ring_errors": ("", "Links of this node that do not"),
+    "ring_errors": ("", "Links of this node that do not reach all nodes"),
 })  # fmt: skip
 
 SBD = _metrics("sbd", "ha_cluster_sbd_", {
@@ -93,13 +93,13 @@ DRBD = _metrics("drbd", "ha_cluster_drbd_", {
     "connections_sent": ("resource peer_node_id volume", "KiB sent to the peer"),
     "connections_pending": ("resource peer_node_id volume", "Requests that the peer has not answered"),
     "connections_unacked": ("resource peer_node_id volume", "Requests of the peer that this node has not answered"),
-    "split_brain": ("resource volume", "1 if both replicas were written apart; else there is no such line"),
+    "split_brain": ("resource volume", "1 if both replicas were written independently (split brain); otherwise absent"),
 })  # fmt: skip
 
 UPS = _metrics("ups", "kvmha_ups_", {
     "up": ("ups", "1 if the UPS answers"),
-    "on_battery": ("ups", "1 if it has no mains"),
-    "runtime_seconds": ("ups", "How long its battery would last, if it tells"),
+    "on_battery": ("ups", "1 if the UPS has no mains power"),
+    "runtime_seconds": ("ups", "How long the battery would last, if the UPS reports that"),
 })  # fmt: skip
 
 _DISK, _INTERFACE, _GUEST = "domain uuid target_device", "domain uuid target_device", "domain uuid"
@@ -155,9 +155,9 @@ PROTECTION = (*_metrics("protection", "ha_cluster_pacemaker_", {
     "guest_recovery_limit_seconds": ("guest", "How long it may be away (recovery_limit)"),
     "guest_recovery_limit_kept": ("guest", "1 if that limit is kept, 0 if not or if it is not known"),
     "double_run": ("guest", "1 if the guest runs on two nodes; at least the exporter beside the second copy tells"),
-    "survives_loss": ("node", "1 if all guests have a place without this node"),
-    "loss_missing_bytes": ("node", "Memory missing without this node for the guest that lacks most; 0 if all have a "
-                           "place"),
+    "survives_loss": ("node", "1 if all guests fit without this node"),
+    "loss_missing_bytes": ("node",
+    "Memory missing without this node for the guest that lacks most; 0 if all guests fit"),
     "survives_server_room_loss": ("server_room", "1 if all guests come back by themselves after the loss of this "
                                   "server room"),
     "guest_memory_bytes": ("guest", "Memory that a node needs for the guest"),
@@ -167,17 +167,18 @@ PROTECTION = (*_metrics("protection", "ha_cluster_pacemaker_", {
     "fence_proof_age_seconds": ("node device from_node", "Age of the last trial"),
     "power_cycle_age_seconds": ("node", "Time since the node was last really fenced, or switched off in a trial"),
     "backup_age_seconds": ("guest", "Age of the guest's last backup"),
-    "backup_limit_seconds": ("guest", "Age from which on it is overdue: twice its interval, for guests that run"),
+    "backup_limit_seconds": ("guest", "Age at which the backup is overdue: twice its interval, for guests that run"),
     "backup_proof_age_seconds": ("guest", "Time since the guest was last started from its backup, to prove it"),
     "backup_proof_passed": ("guest", "1 if it started then, 0 if not; absent if that is not known"),
     "backup_verified_age_seconds": ("repository", "Time since a part of the repository's data was read and checked"),
-    "backup_verify_overdue": ("repository", "1 if that was not done for two weeks"),
-    "backup_damaged": ("repository", "1 if it found damage"),
+    "backup_verify_overdue": ("repository", "1 if the repository was not checked for two weeks"),
+    "backup_damaged": ("repository", "1 if that check found damage"),
     "backup_copied_age_seconds": ("repository", "Age of the last copy to the second repository"),
-    "backup_copy_overdue": ("repository", "1 if that lacks backups, and got none for two days or two intervals"),
+    "backup_copy_overdue": ("repository",
+    "1 if the second repository lacks backups, and got none for two days or two intervals"),
     "pool_level": ("pool", "The state in `kvmha pool list`: 0 well, 1 reduced, 2 bad, 3 unknown"),
-    "pool_size_bytes": ("pool", "Size of a pool; where each node has its own, of the fullest"),
-    "pool_used_bytes": ("pool", "What is used of that"),
+    "pool_size_bytes": ("pool", "Size of a pool; where each node has its own, the size of the fullest one"),
+    "pool_used_bytes": ("pool", "Used space of the pool"),
     "pool_used_ratio": ("pool", "How full its data or its metadata are, whichever is fuller"),
     "pool_metadata_used_ratio": ("pool", "How full the metadata of a thin pool are"),
     "pool_promised_bytes": ("pool", "Size of all its disks"),
@@ -186,31 +187,34 @@ PROTECTION = (*_metrics("protection", "ha_cluster_pacemaker_", {
                              "known yet"),
     "pool_sample_age_seconds": ("pool", "Time since this node has measured these values"),
 }), *_metrics("protection", "kvmha_site_", {
-    "guest_away": ("guest standby", "At the guests' home: 1 for a guest that is kept stopped as the standby has it"),
+    "guest_away": ("guest standby",
+    "At the home site: 1 for a guest that is kept stopped because the standby site has it"),
     "guest_twice": ("guest", "At both sites: 1 for a guest that is active at both"),
-    "guest_at_one_site": ("guest", "1 for a guest at the standby whose newest backups its home has lacked for an hour"),
-    "answer_age_seconds": ("standby", "At the guests' home: time since the standby last answered this node"),
-    "unanswered": ("standby", "1 if it refuses to answer, or has not answered for 15 minutes"),
-    "replicas": ("home", "At a standby: guests of the other site that it knows or is to keep"),
+    "guest_at_one_site": ("guest",
+    "1 for a guest at the standby site whose newest backups the home site has lacked for an hour"),
+    "answer_age_seconds": ("standby", "At the home site: time since the standby site last answered this node"),
+    "unanswered": ("standby", "1 if the standby site refuses to answer, or has not answered for 15 minutes"),
+    "replicas": ("home", "At a standby site: guests of the other site that it knows or is to keep"),
     "pull_age_seconds": ("home", "Time since the other site's repository last answered"),
-    "pull_failed": ("home", "1 if it does not answer, and a replica needs it"),
-    "line_bytes_per_second": ("home", "What came over the line in pulls"),
-    "change_bytes_per_second": ("guest", "What the guest's backups add"),
+    "pull_failed": ("home", "1 if that repository does not answer, and a site replica needs it"),
+    "line_bytes_per_second": ("home", "Data that pulls have transferred over the link"),
+    "change_bytes_per_second": ("guest", "Data that the guest's backups add"),
     "replica_state": ("guest state", "1 for the guest's state: replica (it is at home), taking, taken (it runs here), "
                       "returning"),
     "switch_unfinished": ("guest", "1 while a switch of the guest, in either direction, has begun and not ended"),
     "backup_failed": ("guest", "1 if the last backup failed of a guest that a single machine has taken over"),
-    "replica_age_seconds": ("guest", "Age of the replica's data: what the loss of its home would lose"),
-    "replica_limit_seconds": ("guest", "Age from which on it is overdue; absent where no later backup is expected"),
-    "replica_failed": ("guest", "1 if the last pull has not brought it up to date"),
-    "replica_blocked": ("guest", "1 if it could not be started here"),
-    "replica_removed": ("guest", "1 if its home no longer has the guest"),
-    "replica_damaged": ("guest", "1 while it differs from its backup"),
-    "comparison_age_seconds": ("guest", "Time within which all of the replica was compared with its backups"),
+    "replica_age_seconds": ("guest", "Age of the site replica's data: the estimated loss if the home site is lost"),
+    "replica_limit_seconds": ("guest",
+    "Age at which the site replica is overdue; absent where no later backup is expected"),
+    "replica_failed": ("guest", "1 if the last pull has not brought the site replica up to date"),
+    "replica_blocked": ("guest", "1 if the site replica could not be started here"),
+    "replica_removed": ("guest", "1 if the home site no longer has the guest"),
+    "replica_damaged": ("guest", "1 while the site replica differs from its backup"),
+    "comparison_age_seconds": ("guest", "Time within which all of the site replica was compared with its backups"),
     "mended_age_seconds": ("guest", "Time since a difference was last mended; absent if there was none"),
-    "rehearsal_age_seconds": ("guest", "Time since a copy of the replica was last started"),
+    "rehearsal_age_seconds": ("guest", "Time since a copy of the site replica was last started"),
     "rehearsal_passed": ("guest", "1 if it started then, 0 if not; absent if that is not known"),
-    "rehearsal_overdue": ("guest", "1 if it was not rehearsed for longer than `site.rehearse`"),
+    "rehearsal_overdue": ("guest", "1 if the site replica was not rehearsed for longer than `site.rehearse`"),
 }))  # fmt: skip
 
 HISTORY = (
@@ -224,14 +228,14 @@ HISTORY = (
         "migration_throttled_seconds_total": ("guest", "Time that they took from each of the guest's processors, as it "
                                               "wrote faster than memory was sent"),
         "migration_tcp_segments_total": ("guest", "TCP segments that this node sent meanwhile"),
-        "migration_tcp_retransmissions_total": ("guest", "Those that it had to send again: more than 0.1 % slow a "
-                                                "migration down"),
+        "migration_tcp_retransmissions_total": ("guest",
+        "TCP segments that it had to send again: more than 0.1 % slow a migration down"),
         "outages_total": ("guest cause", "Outages after the loss of a node: by a real failure, or by the named drill"),
     }),
     Metric(name="kvmha_migration_seconds", collector="history", labels=("guest",), kind=HISTOGRAM,
            text="How long migrations took"),
     Metric(name="kvmha_migration_pause_seconds", collector="history", labels=("guest",), kind=HISTOGRAM,
-           text="How long the guest stood still in them"),
+           text="How long the guest was paused during migrations"),
     Metric(name="kvmha_outage_seconds", collector="history", labels=("guest",), kind=HISTOGRAM,
            text="How long guests were away after the loss of a node"),
 )  # fmt: skip
@@ -239,7 +243,7 @@ HISTORY = (
 SCRAPE = (
     *_metrics("scrape", "ha_cluster_scrape_", {
         "success": ("collector", "1 if a collector has its values; the journal says why not"),
-        "duration_seconds": ("collector", "How long it took"),
+        "duration_seconds": ("collector", "How long the collector took"),
     }),
     *_metrics("scrape", "kvmha_", {
         "exporter_info": ("node version", "The node that answers, and its version of kvmha; the value is always 1"),

@@ -236,7 +236,7 @@ def plan_live_migration(
     errors = [*plan.refusals, *(reason.said for reason in plan.preflight.reasons if reason.code == BACKUP)]
     errors += [f"the cluster would also {act}" for act in plan.view.placing.also if act.split()[-1] in others]
     errors += ["it cannot migrate live"] * plan.is_cold
-    errors += ["the scheduler does not tell what it would do"] * (plan.view.placing.asked is None)
+    errors += ["cannot predict what the scheduler would do"] * (plan.view.placing.asked is None)
     if errors:
         raise UserError("; ".join(errors))
     prediction = predict_planned(context, guest, plan, measures=True)

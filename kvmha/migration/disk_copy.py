@@ -300,8 +300,8 @@ def recover_disk_copy(context: MigrationContext, name: str, *, may_change: bool,
     if holding_node and not nodes and holding_node != context.here:
         # What is written down here is of an earlier move, after which the guest has run elsewhere.
         raise UserError(
-            f"{name}: kept stopped for a migration with its disks from {holding_node}, under way or cut short (kvmha "
-            f"migrate {name} on {holding_node} reverts one that was cut short)"
+            f"{name}: kept stopped for a migration with its disks from {holding_node}, which is under way or was "
+            f"interrupted (if it was interrupted, kvmha migrate {name} on {holding_node} reverts it)"
         )
     if state is None:
         return False
@@ -314,13 +314,13 @@ def recover_disk_copy(context: MigrationContext, name: str, *, may_change: bool,
         return False
     if not nodes and not holding_node:
         raise UserError(
-            f"{name}: not running, and {state.target} has its disks since a migration that was cut short (see there "
-            f"why it does not start, and kvmha decisions --guest {name})"
+            f"{name}: not running, and {state.target} has its disks since a migration that was interrupted (check on "
+            f"that node why it does not start; see also kvmha decisions --guest {name})"
         )
     if not may_change:
-        message = f"{name}: an earlier migration with its disks was cut short"
+        message = f"{name}: an earlier migration with its disks was interrupted"
         raise UserError(f"{message} (without --dry-run it is reverted first)")
-    report(f"{name}: an earlier migration with its disks was cut short, reverting it")
+    report(f"{name}: an earlier migration with its disks was interrupted, reverting it")
     message = DiskCopy.for_recovery(context, context.guest(name), state, report=report).revert()
     report(message.lstrip("; "))
     context.refresh()

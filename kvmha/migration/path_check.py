@@ -94,7 +94,7 @@ def _find_speed(
         try:
             return guest.libvirt(
                 target
-            ).measure_path_mib_s(), "libvirt's own stream carried that just now, and QEMU's may more"
+            ).measure_path_mib_s(), "measured just now with libvirt's stream; QEMU's may be faster"
         except LibvirtError:
             pass
     past = migration_history.read(host, guest.name)
@@ -125,7 +125,7 @@ def _check_certificates(host: Host) -> tuple[str, bool]:
             if openssl.expires_within(host, f"{folder}/{name}", within=openssl.WEEK):
                 return f"{folder}/{name} expires within a week", False
         except CommandError as error:
-            return f"{folder}/{name} could not be looked at: {error}", False
+            return f"{folder}/{name} could not be read: {error}", False
     return "", False
 
 

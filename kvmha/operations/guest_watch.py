@@ -150,7 +150,7 @@ def obstacle(snapshot: ClusterSnapshot, guest: str) -> str:
         return "no quorum"
     lost = sorted(node.name for node in snapshot.nodes if node.is_unclean)
     if lost:
-        remedy = f"once {lost[0]} is switched off: pcs stonith confirm {lost[0]}"
+        remedy = f"if {lost[0]} is dead: kvmha cluster start --without {lost[0]}"
         return f"it is not known what runs on {', '.join(lost)} ({remedy})"
     joining = sorted(node.name for node in snapshot.nodes if node.is_pending)
     if joining:

@@ -83,7 +83,8 @@ def _read_stops(live: Document) -> Iterator[UnfinishedWork]:
         if note.startswith(kept_stopped.SITE):
             yield UnfinishedWork(
                 guest=guest, kind=AWAY, verb="site switch", said="is kept stopped, as it has left for another site",
-                remedy=f"kvmha site back {guest} at the standby returns it", order=note.removeprefix(kept_stopped.SITE),
+                remedy=f"kvmha site back {guest} at the standby site returns it",
+                order=note.removeprefix(kept_stopped.SITE),
             )  # fmt: skip
         elif note == kept_stopped.REMOVAL:
             yield UnfinishedWork(
@@ -130,7 +131,7 @@ def _describe_disk(disk: PoolDisk) -> UnfinishedWork:
     order = {ADD: disk.name, GROW: format_size(disk.work_size), MOVE: disk.pool}.get(disk.work, "")
     ends = {
         ADD: f"; kvmha disk remove {disk.guest} {disk.target} gives it up",
-        MOVE: f"; --cancel in the place of {disk.pool} gives it up",
+        MOVE: f"; --cancel instead of {disk.pool} cancels the move",
     }
     kind, verb = (NEW, MAKERS[disk.work]) if disk.work in MAKERS else (disk.work, f"disk {disk.work}")
     return UnfinishedWork(

@@ -78,7 +78,7 @@ def make_tiles(tiles: Iterable[tuple[str, str]]) -> str:
 def make_points(points: Iterable[ProtectionPoint]) -> str:
     """Return whether the cluster is protected, point by point."""
     items = "".join(
-        f'<dt>{escape(point.name)} <span class="badge {BADGES[point.level]}">{escape(point.level)}</span></dt>'
+        f'<dt>{escape(point.title)} <span class="badge {BADGES[point.level]}">{escape(point.level)}</span></dt>'
         f"<dd>{escape(point.said)}{f'<br><b>{escape(point.remedy)}</b>' if point.remedy else ''}</dd>\n"
         for point in points
     )

@@ -89,7 +89,7 @@ class Situation(Record):
         moves = self.moves_of(guest)
         if moves and self.now - moves[-1].at < DAY_S:
             return "balance has moved it, or tried to, in the last 24 hours"
-        return f"balance has taken it away from {target}" if any(move.source == target for move in moves) else ""
+        return f"balance has moved it away from {target}" if any(move.source == target for move in moves) else ""
 
     def move(self, guest: RunningGuest, target: str, why: str) -> Move:
         """Return the move of a guest that would begin now."""

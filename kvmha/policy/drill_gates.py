@@ -207,7 +207,7 @@ def check_quorum(snapshot: ClusterSnapshot, lost: str) -> Gate:
 
 def _room_gate(snapshot: ClusterSnapshot) -> Gate:
     plans = placement.n_plus_one(snapshot)
-    remedy = "" if plans.holds else "make room, or set the sizes of the guests (utilization hv_memory)"
+    remedy = "" if plans.holds else "free some capacity, or set the sizes of the guests (utilization hv_memory)"
     return Gate(name=ROOM, is_open=plans.holds is True, said=plans.said, remedy=remedy)
 
 

@@ -252,7 +252,7 @@ def parse_mac(key: str, text: str) -> str:
     """Return a MAC address as libvirt writes it; nothing for none. Raises SourceError."""
     mac = text.lower().replace("-", ":")
     if mac and not re.fullmatch(r"[0-9a-f][02468ace](:[0-9a-f]{2}){5}", mac):
-        raise not_valid(key, text, "a card's MAC address, such as 52:54:00:12:34:56")
+        raise not_valid(key, text, "a MAC address, such as 52:54:00:12:34:56")
     return mac
 
 
@@ -278,7 +278,7 @@ def connect_cards(machine: Machine, networks: Mapping[str, str]) -> Machine:
     """
     known = [name for card in machine.cards for name in (card.network, *[_name_vlan(card)] * bool(card.vlan))]
     for name in sorted(networks.keys() - {ANY_NETWORK, *known}):
-        raise SourceError(f"network: no card is on {name} (networks: {', '.join(dict.fromkeys(known)) or 'none'})")
+        raise SourceError(f"network: no interface is on {name} (networks: {', '.join(dict.fromkeys(known)) or 'none'})")
     cards, left_out, changed = [], [], []
     for card in machine.cards:
         is_untagged = bool(card.vlan) and _name_vlan(card) in networks

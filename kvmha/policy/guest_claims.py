@@ -29,7 +29,7 @@ REMEDIES = {
     SAME_DISK: "give each guest a separate disk, or mark both disks <shareable/> if the guests are made to share one",
     BELOW_DISK: "no guest may write to the backing image or device of another disk: give the writing guest a copy",
     READ_DISK: "QEMU starts only one of the two guests, unless both disks are <shareable/>",
-    SAME_ADDRESS: "leave <mac> out, and the card gets a new address",
+    SAME_ADDRESS: "leave <mac> out, and the interface gets a new address",
     SAME_ON_NODE: "change one definition, as by autoport='yes', or keep the guests apart by never_with",
 }
 
@@ -64,8 +64,8 @@ class Conflict(Record):
             return f"has {self.label} twice{f', once{alias}' if alias else ''}"
         return {
             SAME_DISK: f"{self.label} is a disk of {self.other}{alias}",
-            BELOW_DISK: f"writes to {self.label}, and {self.other_label} of {self.other} stands on that",
-            READ_DISK: f"writes to {self.label}, and {self.other} reads that{alias}",
+            BELOW_DISK: f"writes to {self.label}, and {self.other_label} of {self.other} is based on that disk",
+            READ_DISK: f"writes to {self.label}, and {self.other} reads that disk{alias}",
             SAME_ADDRESS: f"has the {self.label} of {self.other}",
             SAME_ON_NODE: f"cannot run beside {self.other}: both need {self.label}",
         }[self.code]

@@ -113,8 +113,8 @@ def _cluster_reasons(view: PreflightContext) -> list[MigrationReason]:
         reasons.append(_make_refusal("not-managed", message))
     if guest.state == PAUSED_BY_IO_ERROR:
         message = (
-            f"{guest.name} is {guest.state} of its disk: libvirt does not migrate it, and it cannot shut down (make "
-            f"room or mend the storage first; kvmha guest stop {guest.name} cuts its power)"
+            f"{guest.name} is {guest.state} of its disk: libvirt does not migrate it, and it cannot shut down (free "
+            f"some space or repair the storage first; kvmha guest stop {guest.name} cuts its power)"
         )
         reasons.append(_make_refusal("io-error", message))
     elif guest.state not in ("running", "blocked"):
@@ -353,7 +353,7 @@ def _disk_reasons(view: PreflightContext) -> list[MigrationReason]:
             message = f"{disk.name}: not connected to {view.target}, so the two replicas would diverge"
             reasons.append(_make_refusal("drbd-disconnected", message))
         elif disk.disk_there != "UpToDate":
-            message = f"{disk.name}: {disk.disk_there} on {view.target} (UpToDate would be right)"
+            message = f"{disk.name}: {disk.disk_there} on {view.target} (expected UpToDate)"
             reasons.append(_make_refusal("drbd-not-current", message))
         else:
             reasons.append(_reason("drbd-ready", ALLOWS, f"{disk.name}: connected, and UpToDate on {view.target}"))

@@ -135,7 +135,7 @@ def why_link_cut(link: Link, links: tuple[Link, ...], depth: int = _MAX_DEPTH) -
     reasons = [why_link_cut(member, links, depth - 1) for member in members]
     if members and all(reasons):
         more = f" and {len(reasons) - 1} more" if len(reasons) > 1 else ""
-        return f"nothing leads out of {link.name}: {reasons[0]}{more}"
+        return f"no working uplink on {link.name}: {reasons[0]}{more}"
     return None
 
 

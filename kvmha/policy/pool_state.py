@@ -32,8 +32,8 @@ WORST_FIRST = (BAD, REDUCED, UNKNOWN)
 
 MORE_ROOM = {
     "drbd": "lvextend --size +SIZE {place} on each of its nodes",
-    "folder": "make room in the file system of {place}",
-    "rbd": "add room to Ceph, or raise the quota of {place}",
+    "folder": "free some space in the file system of {place}",
+    "rbd": "add storage to Ceph, or raise the quota of {place}",
 }
 MORE_METADATA = "lvextend --poolmetadatasize +SIZE {place} on each of its nodes"
 PRUNE_NOW = "kvmha pool prune NAME --now --confirm NAME"

@@ -54,17 +54,17 @@ def backup_error(backup: Backup) -> str:
     if backup.uuid and not UUID.fullmatch(backup.uuid):
         return f"{format_foreign(backup.uuid)} is not a UUID"
     if not (0 < backup.at < LATEST and math.isfinite(backup.order) and 0 <= backup.order < LATEST):
-        return "its date is absurd"
+        return "its date is not plausible"
     if len(backup.disks) > MOST_DISKS:
         return f"it has {len(backup.disks)} disks (expected {MOST_DISKS} at most)"
     for target, size in backup.disks.items():
         if not TARGET.fullmatch(target):
             return f"{format_foreign(target)} is not the target of a disk"
         if not 0 < size <= LARGEST_DISK or not 0 <= backup.data.get(target, 0) <= size:
-            return f"the size of {target} is absurd (expected up to {LARGEST_DISK >> 40} TiB, and no more data)"
+            return f"the size of {target} is not plausible (expected up to {LARGEST_DISK >> 40} TiB, and no more data)"
     if backup.data.keys() != (backup.disks.keys() if backup.version > 1 else set()):
         return "its disks and their data do not match"
-    return "" if 0 <= (backup.bytes_stored or 0) <= LARGEST_DISK * MOST_DISKS else "its size is absurd"
+    return "" if 0 <= (backup.bytes_stored or 0) <= LARGEST_DISK * MOST_DISKS else "its size is not plausible"
 
 
 def count_data(backup: Backup, target: str) -> int:

@@ -49,7 +49,10 @@ def _find_waits(snapshot: ClusterSnapshot, node: str) -> Iterator[tuple[float, s
         yield saved_s, f"the property transition-delay={delay_ms}ms spares Pacemaker a pause of {saved_s:.1f} s"
     known = snapshot.node(node)
     for device in failover.first_level(known) if known is not None else ():
-        message = f"{device.name} waits {device.delay_s:g} s before it fences {node}, lest two nodes fence each other; "
+        message = (
+            f"{device.name} waits {device.delay_s:g} s before it fences {node}, so that two nodes do not fence each "
+            "other; "
+        )
         yield device.delay_s, f"{message}a quorum device makes the delay unnecessary"
 
 

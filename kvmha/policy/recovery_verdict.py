@@ -25,8 +25,8 @@ def with_losses(status: ProtectionStatus, left_down: Mapping[str, Mapping[str, s
     surprises = {node: [name for name in down if name in promised] for node, down in left_down.items()}
     status = status.replace(guests=tuple(_with_loss(guest, left_down) for guest in status.guests))
     message = "; ".join(
-        f"after the loss of {node}, Pacemaker would not start {', '.join(names)} although there is room (kvmha whatif "
-        f"kill {node})"
+        f"after the loss of {node}, Pacemaker would not start {', '.join(names)} although there is capacity (kvmha "
+        f"whatif kill {node})"
         for node, names in surprises.items()
         if names
     )

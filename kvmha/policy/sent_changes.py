@@ -139,9 +139,9 @@ def plan_received(
     """Return by target the pieces of a backup that follows one with the pieces ``before``. Raises ValueError."""
     backup = sent.backup
     if not 0 < sent.base_at < backup.at < 1 << 62 or abs(sent.base_at - base.at) >= 0.0005:
-        raise ValueError("they count from another backup")
+        raise ValueError("they are based on another backup")
     if (backup.guest, backup.uuid, backup.disks, backup.version) != (base.guest, base.uuid, base.disks, base.version):
-        raise ValueError("they are of another guest, or of other disks")
+        raise ValueError("they belong to another guest, or to other disks")
     words = (backup.checkpoint, backup.cluster, *backup.identities, *backup.identities.values())
     if not 0 <= backup.order < 1 << 62 or backup_error(backup) or not all(map(WORD.fullmatch, words)):
         raise ValueError("their backup has a name or a number that kvmha does not make")

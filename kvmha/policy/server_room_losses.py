@@ -76,7 +76,7 @@ def _judge_loss(
     if all(stranded.is_unknown for stranded in plan.stranded):
         remedy = "set the sizes of guests and nodes (utilization hv_memory)"
         return loss.replace(
-            is_survived=None, said=f"not known whether {without} a place is left for {names}", remedy=remedy
+            is_survived=None, said=f"not known whether {without} capacity is left for {names}", remedy=remedy
         )
     helps = placement.find_remedies(survey, plan, ())
-    return loss.replace(said=f"{without} no place is left for {names}", remedy=helps[0].said if helps else details)
+    return loss.replace(said=f"{without} no capacity is left for {names}", remedy=helps[0].said if helps else details)

@@ -190,7 +190,7 @@ def format_slow_line(state: SiteState) -> str:
     if not 0 < line_rate < change_rate:
         return ""
     changes, carries = (format_bytes(round(rate * 3600)) for rate in (change_rate, line_rate))
-    return f"the line is too slow: the guests change {changes} an hour, and it carries {carries} an hour"
+    return f"the link is too slow: the guests change {changes} an hour, and the link carries {carries} an hour"
 
 
 def age_s(replica: Replica, pull: Pull, now: float) -> float:

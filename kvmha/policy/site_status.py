@@ -139,7 +139,7 @@ def judge_standby(
     replicas = tuple(_judge_replica(records[name], pull, now, rehearse_s, load) for name in sorted(records))
     gone = {name for name, each in records.items() if site_switch.is_done(each) and name not in (guests or ())}
     replicas = tuple(_judge_gone(each) if guests is not None and each.guest in gone else each for each in replicas)
-    problems = [] if replicas or state.moved else ["no replica yet (run kvmha site pull)"]
+    problems = [] if replicas or state.moved else ["no site replica yet (run kvmha site pull)"]
     problems += [f"{name}: {each.failure}" for name, each in sorted(state.moved.items()) if each.failure]
     is_needed = any(each.is_kept_up or each.state == TAKING for each in replicas) or not (replicas or state.moved)
     is_failing = bool(pull.failure) and is_needed
@@ -171,14 +171,17 @@ def judge_home(
     twice = sorted(name for name, each in records.items() if each.is_twice and name not in away)
     problems = [f"{guest}: {site_switch.format_twice(guest, standby)}" for guest in twice]
     problems += [
-        f"{name}: is to be stopped for {standby}, and still runs here" for name in sorted(still_here - {*twice})
+        f"{name}: should be stopped because {standby} has it, but still runs here"
+        for name in sorted(still_here - {*twice})
     ]
     watch = watch if watch is not None and watch.standby == standby else None
     never = f"{standby}: this node has not asked it yet which guests it runs (run kvmha site watch)"
     silence = never if watch is None else _judge_silence(watch, now)
     copies = {guest: records[guest] for guest in away if guest in records and records[guest].is_away}
     one_site = [guest for guest, each in copies.items() if now - (each.copied_at or each.turn) > ONE_SITE_S]
-    lacks = f"is at one site only: its newest backups are not copied from {standby} (run kvmha site pull here)"
+    lacks = (
+        f"is backed up at one site only: its newest backups are not copied from {standby} (run kvmha site pull here)"
+    )
     return SiteStatus(
         at=now, standby=standby, away=away, twice=tuple(twice), one_site=tuple(one_site), is_unanswered=bool(silence),
         problems=(*problems, *filter(None, [silence]), *(f"{guest}: {lacks}" for guest in one_site)),
@@ -224,11 +227,12 @@ def _judge_replica(replica: Replica, pull: Pull, now: float, rehearse_s: float, 
     if _is_twice(replica):
         return status.replace(said="at both sites", level=BAD, problems=(site_switch.format_twice(guest, "this site"),))
     if site_switch.is_done(replica):
-        how = " after the loss of its home" if replica.is_after_loss else ""
+        how = " after the loss of its home site" if replica.is_after_loss else ""
         when = (f"switched {format_age(now - replica.switched_at)}{how}",) if replica.switched_at else ()
         status = status.replace(said="runs here", remarks=when)
         alone = (
-            "is at one site only: its home lacks its newest backups (run kvmha site pull there, once it has the guest)"
+            "is backed up at one site only: the home site lacks its newest backups (run kvmha site pull there, once "
+            "it has the guest)"
         )
         if _is_at_one_site(replica, now):
             status = status.replace(level=REDUCED, problems=(alone,))
@@ -245,7 +249,7 @@ def _judge_replica(replica: Replica, pull: Pull, now: float, rehearse_s: float, 
         may_be_at_home = replica.state == TAKING or replica.stage in site_switch.GIVEN_UP
         return _judge_failed_switch(status, replica, pull, now, load) if may_be_at_home else status
     age_s = site.age_s(replica, pull, now) if replica.backup else None
-    status = status.replace(age_s=age_s, said="no replica yet" if age_s is None else f"{format_loss(age_s)} old")
+    status = status.replace(age_s=age_s, said="no site replica yet" if age_s is None else f"{format_loss(age_s)} old")
     status = status.replace(
         comparison_age_s=max(now - replica.compared_at, 0.0) if replica.compared_at and replica.backup else None,
         damage=replica.damage, mended_age_s=max(now - replica.mended_at, 0.0) if replica.mended_at else None,
@@ -264,7 +268,7 @@ def _judge_replica(replica: Replica, pull: Pull, now: float, rehearse_s: float, 
         failure=replica.failure,
         obstacle=replica.obstacle,
         remarks=(
-            *(("stopped at home, as the newest backup from there tells",) if replica.was_stopped else ()),
+            *(("stopped at the home site, according to its newest backup",) if replica.was_stopped else ()),
             *(("being updated",) if replica.next_backup else ()),
             *((f"differed from its backup, and was mended {format_age(mended_s)}",) if is_news else ()),
         ),
@@ -274,7 +278,7 @@ def _judge_replica(replica: Replica, pull: Pull, now: float, rehearse_s: float, 
 
 
 def _judge_gone(status: ReplicaStatus) -> ReplicaStatus:
-    problem = f"was removed here, and its home keeps it stopped (kvmha site switch {status.guest} adds it again)"
+    problem = f"was removed here, and the home site keeps it stopped (kvmha site switch {status.guest} adds it again)"
     return status if status.level == BAD else status.replace(said="runs nowhere", level=REDUCED, problems=(problem,))
 
 
@@ -295,16 +299,16 @@ def _find_problems(status: ReplicaStatus, pull: Pull) -> Iterator[tuple[str, str
     """Yield level and sentence of each fault of a replica whose guest is at home."""
     guest = status.guest
     if status.age_s is None:
-        yield REDUCED, "no replica yet"
+        yield REDUCED, "no site replica yet"
     elif status.limit_s is not None and status.age_s > status.limit_s:
         causes = "" if status.failure or pull.failure else "; see kvmha backup status at home, and kvmha site pull here"
         yield BAD, f"overdue: {format_loss(status.age_s)} old (expected {format_loss(status.limit_s)} at most{causes})"
     if status.failure:
         yield REDUCED, f"its pull fails: {status.failure}"
     if status.damage:
-        yield BAD, f"its replica is damaged: {status.damage} (run kvmha site pull {guest}, which mends it)"
+        yield BAD, f"its site replica is damaged: {status.damage} (run kvmha site pull {guest}, which mends it)"
     elif (status.comparison_age_s or 0.0) > disk_marks.OVERDUE_S:
-        yield REDUCED, f"the comparison of its replica is overdue (run kvmha site pull {guest})"
+        yield REDUCED, f"the comparison of its site replica is overdue (run kvmha site pull {guest})"
     if status.obstacle:
         yield BAD, f"cannot be started here: {status.obstacle}"
     if status.rehearsal is not None and status.has_passed is False:
@@ -341,13 +345,13 @@ def format_changes(replica: ReplicaStatus) -> str:
         return ""
     share = replica.line_share
     percent = "" if share is None else "under 1" if share < 0.01 else f"{100 * share:.0f}"
-    return format_rate(replica.change_rate) + (f", {percent} % of the line" if percent else "")
+    return format_rate(replica.change_rate) + (f", {percent} % of the link" if percent else "")
 
 
 def format_pull(status: SiteStatus) -> str:
     """Return when the other site's repository last answered, and what the line carries."""
     answered = "never answered" if status.pull_age_s is None else f"last answered {format_age(status.pull_age_s)}"
-    line = f"; the line carries {format_rate(status.line_rate)}" if status.line_rate else ""
+    line = f"; the link carries {format_rate(status.line_rate)}" if status.line_rate else ""
     # A failure that is a fault stands among the problems.
     failure = f"; since then: {status.pull_failure}" if status.pull_failure and not status.is_pull_failing else ""
     return f"the repository of {status.of} {answered}{line}{failure}"
@@ -368,7 +372,9 @@ def make_point(status: SiteStatus) -> ProtectionPoint:
         return ProtectionPoint(name=POINT, level=status.level, said=said, remedy="kvmha site status")
     if status.standby:
         away = f"away at {status.standby}: {', '.join(status.away)}"
-        said = away if status.away else f"no guest is away; kvmha site status at {status.standby} shows the replicas"
+        said = (
+            away if status.away else f"no guest is away; kvmha site status at {status.standby} shows the site replicas"
+        )
         return ProtectionPoint(name=POINT, level=WELL, said="; ".join(filter(None, (said, format_answer(status)))))
     kept_up = [replica for replica in status.replicas if replica.is_kept_up]
     parts = [f"{format_count(len(kept_up), 'replica')} of {status.of}"]

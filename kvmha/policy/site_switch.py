@@ -136,9 +136,9 @@ def open_absence(absence: Absence, turn: int, *, is_held: bool) -> Absence:
     ``is_held``: it has been kept stopped for the standby, so that what is recorded of its disks is still true.
     """
     if is_over(absence, turn):
-        raise TurnError("this switch has been called off")
+        raise TurnError("this switch was cancelled")
     if absence.is_away and absence.next_at:
-        raise TurnError("its disks are half written by a way back")
+        raise TurnError("its disks are half written by an unfinished kvmha site back")
     return absence.replace(turn=turn) if absence.is_away and is_held else Absence(turn=turn, is_away=True)
 
 

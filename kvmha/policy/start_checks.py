@@ -85,8 +85,8 @@ def peer_error(guest: str, peer: PeerNode) -> str | None:
         return f"{guest} may run on {peer.name}: the probe there could not tell{silence}"
     if peer.is_unclean and peer.is_confirmed_by_hand:
         return (
-            f"{guest} may run on {peer.name}, which is offline, and fencing is off (once {peer.name} "
-            f"is switched off: pcs stonith confirm {peer.name})"
+            f"{guest} may run on {peer.name}, which is offline, and fencing is off (if {peer.name} is dead: kvmha "
+            f"cluster start --without {peer.name})"
         )
     if peer.is_unclean:
         return f"{guest} may run on {peer.name}, which the cluster has lost and not fenced yet"

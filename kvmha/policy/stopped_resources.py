@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 DOWN, STARTING, UNMANAGED = "down", "starting", "unmanaged"
 
-NO_PLACE, NOT_STARTED = "Pacemaker has no place for it", "Pacemaker starts it on no node"
+NO_PLACE, NOT_STARTED = "Pacemaker has no node for it", "Pacemaker starts it on no node"
 """Where a node would run it but for its room, and in all other cases."""
 
 ROOM_CODES = (MEMORY, CPUS, HUGE_PAGES, UTILIZATION)

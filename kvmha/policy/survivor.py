@@ -97,7 +97,7 @@ def choose_survivor(snapshot: ClusterSnapshot) -> SurvivorDecision:
     choice = preferred_node(snapshot)
     brakes = tuple(_obstacles(snapshot, choice))
     if choice is None or brakes:
-        message = brakes[0].said if brakes else "the pair is not whole"
+        message = brakes[0].said if brakes else "one node of the pair is missing"
         return SurvivorDecision(act=REFUSE, choice=choice, delays=now, now=now, cautions=brakes, said=message)
     bare = without_survivor_delays(snapshot)
     ahead = head_start_seconds(bare, choice.node, choice.rival)

@@ -42,7 +42,7 @@ def find_chunk_warning(thin_pool: str, chunk_size: int) -> str:
     """Return what such chunks cost; nothing if they are small enough."""
     if chunk_size <= LARGEST_GOOD_CHUNK:
         return ""
-    cost = "each first write costs that much room and time, and fstrim can fill the pool"
+    cost = "each first write costs that much space and time, and fstrim can fill the pool"
     return f"{thin_pool} has chunks of {format_bytes(chunk_size)}: {cost}"
 
 

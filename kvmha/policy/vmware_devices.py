@@ -43,7 +43,7 @@ def choose_devices(machine: Machine, kind: str, *, is_converted: bool = False) -
             changed.append(f"{card.key}: {model}, was {card.model}")
         slot_number = _number_slot(card.slot_number) if may_be_linux(machine) else 0
         if machine.is_windows:
-            changed.append(f"{card.key}: a new card for Windows, without its fixed addresses")
+            changed.append(f"{card.key}: a new network interface for Windows, without its fixed addresses")
         elif may_be_linux(machine) and not slot_number and not card.address:
             changed.append(f"{card.key}: its slot is not known, so Linux may give it another name")
         if not card.address:

@@ -227,7 +227,7 @@ def _fate_without_fencing(fate: Fate, resource: Resource | None, dead: tuple[str
     there, elsewhere = " ".join(fate.before), " ".join(fate.after)
     if resource is not None and resource.refuses_second_copy:
         message = f"it may still run on {there}, and starts nowhere else until {there} is back or confirmed to be off"
-        return fate.replace(how=HELD, after=(), said=f"{message} (pcs stonith confirm {fate.before[0]})")
+        return fate.replace(how=HELD, after=(), said=f"{message} (kvmha cluster start --without {fate.before[0]})")
     if fate.after and not set(fate.before) <= set(dead):
         message = f"it runs on {there}, and Pacemaker starts it on {elsewhere} as well: fencing is off"
         return fate.replace(how=TWICE, after=(*fate.before, *fate.after), said=message)

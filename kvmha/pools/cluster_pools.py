@@ -141,7 +141,7 @@ class ClusterPools:
         """Say it if a disk of this size is larger than its pool, which ``refuse_full`` has measured."""
         room = self._sizes.get(disk.pool)
         if room is not None and size > room:
-            problem = f"{format_bytes(size)} is more than all of the pool {disk.pool}, {format_bytes(room)}"
+            problem = f"{format_bytes(size)} is more than the size of the pool {disk.pool}, {format_bytes(room)}"
             self.report(f"{disk.name}: {problem} (a guest that fills it stops all guests of the pool)")
 
     def _locate(self, disk: PoolDisk, live: Cib) -> PoolDisk:

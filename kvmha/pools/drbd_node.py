@@ -155,7 +155,9 @@ class DrbdNode:
         """Return a volume of a disk, or None. One of that name that kvmha has not made for it is an error."""
         volume = self.volumes.get(name)
         if volume is not None and owner_tag(disk) not in volume.tags:
-            raise CommandError(("lvs",), f"shows a volume {name} that is not this disk's (rename it with lvrename)")
+            raise CommandError(
+                ("lvs",), f"shows a volume {name} that does not belong to this disk (rename it with lvrename)"
+            )
         return volume
 
     def make_volumes(self, disk: PoolDisk, size: int, *, base: PoolDisk | None = None) -> None:

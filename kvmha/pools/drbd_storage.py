@@ -126,7 +126,7 @@ class DrbdStorage(PoolStorage):
         if node is None or not node.is_online:
             if name not in absent_nodes.list_off(self.status):
                 return f"{name} is away, and may still run (see kvmha status)"
-            return f"{name} is away, and this pool does not go on without it (bring it back first)"
+            return f"{name} is away, and this pool cannot be changed without it (bring it back first)"
         if node.is_standby:
             return f"{name} is in standby, so its replicas are down (kvmha undrain {name})"
         return f"{name} is in maintenance (end it first)" if node.is_maintenance else ""
@@ -277,7 +277,9 @@ class DrbdStorage(PoolStorage):
             return frozenset(tag for tag in (volume.tags if volume else ()) if tag.startswith(CAPTURE_TAG))
 
         if len(set(self.on_each(nodes, prepare)) - {None}) > 1:
-            raise CommandError((f"{disk.name}:",), "its volumes are not copies of one moment (clone the guest again)")
+            raise CommandError(
+                (f"{disk.name}:",), "its volumes were copied at different moments (clone the guest again)"
+            )
         if self.absent in disk.nodes:
             # An interrupted command may have left it up on a node that is only drained.
             self.on_each({self.absent} - {self.off}, lambda node: node.take_down(disk))
@@ -329,7 +331,7 @@ class DrbdStorage(PoolStorage):
         replicas = self.on_each(disk.nodes, lambda node: node.query_replica(disk))
         for node, replica in zip(disk.nodes, replicas):
             if replica is None or not is_in_step(replica):
-                raise CommandError((f"{disk.name}:",), f"its replica on {node} is not in step (see kvmha drbd status)")
+                raise CommandError((f"{disk.name}:",), f"its replica on {node} is not in sync (see kvmha drbd status)")
             volumes = (volume for peer in replica.peers if not peer.is_client for volume in peer.volumes)
             if must_be_equal and any(volume.out_of_sync_kib for volume in volumes):
                 raise CommandError((f"{disk.name}:",), f"its replicas differ (see kvmha drbd verify {disk.name})")

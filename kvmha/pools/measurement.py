@@ -131,7 +131,7 @@ def _measure_node(pools: ClusterPools, storage: PoolStorage, name: str) -> Itera
     for use in part.query_use():
         # Even an empty thin pool has metadata.
         if not use.metadata_percent:
-            raise CommandError((part.thin_pool,), "is not active, so LVM does not tell how full it is")
+            raise CommandError((part.thin_pool,), "is not active, so LVM does not report how full it is")
         yield use
         if name == next(each for each in storage.nodes if each in safety.list_online(storage.status, storage.nodes)):
             own = [disk for disk in pools.disks.values() if disk.pool == storage.pool.name]

@@ -57,7 +57,7 @@ class Prune:
         found = disk_users.query_users(pools, cib.query_document(pools.host))
         if self._only is not None and self._is_now and (users := found.users.get(self._only.name)):
             raise UserError(
-                f"{self._only.name}: in use by {', '.join(users)} (kvmha disk remove takes it from a guest)"
+                f"{self._only.name}: in use by {', '.join(users)} (kvmha disk remove removes it from a guest)"
             )
         for disk in [self._only] if self._only else sorted(pools.disks.values(), key=lambda each: each.name):
             try:
@@ -136,10 +136,12 @@ class Prune:
             stays = f"{disk.name}: stays, as it is not known whether something uses it"
             self.problems += [*found.off.values(), *found.unknown, stays]
         elif verdict == pool_users.LEFT_OVER:
-            self._pools.report(f"{disk.name}: deleted, but on {disk.nodes[0]}, which deletes it when it is back")
+            self._pools.report(f"{disk.name}: deleted, except on {disk.nodes[0]}, which deletes it when it is back")
         elif verdict == USED and disk.state == DELETING:
             users = ", ".join(found.users[disk.name])
-            self.problems.append(f"{disk.name}: may be half deleted, and {users} names it (take it out there)")
+            self.problems.append(
+                f"{disk.name}: may be half deleted, and {users} still names it (remove the disk there)"
+            )
 
     def _report_kept(self, disk: PoolDisk) -> None:
         until = disk.unused_since + KEPT_S

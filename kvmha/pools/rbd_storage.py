@@ -174,7 +174,9 @@ class RbdStorage(PoolStorage):
 
     def _wait_until_closed(self, image: str) -> None:
         if all(self._rbd.is_open(image) for _ in self.host.poll(CLOSE_LIMIT_S, POLL_S)):
-            raise CommandError((f"{image}:",), f"is open, and is not deleted (rbd status {image} tells by whom)")
+            raise CommandError(
+                (f"{image}:",), f"is open, and is not deleted (rbd status {image} shows who has it open)"
+            )
 
 
 def _unnamed_image(disk: PoolDisk) -> str:

@@ -85,7 +85,7 @@ def repair_node(pools: ClusterPools, node: str, *, is_dry_run: bool = False, is_
             pools.report(f"{name}: would get a replica on {node}")
         sourceless = {name for each in repairs for name in each.sourceless}
         for name in () if is_background else (name for name in waiting if name not in sourceless):
-            pools.report(f"{name}: gets its replica on {node} by itself, when those before it are copied")
+            pools.report(f"{name}: gets its replica on {node} by itself, once the earlier disks are copied")
         problems = tuple(problem for each in repairs for problem in each.list_problems())
         operation.end(int(bool(problems) and not is_background))
     return Repair(disks=made, waiting=waiting, problems=problems)
@@ -145,7 +145,10 @@ class _PoolRepair:
         if names := self.list_names(NO_ROOM):
             size, node = format_bytes(sum(self._lacking[name].used for name in names)), self._node
             remedy = f"lvextend --size +SIZE {self._storage.thin_pool} there, then kvmha pool repair {node}"
-            yield f"pool {self._storage.pool.name}: {node} has no room for {', '.join(names)}: up to {size} ({remedy})"
+            yield (
+                f"pool {self._storage.pool.name}: {node} has no free space for {', '.join(names)}: up to {size} "
+                f"({remedy})"
+            )
 
     # -------------------------------------------------------------------- plan
 

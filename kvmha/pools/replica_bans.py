@@ -68,7 +68,7 @@ def with_problems(sample: PoolSample, live: Cib, disks: Collection[PoolDisk]) ->
     names: dict[tuple[str, str], list[str]] = {}
     for node, words, disk in list_due(live, [disk for disk in disks if disk.pool == sample.name]):
         names.setdefault((node, words), []).append(disk.name)
-    remedy = "{0} catches up by itself when it is back; kvmha pool repair {0} says what holds it up"
+    remedy = "{0} catches up by itself when it is back; kvmha pool repair {0} shows what delays that"
     problems = (
         PoolProblem(level=REDUCED, said=f"{node} {words} {name_first(each)}", remedy=remedy.format(node))
         for (node, words), each in sorted(names.items())

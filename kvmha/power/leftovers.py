@@ -48,7 +48,7 @@ def _remove(host: Host, root: Element, status: ClusterStatus) -> list[str]:
     done, here = [], own_name(host, (node.name for node in status.nodes))
     if shutdown_hold.list_held(root) and not _has_owner(host, root, status):
         shutdown_hold.release(root)
-        done.append("no node shuts down any more: the hold is removed")
+        done.append("no node is shutting down any more, so the guests may start again")
     places = {resource.name: resource.nodes for resource in status.resources}
     for move in ups_drain.read_cold_moves(root):
         if move.node == here or move.node not in places.get(move.guest, ()):

@@ -39,7 +39,7 @@ def promote_all(
     for disk in sorted({replica.disk for replica in snapshot.replicas}):
         holders = _list_holders(snapshot, disk)
         if not holders and is_dry_run:
-            report(f"{disk}: DRBD is not up on any node, and cannot tell yet what may be lost")
+            report(f"{disk}: DRBD is not up on any node, so it is not yet known what may be lost")
         scores = snapshot.replica_scores(disk)
         for node in holders:
             words = ("kvmha", "drbd", "promote", disk, "--json")
@@ -65,7 +65,7 @@ def promote_all(
                 report(f"{disk}: would be promoted on {node}")
             else:
                 access.run(node, *words, "--accept-loss", "--confirm", disk, timeout=PROMOTION_TIMEOUT_S, ok=(0, 1))
-                report(f"{disk}: the data of {node} count from now on")
+                report(f"{disk}: the data of {node} are used from now on")
     return tuple(quoted)
 
 

@@ -77,7 +77,9 @@ class ClusterNodes:
                     return fence_trials.switch_devices(self._host, self.facts, level, node, STATUS), level
                 except DEVICE_ERRORS as error:
                     errors.append(f"{level[0].id}: {error}")
-        raise NoDeviceAnswers(f"{node}: no fence device tells its power ({'; '.join(errors) or 'none switches it'})")
+        raise NoDeviceAnswers(
+            f"{node}: no fence device reports its power state ({'; '.join(errors) or 'none switches it'})"
+        )
 
     def switch(self, node: str, wanted: str, *, is_dry_run: bool = False) -> bool:
         """Bring a node's power to on or off; tell whether that needs a switch. Raises NoDeviceAnswers, UserError."""

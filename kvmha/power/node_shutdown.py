@@ -172,7 +172,7 @@ class NodeShutdown:
         host, pid = self._host, 0
         if self._is_whole or self._live is None:
             return
-        self._say("only this node's UPS fails: its guests move")
+        self._say("only this node's UPS fails: its guests move to other nodes")
         self._review_now()
         if self._request.ends_standby:
             pid = start_logged(host, "kvmha", "drain", self._here, "--cold", "--override", "--no-probe")

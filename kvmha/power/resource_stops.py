@@ -52,7 +52,7 @@ class ResourceStops:
             if self.live is not None and (status is None or name in list_own(status, self._here)):
                 try:
                     RunningGuest(self._host, self.live, name, self._here).cut_power()
-                    self._say(f"{name}: no time is left, its power is cut")
+                    self._say(f"{name}: no time is left for a clean shutdown, so its power is cut")
                 except (CommandError, UserError) as error:
                     self._say(f"{name}: cannot cut its power: {error}")
                 self._cut.add(name)

@@ -238,7 +238,7 @@ def finish_after_boot(host: Host, say: Callable[[str], None]) -> None:
             continue
         try:
             if is_under_way(host, status):
-                say("the cluster still shuts down: this node does so again")
+                say("the cluster is still shutting down, so this node shuts down again")
                 host.run(*service_argv(request.replace(drains=False, others=())), timeout=60.0)
                 return
             cib.apply_edit(host, partial(end_shutdown, nodes=(here,)))
@@ -246,7 +246,7 @@ def finish_after_boot(host: Host, say: Callable[[str], None]) -> None:
             if request.ends_standby:
                 host.run(*crm_attribute.standby_argv(here, is_on=False), timeout=60.0)
         except CommandError as error:
-            say(f"cannot remove the hold yet: {error}")
+            say(f"cannot release the guests after the shutdown yet: {error}")
             continue
         host.remove(MARK)
         say("the shutdown is over: the guests may start")

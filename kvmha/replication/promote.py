@@ -114,8 +114,8 @@ def _accept_loss(host: Host, check: PromotionCheck, report: Callable[[str], None
     peer_data_store.accept_loss(host, local.resource, absent_peers, life=life, now=host.wall_clock())
     for name in absent_peers:
         report(
-            f"{name}: does not know of this (if it returns, {local.node} has to run first, or {name}'s disk has to be "
-            "wiped)"
+            f"{name}: does not know of this promotion (if it returns, {local.node} has to run first, or {name}'s disk "
+            "has to be wiped)"
         )
     if any(peer.connection == STANDALONE for peer in local.replica.peers):
         # A connection that DRBD has dropped would still look like a split brain after the promotion.

@@ -149,7 +149,9 @@ def describe_repair(host: Host, name: str) -> str:
     """Return how the differences are copied. At a new connection DRBD 9 forgets them, and copies nothing."""
     local = LocalReplica(host, name)
     if not _has_primary(local.replica):
-        return "promoted nowhere, so DRBD does not know which replica counts (start its guest, and verify again)"
+        return (
+            "promoted nowhere, so DRBD does not know which replica is the right one (start its guest, and verify again)"
+        )
     if not commands.is_version_9(local.replica):
         steps = f"on the other node: drbdadm disconnect {name}, then drbdadm connect {name}"
         return f"the next connection copies the differences from the promoted replica ({steps})"

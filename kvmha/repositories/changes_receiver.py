@@ -59,9 +59,9 @@ class ChangesReceiver:
         self._host, self._restic, self._base, self._disks, self._check = host, restic, base, disks, check
         self._files = restic.list_files(base.id)
         if base.version < 2 or not catalog.is_whole(base, self._files) or not base.disks.keys() <= disks.keys():
-            raise ValueError(f"backup {base.id} is no base for them")
+            raise ValueError(f"backup {base.id} is not the base of the changes")
         if any(image.encryption for disk in disks.values() for image in disk.images):
-            raise ValueError("they would lie unencrypted in /var/tmp")
+            raise ValueError("the changes would be stored unencrypted in /var/tmp")
         self._pieces: list[SentPiece] = []
         self._letters = 0
         self._stored: Received | None = None
@@ -76,7 +76,7 @@ class ChangesReceiver:
             self._pieces.append(line.piece)
         elif line.backup is not None:
             if self._stored is not None:
-                raise ValueError("they have two backups")
+                raise ValueError("the changes contain two backups")
             self._stored, self._pieces = self._store(line.backup), []
         elif self._stored is not None:
             return self._confirm(self._stored, line)
@@ -85,7 +85,7 @@ class ChangesReceiver:
     def _confirm(self, stored: Received, line: SentLine) -> Received:
         is_plausible = type(line.bytes_stored) is int and 0 <= line.bytes_stored < 1 << 50
         if line.confirmed_at != stored.backup.at or not is_plausible:
-            raise ValueError("another backup has taken the place of theirs")
+            raise ValueError("another backup has replaced the backup of the changes")
         now = self._host.wall_clock()
         return stored.replace(
             backup=catalog.confirm_backup(self._restic, stored.backup, line.bytes_stored, pulled_at=now)
@@ -96,7 +96,7 @@ class ChangesReceiver:
         before = {target: catalog.find_pieces(self._files, target) for target in base.disks}
         after, told = sent_changes.plan_received(sent, pieces, base, before), sent.backup
         if not sent.files.keys() <= MOST_BYTES.keys():
-            raise ValueError("they have an unknown file")
+            raise ValueError("the changes contain an unknown file")
         files = {name: unpack(text, MOST_BYTES[name]) for name, text in sent.files.items()}
         backup = Backup(
             id="", guest=base.guest, uuid=base.uuid, at=told.at, is_frozen=told.is_frozen, checkpoint=told.checkpoint,

@@ -95,8 +95,8 @@ def refuse_full_repository(own: Restic, needed: int = 0) -> None:
         reserve = min(int(usage.total * RESERVE_SHARE), RESERVE_BYTES)
         if usage.free - needed < reserve:
             raise UserError(
-                f"{own.repository}: {format_bytes(usage.free)} are free "
-                f"(expected {format_bytes(reserve + needed)}; make room, or keep fewer backups)"
+                f"{own.repository}: {format_bytes(usage.free)} are free (expected {format_bytes(reserve + needed)}; "
+                "free some space, or keep fewer backups)"
             )
 
 

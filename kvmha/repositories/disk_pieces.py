@@ -86,7 +86,9 @@ class MountedPieces:
                     self._host.end(self._pid)
                     raise PiecesError(value)
             if not chunk:
-                raise PiecesError(f"their file system has ended{f' ({self._last})' if self._last else ''}")
+                raise PiecesError(
+                    f"the file system of the backup's data has stopped{f' ({self._last})' if self._last else ''}"
+                )
             wait_s = 0.0
         return lines
 

@@ -82,7 +82,7 @@ def adapt_guest(
         # A file that is named after the guest may be that of another guest here.
         xml = moved_definition.with_nvram(xml, f"{paths.NVRAM_FOLDER}/{identity.uuid}_VARS.{path.rpartition('.')[2]}")
     if lacking := paths.parse_paths(xml).keys() - stored.files.keys():
-        notes.append(f"{paths.describe(lacking)}: not in the backup, and new")
+        notes.append(f"{paths.describe(lacking)}: not in the backup, so created new")
     fields, lost = _adapt_fields(stored, nodes, guests, coming, has_file if is_trusted else None)
     if identity.name != stored.backup.guest:
         fields["name"] = stored.backup.guest

@@ -144,7 +144,7 @@ class PieceFileSystem(pyfuse3.Operations):  # type: ignore[misc]
             while len(data) < size:
                 part = node.read(size - len(data), node.offset + off + len(data))
                 if not part:
-                    raise OSError(errno.EIO, f"it ends at byte {node.offset + off + len(data)}")
+                    raise OSError(errno.EIO, f"the data end at byte {node.offset + off + len(data)}")
                 data += part
         except OSError as error:
             tell(f"error {error.strerror}")

@@ -62,7 +62,7 @@ def _compare(host: Host, then: Disk, now: Disk, others: Sequence[Disk]) -> Itera
     elif was == label and then.image.slice != now.image.slice:
         yield f"{target} was another slice of {label} in the backup"
     if then.image.encryption and not now.image.encryption:
-        yield f"{target} was encrypted in the backup, and would be written to {label} as plain text"
+        yield f"{target} was encrypted in the backup, and would be written to {label} unencrypted"
 
 
 def _is_same(host: Host, then: Disk, now: Disk) -> bool:
@@ -84,5 +84,5 @@ def refuse_encrypted_bytes(restic: Restic, backup: Backup, targets: Sequence[str
         if restic.read_file(backup.id, f"/{piece_path(target, 0)}").startswith(LUKS_MAGIC):
             raise UserError(
                 f"{backup.guest}: backup {backup.id} has the encrypted bytes of {target}, and may lack their end "
-                "(choose one of the running guest; --as FOLDER writes them to a file)"
+                "(choose a backup that was made while the guest ran; --as FOLDER writes them to a file)"
             )

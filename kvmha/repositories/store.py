@@ -128,7 +128,9 @@ def store_view(
         # The repository has lost data of the base.
         backup = run.store(None)
     if run.missed:
-        warnings.append(f"{', '.join(run.missed)} had changed unnoticed, so earlier backups may be wrong; all was read")
+        warnings.append(
+            f"{', '.join(run.missed)} had changed unnoticed, so earlier backups may be wrong; everything was read again"
+        )
         backup = run.store(None)
     confirm()
     before = catalog.newest(view.guest)

@@ -146,7 +146,9 @@ class PieceReader:
             index, status = piece_index("/".join(path.parts[-3:])), path.lstat()
             size = min(self._size, self._backup.disks[self._target] - index * self._size)
             if not stat.S_ISREG(status.st_mode) or status.st_size != size:
-                raise ResticError(f"backup {self._backup.id}: piece {index} of {self._target} is no file of its size")
+                raise ResticError(
+                    f"backup {self._backup.id}: piece {index} of {self._target} is not a file of the expected size"
+                )
             for number, data in enumerate(_read_steps(path)):
                 write(data, index * self._size + number * STEP)
                 progress.add(len(data))

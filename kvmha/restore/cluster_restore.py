@@ -80,7 +80,7 @@ class ClusterRestore:
     def _read(self, listed: ListedGuest) -> Iterator[StoredGuest]:
         name, backup = listed.guest, listed.backup
         if backup is None and listed.backups:
-            error = f"{name}: none of its backups counts (see kvmha backup list {name})"
+            error = f"{name}: none of its backups is usable (see kvmha backup list {name})"
             self._settled.append(GuestOutcome(guest=name, result=FAILED, error=error))
         elif backup is None:
             self._settled.append(GuestOutcome(guest=name, result=LEFT_OUT, reason=f"it has {NO_BACKUP}"))

@@ -62,7 +62,7 @@ NOT_OF_A_COPY = (
 )  # fmt: skip
 """The fields that are about the service which the guest itself gives."""
 
-STILL_DESCRIBED = "take it out of cluster.yaml, run kvmha cluster apply, and repeat this"
+STILL_DESCRIBED = "remove the guest from cluster.yaml, run kvmha cluster apply, and repeat this command"
 
 
 class RestoreOrder(Record):
@@ -151,7 +151,9 @@ class _NewGuest(PoolGuest):
         kept = change.read_definitions(live.root).get(resource.params.get("domain", ""))
         uuid = parse_identity(self.stored.definition.encode()).uuid
         if resource.agent not in GUEST_AGENTS or (kept and definition.parse(kept.xml, name).uuid != uuid):
-            raise UserError(f"{name}: the cluster has another one of that name (--new NAME restores it beside that)")
+            raise UserError(
+                f"{name}: the cluster has another guest of that name (give --new NAME to restore under another name)"
+            )
         records, _proofs = backup_records.parse_records(own_properties.read(live.records, backup_records.BLOCK))
         record = records.get(name, BackupRecord())
         # A record without a node is that of a restore.
@@ -160,7 +162,9 @@ class _NewGuest(PoolGuest):
             raise UserError(f"{name}: the cluster has it already ({remedy})")
         if not record.at:
             remedy = f"{STILL_DESCRIBED}; kvmha backup restore {name} overwrites the disks that it has"
-            raise UserError(f"{name}: the cluster has it, and not from its backup ({remedy})")
+            raise UserError(
+                f"{name}: the cluster has this guest already, and it was not restored from this backup ({remedy})"
+            )
         if not is_one_of_all:
             self.refuse_other_order(trusts_unknown=True)
         return self.wait_for_added()
@@ -194,7 +198,9 @@ class _Restore:
             raise UserError(f"{name}: not known whether it runs at another site: {error}") from None
         if replica is not None and replica.state == REPLICA:
             remedy = f"kvmha site switch {name} takes it over; --new with another name makes a second guest"
-            raise UserError(f"{name}: this cluster has its replica, and it may run at its home ({remedy})")
+            raise UserError(
+                f"{name}: this cluster has its site replica, and the guest may run at its home site ({remedy})"
+            )
 
     def _refuse_unusable(self) -> None:
         name, backup, encrypted = self._guest.name, self._backup, self._stored.encrypted
@@ -203,7 +209,7 @@ class _Restore:
         if encrypted and not self._stored.is_as_guest_sees:
             restore_checks.refuse_encrypted_bytes(self._restic, backup, encrypted)
         if encrypted and not self._order.allows_plain:
-            problem = "libvirt encrypted it, and a pool would have it in plain"
+            problem = "libvirt encrypted it, and a pool would store it unencrypted"
             raise UserError(f"{name}: {', '.join(encrypted)}: {problem} (--unencrypted permits that)")
         refuse_unreadable(self._host, self._restic, backup, backup.disks)
         # While old backups are removed, this is refused before a disk is made.

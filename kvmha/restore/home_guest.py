@@ -30,7 +30,10 @@ def merge_guest(at_home: StoredGuest, at_standby: StoredGuest) -> StoredGuest:
             text.replace(drives[target], element)
         else:
             text.append(text.find("devices")[0], [element])
-    note = f"has the definition and fields of backup {at_home.backup.id} by {at_home.cluster}, and the standby's data"
+    note = (
+        f"has the definition and fields of backup {at_home.backup.id} by {at_home.cluster}, and the data of the "
+        "standby site"
+    )
     return at_home.replace(
         backup=at_standby.backup, definition=text.text, files=at_standby.files,
         is_as_guest_sees=at_standby.is_as_guest_sees,

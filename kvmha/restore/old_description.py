@@ -59,7 +59,7 @@ def format_for_new_cluster(stored: StoredGuest) -> str:
     The restore brings the guests, on disks of pools. Raises UserError.
     """
     text, made_at = stored.description, time.strftime("%Y-%m-%d %H:%M", time.localtime(stored.backup.at))
-    notes = [f"From the backup of {stored.backup.guest} of {made_at}. Write the passwords in the place of {HIDDEN}"]
+    notes = [f"From the backup of {stored.backup.guest} of {made_at}. Write the passwords in place of {HIDDEN}"]
     try:
         values = yaml_editor.read_values(text)
         for section in filter(values.get, ("guests", "drbd")):

@@ -99,7 +99,7 @@ def refuse_unwritable_folder(folder: str, subject: str) -> None:
 
 
 def _exists_error(folder: str) -> UserError:
-    return UserError(f"{folder}: exists already (name a folder that is to be made)")
+    return UserError(f"{folder}: exists already (name a new folder)")
 
 
 def _write_sparse(file: BinaryIO, data: bytes, offset: int) -> None:
@@ -116,7 +116,7 @@ def _check_room(guest: str, place: str, folder: str) -> None:
     """Raise CommandError before the file system of a folder, which ``place`` is in, is full."""
     usage = shutil.disk_usage(place)
     if usage.free < min(RESERVE, usage.total // 20):
-        raise CommandError((f"{guest}:",), f"not restored: {usage.free >> 20} MiB are left in {folder}")
+        raise CommandError((f"{guest}:",), f"not restored: only {usage.free >> 20} MiB are free in {folder}")
 
 
 def _create(path: str, written: list[str]) -> BinaryIO:

@@ -82,7 +82,10 @@ def _mount_one(files: GuestFiles, guest: str, device: str) -> str:
         raise no_such("file system", device, sorted(kinds), option="--from")
     if not device and len(kinds) != 1:
         found = ", ".join(f"{name} ({kind})" for name, kind in sorted(kinds.items()))
-        raise UserError(f"{guest}: no single system in the backup (choose with --from: {found or 'no file system'})")
+        raise UserError(
+            f"{guest}: the backup does not have exactly one operating system (choose with --from: "
+            f"{found or 'no file system'})"
+        )
     device = device or next(iter(kinds))
     files.mount(device)
     return f"{kinds[device]} on {device}"

@@ -131,4 +131,4 @@ class Trial:
             self._say(f"{copy.guest}: its copy is paused until backup {copy.backup} can be read: {error}")
         else:
             last = "" if remounts else ", for the last time"
-            self._say(f"{copy.guest}: its copy could not read backup {copy.backup}; it goes on{last}")
+            self._say(f"{copy.guest}: its copy could not read backup {copy.backup}; the copy is resumed{last}")

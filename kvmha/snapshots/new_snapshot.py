@@ -92,7 +92,9 @@ def snapshot_guest(
                 for node, reason in records.write(new.snapshot.id, record, new.nodes or None).items():
                     warn(f"{guest}: {node} has no copy of the snapshot's name and definition: {reason}")
             except OSError as error:
-                unrecorded.append(f"{guest}: snapshot {new.snapshot.id} lacks name and definition: {error}")
+                unrecorded.append(
+                    f"{guest}: snapshot {new.snapshot.id} lacks its name and the guest's definition: {error}"
+                )
         problems = [f"{guest}: no snapshot on {problem}" for problem in (volumes.problems if volumes else ())]
         problems += unrecorded
         operation.end(int(bool(problems)))

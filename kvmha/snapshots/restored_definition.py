@@ -76,7 +76,10 @@ class RestoredDefinition:
     def _report(self, document: Document) -> None:
         report, guest = self._options.report, self._guest
         if not self._kept:
-            report(f"{guest}: its definition stays, as the cluster does not keep it, or did not then")
+            report(
+                f"{guest}: its definition is not restored, as the cluster does not keep it, or did not keep it at "
+                "that time"
+            )
         for line in describe_changes(document, guest, self._record):
             report(f"    {line}")
         wanted = paths.parse_paths(self.xml).keys()

@@ -83,7 +83,7 @@ def restore_on_node(host: Host, node: str, guest: str, words: Sequence[str]) -> 
     try:
         code = NodeAccess(host).run_interactive(node, "kvmha", "snapshot", "restore", guest, *words)
     except KeyboardInterrupt:
-        raise CommandError((f"{node}:",), f"no longer waited for: {unknown}") from None
+        raise CommandError((f"{node}:",), f"stopped waiting for the restore: {unknown}") from None
     if code == UNREACHED:
         raise CommandError((f"{node}:",), f"cannot log in as root, or the connection broke: {unknown}")
     return code
@@ -98,7 +98,7 @@ def restore_snapshot(
     """
     snapshot, guest, say, is_dry_run = listed.snapshot, listed.snapshot.guest, options.report, options.is_dry_run
     if with_definition and listed.record is None:
-        cause = "it is of a backup or an older kvmha, or the node that has that is away"
+        cause = "a backup or an older kvmha made it, or the node that has the definition is away"
         raise UserError(f"{guest}: snapshot {snapshot.id} has no definition: {cause} (leave {WITH_DEFINITION} out)")
     again = (
         f"on {own_name(host)}: kvmha snapshot restore {guest} {snapshot.id}" + f" {WITH_DEFINITION}" * with_definition
@@ -112,7 +112,10 @@ def restore_snapshot(
             earlier = RestoredDefinition(host, document, guest, listed.record, options)
         restore = _Restore(host, operation, document, snapshot, earlier)
         if listed.record is not None and not with_definition and describe_changes(document, guest, listed.record):
-            say(f"{guest}: its definition has changed since, and stays ({WITH_DEFINITION} brings it back too)")
+            say(
+                f"{guest}: its definition has changed since the snapshot, and is not restored ({WITH_DEFINITION} "
+                "brings it back too)"
+            )
         sizes = restore.plan()
         if operation.proceed(by_transaction=True):
             sizes = restore.run(say)

@@ -74,7 +74,7 @@ def with_findings(
         points[MOST_LINES - 1 :] = [points[MOST_LINES - 1].replace(said=more, remedy="kvmha cluster check --live")]
     if not findings:
         lacking = _describe_unchecked(facts, reports)
-        points = [ProtectionPoint(name=POINT, level=WELL, said=f"kvmha cluster check has no error{lacking}")]
+        points = [ProtectionPoint(name=POINT, level=WELL, said=f"kvmha cluster check finds no error{lacking}")]
     reasons: dict[str, str] = {}
     for finding in (each for each in findings if each.rule not in KEEPS_TIME and not each.is_assumed):
         for name in _find_concerned(finding, snapshot):
@@ -94,7 +94,7 @@ def _describe_unchecked(facts: Facts, reports: Reports | None) -> str:
     if reports is None:
         return f"; its rules about the nodes{' and corosync.conf' * (facts.ring is None)} are not checked"
     nodes = ", ".join(node for node, age_s in reports.ages_s.items() if age_s is None)
-    return f"; no facts of {nodes} yet ({RENEW})" if nodes else ""
+    return f"; no report from {nodes} yet ({RENEW})" if nodes else ""
 
 
 def _find_ages(findings: Sequence[Finding], reports: Reports) -> list[str]:

@@ -375,7 +375,9 @@ def find_own_definitions(host: Host, live: Cib, status: ClusterStatus) -> tuple[
             left[guest.id] = domain
     if not left:
         return ()
-    message = f"libvirt has a definition of {', '.join(left)} that the cluster does not use, as virsh edit leaves one"
+    message = (
+        f"libvirt has a definition of {', '.join(left)} that the cluster does not use, probably left by virsh edit"
+    )
     name, domain = next(iter(left.items()))
     remedy = f"kvmha guest take {name} keeps it; virsh undefine --keep-nvram --keep-tpm {domain} drops it"
     return (ProtectionPoint(name="guests here", level=REDUCED, said=message, remedy=remedy),)

@@ -38,7 +38,7 @@ def with_pools(host: Host, status: ProtectionStatus, live: Cib, pools: Sequence[
     ]
     remedy = "add it to pools in cluster.yaml, and run kvmha cluster apply"
     points += [
-        ProtectionPoint(name=POINT, level=UNKNOWN, said=f"{name}: has disks, and is not described", remedy=remedy)
+        ProtectionPoint(name=POINT, level=UNKNOWN, said=f"{name}: has disks, but is not in cluster.yaml", remedy=remedy)
         for name in sorted(in_use - {pool.name for pool in pools})
     ]
     return status.replace(points=(*status.points, *points), pools=states)

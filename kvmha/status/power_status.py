@@ -68,7 +68,7 @@ def _judge_ups(ups: str, nodes: str, state: UpsState | None) -> ProtectionPoint 
         return None
     left = "" if state.runtime_s is None else f", {format_duration(state.runtime_s)} left"
     is_low = state.runtime_s is not None and state.runtime_s <= (state.warning_s or 0.0)
-    remedy = "restore the mains; kvmha cluster shutdown --dry-run shows what a low battery begins"
+    remedy = "restore mains power; kvmha cluster shutdown --dry-run shows what happens at a low battery"
     return _point(BAD if is_low else REDUCED, f"{ups} feeds {nodes} from its battery{left}", remedy)
 
 
@@ -90,7 +90,7 @@ def _judge_hold(root: Element, status: ClusterStatus, now: float) -> Iterator[Pr
         text = f"{hold} by the shutdown of {owners}, until the next boot"
         yield _point(BAD, text, "journalctl --unit=kvmha-shutdown shows how far it is")
     else:
-        text = f"{hold} by a shutdown that no node goes on with, for {format_duration(left_s)} more at most"
+        text = f"{hold} by a shutdown that no node is continuing, for {format_duration(left_s)} more at most"
         yield _point(BAD, text, f"{END_IT} removes the hold")
 
 
@@ -98,7 +98,7 @@ def _judge_drains(root: Element, status: ClusterStatus, now: float) -> Iterator[
     marks = ups_drain.read_marks(root)
     for node in (node for node in status.nodes if node.name in marks and node.is_standby):
         text = f"{node.name}: drained{_format_age(marks[node.name], now)}, as its UPS has failed; until its next boot"
-        yield _point(REDUCED, text, f"when it has mains again: {END_IT}")
+        yield _point(REDUCED, text, f"when it has mains power again: {END_IT}")
     places = {resource.name: resource.nodes for resource in status.resources}
     for move in ups_drain.read_cold_moves(root):
         text = f"{move.guest}: kept from migrating{_format_age(move.since, now)} by the drain of {move.node}"

@@ -47,7 +47,7 @@ def guard_thin_pools(context: MigrationContext, say: Callable[[str], None]) -> b
     # Any other value is the administrator's.
     if host.read(thin_pools.NO_SPACE_TIMEOUT).strip() == thin_pools.DEFAULT_TIMEOUT:
         host.run("sh", "-c", 'echo 0 > "$0"', thin_pools.NO_SPACE_TIMEOUT, timeout=thin_pools.STATUS_TIMEOUT_S)
-        say("writes to a full thin pool now wait until there is room (no_space_timeout 0)")
+        say("writes to a full thin pool now wait until there is free space (no_space_timeout 0)")
     spaces = thin_pools.query_spaces(host, sorted({disk.place for disk in disks}))
     errors: list[str] = []
     waiting = [guest for guest in _list_guests(context) if _read_mark(guest)]
@@ -97,10 +97,10 @@ def _resume(
             if _may_have_copy(context, guest):
                 return False
             libvirt.resume(guest.identity)
-            say(f"{guest.name}: resumed, as the thin pool {mark['pool']} has room")
+            say(f"{guest.name}: resumed, as the thin pool {mark['pool']} has free space")
         libvirt.mark_no_room(guest.identity)
     except LibvirtError as error:
-        errors.append(f"{guest.name}: not resumed, although {mark['pool']} has room: {error}")
+        errors.append(f"{guest.name}: not resumed, although {mark['pool']} has free space: {error}")
         return False
     return True
 
@@ -145,7 +145,7 @@ class _PoolGuard:
             if thin_room.is_about_to_fill(getattr(space, part), used_before=int(before[part]), elapsed_s=elapsed_s):
                 paused = [guest.name for guest in _list_guests(self._context) if self._pause(guest, space, part)]
                 if paused:
-                    self._alert(f"is nearly full; paused until there is room: {', '.join(paused)}", part)
+                    self._alert(f"is nearly full; paused until there is free space: {', '.join(paused)}", part)
                     return True
         return bool(not last or last.get("full"))
 

@@ -51,7 +51,7 @@ def publish_and_rank(context: MigrationContext, facts: Facts, say: Callable[[str
         if facts.resources((PRIMARY_AGENT,)) and not is_quiet(host):
             return False
         Attribute.named(cut_networks.ATTRIBUTE).write(host, text, timeout=TIMEOUT_S)
-        say("; ".join(reasons.values()) or "all networks of the guests lead out of this node again")
+        say("; ".join(reasons.values()) or "all networks of the guests have a working uplink on this node again")
     is_ranked = apply_when_quiet(host, functools.partial(_rank_nodes, context, facts))
     return is_ranked and not (text or facts.cut_networks)
 

@@ -112,7 +112,7 @@ def _check_event(event: Event, snapshot: ClusterSnapshot) -> None:
     if event.word == LOSE_DEVICE and snapshot.quorum is not None and snapshot.quorum.device is None:
         raise UserError("lose-device: this cluster has no quorum device")
     if event.word == LOSE_DEVICE and snapshot.is_device_alive is False:
-        raise UserError("lose-device: the quorum device has no vote already")
+        raise UserError("lose-device: the quorum device has already lost its vote")
 
 
 def _check_node(event: Event, name: str, snapshot: ClusterSnapshot) -> None:
@@ -168,7 +168,9 @@ def _check_link(text: str, snapshot: ClusterSnapshot) -> None:
 def _check_server_room(name: str, snapshot: ClusterSnapshot) -> None:
     rooms = server_rooms.find_rooms(snapshot).nodes
     if not rooms:
-        raise UserError("lose-room: the nodes are not in several server rooms (give each its room in cluster.yaml)")
+        raise UserError(
+            "lose-room: the nodes are not in several server rooms (give each node the field room in cluster.yaml)"
+        )
     if name not in rooms:
         raise no_such("server room", name, rooms, option=LOSE_ROOM)
 

@@ -259,7 +259,7 @@ groups:
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }}: the guests' changes need {{ $value | humanizePercentage }} of the line (run kvmha site status)"
+          summary: "{{ $labels.job }}: the guests' changes need {{ $value | humanizePercentage }} of the link (run kvmha site status)"
 
       - alert: KvmhaGuestAtBothSites
         expr: max by (job, guest) (kvmha_site_guest_twice) == 1
@@ -272,7 +272,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.guest }}: runs at the standby, and its home lacks its newest backups (run kvmha site status)"
+          summary: "{{ $labels.guest }}: runs at the standby site, and its home site lacks its newest backups (run kvmha site status)"
 
       - alert: KvmhaStandbyUnanswered
         expr: max by (job, standby) (last_over_time(kvmha_site_unanswered[5m])) == 1

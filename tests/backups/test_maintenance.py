@@ -100,7 +100,7 @@ def test_the_second_repository_gets_copies_beside_backups_and_is_verified(guest,
     assert guest.restored(offsite) == guest.digests()
     guest.kvmha(f"remove web1 {guest.backups()[0]['id']} --confirm web1")
     assert len(guest.backups()) == len(guest.backups(offsite)) == 1
-    assert "no backup that counts would be left" in guest.kvmha(f"remove web1 {guest.backups()[0]['id']}", code=2)
+    assert "no usable backup would be left" in guest.kvmha(f"remove web1 {guest.backups()[0]['id']}", code=2)
     damage(largest_pack(guest, "offsite"))
     assert f"{FOLDER}/offsite: damaged: " in guest.kvmha("verify", code=1)
 

@@ -183,8 +183,8 @@ def test_a_standby_adds_no_guest_that_it_has_a_replica_of_and_trusts_no_pulled_b
     site_records.write(site.node.pacemaker.root, SiteState(replicas={"phoenix": Replica(guest="phoenix", uuid="u")}))
     before = site.state()
     assert "no such guest" in site.kvmha("backup restore --confirm phoenix phoenix", code=2)
-    assert "it may run at its home" in site.kvmha("backup restore phoenix --add --confirm phoenix", code=2)
-    assert "it may run at its home" in site.kvmha(ALL, code=1)
+    assert "the guest may run at its home" in site.kvmha("backup restore phoenix --add --confirm phoenix", code=2)
+    assert "the guest may run at its home" in site.kvmha(ALL, code=1)
     assert site.state() == before
     assert "left out, as it belongs to a host" in site.kvmha("backup restore phoenix --new a --stopped")
     assert site.definition("a").find("devices/serial/source") is None
@@ -261,7 +261,7 @@ def test_the_failure_of_one_guest_stops_no_other_and_the_timer_does_no_harm(site
     site.kvmha("backup run --all")
     site.burn(keeps_key=True)
     site.sh("ip link delete br7")
-    assert "not back: a " in site.kvmha(ALL, code=1)
+    assert "not restored: a " in site.kvmha(ALL, code=1)
     assert site.running == ["b", "c"]
     old = {row["id"] for name in "abc" for row in site.kvmha(f"backup list {name} --json")}
     site.kvmha("backup run --due")
@@ -281,7 +281,10 @@ def test_a_guest_that_the_new_cluster_has_from_the_old_description_is_not_taken_
     site.burn()
     site.add("phoenix")
     before = site.state()
-    assert "phoenix: the cluster has it, and not from its backup (take it out of" in site.kvmha(ALL, code=1)
+    assert (
+        "phoenix: the cluster has this guest already, and it was not restored from this backup (remove the guest from"
+        in site.kvmha(ALL, code=1)
+    )
     assert site.state() == before
     site.kvmha("guest remove phoenix")
     assert "phoenix: restored, running on n1" in site.kvmha(ALL)

@@ -188,7 +188,7 @@ def test_what_cannot_be_tried_is_refused_before_anything_starts(node, place):
         ("web1 --for soon", "--for: not a time: soon"),
         ("web1 web9", "web9: no backup in the repository"),
         ("web1 --at 2001-01-01", "web1: no backup is as old as that"),
-        ("web1 big", "no room: the group needs"),
+        ("web1 big", "not enough capacity: the group needs"),
     ):
         assert message in try_guests(node, words, code=2).err
     assert f"web1-try would start from backup {backup.id}" in try_guests(node, "web1 --dry-run").out

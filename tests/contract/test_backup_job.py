@@ -221,7 +221,9 @@ def test_a_backup_ends_before_its_scratch_files_have_no_room(libvirt):
 
     HOST.run("mount", "-t", "tmpfs", "-o", "size=50m", "tmpfs", folder, timeout=10)
     try:
-        with pytest.raises(ViewError, match=r"writer: 50 MiB are free in .* \(65 MiB for what the guest overwrites"):
+        with pytest.raises(
+            ViewError, match=r"writer: 50 MiB are free in .* \(65 MiB are needed for what the guest overwrites"
+        ):
             make_view(guest)
         with pytest.raises(ViewError, match=r"writer: backup ended: .* MiB are left in"):
             make_view(guest, write, reserve=20 * MIB)

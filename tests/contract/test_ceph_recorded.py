@@ -31,7 +31,7 @@ def test_the_use_of_a_pool(name, percent):
 
 @pytest.mark.parametrize(("name", "pool"), [("df-without-manager", "vms"), ("df", "other")])
 def test_an_unknown_use_is_not_taken_for_an_empty_pool(name, pool):
-    with pytest.raises(CommandError, match=f"does not tell the use of {pool}"):
+    with pytest.raises(CommandError, match=f"does not report the usage of {pool}"):
         cluster.query_use(Recorded(name), "kvmha", pool)
 
 

@@ -347,7 +347,7 @@ def test_a_bridge_is_cut_off_with_its_uplink_whatever_its_guests_do(node):
         cut(node)
         lost(node)
         assert "LOWER_UP" in node.ip("link", "show", "br0")
-        assert node.says("monitor", **params) == (1, f"{V4}: nothing leads out of br0: eth0 has no carrier")
+        assert node.says("monitor", **params) == (1, f"{V4}: no working uplink on br0: eth0 has no carrier")
     finally:
         guest.kill()
         guest.communicate()

@@ -135,7 +135,7 @@ def test_a_copy_that_is_continued_is_equal_and_has_its_holes(kind, folder, raw, 
         ('RW 8 FLAT "link" 0', "link: points outside"),
         ('RW 8 FLAT "fifo" 0', "not a plain file"),
         ('RW 8 SPARSE "new1.vmdk"', "is not a sparse VMDK"),
-        ('RW 99999 FLAT "new1-flat.vmdk" 0', "is cut off"),
+        ('RW 99999 FLAT "new1-flat.vmdk" 0', "the file is truncated"),
         ('RW 8 VMFSRDM "new1-flat.vmdk"', "a device of its host"),
         ('RW 8 SESPARSE "new1-flat.vmdk"', "has snapshots"),
         ('parentFileNameHint="base.vmdk"\nRW 8 VMFS "new1-flat.vmdk"', "has snapshots"),
@@ -153,7 +153,7 @@ def test_a_sparse_disk_is_checked(folder, raw):
     path, disk = make_vmx(folder, raw, "monolithicSparse"), folder / "new1.vmdk"
     whole = disk.read_bytes()
     disk.write_bytes(whole[: -(1 << 16)])
-    assert_refused(path, "is damaged or cut off")
+    assert_refused(path, "is damaged or truncated")
     disk.write_bytes(whole[:12] + bytes(8) + whole[20:])
     assert_refused(path, "is not a sparse VMDK with its own data")
     qemu_img("create", "-f", "vmdk", "-F", "vmdk", "-b", to_vmdk(raw, folder / "base.vmdk"), disk)
@@ -183,7 +183,7 @@ def test_an_image_whose_tables_are_cut_off_is_not_taken_for_empty(folder, raw):
     path, disk = make_vmx(folder, raw, "monolithicSparse"), folder / "new1.vmdk"
     whole = disk.read_bytes()
     disk.write_bytes(whole[:56] + (len(whole) // 512).to_bytes(8, "little") + whole[64:])
-    assert_refused(path, "is damaged or cut off")
+    assert_refused(path, "is damaged or truncated")
 
 
 @pytest.mark.parametrize(
@@ -282,13 +282,13 @@ def test_an_archive_is_whole_and_has_only_files(folder, raw):
     path = make_ova(folder, raw)
     whole = path.read_bytes()
     path.write_bytes(whole.replace(b"KDMV", b"KDMW"))
-    assert_refused(path, "new1.vmdk: its checksum does not fit that of new1.mf")
+    assert_refused(path, "new1.vmdk: its checksum does not match the one in new1.mf")
     path.write_bytes(whole[:20000])
-    assert_refused(path, "new1.vmdk: is cut off")
+    assert_refused(path, "new1.vmdk: is truncated")
     path.write_bytes(gzip.compress(whole))
     assert_refused(path, "unpack it")
     subprocess.run(["tar", "--sparse", "-cf", path, "-C", raw.parent, raw.name], check=True)
-    assert_refused(path, "raw: unpacks to more")
+    assert_refused(path, "raw: is a sparse file")
     (folder / "new1.vmdk").symlink_to(raw)
     with tarfile.open(path, "w") as archive:
         archive.add(folder / "new1.vmdk", "new1.vmdk")

@@ -115,7 +115,7 @@ NAMES = sorted(path.name.partition(".")[0] for path in RECORDED.glob("*.cib.xml"
 def test_every_recorded_cluster_is_told_as_text_and_as_json(ask, name):
     code, text = ask(name)
     assert code == 1
-    assert all(word in text for word in ("nodes", "quorum", "fencing", "room", "actions", "web1"))
+    assert all(word in text for word in ("nodes", "quorum", "fencing", "capacity", "actions", "web1"))
     assert max(len(line) for line in text.splitlines()) <= 80
     _, text = ask(name, "--json")
     found = json.loads(text)
@@ -167,7 +167,7 @@ def test_what_guests_need_and_nodes_say_they_have_meet_in_the_room(capsys):
     for number in (1, 2, 3):
         host.files[f"/guests/web{number}.xml"] = DEFINITION.format(f"web{number}", number).encode()
     main(words, host)
-    assert "not checked, as no node declares it: networks (has-networks; br1 of web1)" in said(
+    assert "the guests' networks (web1 needs br1; set nodes[].networks in cluster.yaml)" in said(
         capsys.readouterr().out, "room"
     )
     text = host.read("/cib.xml")
@@ -186,7 +186,7 @@ def test_what_guests_need_and_nodes_say_they_have_meet_in_the_room(capsys):
     assert main(words, host) == 1
     out = capsys.readouterr().out
     assert (levels(out)["room"], "not checked" in said(out, "room")) == (BAD, False)
-    assert "no place is left for web1" in said(out, "room")
+    assert "no capacity is left for web1" in said(out, "room")
 
 
 @pytest.mark.parametrize("folder", ["/none", "/cib.xml"])

@@ -83,7 +83,7 @@ def point(status, name):
         ),
         (describe("aab", WATCHDOG, guests(512, 512, 512)), "b", "well", "server room a (n1, n2) the rest never has"),
         (describe("aab", LMS, WATCHDOG, guests(512, 512, 512)), "ab", "well", "server room a or b"),
-        (describe("aab", LMS, WATCHDOG, guests(3072, 3072, 3072)), "b", "reduced", "no place is left for web"),
+        (describe("aab", LMS, WATCHDOG, guests(3072, 3072, 3072)), "b", "reduced", "no capacity is left for web"),
     ],
     ids=["watchdog", "disk", "controllers", "device in a room", "majority", "lms", "too small"],
 )

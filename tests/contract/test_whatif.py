@@ -179,7 +179,7 @@ def test_a_guest_that_takes_the_reserve_is_refused_though_pacemaker_would_start_
     assert (code, fates(answer)["new-guest"]["how"], answer["alarming"]) == (1, "starts", True)
     said = [each["said"] for each in answer["phases"][0]["cautions"] if each["code"] == "n-plus-one"]
     assert said
-    assert all("no place any more after a loss" in each for each in said)
+    assert all("no longer fit after a loss" in each for each in said)
     assert "n-plus-one" not in codes(ask("add-guest 8GiB")[1])
 
 
@@ -365,7 +365,7 @@ def test_the_status_of_a_saved_cib_names_what_was_never_proven(files, capsys):
     words = ["status", "--cib", files[0], "--corosync-conf", files[1]]
     assert main(words, HOST) == 1
     said = " ".join(capsys.readouterr().out.split())
-    assert "the devices answer, and never switched off n1, n2, n3 in a test" in said
+    assert "the devices answer, but never switched off n1, n2, n3 in a test" in said
     assert "paths not tested in the last 2 days" in said
     assert main([*words, "--json"], HOST) == 1
     said = json.loads(capsys.readouterr().out)

@@ -97,7 +97,7 @@ def test_a_copy_that_is_cancelled_leaves_the_guest_on_its_disk(vm7, when):
 
     done = vm7.add().after_steps(MOVE, cancel)
     assert done.rc == 1
-    assert "stays on its disk" in done.err
+    assert "stays on its old disk" in done.err
     assert not vm7.is_paused
     vm7.write()
     vm7.check_failover()

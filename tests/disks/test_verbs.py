@@ -93,7 +93,7 @@ def test_a_dry_run_and_a_refusal_change_nothing(vm7, monkeypatch):
         "add web9 1G": "no such guest", "add vm7 100": "expected a size", "add vm7 0G": "expected a size",
         "add vm7 1G pool=three": "no such pool", "add vm7 1G colour=red": "not valid: colour",
         "add vm7 db1-vdc": "is a disk of db1", f"grow vm7 {theirs} 1G": "is a disk of db1",
-        "grow vm7 vda 63M": "never shrinks", "grow vm7 vda 1GB": "a size", "grow vm7 vdz 1G": "no such disk",
+        "grow vm7 vda 63M": "cannot shrink", "grow vm7 vda 1GB": "a size", "grow vm7 vdz 1G": "no such disk",
         "grow vm7 vdb 1G": "is shareable", "move vm7 vdb one": "is shareable", "move vm7 hda one": "cdrom drive",
         "move vm7 vda": "no pool given", "move vm7 vda --cancel": "no unfinished move",
         "remove vm7 vda": "boots from", "remove vm7 hda": "cdrom drive", "remove vm7 vdz": "no such disk",
@@ -147,7 +147,7 @@ def test_holes_stay_holes_and_a_chain_becomes_one_image(vm7, is_running):
         for target in vm7.defined:
             vm7.write(target)
             said = vm7.kvmha(f"disk move vm7 {target} one")
-            assert ("keeps the host's cache" in said) == (is_running and target == "vdb")
+            assert ("still uses the host's cache" in said) == (is_running and target == "vdb")
             # QEMU copies one buffer of 16 MiB before it can be told to look for zeros.
             assert allocated(vm7.defined[target].path) < (20 if target == "vdc" else 2) * MIB
     vm7.sh("rm own.qcow2 top.qcow2")
@@ -218,7 +218,7 @@ def test_an_image_with_the_bitmap_of_a_backup_moves_to_a_raw_disk(vm7, monkeypat
     monkeypatch.setattr("kvmha.pools.folder_storage.FORMAT", "raw")
     check_backup(vm7.add())
     vm7.write()
-    assert "may take room" not in vm7.kvmha("disk move vm7 vda one")
+    assert "may use space" not in vm7.kvmha("disk move vm7 vda one")
     assert allocated(vm7.running["vda"].path) < 20 * MIB
     vm7.write()
     vm7.check_failover()

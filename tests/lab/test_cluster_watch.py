@@ -98,7 +98,7 @@ def test_a_guest_leaves_a_bridge_without_a_carrier(cluster, undo):
         cluster.wait("the guest has left", lambda: cluster.guest_nodes().get(NAME) == ("n3",))
         cluster.wait("the move is over", lambda: "kvmha-move" not in cluster.run("n1", "cibadmin", "--query").out)
         assert "migrated" in cluster.run("n3", "virsh", "domstate", "--reason", NAME).out
-        assert "nothing leads out of br9: eth9 has no carrier" in find_bad(cluster)
+        assert "no working uplink on br9: eth9 has no carrier" in find_bad(cluster)
         assert "could not be reached there" in kvmha(cluster, "n1", "migrate", NAME, "n2", code=2).err
         on_all(cluster, "ip link set switch9 up")
         cluster.wait("all is forgotten", lambda: "network" not in list_marks(cluster))

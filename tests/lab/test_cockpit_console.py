@@ -158,7 +158,7 @@ def test_a_watcher_sees_the_views_and_changes_nothing_also_from_a_terminal(clust
     visitor.find(card("Console"), "consoles are for administrators")
     visitor.find("figure")
     visitor.wait("all is read", lambda: not visitor.has(".busy"))
-    assert "one of these questions" not in visitor.text()
+    assert "one of these commands" not in visitor.text()
     assert [label for label in ("Stop", "Connect", "Add disk", "Make snapshot") if visitor.has("button", label)] == []
     visitor.keep_screenshots("watcher")
     assert visitor.script(START_JOB, ["kvmha", "guest", "stop", "web2"], "", 0)["error"]

@@ -91,7 +91,9 @@ def check_old_description(lab):
     run(lab, "n1", "echo 'guests: [{name: web1, config: /etc/kvmha/web1.xml}]' | cat cluster.yaml - >old.yaml")
     run(lab, "n1", "kvmha cluster apply old.yaml --override", ok=(0, 1))
     refusal = run(lab, "n1", "kvmha backup restore --all --dry-run", ok=(1,))
-    assert ("crm1: would be restored" in refusal, "take it out of cluster.yaml" in refusal) == (True, True), refusal
+    assert ("crm1: would be restored" in refusal, "remove the guest from cluster.yaml" in refusal) == (True, True), (
+        refusal
+    )
     run(lab, "n1", "kvmha cluster apply cluster.yaml")
 
 

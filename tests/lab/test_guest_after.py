@@ -72,7 +72,9 @@ def failures(cluster):
 def test_a_guest_waits_for_an_answer_and_is_never_touched_for_the_other(cluster):
     before = pids(cluster, APP)
     kvmha(cluster, "n1", "set", APP, f"after={DB}")
-    assert "a circle: base1 after app1 after base1" in kvmha(cluster, "n1", "set", DB, f"after={APP}", ok=(2,)).err
+    assert (
+        "a circular order: base1 after app1 after base1" in kvmha(cluster, "n1", "set", DB, f"after={APP}", ok=(2,)).err
+    )
     cluster.settled()
     assert (pids(cluster, APP), state(cluster, APP)) == (before, "running (booted)")
 

@@ -88,7 +88,7 @@ def test_a_guest_is_added_stopped_started_watched_restarted_stopped_and_renamed(
     assert pids(cluster, NAME) != before
     assert "49152 KiB" in cluster.run("n2", "virsh", "dominfo", NAME).out
 
-    assert "runs on n2 (kvmha guest stop day1" in refusal(cluster, "n1", "rename", NAME, NEW)
+    assert "runs on n2 (run kvmha guest stop day1" in refusal(cluster, "n1", "rename", NAME, NEW)
     assert "day1: its power was cut" in kvmha(cluster, "n3", "stop", NAME, "--force").out
     assert (pids(cluster, NAME), has_failures(cluster, NAME)) == ({}, False)
     kvmha(cluster, "n1", "rename", NAME, NEW)

@@ -50,7 +50,7 @@ def test_a_converted_cluster_is_what_its_unchanged_description_renders_and_its_g
     assert (is_converted(world), list_differences(world)) == (True, [])
     assert "already" in world.kvmha("n1", "drbd convert", rc=0).out
     world.kvmha("n1", "migrate web1 n2", rc=0)
-    assert "cannot be taken back" in apply_text(world, '"8.4"', '"8.4", primary: resource', rc=2).err
+    assert "cannot be undone" in apply_text(world, '"8.4"', '"8.4", primary: resource', rc=2).err
 
 
 def test_apply_converts_only_with_the_field_also_guests_that_are_not_described():
@@ -69,7 +69,7 @@ def test_nodes_that_are_not_ready_refuse_it():
     world = earlier_pair()
     world.nodes["n2"].files.remove(HOOK)
     world.kvmha("n2", "cluster facts")
-    assert f"n2: has not shown to have {HOOK}" in refusal(world)
+    assert f"n2: has not reported that it has {HOOK}" in refusal(world)
     assert HOOK in apply_text(world, '"8.4"', '"8.4", primary: guest', rc=2).err
     world.nodes["n2"].is_broken = True
     invariants.cut_power(world, world.nodes["n2"])
@@ -84,7 +84,7 @@ def test_what_would_be_lost_with_a_role_refuses_it():
     world.run("n1", *create_argv(f'<rsc_location id="mine" rsc="{role}" node="n1" score="5"/>'))
     error = refusal(world)
     assert f"{VDB}: a replica is behind" in error
-    assert f"mine: is about {role}" in error
+    assert f"mine: refers to {role}" in error
 
 
 def test_a_migration_refuses_it():

@@ -80,7 +80,7 @@ def test_a_node_that_takes_no_guests_still_votes_so_one_empty_ups_stops_one_node
     for node in nodes.split():
         assert world.run("n1", "crm_attribute", "--node", node, "--name", state, "--update", "on").rc == 0
     world.settle()
-    assert "only its UPS fails" in world.kvmha("n2", "cluster shutdown --ups --dry-run", rc=0).out
+    assert "only this node's UPS fails" in world.kvmha("n2", "cluster shutdown --ups --dry-run", rc=0).out
 
 
 def test_the_others_go_on_beside_a_node_in_standby():

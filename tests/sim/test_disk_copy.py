@@ -139,8 +139,10 @@ def killed(*steps):
 
 def test_what_was_cut_short_is_left_to_a_command_that_may_revert_it():
     world = killed(*SET_ASIDE)
-    assert "was cut short (without --dry-run it is reverted first)" in world.kvmha("n1", f"{COPY} --dry-run", rc=2).err
-    assert "kvmha migrate old1 on n1 reverts one that was cut short" in world.kvmha("n2", COPY, rc=2).err
+    assert (
+        "was interrupted (without --dry-run it is reverted first)" in world.kvmha("n1", f"{COPY} --dry-run", rc=2).err
+    )
+    assert "kvmha migrate old1 on n1 reverts it" in world.kvmha("n2", COPY, rc=2).err
     # The record of n1 is of an earlier move then: to revert that would offer the cluster old disks.
     edit_cib(world, lambda root: move_constraint.hold(root, "old1", "n3", until=int(world.wall_clock()) + 3600))
     assert "kvmha migrate old1 on n3 reverts" in world.kvmha("n1", COPY, rc=2).err
@@ -148,7 +150,7 @@ def test_what_was_cut_short_is_left_to_a_command_that_may_revert_it():
     # Without the hold nobody knows where it has run since.
     unmanage(world, "old1")
     edit_cib(world, lambda root: move_constraint.remove(root, "old1"))
-    message = "old1: not running, and n3 has its disks since a migration that was cut short"
+    message = "old1: not running, and n3 has its disks since a migration that was interrupted"
     assert message in world.kvmha("n1", COPY, rc=2).err
     assert list_files(world) == [[f"{NAME}.moved-to-n3"], [NAME]]
 

@@ -83,5 +83,5 @@ def test_an_installer_that_libosinfo_does_not_know(name, folder, system):
     world = with_files()
     world.nodes["n1"].files.put("/srv/new.iso", bytes(32768) + (b"\1CD001" + name).ljust(4096) + folder)
     line = f"guest create new1 {NEW} disk=16M pool=one iso=/srv/new.iso --dry-run"
-    assert f"new1: its installer is taken for {system} " in world.kvmha("n1", line, rc=0).out
-    assert "is taken for" not in world.kvmha("n1", f"{line} os=debian11", rc=0).out
+    assert f"new1: its installer looks like {system} " in world.kvmha("n1", line, rc=0).out
+    assert "looks like" not in world.kvmha("n1", f"{line} os=debian11", rc=0).out

@@ -58,7 +58,7 @@ def test_a_guest_is_paused_before_its_pool_is_full_and_goes_on_when_there_is_roo
     qemu = find_qemu(world)
     assert world.nodes["n1"].files.read(NO_SPACE_TIMEOUT) == b"0\n"
     write_chunks(world, 25)
-    assert "pool fast: vg0/pool on n1 is nearly full; paused until there is room: web1" in watch(world)
+    assert "pool fast: vg0/pool on n1 is nearly full; paused until there is free space: web1" in watch(world)
     world.settle()
     watch(world)
     assert (find_qemu(world), qemu.is_executing) == (qemu, False)
@@ -155,7 +155,7 @@ def test_a_disk_that_a_command_is_making_is_not_deleted():
 
 @pytest.mark.parametrize(
     ("sector_size", "rc", "message"),
-    [(4096, 2, "512 bytes on n1, 4096 bytes on n2"), (512, 0, "2048.0 GiB is more than all of the pool fast")],
+    [(4096, 2, "512 bytes on n1, 4096 bytes on n2"), (512, 0, "2048.0 GiB is more than the size of the pool fast")],
 )
 def test_what_is_against_a_new_disk_is_said(sector_size, rc, message):
     world = pair()

@@ -36,7 +36,7 @@ def test_the_last_backup_is_not_removed_by_its_id():
     world = with_backup()
     (only,) = read_backups(world, "web1")
     done = world.kvmha("n1", f"backup remove web1 {only} --confirm web1", rc=2)
-    assert "no backup that counts would be left" in done.err
+    assert "no usable backup would be left" in done.err
     assert list(read_backups(world, "web1")) == [only]
 
 

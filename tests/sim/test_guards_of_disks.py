@@ -73,7 +73,7 @@ def test_a_guest_that_its_agent_has_resumed_stays_on_its_disk():
         assert world.wait_until(lambda: find_qemu(world, "db1").is_executing, 600)
         world.sleep(5)
     assert move.done.rc == 1
-    assert "its agent has resumed it" in move.done.err
+    assert "so the agent has resumed the guest" in move.done.err
     assert_runs_on_old_disk(world)
 
 
@@ -90,7 +90,7 @@ def test_a_disk_that_has_taken_the_place_of_the_copied_one_stays():
 
 def test_a_disk_never_shrinks():
     world = pool_disks()
-    assert "never shrinks" in world.kvmha("n1", "disk grow db1 vdb 8M", rc=2).err
+    assert "cannot shrink" in world.kvmha("n1", "disk grow db1 vdb 8M", rc=2).err
     assert has_size("db1", "vdb", 16 * MIB)(world)
 
 

@@ -53,7 +53,7 @@ def test_a_guest_comes_in_one_transaction_and_goes_with_its_definition_in_a_file
         world, lambda w: ("new1" in read_stored(w), bool(read_cib(w).resource("new1")), "new1" in describe_guests(w))
     )
     out = world.kvmha("n1", line, rc=0).out
-    assert "for guests in your cluster.yaml: {name: new1, prefers: n3, recovery_limit: 450}\n" in out
+    assert "add this under guests in your cluster.yaml: {name: new1, prefers: n3, recovery_limit: 450}\n" in out
     assert out.endswith("new1: running on n3\n")
     version = find_root(world).get("epoch")
     assert (run_both(world, line)["result"], find_root(world).get("epoch")) == ("unchanged", version)
@@ -89,7 +89,7 @@ def in_libvirt():
 def test_a_running_domain_is_taken_over_and_libvirt_forgets_it_unless_it_has_another_definition():
     world = in_libvirt()
     files, qemu = world.nodes["n1"].files, find_qemu(world, "new1")
-    assert "libvirt on n1 would be told" in world.kvmha("n1", "guest add new1 --dry-run", rc=0).out
+    assert "libvirt on n1 would drop" in world.kvmha("n1", "guest add new1 --dry-run", rc=0).out
     assert run_both(world, "guest add new1")["node"] == "n1"
     assert read_stored(world)["new1"].passwords == {"vnc": "secret1"}
     assert (files.find(DEFINED), files.find("/etc/libvirt/qemu/autostart/new1.xml", follow=False)) == (None, None)
@@ -166,7 +166,7 @@ def test_a_definition_that_the_guest_still_needs_is_kept(monkeypatch):
     kept = read_stored(world)
     assert (read_cib(world).resource("db1").params["definition"], "db1" in kept) == ("cluster", True)
     edit_cib(world, lambda root: guest_definitions.write(root, {"web1": kept["web1"]}))
-    error = "db1: the cluster has no definition of it (kvmha guest undo --all takes it back)"
+    error = "db1: the cluster has no definition of it (kvmha guest undo --all restores it)"
     assert error in world.kvmha("n1", "guest add db1", rc=2).err
     edit_cib(world, lambda root: guest_definitions.write(root, kept))
     done = json.loads(world.kvmha("n1", "guest add db1 priority=5 --json", rc=0).out)

@@ -186,7 +186,9 @@ def test_a_snapshot_keeps_its_name_and_definition_after_the_loss_of_its_node():
     lose_node(world)
     (row,) = ask(world, "snapshot list gw")
     assert (row["name"], row["note"], row["has_definition"]) == ("old", '-a "note" $(x)', True)
-    assert "its definition has changed since, and stays" in type_lines(world, "snapshot restore gw old --confirm gw")
+    assert "its definition has changed since the snapshot, and is not restored" in type_lines(
+        world, "snapshot restore gw old --confirm gw"
+    )
     assert has_bridges(second="br0")(world)
     type_lines(world, "snapshot restore gw old --with-definition --confirm gw")
     assert (has_bridges(first="br0", second="br0")(world), has_media("")(world)) == (True, True)

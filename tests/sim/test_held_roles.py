@@ -215,7 +215,7 @@ def leave_two_primaries():
 
 def test_a_source_that_stays_open_is_reported_and_used_by_nobody_until_it_is_closed():
     world, opener = leave_two_primaries()
-    assert "web1-vdb: stays promoted beside another node: held open by hexdump" in world.story()
+    assert "web1-vdb: stays promoted while another node is promoted too: held open by hexdump" in world.story()
 
     def use(process):
         with pytest.raises(OcfError, match="another node is promoted too"), held_role.hold(process.node.host, VDB):

@@ -87,7 +87,7 @@ def test_a_damaged_copy_is_not_passed_on():
         (
             "- --name a.iso",
             bytes(32768) + b"\1CD001".ljust(80, b"\0") + b"\x40\0\0\0",
-            "is cut off after 32852 of 131072",
+            "is truncated after 32852 of 131072",
         ),
         ("- --name a.iso", b"<html>", "is not a disk image (expected qcow2, raw or an ISO image, not compressed)"),
         (f"- --name {NAME}", OTHER, "the cluster has another image of that name"),

@@ -109,7 +109,7 @@ def test_a_run_that_loses_a_member_is_continued_when_that_is_back():
     world, line = cluster.third_host(), f"node add n3 {DESCRIPTION}"
     with held(world, line, "^ssh .*systemctl start", "^crm_mon") as add:
         faults.inject(world, faults.POWER, world.nodes["n2"], add.command)
-    assert "n2: lost meanwhile (run this again when all nodes are online)" in add.done.err
+    assert "n2: left the cluster during this command (run this again when all nodes are online)" in add.done.err
     faults.end_all(world)
     world.kvmha("n1", line, rc=0)
     assert cluster.is_set_up(world)

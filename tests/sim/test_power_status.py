@@ -34,7 +34,7 @@ def test_a_ups_on_battery_and_a_silent_one_are_not_well():
     world.part(UpsServers).lose_mains("ups@n2", 630)
     world.part(UpsServers)["ups@n3"].is_answering = False
     battery, silent = read_lines(world)
-    assert battery.startswith("reduced: ups@n2 feeds n2 from its battery, 10 min 30 s left; restore the mains")
+    assert battery.startswith("reduced: ups@n2 feeds n2 from its battery, 10 min 30 s left; restore mains power")
     assert silent.startswith("unknown: ups@n3 does not answer: n3 would not shut down in time")
     assert world.kvmha("n1", "status").rc == 1
 
@@ -47,7 +47,7 @@ def test_a_hold_has_its_owners_and_without_them_its_end_and_a_remedy():
         world.run(node, "systemctl", "stop", "kvmha-shutdown")
     world.settle()
     (line,) = read_lines(world)
-    assert "by a shutdown that no node goes on with, for 8 min" in line
+    assert "by a shutdown that no node is continuing, for 8 min" in line
     follow_remedy(world, line)
     assert (read_lines(world), power.is_whole(world)) == ([], True)
 

@@ -40,7 +40,7 @@ def test_an_import_is_repeated_only_with_its_arguments_and_its_source():
     assert "its source has changed since" in world.kvmha("n1", IMPORT, rc=2).err
     world.kvmha("n1", "guest remove old1", rc=0)
     world.kvmha("n1", IMPORT, rc=0)
-    assert "is there already, made by" in world.kvmha("n1", IMPORT, rc=0).out
+    assert "exists already, made by" in world.kvmha("n1", IMPORT, rc=0).out
 
 
 def test_a_guest_of_last_weeks_image_is_not_the_one_that_is_asked_for():

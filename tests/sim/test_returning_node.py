@@ -36,7 +36,7 @@ def test_a_command_whose_last_change_is_made_in_the_smaller_part_does_not_end_we
     with held(world, "guest remove db1", "cibadmin --patch", "cibadmin --patch") as command:
         faults.inject(world, faults.CUT, world.nodes["n1"], None)
     assert command.done.rc == 1
-    assert "its last change may not last" in command.done.err
+    assert "its last change may be lost" in command.done.err
 
 
 def test_a_node_of_a_pair_that_works_alone_keeps_its_changes_also_if_the_other_has_fenced_it_before():

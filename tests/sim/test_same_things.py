@@ -190,7 +190,7 @@ def set_carrier(world, *nodes, is_on=False, wait_s=30):
 def test_a_guest_leaves_a_bridge_without_a_carrier_live_and_is_not_sent_back():
     world = bridged()
     set_carrier(world, "n2", "n1", wait_s=0)
-    assert "guests on br1 cannot be reached there: nothing leads out of br1: eth1 has no carrier" in find_bad(world)
+    assert "guests on br1 cannot be reached there: no working uplink on br1: eth1 has no carrier" in find_bad(world)
     assert invariants.find_places(world) == {"shop": "n2", "inner": "n2"}
     set_carrier(world)
     assert invariants.find_places(world) == {"shop": "n3", "inner": "n2"}

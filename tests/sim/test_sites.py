@@ -70,7 +70,7 @@ def test_an_answer_that_reaches_the_watch_after_the_way_back_stops_nothing():
     with held(world, "site watch", "site answer", "cibadmin --query") as watch:
         assert world.kvmha("b1", BACK).rc == 0
         end_orders(world)
-    assert "taken by the standby: web1" in watch.done.out
+    assert "taken by the standby site: web1" in watch.done.out
     assert is_back(world)
 
 

@@ -79,7 +79,7 @@ SPOILED = {
     "is not the same here": spoil_piece(parts=(), data=pack(b"")),
     "an unknown file": spoil_sent(lambda sent: sent.replace(files={**sent.files, "../x": pack(b"")})),
     "domain.xml": spoil_sent(lambda sent: sent.replace(files={**sent.files, "domain.xml": pack(b"<no")})),
-    "has taken the place": lambda line: line.replace(confirmed_at=line.confirmed_at and line.confirmed_at - 1),
+    "has replaced the backup": lambda line: line.replace(confirmed_at=line.confirmed_at and line.confirmed_at - 1),
 }
 
 

@@ -235,8 +235,8 @@ REFUSALS = {
     "web1: no quorum": lose_quorum,
     "it is not known what runs on n2": lose_peer,
     "web1: has to be stopped": set_unmanaged,
-    "runs on n2, and the cluster does not know it": lambda world: start_by_hand(world, "n2"),
-    "runs on this node, and the cluster does not know it": lambda world: start_by_hand(world, "n1"),
+    "runs on n2, but the cluster does not know that": lambda world: start_by_hand(world, "n2"),
+    "runs on this node, but the cluster does not know that": lambda world: start_by_hand(world, "n1"),
     "is in use on this node by dd (pid": open_for_writing,
 }
 

@@ -115,7 +115,7 @@ def stop(world):
 def test_no_new_name_that_the_snapshots_cannot_take(world):
     stop(world)
     world.on_step = lambda _process, name: name.startswith("ssh") and " lvs " in name
-    assert "its snapshots cannot follow on n2" in world.kvmha("n1", "guest rename web1 shop", rc=2).err
+    assert "its snapshots cannot be renamed on n2" in world.kvmha("n1", "guest rename web1 shop", rc=2).err
     world.on_step = None
     retag(world, find_snapshot(), guest="shop")
     assert "an earlier guest has snapshots" in world.kvmha("n1", "guest rename web1 shop", rc=2).err

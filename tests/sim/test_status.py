@@ -64,7 +64,7 @@ def test_a_sound_cluster_is_well_by_the_reports_and_the_libvirt_of_all_nodes():
     status = Status(world)
     assert (status.amiss, status.protected) == ([], {"web1", "db1"})
     said = {point["name"]: point["said"] for point in status.values["points"]}
-    assert (said["libvirt"], said["check"]) == ("answers on n1, n2, n3", "kvmha cluster check has no error")
+    assert (said["libvirt"], said["check"]) == ("answers on n1, n2, n3", "kvmha cluster check finds no error")
 
 
 def test_an_error_of_the_check_is_in_status_rto_and_the_metrics():

@@ -212,7 +212,7 @@ def test_a_replica_that_cannot_be_made_holds_up_no_other():
     foreign = lvm.volumes["vg0/web1-vdc"] = ThinVolume("vg0/web1-vdc", lvm.pools["vg0/pool"], 8 * MIB, ())
     run(world, "disk add web1 8M", "disk grow web1 vdb 12M")
     bring_back(world, "n2")
-    assert "vg0/web1-vdc that is not this disk's" in world.kvmha("n2", "cluster watch", rc=1).err
+    assert "vg0/web1-vdc that does not belong to this disk" in world.kvmha("n2", "cluster watch", rc=1).err
     world.settle()
     assert lvm.volumes["vg0/web1-vdc"] is foreign
     assert replica(world, "n2", "web1-vdb").size == 12 * MIB
@@ -274,7 +274,7 @@ def test_a_host_with_too_small_a_pool_gets_what_fits_by_priority():
     run(world, "guest remove c1", "guest remove c2", "guest set idle priority=50")
     replace_disks(world, 160)
     refused = world.kvmha("n1", "pool repair n2", rc=1).err
-    assert "n2 has no room for base-vda, c1-vda, c2-vda" in refused
+    assert "n2 has no free space for base-vda, c1-vda, c2-vda" in refused
     world.settle()
     run_watch(world)
     assert [bool(replica(world, "n2", f"{name}-vda")) for name in ("web1", "idle", "base")] == [True, True, False]

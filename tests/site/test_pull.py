@@ -57,7 +57,7 @@ def test_forget_deletes_the_replica_of_a_guest_that_was_removed(sites):
 
     assert "not confirmed" in sites.kvmha("site forget web1 --confirm db1", 2)
     removal = f"backup remove web1 --all --confirm web1 --repository {sites.own.repository}"
-    assert "its replica needs backup" in sites.kvmha(f"{removal} --password-file {sites.own.password_file}", 2)
+    assert "its site replica needs backup" in sites.kvmha(f"{removal} --password-file {sites.own.password_file}", 2)
     assert "would delete" in sites.kvmha("site forget web1 --dry-run")
     assert sites.differs() == ""
     sites.kvmha("site forget web1 --confirm web1")

@@ -38,14 +38,18 @@ def test_backups_that_are_not_as_kvmha_makes_them_are_refused(sites):
     (sites.folder / "secret").write_bytes(os.urandom(4 * MIB))
     for reason, script, fields in (
         ("is not the target of a disk", "", {"disks": {"../x": MIB}, "data": {"../x": 0}}),
-        ("the size of vda is absurd", "", {"disks": {"vda": 1 << 60}}),
+        ("the size of vda is not plausible", "", {"disks": {"vda": 1 << 60}}),
         ("its tags cannot be read", "", {"tags": ("disk=vdb=much",)}),
         ("it is a note too", "", {"tags": (catalog.RENAMED, "from=web1")}),
         ("is not the name of a guest", "", {"guest": "../../etc/web1"}),
         ("is no part of vda", "mv vda/000000/01 vda/000000/ff", {}),
         ("lacks a part of its disks", "rm vda/000000/01", {}),
-        ("is no file of its size; it keeps", f"ln -sf {sites.folder}/secret vda/000000/01", {}),
-        ("is no file of its size; it keeps", "echo x | dd of=vda/000000/00 conv=notrunc; echo x >> vda/000000/01", {}),
+        ("is not a file of the expected size; it keeps", f"ln -sf {sites.folder}/secret vda/000000/01", {}),
+        (
+            "is not a file of the expected size; it keeps",
+            "echo x | dd of=vda/000000/00 conv=notrunc; echo x >> vda/000000/01",
+            {},
+        ),
         ("it has no domain.xml", "rm domain.xml", {}),
     ):
         forge(sites, real, script, **fields)

@@ -103,7 +103,7 @@ def test_what_cannot_be_rehearsed_is_refused_before_anything_starts(sites, mocke
     with sites.without("replicas"):
         assert "web1: did not start from its replica" in sites.kvmha("site rehearse --dry-run", 1)
     mocker.patch.object(capacity, "available_kib", return_value=40 << 10)
-    assert "db1 (16 MiB), web1 (16 MiB): no room: the group needs" in sites.kvmha("site rehearse", 2)
+    assert "db1 (16 MiB), web1 (16 MiB): not enough capacity: the group needs" in sites.kvmha("site rehearse", 2)
     sites.standby.update("web1", state=TAKEN)
     assert "web1: cannot be rehearsed: it is switched" in sites.kvmha("site rehearse web1", 2)
     assert [replica.rehearsal for replica in sites.state.replicas.values()] == [None, None]

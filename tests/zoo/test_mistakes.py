@@ -234,7 +234,7 @@ def create(node, image, disk="new.raw"):
 )
 def test_an_image_that_names_another_file_is_refused(node, options):
     node.sh(f"qemu-img create -q {options} download 4M")
-    with pytest.raises(UserError, match="download has its data in"):
+    with pytest.raises(UserError, match="download keeps part of its data in"):
         create(node, "download")
 
 

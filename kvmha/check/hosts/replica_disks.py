@@ -45,7 +45,7 @@ def _check_chunks(facts: Facts) -> Iterator[RuleResult]:
 RULES = (
     Rule(id="sectors-differ", severity=ERROR, area=AREA, needs=(NODES,), find=_check_sectors,
          looks_at="The logical sectors of the disks below each DRBD resource, on all nodes.",
-         why="The replicas connect without a word, and the first write of 512 bytes detaches the one with 4096."),
+         why="The replicas connect without a warning, and the first write of 512 bytes detaches the one with 4096."),
     Rule(id="thin-chunks", severity=WARNING, area=AREA, needs=(NODES,), find=_check_chunks,
          looks_at="The chunks of the thin pools below DRBD.",
          why="By itself LVM gives a pool of 8 TB chunks of 4 MiB, which each first write has to fill with zeros."),

@@ -51,9 +51,9 @@ def _check_one_card(facts: Facts) -> Iterator[RuleResult]:
         if layer.live_paths is not None and layer.live_paths > 1 and len(layer.cards) == 1 and is_clear:
             yield Problem(
                 subject=guest,
-                message=f"on {node} all paths to the guest's storage go through one card",
+                message=f"on {node} all paths to the guest's storage go through one adapter",
                 chain=f"{layer.name}: {layer.live_paths} live paths over {layer.cards[0]}",
-                by_hand=("connect the second path to another card",),
+                by_hand=("connect the second path to another adapter",),
             )
 
 
@@ -107,5 +107,5 @@ RULES = (
          why="Multipath hides the failure of a path until the last one fails."),
     Rule(id="one-card", severity=WARNING, area=AREA, needs=(CIB, NODES), find=_check_one_card,
          looks_at="The adapters that the live paths go through.",
-         why="Two paths over one card are lost together."),
+         why="Two paths over one adapter are lost together."),
 )  # fmt: skip

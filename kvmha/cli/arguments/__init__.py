@@ -11,7 +11,9 @@ if TYPE_CHECKING:
 
     from kvmha.host import Host
 
-NO_ROOM = "continue despite objections, such as a file that a node lacks, or no room after the loss of a node"
+NO_ROOM = (
+    "continue despite objections, such as a file that a node lacks, or too little capacity after the loss of a node"
+)
 
 
 def run_late(name: str) -> Callable[[argparse.Namespace, Host], int]:
@@ -70,7 +72,7 @@ def add_change_options(parser: argparse.ArgumentParser) -> None:
 
 def add_repository(parser: argparse.ArgumentParser) -> None:
     """Add the options that name a repository."""
-    parser.add_argument("--repository", metavar="ADDRESS", help="this repository, and not that of the cluster")
+    parser.add_argument("--repository", metavar="ADDRESS", help="use this repository instead of the cluster's")
     parser.add_argument(
         "--password-file", metavar="FILE", help="the file with its password (with --repository: /etc/kvmha/backup.key)"
     )

@@ -18,10 +18,10 @@ def add(subparsers: Any) -> None:
     status = verbs.add_parser(
         "status",
         help="show how old each guest's backup is, and who makes the next one",
-        description="Show of each guest how old its last backup is, whether it was started from it, and which node "
-        "makes the next one. Exit code 0: all is well; 1: a guest has no backup, or one older than twice its interval, "
-        "or did not start from it, or a repository does not answer, is damaged, or was not copied, verified or "
-        "cleaned; 2: bad input, or no backups are set up.",
+        description="Show for each guest how old its last backup is, whether it was started from that backup, and "
+        "which node makes the next one. Exit code 0: all is well; 1: a guest has no backup, or one older than twice "
+        "its interval, or did not start from it, or a repository does not answer, is damaged, or was not copied, "
+        "verified or cleaned; 2: bad input, or no backups are set up.",
     )
     status.add_argument("--json", action="store_true", help="as JSON")
     status.set_defaults(handler=run_late("backup.print_status"))
@@ -53,11 +53,15 @@ def _add_describe(verbs: Any) -> None:
         "kvmha backup restore --all brings back. With --repository no cluster is needed. Exit code 0: printed; 1: the "
         "repository does not answer; 2: bad input, or no backup has one.",
     )
-    parser.add_argument("guest", metavar="GUEST", nargs="?", help="from the backups of this guest; by default of any")
     parser.add_argument(
-        "--cluster", metavar="NAME", help="of this cluster; by default of the newest backup's, or of a standby's home"
+        "guest", metavar="GUEST", nargs="?", help="from the backups of this guest (default: of any guest)"
     )
-    parser.add_argument("--whole", action="store_true", help="as it was, with the guests")
+    parser.add_argument(
+        "--cluster",
+        metavar="NAME",
+        help="of this cluster (default: the cluster of the newest backup; at a standby site, its home site)",
+    )
+    parser.add_argument("--whole", action="store_true", help="print it unchanged, with the guests")
     parser.add_argument("--at", metavar="TIME", help="from the last backup up to this time, such as 2026-12-24")
     add_repository(parser)
     parser.set_defaults(handler=run_late("backup_recovery.print_description"))
@@ -75,11 +79,13 @@ def _add_run(verbs: Any) -> None:
     parser.add_argument("--all", action="store_true", help="all guests that have backups")
     parser.add_argument(
         "--due", action="store_true",
-        help="those that are due on this node, and one start of a guest from its backup (kvmha-backup.timer does so "
-        "every 5 minutes)",
+        help="back up the guests that are due on this node, and test one backup by starting it (kvmha-backup.timer "
+        "does so every 5 minutes)",
     )  # fmt: skip
-    parser.add_argument("--full", action="store_true", help="read all of each disk, whatever is known of changes")
-    add_override(parser, "go on from backups that this cluster did not make; the last of them is protected")
+    parser.add_argument(
+        "--full", action="store_true", help="read each disk in full, and ignore the record of changed blocks"
+    )
+    add_override(parser, "continue from backups that this cluster did not make; the last of them becomes protected")
     add_change_options(parser)
     # What the guest's node runs on the node that reads the disks.
     parser.add_argument("--from-snapshot", action="store_true", help=argparse.SUPPRESS)
@@ -96,9 +102,9 @@ def _add_prove(verbs: Any) -> None:
     parser = verbs.add_parser(
         "prove",
         help="start a guest from its last backup, to see whether that works",
-        description="Start a guest from its last backup on this node, beside the guest itself and in a network of "
-        "its own, ask its service, and end it. Nothing is restored. Exit code 0: it started; 1: it did not, or "
-        "that is not known, or the node has no room for it; 2: bad input, or no backups are set up.",
+        description="Start a guest from its last backup on this node, beside the guest itself and in a network of its "
+        "own, ask its service, and end it. Nothing is restored. Exit code 0: it started; 1: it did not, or that is "
+        "not known, or the node has no capacity for it; 2: bad input, or no backups are set up.",
     )
     parser.add_argument("guest", metavar="GUEST", help="the guest's name")
     parser.add_argument(
@@ -119,8 +125,8 @@ def _add_restore(verbs: Any) -> None:
         "second guest. With --as, write the disks to a new folder instead, as raw images, with the guest's "
         "definition; guest and cluster are then left alone, and with --repository no cluster is needed. Exit code 0: "
         "restored; 1: the repository or the storage failed, and the disks may be half written, or the folder was "
-        "removed; or a guest does not start, or one of --all was refused; 2: bad input, or something is against it, "
-        "and nothing was changed.",
+        "removed; or a guest does not start, or one of --all was refused; 2: bad input, or refused, and nothing was "
+        "changed.",
     )
     parser.add_argument("guest", metavar="GUEST", nargs="?", help="the guest's name; it may have been removed since")
     parser.add_argument(
@@ -129,8 +135,10 @@ def _add_restore(verbs: Any) -> None:
         "fields of a guest in cluster.yaml",
     )  # fmt: skip
     where = parser.add_mutually_exclusive_group()
-    where.add_argument("--as", dest="folder", metavar="FOLDER", help="write to this folder, which is made")
-    where.add_argument("--add", action="store_true", help="add a guest that the cluster lacks; it must run nowhere")
+    where.add_argument("--as", dest="folder", metavar="FOLDER", help="write to this new folder")
+    where.add_argument(
+        "--add", action="store_true", help="add a guest that the cluster lacks; it must not run anywhere else"
+    )
     where.add_argument("--new", metavar="NAME", help="make a second guest, with its own UUID and MAC addresses")
     where.add_argument(
         "--all", action="store_true",
@@ -138,7 +146,7 @@ def _add_restore(verbs: Any) -> None:
     )  # fmt: skip
     parser.add_argument("--stopped", action="store_true", help="do not start a guest that is added")
     parser.add_argument(
-        "--unencrypted", action="store_true", help="write disks that libvirt encrypted to a pool, where they are not"
+        "--unencrypted", action="store_true", help="restore disks that libvirt encrypted into a pool, unencrypted"
     )
     _add_choice(parser)
     parser.add_argument(
@@ -187,26 +195,26 @@ def _add_maintenance(verbs: Any) -> None:
         "verify",
         help="read all data of the repositories, and check them",
         description="Read all data of both repositories, and compare them with their checksums; backups go on "
-        "meanwhile. The cluster does so with a fifth each week. Exit code 0: they are whole; 1: one is damaged, or "
-        "does not answer; 2: bad input, or no backups are set up.",
+        "meanwhile. The cluster checks a fifth of the data each week. Exit code 0: they are intact; 1: one is "
+        "damaged, or does not answer; 2: bad input, or no backups are set up.",
     )
     verify.set_defaults(handler=run_late("backup_maintenance.verify"))
     prune = verbs.add_parser(
         "prune",
-        help="remove the backups that are not to be kept",
+        help="remove the backups that have expired",
         description="Remove the backups that backup.keep does not keep from one repository, and their data. The "
         "cluster does so each week. Exit code 0: done; 1: the repository failed; 2: bad input.",
     )
     prune.add_argument(
         "file", metavar="FILE", nargs="?",
-        help="a cluster.yaml: go by it, for all guests in the repository, and without a cluster",
+        help="use the settings of this cluster.yaml, for all guests in the repository; needs no cluster",
     )  # fmt: skip
     prune.set_defaults(handler=run_late("backup_maintenance.prune"))
     remove = verbs.add_parser(
         "remove",
         help="remove backups of a guest",
-        description="Remove backups of a guest from both repositories, also protected ones. Their data go with the "
-        "next prune. Exit code 0: done; 1: a repository failed; 2: bad input.",
+        description="Remove backups of a guest from both repositories, also protected ones. Their data are deleted by "
+        "the next prune. Exit code 0: done; 1: a repository failed; 2: bad input.",
     )
     remove.add_argument("guest", metavar="GUEST", help="the guest's name; it may have been removed since")
     remove.add_argument("ids", metavar="ID", nargs="*", help="the backups, as kvmha backup list shows them")

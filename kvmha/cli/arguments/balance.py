@@ -13,10 +13,10 @@ def add(subparsers: Any) -> None:
     """Add the verb to the command line."""
     parser = subparsers.add_parser(
         "balance",
-        description="Migrate guests live to the nodes that they prefer. If none goes, and the guests of a node wait "
-        "for processors, measure that for 15 minutes, and then migrate one of them. No guest is moved twice in a day, "
-        "or back and forth. Exit code 0: all migrations arrived, or none was needed; 1: one failed; 2: refused, as in "
-        "maintenance, during an update or a drill, and without quorum.",
+        description="Migrate guests live to the nodes that they prefer. If no guest moves for that reason, and the "
+        "guests of a node wait for processors, measure that for 15 minutes, and then migrate one of them. No guest is "
+        "moved twice in a day, or back and forth. Exit code 0: all migrations arrived, or none was needed; 1: one "
+        "failed; 2: refused, as in maintenance, during an update or a drill, and without quorum.",
     )
     add_change_options(parser)
     parser.set_defaults(handler=run_late("balance.handler"))

@@ -165,7 +165,7 @@ def _add_check(verbs: Any) -> None:
     facts_parser.set_defaults(handler=run_late("cluster_check.print_facts"))
     watch = verbs.add_parser(
         "watch",
-        help="what kvmha-watch.timer does after a change of the configuration or of a carrier",
+        help="run the tasks of kvmha-watch.timer, which follow a change of the configuration or of a network link",
         description="Tell the cluster which networks of guests are cut on this node, and migrate its guests to a node "
         "that has them; record where the guests' disks are; remove what a killed migration has left, and entries of "
         "Pacemaker's history that would restart a guest. Exit code 0: done, or left for the next run; 1: it failed.",
@@ -214,11 +214,11 @@ def _add_shutdown(verbs: Any) -> None:
         "The command returns when the shutdown has begun; each node goes on by itself. Exit code 0: begun; 1: it "
         "failed; 2: refused, or not confirmed.",
     )
-    verb.add_argument("--confirm", metavar="CLUSTER", help="the cluster's name, which is else asked")
+    verb.add_argument("--confirm", metavar="CLUSTER", help="the cluster's name, instead of typing it")
     callers = verb.add_mutually_exclusive_group()
     callers.add_argument(
         "--ups", action="store_true",
-        help="as upsmon calls it: refuse nothing, and only drain this node if the others have a UPS with mains",
+        help="for upsmon: refuse nothing, and only drain this node if the others have a UPS with mains power",
     )  # fmt: skip
     callers.add_argument(
         "--boot", action="store_true",
@@ -232,7 +232,7 @@ def _add_shutdown(verbs: Any) -> None:
 def _add_start(verbs: Any) -> None:
     verb = verbs.add_parser(
         "start",
-        help="end what a cluster waits for: switch missing nodes on, or start without a dead one",
+        help="start a cluster that waits: switch missing nodes on, or start without a dead node",
         description="Switch missing nodes on, start their cluster services, remove the hold of a shutdown, clear the "
         "failures of stopped guests, and wait until the guests run. With --without, make sure that a node is off, "
         "show what may be lost on DRBD, and start without that node. Exit code 0: all guests run; 1: a node has not "
@@ -240,11 +240,11 @@ def _add_start(verbs: Any) -> None:
     )
     verb.add_argument(
         "--without", metavar="NODE", action="append", default=[],
-        help="a dead node: its fence device switches it off; give the option for every missing node",
+        help="a dead node: its fence device switches it off; repeat the option for every missing node",
     )  # fmt: skip
     verb.add_argument(
         "--confirm", metavar="NODE", action="append", default=[],
-        help="this node has no power; asked only if no fence device answers",
+        help="confirm that this node has no power; needed only if no fence device answers",
     )  # fmt: skip
     verb.add_argument(
         "--accept-loss", action="store_true", help="promote DRBD although the dead node may have newer data"
@@ -262,7 +262,8 @@ def _add_start(verbs: Any) -> None:
     )  # fmt: skip
     verb.add_argument(
         "--due", action="store_true",
-        help="only end what a dead node has left of a shutdown or a fencing (kvmha-power.timer does so every minute)",
+        help="only clean up after a shutdown or a fencing that a dead node left unfinished (kvmha-power.timer does "
+        "so every minute)",
     )  # fmt: skip
     add_change_options(verb)
     verb.set_defaults(handler=run_late("cluster_start.run"))
@@ -275,7 +276,7 @@ def _add_permissions(verb: argparse.ArgumentParser) -> None:
     )
     verb.add_argument(
         "--override", action="store_true",
-        help="continue although a node lacks files of a guest, or a guest would have no room after the loss of a node; "
+        help="continue although a node lacks files of a guest, or a guest would not fit after the loss of a node; "
         "log that",
     )  # fmt: skip
     verb.add_argument(

@@ -23,7 +23,7 @@ def add(subparsers: Any) -> None:
         description="List the disks of guests, and the unused and unfinished disks of pools with the command that "
         "brings them back or continues. Exit code 0: listed; 2: bad input.",
     )
-    listing.add_argument("guest", metavar="GUEST", nargs="?", default="", help="only those of this guest")
+    listing.add_argument("guest", metavar="GUEST", nargs="?", default="", help="only the disks of this guest")
     listing.add_argument("--json", action="store_true", help="as JSON")
     listing.set_defaults(handler=run_late("disk.print_disks"))
 
@@ -35,18 +35,20 @@ def add(subparsers: Any) -> None:
         "bus=virtio, scsi, sata or ide (default: that of its boot disk)",
     )  # fmt: skip
     growing = _add_verb(verbs, "grow", "grow a disk", "Grow a disk, and tell the guest.")
-    growing.add_argument("size", metavar="SIZE", nargs="+", help="the new size such as 60G, or so much more: +10G")
+    growing.add_argument(
+        "size", metavar="SIZE", nargs="+", help="the new size, such as 60G, or the increase, such as +10G"
+    )
     moving = _add_verb(
-        verbs, "move", "move a disk into a pool", "Copy a disk into a pool, and have the guest go on with the copy. A "
-        "running guest is paused for the moment of the switch. The old disk is kept for seven days, and for ever if "
-        "kvmha has not made it.",
+        verbs, "move", "move a disk into a pool",
+        "Copy a disk into a pool, and switch the guest to the copy. A running guest is paused for the moment "
+        "of the switch. The old disk is kept for seven days, and for ever if kvmha has not made it.",
     )  # fmt: skip
     moving.add_argument("pool", metavar="POOL", nargs="?", default="", help="the pool")
-    moving.add_argument("--bandwidth", metavar="MIB", type=int, default=0, help="copy so many MiB/s at most")
-    moving.add_argument("--cancel", action="store_true", help="give up a move that was interrupted")
+    moving.add_argument("--bandwidth", metavar="MIB", type=int, default=0, help="copy at most this many MiB/s")
+    moving.add_argument("--cancel", action="store_true", help="cancel a move that was interrupted")
     removing = _add_verb(
-        verbs, "remove", "remove a disk from a guest", "Take a disk from a guest. It is kept for seven days, and for "
-        "ever if kvmha has not made it.",
+        verbs, "remove", "remove a disk from a guest",
+        "Remove a disk from a guest. The disk is kept for seven days, and for ever if kvmha has not made it.",
     )  # fmt: skip
     removing.add_argument(
         "--timeout", "--wait", metavar="SECONDS", type=seconds, default=30,

@@ -59,7 +59,7 @@ def _add_run(verbs: Any) -> None:
         "--destructive", action="store_true", help="allow a drill that interrupts guests or takes a node away"
     )
     run.add_argument("--confirm", metavar="TARGET", help="the target's name, instead of typing it")
-    add_override_gate(run, "run it although this gate is closed; the report has it")
+    add_override_gate(run, "run it although this gate is closed; the report records that")
     plan.set_defaults(handler=run_late("drill.run.plan_handler"))
     run.set_defaults(handler=run_late("drill.run.run_handler"))
 
@@ -145,7 +145,9 @@ def _add_report(verbs: Any) -> None:
 
 def _add_at_node(verbs: Any) -> None:
     """Add the verb with its actions."""
-    parser = verbs.add_parser("at-node", description="For the runner of a drill: what a node does to itself.")
+    parser = verbs.add_parser(
+        "at-node", description="Internal, for kvmha drill run: inject or revert a fault on this node."
+    )
     actions = parser.add_subparsers(metavar="WORD", required=True)
     for name in ("hello", "watch", "undo", "ready", "strike", "hunt", "hunted", "load", "guard"):
         action = actions.add_parser(name)

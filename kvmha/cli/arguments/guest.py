@@ -88,10 +88,10 @@ def _add_power(verbs: Any) -> tuple[argparse.ArgumentParser, ...]:
     starter = verbs.add_parser(
         "start",
         help="start a guest, or clear its failures",
-        description="Start a guest, if every guest keeps its room, and wait until it runs. Its earlier failures are "
-        "cleared; a guest that runs keeps running. Exit code 0: it runs; 1: it did not start; 2: refused.",
+        description="Start a guest, if the cluster has capacity for it, and wait until it runs. Its earlier failures "
+        "are cleared; a guest that runs keeps running. Exit code 0: it runs; 1: it did not start; 2: refused.",
     )
-    add_override(starter, "continue despite objections, such as no room after the loss of a node")
+    add_override(starter, "continue despite objections, such as too little capacity after the loss of a node")
     stopper = verbs.add_parser(
         "stop",
         help="shut a guest down, and keep it stopped",
@@ -118,14 +118,14 @@ def _add_pause(verbs: Any) -> None:
     """Add pause and resume."""
     pauser = verbs.add_parser(
         "pause",
-        help="have a guest stand still",
-        description="Have a guest's processors stand still until kvmha guest resume. It keeps its memory and its "
-        "node, and does not migrate. After the loss of its node it boots on another one.",
+        help="pause a running guest",
+        description="Pause a guest's processors until kvmha guest resume. It keeps its memory and its node, and does "
+        "not migrate. After the loss of its node it boots on another one.",
     )
     resumer = verbs.add_parser(
         "resume",
-        help="let a paused guest go on",
-        description="Let a guest go on that is paused, is asleep, or waits for the guests of its field after.",
+        help="resume a paused guest",
+        description="Resume a guest that is paused, is asleep, or waits for the guests of its field after.",
     )
     for verb, parser in (("pause", pauser), ("resume", resumer)):
         parser.add_argument("guest", metavar="GUEST")
@@ -160,7 +160,7 @@ def _add_console(verbs: Any) -> None:
     kind.add_argument("--vnc", action="store_true", help="offer its screen to a VNC viewer on your machine, by ssh")
     kind.add_argument("--stdio", action="store_true", help="speak VNC on standard input and output, for programs")
     kind.add_argument("--at-node", choices=("serial", "screen", "check"), help=argparse.SUPPRESS)
-    parser.add_argument("--take-over", action="store_true", help="take the serial console from whoever has it")
+    parser.add_argument("--take-over", action="store_true", help="take the serial console from its current user")
     parser.set_defaults(handler=run_late("guest_console.run"))
 
 
@@ -171,16 +171,16 @@ def _add_load(verbs: Any) -> None:
         description="Measure a guest's use of processors, memory, disks and network for three seconds, on whichever "
         "node it runs. Exit code 0: measured; 1: libvirt does not answer; 2: bad input, or the guest does not run.",
     )
-    parser.add_argument("guest", metavar="GUEST", nargs="?", help="by default all that run")
-    parser.add_argument("--watch", action="store_true", help="go on, also after a migration; Ctrl-C ends it")
-    parser.add_argument("--json", action="store_true", help="as JSON, an object to a line")
+    parser.add_argument("guest", metavar="GUEST", nargs="?", help="default: all running guests")
+    parser.add_argument("--watch", action="store_true", help="keep measuring, also after a migration; Ctrl-C ends it")
+    parser.add_argument("--json", action="store_true", help="as JSON, one object per line")
     parser.set_defaults(handler=run_late("guest_load.run"))
 
 
 def _add_try(verbs: Any) -> None:
     parser = verbs.add_parser(
         "try",
-        help="start copies of guests from their backups, to try something on",
+        help="start copies of guests from their backups, for tests",
         description="Start copies of guests from their backups on this node, in a network without an uplink in which "
         "they reach each other. kvmha guest console GUEST-try connects to one. They are thrown away with all that they "
         "wrote. Exit code 1: a copy did not start, or the node's guests needed the memory.",
@@ -191,7 +191,11 @@ def _add_try(verbs: Any) -> None:
         help="the last backups up to this time, such as 2026-12-24 or '2026-12-24 13:30'; by default the newest",
     )  # fmt: skip
     parser.add_argument(
-        "--for", dest="stay", metavar="TIME", default="8h", help="how long they stay once they are up (default: 8h)"
+        "--for",
+        dest="stay",
+        metavar="TIME",
+        default="8h",
+        help="how long the copies stay once they are up (default: 8h)",
     )
     add_repository(parser)
     add_change_options(parser)
@@ -203,11 +207,11 @@ def _add_changes(verbs: Any) -> tuple[argparse.ArgumentParser, ...]:
     setter = verbs.add_parser(
         "set",
         help="change a guest's memory, processors or other settings",
-        description="Change a guest. memory (such as 4G; a bare number is MiB) and vcpu change its definition: at once "
-        "where they grow and it has room for that, otherwise from its next start on. cpu and machine, as for create, "
-        "and boot, an order of targets and MAC addresses such as sda,vda, "
-        "change it from its next start on; other fields are those of guests[] in cluster.yaml. Options after -- are "
-        "those of virt-xml: kvmha guest set web1 -- --add-device --disk /srv/data.qcow2",
+        description="Change a guest. memory (such as 4G; a bare number is MiB) and vcpu change its definition: at "
+        "once if they grow and the guest allows that, otherwise from its next start on. cpu and machine, as for "
+        "create, and boot, an order of targets and MAC addresses such as sda,vda, change it from its next start on; "
+        "other fields are those of guests[] in cluster.yaml. Options after -- are those of virt-xml: kvmha guest set "
+        "web1 -- --add-device --disk /srv/data.qcow2",
     )
     setter.add_argument("guest", metavar="GUEST")
     setter.add_argument("changes", metavar="field=value", nargs="*")
@@ -215,17 +219,18 @@ def _add_changes(verbs: Any) -> tuple[argparse.ArgumentParser, ...]:
     editor = verbs.add_parser(
         "edit",
         help="edit a guest's definition",
-        description="Edit a guest's definition in $EDITOR, or replace it by a file. It holds from the next start on.",
+        description="Edit a guest's definition in $EDITOR, or replace it by a file. The change applies from the next "
+        "start on.",
     )
     editor.add_argument("guest", metavar="GUEST")
     editor.add_argument("file", metavar="FILE", nargs="?", help="the new definition, instead of an editor")
     editor.set_defaults(verb="edit")
     taker = verbs.add_parser(
         "take",
-        help="keep what virsh changed",
-        description="Make the definition that libvirt has of a guest the cluster's: what virsh edit left where the "
-        "guest runs or on this node, or else what it runs with. The differences are shown first. It refuses to "
-        "drop a change that waits for the next start.",
+        help="keep the changes that were made with virsh",
+        description="Store libvirt's definition of a guest in the cluster: the one that virsh edit left on the "
+        "guest's node or on this node, or else the one that the guest runs with. The differences are shown first. It "
+        "refuses to drop a change that waits for the next start.",
     )
     taker.add_argument("guest", metavar="GUEST")
     taker.set_defaults(verb="take")
@@ -239,7 +244,7 @@ def _add_changes(verbs: Any) -> tuple[argparse.ArgumentParser, ...]:
     undoer = verbs.add_parser(
         "undo",
         help="go back to a guest's earlier definition",
-        description="Give a guest its earlier definition again, from the next start on. With --all: take back the last "
+        description="Give a guest its earlier definition again, from the next start on. With --all: restore the last "
         "readable definitions of all guests, if those of the cluster are damaged or gone.",
     )
     undoer.add_argument("guest", metavar="GUEST", nargs="?")

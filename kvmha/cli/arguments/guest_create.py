@@ -38,9 +38,9 @@ def add_verbs(verbs: Any) -> None:
         description="Copy a guest, running or stopped, to new disks in pools, and add the copy to the cluster. It has "
         "its own UUID, MAC addresses and TPM; its Linux gets its own machine-id, ssh host keys and host name. On DRBD "
         "and Ceph nothing is copied, and a running guest is paused for a moment. A copy that may have its origin's "
-        "addresses stays stopped, unless network says where its cards belong. After an interruption the same "
-        f"command continues. Exit codes as for create. Fields: {', '.join(machine_fields.OF_CLONE)}, as for create; "
-        "network also takes pairs such as br0:br20; others are those of guests[] in cluster.yaml.",
+        "addresses stays stopped, unless network says where its network interfaces belong. After an interruption the "
+        f"same command continues. Exit codes as for create. Fields: {', '.join(machine_fields.OF_CLONE)}, as for "
+        "create; network also takes pairs such as br0:br20; others are those of guests[] in cluster.yaml.",
     )
     parser.add_argument("origin", metavar="GUEST")
     parser.add_argument("guest", metavar="NAME")
@@ -73,7 +73,9 @@ def _add_import(verbs: Any) -> None:
     parser.add_argument(
         "--timeout", type=minutes, default=5, metavar="MINUTES", help="how long --try waits for an answer (default: 5)"
     )
-    add_override(parser, "continue despite objections, such as snapshots on Proxmox or no room after a node's loss")
+    add_override(
+        parser, "continue despite objections, such as snapshots on Proxmox or too little capacity after a node's loss"
+    )
     add_change_options(parser)
     parser.set_defaults(handler=run_late("guest_import.run"))
 

@@ -40,7 +40,9 @@ def add_verbs(verbs: Any) -> None:
     bridges.set_defaults(handler=run_late("guest_devices.list_bridges"))
     for parser in (cdrom, *changes):
         parser.add_argument(
-            "--override", action="store_true", help="continue despite objections, such as a node's lack"
+            "--override",
+            action="store_true",
+            help="continue despite objections, such as a file or bridge that a node lacks",
         )
         add_change_options(parser)
     for parser in (listing, bridges):
@@ -63,7 +65,9 @@ def _add_nic(verbs: Any) -> tuple[argparse.ArgumentParser, tuple[argparse.Argume
     listing.set_defaults(handler=run_late("guest_devices.list_interfaces"))
     adder = actions.add_parser("add", help="add one", description="Add an interface on a bridge.")
     setter = actions.add_parser(
-        "set", help="plug one into another bridge or VLAN", description="Plug an interface into another bridge or VLAN."
+        "set",
+        help="plug an interface into another bridge or VLAN",
+        description="Plug an interface into another bridge or VLAN.",
     )
     remover = actions.add_parser(
         "remove",
@@ -76,7 +80,7 @@ def _add_nic(verbs: Any) -> tuple[argparse.ArgumentParser, tuple[argparse.Argume
         (adder, f"{VLAN}; model=e1000e, by default that of its first interface, or virtio; mac=MAC"),
         (setter, f"{VLAN}, and vlan=none ends that; by default it keeps its VLAN"),
     ):
-        parser.add_argument("bridge", metavar="BRIDGE", help="one of kvmha guest bridges")
+        parser.add_argument("bridge", metavar="BRIDGE", help="a bridge that kvmha guest bridges lists")
         parser.add_argument("fields", metavar="field=value", nargs="*", help=text)
     remover.add_argument(
         "--timeout", type=seconds, default=30, metavar="TIME", help="how long to wait for the guest (default: 30s)"

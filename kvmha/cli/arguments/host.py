@@ -15,7 +15,7 @@ def add(subparsers: Any) -> None:
     verbs = parser.add_subparsers(title="verbs", metavar="VERB", required=True)
     check = verbs.add_parser(
         "check",
-        help="check this host, and others beside it",
+        help="check this host, and compare it with others",
         description="Check this host: whether the time-outs of its storage fit those of the cluster, whether all "
         "nodes reach the same storage and each other, and whether memory, disks and processor are fit for guests. "
         "Each finding has this host's numbers and its remedy; the worst come first. "

@@ -16,9 +16,9 @@ def add(subparsers: Any) -> None:
     addition = verbs.add_parser(
         "add",
         help="copy an ISO image or a cloud image to all nodes",
-        description="Add an image for kvmha guest create and guest cdrom. The nodes copy it by ssh as root; one that "
-        "is offline does when it is back. Exit code 0: all online nodes have it; 1: not all, and the same command "
-        "continues; 2: refused, and nothing was changed.",
+        description="Add an image for kvmha guest create and guest cdrom. The nodes copy it by ssh as root; a node "
+        "that is offline copies it when it is back. Exit code 0: all online nodes have it; 1: not all, and the same "
+        "command continues; 2: refused, and nothing was changed.",
     )
     source = addition.add_mutually_exclusive_group(required=True)
     source.add_argument(
@@ -51,5 +51,7 @@ def add(subparsers: Any) -> None:
     work = at_node.add_mutually_exclusive_group()
     work.add_argument("--fetch", nargs="+", metavar=("NAME", "NODE"), help="fetch an image from one of these nodes")
     work.add_argument("--tidy", action="store_true", help="delete the copies of removed images")
-    work.add_argument("--catch-up", action="store_true", help="do that, and fetch all that are missing")
+    work.add_argument(
+        "--catch-up", action="store_true", help="delete the copies of removed images, and fetch all missing images"
+    )
     at_node.set_defaults(handler=run_late("image.work_at_node"))

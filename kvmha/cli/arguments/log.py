@@ -25,5 +25,5 @@ def add(subparsers: Any) -> None:
         help="from when on: 90s, 30m, 1h or 2d ago, or a date such as 2026-12-24 or '2026-12-24 18:30' (default 1h)",
     )  # fmt: skip
     parser.add_argument("--node", metavar="NODE", action="append", default=[], help="only this node; can be repeated")
-    parser.add_argument("--json", action="store_true", help="as JSON, an object to a line")
+    parser.add_argument("--json", action="store_true", help="as JSON, one object per line")
     parser.set_defaults(handler=run_late("log.run"))

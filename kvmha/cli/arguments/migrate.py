@@ -32,7 +32,7 @@ def add(subparsers: Any) -> None:
         help="with --copy-disks: measure how fast their folders write, before and after: 30 s each, by fio",
     )  # fmt: skip
     add_override(
-        parser, "migrate even if a guest would have no place after the loss of a host, or this one would be moved back"
+        parser, "migrate even if a guest would not fit after the loss of a host, or this one would be moved back"
     )
     parser.add_argument("--measure-path", action="store_true", help="send 32 MiB to measure the path")
     parser.add_argument(

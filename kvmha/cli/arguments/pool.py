@@ -30,13 +30,15 @@ def add(subparsers: Any) -> None:
     prune = verbs.add_parser(
         "prune",
         help="delete disks that have been unused for seven days",
-        description="Delete the disks that kvmha has made and that nothing has named for seven days, with their "
+        description="Delete the disks that kvmha has made and that nothing has used for seven days, with their "
         "snapshots. For a disk that it finds unused, the seven days begin. All nodes are asked, by ssh as root. Exit "
         "code 0: done; 1: a disk could not be deleted, or it is not known whether it is used; 2: bad input, or no "
         "quorum.",
     )
     prune.add_argument("disk", metavar="DISK", nargs="?", help="only this disk, by its name in kvmha disk list")
-    prune.add_argument("--now", action="store_true", help="delete that disk if it is unused, without the seven days")
+    prune.add_argument(
+        "--now", action="store_true", help="delete that disk if it is unused, without waiting seven days"
+    )
     prune.add_argument("--confirm", metavar="DISK", help="with --now, the disk's name again: delete without a question")
     prune.set_defaults(handler=run_late("pool.prune"))
     repair = verbs.add_parser(
@@ -44,7 +46,7 @@ def add(subparsers: Any) -> None:
         help="give a node the replicas that it lacks",
         description="Make the replicas that a node lacks in the DRBD pools, as after its disks were replaced. DRBD "
         "then copies the data to them while the guests run. Exit code 0: made; 1: not all fit, or it failed, and the "
-        "same command continues; 2: bad input, or something is against it.",
+        "same command continues; 2: bad input, or refused.",
     )
     repair.add_argument("node", metavar="NODE", help="the node's name")
     repair.set_defaults(handler=run_late("pool.repair"))

@@ -12,7 +12,8 @@ if TYPE_CHECKING:
 def add(subparsers: Any) -> None:
     """Add the verb with its subverbs to the command line."""
     parser = subparsers.add_parser(
-        "site", description="Keep replicas of another cluster's guests at a second site, rehearse them, and switch."
+        "site",
+        description="Keep site replicas of another cluster's guests at a second site, rehearse them, and switch.",
     )
     verbs = parser.add_subparsers(title="verbs", metavar="VERB", required=True)
     _add_status(verbs)
@@ -25,12 +26,12 @@ def add(subparsers: Any) -> None:
 def _add_status(verbs: Any) -> None:
     parser = verbs.add_parser(
         "status",
-        help="show the replicas, their ages and rehearsals",
-        description="At the standby, show for each guest how old its replica is, its last rehearsal, and how much it "
-        "changes; at the guests' home, which guests are away. The other site is not asked. Exit code 0: all is well; "
-        "1: a replica is missing, overdue or cannot start, a pull fails, the line is too slow, a rehearsal has failed "
-        "or is overdue, a switch is not finished, a guest is active at both sites or backed up at one only, or the "
-        "standby does not answer its home; 2: no site is set up.",
+        help="show the site replicas, their ages and rehearsals",
+        description="At the standby site, show for each guest how old its site replica is, its last rehearsal, and "
+        "how much it changes; at the home site, which guests are away. The other site is not asked. Exit code 0: all "
+        "is well; 1: a replica is missing, overdue or cannot start, a pull fails, the link is too slow, a rehearsal "
+        "has failed or is overdue, a switch is not finished, a guest is active at both sites or backed up at one "
+        "only, or the standby site does not answer the home site; 2: no site is set up.",
     )
     parser.add_argument("--json", action="store_true", help="as JSON")
     parser.set_defaults(handler=run_late("site_status.run"))
@@ -39,11 +40,11 @@ def _add_status(verbs: Any) -> None:
 def _add_pull(verbs: Any) -> None:
     pull = verbs.add_parser(
         "pull",
-        help="bring the replicas up to date",
-        description="At the standby, copy the newest backup of each guest from the other site's repository, and write "
-        "what has changed into its replica. At the home, copy the backups of the guests that are away. "
-        "After an interruption the same command continues. Exit code 0: all are up "
-        "to date; 1: a pull has failed, or a replica could not be started here; 2: bad input, or no site is set up.",
+        help="bring the site replicas up to date",
+        description="At the standby site, copy the newest backup of each guest from the other site's repository, and "
+        "write what has changed into its site replica. At the home site, copy the backups of the guests that are "
+        "away. After an interruption the same command continues. Exit code 0: all are up to date; 1: a pull has "
+        "failed, or a replica could not be started here; 2: bad input, or no site is set up.",
     )
     pull.add_argument("guests", metavar="GUEST", nargs="*", help="only these guests")
     pull.add_argument(
@@ -56,17 +57,19 @@ def _add_pull(verbs: Any) -> None:
     forget = verbs.add_parser(
         "forget",
         help="delete a replica",
-        description="At the standby, delete the disks and the record of a replica, as of a guest that its home has "
-        "removed. Its backups stay. A guest that was switched, and that its home has removed since, stays with its "
-        "disks as an ordinary guest. Exit code 0: deleted; 1: not all of it; 2: refused.",
+        description="At the standby site, delete the disks and the record of a site replica, for example after the "
+        "home site has removed the guest. Its backups stay. A guest that was switched, and that the home site has "
+        "removed since, stays with its disks as an ordinary guest. Exit code 0: deleted; 1: not all of it; 2: refused.",
     )
     forget.add_argument("guest", metavar="GUEST", help="the guest's name")
     forget.add_argument(
         "--lost", action="store_true",
-        help="the home is gone for good: keep a guest that was switched; refused while one of its hosts answers",
+        help="the home site is gone for good: keep a guest that was switched; refused while one of its hosts answers",
     )  # fmt: skip
     forget.add_argument(
-        "--confirm", metavar="NAME", help="the guest's name again, or with --lost the home's, which is else asked"
+        "--confirm",
+        metavar="NAME",
+        help="the guest's name again, or with --lost the name of the home site, instead of typing it",
     )
     add_change_options(forget)
     forget.set_defaults(handler=run_late("site_forget.forget_guest"))
@@ -83,10 +86,10 @@ def _add_point(parser: Any) -> None:
 def _add_rehearse(verbs: Any) -> None:
     parser = verbs.add_parser(
         "rehearse",
-        help="start copies of the replicas, and ask their services",
-        description="At the standby, start copies of replicas together on this node, in a network without an uplink, "
-        "and ask their services. The replicas are not changed, and the other site is not asked. The report is left in "
-        "/var/lib/kvmha/site. Exit code 0: all started; 1: one did not, or the rehearsal was ended early.",
+        help="start copies of the site replicas, and ask their services",
+        description="At the standby site, start copies of site replicas together on this node, in a network without "
+        "an uplink, and ask their services. The replicas are not changed, and the other site is not asked. The report "
+        "is left in /var/lib/kvmha/site. Exit code 0: all started; 1: one did not, or the rehearsal was ended early.",
     )
     parser.add_argument("guests", metavar="GUEST", nargs="*", help="default: all replicas")
     _add_point(parser)
@@ -99,38 +102,40 @@ def _add_switch(verbs: Any) -> None:
     codes = "Exit code 0: all answer; 1: one does not, or a step or the hook has failed; 2: refused."
     switch = verbs.add_parser(
         "switch",
-        help="have guests run at the standby",
-        description="At the standby, move guests here one after the other: the home shuts each down and backs it up, "
-        "and nothing is lost. It ends at the first guest that does not answer. After an interruption the same command "
-        f"continues, and kvmha site back reverts. {codes}",
+        help="move guests to the standby site",
+        description="At the standby site, move guests here one after the other: the home site shuts each down and "
+        "backs it up, and nothing is lost. It ends at the first guest that does not answer. After an interruption the "
+        f"same command continues, and kvmha site back reverts. {codes}",
     )
     switch.add_argument(
         "--lost", action="store_true",
-        help="the home is lost: start all at once from their replicas, and lose what came later; refused while one of "
-        "its hosts answers",
+        help="the home site is lost: start all guests at once from their site replicas, and lose newer data; "
+        "refused while a host of the home site answers",
     )  # fmt: skip
     _add_point(switch)
     switch.set_defaults(handler=run_late("site_switch.switch_guests"))
     back = verbs.add_parser(
         "back",
-        help="have guests run at their home again",
-        description="At the standby, move guests back one after the other, also from a switch that has stopped half "
-        f"way. Nothing is lost, and they are replicas again. After an interruption the same command continues. {codes}",
+        help="move guests back to their home site",
+        description="At the standby site, move guests back one after the other, also from a switch that has stopped "
+        "half way. Nothing is lost, and they are site replicas again. After an interruption the same command "
+        f"continues. {codes}",
     )
     back.add_argument(
         "--lost", action="store_true",
-        help="at the home: the standby is lost; start them from its newest backups, and lose what came later",
+        help="at the home site, if the standby site is lost: start the guests from its newest backups, and lose "
+        "newer data",
     )  # fmt: skip
     back.add_argument(
         "--keep", choices=("home", "standby"), default="",
-        help="whose data they go on from; the other site keeps its own in a protected backup (default: the standby's, "
-        "unless the home has taken them back by --lost)",
+        help="the site whose data the guests continue with; the other site keeps its own data in a protected "
+        "backup (default: the standby site, unless the home site has taken the guests back with --lost)",
     )  # fmt: skip
     back.set_defaults(handler=run_late("site_switch.return_guests"))
     for parser in (switch, back):
         parser.add_argument("guests", metavar="GUEST", nargs="*", help="the guests, in this order")
         parser.add_argument("--all", action="store_true", help="all guests, by their priority")
-        parser.add_argument("--confirm", metavar="SITE", help="with --lost: the lost site's name, which is else asked")
+        parser.add_argument("--confirm", metavar="SITE", help="with --lost: the lost site's name, instead of typing it")
         parser.add_argument(
             "--wait", metavar="SECONDS", type=seconds, default=300, help="how long a service has to answer (300)"
         )
@@ -140,11 +145,11 @@ def _add_switch(verbs: Any) -> None:
 def _add_watch(verbs: Any) -> None:
     watch = verbs.add_parser(
         "watch",
-        help="at the home, stop what the standby has taken",
-        description="Ask the standby which guests it has taken, stop those here, and keep their disks in a protected "
-        "backup (kvmha-site-watch.timer does so every minute). If the standby does not answer, the guests run. Exit "
-        "code 0: done, also if it is silent; 1: it refuses to answer, a guest is active at both sites, or a guest "
-        "cannot be stopped or backed up.",
+        help="at the home site, stop the guests that the standby site has taken",
+        description="Ask the standby site which guests it has taken, stop those here, and keep their disks in a "
+        "protected backup (kvmha-site-watch.timer does so every minute). If the standby site does not answer, the "
+        "guests run. Exit code 0: done, also if it is silent; 1: it refuses to answer, a guest is active at both "
+        "sites, or a guest cannot be stopped or backed up.",
     )
     watch.add_argument(
         "--boot", action="store_true",
@@ -155,8 +160,8 @@ def _add_watch(verbs: Any) -> None:
     answer = verbs.add_parser(
         "answer",
         help="answer the other site, which calls this by ssh",
-        description="Answer a request of the other site in lines of JSON. A standby only tells what it has taken. It "
-        'works as a forced command in root\'s authorized_keys: restrict,command="kvmha site answer".',
+        description="Answer a request of the other site in lines of JSON. A standby site only tells what it has "
+        'taken. It works as a forced command in root\'s authorized_keys: restrict,command="kvmha site answer".',
     )
     answer.add_argument("request", metavar="REQUEST", nargs="?", help="JSON (default: from SSH_ORIGINAL_COMMAND)")
     answer.set_defaults(handler=run_late("site_switch.answer_other"))

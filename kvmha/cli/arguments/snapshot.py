@@ -28,8 +28,8 @@ def add(subparsers: Any) -> None:
         "--due", action="store_true",
         help="make those that are due on this node, and remove old ones (kvmha-snapshot.timer does so every minute)",
     )  # fmt: skip
-    create.add_argument("--name", metavar="NAME", help="what restore and remove call it, such as before-upgrade")
-    create.add_argument("--note", metavar="TEXT", default="", help="a line that the list shows")
+    create.add_argument("--name", metavar="NAME", help="a name for the snapshot, such as before-upgrade")
+    create.add_argument("--note", metavar="TEXT", default="", help="a note of one line, shown by kvmha snapshot list")
     create.set_defaults(handler=run_late("snapshot.create"))
     listing = verbs.add_parser(
         "list",
@@ -37,15 +37,15 @@ def add(subparsers: Any) -> None:
         description="List the snapshots on all nodes that are online and in the guests' images, the newest last. "
         "Exit code 0: listed; 1: a node or an image did not answer; 2: bad input.",
     )
-    listing.add_argument("guest", metavar="GUEST", nargs="?", default="", help="only those of this guest")
+    listing.add_argument("guest", metavar="GUEST", nargs="?", default="", help="only the disks of this guest")
     listing.add_argument("--json", action="store_true", help="as JSON")
     listing.set_defaults(handler=run_late("snapshot.print_snapshots"))
     restore = verbs.add_parser(
         "restore",
         help="bring a guest's disks back to a snapshot",
         description="Have the cluster stop a guest, bring its disks back to a snapshot, and let the cluster start it "
-        "again. Exit code 0: restored; 1: it failed, and the guest may be kept stopped; 2: bad input, or something is "
-        "against it, and the disks were not changed.",
+        "again. Exit code 0: restored; 1: it failed, and the guest may be kept stopped; 2: bad input, or refused, and "
+        "the disks were not changed.",
     )
     restore.add_argument("guest", metavar="GUEST", help="the guest's name")
     restore.add_argument("id", metavar="ID", nargs="?", help="the snapshot's id or name; by default the newest")

@@ -15,7 +15,7 @@ def add(subparsers: Any) -> None:
     parser = subparsers.add_parser(
         "survivor",
         description="Show which node of a pair should survive when the two lose contact: by the data that only one "
-        "has, faults, room for the guests, and their priorities; and whether it would. With --apply, fencing that "
+        "has, faults, capacity for the guests, and their priorities; and whether it would. With --apply, fencing that "
         "node gets the delay that makes it survive, if the configured delay does not; Pacemaker restarts that fence "
         "device, and nothing else. Exit code 0: the right node survives; 1: it would not; 2: bad input.",
     )

@@ -17,8 +17,10 @@ def add(subparsers: Any) -> None:
         "then the newest. Other nodes are asked by ssh. Exit code 0: all nodes were asked; 1: one was not, and is "
         "named; 2: bad input.",
     )
-    parser.add_argument("--guest", metavar="GUEST", help="only those of this guest, also of one that was removed")
-    parser.add_argument("--limit", metavar="COUNT", type=int, default=30, help="so many that have ended (default 30)")
-    parser.add_argument("--here", action="store_true", help="only those of this node")
+    parser.add_argument("--guest", metavar="GUEST", help="only the tasks of this guest, even if it was removed")
+    parser.add_argument(
+        "--limit", metavar="COUNT", type=int, default=30, help="how many finished tasks to list (default 30)"
+    )
+    parser.add_argument("--here", action="store_true", help="only the tasks of this node")
     parser.add_argument("--json", action="store_true", help="as JSON")
     parser.set_defaults(handler=run_late("tasks.run"))

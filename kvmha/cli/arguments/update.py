@@ -21,7 +21,7 @@ def add(subparsers: Any) -> None:
         help="show what would be installed, which nodes would reboot, and where the guests would go",
         description="Fetch the lists of packages on every node, and show what would be installed there, whether the "
         "node would reboot, where its guests would go meanwhile, and how long that takes. Nothing is installed or "
-        "moved. Exit code 0: the update can be run; 1: something speaks against it, and is named; 2: bad input.",
+        "moved. Exit code 0: the update can be run; 1: something prevents it, and is named; 2: bad input.",
     )
     plan.add_argument("--node", metavar="NODE", help="only this node")
     plan.set_defaults(handler=run_late("update.print_plan"))

@@ -26,7 +26,7 @@ def run(args: argparse.Namespace, host: Host) -> int:
     report = output.start_report(args)
     names = verify.list_own_resources(host) if args.everything else [args.resource]
     if not names:
-        report.step("no resource is this node's to compare")
+        report.step("this node has no resource to compare")
     if args.dry_run:
         return _print_plan(args, [verify.plan_comparison(host, name) for name in names], report)
     line, results = ProgressLine(is_quiet=args.json), []

@@ -114,7 +114,7 @@ CLUSTER = (
           help="Where kvmha makes the disks of guests. The first pool is the default.",
           expects="a list of pools"),
     Field(name="site", shape="fields", inner=SITE, make=SiteSettings, optional=True,
-          help="A second site that keeps replicas of a cluster's guests from its backups.",
+          help="A second site that keeps site replicas of a cluster's guests from its backups.",
           expects="the fields of and repository, or standby and hosts"),
     Field(name="power", shape="fields", inner=POWER, make=Power, optional=True,
           help="The UPS whose low battery shuts the cluster down.",

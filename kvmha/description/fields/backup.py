@@ -26,12 +26,12 @@ RETENTION = (
     number_field("by_hand", "", 0, 1000, default=30,
            help="How many of the backups that kvmha backup run GUEST or --all made are kept, the newest ones."),
     number_field("hourly", "", 0, 1000,
-           help="For how many hours, the last ones with a backup, one is kept. Default: 24 for guests that are backed "
-           "up more than once a day, and 0 for others."),
-    number_field("daily", "", 0, 1000, default=7, help="The same for days."),
-    number_field("weekly", "", 0, 1000, default=5, help="The same for weeks."),
-    number_field("monthly", "", 0, 1000, default=12, help="The same for months."),
-    number_field("yearly", "", 0, 1000, default=0, help="The same for years."),
+           help="For how many hours one backup is kept. Only hours with a backup count. Default: 24 for guests "
+           "that are backed up more than once a day, and 0 for others."),
+    number_field("daily", "", 0, 1000, default=7, help="For how many days one backup is kept."),
+    number_field("weekly", "", 0, 1000, default=5, help="For how many weeks one backup is kept."),
+    number_field("monthly", "", 0, 1000, default=12, help="For how many months one backup is kept."),
+    number_field("yearly", "", 0, 1000, default=0, help="For how many years one backup is kept."),
 )  # fmt: skip
 
 REPOSITORY = (
@@ -64,7 +64,7 @@ BACKUP = (
           "backup prune on another machine.",
           expects="a list of repository and offsite"),
     duration_field("prove", "1d", "366d", default="30d",
-          help="How often a guest is started from its backup, to prove that it can be."),
+          help="How often a guest is started from its backup, to prove that the backup works."),
     Field(name="window", parse=parsers.window,
           help="The time of the day in which backups begin, by the nodes' own clocks. Default: at any time.",
           expects="HH:MM-HH:MM, an hour or longer, such as 22:00-06:00"),
@@ -86,6 +86,6 @@ SNAPSHOTS = (
     duration_field("every", "5m", "31d", default="30m", help="How often a snapshot of each guest's disks is made."),
     number_field("keep", "", 1, 100, default=4, help="How many snapshots of each guest are kept."),
     flag_field("images", default=False,
-               help="Whether guests with qcow2 or RBD disks get these snapshots too. Such a guest stands still while "
-               "one is made or removed."),
+               help="Whether guests with qcow2 or RBD disks get these snapshots too. Such a guest pauses while a "
+               "snapshot is made or removed."),
 )  # fmt: skip

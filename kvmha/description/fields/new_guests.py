@@ -13,10 +13,10 @@ def _parse_cpu(text: str) -> str:
 
 NEW_GUESTS = (
     Field(name="cpu", parse=_parse_cpu,
-          help="Their processor. Without it, what all nodes have.",
+          help="The processor of new guests. Default: what all nodes support.",
           expects=cluster_processor.EXPECTED_CPU),
     Field(name="machine", parse=cluster_processor.parse_machine_name,
-          help="Their machine type. Without a version, and for an imported guest with another chipset, the newest "
-          "that all nodes have.",
+          help="The machine type of new guests. Without a version, and for an imported guest with another chipset, "
+          "the newest that all nodes have.",
           expects=cluster_processor.EXPECTED_MACHINE),
 )  # fmt: skip

@@ -59,9 +59,8 @@ NODE = (
     number_field("vcpu", "", 1, 100_000,
            help="Virtual CPUs for all guests on this node together."),
     Field(name="networks", shape="values", parse=parsers.offer,
-          help="Bridges, libvirt networks and macvtap cards that the node has for guests. Placement and N+1 "
-          "compare this field and the next three with the guests' definitions: give each on all nodes, or on "
-          "none.",
+          help="Bridges, libvirt networks and macvtap interfaces that the node has for guests. Placement and N+1 "
+          "compare this field and the next three with the guests' definitions: give each on all nodes, or on none.",
           expects="a list of names without commas, such as [br0, br1]"),
     Field(name="devices", shape="values", parse=parsers.device,
           help="Host devices for guests: PCI addresses, USB ids (vendor:product), UUIDs of mediated devices, as "
@@ -75,8 +74,9 @@ NODE = (
           "A name that no node lists is not counted.",
           expects="a list of models and features, such as [Skylake-Server, aes]"),
     Field(name="room", parse=parsers.cluster_name,
-          help="The server room that the node stands in; on all nodes or on none. Nodes of one room are lost "
-          "together, with their fence devices: checks, status and whatif then cover the loss of each room.",
+          help="The server room that the node stands in; on all nodes or on none. Nodes of one server room are "
+          "lost together, with their fence devices: checks, status and whatif then cover the loss of each server "
+          "room.",
           expects=ROOM_NAME),
 )  # fmt: skip
 

@@ -34,8 +34,8 @@ POWER = (
           "server does not know of the nodes.",
           expects="user and password"),
     number_field("warning_time", "seconds", 1, 86_400,
-          help="How long the battery lasts after its warning, for a UPS that does not tell, and for a check without "
-          "the cluster."),
+          help="How long the battery lasts after its warning, for a UPS that does not report it, and for a check "
+          "without the cluster."),
 )  # fmt: skip
 
 

@@ -179,7 +179,7 @@ GUEST = (
           taken=(("config", "already given by the guest's field config (leave it out)"),
                  ("definition", "already given by the guest's field config (leave it out)"))),
     Field(name="backup", shape="fields", inner=GUEST_BACKUP, make=GuestBackup, optional=True,
-          help="What is different in its backups.",
+          help="The settings of its backups that differ from the section backup.",
           expects="the fields every, freeze and without"),
     Field(name="on_shutdown", parse=parsers.one_of("restart", "stop"),
           help="What follows a shutdown from inside. stop: it is stopped on purpose, until kvmha guest start. Not set: "

@@ -56,7 +56,7 @@ def add_disk(host: Host, name: str, words: Sequence[str], options: ChangeOptions
         added = f"{name}: {disk.target} {'would be ' if options.is_dry_run else ''}added"
         options.report(f"{added}, {format_bytes(disk.size)} in {disk.pool} ({disk.name})")
         if obstacle:
-            options.report(f"{name}: has it from its next start on: {obstacle} (kvmha guest restart {name})")
+            options.report(f"{name}: has the disk from its next start on: {obstacle} (kvmha guest restart {name})")
         guest.end_work(disk)
     return DiskOutcome(guest=name, target=disk.target, result="waiting" if obstacle else "added", source=disk.source,
                        pool=disk.pool, size=disk.size)  # fmt: skip
@@ -89,7 +89,9 @@ def _plan(guest: GuestDisks, wish: Wish) -> tuple[PoolDisk, str, list[str]]:
             if disk is not None and name_source(own) == disk.source:
                 bus = disk_elements.find_bus(xml, target)
                 if wish.bus not in ("", bus):
-                    raise guest.refusal(target, f"has an unfinished add with bus={bus}", "finish that, or remove it")
+                    raise guest.refusal(
+                        target, f"has an unfinished disk add with bus={bus}", "finish that command, or remove the disk"
+                    )
                 return disk.replace(target=target, work=ADD), bus, []
     usual = disk_elements.find_bus(guest.xml, disk_elements.find_boot_disk(guest.xml))
     bus = wish.bus or (usual if usual in PREFIXES else "virtio")
@@ -98,7 +100,7 @@ def _plan(guest: GuestDisks, wish: Wish) -> tuple[PoolDisk, str, list[str]]:
     is_free = disk is not None and disk.target.startswith(PREFIXES[bus]) and disk.target not in taken
     target = disk.target if disk is not None and is_free else disk_elements.choose_target(bus, taken)
     if not target:
-        raise guest.refusal("its", f"{bus} bus is full", "bus=virtio, if the guest has a driver for that")
+        raise guest.refusal("its", f"{bus} bus is full", "give bus=virtio, if the guest has a driver for it")
     if disk is None:
         return guest.pools.plan(guest.name, target, size, work=ADD, pool=wish.pool), bus, []
     objections = [f"{guest.name}: {disk.name} was a disk of {disk.guest}"] if disk.guest != guest.name else []
@@ -126,7 +128,7 @@ def _refuse_taken(guest: GuestDisks, disk: PoolDisk, wish: Wish) -> None:
         raise guest.refusal(disk.name, "is unfinished, or being deleted", "see kvmha disk list")
     for target, own in guest.defined.items():
         if name_source(own) == disk.source and not is_own_work:
-            raise guest.refusal(disk.name, f"is its {target} already", "a size adds a new disk")
+            raise guest.refusal(disk.name, f"is its {target} already", "give a size to add a new disk")
     guest.pools.storage(disk.pool).refuse_unready()
     held_disks.refuse_unavailable(guest.host, [guest.find_drbd(disk.source)], guest.choose_node())
 
@@ -142,7 +144,7 @@ def _define(guest: GuestDisks, disk: PoolDisk, bus: str, node: str) -> PoolDisk:
     disk = guest.make(guest.pools.update(guest.pools.reserve(disk), **fields), node)
     guest.read()
     if disk.target in guest.defined:
-        raise UserError(f"{guest.name}: got another {disk.target} in the meantime")
+        raise UserError(f"{guest.name}: got another disk {disk.target} in the meantime")
     hand_over = functools.partial(guest.pools.hand_over, disk=disk, is_finished=False)
     guest.store.apply(guest.plan(_with_disk(guest, disk, bus), hand_over))
     guest.read()

@@ -69,8 +69,8 @@ def grow_disk(host: Host, name: str, word: str, size_text: str, options: ChangeO
 
 def _refuse_size(guest: GuestDisks, target: str, size: int, now: int) -> None:
     if size < now:
-        remedy = f"expected more than {format_size(now)}, or a plus such as +10G"
-        raise guest.refusal(target, f"has {format_bytes(now)}, and never shrinks", remedy)
+        remedy = f"expected more than {format_size(now)}, or an increase such as +10G"
+        raise guest.refusal(target, f"has {format_bytes(now)}, and cannot shrink", remedy)
     if size > LARGEST:
         raise guest.refusal(target, f"would have {format_size(size)}", f"expected {format_size(LARGEST)} at most")
 
@@ -82,7 +82,9 @@ def _refuse_foreign_storage(guest: GuestDisks, disk: Disk, image: GuestImage, si
     with image.refusing():
         path = layers.locate(guest.host, disk).path
         if not path and disk.image.protocol != "rbd":
-            raise guest.refusal(disk.target, f"is {disk.image.label}", "grow it on its server, and with virsh")
+            raise guest.refusal(
+                disk.target, f"is {disk.image.label}", "grow it on its server, then with virsh blockresize"
+            )
         script = 'test ! -b "$0" || blockdev --getsize64 "$0"'
         if image.closed_size:
             device = str(image.closed_size)

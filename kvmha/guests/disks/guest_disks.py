@@ -93,12 +93,14 @@ class GuestDisks(LiveGuest):
             targets = [target for target, disk in self.defined.items() if not disk.is_drive]
             raise no_such("disk", target, targets, option=self.name)
         if disk.is_drive:
-            raise self.refusal(target, f"is a {disk.device} drive", f"kvmha guest edit {self.name} changes drives")
+            raise self.refusal(
+                target, f"is a {disk.device} drive", f"use kvmha guest edit {self.name} to change drives"
+            )
         if running is not None and disk.is_transient:
             raise self.refusal(target, "is transient", "stop the guest first")
         if running is not None and running.image.label != disk.image.label:
             problem = f"is {running.image.label} now, and {disk.image.label} from its next start on"
-            raise self.refusal(target, problem, f"kvmha guest restart {self.name} first")
+            raise self.refusal(target, problem, f"run kvmha guest restart {self.name} first")
         return disk
 
     def find_made(self, disk: Disk) -> PoolDisk | None:
@@ -157,7 +159,7 @@ class GuestDisks(LiveGuest):
     def refuse_foreign_use(self, disk: Disk) -> None:
         """Refuse a disk whose size and place are not this guest's business alone."""
         if problem := limits.find_foreign_use(disk):
-            raise self.refusal(disk.target, problem, f"do it by hand, and with kvmha guest edit {self.name}")
+            raise self.refusal(disk.target, problem, f"do it by hand, then run kvmha guest edit {self.name}")
         self.refuse_other_users(name_source(disk))
 
     def refuse_other_users(self, source: str) -> None:
@@ -167,14 +169,14 @@ class GuestDisks(LiveGuest):
             if domain != self.identity.name and source in map(name_source, parse_disks(stored.xml)):
                 users.append(domain)
         for user in (user for user in users if user != self.name):
-            raise self.refusal(source, f"is a disk of {user}", "expected one that only this guest has")
+            raise self.refusal(source, f"is a disk of {user}", "expected a disk that only this guest has")
 
     def refuse_other_nodes(self, storage: PoolStorage) -> None:
         """Refuse a pool that is not on all nodes which may run the guest."""
         places = (*storage.nodes, *storage.pool.diskless)
         lacking = [node for node in self.allowed_nodes if node not in places]
         if lacking:
-            remedy = f"kvmha guest set {self.name} 'nodes=[{', '.join(places)}]' first"
+            remedy = f"run kvmha guest set {self.name} 'nodes=[{', '.join(places)}]' first"
             raise self.refusal("may", f"run on {', '.join(lacking)}, where {storage.pool.name} has no replica", remedy)
 
     # ------------------------------------------------------------------- changes
@@ -246,14 +248,14 @@ class GuestDisks(LiveGuest):
     def report_left(self, source: str) -> None:
         """Report what becomes of a source that the guest no longer has."""
         made, report = self.pools.find_by_source(source), self.options.report
-        report(f"{self.name}: any snapshots of the disk stay behind with it, and kvmha snapshot restore refuses them")
+        report(f"{self.name}: snapshots stay with the old disk, and kvmha snapshot restore can no longer use them")
         if made is not None:
             back = f"kvmha disk add {self.name} {made.name} brings it back"
             report(f"{self.name}: {made.name} is kept in {made.pool} for 7 days ({back})")
             return
         report(f"{self.name}: {source} stays: kvmha has not made it, and never deletes it")
         if resource := self.find_drbd(source):
-            report(f"{self.name}: if your cluster.yaml has {resource} among its disks, take it out there")
+            report(f"{self.name}: remove {resource} from the guest's disks in your cluster.yaml, if it is listed there")
 
 
 @contextlib.contextmanager

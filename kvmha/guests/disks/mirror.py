@@ -31,7 +31,7 @@ BITMAP_PREFIX = "kvmha-"
 def refuse_new_actions(root: Element, name: str, watch: RunWatch) -> None:
     """Raise UserError, within a transaction, if the guest may have run anywhere else than it did."""
     if watch.has_run(root):
-        raise UserError(f"{name}: was started, stopped or migrated during the copy, and stays on its disk")
+        raise UserError(f"{name}: was started, stopped or migrated during the copy, and stays on its old disk")
 
 
 def copy(guest: GuestDisks, disk: PoolDisk, bandwidth_mib_s: int) -> None:
@@ -46,7 +46,7 @@ def copy(guest: GuestDisks, disk: PoolDisk, bandwidth_mib_s: int) -> None:
         mirror = disk_elements.find_mirror(libvirt.query_running(identity), target)
         if mirror is None or mirror.source != disk.source:
             causes = f"it was cancelled, as for a migration, or {disk.pool} is full or has failed"
-            raise UserError(f"{guest.name}: the copy of {target} has ended: {causes}. The guest stays on its disk")
+            raise UserError(f"{guest.name}: the copy of {target} has ended: {causes}. The guest stays on its old disk")
         if not is_set_up:
             _keep_holes(guest, target, mirror.index)
             libvirt.set_copy_speed(identity, target, bandwidth_mib_s)
@@ -73,7 +73,7 @@ def _keep_holes(guest: GuestDisks, target: str, index: str) -> None:
     except LibvirtUnreachable:
         raise
     except LibvirtError as error:
-        guest.options.warn(f"{guest.name}: zeros of {target} may take room in its copy: {error}")
+        guest.options.warn(f"{guest.name}: empty parts of {target} may use space in the copy: {error}")
 
 
 def switch(guest: GuestDisks, disk: PoolDisk, planned: GuestChange) -> None:
@@ -88,7 +88,10 @@ def switch(guest: GuestDisks, disk: PoolDisk, planned: GuestChange) -> None:
     def store(root: Element) -> None:
         refuse_new_actions(root, guest.name, watch)
         if not pool_disks.read(cib.read_records(root)).get(disk.name, disk.replace(work_size=0)).work_size:
-            raise UserError(f"{guest.name}: the switch has taken too long, and its agent has resumed it on its disk")
+            raise UserError(
+                f"{guest.name}: the switch to the copy took too long, so the agent has resumed the guest on its old "
+                "disk"
+            )
         planned.apply(root)
 
     cib.apply_edit(host, allow)
@@ -97,7 +100,7 @@ def switch(guest: GuestDisks, disk: PoolDisk, planned: GuestChange) -> None:
     done, total = libvirt.query_progress(identity, disk.target)
     if mirror is None or mirror.source != disk.source or not mirror.is_ready or done != total:
         raise UserError(
-            f"{guest.name}: the copy of {disk.target} is no longer complete, and the guest stays on its disk"
+            f"{guest.name}: the copy of {disk.target} is no longer complete, and the guest stays on its old disk"
         )
     cib.apply_edit(host, store)
 

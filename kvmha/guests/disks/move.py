@@ -64,7 +64,9 @@ def move_disk(
                 return _outcome(made.replace(guest=name, target=target, origin=""), "unchanged")
             new = _plan(guest, disk, storage.pool.name, new)
         if guest.operation.proceed():
-            guest.operation.remedy = f"the same command continues it; --cancel in the place of {pool} gives it up"
+            guest.operation.remedy = (
+                f"the same command continues it; to cancel the move, give --cancel instead of {pool}"
+            )
             if not _is_defined(guest, new):
                 new = (_move_open if target in guest.running else _move_closed)(guest, new, bandwidth_mib_s)
             guest.operation.remedy = SAME_COMMAND
@@ -114,7 +116,7 @@ def _plan(guest: GuestDisks, disk: Disk, pool: str, begun: PoolDisk | None) -> P
     storage, image, is_open = guest.pools.storage(pool), GuestImage(guest, disk), disk.target in guest.running
     guest.refuse_foreign_use(disk)
     if limits.is_encrypted(disk):
-        raise guest.refusal(disk.target, limits.ENCRYPTED, "the disks of pools are plain")
+        raise guest.refusal(disk.target, limits.ENCRYPTED, "pools do not encrypt their disks")
     guest.refuse_other_nodes(storage)
     storage.refuse_unready()
     with image.refusing():
@@ -128,13 +130,13 @@ def _plan(guest: GuestDisks, disk: Disk, pool: str, begun: PoolDisk | None) -> P
         problem = f"has {format_size(size)}, and a copy in {pool} would have {format_size(wanted)}"
         raise guest.refusal(disk.target, problem, "grow it to that size, or stop the guest first")
     if begun is not None and (begun.origin != name_source(disk) or (is_open and begun.size != wanted)):
-        raise guest.refusal(disk.target, "has changed since its move began", "--cancel gives that move up")
+        raise guest.refusal(disk.target, "has changed since its move began", "give --cancel to cancel that move")
     objections, needed = _inspect(guest, disk, image, size)
     if is_open and storage.pool.kind == "drbd":
         needed = wanted
         # QEMU writes zeros to all of a copy, and DRBD passes them on to a thin volume as data.
         takes = f"the copy of {disk.target} takes all {format_bytes(wanted)} in {pool} until fstrim runs in the guest"
-        guest.options.report(f"{guest.name}: {takes} (of a stopped guest only the data are copied)")
+        guest.options.report(f"{guest.name}: {takes} (stop the guest first to copy only its data)")
     if begun is None:
         new = guest.pools.plan(guest.name, disk.target, wanted, work=MOVE, pool=pool, origin=name_source(disk),
                                needed=needed)  # fmt: skip
@@ -201,7 +203,7 @@ def _move_open(guest: GuestDisks, new: PoolDisk, bandwidth_mib_s: int) -> PoolDi
         mirror.copy(guest, new, bandwidth_mib_s)
         planned = _plan_switch(guest, new)
         if guest.node != node:
-            raise UserError(f"{guest.name}: was stopped or migrated during the copy, and stays on its disk")
+            raise UserError(f"{guest.name}: was stopped or migrated during the copy, and stays on its old disk")
         mirror.switch(guest, new, planned)
     except BaseException:
         if guest.node:
@@ -211,7 +213,7 @@ def _move_open(guest: GuestDisks, new: PoolDisk, bandwidth_mib_s: int) -> PoolDi
     guest.read()
     if not _is_defined(guest, new):
         reason = refusal or "the copy was cancelled, or has failed"
-        raise UserError(f"{guest.name}: {new.target} cannot switch to its copy, and stays on its disk: {reason}")
+        raise UserError(f"{guest.name}: {new.target} cannot switch to its copy, and stays on its old disk: {reason}")
     return new
 
 
@@ -230,7 +232,9 @@ def _move_closed(guest: GuestDisks, new: PoolDisk, bandwidth_mib_s: int) -> Pool
     def store(root: Element) -> None:
         mirror.refuse_new_actions(root, guest.name, watch)
         if new.target in guest.running or kept_stopped.is_kept_stopped(root, guest.name):
-            raise UserError(f"{guest.name}: {new.target} was opened during the copy, and stays on its disk")
+            raise UserError(
+                f"{guest.name}: {new.target} was opened during the copy, so the guest stays on its old disk"
+            )
         planned.apply(root)
 
     cib.apply_edit(guest.host, store)
@@ -253,5 +257,6 @@ def _finish(guest: GuestDisks, new: PoolDisk) -> None:
 def _report_running_settings(guest: GuestDisks, new: PoolDisk) -> None:
     element = disk_elements.find_element(guest.running_xml, new.target) if guest.node else None
     if element is not None and find_attribute(element, "driver", "cache") not in DIRECT_CACHES:
-        guest.options.report(f"{guest.name}: {new.target} keeps the host's cache until its next start, and libvirt "
-                             "does not migrate it with that")  # fmt: skip
+        guest.options.report(
+        f"{guest.name}: {new.target} still uses the host's cache, so the guest cannot migrate until its next "
+        "start")  # fmt: skip

@@ -46,8 +46,8 @@ def remove_disk(host: Host, name: str, word: str, options: ChangeOptions, *, tim
     outcome = DiskOutcome(guest=name, target=target, result="removed", source=source, left=source,
                           pool=made.pool if made else "", size=made.size if made else 0)  # fmt: skip
     if bus in FIXED_BUSES:
-        steps = f"kvmha guest restart {name}, and this command again"
-        options.report(f"{name}: has {target} until its next start: {bus} disks cannot be unplugged ({steps})")
+        steps = f"run kvmha guest restart {name}, then repeat this command"
+        options.report(f"{name}: keeps {target} until its next start: {bus} disks cannot be unplugged ({steps})")
         return outcome.replace(result="waiting", left="")
     options.report(f"{name}: {target} {'would be ' if options.is_dry_run else ''}removed")
     guest.report_left(source)
@@ -91,9 +91,9 @@ def _detach(guest: GuestDisks, target: str, source: str, timeout_s: float) -> No
     guest.read()
     if target in guest.running:
         remedy = f"unmount it in the guest, or kvmha guest restart {guest.name}; then the same command finishes"
-        state = "It may still do so, and does not have it after its next start"
+        state = "The guest may still release the disk, and will not have it after its next start"
         raise UnfinishedError(f"{guest.name}: {reason}. {state} ({remedy})")
     if source in map(name_source, guest.defined.values()):
-        raise UnfinishedError(f"{guest.name}: its definition has {source} again, and the running guest does not")
+        raise UnfinishedError(f"{guest.name}: its definition has {source} again, but the running guest does not")
     cib.apply_edit(guest.host, guest.plan_release(guest.xml, source).apply)
     guest.demote_closed(source)

@@ -134,7 +134,7 @@ def _stranded_reason(lost: tuple[str, ...], stranded: StrandedGuest, server_room
         subject=guest,
         place=lost[0],
         numbers={} if short is None else {"short": short},
-        said=f"{guest}: no place any more after a loss of {what}{lacks}; without this change the guest has a place",
+        said=f"{guest}: would no longer fit after a loss of {what}{lacks}; without this change the guest fits",
     )
 
 
@@ -172,6 +172,6 @@ def why_not_drain(cluster: PlacementCluster, host: str) -> tuple[PlacementReason
         if has_plan(survey, (host,), steps=SEARCH_STEPS):
             return ()
         running = ", ".join(sorted(survey.bins.guests[host]))
-        message = f"{host}: the other nodes have no place for all that runs there: {running}"
+        message = f"{host}: the other nodes have no capacity for all that runs there: {running}"
         return (PlacementReason(code="memory", subject=running, place=host, said=message),)
     return tuple(reason for stranded in plan.stranded for reason in stranded.reasons)

@@ -191,10 +191,10 @@ class NPlusOne(Record):
         if not self.plans:
             return "there is no node to lose" if self.depth == 1 else f"there are no {self.depth} nodes to lose"
         if self.is_protected:
-            return f"the loss of {loss} leaves room for every guest"
+            return f"the loss of {loss} leaves capacity for every guest"
         worst = next(plan for plan in self.plans if not plan.holds)
         names = ", ".join(stranded.guest for stranded in worst.stranded)
-        lost = f"without {' and '.join(worst.lost)} no place is left for {names}"
+        lost = f"without {' and '.join(worst.lost)} no capacity is left for {names}"
         first = worst.stranded[0]
         if self.holds is None:
             return f"not known whether {loss} may be lost: {first.reasons[0].said}"

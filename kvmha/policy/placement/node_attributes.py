@@ -28,6 +28,12 @@ KIND_NAMES = {
     NETWORK: "networks", DEVICE: "devices", STORAGE: "storage", FEATURE: "features of processors", PAGES: "huge pages"
 }  # fmt: skip
 
+SETTINGS = {
+    NETWORK: "nodes[].networks", DEVICE: "nodes[].devices", STORAGE: "nodes[].storage", FEATURE: "nodes[].cpu",
+    PAGES: "hosts.hugepages",
+}  # fmt: skip
+"""By kind, the field of cluster.yaml from which the attribute is written."""
+
 
 def parse_attribute_names(node: Node, kind: str) -> tuple[str, ...] | None:
     """Return the names that a node says it has; None where it says nothing of that kind."""
@@ -72,19 +78,16 @@ def describe_unchecked(snapshot: ClusterSnapshot) -> str:
     """Return in a sentence what guests need and no node says that it has; empty where nothing was left out."""
     notes, kinds = [], announced_kinds(snapshot)
     guests = [guest for guest in snapshot.resources if guest.kind == GUEST and (guest.nodes or guest.is_wanted)]
-    parts = []
-    for kind, attribute in ATTRIBUTES.items():
+    for kind in ATTRIBUTES:
         needy = [guest for guest in guests if guest.needs is not None and needed_names(guest.needs, kind)]
         if needy and kind not in kinds and needy[0].needs is not None:
-            parts.append(
-                f"{KIND_NAMES[kind]} ({attribute}; {needed_names(needy[0].needs, kind)[0]} of {needy[0].name})"
-            )
-    if parts:
-        notes.append(f"not checked, as no node declares it: {', '.join(parts)}")
+            example = f"{needy[0].name} needs {needed_names(needy[0].needs, kind)[0]}"
+            remedy = f"set {SETTINGS[kind]} in cluster.yaml"
+            notes.append(f"not checked whether each node has the guests' {KIND_NAMES[kind]} ({example}; {remedy})")
     unread = [guest.name for guest in guests if guest.needs is None]
     if unread and kinds:
         more = f" and {len(unread) - 1} more" if len(unread) > 1 else ""
         notes.append(
-            f"no definition was read of {unread[0]}{more}: the devices and networks that it needs are not checked"
+            f"no definition was read of {unread[0]}{more}, so the devices and networks that it needs are not checked"
         )
     return "; ".join(notes)

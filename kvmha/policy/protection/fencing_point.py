@@ -67,7 +67,7 @@ def _judge_power_cycles(snapshot: ClusterSnapshot, now: float | None) -> Protect
     remedy = "kvmha fence prove --node {} --power-cycle" if is_whole else ""
     unproven = [node.name for node in snapshot.members if node.fenced_at is None]
     if unproven:
-        message = f"the devices answer, and never switched off {', '.join(unproven)} in a test"
+        message = f"the devices answer, but never switched off {', '.join(unproven)} in a test"
         return point.replace(level=REDUCED, said=message, remedy=remedy.format(unproven[0]))
     oldest = min(snapshot.members, key=lambda node: node.fenced_at or 0.0, default=None)
     if oldest is None or oldest.fenced_at is None or now is None:

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 
 CLUSTER_SWITCHES = {
-    "maintenance-mode": "no guest is watched or recovered",
+    "maintenance-mode": "no guest is monitored or recovered",
     "stop-all-resources": "no guest is started",
 }
 

@@ -31,6 +31,11 @@ class ProtectionPoint(Record):
     remedy: str = ""
     """What to do, or which command tells more; empty if all is well, or if the sentence says it itself."""
 
+    @property
+    def title(self) -> str:
+        """The name that people read; programs keep the name ``room``."""
+        return "capacity" if self.name == ROOM else self.name
+
 
 class GuestProtection(Record):
     """A guest: where it runs, and its outage if its node died now."""

@@ -230,7 +230,7 @@ class HeldRole(DRBDPrimary):
             self.release(wait=0.0, spares_target=True)
         if side != TARGET and has_promoted_peer(replica) and not openers.has_guest(self.host, replica):
             opened_by = openers.describe_openers(self, replica)
-            return opened_by and f"stays promoted beside another node: {opened_by}"
+            return opened_by and f"stays promoted while another node is promoted too: {opened_by}"
         return ""
 
     def _note_opener(self, descriptor: str) -> None:

@@ -98,7 +98,7 @@ class VirtualDomain(Agent):
             if site_departure.is_under_way(self):
                 return codes.SUCCESS
             if note := qemu_process.parse_no_room_mark(qemu_process.read_status_xml(self.host, guest)):
-                problem = f"the thin pool {note['pool']} is nearly full (it goes on by itself when there is room)"
+                problem = f"the thin pool {note['pool']} is nearly full (it goes on by itself when there is free space)"
                 return self.degraded(f"{guest.label} is paused: {problem}")
             wait = self.find_wait(guest)
             code = None if wait is None else wait.monitor(status)

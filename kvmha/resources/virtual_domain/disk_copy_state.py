@@ -90,13 +90,13 @@ def restore_before_start(agent: VirtualDomain) -> None:
     if _find_holding_node(agent, resource) != state.source:
         reason = (
             f"{renamed[0]}: renamed to {state.names[renamed[0]].rpartition('/')[2]}, as {state.target} has the disks "
-            f"since an interrupted migration (kvmha migrate {resource} here says more)"
+            f"since an interrupted migration (kvmha migrate {resource} here shows more)"
         )
         raise OcfError(codes.ERR_GENERIC, reason)
     try:
         restore_disk_names(host, state)
     except OSError as error:
-        raise OcfError(codes.ERR_GENERIC, f"{renamed[0]}: cannot get its name back: {error.strerror}") from None
+        raise OcfError(codes.ERR_GENERIC, f"{renamed[0]}: cannot be renamed back: {error.strerror}") from None
     agent.report.log(f"gave {', '.join(renamed)} their names back after an interrupted migration", warning=True)
 
 

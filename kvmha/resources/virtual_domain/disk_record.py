@@ -34,7 +34,9 @@ def claim_disks(agent: VirtualDomain, definition: Definition) -> None:
         for path in disk_places.find_other_disks(record, agent.env.node, places):
             assert record is not None, "without one nothing is another disk"
             where = disk_places.describe_place(record.places[path], record.nodes[0])
-            raise OcfError(codes.ERR_GENERIC, f"{name}: last wrote {path} on {where}, and this is another disk")
+            raise OcfError(
+                codes.ERR_GENERIC, f"{name}: last wrote {path} on {where}, and the disk here is a different one"
+            )
         _write(agent, key, places, record)
     except (CommandError, ElementTree.ParseError) as error:
         if set(places.values()) - {"", SHARED}:

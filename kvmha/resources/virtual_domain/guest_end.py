@@ -26,8 +26,8 @@ STOP_WITHIN_S = 60.0
 ENDINGS = {
     "crashed": "has ended: its kernel or its QEMU has crashed, or QEMU was killed",
     "destroyed": "has ended: its power was cut through libvirt (virsh destroy)",
-    "migrated": "has left: it was migrated past the cluster",
-    "saved": "has ended: its memory was saved past the cluster",
+    "migrated": "has left: it was migrated without the cluster",
+    "saved": "has ended: its memory was saved without the cluster",
 }
 """By the reason in libvirt's log."""
 

@@ -177,7 +177,7 @@ class IoErrorMonitor:
         self._store()
         reason = f"{self._guest.label} is paused: its storage {fault}"
         if is_new:
-            then = "there is room" if kind == FULL else "that is over"
+            then = "there is free space" if kind == FULL else "that is over"
             guest_alert.send(self._agent, kind, f"{reason} (the guest goes on by itself when {then})")
         return self._agent.degraded(reason)
 
@@ -187,7 +187,7 @@ class IoErrorMonitor:
     def _retry_write(self, disk: WrittenDisk) -> int:
         """Have QEMU repeat a write that found no room: nothing else tells of a SAN, or of a server of QEMU's own."""
         if self._try_resume():
-            return self._report_resumed("its storage has room")
+            return self._report_resumed("its storage has free space")
         return self._hold(FULL, f"{full_storage.name_storage(disk)} is full")
 
     def _try_resume(self) -> bool:

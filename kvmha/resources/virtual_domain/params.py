@@ -58,7 +58,7 @@ PARAMS = (
         to start a second copy. The connection is that of a migration (migration_transport, remoteuri). If a node's
         libvirt does not answer, what the cluster knows of that node counts. Nodes that are fenced or off are not
         asked. While a node is lost, the start is refused until that node is fenced, back, or confirmed to be off
-        (pcs stonith confirm). This holds with fencing off, too.""",
+        (kvmha cluster start --without). This holds with fencing off, too.""",
     ),
     Param(
         name="memory_check", default="true", kind="boolean",
@@ -137,7 +137,7 @@ PARAMS = (
     _judgement_param(
         "on_ioerror", "failed", "Result for a guest paused by an I/O error",
         """Result of the monitor for a guest that QEMU paused because of a disk I/O error, such as lost
-        storage. It applies only if the storage has room, and this node or another one can read the disk. Otherwise
+        storage. It applies only if the storage has space, and this node or another one can read the disk. Otherwise
         the guest stays paused, and is resumed when that is over. With resume, the monitor waits within its own timeout
         until the storage is readable, and then resumes the guest. It does this once, until the guest is seen running
         again. The guest counts as failed if only other nodes can read the disk, or if it is paused again.""",

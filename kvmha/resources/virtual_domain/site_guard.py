@@ -29,7 +29,9 @@ def refuse_taken(agent: VirtualDomain, guest: GuestIdentity) -> None:
     try:
         watch = parse_record(Watch, WATCH, agent.host.read(WATCH))
     except (OSError, ValueError) as error:
-        agent.report.log(f"{guest.name}: started without knowing what the standby has taken: {error}", warning=True)
+        agent.report.log(
+            f"{guest.name}: started without knowing what the standby site has taken: {error}", warning=True
+        )
         return
     name = agent.env.instance.partition(":")[0]
     for taken in (each for each in watch.taken if is_meant(each, name, guest.uuid)):

@@ -100,8 +100,8 @@ class GuestStart:
         disk_record.claim_disks(agent, definition)
         if not guest.uuid:
             agent.report.log(
-                f"{guest.name}: no <uuid> in {agent.source}: libvirt makes another at every start, and only the "
-                "name tells a second copy",
+                f"{guest.name}: no <uuid> in {agent.source}: libvirt makes another at every start, and only the name "
+                "identifies a second copy",
                 warning=True,
             )
         firmware.put_in_place(agent, definition)

@@ -127,6 +127,6 @@ def report_full_pool(agent: VirtualDomain, status_xml: str, target: str) -> str:
     if lack and host.now() - alerted_at >= ALERT_INTERVAL_S:
         with contextlib.suppress(OSError):
             state_file.write(host, FULL_POOL_FILE, pool, {"alerted": f"{host.now():.1f}"})
-        sentence = f"{agent.env.instance}: {lack} (the writes of all its guests wait until there is room)"
+        sentence = f"{agent.env.instance}: {lack} (the writes of all its guests wait until there is free space)"
         guest_alert.send(agent, FULL, sentence)
     return lack

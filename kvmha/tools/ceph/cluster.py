@@ -79,6 +79,8 @@ def query_use(host: Host, user: str, pool: str) -> PoolUse:
     done = run_as(host, user, "ceph", "df", "detail", "--format=json")
     stats = next((entry["stats"] for entry in parse_json(done)["pools"] if entry["name"] == pool), None)
     if stats is None:
-        raise CommandError(done.argv, f"does not tell the use of {pool} (expected that pool, and a running manager)")
+        raise CommandError(
+            done.argv, f"does not report the usage of {pool} (expected that pool, and a running manager)"
+        )
     size = stats["stored"] + stats["max_avail"]
     return PoolUse(size=min(size, stats.get("quota_bytes") or size), used=stats["stored"])

@@ -26,7 +26,7 @@ ON_NODE_PATHS = (
     ("devices/graphics/listen", "socket", "the socket"),
     ("devices/*[@type='tcp']/source[@mode='bind']", "service", "port"),
     ("devices/interface[@type='server']/source", "port", "port"),
-    ("devices/interface[@type='direct']/source[@mode='passthrough']", "dev", "the card"),
+    ("devices/interface[@type='direct']/source[@mode='passthrough']", "dev", "the network interface"),
     ("devices/vsock/cid[@auto='no']", "address", "the vsock address"),
 )
 """Element, attribute and name of what a node has only once."""

@@ -88,7 +88,7 @@ class Devices:
         for card in _take_all(devices, "video", lambda _card: True):
             model = find_attribute(card, "model", "type")
             if model not in ("", "vga", "cirrus", "bochs"):
-                self.notes.append(f"video {model}: becomes KubeVirt's standard card")
+                self.notes.append(f"video {model}: becomes KubeVirt's standard display")
 
     def _convert_disk(self, disk: Element) -> dict[str, Any]:
         defined = read_disk(disk)
@@ -129,7 +129,7 @@ class Devices:
             self.notes.append(f"{label}: only its slice is uploaded")
         if any(each.encryption for each in defined.images):
             self.notes.append(
-                f"{label}: its encryption is left out: the data volume, and the copy before it, are plain"
+                f"{label}: its encryption is left out: the data volume, and the copy before it, are unencrypted"
             )
         for attribute in ("name", "type", "discard"):
             pop(disk, "driver", attribute)

@@ -215,7 +215,7 @@ def _convert_machine(root: Element, architecture: str, notes: list[str]) -> dict
     if architecture != "x86_64":
         return {}
     if "q35" not in machine:
-        notes.append(f"machine {machine or 'pc'}: becomes q35, in which network cards may get other names")
+        notes.append(f"machine {machine or 'pc'}: becomes q35, in which network interfaces may get other names")
     return {"type": "q35"}
 
 

@@ -23,7 +23,7 @@ LABEL = "kubevirt.io/vm"
 UPLOAD_SCRIPT = """\
 #!/bin/sh
 # Copies the disks of {guest} to KubeVirt. Stop {guest} in the cluster first. Run this where its disks are, in a folder
-# with room for a copy of the largest. It needs qemu-img, python3, and virtctl with access to the Kubernetes cluster.
+# with space for a copy of the largest. It needs qemu-img, python3, and virtctl with access to the Kubernetes cluster.
 set -eu
 
 if ! where=$(crm_resource --resource {guest} --locate --quiet 2>/dev/null); then

@@ -43,7 +43,7 @@ class KeptShutdown(GuestBackup):
         pid, fd = self._host.start_streaming(*argv)
         try:
             if not _has_line(fd, "ready", READY_LIMIT):
-                raise LibvirtError(f"tells no events of {guest.label} within {READY_LIMIT:.0f} s")
+                raise LibvirtError(f"reports no events of {guest.label} within {READY_LIMIT:.0f} s")
             with self._restarting_on_reboot(guest):
                 yield lambda seconds: _has_line(fd, "paused", seconds)
         finally:

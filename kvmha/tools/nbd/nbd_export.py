@@ -77,5 +77,5 @@ def query_marked_parts(handle: Any, context: str, mark: int) -> tuple[tuple[int,
         before = seen[0]
         handle.block_status(min(STEP, size - before), before, add)
         if seen[0] <= before:
-            raise NbdError(f"server does not tell what {context} marks")
+            raise NbdError(f"server does not report what {context} marks")
     return tuple(parts)

@@ -32,7 +32,7 @@ class _Redirects(urllib.request.HTTPRedirectHandler):
         """Return the request for the new address."""
         old, new = urllib.parse.urlsplit(request.full_url), urllib.parse.urlsplit(url)
         if new.scheme not in (old.scheme, "https"):
-            raise urllib.error.URLError(f"the server leads from {old.scheme} to {new.scheme}")
+            raise urllib.error.URLError(f"the server redirects from {old.scheme} to {new.scheme}")
         following = super().redirect_request(request, answer, code, message, headers, url)
         if following is not None and new[:2] == old[:2] and request.has_header("Authorization"):
             following.add_unredirected_header("Authorization", request.get_header("Authorization"))
@@ -84,5 +84,5 @@ def _download_error(label: str, error: Exception) -> UserError:
     elif isinstance(error, OSError):
         reason = str(getattr(error, "reason", error))
     else:
-        reason = "the answer is cut off, or is not HTTP"
+        reason = "the answer is truncated, or is not HTTP"
     return UserError(f"{label}: cannot download: {reason} (check the address and its login, and try again)")

@@ -248,7 +248,7 @@ def _read_cards(conf: ConfFile, machine: Machine) -> Machine:
         options = conf.take_options(key, "model")
         model = options.pop("model", "") or next((name for name in CARD_MODELS if name in options), "")
         if model not in CARD_MODELS:
-            raise SourceError(f"{key}: unknown model of a card (expected {', '.join(CARD_MODELS)})")
+            raise SourceError(f"{key}: unknown model of a network interface (expected {', '.join(CARD_MODELS)})")
         cards.append(Card(
             key=key, model=model, mac=parse_mac(key, options.pop(model, "") or options.pop("macaddr", "")),
             network=options.pop("bridge", ""), vlan=parse_number(f"{key}: tag", options.pop("tag", "0"), 0, 4094),

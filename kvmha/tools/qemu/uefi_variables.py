@@ -53,7 +53,7 @@ def with_boot_entry(variables: bytes, loader: EfiLoader) -> bytes:
     for name, value in ((f"Boot{ENTRY:04X}", _format_entry(loader)), ("BootOrder", struct.pack("<H", ENTRY))):
         variable = VARIABLE.pack(MARK, ADDED, LASTING, len(_encode(name)), len(value), GLOBAL) + _encode(name) + value
         if at + len(variable) > len(store):
-            raise ValueError("the template of OVMF's variables is cut off or full")
+            raise ValueError("the template of OVMF's variables is truncated or full")
         store[at : at + len(variable)] = variable
         at += -(-len(variable) // 4) * 4
     return bytes(store)

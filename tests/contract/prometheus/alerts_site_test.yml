@@ -43,7 +43,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: b, guest: here}
             exp_annotations:
-              summary: "here: runs at the standby, and its home lacks its newest backups (run kvmha site status)"
+              summary: "here: runs at the standby site, and its home site lacks its newest backups (run kvmha site status)"
       - eval_time: 15m
         alertname: KvmhaStandbyUnanswered
         exp_alerts:
@@ -107,7 +107,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: b}
             exp_annotations:
-              summary: "b: the guests' changes need 120% of the line (run kvmha site status)"
+              summary: "b: the guests' changes need 120% of the link (run kvmha site status)"
       - {eval_time: 55m, alertname: KvmhaSwitchUnfinished, exp_alerts: []}
       - eval_time: 65m
         alertname: KvmhaSwitchUnfinished

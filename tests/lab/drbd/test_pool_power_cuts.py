@@ -122,7 +122,7 @@ class Till:
                 say(f"# kvmha {' '.join(words)}: exit code {command.process.returncode}\n{command.output}")
                 if is_done(command.output) if lost == self.node else command.process.returncode == 0:
                     return cuts
-                if "is there already" in command.output:
+                if "exists already" in command.output:
                     # A clone that was added before the last cut; its origin has run on.
                     return cuts
                 assert lost, f"has failed while both nodes were there: {command.output}"

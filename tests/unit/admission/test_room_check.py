@@ -67,7 +67,7 @@ def test_a_new_guest_that_takes_the_reserve_is_refused(judged):
     objections, (entry,) = judged(
         snapshot(*HALF_FULL), snapshot(*HALF_FULL, guest("web3", memory=4 * MIB_PER_GIB)), is_overridden=True
     )
-    assert "no place any more after a loss of" in objections[0]
+    assert "no longer fit after a loss of" in objections[0]
     assert entry.overridden
 
 
@@ -97,4 +97,4 @@ def test_a_dry_run_is_judged_and_not_written_down(judged):
 
 def test_a_change_is_not_admitted_because_the_scheduler_has_failed(judged):
     objections, _ = judged(UserError("it refuses this CIB"), None)
-    assert objections == ("not known whether every guest keeps its room: it refuses this CIB",)
+    assert objections == ("cannot tell whether the cluster still has capacity for every guest: it refuses this CIB",)

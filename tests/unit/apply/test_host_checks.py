@@ -165,6 +165,6 @@ def test_without_the_key_only_a_certificate_that_was_kept_is_given(certified):
 def test_the_folder_of_another_authority_is_refused(certified, tmp_path):
     certified.folder = Certified(tmp_path / "other").folder
     assert certified.plan() == ((), ())
-    with pytest.raises(UserError, match="is of another authority"):
+    with pytest.raises(UserError, match="belongs to another authority"):
         certified.plan(n2=HostSurvey(node="n2"))
     assert certified.plan(replaces_all=True) == (("n1", "n2"), ())

@@ -78,7 +78,7 @@ def test_a_guest_that_is_always_ended_does_not_keep_the_others_from_their_turn(m
     tried = set()
     for turn in (1, 2):
         cluster.wall_clock = lambda at=5000.0 + turn * (cluster_records.PROOF_LIMIT_S + 1): at
-        tried.update(prove(monkeypatch, cluster, ProofInterruptedError("db1", "what it writes fills /var/tmp"))[1])
+        tried.update(prove(monkeypatch, cluster, ProofInterruptedError("db1", "the copy's writes fill /var/tmp"))[1])
     assert tried == {"db1", "web1"}
 
 

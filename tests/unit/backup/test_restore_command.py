@@ -89,7 +89,7 @@ def test_a_restore_ends_before_the_file_system_is_full(workplace, restore, monke
     usage = SimpleNamespace(total=100 << 30, free=1000 << 20)
     monkeypatch.setattr(restore_folder.shutil, "disk_usage", lambda _path: usage)
     code, output = restore("--as", str(folder))
-    assert (code, f"web1: not restored: 1000 MiB are left in {folder}" in output) == (1, True), output
+    assert (code, f"web1: not restored: only 1000 MiB are free in {folder}" in output) == (1, True), output
     assert not folder.exists()
 
 
@@ -181,7 +181,7 @@ def test_nothing_is_written_while_the_guest_may_run(workplace, restore, guest_di
     for change, expected in (
         ({"target_role": "Started"}, "web1: has to be stopped (kvmha guest stop web1)"),
         ({"nodes": ("n9",)}, "web1: it runs on n9"),
-        ({"active": True}, "web1: runs on n9, and the cluster does not know it"),
+        ({"active": True}, "web1: runs on n9, but the cluster does not know that"),
         (
             {"active": CommandError(("libvirt",), "is silent")},
             "web1: cannot tell whether it runs on n9: libvirt is silent",
@@ -208,7 +208,8 @@ def test_nothing_is_written_unless_the_cluster_keeps_the_guest_stopped(workplace
     monkeypatch.setattr(cib, "apply_edit", fail)
     code, output = restore("--confirm", "web1")
     expected = (
-        "web1: cannot have the cluster keep it stopped: cibadmin exited with 62: Timer expired (try again); nothing was"
+        "web1: cannot tell the cluster to keep it stopped: cibadmin exited with 62: Timer expired (try again); "
+        "nothing was"
     )
     assert (code, expected in output, "half written" in output) == (2, True, False), output
     assert workplace.digest(guest_disk.disk) == before
@@ -267,7 +268,7 @@ def test_a_stop_after_a_failed_restore_is_lifted_only_by_a_restore_of_all_its_di
     kept_stopped.stop_resources(guest_disk.tree, ["web1"], note="vda,vdb")
     before = workplace.digest(guest_disk.disk)
     code, output = restore("--confirm", "web1", "--disk", "vda")
-    assert (code, "web1: vdb may be half written by a restore before (restore it too: --disk vdb)" in output) == (
+    assert (code, "web1: vdb may be half written by an earlier restore (restore it too: --disk vdb)" in output) == (
         2,
         True,
     )

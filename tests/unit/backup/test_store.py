@@ -57,7 +57,7 @@ def test_a_read_error_leaves_no_backup(workplace):
     first, _ = workplace.back_up()
     workplace.write(14 * MIB, b"data")
     os.truncate(workplace.disk, 15 * MIB)
-    with pytest.raises(CommandError, match="it ends at byte 15728640"):
+    with pytest.raises(CommandError, match="the data end at byte 15728640"):
         workplace.back_up(first)
     assert workplace.backups() == [first.id]
 
@@ -128,7 +128,7 @@ def test_a_file_system_that_dies_leaves_no_backup(workplace):
             os.kill(pid, signal.SIGKILL)
 
     # It may die before restic has entered its mounts.
-    with pytest.raises(CommandError, match=r"file system has ended|nsenter: cannot open"):
+    with pytest.raises(CommandError, match=r"file system of the backup's data has stopped|nsenter: cannot open"):
         workplace.back_up(watch=kill)
     assert workplace.backups() == []
 

@@ -78,7 +78,9 @@ BMC = {"bmc1": "10.77.9.11      STREAM bmc1\n10.77.9.11      DGRAM\n"}
 
 def test_an_own_name_server_counts_only_for_a_name_that_the_cluster_needs_and_etc_hosts_lacks():
     (finding,) = check.check(live(OWN_DNS, dns=BMC, fence="bmc1"), own_servers.RULES).findings
-    assert finding.message == "the name server is the guest web2 of this cluster: in a cold start nobody resolves bmc1"
+    assert (
+        finding.message == "the name server is the guest web2 of this cluster: in a cold start no server resolves bmc1"
+    )
     assert (finding.subjects, finding.by_hand) == (("n1",), ("add bmc1 to /etc/hosts",))
     assert found(live(OWN_DNS)) == []
     assert found(live({**OWN_DNS, "/etc/hosts": "10.77.9.11 bmc1.example.org BMC1\n"}, fence="bmc1")) == []

@@ -87,7 +87,7 @@ def test_what_is_not_well_is_said_and_is_the_exit_code(status, record, proof, co
 
 def test_a_backup_that_is_being_made_and_one_that_nobody_makes(status):
     assert "n2 has been making one since 07:00" in status(**{"kvmha-backup-web1": str(int(NOW - HOUR))})[1]
-    assert "nobody makes the next: it does not run" in status(nodes=())[1]
+    assert "no node makes the next backup: it does not run" in status(nodes=())[1]
 
 
 def test_as_json_every_value_is_there(status):
@@ -118,7 +118,7 @@ def test_a_repository_that_does_not_answer_leaves_what_the_cluster_knows(monkeyp
     assert main(["backup", "status"], host) == 1
     first, _repository, last = capsys.readouterr().out.splitlines()
     assert first.startswith("web1: backed up 6 hours ago")
-    assert last == "/srv/backup: restic did not end within 15 s; the ages are those that the cluster knows"
+    assert last == "/srv/backup: restic did not end within 15 s; the ages shown are from the cluster's own records"
 
 
 def test_a_failed_copy_to_the_second_repository_is_not_well(monkeypatch, capsys):

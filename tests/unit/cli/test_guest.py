@@ -68,7 +68,7 @@ def test_the_same_again_changes_nothing(cluster, capsys):
         (XML.replace("'kvm'", "'xen'").encode(), "type of the domain: xen (expected kvm or qemu)"),
         (XML.replace("web1<", "web/1<").encode(), '<name>: not valid: "web/1" (expected one line without /'),
         (XML.replace("web1<", "vip<").encode(), "the name vip is taken by a resource of ocf:kvmha:FloatingIP"),
-        (XML.replace("web1<", "db1<").encode(), "the cluster has the guest db1, with a definition elsewhere"),
+        (XML.replace("web1<", "db1<").encode(), "the cluster has the guest db1, but does not keep its definition "),
         (XML.replace("<memory unit='MiB'>1024</memory>", "").encode(), "<memory>: missing"),
     ],
 )  # fmt: skip
@@ -90,7 +90,7 @@ def test_a_taken_uuid_and_another_definition_are_refused(cluster, capsys):
     assert "/root/web2.xml: has the UUID of web1" in capsys.readouterr().err
     cluster.files["/root/web1.xml"] = XML.replace("1024", "2048").encode()
     assert run(cluster, "add", "/root/web1.xml") == 2
-    assert "web1: is there already, with another definition" in capsys.readouterr().err
+    assert "web1: exists already, with a different definition" in capsys.readouterr().err
 
 
 def test_a_uuid_is_taken_however_it_is_written(cluster, capsys):
@@ -103,7 +103,7 @@ def test_a_uuid_is_taken_however_it_is_written(cluster, capsys):
 
 def test_a_size_that_differs_from_the_definition_is_refused(cluster, capsys):
     assert run(cluster, "add", "/root/web1.xml", "memory=64") == 2
-    assert "web1: memory: 64 MiB, and its definition says 1024 (leave memory out)" in capsys.readouterr().err
+    assert "web1: memory: 64 MiB, but its definition says 1024 (leave memory out)" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize("verb", [("add", "/root/web1.xml"), ("remove", "db1")])

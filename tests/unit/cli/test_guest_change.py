@@ -79,7 +79,7 @@ def test_a_size_that_would_interrupt_the_running_guest_needs_override(added, cap
         (["web1", "memory=200000"], "web1: 200000 MiB of memory, and n1 has 131072"),
         (["web1", "priority=high"], 'web1: priority: not valid: "high" (expected a number from 0 to 1000000)'),
         (["db1", "memory=1"], "db1: the cluster does not keep its definition (kvmha guest add db1 takes it over)"),
-        (["web1", "--", "--define", "--disk", "x"], "--define: not possible here"),
+        (["web1", "--", "--define", "--disk", "x"], "--define: cannot be used here"),
     ],
 )
 def test_what_cannot_be_set_changes_nothing(added, capsys, arguments, message):
@@ -249,7 +249,7 @@ def test_a_definition_from_before_a_snapshot_needs_override(snapshot, capsys):
 
 
 def test_definitions_that_can_be_read_are_not_taken_back(added, capsys):
-    assert "the guests' definitions can be read" in refuses(added, capsys, "undo", "--all")
+    assert "the guests' definitions are not damaged" in refuses(added, capsys, "undo", "--all")
 
 
 def test_an_editor_that_fails_changes_nothing(added, editor, capsys):
@@ -277,7 +277,7 @@ def test_what_a_guest_runs_with_is_taken_only_if_it_differs(added, capsys, libvi
 
 CHANGES = [
     (("add", "/root/web2.xml"), "web2: would be added"),
-    (("add", "web2"), "web2: libvirt on n1 would be told to give up its own definition"),
+    (("add", "web2"), "web2: libvirt on n1 would drop its own definition"),
     (("set", "web1", "memory=4096", "priority=3"), "    memory: 2048 MiB -> 4096 MiB\n    priority: 3\n"),
     (("edit", "web1", "/root/web1.xml"), "web1: would be changed"),
     (("take", "web1", "--override"), "web1: would be changed"),

@@ -53,8 +53,8 @@ def test_a_line_for_each_guest_and_no_command_is_run(capsys):
     assert capsys.readouterr().out.splitlines() == [
         "db1   runs here",
         "  switched 2 hours ago after the loss of its home",
-        "web1  22 min old  rehearsed 12 days ago, answered after 48 s  1.9 GiB an hour, 9 % of the line",
-        "the repository of demo last answered 2 minutes ago; the line carries 21.0 GiB an hour",
+        "web1  22 min old  rehearsed 12 days ago, answered after 48 s  1.9 GiB an hour, 9 % of the link",
+        "the repository of demo last answered 2 minutes ago; the link carries 21.0 GiB an hour",
     ]
     assert host.ran == []
 
@@ -71,7 +71,9 @@ def test_before_the_first_pull_there_is_no_replica(capsys):
     host = machine()
     del host.files[site_state.PATH]
     assert main(["site", "status"], host) == 1
-    assert capsys.readouterr().out == "the repository of demo never answered\nno replica yet (run kvmha site pull)\n"
+    assert (
+        capsys.readouterr().out == "the repository of demo never answered\nno site replica yet (run kvmha site pull)\n"
+    )
 
 
 @pytest.mark.parametrize(
@@ -102,8 +104,8 @@ def test_the_metrics_have_the_site_and_no_collector_fails(capsys):
 @pytest.mark.parametrize(
     ("site", "code", "line"),
     [
-        ("{standby: lyon, hosts: [b1]}", 1, "web1: is to be stopped for lyon, and still runs here"),
-        ("{of: paris, repository: /srv/a}", 1, "shop  no replica yet"),
+        ("{standby: lyon, hosts: [b1]}", 1, "web1: should be stopped because lyon has it, but still runs here"),
+        ("{of: paris, repository: /srv/a}", 1, "shop  no site replica yet"),
         ("", 2, "kvmha: no second site is set up"),
     ],
 )

@@ -88,10 +88,10 @@ def test_what_is_known_nowhere_stays_out():
     ("fields", "definition", "expected"),
     [
         pytest.param("    memory: 64\n", XML,
-                     "10: guests[0].memory: 64 MiB, and its definition says 256 (leave memory out)",
+                     "10: guests[0].memory: 64 MiB, but its definition says 256 (leave memory out)",
                      id="memory"),
         pytest.param("    vcpu: 4\n", XML,
-                     "10: guests[0].vcpu: 4, and its definition says 2 (leave vcpu out)", id="vcpu"),
+                     "10: guests[0].vcpu: 4, but its definition says 2 (leave vcpu out)", id="vcpu"),
         pytest.param("    disks: [data]\n", XML,
                      "10: guests[0].disks: data, and its definition uses logs as well (leave disks out)", id="disks"),
         pytest.param("    definition: web2.xml\n", "",

@@ -22,7 +22,7 @@ CLUSTER = ClusterSnapshot(is_quorate=True, nodes=(Node(name="n1"), Node(name="n2
         (CLUSTER.replace(is_quorate=None), "no quorum"),
         (
             CLUSTER.replace(nodes=(Node(name="n1"), Node(name="n2", is_unclean=True))),
-            "it is not known what runs on n2 (once n2 is switched off: pcs stonith confirm n2)",
+            "it is not known what runs on n2 (if n2 is dead: kvmha cluster start --without n2)",
         ),
         (CLUSTER.replace(nodes=(Node(name="n1"), Node(name="n2", is_pending=True))), "it is not known what runs on n2"),
         (CLUSTER.replace(resources=(STOPPED.replace(nodes=("n2",)),)), "it runs on n2"),

@@ -58,7 +58,10 @@ def test_no_guest_is_to_start_before_one_that_it_comes_after():
 @pytest.mark.parametrize(
     ("named", "message"),
     [
-        ("web1", r"guests\[2\].after: a circle: router after web1 after router \(one of them has to start first\)"),
+        (
+            "web1",
+            r"guests\[2\].after: a circular order: router after web1 after router \(one of them has to start first\)",
+        ),
         ("router", r"after\[0\]: the guest itself: router"),
         ("db9", r"after\[0\]: no such guest: db9"),
     ],

@@ -63,7 +63,7 @@ def test_what_a_dead_node_left_is_named_until_it_is_removed(cluster, capsys):
         (["memory=2048"], "web4: memory: given twice, 1024 and 2048"),
         (["iso=/img/installer.iso"], "web4: image and iso: both given"),
         (["size=80"], 'web4: size: not valid: "80" (expected the size of a new file, such as 80G)'),
-        (["pool=fast"], f"web4: pool: not with disk={DISK} (expected a size there, such as disk=40G)"),
+        (["pool=fast"], f"web4: pool: cannot be used with disk={DISK} (expected a size there, such as disk=40G)"),
         (["size=1G"], "web4: image: /img/debian.qcow2 has 2.0 GiB, and the disk 1.0"),
         (["user-data=/srv/other"], "/srv/other:1: cloud-init ignores a file that begins with "),
         (["prefers=n7"], "web4: prefers: "),
@@ -86,7 +86,7 @@ def test_memory_is_taken_as_people_write_it(cluster, memory):
         ("memory=4 GB disk=40G", 'web4: memory: not valid: "4 GB" (expected a size such as 4G, or MiB)'),
         ("memory=100000K disk=40G", 'web4: memory: not valid: "100000K"'),
         ("memory=4G disk=40", 'web4: disk: not valid: "40" (expected the size of a new disk in a pool, such as 40G'),
-        ("memory=4G disk=40G size=50G", "web4: size: not with disk=40G"),
+        ("memory=4G disk=40G size=50G", "web4: size: cannot be used with disk=40G"),
         ("memory=4G disk=40 GiB", "the cluster has no pool (add pools to cluster.yaml"),
     ],
 )
@@ -100,7 +100,7 @@ def refused(cluster, capsys, argv, message):
 
 def test_a_known_name_is_refused(cluster, capsys):
     argv = ("create", "db1", *FROM_IMAGE[2:])
-    refused(cluster, capsys, argv, "db1: the cluster has it already (expected a new name; ")
+    refused(cluster, capsys, argv, "db1: the cluster has it already (choose a new name, or run ")
 
 
 def test_a_disk_with_something_on_it_is_refused(cluster, capsys):

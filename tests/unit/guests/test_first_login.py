@@ -39,7 +39,7 @@ def make_seed(*fields, network="br0"):
         (["address=192.0.2.7/24", "gateway=192.0.3.1"], "(expected another address in 192.0.2.0/24)"),
         (["address=192.0.2.7/24", "gateway=192.0.2.7"], "gateway: not valid"),
         (["address=192.0.2.7/24", "dns=ns1"], 'dns: not valid: "ns1"'),
-        (["address=dhcp", "network-config=a"], "address: not with network-config"),
+        (["address=dhcp", "network-config=a"], "address: cannot be used with network-config"),
         (["drivers=a.iso"], "drivers: only for an installer"),
         (["vlan=4095"], 'vlan: not valid: "4095"'),
     ],

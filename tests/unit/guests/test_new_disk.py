@@ -75,7 +75,7 @@ def test_what_is_not_there_is_named(host, described, field, message):
 
 
 def test_a_device_has_its_own_size(host, described):
-    with pytest.raises(UserError, match="web4: size: /dev/drbd7 is a device, which has its own"):
+    with pytest.raises(UserError, match="web4: size: /dev/drbd7 is a device, which has a fixed size"):
         find(host, described, "disk=web4", "size=8G")
 
 

@@ -86,11 +86,11 @@ def test_a_start_without_room_needs_override(demo, capsys, monkeypatch):
     def find_objections(_host, change):
         assert "Stopped" in change.before
         assert "Stopped" not in change.after
-        return ("web2: no place any more",)
+        return ("web2: would no longer fit",)
 
     monkeypatch.setattr(room_check, "find_objections", find_objections)
     stop(demo)
-    assert "web2: no place any more\nnothing was changed" in refuses(demo, capsys, "start", "db1")
+    assert "web2: would no longer fit\nnothing was changed" in refuses(demo, capsys, "start", "db1")
     assert run(demo, "start", "db1", "--override", "--dry-run") == 0
 
 

@@ -107,7 +107,7 @@ def test_trunks_keep_their_native_vlan():
 
 
 @pytest.mark.parametrize(
-    ("networks", "message"), [({}, 'network="VM Network:br0"'), ({"vmbr0": "br0"}, "no card is on")]
+    ("networks", "message"), [({}, 'network="VM Network:br0"'), ({"vmbr0": "br0"}, "no interface is on")]
 )
 def test_a_network_without_a_bridge_is_refused(networks, message):
     with pytest.raises(SourceError, match=message):

@@ -72,7 +72,7 @@ def test_one_sample_that_speaks_against_a_move_is_enough(sample):
         ((), 0, {"n2": SHORT}, "guests wait there for processors 33 % of the time"),
         (earlier("n1", "n2", HOME, DAY_S - 1), NOW, {}, "balance has moved it, or tried to, in the last 24 hours"),
         (earlier("n1", "n2", HOME, DAY_S), 0, {}, ""),
-        (earlier("n2", "n1", PROCESSORS, 50 * DAY_S), NOW - 50 * DAY_S + 9, {}, "balance has taken it away from n2"),
+        (earlier("n2", "n1", PROCESSORS, 50 * DAY_S), NOW - 50 * DAY_S + 9, {}, "balance has moved it away from n2"),
         (earlier("n2", "n1", PROCESSORS, 50 * DAY_S), NOW - DAY_S, {}, ""),
     ],
 )

@@ -43,7 +43,7 @@ def test_a_bond_lives_by_one_of_its_members(top):
     assert dead_members(one[top], one) == ("eth1 has no carrier in bond0",)
     # Without miimon or arp_interval a bond shows a carrier whatever its members have.
     none = cut(BOND, "eth0", "eth1")
-    assert "nothing leads out of bond0: eth0 has no carrier and 1 more" in why_link_cut(none[top], none)
+    assert "no working uplink on bond0: eth0 has no carrier and 1 more" in why_link_cut(none[top], none)
 
 
 def test_what_lies_on_a_cut_link_is_cut_whatever_it_says_itself():
@@ -56,7 +56,7 @@ def test_what_lies_on_a_cut_link_is_cut_whatever_it_says_itself():
     [
         (True, True, None),
         (True, False, None),
-        (False, True, "nothing leads out of br0: eth0 has no carrier"),
+        (False, True, "no working uplink on br0: eth0 has no carrier"),
     ],
 )
 @pytest.mark.parametrize("kind", ["", "bond", "vlan", "veth"])
@@ -83,7 +83,7 @@ def test_the_bond_below_a_bridge_is_looked_into():
     assert dead_members(rows[4], rows) == ("eth0 has no carrier in bond0",)
     rows = cut(rows, "eth1")
     assert why_link_cut(rows[4], rows).startswith(
-        "nothing leads out of br0: nothing leads out of bond0: eth0 has no carrier"
+        "no working uplink on br0: no working uplink on bond0: eth0 has no carrier"
     )
 
 

@@ -173,7 +173,7 @@ def test_room_after_the_loss_of_any_two_is_told_on_request():
     room = {losses: protection.judge_protection(there, now=NOW, losses=losses).points[3] for losses in (1, 2)}
     assert (room[1].name, room[1].level) == ("room", WELL)
     assert room[2].level == BAD
-    assert "without n1 and n2 no place is left for" in room[2].said
+    assert "without n1 and n2 no capacity is left for" in room[2].said
 
 
 def test_recovery_is_detection_decision_fencing_start_and_boot():

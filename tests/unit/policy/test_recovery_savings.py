@@ -28,8 +28,8 @@ def test_settings_and_slow_parts_are_told_with_their_seconds_the_costliest_first
     assert [message.partition(" (")[0] for message in found] == [
         "fencing took 14.5 s instead of 4.5 s",
         "corosync waits 8.0 s for a silent node",
-        "fence-n2 waits 3 s before it fences n2, lest two nodes fence each other; a quorum device makes the delay "
-        "unnecessary",
+        "fence-n2 waits 3 s before it fences n2, so that two nodes do not fence each other; a quorum device makes the "
+        "delay unnecessary",
         "what ran on n2 took 3.5 s to start instead of 1.0 s: the other nodes were busy",
         "the property transition-delay=250ms spares Pacemaker a pause of 0.7 s",
     ]

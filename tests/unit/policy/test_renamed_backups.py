@@ -89,7 +89,7 @@ def test_a_name_means_the_guest_that_has_got_it_last():
     catalog.note_rename(own, "web2", "web1", 3 * DAY_S, B)
     assert (own.open().newest("web1").id, own.open().newest("web1", 2.5 * DAY_S).id) == (mine, mine)
     assert [each.id for each in manual_removal._choose(own.open("web1"), "web1", [], ())] == [mine]
-    with pytest.raises(UserError, match="no backup that counts would be left"):
+    with pytest.raises(UserError, match="no usable backup would be left"):
         manual_removal._choose(own.open("web1"), "web1", [mine], ())
     assert [each.id for each in manual_removal._choose(own.open("web1"), "web1", [earlier], ())] == [earlier]
 

@@ -60,7 +60,7 @@ def test_a_piece_outside_of_its_disk_is_refused(fields):
 
 
 def test_changes_that_count_from_another_backup_are_refused():
-    with pytest.raises(ValueError, match="count from another backup"):
+    with pytest.raises(ValueError, match="are based on another backup"):
         plan(SENT.replace(base_at=100.001))
 
 

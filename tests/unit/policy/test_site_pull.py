@@ -89,7 +89,7 @@ def test_rates_and_estimates_leave_out_the_first_backup():
 def test_a_slow_line_is_said_with_both_rates():
     replicas = {name: REPLICA.replace(change_rate=GIB / 3600) for name in "ab"}
     state = SiteState(replicas=replicas, pull=Pull(line_rate=1.5 * GIB / 3600))
-    said = "the line is too slow: the guests change 2.0 GiB an hour, and it carries 1.5 GiB an hour"
+    said = "the link is too slow: the guests change 2.0 GiB an hour, and the link carries 1.5 GiB an hour"
     assert format_slow_line(state) == said
     assert format_slow_line(state.replace(pull=Pull())) == ""
     assert format_slow_line(state.replace(replicas={**replicas, "a": replicas["a"].replace(state=TAKEN)})) == ""

@@ -38,7 +38,7 @@ def judge(*replicas, pull=PULL, settings=SETTINGS):
         ({"at": NOW - DAY, "every_s": 0}, "well", "24 hours old"),
         ({"at": NOW - 3 * DAY, "every_s": 0}, "bad", "overdue"),
         ({"at": NOW - 30 * DAY, "removed_at": NOW - 60, "rehearsal": None}, "well", "0 replicas of demo"),
-        ({"backup": "", "at": 0.0, "rehearsal": None}, "reduced", "web1: no replica yet"),
+        ({"backup": "", "at": 0.0, "rehearsal": None}, "reduced", "web1: no site replica yet"),
         ({"next_backup": "c"}, "well", "22 min old"),
         ({"failure": "pool fast is full"}, "reduced", "web1: its pull fails: pool fast is full"),
         ({"failure": "full", "obstacle": "no bridge br0"}, "bad", "web1: cannot be started here: no bridge br0"),
@@ -72,7 +72,7 @@ def test_a_clock_that_is_ahead_at_home_makes_no_replica_look_younger():
 def test_a_site_without_replicas_and_a_guest_that_never_came_are_not_well():
     assert judge().level == "reduced"
     status = judge(WEB1, settings=SETTINGS.replace(guests=("web1", "db1")))
-    assert site_status.make_point(status).said == "db1: no replica yet"
+    assert site_status.make_point(status).said == "db1: no site replica yet"
 
 
 def test_a_home_that_does_not_answer_is_a_fault_only_while_a_replica_needs_it():
@@ -102,7 +102,7 @@ def test_at_home_a_guest_is_away_only_once_it_has_stopped():
     watch = Watch(home="demo", standby="lyon", answered_at=NOW - 30)
     status = site_status.judge_home(settings, ["web1", "web2"], ["web2", "web4"], now=NOW, watch=watch)
     assert (status.away, status.level) == (("web1",), "reduced")
-    assert status.problems == ("web2: is to be stopped for lyon, and still runs here",)
+    assert status.problems == ("web2: should be stopped because lyon has it, but still runs here",)
 
 
 @pytest.mark.parametrize("watch", [None, Watch(home="demo", standby="paris", answered_at=NOW)])

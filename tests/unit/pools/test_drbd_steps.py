@@ -64,9 +64,9 @@ def cluster(libvirts, monkeypatch):  # noqa: F811
 @pytest.mark.parametrize(
     ("line", "events", "message"),
     [
-        ("guest clone web1 web2 --stopped --keep-identity --override", BEHIND, "its replica on n1 is not in step"),
+        ("guest clone web1 web2 --stopped --keep-identity --override", BEHIND, "its replica on n1 is not in sync"),
         ("guest clone web1 web2 --stopped --keep-identity --override", DIFFERING, "its replicas differ"),
-        ("disk grow web1 vda +1G", BEHIND, "its replica on n1 is not in step"),
+        ("disk grow web1 vda +1G", BEHIND, "its replica on n1 is not in sync"),
     ],
     ids=["clone-behind", "clone-differing", "grow-behind"],
 )
@@ -80,7 +80,7 @@ def test_replicas_that_are_not_in_step_are_refused_at_once(cluster, monkeypatch,
 
 def test_a_disk_that_is_left_is_said_to_keep_its_snapshots(cluster, capsys):
     assert main(["disk", "remove", "web1", "vda", "--override", "--dry-run"], cluster) == 0
-    assert "any snapshots of the disk stay behind" in capsys.readouterr().out
+    assert " snapshots stay with the old disk" in capsys.readouterr().out
 
 
 def test_replicas_that_are_known_to_differ_grow_and_are_not_captured(monkeypatch):

@@ -116,7 +116,7 @@ def test_a_size_is_whole_extents_and_each_node_tells_its_own_use():
 def test_a_volume_of_the_same_name_that_is_not_the_disks_is_not_taken():
     node = storage().parts["n1"]
     assert node.has_metadata(X)
-    with pytest.raises(CommandError, match="pools/x-vda that is not this disk's"):
+    with pytest.raises(CommandError, match="pools/x-vda that does not belong to this disk"):
         node.make_volumes(X.replace(id="ba9876543210"), X.size)
 
 

@@ -114,7 +114,7 @@ def test_a_sample_counts_only_for_its_place_and_goes_with_its_pool():
     node = Node()
     node.measure(NAS)
     assert node.points(NAS.replace(folder="/other"))["nas"][0] == "unknown"
-    assert node.measure() == {"nas": ("unknown", "nas: has disks, and is not described")}
+    assert node.measure() == {"nas": ("unknown", "nas: has disks, but is not in cluster.yaml")}
     assert list(node.files) == [DISK.source]
 
 
@@ -124,7 +124,7 @@ def test_a_sample_counts_only_for_its_place_and_goes_with_its_pool():
         ("offline", "reduced", "n2 is offline"),
         ("hangs", "unknown", "n2: lvs did not end"),
         ("lacks", "reduced", "n2 has no replica of db1-vdb"),
-        ("inactive", "unknown", "n2: pool is not active, so LVM does not tell how full it is"),
+        ("inactive", "unknown", "n2: pool is not active, so LVM does not report how full it is"),
     ],
 )
 def test_what_is_wrong_on_one_node_of_a_thin_pool_takes_nothing_from_the_other(monkeypatch, n2, level, said):

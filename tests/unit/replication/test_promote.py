@@ -36,7 +36,7 @@ def test_accepting_the_loss_is_kept_and_without_a_cluster_it_is_promoted_by_forc
     host.commands[FORCE] = ""
     assert run(host, "promote", "r1", "--accept-loss", "--confirm", "r1") == 0
     assert host.ran[-1] == FORCE
-    assert "n2: does not know of this (if it returns" in capsys.readouterr().out
+    assert "n2: does not know of this promotion (if it returns" in capsys.readouterr().out
     assert "peer n2 behind" in host.read("/var/lib/kvmha/drbd/r1")
 
 

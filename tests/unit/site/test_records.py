@@ -70,7 +70,7 @@ def test_such_a_removal_is_refused_while_a_record_is_damaged():
     host = FixedCib()
     own_properties.write(host.root, site_records.BLOCK, {"kvmha-replica-web1": "{"})
     host.write(CIB_FILE, CLUSTER)
-    with pytest.raises(UserError, match="cannot tell which backups the replicas need"):
+    with pytest.raises(UserError, match="cannot tell which backups the site replicas need"):
         removal.read_pulled(host, has_cluster=False)
 
 

@@ -29,7 +29,7 @@ def test_a_guest_that_fits_and_takes_the_reserve_is_refused():
     answer = judge_admission(there, with_guest(there, "c", 4, "n1"))
     assert not answer.is_admitted
     assert set(codes(answer)) == {"n-plus-one"}
-    assert "no place any more after a loss of" in answer.said
+    assert "no longer fit after a loss of" in answer.said
 
 
 def test_a_guest_that_leaves_the_reserve_is_admitted():

@@ -71,9 +71,9 @@ def test_what_no_node_says_is_told_and_supposed_neither_way(need):
     there = cluster({}, {}, **{need: NEEDS[need]})
     assert placement.reasons_against(placement.cluster_from_snapshot(there), "web1", "n2") == ()
     said = placement.describe_unchecked(there)
-    assert said.startswith("not checked, as no node declares it: ")
-    assert f"({node_attributes.ATTRIBUTES[CODES[need]]}; " in said
-    assert said.endswith("of web1)")
+    assert said.startswith("not checked whether each node has the guests' ")
+    assert "(web1 needs " in said
+    assert said.endswith(f"; set {node_attributes.SETTINGS[CODES[need]]} in cluster.yaml)")
     assert said in next(point.said for point in protection.judge_protection(there).points if point.name == "room")
 
 
@@ -85,7 +85,7 @@ def test_guests_whose_definitions_nobody_read_are_told_where_nodes_say_what_they
     there = cluster(HAS, HAS)
     unread = there.replace(resources=tuple(each.replace(needs=None) for each in there.resources))
     assert placement.describe_unchecked(unread) == (
-        "no definition was read of web1: the devices and networks that it needs are not checked"
+        "no definition was read of web1, so the devices and networks that it needs are not checked"
     )
     assert placement.describe_unchecked(unread.replace(nodes=(Node(name="n1"),))) == ""
 

@@ -421,8 +421,8 @@ def test_a_guest_that_may_have_run_elsewhere_since_does_not_start_from_what_it_w
     host.commands[cib.query_argv()] = answer
     assert call(host, "start", timeout=90.0) == codes.ERR_GENERIC
     assert reason(capfd) == (
-        f"{DISK}: renamed to {ASIDE.rpartition('/')[2]}, as n2 has the disks since an interrupted migration "
-        "(kvmha migrate web1 here says more)"
+        f"{DISK}: renamed to {ASIDE.rpartition('/')[2]}, as n2 has the disks since an interrupted migration (kvmha "
+        "migrate web1 here shows more)"
     )
     assert DISK not in host.files
 

@@ -282,7 +282,7 @@ def test_where_fencing_is_off_a_node_that_is_away_has_to_be_known_to_be_without_
     refused = refusal(host)
     assert (refused is None) == may_start
     assert may_start or refused == (
-        "web1 may run on n3, which is offline, and fencing is off (once n3 is switched off: pcs stonith confirm n3)"
+        "web1 may run on n3, which is offline, and fencing is off (if n3 is dead: kvmha cluster start --without n3)"
     )
 
 

@@ -148,7 +148,7 @@ def test_a_windows_guest_keeps_firmware_and_hyperv():
         "clock offset=localtime: UTC instead (domain.clock.timezone sets another time)",
         "clock timer name=tsc mode=native: left out",
         "features hyperv avic state=on: left out",
-        "machine pc-i440fx-7.2: becomes q35, in which network cards may get other names",
+        "machine pc-i440fx-7.2: becomes q35, in which network interfaces may get other names",
         "nvram: the firmware's settings are not taken along, and start from their defaults",
         "disk hda: on sata instead of ide",
         "disk hda: rbd/pool/img: upload it yourself, to the data volume win-1-hda",
