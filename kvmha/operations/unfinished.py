@@ -29,6 +29,7 @@ from kvmha.policy.unfinished_work import (
     describe,
     is_refused,
 )
+from kvmha.tools.pacemaker import absences
 from kvmha.tools.pacemaker.cib import guest_definitions, kept_stopped, own_properties, pool_disks, site_records
 from kvmha.tools.pacemaker.guest_definitions import DefinitionsError
 
@@ -63,7 +64,18 @@ def find(live: Document, guests: Collection[str] | None = None) -> list[Unfinish
 def find_obstacle(live: Document, verb: str, *guests: str, disk: str = "", order: str = "") -> UnfinishedWork | None:
     """Return the work that refuses a command; the name of a guest that is not there yet is free."""
     known = [guest for guest in guests if live.records.resource(guest) is not None]
-    return next((work for work in find(live, known) if is_refused(verb, work, disk=disk, order=order)), None)
+    found = (work for work in find(live, known) if is_refused(verb, work, disk=disk, order=order))
+    return next((work for work in found if verb != "guest rename" or not _is_misnamed(live, work)), None)
+
+
+def _is_misnamed(live: Document, work: UnfinishedWork) -> bool:
+    """Tell whether the standby has taken a guest under another name, which it needs again for its way back."""
+    with contextlib.suppress(ValueError, DefinitionsError):
+        stored = guest_definitions.read(live.root).get(work.guest) if work.kind == AWAY else None
+        for uuid, absence in absences.parse_all(own_properties.read(live.records, absences.BLOCK)).items():
+            if stored is not None and f"<uuid>{uuid}</uuid>" in stored.xml.lower():
+                return absence.is_away and absence.guest not in ("", work.guest)
+    return False
 
 
 def refuse(live: Document, verb: str, *guests: str, disk: str = "", order: str = "") -> None:

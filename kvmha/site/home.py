@@ -40,10 +40,8 @@ def find_guest(home: HomeCluster, taken: Taken) -> HomeGuest:
         )
         raise UserError(f"{taken.guest}: {home.name} has no guest with the UUID {taken.uuid} ({ways})")
     if guest.guest != taken.guest:
-        remedy = f"there, kvmha guest remove {guest.guest} leaves its disks; this command then says how to go on"
-        if not guest.is_held:
-            # It may run here, with data that are nowhere else.
-            remedy = f"there, stop it, run kvmha guest rename {guest.guest} {taken.guest}, start it, and repeat this"
+        rename = f"run kvmha guest rename {guest.guest} {taken.guest}"
+        remedy = f"there, {rename if guest.is_held else f'stop it, {rename}, start it'}, and repeat this"
         raise UserError(f"{taken.guest}: is called {guest.guest} at {home.name} ({remedy})")
     return guest
 

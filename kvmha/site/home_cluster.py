@@ -119,7 +119,7 @@ class HomeCluster:
             guest = self._find(live, taken)
             key = (guest.uuid or guest.guest) if guest is not None else taken.uuid.lower()
             new, stopped = change(_read_absence(live, key), guest is not None and guest.is_held), ""
-            new = new.replace(guest=taken.guest, since=new.since or taken.since) if new.is_away else new
+            new = new.replace(guest=new.guest or taken.guest, since=new.since or taken.since) if new.is_away else new
             values = own_properties.read(live.records, absences.BLOCK)
             own_properties.write(root, absences.BLOCK, {**values, absences.PREFIX + key: format_record(new)})
             if stops and guest is not None and not guest.is_held and not is_over(new, taken.turn):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import random
 import re
 
+from kvmha.policy.site import REPLICA
 from tests.sim import driver, faults, invariants, sites
 from tests.sim.faults import ERROR, KILL, LINE, POWER
 from tests.sim.site_operator import BURNT_HOME, LOST_STANDBY, PROTECTED, Operator, Way, one_guest_away, protected_guests
@@ -21,20 +22,10 @@ REMEDY = re.compile(r"kvmha (site (?:switch|back) \w+)((?: --keep home)?)")
 """What a message may tell to type at the standby. Once the faults have ended, nobody adds --lost."""
 
 
-SAME_DAY = "(?:(?!a day passes).)*"
-
 RENAME_BACK = re.compile(r"kvmha guest rename (\w+) (\w+),")
 
 
 class SiteWalk(BaseWalk):
-    known = (
-        driver.Known(
-            69, "a guest that was renamed at home, and is kept stopped for the standby, cannot get its name back",
-            rf"(guest rename{SAME_DAY}switch \S+ --lost|switch \S+ --lost{SAME_DAY}guest rename).*=> {PROTECTED}"
-            r"|=> .* is called \w+ at demo \(there, kvmha guest remove",
-        ),
-    )  # fmt: skip
-
     def __init__(self, seed, length=9):
         self.seed, self.length, self.chance = seed, length, random.Random(f"sites {seed}")
         self.operator = Operator(self.chance.choice((protected_guests, one_guest_away, one_guest_away)))
@@ -263,11 +254,18 @@ class SiteWalk(BaseWalk):
             is_refused = self.operator.type(HOME, f"guest rename {before} {after}").rc
             self.operator.type(HOME, f"guest start {before if is_refused else after}")
 
+    def _read_advice(self):
+        """Return the standby's status, and the advice of the home's alerts on guests that it knows by other names."""
+        taken = {each.uuid: name for name, each in sites.read_replicas(self.world).items() if each.state != REPLICA}
+        at_home = self.operator.name_guests(HOME).items()
+        advice = (f"kvmha site back {taken[uuid]}" for name, uuid in at_home if taken.get(uuid, name) != name)
+        return "\n".join((self.world.kvmha("b1", "site status").out, *advice))
+
     def _follow_messages(self):
         """Type one of the commands that the standby's status names, or that the last one names if it has failed."""
         text = ""
-        for _ in range(8):
-            text = text if REMEDY.search(text) else self.world.kvmha("b1", "site status").out
+        for _ in range(10):
+            text = text if REMEDY.search(text) else self._read_advice()
             remedies = sorted(
                 {f"{line}{each}" for line, keep in REMEDY.findall(text) for each in (keep, keep and " --keep standby")}
             )

@@ -13,7 +13,7 @@ from tests.sim.moments import held
 from tests.sim.sites import HOME, STANDBY, expect
 from tests.sim.test_sites_faults import run_until, wrong_loss
 from tests.sim.verbs.disks import DAY_S
-from tests.sim.verbs.sites import BACK, GUEST, check_stays, end_orders, is_back, switched
+from tests.sim.verbs.sites import BACK, GUEST, LOST, check_stays, end_orders, is_back, replicated, switched
 
 RECLAIM = "site back web1 --lost --confirm lyon"
 
@@ -204,6 +204,25 @@ def test_a_home_that_has_renamed_its_copy_is_told_to_rename_it_back():
         expect(world, "n1", line)
     expect(world, "b1", f"{BACK} --keep home")
     assert (is_back(world), read_disks(world, HOME)) == (True, world.written[HOME])
+
+
+def test_a_guest_that_was_taken_under_its_old_name_gets_that_back_and_no_other():
+    world = replicated()
+    world.watchers = [sites.check_replicas]
+    world.guests.allow(GUEST, END, REWIND, STOP)
+    for line in ("guest stop web1", "guest rename web1 www", "guest start www"):
+        expect(world, "n1", line)
+    written = write(world, HOME)
+    world.cut_line()
+    expect(world, "b1", LOST)
+    world.cut_line(False)
+    sites.watch(world)
+    assert "run kvmha guest rename www web1," in world.kvmha("b1", f"{BACK} --keep home", rc=2).err
+    expect(world, "n1", "guest rename www web1")
+    assert "has left for another site" in world.kvmha("n1", "guest rename web1 www", rc=2).err
+    expect(world, "b1", f"{BACK} --keep home")
+    assert read_disks(world, HOME) == written
+    check_protected(world)
 
 
 # ------------------------------------------------------------------ started by hand
