@@ -15,7 +15,7 @@ QUICK_SITE_SEEDS = (1, 3)
 
 RARE = pytest.mark.slow(rare="more walks on two sites")
 
-SITE_SEEDS = [pytest.param(seed, marks=() if seed in QUICK_SITE_SEEDS else RARE) for seed in range(1, 13)]
+SITE_SEEDS = [pytest.param(seed, marks=() if seed in QUICK_SITE_SEEDS else RARE) for seed in range(1, 20)]
 
 
 def pytest_generate_tests(metafunc):
