@@ -8,18 +8,24 @@ theme:
   font: false
   icon:
     logo: material/server-network
-  features: [content.code.copy, navigation.footer, navigation.sections, search.highlight]
+  features: [content.code.copy, navigation.footer, navigation.sections]
   palette:
-    - {media: "(prefers-color-scheme: light)", scheme: default, primary: blue grey}
-    - {media: "(prefers-color-scheme: dark)", scheme: slate, primary: blue grey}
+    - media: "(prefers-color-scheme: light)"
+      scheme: default
+      primary: blue grey
+      toggle: {icon: material/weather-night, name: Switch to dark}
+    - media: "(prefers-color-scheme: dark)"
+      scheme: slate
+      primary: blue grey
+      toggle: {icon: material/weather-sunny, name: Switch to light}
 extra:
   generator: false
 extra_css: [site.css]
 
 plugins:
   - search:
-      pipeline: [stemmer, stopWordFilter, trimmer]
-      separator: '[\s\-/.,:;=()\[\]"]+'
+      pipeline: [stopWordFilter, trimmer]
+      separator: '[\s/,:;=()\[\]"]+'
   - offline
 hooks: [packaging/manual/site_hooks.py]
 markdown_extensions:
