@@ -20,8 +20,8 @@ if TYPE_CHECKING:
 
 CLAUSE = re.compile(r"\bkvmha ((?:(?!kvmha )[^;,():])+)")
 
-VALUE = re.compile(r"--[a-z-]+|[a-z.-]+=\S+|(?:[hsv]|xv)d[a-z]{1,2}|\+?[0-9][\w.]*")
-"""What is an argument beside the names of the cluster: an option, a field, a disk's target, a number."""
+VALUE = re.compile(r"--[a-z-]+|[a-z.-]+=\S+|(?:[hsv]|xv)d[a-z]{1,2}|\+?[0-9][\w.]*|kill|cut")
+"""What is an argument beside the names of the cluster: an option, a field, a disk's target, a number, an event."""
 
 ELSEWHERE = ("at", "on", "there")
 

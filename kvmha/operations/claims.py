@@ -55,8 +55,10 @@ def query(access: NodeAccess) -> list[Claim]:
 
 
 def query_mark(host: Host) -> str:
-    """Return a text that changes when a command takes or ends a claim, however short. Raises CommandError."""
-    return str(sorted((attrd_updater.query_all(host, ATTRIBUTE, timeout=TIMEOUT_S) or {}).items()))
+    """Return a text that changes when a command takes or ends a claim, however short; empty if that is not known."""
+    with contextlib.suppress(CommandError):
+        return str(sorted((attrd_updater.query_all(host, ATTRIBUTE, timeout=TIMEOUT_S) or {}).items()))
+    return ""
 
 
 def publish(access: NodeAccess) -> None:

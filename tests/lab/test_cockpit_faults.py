@@ -186,7 +186,10 @@ def test_an_open_page_costs_little_and_a_hidden_one_runs_nothing(cluster, page):
 def test_a_lost_node_comes_first_and_its_guest_is_not_said_to_be_off_until_it_is_fenced(cluster, page):
     page.open_guest("web2")
     page.wait_until_read()
+    device = ("crm_resource", "--resource", "fence-n2", "--meta")
     try:
+        cluster.run("n1", *device, "--set-parameter", "target-role", "--parameter-value", "Stopped")
+        cluster.settled()
         cluster.lab.power("n2", "dead")
         assert "web2 may still run there" in page.find("main > :first-child .bad", "n2 is lost").text
         page.find(".title .badge", "not known")
@@ -197,11 +200,14 @@ def test_a_lost_node_comes_first_and_its_guest_is_not_said_to_be_off_until_it_is
         page.keep_screenshots("unfenced")
         page.click("kvmha cluster start --without n2", ".losses")
         page.find("dialog small", "this node has no power")
-        page.act("kvmha cluster start --without n2 --confirm n2", confirmed="n2")
+        assert page.text(".command") == "kvmha cluster start --without n2"
+        page.click("Cancel")
+        cluster.run("n1", *device, "--delete-parameter", "target-role")
         page.find("main > :first-child .bad", "has then started web2 on")
         page.wait_until_read()
         page.keep_screenshots("failover")
     finally:
+        cluster.run("n1", *device, "--delete-parameter", "target-role", ok=None)
         cluster.restore()
     page.find(".losses .reduced", "n2 was fenced, and is back")
     while page.has(".losses button", "Dismiss"):

@@ -26,6 +26,7 @@ NAMES = {"web1", "web2", "n1", "n2", "nas"}
         ("move a guest away: kvmha migrate web1 NODE", ["! migrate web1"]),
         ("kvmha fence prove --show lists all paths", ["? fence prove --show"]),
         ("kvmha cluster shutdown --dry-run shows what happens at a low battery", ["? cluster shutdown --dry-run"]),
+        ("kvmha whatif kill n1 shows what would happen", ["? whatif kill n1"]),
         ("kvmha pool prune NAME --now --confirm NAME", []),
         ("kvmha site back web1 at the standby site returns it", []),
         ("kvmha cluster facts --publish there", []),
