@@ -38,7 +38,7 @@ class Reader:
         self.labs, self.checkout, self.log = labs, checkout, log
         # The page has its commands within a list.
         steps = re.split(r"\n(?=\d\. )", read_section(checkout, "second-site", "Set up"))
-        self.steps = [re.sub(r"(?m)^   ", "", step) for step in steps]
+        self.steps = [re.sub(r"(?m)^    ", "", step) for step in steps]
 
     def run(self, site, node, script, ok=(0,)):
         lab, ask = self.labs[site], (f"SSH_ASKPASS={new_hosts.ANSWER}", "SSH_ASKPASS_REQUIRE=force")

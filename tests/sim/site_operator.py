@@ -21,7 +21,7 @@ MANUAL = Path(__file__).parents[2] / "docs/second-site.md"
 REPORTED = "a double run is reported within two minutes"
 PROTECTED = "each guest is protected again"
 
-BURNT_HOME, LOST_STANDBY = "the home has burnt, with its repository", "the standby is lost while it has guests"
+BURNT_HOME, LOST_STANDBY = "the home has burnt, with its repository", "the standby site is lost while it has guests"
 
 TWICE_ALERTS = ("site-taken", "site-twice")
 
