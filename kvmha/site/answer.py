@@ -65,7 +65,7 @@ def parse_forced(command: str) -> str:
     except ValueError:
         words = []
     if tuple(words) != COMMAND:
-        raise UserError(f"no request (expected {' '.join(COMMAND)} REQUEST, as the other site calls it)")
+        raise UserError(f"no request given (expected {' '.join(COMMAND)} REQUEST, as the other site calls it)")
     return request
 
 
@@ -96,11 +96,13 @@ def _answer(host: Host, request: Request, say: Callable[[str], None]) -> Reply:
 
         standby = find_standby(host, say)
         if standby is None:
-            raise UserError(f"{host.name()}: stands by for no cluster (expected site: {{of: {request.sender}}})")
+            raise UserError(
+                f"{host.name()}: is not the standby site of any cluster (expected site: {{of: {request.sender}}})"
+            )
         _refuse_stranger(request, standby.name, standby.settings.of or "")
         return answer_watch(standby, request)
     if host.exists(site_yaml.PATH):
-        raise UserError(f"{host.name()}: is a standby, and only tells what it has taken")
+        raise UserError(f"{host.name()}: is a standby site, and only reports which guests it has taken")
     # When a node passes on what it has heard, the cluster may not run yet.
     known = read_watch(host) if request.question == messages.TELL else None
     if known is not None:
@@ -127,7 +129,7 @@ def answer_at_home(cluster: HomeCluster, request: Request) -> Reply:
     if question == messages.GUESTS:
         return Reply(guests=cluster.list_guests())
     if question not in OF_ONE_GUEST or len(request.taken) != 1:
-        raise UserError(f"not a question: {question} (install the same kvmha at both sites)")
+        raise UserError(f"unknown request: {question} (install the same kvmha at both sites)")
     (taken,) = request.taken
     if request.with_changes and question == messages.WRITE:
         cluster.changes = sys.stdin.read(2 * sent_changes.MOST_BYTES).splitlines()

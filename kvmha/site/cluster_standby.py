@@ -200,7 +200,8 @@ class ClusterStandby(Standby):
         planned, lost = self._plan(store, replica, stored, dict.fromkeys(replica.disks), storage)
         store.check(planned)
         larger = (
-            f"{target} is {more} bytes larger here, as DRBD has whole extents (the way back needs that size at home)"
+            f"{target} is {more} bytes larger here, as DRBD has whole extents (kvmha site back needs that size at the "
+            "home site)"
             for target, disk in replica.disks.items()
             if (more := _find_disk(pools, disk).size - disk.size) > 0
         )
@@ -342,7 +343,9 @@ def _read_records(live: Cib) -> SiteState:
 def _find_disk(pools: ClusterPools, disk: ReplicaDisk) -> PoolDisk:
     own = pools.disks.get(disk.name)
     if own is None or own.state == DELETING:
-        raise UserError(f"{disk.name}: no pool has this disk of a replica any more (kvmha site forget begins anew)")
+        raise UserError(
+            f"{disk.name}: this disk of a site replica is no longer in any pool (run kvmha site forget to start over)"
+        )
     return own
 
 

@@ -122,6 +122,8 @@ def take_again(standby: Standby, link: Link, replica: Replica) -> Replica:
         return replica
     if turn == replica.turn and not replica.is_twice:
         return replica
-    standby.report(f"{replica.guest}: stopping its second copy at {link.other}, which keeps that in a protected backup")
+    standby.report(
+        f"{replica.guest}: stopping its second copy at {link.other}, which keeps that copy's data in a protected backup"
+    )
     link.request(LEAVE, taken=(name_taken(standby.update(replica.guest, turn=turn, is_twice=True)),))
     return standby.update(replica.guest, is_twice=False)

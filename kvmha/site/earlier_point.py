@@ -69,7 +69,7 @@ class EarlierPoints:
             backup = stored_disks.choose_by_id(self._catalog, guest, self._translate_id(guest, self._id))
         if not is_same_guest(backup.uuid, replica.uuid):
             remedy = f"choose a later one; kvmha backup restore {guest} --id {backup.id} --as FOLDER writes its disks"
-            raise UserError(f"{guest}: backup {backup.id} is of another guest of that name ({remedy})")
+            raise UserError(f"{guest}: backup {backup.id} belongs to another guest of that name ({remedy})")
         return backup
 
     def _pass_backdated(self, chosen: Backup) -> Backup:
@@ -83,7 +83,8 @@ class EarlierPoints:
             if is_early and each not in backdated and not self._catalog.objection(each):
                 return each
         raise UserError(
-            f"{chosen.guest}: backup {chosen.id} is dated before one that came earlier (choose a backup with --id)"
+            f"{chosen.guest}: backup {chosen.id} has an older date than a backup that was made before it (choose a "
+            "backup with --id)"
         )
 
     def _translate_id(self, guest: str, wanted: str) -> str:
@@ -140,7 +141,8 @@ class EarlierPoints:
         if backup is None:
             if self.is_given:
                 standby.report(
-                    f"{guest}: has gone back to backup {replica.point} already, and keeps what it wrote since"
+                    f"{guest}: has gone back to backup {replica.point} already, and keeps what it has written since "
+                    "then"
                 )
             return None
         has_run = replica.stage not in ("", UNDONE) and not standby.is_guest(replica) and not replica.next_backup
@@ -182,7 +184,7 @@ class EarlierPoints:
             standby.withdraw(replica)
             replica = standby.find(guest)
         if replica.backup != backup.id:
-            standby.report(f"{guest}: writing backup {backup.id} into its replica")
+            standby.report(f"{guest}: writing backup {backup.id} into its site replica")
             old = next((each for each in backups if each.id == replica.backup), None)
             update = DiskUpdate(standby, self.own, replica, old, backup)
             update.prepare()
@@ -205,8 +207,8 @@ class EarlierPoints:
         disks = {target: disk.replace(size=last.disks.get(target, disk.size)) for target, disk in replica.disks.items()}
         if lacking := sorted(disks.keys() - last.disks.keys()):
             raise UserError(
-                f"{replica.guest}: {', '.join(lacking)} would be overwritten, and is in no backup here "
-                "(take it out of backup.without, and repeat the command)"
+                f"{replica.guest}: {', '.join(lacking)} would be overwritten, and is not in any backup here (remove "
+                "it from backup.without, and repeat the command)"
             )
         return replica_checks.record_disks(standby, standby.update(replica.guest, disks=disks, backup=last.id))
 

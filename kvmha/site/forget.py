@@ -23,7 +23,9 @@ def check_forget(standby: Standby, guest: str) -> Replica:
     """Return a replica if it may be deleted. Raises UserError, CommandError."""
     replica = standby.find(guest)
     if replica.state != REPLICA or (replica.disks and standby.is_guest(replica)):
-        raise UserError(f"{guest}: is a guest of {standby.name} (kvmha site back {guest} makes it a replica again)")
+        raise UserError(
+            f"{guest}: is a guest of {standby.name} (kvmha site back {guest} makes it a site replica again)"
+        )
     return replica
 
 
@@ -39,7 +41,7 @@ def forget_replica(standby: Standby, guest: str) -> None:
         raise CommandError((f"{guest}:",), "not all of its disks are deleted")
     standby.forget(guest)
     replica_files.synchronize(standby)
-    pull.log(guest, "its replica is deleted by kvmha site forget")
+    pull.log(guest, "its site replica is deleted by kvmha site forget")
 
 
 def check_stay(standby: Standby, guest: str, *, is_lost: bool) -> Replica:
@@ -47,7 +49,7 @@ def check_stay(standby: Standby, guest: str, *, is_lost: bool) -> Replica:
     replica, link = standby.find(guest), link_to_home(standby)
     if replica.state != TAKEN or not standby.is_guest(replica) or (replica.point and not replica.is_at_point):
         again = f"kvmha site switch {guest}" + " --lost" * is_lost
-        raise UserError(f"{guest}: is no guest of {standby.name} yet (first run {again})")
+        raise UserError(f"{guest}: is not a guest of {standby.name} yet (first run {again})")
     if is_lost:
         refuse_alive(link, standby.report, f"there, run kvmha guest remove {guest}, and forget without --lost")
         return replica

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.operations.progress import Say
 
-WORK = {"site": "another command works on its replica", "home": "an earlier step is under way"}
+WORK = {"site": "another command works on its site replica", "home": "an earlier step is under way"}
 """By the word that the name of a lock begins with, what it means that the lock is held."""
 
 

@@ -146,7 +146,7 @@ def _write_disks(home: HomeCluster, taken: Taken, absence: Absence, at: float, *
     if plan is None and is_recorded and not disks.has_changed(guest, absence):
         return
     if plan is None:
-        raise UserError(f"{guest}: {home.name} finds no such backup in {home.settings.repository}")
+        raise UserError(f"{guest}: {home.name} cannot find that backup in {home.settings.repository}")
     if not plan.is_done:
         guest_disks.refuse_locked(home.host, plan.disks)
         if plan.foreign:

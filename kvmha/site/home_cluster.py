@@ -186,9 +186,9 @@ class HomeCluster:
 
     def _alert_stop(self, stopped: str, taken: Taken) -> None:
         if stopped:
-            why = f", as {self.name} was said to be lost" if taken.is_after_loss else ""
+            why = f", as {self.name} was declared lost" if taken.is_after_loss else ""
             remedy = f"kvmha site back {taken.guest} at {self.standby} returns it"
-            remedy += ", with --keep home on its data here" * taken.is_after_loss
+            remedy += ", with --keep home to use its data here" * taken.is_after_loss
             self.alert(stopped, f"{stopped}: {self.standby} has taken it{why}; it is stopped here ({remedy})")
 
     def hold(

@@ -79,7 +79,7 @@ def copy_backups(cluster: HomeCluster, operation: Operation, guests: Sequence[Ho
 def _copy(cluster: HomeCluster, taken: Taken, there: Sequence[Backup], *, is_real: bool) -> tuple[str, str]:
     host, guest = cluster.host, cluster.find(taken)
     if guest is None or is_over(guest.absence, taken.turn) or not guest.absence.is_kept:
-        return LEFT, "left alone: a switch is under way, or kvmha site watch has yet to keep its disks"
+        return LEFT, "left alone: a switch is under way, or kvmha site watch has not backed up its disks yet"
     result, message, copy_at = CURRENT, f"{cluster.standby} has no newer backup of it", guest.absence.copy_at
     newest = find_newest(there, guest, host.wall_clock())
     if is_real and any(each.is_aside and is_same_time(copy_at, each.at) for each in there):

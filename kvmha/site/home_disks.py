@@ -85,7 +85,7 @@ class HomeDisks:
 
     def _list_others(self, guest: str) -> tuple[Backup, ...]:
         if not self.settings.repository:
-            raise UserError(f"{self.name}: site.repository is missing (expected that of {self.standby}, to read from)")
+            raise UserError(f"{self.name}: site.repository is missing (expected the repository of {self.standby})")
         listing = differences.list_foreign(pull.open_other(self.host, self.settings))
         return tuple(backup for backup in listing.backups if backup.guest == guest)
 
@@ -96,12 +96,12 @@ class HomeDisks:
                 remedy = f"there: kvmha disk add {guest}, with {format_bytes(size)} at least"
                 raise UserError(f"{guest}: has no disk {target} at {self.name} ({remedy})")
             if target in self._home.backup.of_guest(guest).without:
-                remedy = f"at {self.standby}, take it from the guest, or out of its backups"
+                remedy = f"at {self.standby}, remove the disk from the guest, or from its backups"
                 raise UserError(
                     f"{guest}: {target} would overwrite a disk that no backup of {self.name} has ({remedy})"
                 )
             if disks[target].is_shareable:
-                remedy = f"at {self.standby}, take it from the guest, or out of its backups"
+                remedy = f"at {self.standby}, remove the disk from the guest, or from its backups"
                 raise UserError(f"{guest}: other guests may write to {target} at {self.name} ({remedy})")
 
     def _find_disks(self, guest: str, sizes: Mapping[str, int]) -> tuple[guest_disks.GuestDisk, ...]:
@@ -191,7 +191,7 @@ class HomeDisks:
 
         def check(backup: Backup, _files: object) -> None:
             if not is_same_time(backup.at, at):
-                raise ValueError("they are of another backup")
+                raise ValueError("the changes belong to another backup")
 
         try:
             disks = {target: disk for target, disk in self._list_own(old.guest).items() if target in old.disks}
@@ -207,7 +207,7 @@ class HomeDisks:
         self.say(f"{old.guest}: comparing {target} at {self.name} with its backup {old.id}")
         is_same = disk_comparison.is_same_disk(self.host, own, old, target, disk, say=self.say)
         if not is_same:
-            self.say(f"{old.guest}: {target} at {self.name} no longer holds that backup, and gets all of its data")
+            self.say(f"{old.guest}: {target} at {self.name} no longer matches that backup, so it is copied in full")
         return is_same
 
     def _has_data(self, disk: Disk) -> bool:

@@ -69,7 +69,7 @@ class ReplicaListener(LastBackupListener):
             store.repair_index(puller.own)
             backups = catalog.find_backups(puller.own, replica.guest)
             if not backups or backups[-1].id != replica.backup:
-                raise ValueError("the replica does not have the newest backup")
+                raise ValueError("the site replica does not have the newest backup")
             self._base = backups[-1]
             disks = {target: standby.open_disk(disk) for target, disk in replica.disks.items()}
             self._receiver = ChangesReceiver(

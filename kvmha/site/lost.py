@@ -62,7 +62,7 @@ class LostSwitch:
                 standby.report(f"{replica.guest}: has been switched already")
             elif not names and replica.state == REPLICA and self._is_left_out(replica):
                 why = "removed" if replica.removed_at else "stopped"
-                standby.report(f"{replica.guest}: left out: it was {why} at {link.other} (by its name it is started)")
+                standby.report(f"{replica.guest}: left out: it was {why} at {link.other} (name the guest to start it)")
             else:
                 self._guests.append(replica.guest)
 
@@ -89,10 +89,13 @@ class LostSwitch:
             deadline = standby.host.now() + LAST_PULLS_S
             for guest in waiting if has_repository else ():
                 if standby.host.now() >= deadline:
-                    standby.report(f"{guest}: no time is left for a last pull (kvmha site pull takes what it needs)")
+                    standby.report(f"{guest}: no time is left for a last pull (kvmha site pull has no time limit)")
                     continue
                 try:
-                    standby.report(f"{guest}: the repository of {self._link.other} still answers: a last pull")
+                    standby.report(
+                        f"{guest}: the repository of {self._link.other} still answers, so the newest backup is pulled "
+                        "first"
+                    )
                     pull.pull_guest(standby, guest, deadline=deadline)
                 except (UserError, CommandError, OSError) as error:
                     standby.report(f"{guest}: its last pull has failed: {error}")
@@ -175,7 +178,7 @@ class LostSwitch:
                 guest, state=TAKEN, is_after_loss=True, turn=site_switch.choose_turn(now, replica.turn),
                 switched_at=now, stage=STARTED if replica.stage == RELEASED else "",
             )  # fmt: skip
-            arrival.log(guest, f"{guest}: taken by {standby.name}, as {self._link.other} is said to be lost")
+            arrival.log(guest, f"{guest}: taken by {standby.name}, as {self._link.other} was declared lost")
         elif replica.state != TAKEN:
             replica = standby.update(guest, state=TAKEN, stage=STARTED if replica.state == TAKING else replica.stage)
         replica = self._points.go_back(replica)

@@ -63,7 +63,9 @@ class MachineStandby(Standby):
         """Replace the file."""
         with lock.try_to_hold(self.host, RECORDS_LOCK, timeout=TIMEOUT_S) as is_free:
             if not is_free:
-                raise CommandError((f"{site_state.PATH}:",), f"another command has held it for {TIMEOUT_S:.0f} s")
+                raise CommandError(
+                    (f"{site_state.PATH}:",), f"another command has held this lock for {TIMEOUT_S:.0f} s"
+                )
             records = site_records.format_state(change(self.read_state()))
             running_command.note_change()
             self.host.write(site_state.PATH, json.dumps(records, indent=2) + "\n")
@@ -103,15 +105,15 @@ class MachineStandby(Standby):
         after = PoolUse(size=usage.used + usage.free, used=usage.used + needed).percent
         if after > FULL_PERCENT:
             raise UserError(
-                f"{self._folder}: {after:.0f} % full with {format_bytes(needed)} more "
-                f"(expected {FULL_PERCENT:.0f} % at most)"
+                f"{self._folder}: {after:.0f} % full after writing {format_bytes(needed)} more (expected "
+                f"{FULL_PERCENT:.0f} % at most)"
             )
 
     def make_disk(self, guest: str, target: str, size: int) -> ReplicaDisk:
         """Return a new file. One that is there is taken only if no record names it, and it has no data."""
         folder, recorded = self._folder, list_disk_names(self.read_state())
         if not os.path.isdir(folder) and any(os.path.dirname(path) == folder for path in recorded):
-            raise UserError(f"{folder}: no such folder, though replicas are in it (mount it)")
+            raise UserError(f"{folder}: no such folder, although site replicas are stored in it (mount it)")
         try:
             # QEMU's user has to pass through it.
             os.makedirs(folder, mode=0o711, exist_ok=True)
@@ -147,7 +149,7 @@ class MachineStandby(Standby):
     def open_disk(self, disk: ReplicaDisk) -> Disk:
         """Return a file."""
         if not os.path.exists(disk.name):
-            raise UserError(f"{disk.name}: no such file (mount its folder; or kvmha site forget begins anew)")
+            raise UserError(f"{disk.name}: no such file (mount its folder; or run kvmha site forget to start over)")
         return read_disk(_make_element(disk))
 
     def describe_disks(self, disks: Mapping[str, ReplicaDisk]) -> dict[str, Disk]:

@@ -57,7 +57,7 @@ def pull_guest(standby: Standby, guest: str, *, at: float | None = None, deadlin
     """
     replica = standby.find(guest)
     if replica.state not in (REPLICA, TAKING):
-        raise UserError(f"{guest}: is a guest of {standby.name}, and no replica")
+        raise UserError(f"{guest}: is a guest of {standby.name}, not a site replica")
     puller = Puller(standby)
     puller.other.deadline = deadline
     puller.refresh()
@@ -78,8 +78,10 @@ def finish_update(standby: Standby, replica: Replica) -> Replica:
     backups = {backup.id: backup for backup in catalog.find_backups(own)}
     if replica.next_backup not in backups:
         pull_disks.give_up(standby, replica)
-        raise UserError(f"{replica.guest}: half written from backup {replica.next_backup}, which was removed (pull it)")
-    standby.report(f"{replica.guest}: completing an update of its replica that was interrupted")
+        raise UserError(
+            f"{replica.guest}: half written from backup {replica.next_backup}, which was removed (run kvmha site pull)"
+        )
+    standby.report(f"{replica.guest}: completing an update of its site replica that was interrupted")
     try:
         return DiskUpdate(standby, own, replica, backups.get(replica.backup), backups[replica.next_backup]).finish()
     except UpdateError as error:
@@ -92,7 +94,7 @@ def finish_update(standby: Standby, replica: Replica) -> Replica:
 def read_stored(standby: Standby, replica: Replica) -> StoredGuest:
     """Return the guest of the backup that a replica's disks have. Raises UserError, CommandError."""
     if not replica.backup:
-        raise UserError(f"{replica.guest}: no replica yet (run kvmha site pull {replica.guest})")
+        raise UserError(f"{replica.guest}: no site replica yet (run kvmha site pull {replica.guest})")
     last = _last_pulled.get(standby.backup.repository)
     if last is not None and (last.backup.id, last.backup.guest) == (replica.backup, replica.guest):
         return last
@@ -156,15 +158,15 @@ class Puller:
         # One that the other site has pulled is this site's own, from the way back.
         if stored.cluster not in ("", wanted) and not stored.backup.pulled_at:
             raise UserError(
-                f"backup {stored.backup.id} is of the cluster {format_foreign(stored.cluster)} "
-                f"(expected {wanted}: see site.of and site.repository)"
+                f"backup {stored.backup.id} belongs to the cluster {format_foreign(stored.cluster)} (expected "
+                f"{wanted}: see site.of and site.repository)"
             )
 
     def refuse_name(self, *names: str) -> None:
         """Refuse the name of one of this site's own guests, whose backups would be mixed with others."""
         for name in filter(None, names):
             if self._standby.has_name(name):
-                raise UserError(f"{self._standby.name} has its own {name} (rename that, or set site.guests)")
+                raise UserError(f"{self._standby.name} has its own {name} (rename it, or set site.guests)")
 
     def choose(self, replica: Replica, at: float | None = None) -> Backup:
         """Return the other site's backup that a replica is to have."""
@@ -179,7 +181,10 @@ class Puller:
             if is_known or catalog.is_whole(backup, self.other.list_files(backup.id)):
                 if site_pull.is_backward(replica, backups, backup):
                     older = format_duration(replica.at - backup.at)
-                    raise UserError(f"the newest backup at {home} is {older} older than the replica, which stays")
+                    raise UserError(
+                        f"the newest backup at {home} is {older} older than the site replica, so the replica is not "
+                        "changed"
+                    )
                 return backup
         raise UserError(self.find_warning(replica) or f"{home} has no backup of it")
 
@@ -189,7 +194,7 @@ class Puller:
         refused = [text for guest, at, text in self.listing.errors if guest == replica.guest and at > replica.at]
         if backups and not site_pull.list_counting(backups[-1:], now):
             ahead = format_duration(backups[-1].at - now)
-            return f"backup {backups[-1].id} is dated {ahead} ahead (set the clocks of both sites)"
+            return f"backup {backups[-1].id} is dated {ahead} in the future (set the clocks of both sites)"
         return refused[-1] if refused else ""
 
     def check(self, replica: Replica, backup: Backup) -> StoredGuest:
@@ -199,17 +204,20 @@ class Puller:
         stored = self.read(backup)
         self.refuse_other_cluster(stored)
         if stored.encrypted and not standby.settings.unencrypted:
-            problem = "libvirt encrypts it, and its replica would have it in plain"
+            problem = "libvirt encrypts it, and its site replica would be unencrypted"
             raise UserError(
                 f"{replica.guest}: {', '.join(stored.encrypted)}: {problem} (site.unencrypted permits that)"
             )
         if not stored.is_as_guest_sees:
             restore_checks.refuse_encrypted_bytes(self.other, backup, stored.encrypted)
         if replica.state != REPLICA and uuid not in ("", replica.uuid):
-            raise UserError(f"{replica.guest}: backup {backup.id} is of another guest of that name, UUID {uuid}")
+            raise UserError(f"{replica.guest}: backup {backup.id} belongs to another guest of that name, UUID {uuid}")
         for each in standby.read_state().replicas.values():
             if each.uuid == uuid and each.guest != replica.guest and each.backup:
-                raise UserError(f"the replica {each.guest} has its UUID (kvmha site forget {each.guest} deletes that)")
+                raise UserError(
+                    f"the site replica {each.guest} has the same UUID (kvmha site forget {each.guest} deletes that "
+                    "replica)"
+                )
         for used in {replica.uuid, uuid} - {""}:
             _refuse_guest(standby, replica.replace(uuid=used))
         differences.refuse_full_repository(self.own, self._estimate(replica, backup))
@@ -283,7 +291,7 @@ class Puller:
         replica_files.keep(self._standby, stored.backup, files, is_spread=replica.state == REPLICA)
         updated = update.finish()
         _last_pulled[self._standby.backup.repository] = stored
-        log(replica.guest, f"its replica has backup {stored.backup.id}")
+        log(replica.guest, f"its site replica has backup {stored.backup.id}")
         return updated
 
     def check_sent(self, replica: Replica, backup: Backup, files: Mapping[str, bytes]) -> None:

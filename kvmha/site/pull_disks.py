@@ -80,9 +80,9 @@ class DiskUpdate:
             try:
                 self._take_back()
             except FAILURES as second:
-                message = f"{reason}; its disks are half written, and are not taken back: {second}"
+                message = f"{reason}; its disks are half written, and cannot be reverted: {second}"
                 raise UpdateError(message, is_taken_back=False) from None
-            kept = "; it keeps the backup before" if self._replica.backup else ""
+            kept = "; it keeps the previous backup" if self._replica.backup else ""
             raise UpdateError(reason + kept, is_taken_back=True) from None
         replica, new = self._replica, self._new
         disks = {target: replica.next_disks.get(target) or replica.disks[target] for target in sorted(new.disks)}

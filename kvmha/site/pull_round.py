@@ -208,7 +208,7 @@ class PullRound:
 
             standby.change_state(change)
         standby.report(f"{old}: renamed to {new}, as at {standby.settings.of}")
-        pull.log(new, f"its replica was that of {old}")
+        pull.log(new, f"its site replica was that of {old}")
 
     def _list_guests(self, state: SiteState) -> list[str]:
         """Return first the replicas, the oldest first: a first pull may take days."""
@@ -289,7 +289,9 @@ class PullRound:
             self._standby.update(replica.guest, **changes)
 
     def _describe_removed(self, guest: str) -> PullOutcome:
-        message = f"removed at {self._standby.settings.of}; its replica stays (kvmha site forget {guest} deletes it)"
+        message = (
+            f"removed at {self._standby.settings.of}; its site replica stays (kvmha site forget {guest} deletes it)"
+        )
         return PullOutcome(guest=guest, result=LEFT, message=message)
 
     def _pull(self, before: Replica, is_new: bool) -> PullOutcome:
@@ -309,7 +311,9 @@ class PullRound:
             obstacle = self._find_obstacle(replica)
         warning = puller.find_warning(replica)
         self._update(replica, obstacle=obstacle, **site_pull.note_failure(replica, warning, now))
-        message = f"its replica has backup {replica.backup} now" if is_updated else "its replica is up to date"
+        message = (
+            f"its site replica has backup {replica.backup} now" if is_updated else "its site replica is up to date"
+        )
         result = FAILED if warning else UPDATED if is_updated else CURRENT
         return PullOutcome(guest=guest, result=result, message=warning or message, obstacle=obstacle)
 
@@ -317,10 +321,10 @@ class PullRound:
         """Return a new record, which also keeps why the first pull fails."""
         replicas, backups = self._standby.read_state().replicas, self._puller.guests.get(guest)
         if len(replicas) >= site_pull.MOST_REPLICAS:
-            raise UserError(f"more than {site_pull.MOST_REPLICAS} guests (name those that count in site.guests)")
+            raise UserError(f"more than {site_pull.MOST_REPLICAS} guests (list the guests to copy in site.guests)")
         uuid = site_pull.format_uuid(backups[-1]) if backups else ""
         if same := next((each.guest for each in replicas.values() if uuid and each.uuid == uuid), ""):
-            raise UserError(f"the replica {same} has its UUID, and is not renamed")
+            raise UserError(f"the site replica {same} has the same UUID, and is not renamed")
         return Replica(guest=guest, uuid=uuid, first_at=self._host.wall_clock())
 
     def _describe(self, guest: str) -> dict[str, object]:
@@ -342,7 +346,7 @@ class PullRound:
         backup = puller.choose(replica)
         if replica.backup and not replica.next_backup and backup.at == replica.at:
             warning = puller.find_warning(replica)
-            message = warning or "its replica is up to date"
+            message = warning or "its site replica is up to date"
             return PullOutcome(guest=guest, result=FAILED if warning else CURRENT, message=message)
         puller.check(replica, backup)
         size = format_bytes(site_pull.estimate_copy(replica, puller.guests[guest], backup))

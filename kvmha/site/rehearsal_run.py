@@ -71,7 +71,7 @@ def rehearse(
 
     Raises UserError before anything is started; CommandError if the rehearsal says nothing about the replicas.
     """
-    remedy, points = "it has no result; the replicas are whole", points or EarlierPoints(standby)
+    remedy, points = "the rehearsal has no result; the site replicas are unchanged", points or EarlierPoints(standby)
     with operate(standby.host, "site rehearse", remedy=remedy, is_dry_run=is_dry_run) as operation:
         chosen, is_real = _choose(standby, names, points), operation.proceed(by_transaction=True)
         with marked_rehearsal(standby.host), contextlib.ExitStack() as stack:
@@ -103,20 +103,24 @@ def _choose(standby: Standby, names: Sequence[str], points: EarlierPoints) -> li
         if obstacle and names:
             raise UserError(f"{guest}: cannot be rehearsed: {obstacle}")
         is_removed = replicas[guest].removed_at and not names and not points.is_given
-        obstacle = obstacle or ("its home has removed it" if is_removed else "")
+        obstacle = obstacle or ("the home site has removed it" if is_removed else "")
         if obstacle:
             standby.report(f"{guest}: left out: {obstacle}")
         else:
             chosen.append(guest)
     if not chosen:
-        raise UserError(f"{standby.name}: no replica to rehearse (see kvmha site status)")
+        raise UserError(f"{standby.name}: no site replica to rehearse (see kvmha site status)")
     return chosen
 
 
 def _find_obstacle(replica: Replica) -> str:
     if replica.state != REPLICA:
         return "it is switched to this site, or on its way (kvmha backup prove tests a guest's backup)"
-    return "" if replica.backup or replica.next_backup else "its replica has no data yet (kvmha site pull fetches them)"
+    return (
+        ""
+        if replica.backup or replica.next_backup
+        else "its site replica has no data yet (kvmha site pull fetches them)"
+    )
 
 
 def _find_lack(replica: Replica, points: EarlierPoints) -> str:
@@ -154,7 +158,9 @@ class _Run:
         age = age_s(replica, standby.read_state().pull, now)
         self.guests[guest] = RehearsedGuest(guest=guest, backup=replica.next_backup or replica.backup, age_s=age)
         if replica.next_backup:
-            standby.report(f"{guest}: the last update of its replica would be completed first, and it is not checked")
+            standby.report(
+                f"{guest}: the last update of its site replica would be completed first, so it is not checked"
+            )
             return None
         try:
             return self._plan_copy(replica)

@@ -52,7 +52,7 @@ def verify_after_loss(standby: Standby, replica: Replica) -> Replica:
     verdict = standby.judge_disks(replica) if _is_comparable(replica) else SAME
     if verdict in (SAME, UNSEEN) or standby.is_guest(replica):
         return replica
-    reason = "a device does not tell, and its comparison would delay the start"
+    reason = "a device does not show whether it was written, and comparing it would delay the start"
     if verdict == WRITTEN or any(mark.identity for mark in standby.read_marks(replica).values()):
         try:
             # Without a lock, which a prune would refuse.
@@ -62,10 +62,10 @@ def verify_after_loss(standby: Standby, replica: Replica) -> Replica:
             reason = str(error).removeprefix(f"{replica.guest}: ")
         if verdict == WRITTEN or standby.find(replica.guest).damage:
             raise UserError(
-                f"{replica.guest}: its replica has been written to, and is not mended: {reason} "
-                f"(make {standby.backup.repository} readable, and repeat the command)"
+                f"{replica.guest}: its site replica has been written to, and cannot be repaired: {reason} (make "
+                f"{standby.backup.repository} readable, and repeat the command)"
             )
-    standby.report(f"{replica.guest}: its replica is not known to be unchanged since the last pull: {reason}")
+    standby.report(f"{replica.guest}: its site replica may have changed since the last pull: {reason}")
     return replica
 
 
@@ -115,7 +115,7 @@ def _compare_all(standby: Standby, own: Restic, replica: Replica, backup: Backup
     disks = {target: standby.open_disk(disk) for target, disk in replica.disks.items() if target in backup.disks}
     # First, so that a write during the comparison shows afterwards.
     marks = standby.read_marks(replica)
-    standby.report(f"{guest}: comparing its replica with backup {backup.id}")
+    standby.report(f"{guest}: comparing its site replica with backup {backup.id}")
     for target, disk in sorted(disks.items()):
         if not disk_comparison.is_same_disk(host, own, backup, target, disk, say=standby.report):
             return _mend(standby, own, replica, backup, target)
@@ -128,7 +128,7 @@ def _mend(standby: Standby, own: Restic, replica: Replica, backup: Backup, targe
     if not replica.damage:
         damage = f"{target} differs from backup {backup.id}"
         remedy = f"find out what writes to {replica.disks[target].name}, and check its storage"
-        text = f"{guest}: its replica at {standby.name} is damaged, and is being mended: {damage} ({remedy})"
+        text = f"{guest}: its site replica at {standby.name} is damaged, and is being repaired: {damage} ({remedy})"
         standby.report(text)
         alert.tell(host, ALERT, guest, text)
         replica = standby.update(guest, damage=damage)
@@ -141,7 +141,7 @@ def _mend(standby: Standby, own: Restic, replica: Replica, backup: Backup, targe
     else:
         for each, disk in sorted(disks.items()):
             stored_disks.restore_disk(host, own, backup, each, disk, say=standby.report)
-    standby.report(f"{guest}: its replica is mended")
-    system_log.write("kvmha", f"{guest}: its replica is mended", fields={"EVENT": "site", "GUEST": guest})
+    standby.report(f"{guest}: its site replica is repaired")
+    system_log.write("kvmha", f"{guest}: its site replica is repaired", fields={"EVENT": "site", "GUEST": guest})
     marks = standby.read_marks(replica)
     return standby.update(guest, marks=marks, damage="", mended_at=now, compared_at=now, part_compared_at=now)

@@ -49,7 +49,7 @@ def open_home(standby: Standby, link: Link) -> tuple[HomeGuest, ...]:
     reply, (least, most) = link.open(GUESTS)
     if least > CLOCK_AHEAD_S or most < -CLOCK_AHEAD_S:
         how = f"{least:.0f} s ahead" if least > 0 else f"{-most:.0f} s behind"
-        raise UserError(f"{link.other}: its clock is {how} (set both by NTP: backups are told by their times)")
+        raise UserError(f"{link.other}: its clock is {how} (set both by NTP: backups are ordered by their times)")
     return reply.guests
 
 
@@ -59,7 +59,9 @@ def read_whole(standby: Standby, replica: Replica) -> StoredGuest:
         # A way back has found other disks than those of the record. The guest has them, and starts from them.
         replica = replica.replace(backup=pull.find_last_id(standby, replica))
     if not replica.backup:
-        raise UserError(f"{replica.guest}: has no whole replica yet (kvmha site pull {replica.guest} makes one)")
+        raise UserError(
+            f"{replica.guest}: has no complete site replica yet (kvmha site pull {replica.guest} makes one)"
+        )
     return pull.read_stored(standby, replica)
 
 
@@ -70,8 +72,8 @@ def is_at_home(standby: Standby, replica: Replica) -> bool:
 
 def _refuse_given_up(replica: Replica) -> None:
     if replica.stage in GIVEN_UP:
-        remedy = f"kvmha site back {replica.guest} completes that; if its home is lost, add --lost to this command"
-        raise UserError(f"{replica.guest}: has been given back ({remedy})")
+        remedy = f"kvmha site back {replica.guest} completes that; if its home site is lost, add --lost to this command"
+        raise UserError(f"{replica.guest}: has been given back to its home site ({remedy})")
 
 
 def _check_at_home(link: Link, guests: Sequence[HomeGuest], replica: Replica) -> None:
@@ -79,14 +81,16 @@ def _check_at_home(link: Link, guests: Sequence[HomeGuest], replica: Replica) ->
     if guest is None:
         raise UserError(f"{replica.guest}: {link.other} no longer has it (kvmha site forget {replica.guest})")
     if not site_switch.is_meant(name_taken(replica), guest.guest, guest.uuid):
-        raise UserError(f"{replica.guest}: is another guest at {link.other}: UUID {guest.uuid}, here {replica.uuid}")
+        raise UserError(
+            f"{replica.guest}: is a different guest at {link.other}: UUID {guest.uuid}, here {replica.uuid}"
+        )
     _check_leave(link, replica)
 
 
 def _check_leave(link: Link, replica: Replica) -> HomeGuest:
     for guest in link.request(CHECK_LEAVE, taken=(name_taken(replica),)).guests:
         return guest
-    raise SiteError(f"{replica.guest}: {link.other} says nothing of it")
+    raise SiteError(f"{replica.guest}: {link.other} reports nothing about this guest")
 
 
 def check_switch(standby: Standby, link: Link, names: Sequence[str], points: EarlierPoints | None = None) -> list[str]:
@@ -99,7 +103,7 @@ def check_switch(standby: Standby, link: Link, names: Sequence[str], points: Ear
     guests = open_home(standby, link) if waiting else ()
     errors, chosen = list(filter(None, [arrival.find_hook_error(standby.host, standby.settings)])), {}
     for name in () if names else sorted({each.guest for each in guests} - {each.guest for each in replicas}):
-        say(f"{name}: stays at {link.other}: it has no replica")
+        say(f"{name}: stays at {link.other}: it has no site replica")
     for replica in replicas:
         name = replica.guest
         is_set_back = points.is_given and is_done(replica)
@@ -131,7 +135,7 @@ def _why_left_out(link: Link, guests: Sequence[HomeGuest], replica: Replica) -> 
     if replica.state == REPLICA and guest is None:
         return f"left out: {link.other} no longer has it"
     if replica.state == REPLICA and guest is not None and not guest.is_wanted:
-        return f"left out: it is stopped at {link.other} (by its name it is switched, and started)"
+        return f"left out: it is stopped at {link.other} (name the guest to switch and start it)"
     return ""
 
 
@@ -172,7 +176,7 @@ def _fetch(standby: Standby, link: Link, replica: Replica) -> tuple[Replica, flo
     guest = _check_leave(link, replica)
     is_running = guest.is_wanted and not guest.is_held
     if is_running:
-        say(f"{name}: bringing its replica up to date while it runs at {link.other}")
+        say(f"{name}: bringing its site replica up to date while it runs at {link.other}")
         replica = _pull(standby, replica, link.request(BACK_UP, taken=(name_taken(replica),)).at)
         # Its definition may have changed since the last pull.
         if not replica.point:
@@ -199,7 +203,9 @@ def _pull(standby: Standby, replica: Replica, at: float, sent: Replica | None = 
     else:
         pulled = pull.pull_guest(standby, replica.guest, at=at)
     if pulled.next_backup or pulled.uuid != replica.uuid or not is_same_time(pulled.at, at):
-        raise SiteError(f"{replica.guest}: its replica has not got the backup: {pulled.failure or 'it has another'}")
+        raise SiteError(
+            f"{replica.guest}: its site replica has not received the backup: {pulled.failure or 'it has another'}"
+        )
     return pulled
 
 

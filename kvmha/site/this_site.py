@@ -46,5 +46,5 @@ def open_standby(host: Host, report: Callable[[str], None]) -> Standby:
     except CommandMissing:
         described = None
     if described is not None and described.site is not None:
-        raise UserError(f"{described.cluster}: the guests' home (run the command at {described.site.standby})")
+        raise UserError(f"{described.cluster}: this is the home site (run the command at {described.site.standby})")
     raise UserError(NOT_SET_UP)

@@ -202,5 +202,5 @@ def follow_answer(cluster: HomeCluster, answer: Sequence[Taken], *, is_fresh: bo
                 home.keep_aside(cluster, taken)
                 cluster.clear_failures(taken.guest)
         except (UserError, CommandError, site_switch.TurnError) as error:
-            errors.append(f"{taken.guest}: its disks are not kept aside yet: {error}")
+            errors.append(f"{taken.guest}: its disks are not in a protected backup yet: {error}")
     return tuple(errors)

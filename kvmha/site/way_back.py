@@ -125,7 +125,7 @@ def return_guest(standby: Standby, link: Link, guest: str, *, wait_s: float, kee
         if replica.state == REPLICA:
             return Arrival(guest=guest)
         if replica.stage in GIVEN_UP and _has_run_again(standby, replica):
-            standby.report(f"{guest}: was started at {standby.name} after it was given up; what it wrote counts")
+            standby.report(f"{guest}: was started at {standby.name} after it was given back; its newer data are used")
             replica = standby.update(guest, stage=STARTED)
         is_given_up = replica.stage in GIVEN_UP
         if is_given_up:
@@ -146,7 +146,7 @@ def return_guest(standby: Standby, link: Link, guest: str, *, wait_s: float, kee
             elif is_given_up and at:
                 link.request(WRITE, taken=taken, at=at)
             if standby.is_active(replica):
-                raise SiteError(f"{guest}: has been started at {standby.name} during its way back")
+                raise SiteError(f"{guest}: has been started at {standby.name} during kvmha site back")
             reply = link.request(RESUME, taken=taken, at=at, wait_s=wait_s)
             outage_s = None if stopped_at is None else standby.host.now() - stopped_at
         # The wait for its service may have taken minutes.
@@ -166,7 +166,7 @@ def _tell_way_on(guest: str, home: str) -> Iterator[None]:
         yield
     except (UserError, CommandError) as error:
         remedy = f"kvmha site back {guest} continues; if {home} is lost, run kvmha site switch {guest} --lost"
-        raise SiteError(f"{error}\n{guest}: given up here, and may not run at {home} ({remedy})") from None
+        raise SiteError(f"{error}\n{guest}: given back here, and may not be running at {home} ({remedy})") from None
 
 
 def _has_run_again(standby: Standby, replica: Replica) -> bool:
@@ -227,8 +227,8 @@ def _release(standby: Standby, link: Link, replica: Replica, listener: LastBacku
     taken = (name_taken(replica),)
     if keep != HOME and not link.request(WRITE, taken=taken, at=at, is_next=is_next, changes=listener.changes).at:
         if keep:
-            raise SiteError(f"{guest}: {link.other} has just taken it back by --lost")
-        standby.report(f"{guest}: {link.other} has taken it back, and keeps its own disks")
+            raise SiteError(f"{guest}: {link.other} has just taken the guest back with kvmha site back --lost")
+        standby.report(f"{guest}: {link.other} has taken the guest back, and runs it from its own disks")
         keep = HOME
     if keep == HOME:
         # The disks here lack all that it has written there since the switch, and an estimated loss has to say so.

@@ -40,7 +40,7 @@ def test_a_switch_does_not_start_a_guest_whose_pull_has_brought_an_older_backup(
     monkeypatch.setattr(pull.Puller, "choose", choose_before_the_stop)
     # The last backup is pulled if no changes are sent.
     monkeypatch.setattr(last_changes.ReplicaListener, "prepare", lambda _listener: False)
-    assert "its replica has not got the backup" in world.kvmha("b1", "site switch web1", rc=1).err
+    assert "its site replica has not received the backup" in world.kvmha("b1", "site switch web1", rc=1).err
     assert sites.find_sites(world, "web1") == []
 
 
@@ -51,7 +51,7 @@ def test_a_switch_does_not_stop_another_guest_that_has_the_name_of_the_replica()
     expect(world, "n1", "guest remove web1")
     files.put("/root/web1.xml", files.read("/root/web1.xml").decode().replace(uuid, f"{uuid[:-1]}2"))
     expect(world, "n1", "guest add /root/web1.xml")
-    assert "is another guest at demo" in world.kvmha("b1", "site switch web1", rc=2).err
+    assert "is a different guest at demo" in world.kvmha("b1", "site switch web1", rc=2).err
     assert sites.find_sites(world, "web1") == [HOME]
 
 
@@ -66,7 +66,7 @@ def test_a_guest_that_the_standby_has_taken_is_not_pulled():
     world = switched()
 
     def pull_guest(process):
-        with pytest.raises(UserError, match="is a guest of lyon, and no replica"):
+        with pytest.raises(UserError, match="is a guest of lyon, not a site replica"):
             pull.pull_guest(this_site.open_standby(process.node.host, print), "web1")
 
     before = read_replica(world)
@@ -80,7 +80,7 @@ def test_a_replica_stays_if_the_home_has_lost_its_newest_backup():
     before, (newest, _records) = read_replica(world), sites.read_backups(world, HOME)[-1]
     expect(world, "n1", f"backup remove web1 {newest.id} --confirm web1")
     done = world.kvmha("b1", "site pull", rc=1)
-    assert "older than the replica, which stays" in done.out + done.err
+    assert "older than the site replica, so the replica is not changed" in done.out + done.err
     assert (read_replica(world).backup, read_replica(world).at) == (before.backup, newest.at)
 
 

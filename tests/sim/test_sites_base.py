@@ -78,7 +78,7 @@ def test_a_disk_that_has_changed_at_home_is_compared_while_the_guest_runs(change
     world = switched()
     change(world)
     before, after = go_back(world)
-    assert ("no longer holds that backup" in before, "comparing" in after) == (True, False)
+    assert ("no longer matches that backup" in before, "comparing" in after) == (True, False)
     assert ("were changed while it was away" in before) == has_other_data
     assert any((STRAY_AT, STRAY) in each["vdb"] for each in list_aside(world)) == (change is started_by_hand)
 
@@ -127,7 +127,11 @@ def test_a_device_is_compared_once_and_before_the_stop(is_replaced):
     if is_replaced:
         content.records = {}
     before, after = go_back(world)
-    assert ("comparing vdb" in before, "no longer holds" in before, "comparing" in after) == (True, is_replaced, False)
+    assert ("comparing vdb" in before, "no longer matches" in before, "comparing" in after) == (
+        True,
+        is_replaced,
+        False,
+    )
 
 
 # ------------------------------------------------------------------- at the standby
@@ -176,7 +180,7 @@ def test_a_pull_mends_a_replica_that_was_written_to():
 def test_a_switch_mends_it_before_it_stops_the_guest():
     world = touched()
     world.guests.allow(GUEST, END)
-    assert "its replica is mended" in expect(world, "b1", SWITCH).out.partition("stopping at demo")[0]
+    assert "its site replica is repaired" in expect(world, "b1", SWITCH).out.partition("stopping at demo")[0]
     check_mended(world)
 
 
@@ -184,7 +188,7 @@ def test_after_a_loss_it_is_mended_or_not_started():
     world = touched()
     sites.lose(world, HOME)
     put_back = take_repository(world)
-    assert "has been written to, and is not mended" in world.kvmha("b1", LOST, rc=2).out
+    assert "has been written to, and cannot be repaired" in world.kvmha("b1", LOST, rc=2).out
     assert sites.find_sites(world, GUEST) == []
     put_back()
     world.guests.allow(GUEST, REWIND)
@@ -257,7 +261,7 @@ def test_a_replica_of_an_earlier_release_gets_its_files_and_marks_also_without_t
         world.run(node, "rm", "-r", replica_files.FOLDER)
     assert read_status(world)["comparison_age_s"] is None
     sites.lose(world, HOME)
-    assert "comparing its replica" in world.kvmha("b1", "site pull", rc=1).out
+    assert "comparing its site replica" in world.kvmha("b1", "site pull", rc=1).out
     assert (read_status(world)["comparison_age_s"] < 600, alerts(world, replica_checks.ALERT)) == (True, [])
     take_repository(world)
     world.guests.allow(GUEST, REWIND)

@@ -27,7 +27,7 @@ def test_a_replica_gets_the_newest_backup_and_then_only_what_has_changed(sites, 
     assert "web1: would get backup" in sites.pull("--dry-run")
     assert (sites.state.replicas, sites.copies()) == ({}, ())
 
-    assert "web1: its replica has backup" in sites.pull()
+    assert "web1: its site replica has backup" in sites.pull()
     replica, (copy,) = sites.replica(), sites.copies()
     assert sites.differs() == ""
     assert (replica.backup, replica.at, replica.uuid) == (copy.id, newest.at, sites.guests["web1"][0])
@@ -51,7 +51,7 @@ def test_forget_deletes_the_replica_of_a_guest_that_was_removed(sites):
     sites.pull()
     sites.remove("web1")
     sites.back_up("db1")
-    assert "web1: removed at demo; its replica stays" in sites.pull()
+    assert "web1: removed at demo; its site replica stays" in sites.pull()
     assert sites.replica().removed_at
     assert sites.differs() == ""
 
@@ -176,7 +176,7 @@ def test_guests_of_this_site_are_left_alone(sites):
     assert "db1: lyon has its own db1" in said
     assert (sites.replica(), len(sites.copies())) == (before, 1)
     assert "is a guest of lyon" in sites.kvmha("site forget web1 --confirm web1", 2)
-    with pytest.raises(UserError, match="no replica"):
+    with pytest.raises(UserError, match="not a site replica"):
         pull.pull_guest(sites.standby, "web1")
 
     sites.standby.update("web1", state=TAKING)

@@ -127,11 +127,11 @@ def test_a_full_pool_is_foreseen_or_else_the_replica_goes_back(sites, monkeypatc
     sites.write(8, data=bytes(4 * MIB))
     sites.write(16, 40)
     sites.back_up()
-    assert "% full with 44 MiB more" in sites.pull(code=1)
+    assert "% full after writing 44 MiB more" in sites.pull(code=1)
     assert (sites.differs(suffix="old"), sites.replica().disks) == ("", before.disks)
 
     monkeypatch.setattr(MachineStandby, "refuse_no_room", lambda _self, _needed: None)
-    assert "No space left on device; it keeps the backup before" in sites.pull(code=1)
+    assert "No space left on device; it keeps the previous backup" in sites.pull(code=1)
     assert (sites.differs(suffix="old"), sites.replica().backup, sites.find_leftovers()) == ("", before.backup, [])
 
     sites.write(20, data=bytes(36 * MIB))
@@ -208,7 +208,7 @@ def test_a_login_that_only_reads_is_enough_and_a_failure_that_lasts_is_told_once
     sites.sh("restic -r repository -p password --no-cache check > /dev/null & until ls repository/locks/* 2> /dev/null;"
              " do :; done; kill -9 $!")  # fmt: skip
     locks = sites.sh("ls repository/locks")
-    assert sites.pull("--due").startswith("web1: its replica has backup")
+    assert sites.pull("--due").startswith("web1: its site replica has backup")
     assert (sites.differs(), sites.sh("ls repository/locks")) == ("", locks)
 
     server.kill()

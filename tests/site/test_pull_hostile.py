@@ -66,7 +66,7 @@ def test_the_repository_of_another_cluster_gives_nothing(sites):
     sites.back_up()
     sites.set_up(of="paris")
     sites.sh("rm -r copy")
-    assert "is of the cluster 'demo' (expected paris" in sites.pull(code=2)
+    assert "belongs to the cluster 'demo' (expected paris" in sites.pull(code=2)
     assert (sites.state.replicas, (sites.folder / "copy").exists()) == ({}, False)
 
 
@@ -77,7 +77,7 @@ def test_a_replica_stays_when_the_home_loses_backups(sites):
     sites.check()
     last = catalog.find_backups(sites.at_home)[-1]
     sites.at_home.forget(last.id, *last.marks)
-    assert "older than the replica, which stays" in sites.pull("--due", 1)
+    assert "older than the site replica, so the replica is not changed" in sites.pull("--due", 1)
     sites.at_home.forget(*(each.id for each in sites.at_home.snapshots()))
     sites.ahead_s += 9 * DAY
     assert "demo has no backup of it" in sites.pull("--due", 1)
@@ -93,7 +93,7 @@ def test_a_backup_that_is_dated_ahead_waits_and_its_age_is_not_understated(sites
     sites.ahead_s, made_at = 3600, sites.wall_clock()
     sites.back_up()
     sites.ahead_s = 0
-    assert "ahead (set the clocks" in sites.pull(code=1)
+    assert "in the future (set the clocks" in sites.pull(code=1)
     assert sites.differs(suffix="old") == ""
     sites.ahead_s = 3700
     sites.pull()
@@ -168,7 +168,7 @@ def test_a_guest_that_runs_here_is_backed_up_and_is_a_replica_again_after_the_wa
     standby.withdraw(sites.replica())
     standby.update("web1", state="replica", backup=last.id, at=last.at)
 
-    assert "web1: its replica is up to date" in sites.pull()
+    assert "web1: its site replica is up to date" in sites.pull()
     assert len(sites.copies()) == 3
     sites.write(2)
     sites.back_up(options="--override")

@@ -93,7 +93,7 @@ def test_an_interrupted_update_is_completed_and_a_probe_that_is_a_command_is_not
 
 @pytest.mark.slow
 def test_what_cannot_be_rehearsed_is_refused_before_anything_starts(sites, mocker):
-    assert "lyon: no replica to rehearse" in sites.kvmha("site rehearse", 2)
+    assert "lyon: no site replica to rehearse" in sites.kvmha("site rehearse", 2)
     for name in ("web1", "db1"):
         back_up(sites.workplace, name)
     sites.pull()

@@ -104,7 +104,7 @@ def test_a_standby_does_nothing_that_it_is_asked(question):
     host = FakeHost()
     host.write(site_yaml.PATH, "")
     request = Request(question=question, sender="demo", receiver="lyon", taken=(WEB1,))
-    assert "only tells what it has taken" in answer.answer(host, format_message(request), print).error
+    assert "only reports which guests it has taken" in answer.answer(host, format_message(request), print).error
     assert not host.ran
 
 

@@ -49,7 +49,7 @@ def host():
         (255, "", "Host key verification failed.\r\n"),
         (255, "", "ssh: Could not resolve hostname b1: Name or service not known\r\n"),
         (127, "", "bash: kvmha: command not found\n"),
-        Reply(error="b1: stands by for no cluster", is_refused=True),
+        Reply(error="b1: is not the standby site of any cluster", is_refused=True),
     ],
 )
 def test_a_refusal_is_an_error_and_not_well_until_an_answer_comes(host, result):
