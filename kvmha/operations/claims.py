@@ -114,7 +114,10 @@ class Claimant:
                 rival = self._find_other_rival(published)
                 if rival is None or rival.node < self._claim.node or host.now() > since + TIE_S:
                     return self._refuse(rival)
-        raise CommandError((attrd_updater.PROGRAM,), f"has not taken the claim in {TIMEOUT_S:.0f} s (see kvmha status)")
+        raise CommandError(
+            (attrd_updater.PROGRAM,),
+            f"has not recorded this command's lock within {TIMEOUT_S:.0f} s (see kvmha status)",
+        )
 
     def _find_own_rival(self, claims: Iterable[Claim]) -> Claim | None:
         return next((held for held in claims if is_rival(held, self._claim)), None)
