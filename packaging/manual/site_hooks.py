@@ -40,4 +40,4 @@ def on_page_markdown(markdown: str, page: Any, **_: Any) -> str:
     """Return a page with the links of the site. A warning fails a strict build."""
     for error in site_pages.markdown_errors(markdown):
         log.warning("%s: %s", site_pages.find_source(page.file.src_uri), error)
-    return site_pages.with_site_links(markdown, page.file.src_uri)
+    return site_pages.with_site_links(site_pages.with_plain_bars(markdown), page.file.src_uri)

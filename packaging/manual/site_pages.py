@@ -32,6 +32,15 @@ def with_site_links(text: str, page: str) -> str:
     return re.sub(r"(?<=\]\()[\w./-]+(?=[#)])", renew, text)
 
 
+def with_plain_bars(text: str) -> str:
+    """Return a page without the backslashes before bars in the code of tables: only a forge needs them."""
+
+    def renew(row: re.Match[str]) -> str:
+        return re.sub(r"`[^`]*`", lambda code: code[0].replace("\\|", "|"), row[0])
+
+    return re.sub(r"(?m)^\|.*", renew, text)
+
+
 def make_anchor(title: str, separator: str = "-") -> str:
     """Return the anchor that GitHub makes of a heading."""
     return re.sub(r"[^\w\- ]", "", title.lower()).replace(" ", separator)

@@ -87,6 +87,10 @@ def test_markdown_that_only_a_forge_shows_rightly_is_found(wrong, right):
     assert site_pages.markdown_errors(right) == []
 
 
+def test_a_bar_loses_its_backslash_only_in_the_code_of_a_table():
+    assert site_pages.with_plain_bars("| `a\\|b` \\| c |\n`d\\|e`") == "| `a|b` \\| c |\n`d\\|e`"
+
+
 def test_the_tables_of_files_have_what_the_code_keeps_and_nothing_else():
     pattern = r"/(?:etc/kvmha/|var/lib/kvmha/|var/lib/pacemaker/kvmha-|var/log/kvmha-)[\w.-]*\w|/var/cache/kvmha"
     sources = (*CHECKOUT.glob("kvmha/**/*.py"), *CHECKOUT.glob("handlers/*"), *CHECKOUT.glob("packaging/systemd/*"))
@@ -200,6 +204,33 @@ def test_the_figures_of_the_readme_follow_the_measurements():
 def test_the_prose_has_no_private_words_and_no_aims(page):
     prose = re.sub(r"(?s:<!-- from .*?<!-- end -->)|(?m:^ {4}.*)|`[^`\n]*`", "", FENCE.sub("", read(page)))
     assert re.findall(r"\b(?:aims?|anew|pictures?|upkeep)\b", prose, re.IGNORECASE) == []
+
+
+OTHER_WORDS = {
+    r"the standby(?![ -]site| mode| node)": "the standby site",
+    r"(?<!server )rooms?": "server room, capacity, free space or package",
+    r"quoted? loss|the quote": "estimated loss",
+    r"(?:on|over) the line|the line (?:is measured|carries)": "the link",
+    r"in plain(?! text)": "unencrypted",
+    r"cards?": "network interface",
+}
+
+
+@pytest.mark.parametrize("page", [*PAGES, "CHANGELOG.md"])
+def test_a_word_has_one_meaning(page):
+    prose = re.sub(r"(?s:<!-- from .*?<!-- end -->)|(?m:^ {4}.*)|`[^`\n]*`|\]\(.*?\)", "", FENCE.sub("", read(page)))
+    # The boxes on the page in Cockpit are called cards.
+    prose = " ".join((prose.lower().replace("card", "box") if page == "docs/cockpit.md" else prose).split())
+    found = {right: re.findall(rf"(?i).{{0,30}}\b(?:{wrong})\b", prose) for wrong, right in OTHER_WORDS.items()}
+    assert {right: places for right, places in found.items() if places} == {}
+
+
+def test_the_hand_written_manual_does_not_grow():
+    """If this fails, remove what stands on two pages, or what a generated reference says already."""
+    texts = (
+        re.sub(r"(?s)<!--[^>]*begin -->.*?<!-- end -->", "", path.read_text()) for path in CHECKOUT.glob("docs/*.md")
+    )
+    assert sum(len(text.split()) for text in texts) <= 55_500
 
 
 @pytest.mark.skipif(not shutil.which("groff"), reason="needs groff")
