@@ -69,7 +69,7 @@ def refusal(cluster, capsys, name, devices, *more):
         (disk("/srv/a"), disk("/srv/link"), "two: /srv/link is a disk of one as /srv/a"),
         (disk("/srv/a"), disk("/srv/a", "<shareable/>"), "two: /srv/a is a disk of one"),
         (disk("/dev/sdb", kind="block"), disk("/dev/disk/by-id/lun", kind="block"), "is a disk of one as /dev/sdb"),
-        (disk("/dev/sdb1", kind="block"), disk("/dev/sdb", kind="block"), "/dev/sdb1 of one stands on that"),
+        (disk("/dev/sdb1", kind="block"), disk("/dev/sdb", kind="block"), "/dev/sdb1 of one is based on that"),
         (disk("/srv/b", ON_TOP), disk("/srv/a"), "two: writes to /srv/a, and /srv/b of one is based on that"),
         (disk("/srv/a"), disk("/srv/b", ON_TOP), "one: writes to /srv/a, and /srv/b of two is based on that"),
         (disk("/srv/a", below=part(0)), disk("/srv/a", below=part(256)), "two: /srv/a is a disk of one"),

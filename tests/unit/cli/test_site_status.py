@@ -52,7 +52,7 @@ def test_a_line_for_each_guest_and_no_command_is_run(capsys):
     assert main(["site", "status"], host) == 0
     assert capsys.readouterr().out.splitlines() == [
         "db1   runs here",
-        "  switched 2 hours ago after the loss of its home",
+        "  switched 2 hours ago after the loss of its home site",
         "web1  22 min old  rehearsed 12 days ago, answered after 48 s  1.9 GiB an hour, 9 % of the link",
         "the repository of demo last answered 2 minutes ago; the link carries 21.0 GiB an hour",
     ]

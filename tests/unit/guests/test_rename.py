@@ -71,7 +71,7 @@ def test_a_dry_run_renames_nothing(demo):
     ("old", "new", "prepare", "words"),
     [
         ("web9", "shop", None, "no such guest: web9"),
-        ("db1", "shop", None, "db1: runs on n1 (kvmha guest stop db1"),
+        ("db1", "shop", None, "db1: runs on n1 (run kvmha guest stop db1"),
         ("web1", "vip", None, "the name vip is taken"),
         ("web1", "web1", None, "the name web1 is taken"),
         ("web1", "a b", None, 'not a name: "a b"'),
