@@ -7,7 +7,7 @@ import {card, hint, notice} from "./widgets.js";
 
 const NO_NODE = "No node is online.";
 
-const MOST_GUESTS = 12, MOST_MOMENTS = 12, MOST_CAUTIONS = 5;
+const MOST_GUESTS = 12, MOST_MOMENTS = 12, MOST_CAUTIONS = 20;
 
 /** @type {Record<string, string>} */
 const LEVELS = {error: "bad", warning: "reduced", note: "none"};
@@ -35,7 +35,7 @@ function renderNode(node, lost, fates) {
         }),
         ...there.filter(fate => fate.how === "stays").map(fate => chip("", fate.name)),
     ];
-    const title = el("h3", {}, node === lost ? `${node} is lost` : node);
+    const title = el("h3", {}, node === lost ? `If ${node} is lost` : node);
     return el("div", {class: node === lost ? "box lost" : "box"}, title, ...firstOf(chips, MOST_GUESTS));
 }
 
@@ -60,15 +60,16 @@ function renderTimeline(moments) {
 function renderPrediction({alarming, phases: [{fates, moments, cautions}]}, lost, nodes) {
     const sorted = Object.keys(LEVELS).flatMap(severity => cautions.filter(caution => caution.severity === severity));
     const notices = sorted.map(({severity, subject, said}) => notice(LEVELS[severity], subject, el("span", {}, said)));
-    const errors = sorted.filter(({severity}) => severity === "error").length;
+    const verdict = `Without ${lost}, ${alarming ? "not " : ""}everything would be recovered`;
     return el(
         "div", {class: "stack"},
-        alarming ? notice("bad", "Not everything would be recovered") : notice("well", "Everything would be recovered"),
+        notice(alarming ? "bad" : "well", verdict),
         el("div", {class: "boxes"}, ...nodes.map(node => renderNode(node, lost, fates))),
-        renderTimeline(moments), ...firstOf(notices.slice(0, errors), MOST_CAUTIONS),
-        notices.length > errors && el(
-            "details", {}, el("summary", {}, formatCount(notices.length - errors, "remark")),
-            el("div", {class: "stack"}, ...firstOf(notices.slice(errors), 4 * MOST_CAUTIONS)),
+        renderTimeline(moments),
+        // Beside a real loss, they would be taken for what has happened.
+        notices.length > 0 && el(
+            "details", {}, el("summary", {}, alarming ? "Why" : formatCount(notices.length, "remark")),
+            el("div", {class: "stack"}, ...firstOf(notices, MOST_CAUTIONS)),
         ),
     );
 }
