@@ -38,7 +38,7 @@ def _take(operation: Operation, store: GuestStore, name: str) -> Update:
     nodes = dict.fromkeys((*(seen.nodes if seen is not None else ()), safety.own_node(host, status)))
     domains = [(node, domain) for node in nodes if (domain := _find_domain(host, params, node)) is not None]
     if not domains:
-        raise UserError(f"{name}: libvirt has no domain of it on {', '.join(nodes)}")
+        raise UserError(f"{name}: libvirt has no such domain on {', '.join(nodes)}")
     node, domain = next((each for each in domains if each[1].is_persistent), domains[0])
     source = f"libvirt on {node}"
     lines = differences.describe_differences(kept.xml, domain.xml)

@@ -332,9 +332,7 @@ class OtherHost:
             if has_ended or b": error: " in output:
                 break
         lines = [line for line in output.decode("utf-8", "replace").splitlines() if re.search("nbdkit|qemu-nbd", line)]
-        raise SourceError(
-            f"{self.name}: {lines[0] if lines else 'serves no disk (expected that sshd forwards sockets)'}"
-        )
+        raise SourceError(f"{self.name}: {lines[0] if lines else 'no disk can be read (let its sshd forward sockets)'}")
 
     def _end(self, pid: int) -> None:
         with contextlib.suppress(ChildProcessError):

@@ -203,9 +203,8 @@ def _pull(standby: Standby, replica: Replica, at: float, sent: Replica | None = 
     else:
         pulled = pull.pull_guest(standby, replica.guest, at=at)
     if pulled.next_backup or pulled.uuid != replica.uuid or not is_same_time(pulled.at, at):
-        raise SiteError(
-            f"{replica.guest}: its site replica has not received the backup: {pulled.failure or 'it has another'}"
-        )
+        reason = pulled.failure or "the pull has brought a different backup"
+        raise SiteError(f"{replica.guest}: its site replica has not received the backup: {reason}")
     return pulled
 
 

@@ -171,7 +171,9 @@ def parse_chain(out: str) -> tuple[tuple[str, str], ...]:
         if not image.get("backing-filename"):
             break
         if not (path and image_format and path.startswith("/")):
-            raise ValueError(f"{image['backing-filename']}: not a file with a stated format")
+            raise ValueError(
+                f"{image['backing-filename']}: the base image is not a file, or its format is not recorded"
+            )
         chain.append((path, image_format))
     return tuple(chain)
 

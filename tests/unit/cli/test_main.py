@@ -157,7 +157,7 @@ def test_what_is_no_time_is_refused_with_examples(capsys: pytest.CaptureFixture[
     [
         "guest add a.xml --stoped x=1",
         "disk move a vda nas --json b",
-        "guest stop a --json b",
+        "guest pause a --json b",
     ],
 )
 def test_a_word_too_many_is_refused_after_an_option_too(line: str, capsys: pytest.CaptureFixture[str]) -> None:
