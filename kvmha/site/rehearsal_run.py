@@ -227,5 +227,5 @@ class _Run:
 
     def _add_result(self, guest: str, result: ProofRecord) -> None:
         self.guests[guest] = self.guests[guest].replace(result=result)
-        source = f"backup {self.guests[guest].backup}" if self._points.is_given else "its replica"
+        source = f"backup {self.guests[guest].backup}" if self._points.is_given else "its site replica"
         self._standby.report(format_proof(guest, result, source))

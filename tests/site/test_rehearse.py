@@ -86,7 +86,7 @@ def test_an_interrupted_update_is_completed_and_a_probe_that_is_a_command_is_not
     assert "would be completed first" in sites.kvmha("site rehearse --dry-run")
     assert (sites.replica().next_backup, sites.replica().rehearsal) == (wanted, None)
     with sites.without("repository"):
-        assert "web1: booted from its replica" in sites.kvmha("site rehearse")
+        assert "web1: booted from its site replica" in sites.kvmha("site rehearse")
     assert (sites.replica().backup, sites.replica().rehearsal.state) == (wanted, BOOTED)
     sites.sh(f"qemu-img compare web1.img {sites.replica().disks['vda'].name}; test ! -e probed")
 
@@ -101,7 +101,7 @@ def test_what_cannot_be_rehearsed_is_refused_before_anything_starts(sites, mocke
     assert "no such replica: web9" in sites.kvmha("site rehearse web9", 2)
     assert "--report: not a file" in sites.kvmha(f"site rehearse --report {FOLDER}", 2)
     with sites.without("replicas"):
-        assert "web1: did not start from its replica" in sites.kvmha("site rehearse --dry-run", 1)
+        assert "web1: did not start from its site replica" in sites.kvmha("site rehearse --dry-run", 1)
     mocker.patch.object(capacity, "available_kib", return_value=40 << 10)
     assert "db1 (16 MiB), web1 (16 MiB): not enough capacity: the group needs" in sites.kvmha("site rehearse", 2)
     sites.standby.update("web1", state=TAKEN)
@@ -160,6 +160,6 @@ def test_a_cluster_rehearses_the_replicas_of_its_pool(node, sites, monkeypatch):
     own_properties.write(node.pacemaker.root, "by-corosync", {"cluster-name": "lyon"})
     sites.pull()
     before = describe_files(sites, "nas")
-    assert "web1: booted from its replica" in sites.kvmha("site rehearse")
+    assert "web1: booted from its site replica" in sites.kvmha("site rehearse")
     assert (describe_files(sites, "nas"), sites.standby.find("web1").rehearsal.state) == (before, BOOTED)
     rehearsal.end_rehearsal(sites.standby)
