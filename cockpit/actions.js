@@ -68,7 +68,7 @@ export const migrate = (guest, targets) => ({
     label: "Migrate",
     title: `Migrate ${guest}`,
     fields: [
-        {name: "node", label: "To", choices: ["", ...targets].map(node => [node, node || "Where there is most room"])},
+        {name: "node", label: "To", choices: ["", ...targets].map(node => [node, node || "Where most memory is free"])},
         {name: "cold", label: "Shut it down, and start it there", type: "checkbox"},
     ],
     words: values => ["migrate", guest, ...values.node ? [values.node] : [], ...switches(values, "cold")],

@@ -7,7 +7,7 @@ import {query} from "./commands.js";
 import {openReport} from "./dialog.js";
 import {el, show, showList} from "./dom.js";
 import {formatBytes, formatCount, formatMib, formatTime} from "./format.js";
-import {needsLook, renderPoints} from "./points.js";
+import {labelOf, needsLook, renderPoints} from "./points.js";
 import {whatIfCard} from "./what-if.js";
 import {badge, button, card, controls, hint, meter, row, simpleTable, table} from "./widgets.js";
 
@@ -63,7 +63,7 @@ function protectionCard() {
                 "div", {}, renderPoints(points.filter(needsLook)), ...unread.map(text => hint(`Ignored: ${text}`)),
             ));
             folded.hidden = !others.length;
-            show(summary, others.map(point => point.name), names => el(
+            show(summary, others.map(labelOf), names => el(
                 "span", {}, badge("well", "well"), ` ${names.join(", ")}`,
             ));
             show(well, others, renderPoints);

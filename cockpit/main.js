@@ -11,7 +11,7 @@ import {guestsView} from "./guests-view.js";
 import {imagesView} from "./images-view.js";
 import {jobList} from "./job-dialog.js";
 import {readJobs} from "./jobs.js";
-import {lossList, needsLook, renderPoints} from "./points.js";
+import {labelOf, lossList, needsLook, renderPoints} from "./points.js";
 import {tasksView} from "./tasks.js";
 import {followTheme} from "./theme.js";
 import {badge, busy, card, notice} from "./widgets.js";
@@ -61,7 +61,7 @@ function chooseView(status, [tab, guest]) {
 
 /** @param {Status | null} status */
 function renderTitle(status) {
-    const names = new Set(status?.points.filter(point => point.level !== "well").map(point => point.name));
+    const names = new Set(status?.points.filter(point => point.level !== "well").map(labelOf));
     const why = el("a", {href: "#/", click: () => window.setTimeout(() => {
         content.querySelector("[aria-label=Protection]")?.scrollIntoView();
     }, 100)}, [...names].join(", "));

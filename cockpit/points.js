@@ -44,11 +44,19 @@ export function needsLook({level, name}) {
     return level !== "well" || name === "unfinished";
 }
 
+/**
+ * Return what kvmha status calls a point.
+ * @param {Point} point
+ */
+export function labelOf({name}) {
+    return name === "room" ? "capacity" : name;
+}
+
 /** @param {Point[]} points */
 export function renderPoints(points) {
     const worstFirst = [...points].sort((one, other) => Number(other.level === "bad") - Number(one.level === "bad"));
     return el("ul", {class: "points"}, ...worstFirst.map(point => el(
-        "li", {}, el("strong", {}, point.name),
+        "li", {}, el("strong", {}, labelOf(point)),
         point.name === "unfinished" ? badge("none", "note") : badge(point.level, point.level), renderSentences(point),
     )));
 }
@@ -65,7 +73,7 @@ export function findOwnPoints(points, guest) {
 
 /** @param {Point} point */
 export function renderNotice(point) {
-    return notice(point.level === "well" ? "none" : point.level, point.name, renderSentences(point));
+    return notice(point.level === "well" ? "none" : point.level, labelOf(point), renderSentences(point));
 }
 
 /** Return the place of the lost nodes. That of a node which is back can be dismissed, in this browser. */
