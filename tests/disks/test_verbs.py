@@ -129,7 +129,8 @@ def test_undo_and_edit_do_not_go_back_to_a_disk_that_was_moved_from(vm7):
     assert "lacks what the guest has written" in vm7.refused(f"guest edit vm7 {FOLDER}/before.xml")
     vm7.kvmha("guest undo vm7")
     vm7.check_failover()
-    assert "from its next start on" not in vm7.kvmha("guest list")
+    waiting = vm7.kvmha("guest list").splitlines()[2:]
+    assert waiting == ["vm7: disk vda: driver discard none -> unmap, from its next start on"]
 
 
 @pytest.mark.slow

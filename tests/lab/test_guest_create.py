@@ -81,7 +81,7 @@ def test_a_guest_is_installed_from_an_image(cluster, node):
         done = create(cluster, node, "iso=small.iso", "size=10M", "os=debian11", QUICK)
         assert "new1: the installation has ended with a restart" in done.out
         assert cluster.settled()["new1"] == (node,)
-        assert "small.iso" not in cluster.run(node, "virsh", "dumpxml", "new1").out
+        assert "small.iso" not in cluster.run(node, "virsh", "domblklist", "new1").out
         kvmha(cluster, other, "image", "remove", "small.iso")
         assert [cluster.run(each, "test", "-e", image["path"], ok=None).rc for each in (node, other)] == [1, 1]
     finally:

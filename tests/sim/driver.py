@@ -64,7 +64,7 @@ class Case:
     last_words: str = ""
     """What the command prints when it is finished, if the same command is a new order from then on."""
     is_detached: bool = False
-    """Whether a service does the work after the command has ended with 0, so that a fault may leave it undone."""
+    """Whether a fault may leave work undone after exit code 0: that of a service, or what the next start does too."""
     fails_with_two: bool = False
     """Whether its manual has the exit code 2 for a failure, and not for a refusal."""
     then: Callable | None = None
