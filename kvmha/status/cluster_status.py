@@ -183,9 +183,11 @@ def _with_site(host: Host, status: ProtectionStatus, source: Source) -> Protecti
     if source.site is None:
         return status
     from kvmha.gather.site_state import read_watch
+    from kvmha.policy.site_switch import Watch
     from kvmha.status.second_site import with_site
 
-    watch = read_watch(host) if source.status is not None else None
+    # A saved cluster does not tell when the standby site has answered, and that is no fault.
+    watch = read_watch(host) if source.status is not None else Watch(home="", standby=source.site.standby or "")
     return with_site(status, source.site, source.document.records, now=host.wall_clock(), watch=watch)
 
 
