@@ -12,6 +12,7 @@ import io
 import json
 import os
 import re
+import signal
 import stat
 import sys
 import threading
@@ -127,4 +128,6 @@ def _end_with_input() -> None:
 
     mode = os.fstat(0).st_mode
     if stat.S_ISFIFO(mode) or stat.S_ISSOCK(mode):
+        # What a shell has started in the background ignores the signal, and so would this process.
+        signal.signal(signal.SIGINT, signal.default_int_handler)
         threading.Thread(target=wait, daemon=True).start()

@@ -139,7 +139,8 @@ def test_neither_the_environment_nor_the_folder_of_a_watcher_counts():
 
 def test_a_question_that_goes_on_ends_with_its_input():
     argv = as_user("wanda", "sudo", "--non-interactive", f"{PROGRAMS}/ask", "status", "--watch", "--json")
-    with subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE, cwd="/") as feed:
+    in_background = ("sh", "-c", 'trap "" INT; exec "$@"', "sh", *argv)
+    with subprocess.Popen(in_background, stdin=subprocess.PIPE, stdout=subprocess.PIPE, cwd="/") as feed:
         assert json.loads(feed.stdout.readline())["is_quorate"]
         feed.stdin.close()
         assert feed.wait(60) == 130
