@@ -71,6 +71,9 @@ class Devices:
         (folder / "qemu-server.conf").write_text(conf)
         fields = (f"name={other.name}", "options.force_stop=true", *self.place.fields(self.animal))
         self.kvmha("guest", "import", f"{FOLDER}/dump", *fields, *["boot=scsi0"] * bool(self.animal.own_bytes))
+        # It is emulated like the others: a KVM may be there, and run no firmware.
+        (folder / "emulated.xml").write_text(re.sub(r"""type=['"]kvm['"]""", 'type="qemu"', other.show(), count=1))
+        self.kvmha("guest", "edit", other.name, f"{FOLDER}/dump/emulated.xml")
         self.sh("rm -r dump")
         self.kvmha("guest", "set", other.name, "vcpu=4")
         self.kvmha("guest", "start", other.name)

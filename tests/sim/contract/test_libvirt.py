@@ -415,7 +415,7 @@ def devices(bench):
         yield "medium", insert(path)[1]
     xml = interfaces.add_interface(bench.xml(), interfaces.Port(bridge="br0"), mac=mac, model="virtio")
     yield "plug", product.attach(WEB1, disk_elements.format_element(interfaces.find_element(xml, mac))), read()
-    yield "bridge", connect("br1"), product.query_addresses(WEB1, product.query_running(WEB1))
+    yield "bridge", connect("br7"), product.query_addresses(WEB1, product.query_running(WEB1))
     yield "release", product.request_release(WEB1, interfaces.find_element(product.query_running(WEB1), mac)), read()
     there = bench.libvirt.open(bench.peer_uri)
     flags = bench.libvirt.VIR_MIGRATE_LIVE | bench.libvirt.VIR_MIGRATE_UNSAFE
@@ -472,7 +472,7 @@ def daemons(tmp_path_factory):
     try:
         for number in (1, 2):
             own_uuid = f"""echo 'host_uuid = "00000000-0000-4000-8000-00000000000{number}"' >> etc/libvirtd.conf"""
-            bridges = "\nip link add br0 type bridge; ip link add br1 type bridge"
+            bridges = "\nip link add br0 type bridge; ip link add br7 type bridge"
             started.append(private_libvirt.PrivateLibvirt(tmp_path_factory.mktemp("libvirt"), own_uuid + bridges))
         yield started
     finally:
@@ -498,7 +498,7 @@ def two_nodes(folder):
 def test_the_played_libvirt_answers_as_the_real_one(scenario, daemons, tmp_path_factory):
     folder = str(tmp_path_factory.mktemp("images"))
     world = two_nodes(folder)
-    for node, bridge in itertools.product(world.nodes.values(), ("br0", "br1") * (scenario is devices)):
+    for node, bridge in itertools.product(world.nodes.values(), ("br0", "br7") * (scenario is devices)):
         node.part(Links).add_bridge(bridge)
     played = run_played(lambda host, _folder: scenario(Played(host, folder, "qemu+tcp://n2/system")), folder, world)
     with daemons[0]:
