@@ -10,7 +10,7 @@ from kvmha.changes.guest_store import query_cluster
 from kvmha.cli.change_options import make_options
 from kvmha.cli.output import print_progress, print_table, start_report
 from kvmha.errors import UserError
-from kvmha.images import catch_up, listing, node_copies, sources
+from kvmha.images import catch_up, inventory, node_copies, sources
 from kvmha.images.add import ImageOrder, add_image
 from kvmha.images.remove import remove_image
 from kvmha.operations.secret_input import read_secret
@@ -52,7 +52,7 @@ def remove(args: argparse.Namespace, host: Host) -> int:
 
 def print_images(args: argparse.Namespace, host: Host) -> int:
     """Print the images."""
-    listed = listing.list_images(host)
+    listed = inventory.list_images(host)
     if args.json:
         print(json.dumps(plain(listed), indent=2))
     elif not listed.images:

@@ -13,9 +13,9 @@ from kvmha.admission import safety
 from kvmha.changes.guest_store import claim_guests
 from kvmha.errors import UserError
 from kvmha.host import CommandError
-from kvmha.images import catalog, formats, listing, node_copies, own_copies, sources
+from kvmha.images import catalog, formats, inventory, node_copies, own_copies, sources
 from kvmha.images.catalog import Image
-from kvmha.images.listing import ListedImage
+from kvmha.images.inventory import ListedImage
 from kvmha.nodes.access import NodeAccess
 from kvmha.operations.progress import Progress
 from kvmha.record import Record
@@ -103,11 +103,11 @@ class _Addition:
             image = self._receive(answers, image)
         lacking = [node for node, each in answers.items() if each.lacks(image) and not each.error]
         result = "added" if known is None else "copied" if lacking else "unchanged"
-        for node in listing.list_offline(self._store.status):
+        for node in inventory.list_offline(self._store.status):
             self._report(f"{image.name}: {node} is offline, and fetches the image when it is back")
         if lacking and self._operation.proceed():
             answers = self._spread(image)
-        return ImageChange(image=listing.describe(image, self._store.live.root, answers), result=result)
+        return ImageChange(image=inventory.describe(image, self._store.live.root, answers), result=result)
 
     def _is_regular(self) -> bool:
         """Tell whether the source is a file that can be read twice."""

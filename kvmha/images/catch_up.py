@@ -9,7 +9,7 @@ from kvmha.admission import safety
 from kvmha.changes.guest_store import query_cluster
 from kvmha.errors import UserError
 from kvmha.host import CommandError
-from kvmha.images import catalog, listing, node_copies, own_copies
+from kvmha.images import catalog, inventory, node_copies, own_copies
 from kvmha.nodes.access import NodeAccess
 from kvmha.nodes.lock import HeldError
 from kvmha.tools.pacemaker import cib
@@ -82,7 +82,7 @@ def tidy_up(host: Host, say: Say) -> None:
         # Who adds an image holds it until it is listed.
         with contextlib.suppress(HeldError), own_copies.hold(host, catalog.name_image(path)):
             if file in _list_removed(host, live := query_cluster(host), here):
-                if host.exists(path) and path in listing.list_unlisted(host, live.records):
+                if host.exists(path) and path in inventory.list_unlisted(host, live.records):
                     say(f"{path}: deleting it, as the image was removed")
                     host.remove(path)
                 note = functools.partial(own_properties.change_notes, block=catalog.REMOVED, node=here, done=[file])
@@ -103,4 +103,4 @@ def _list_removed(host: Host, live: Document, here: str) -> list[str]:
     """Return the files that this node is to delete, but those that a guest still has."""
     files = set(filter(catalog.FILE.fullmatch, own_properties.read_notes(live.records, catalog.REMOVED, here)))
     unused = files - node_copies.read_own(host, live.records).users.keys() if files else ()
-    return [file for file in sorted(unused) if not listing.list_defined(f"{catalog.FOLDER}/{file}", live.root)]
+    return [file for file in sorted(unused) if not inventory.list_defined(f"{catalog.FOLDER}/{file}", live.root)]

@@ -6,7 +6,7 @@ from kvmha.admission import safety
 from kvmha.changes.guest_store import claim_guests
 from kvmha.errors import UserError
 from kvmha.host import CommandError
-from kvmha.images import catalog, listing, node_copies
+from kvmha.images import catalog, inventory, node_copies
 from kvmha.images.add import ImageChange
 from kvmha.nodes.access import NodeAccess
 from kvmha.tools.pacemaker import cib
@@ -28,15 +28,15 @@ def remove_image(host: Host, name: str, options: ChangeOptions) -> ImageChange:
         live, access = store.live, NodeAccess(host, safety.own_node(host, store.status))
         image = catalog.find(live.records, name)
         answers = node_copies.query(access, live.records, safety.list_online(store.status))
-        listed = listing.describe(image, live.root, answers)
+        listed = inventory.describe(image, live.root, answers)
         _refuse_used(name, listed.guests)
         unknown = {node: each.error for node, each in answers.items() if each.error}
         store.refuse([f"{name}: a guest on {node} may have the image: {error}" for node, error in unknown.items()])
 
         def edit(root: Element) -> None:
             # A colleague may have put it into a drive since.
-            _refuse_used(name, listing.list_defined(image.path, root))
-            catalog.remove(root, image, [*answers, *listing.list_offline(store.status)])
+            _refuse_used(name, inventory.list_defined(image.path, root))
+            catalog.remove(root, image, [*answers, *inventory.list_offline(store.status)])
 
         if operation.proceed(by_transaction=True):
             cib.apply_edit(host, edit)
