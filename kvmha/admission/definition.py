@@ -61,7 +61,7 @@ def check_encoding(text: str, source: str) -> str:
     """Return a decoded text with the line ends of Unix. Raises UserError if it was not UTF-8."""
     if REPLACEMENT_CHARACTER in text:
         line = text.count("\n", 0, text.index(REPLACEMENT_CHARACTER)) + 1
-        raise UserError(f"{source}:{line}: not UTF-8, as an old Windows encoding (save the file as UTF-8)")
+        raise UserError(f"{source}:{line}: not UTF-8, perhaps an old Windows encoding (save the file as UTF-8)")
     return text.replace("\r\n", "\n")
 
 

@@ -113,7 +113,7 @@ def _add_devices(host: Host, here: str, node: OtherNode, new: Definition, warn: 
     try:
         missing = () if node.silence else host_devices.find_missing(host, here, node.node, new.xml)
     except CommandError as error:
-        warn(f"{node.node}: its devices are not checked: {error} (kvmha status names them once the guest is added)")
+        warn(f"{node.node}: its devices are not checked: {error} (kvmha status checks them once the guest is added)")
         return node
     return node.replace(missing=(*node.missing, *missing))
 

@@ -241,7 +241,7 @@ class Adoption:
                 f"{change.action} {change.subject} ({reasons.get(change.subject.partition(':')[0], change.reason)})"
                 for change in planned
             )
-            raise AdoptError(f"after maintenance the cluster would {actions}")
+            raise AdoptError(f"at the end of the maintenance mode, the cluster would {actions}")
 
     def _end_maintenance(self) -> None:
         self._report_progress("end the maintenance")

@@ -241,7 +241,7 @@ class NodeJoin:
                 for problem in repair_node(pools, node).problems:
                     options.warn(problem)
             except UserError as error:
-                raise apply_steps.ApplyError(f"{node} has its files, and has not joined: {error}") from None
+                raise apply_steps.ApplyError(f"{node} is set up, but has not joined: {error}") from None
         if not options.is_dry_run:
             self._require_own_replicas(live)
 

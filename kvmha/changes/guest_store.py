@@ -146,7 +146,9 @@ class GuestStore:
         for kind in sorted(previous.passwords.keys() - planned.stored.passwords.keys()):
             report(f"{name}: {kind} without its password from its next start on (passwd of <graphics> sets one)")
         if planned.still_open and planned.stored != previous:
-            report(f"{name}: stays tied to {', '.join(planned.still_open)} for as long as its QEMU has that disk open")
+            report(
+                f"{name}: still depends on {', '.join(planned.still_open)} for as long as its QEMU has that disk open"
+            )
         if planned.stored != previous:
             self.report_limits(name, planned.stored.xml, previous.xml)
 

@@ -36,7 +36,7 @@ def handler(args: argparse.Namespace, host: Host) -> int:
     """Plan, refuse, migrate, and print how that ended."""
     target = target_of(args)
     if (args.report is not None or args.measure_disks) and not args.copy_disks:
-        raise UserError("--report and --measure-disks are about copied disks (add --copy-disks)")
+        raise UserError("--report and --measure-disks only work with --copy-disks (add that option)")
     if args.report is not None:
         check_report_path(args.report)
     with operate(

@@ -25,7 +25,7 @@ EXIT_CODES = {migration_devices.LIVE: 0, migration_devices.COLD: 1, migration_de
 def target_of(args: argparse.Namespace) -> str | None:
     """Return the target that was named, or None. Raises UserError for two."""
     if args.node and args.to and args.node != args.to:
-        raise UserError(f"two targets: {args.node} and --to {args.to} (one would be right)")
+        raise UserError(f"two targets given: {args.node} and --to {args.to} (name only one)")
     target: str | None = args.to or args.node
     return target
 

@@ -10,7 +10,7 @@ from kvmha.outages import outage_history
 from kvmha.policy.fencing_proof import format_age
 from kvmha.policy.formats import format_seconds
 from kvmha.policy.protection import WELL
-from kvmha.policy.recovery_objectives import BREAKS, NOT_PROMISED, UNKNOWN
+from kvmha.policy.recovery_objectives import BREAKS, KEEPS, NOT_PROMISED, UNKNOWN
 from kvmha.record import plain
 from kvmha.status import check_table, recovery_limits
 from kvmha.status.cluster_status import gather_status
@@ -27,6 +27,9 @@ PROMISE_BROKEN = 1
 """The exit code if a recovery limit would not be kept."""
 
 COLUMNS = ("guest", "predicted", "last", "median", "times", "measured", "limit", "verdict")
+
+VERDICTS = {KEEPS: "within its limit", BREAKS: "misses its limit", NOT_PROMISED: "no limit"}
+"""People read plainer words than those that programs know from --json."""
 
 
 def run(args: argparse.Namespace, host: Host) -> int:
@@ -72,6 +75,5 @@ def _gather_measurements(
 def _table_row(entry: RecoveryObjective) -> tuple[str, ...]:
     age = format_age(entry.age_s) if entry.age_s is not None else "never"
     times = (format_seconds(value) for value in (entry.foretold_s, entry.last_s, entry.median_s))
-    # People read a plainer word than the one that programs know from --json.
-    verdict = "no limit" if entry.verdict == NOT_PROMISED else entry.verdict
+    verdict = VERDICTS.get(entry.verdict, entry.verdict)
     return entry.guest, *times, str(entry.count), age, format_seconds(entry.limit_s), verdict

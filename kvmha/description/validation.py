@@ -11,6 +11,7 @@ from kvmha.description import pool_validation, site_validation
 from kvmha.description.fields import power
 from kvmha.description.fields.nodes import LINKS
 from kvmha.description.resource_ids import BOOTH_IDS, drbd_clone_id, drbd_device_id, drbd_primary_id, fence_device_id
+from kvmha.policy.formats import format_count
 from kvmha.policy.network_links import normalize_address, split_zone
 from kvmha.policy.start_order import find_circle
 
@@ -83,7 +84,7 @@ def _node_errors(values: Values) -> Errors:
     if nodes is None:
         return
     if len(nodes) not in TEMPLATE_BY_SIZE:
-        yield "nodes", f"{len(nodes)} nodes (expected {' or '.join(map(str, TEMPLATE_BY_SIZE))})"
+        yield "nodes", f"{format_count(len(nodes), 'node')} (expected {' or '.join(map(str, TEMPLATE_BY_SIZE))})"
     by_node = {number: node["addresses"] for number, node in enumerate(nodes) if "addresses" in node}
     model, links = next(((number, addresses) for number, addresses in by_node.items() if addresses), (0, ()))
     for number, addresses in by_node.items():
@@ -334,7 +335,7 @@ def _drbd_errors(values: Values) -> Errors:
         if version == "8.4" and item.get("diskless"):
             yield f"{place}.diskless", "not possible with replication.version 8.4 (needs DRBD 9)"
         if "nodes" in item and len(replicas) < 2:
-            yield f"{place}.nodes", f"{len(replicas)} nodes (expected at least 2)"
+            yield f"{place}.nodes", f"{format_count(len(replicas), 'node')} (expected at least 2)"
         elif version == "8.4" and "nodes" in item and len(replicas) > 2:
             where = f"{place}.nodes" if item["nodes"] else place
             yield where, f"replicas on {len(replicas)} nodes (expected 2 in nodes: DRBD 8.4 connects no more)"
@@ -386,7 +387,7 @@ def _booth_errors(values: Values) -> Errors:
     if here is not None and "sites" in booth and here not in sites:
         yield "booth.here", _unknown(here, "site", sites)
     if "sites" in booth and len(booth["sites"]) < 2:
-        yield "booth.sites", f"{len(booth['sites'])} sites (expected at least 2)"
+        yield "booth.sites", f"{format_count(len(booth['sites']), 'site')} (expected at least 2)"
     elif "sites" in booth and "arbitrators" in booth and (len(booth["sites"]) + len(booth["arbitrators"])) % 2 == 0:
         count = f"{len(booth['sites'])} sites and {len(booth['arbitrators'])} arbitrators"
         yield "booth.sites", f"{count} (expected an odd number together, so that one part of a split has the majority)"

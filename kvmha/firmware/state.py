@@ -101,9 +101,8 @@ class GuestFirmware:
             record, own = self._query_record(), self._read_own()
             last = record.generation if record is not None else 0
             if not is_trusted and self._copies.read_base() < last:
-                raise FirmwareError(
-                    self._resource, "not started by the cluster, and may be empty (kvmha guest restart)"
-                )
+                problem = f"was not started by the cluster, so its {self.what} may be empty"
+                raise FirmwareError(self._resource, f"{problem} (run kvmha guest restart)")
             for name in self._paths.keys() - own.keys():
                 raise FirmwareError(self._resource, f"no such file: {self._paths[name]}")
             generation, files = self._copies.newest()

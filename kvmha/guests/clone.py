@@ -238,7 +238,7 @@ class _Cloning:
             try:
                 return system_identity.renew(self._host, sockets, self._name, has_seed=bool(self._seed))
             except CommandError as error:
-                raise CommandError(("its identity:",), f"{error}; --keep-identity leaves it") from None
+                raise CommandError(("cannot renew its identity:",), f"{error} (--keep-identity skips this)") from None
 
     def _give_variables(self, xml: str) -> None:
         """Make the origin's UEFI variables the clone's, on all nodes."""

@@ -50,7 +50,7 @@ def open_console(host: Host, name: str, kind: str, *, stdio: int | None = None, 
     if kind == SERIAL and not os.isatty(0):
         raise UserError(f"{name}: its console needs a terminal (ssh -t gives one)")
     if kind == SCREEN and stdio is None and os.isatty(1):
-        raise UserError(f"--stdio: is for programs (to see the screen, run kvmha guest console {name} --vnc)")
+        raise UserError(f"--stdio: only for programs (to see the screen, run kvmha guest console {name} --vnc)")
     if node == access.here and stdio is None:
         return open_here(host, name, kind, takes_over=takes_over)
     if kind == SERIAL:

@@ -106,7 +106,7 @@ def _read_keys(host: Host, name: str, value: str) -> tuple[str, ...]:
         raise UserError(f"{name}: ssh-key: is a private key (expected the public one, whose file ends with .pub)")
     keys = tuple(line.strip() for line in text.splitlines() if line.strip() and not line.lstrip().startswith("#"))
     if not keys or not all(map(_is_key, keys)):
-        raise UserError(f"{name}: ssh-key: has a line that is no whole public key (expected ssh-ed25519 AAAA...)")
+        raise UserError(f"{name}: ssh-key: a line is not a complete public key (expected ssh-ed25519 AAAA...)")
     return keys
 
 

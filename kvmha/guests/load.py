@@ -47,7 +47,7 @@ def watch_load(host: Host, name: str) -> Iterator[tuple[str, GuestLoad]]:
             misses = 0
             yield sample
         host.sleep(INTERVAL_S)
-    raise UserError(f"{name}: does not run where the cluster has it (see kvmha status)")
+    raise UserError(f"{name}: does not run on the node that the cluster reports (see kvmha status)")
 
 
 def _watch_on_node(host: Host, name: str) -> Iterator[tuple[str, GuestLoad]]:

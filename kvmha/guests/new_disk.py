@@ -187,7 +187,7 @@ def read_image(host: Host, new: NewGuest) -> tuple[str, int]:
     user = guest_user.find_guest_user(host)
     for field, path in (("iso", new.iso), ("drivers", new.drivers)):
         if path and not formats.is_iso(_read_head(host, new, path)):
-            raise UserError(f"{new.name}: {field}: {path} is not an ISO image (expected that of an installer)")
+            raise UserError(f"{new.name}: {field}: {path} is not an ISO image (expected the ISO of an installer)")
         # libvirt gives QEMU the file, and not the folders above it.
         if path and user.uid and not guest_user.passes_test(host, user, "-e", path):
             problem = f"QEMU runs as {user.name}, who may not enter {os.path.dirname(path)}"

@@ -134,7 +134,7 @@ def _refuse_combination(name: str, values: dict[str, str]) -> None:
             )
     for field in ("user-data", "network-config", *first_login.FIELDS):
         if "iso" in values and field in values:
-            raise UserError(f"{name}: {field}: not used by an installer (it belongs to image=)")
+            raise UserError(f"{name}: {field}: not used by an installer (it only works with image=)")
 
 
 def _boolean(name: str, field: str, values: dict[str, str]) -> bool | None:

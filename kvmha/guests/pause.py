@@ -57,7 +57,7 @@ def pause_guest(host: Host, name: str, *, is_dry_run: bool) -> PauseChange:
         if guest.seen.state not in guest_state.AWAKE:
             raise UserError(f"{name}: is {run_state.describe_state(guest.seen)} (expected a guest that runs)")
         if guest.params.get("on_paused") == guest_state.FAILED:
-            raise UserError(f"{name}: has on_paused=failed, so the cluster would restart it (expected degraded)")
+            raise UserError(f"{name}: has on_paused=failed, so the cluster would restart it (set on_paused=degraded)")
         if guest.as_node:
             raise UserError(
                 f"{name}: is the node {guest.as_node} of the cluster, which restarts it when it does not answer"

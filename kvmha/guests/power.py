@@ -128,7 +128,7 @@ class GuestPower:
         for other in self._store.status.resources:
             is_migrating = other.pending == MIGRATING or (bool(other.pending) and len(other.nodes) > 1)
             if is_migrating and other.name in (name, *failures.list_required(live.records, name)):
-                raise UserError(f"{name}: is migrating (wait for the end of that)")
+                raise UserError(f"{name}: is migrating (wait until that has ended)")
 
     # ------------------------------------------------------------------- verbs
 
@@ -275,7 +275,7 @@ class GuestPower:
         guests = {resource.id for resource in live.primitives() if resource.agent in GUEST_AGENTS} - {*self._along}
         self._store.refuse([f"{other}: {verb} with {self._name}" for other in others if other in guests])
         if others:
-            self._options.report(f"{self._name}: what {verb} with it: {', '.join(others)}")
+            self._options.report(f"{self._name}: also {verb}: {', '.join(others)}")
 
     def _read_timeout_s(self, action: str) -> float:
         operation = self._live.records.operation(self._resource, action)

@@ -29,7 +29,7 @@ class Seed:
             report(f"{new.name}: {login.user} cannot log in (give ssh-key= or password-file=)")
         if login.addresses and not login.name_servers:
             self._name_servers = first_login.find_name_servers(host) or login.gateways
-            report(f"{new.name}: name servers: {', '.join(self._name_servers) or 'none'} (dns= names others)")
+            report(f"{new.name}: name servers: {', '.join(self._name_servers) or 'none'} (dns= sets others)")
 
     def describe(self) -> list[object]:
         """Return what is the same for the same order, on any node. The cluster keeps its digest, so no password."""

@@ -144,7 +144,7 @@ def _read_definition(host: Host, resource: Resource, node: str) -> tuple[str, st
     name = resource.params.get("domain", resource.id)
     domain = there.kept_domain(name)
     if domain is None:
-        raise UserError(f"{resource.id}: libvirt on {node} has no domain {name} (domain has to be its name)")
+        raise UserError(f"{resource.id}: libvirt on {node} has no domain {name} (set the parameter domain to its name)")
     return domain.xml, domain.live_xml, f"libvirt on {node}"
 
 

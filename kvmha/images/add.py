@@ -66,7 +66,7 @@ def _complete(order: ImageOrder) -> ImageOrder:
     """Return an order with its name. Raises UserError."""
     name = order.name or ("" if order.source == sources.STDIN else sources.suggest_name(order.source))
     if not name:
-        raise UserError(f"{sources.describe(order.source)}: has no name for the image (give one with --name)")
+        raise UserError(f"{sources.describe(order.source)}: the image needs a name (give one with --name)")
     if not catalog.NAME.fullmatch(name):
         expected = "up to 160 letters, digits, and . _ + -, with a letter or digit first, such as debian-13.iso"
         raise UserError(f'--name: not valid: "{name}" (expected {expected})')
@@ -161,7 +161,7 @@ class _Addition:
         """Return the image that a file is. Raises UserError if it is not what was ordered, not whole, or no image."""
         host, order, subject = self._host, self._order, f"{self._order.name}: {self._label}"
         if announced not in (0, size):
-            raise UserError(f"{subject} has given {size} bytes (expected {announced}; send or fetch it again)")
+            raise UserError(f"{subject} has {size} bytes (expected {announced}; send or fetch it again)")
         if order.sha256 not in ("", sha256):
             raise UserError(f"{subject} has the SHA-256 {sha256} (expected {order.sha256}; fetch it again)")
         head = host.read_bytes(path, formats.HEAD_BYTES)

@@ -118,7 +118,7 @@ def _find_data_ends(host: Host, name: str, image_format: str) -> tuple[int, int]
             host.end(pid)
             raise
     if host.wait(pid, timeout=TIMEOUT_S) != 0:
-        raise SourceError("its tables cannot be read (copy it again)")
+        raise SourceError("the tables of the image cannot be read (copy it again)")
     return ends
 
 

@@ -221,7 +221,7 @@ class _VmxSource(_FolderSource):
         for key, other in self.disks.items():
             if key != drive.key and other.files[0].path == file.path:
                 remedy = "move each disk into the guest's folder under a name of its own, and correct its fileName"
-                raise SourceError(f"{drive.volume}: in the guest's folder that is the disk of {key} ({remedy})")
+                raise SourceError(f"{drive.volume}: {key} has a file of the same name ({remedy})")
         return source_disks.open_file(self.host, self._folder, file, "vmdk")
 
     def query_stamp(self) -> str:

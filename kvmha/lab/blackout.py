@@ -75,7 +75,7 @@ class BlackoutDrill:
                 stack.enter_context(writers)
             stack.enter_context(watch)
             if not self._wait(lambda: self._is_served(clients, writers)):
-                raise LabError(f"before the drill: {', '.join(guests)}: not all answer, or acknowledge records")
+                raise LabError(f"not all guests answer and write before the drill: {', '.join(guests)}")
             seen = self._predict()
             begun_at = host.wall_clock()
             seen = self._shut_down(seen)

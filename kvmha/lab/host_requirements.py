@@ -87,14 +87,14 @@ def capacity_error(host: Host, plan: LabPlan) -> str | None:
     disks = vagrant.DISK_SPACE * (count + 1) if plan.kernel == VAGRANT else 0
     space = image.disk_space_error(plan.folder, LAB_SPACE + disks)
     if space:
-        return f"{space}; free some, or set another folder in KVMHA_LAB_STATE"
+        return f"{space}; free some space, or set another folder in KVMHA_LAB_STATE"
     # Each build looks for room itself, but the second one would do so after minutes.
     lacking = [] if host.exists(image.locate_image(plan.suite).folder) else [image.IMAGE_SPACE]
     if plan.kernel == VAGRANT and not host.exists(vagrant_box.locate_box(plan.suite).folder):
         lacking.append(vagrant_box.BOX_SPACE)
     space = image.disk_space_error(cache_folder(), sum(lacking)) if lacking else None
     if space:
-        return f"{space}; free some, or set another folder in KVMHA_LAB_CACHE"
+        return f"{space}; free some space, or set another folder in KVMHA_LAB_CACHE"
     node_memory = {CONTAINER: NODE_MEMORY, UML: uml.MEMORY_MIB * MIB, VAGRANT: vagrant.MEMORY_MIB * MIB}[plan.kernel]
     return memory_error(host.read("/proc/meminfo"), count, node_memory)
 

@@ -111,7 +111,7 @@ def disk_space_error(folder: str, needed: int) -> str | None:
 def _build_image(host: Host, image: Image, progress: Progress) -> None:
     reason = disk_space_error(image.folder, IMAGE_SPACE)
     if reason:
-        raise LabError(f"{reason}; free some, or set another folder in KVMHA_LAB_CACHE")
+        raise LabError(f"{reason}; free some space, or set another folder in KVMHA_LAB_CACHE")
     draft = Image(suite=image.suite, folder=f"{cache_folder()}/building-{image.suite}")
     log = f"{cache_folder()}/{image.suite}.log"
     shutil.rmtree(draft.folder, ignore_errors=True)

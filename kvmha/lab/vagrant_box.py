@@ -61,7 +61,7 @@ def ensure_box(host: Host, suite: str, progress: Progress) -> VagrantBox:
 def _build_box(host: Host, box: VagrantBox, progress: Progress) -> None:
     reason = disk_space_error(box.folder, BOX_SPACE)
     if reason:
-        raise LabError(f"{reason}; free some, or set another folder in KVMHA_LAB_CACHE")
+        raise LabError(f"{reason}; free some space, or set another folder in KVMHA_LAB_CACHE")
     draft, log = f"{cache_folder()}/building-box-{box.suite}", f"{cache_folder()}/box-{box.suite}.log"
     shutil.rmtree(draft, ignore_errors=True)
     files = f"{draft}/files"

@@ -142,7 +142,7 @@ class DiskCopy:
         name, timeout = self.guest.name, self._timeout_s("stop")
         guest_watch.wait_until_stopped(self.host, name, timeout=timeout, on_poll=lambda _seen: self._extend_hold())
         if not self._is_guest_stopped():
-            raise DiskCopyError(f"{name}: not stopped by the cluster")
+            raise DiskCopyError(f"{name}: the cluster has not stopped it")
 
     def _is_guest_stopped(self) -> bool:
         status = self.context.refresh().resource(self.guest.name)

@@ -85,7 +85,7 @@ def claim_node(
     A forced drain waits for other migrations, and claims no guest: its standby takes them away in any case.
     """
     wait_s = CLAIM_WAIT_S if (waits or is_forced) and not is_dry_run else 0.0
-    remedy = f"the same command continues it, or kvmha undrain {node} ends a standby"
+    remedy = f"the same command continues it, or kvmha undrain {node} uses the node again"
     with operate(
         host, "drain", kind=DRAIN, details=node, remedy=remedy, is_dry_run=is_dry_run, wait_s=wait_s, say=say
     ) as operation:

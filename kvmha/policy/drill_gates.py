@@ -109,7 +109,7 @@ def _nodes_gate(snapshot: ClusterSnapshot) -> Gate:
         return Gate(
             name=NODES, is_open=False, said=message, remedy="bring all nodes back first; kvmha status says more"
         )
-    return Gate(name=NODES, is_open=True, said=f"all {len(snapshot.members)} nodes can run guests")
+    return Gate(name=NODES, is_open=True, said="all nodes can run guests")
 
 
 def find_failures(snapshot: ClusterSnapshot) -> list[str]:

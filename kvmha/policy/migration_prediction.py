@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import math
 
+from kvmha.policy.formats import format_count
 from kvmha.policy.median import median
 from kvmha.policy.migration_convergence import post_copy_s
 from kvmha.policy.timing.operations import MAX_ROUNDS, copy_rounds
@@ -137,7 +138,7 @@ def predict_migration(
     before = _seconds_from_past(alike, first, beside, schedule, limits)
     seconds = plain if before is None else before
     assumed = " (assumed)" if dirty_mib_s is None else ""
-    corrected = "" if before is None else f"; {len(alike)} similar migrations took {before:.1f} s"
+    corrected = "" if before is None else f"; {format_count(len(alike), 'similar migration')} took {before:.1f} s"
     means = _means_from_past(alike) or means
     pauses = [move.downtime_ms for move in alike if move.downtime_ms is not None]
     return MigrationPrediction(
@@ -149,8 +150,8 @@ def predict_migration(
         means=means,
         probability=_probability(means, dirty / path_mib_s, seconds, limits, alike),
         advice=_advice(means, path_mib_s, dirty, limits),
-        chain=f"{first:.0f} MiB at {path_mib_s:.0f} MiB/s, {dirty:.0f} MiB/s written{assumed}: {rounds} rounds in "
-        f"{copying:.1f} s, and {beside:.1f} s = {plain:.1f} s{corrected}",
+        chain=f"{first:.0f} MiB at {path_mib_s:.0f} MiB/s, {dirty:.0f} MiB/s written{assumed}: "
+        f"{format_count(rounds, 'round')} in {copying:.1f} s, and {beside:.1f} s = {plain:.1f} s{corrected}",
     )
 
 

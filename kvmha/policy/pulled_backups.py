@@ -78,7 +78,7 @@ def parse_pieces(paths: Iterable[str], target: str, disk_size: int) -> set[int]:
     for path in paths:
         if path == f"/{target}" or path.startswith(f"/{target}/"):
             if not PIECE.fullmatch(path) or piece_index(path) >= count:
-                raise ValueError(f"{format_foreign(path)} is no part of {target}")
+                raise ValueError(f"{format_foreign(path)} is not a part of {target}")
             pieces.add(piece_index(path))
     return pieces
 

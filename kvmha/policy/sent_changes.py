@@ -148,7 +148,7 @@ def plan_received(
     after = {target: set(before[target]) - set(sent.emptied.get(target, ())) for target in base.disks}
     for piece in pieces:
         if not _is_within(piece, base.disks.get(piece.target, 0)):
-            raise ValueError("a piece is no part of a disk")
+            raise ValueError("a piece does not belong to any disk")
         after[piece.target].add(piece.index)
     if sum(count_room(piece.parts) for piece in pieces) > MOST_BYTES:
         raise ValueError("they are too large")

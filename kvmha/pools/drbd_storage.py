@@ -381,7 +381,7 @@ class DrbdStorage(PoolStorage):
             argv = commands.resize_argv(disk.name, is_alone=is_alone)
             self.on_each([primary], lambda node: node.run(*argv, timeout=lvm.DELTA_TIMEOUT_S))
         if not all(self.on_each((*nodes, *disk.diskless), lambda node: self._wait(node, disk, is_grown))):
-            raise CommandError((f"{disk.name}:",), "DRBD does not take the new size (see dmesg)")
+            raise CommandError((f"{disk.name}:",), "DRBD has not grown to the new size (see dmesg)")
 
     def delete(self, disk: PoolDisk) -> None:
         """Take a disk out of the cluster, and remove its files and volumes from all nodes but one that is off."""

@@ -153,7 +153,7 @@ def _find_missing_files(pools: ClusterPools, storage: PoolStorage) -> Iterator[P
     disks = [disk for disk in pools.disks.values() if (disk.pool, disk.state) == (storage.pool.name, READY)]
     missing = [disk.name for disk in disks if _is_missing(pools.host, disk.source)]
     if missing and len(missing) == len(disks):
-        raise CommandError((pools.access.here,), "sees none of its disks")
+        raise CommandError((pools.access.here,), "cannot find any disk of the pool")
     if missing:
         remedy = "kvmha backup restore brings it back; kvmha pool prune forgets one that no guest has"
         yield PoolProblem(level=REDUCED, said=f"no file of {name_first(missing)}", remedy=remedy)

@@ -280,7 +280,7 @@ class ColdStart:
         self._refuse_members(named)
         if "WaitForAll" in votes.flags:
             self._host.run(*corosync_cmapctl.CANCEL_WAIT_ARGV, timeout=QUERY_TIMEOUT_S)
-            self._report("ended the wait for all nodes")
+            self._report("corosync no longer waits for all nodes")
         if votes.total is not None and votes.quorum is not None and votes.total < votes.quorum:
             self._host.run(*corosync_quorumtool.expect_argv(votes.total), timeout=QUERY_TIMEOUT_S)
             self._report(f"expected votes: {votes.total} instead of {votes.expected}, until a node returns")

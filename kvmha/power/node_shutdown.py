@@ -117,7 +117,7 @@ class NodeShutdown:
             elif not self._is_whole and self._is_quorate:
                 cib.apply_edit(host, self._write_drain, timeout=QUERY_TIMEOUT_S)
         except (CommandError, UserError) as error:
-            self._say(f"cannot write the {'hold' if self._held else 'standby'}: {error}")
+            self._say(f"cannot {'hold the guests' if self._held else 'put this node in standby'}: {error}")
         with contextlib.suppress(OSError):
             self._write_mark()
         self._tell_joining_nodes()

@@ -17,6 +17,7 @@ from pathlib import Path
 from kvmha.errors import UserError
 from kvmha.operations.progress import Progress, say_nothing
 from kvmha.policy.disk_pieces import piece_index, piece_path, piece_size
+from kvmha.policy.formats import format_count
 from kvmha.repositories.catalog import NOT_WHOLE, find_pieces, is_whole
 from kvmha.tools.restic import ResticError
 
@@ -134,7 +135,7 @@ class PieceReader:
         drain()
         missing = [name for name in names if not (folder / name).exists()]
         if missing:
-            raise ResticError(f"backup {backup.id}: {len(missing)} pieces of {target} are missing")
+            raise ResticError(f"backup {backup.id}: {target} lacks {format_count(len(missing), 'piece')}")
         return [folder / name for name in names]
 
     def _drain(self, write: Callable[[bytes, int], object], progress: Progress) -> None:

@@ -198,5 +198,5 @@ def resume(home: HomeCluster, taken: Taken, at: float, wait_s: float) -> Arrival
     try:
         home.go_on(guest.guest)
     except (UserError, CommandError) as error:
-        home.say(f"{guest.guest}: its backups may be refused: {error} (see kvmha backup status)")
+        home.say(f"{guest.guest}: its next backups may fail: {error} (see kvmha backup status)")
     return arrival

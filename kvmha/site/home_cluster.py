@@ -45,7 +45,7 @@ def open_home(host: Host, say: Callable[[str], None], *, standby: str = "NAME") 
     described = cluster_records.read_description(host)
     if described is None or described.site is None or not described.site.standby:
         remedy = f"the guests' home has site: {{standby: {standby}}} in its cluster.yaml"
-        raise UserError(f"{described.cluster if described else host.name()}: has no standby ({remedy})")
+        raise UserError(f"{described.cluster if described else host.name()}: has no standby site ({remedy})")
     return HomeCluster(host, described, say)
 
 

@@ -73,7 +73,9 @@ class PullRound:
             if not self._has_own():
                 if is_real:
                     standby.create_repository(self._puller.own, self._puller.other)
-                standby.report(f"{self._puller.own.repository}: the repository {'is' if is_real else 'would be'} made")
+                standby.report(
+                    f"{self._puller.own.repository}: the repository {'was' if is_real else 'would be'} created"
+                )
         except FAILURES as error:
             if is_real and not isinstance(error, _UnknownGuestError):
                 self._record_answer(str(error))

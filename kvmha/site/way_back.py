@@ -79,7 +79,7 @@ def _refuse_other_choice(link: Link, replica: Replica, keep: str) -> None:
     guest, kept = replica.guest, replica.keep or STANDBY
     if replica.stage == RELEASED and keep not in ("", kept):
         remedy = f"run kvmha site back {guest}; kvmha backup restore {guest} --id at {link.other} then sets it back"
-        raise UserError(f"{guest}: has been given back with the data of the {kept} ({remedy})")
+        raise UserError(f"{guest}: has been given back with the data of the {kept} site ({remedy})")
 
 
 def _check_return(standby: Standby, link: Link, guests: Sequence[HomeGuest], replica: Replica, keep: str) -> None:

@@ -91,7 +91,7 @@ class ClusterSnapshots:
         """Raise UserError if a snapshot has this name."""
         for listed in (listed for listed in self.snapshots if listed.name == name):
             remedy = f"choose another name, or run kvmha snapshot remove {self._guest} {name}"
-            raise UserError(f"{self._guest}: its snapshot {listed.snapshot.id} is called {name} ({remedy})")
+            raise UserError(f"{self._guest}: its snapshot {listed.snapshot.id} already has the name {name} ({remedy})")
 
     def _find_in_images(self, document: Document, guest: Resource) -> dict[str, ImageSnapshot]:
         images = GuestImages(self._host, document, guest.name)

@@ -26,7 +26,7 @@ def untie_closed_disks(context: MigrationContext, say: Callable[[str], None]) ->
     described, untied = read_description(context.host, context.document)[0], dict[str, list[str]]()
     is_done = apply_when_quiet(context.host, functools.partial(_untie, context, described, untied))
     for guest, disks in untied.items() if is_done else ():
-        say(f"{guest}: no longer tied to {', '.join(disks)}")
+        say(f"{guest}: no longer depends on {', '.join(disks)}")
     return is_done
 
 

@@ -108,7 +108,7 @@ def _check_event(event: Event, snapshot: ClusterSnapshot) -> None:
         elif kind == SERVER_ROOM:
             _check_server_room(value, snapshot)
     if event.word == LOSE_DEVICE and snapshot.quorum is None:
-        raise UserError("lose-device: unknown whether there is a quorum device (give --corosync-conf)")
+        raise UserError("lose-device: not known whether there is a quorum device (give --corosync-conf)")
     if event.word == LOSE_DEVICE and snapshot.quorum is not None and snapshot.quorum.device is None:
         raise UserError("lose-device: this cluster has no quorum device")
     if event.word == LOSE_DEVICE and snapshot.is_device_alive is False:

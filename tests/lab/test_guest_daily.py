@@ -103,7 +103,7 @@ def test_a_guest_of_a_file_shuts_down_and_its_address_follows(cluster):
     (node,) = pids(cluster, name)
     try:
         out = kvmha(cluster, "n3", "stop", name).out
-        assert f"{name}: what stops with it: vip\n" in out
+        assert f"{name}: also stops: vip\n" in out
         assert out.endswith(f"{name}: shut down\n{name}: stopped\n")
         assert "stopped on purpose" in cluster.run("n2", "kvmha", "status", ok=None).out
         assert result(cluster, "n2", "stop", name)["result"] == "unchanged"
@@ -181,7 +181,7 @@ def test_in_a_group_and_in_maintenance_mode(cluster):
     cluster.run("n1", "pcs", "resource", "group", "add", "days", NAME)
     cluster.run("n1", "pcs", "resource", "create", "after-day", "ocf:pacemaker:Dummy", "--group", "days", "--wait")
     try:
-        assert "what restarts with it: after-day" in kvmha(cluster, "n1", "restart", NAME, "--force").out
+        assert "also restarts: after-day" in kvmha(cluster, "n1", "restart", NAME, "--force").out
         assert cluster.status("n1").resource("after-day").nodes == tuple(pids(cluster, NAME)) == ("n2",)
         cluster.run("n1", "pcs", "resource", "disable", "days", "--wait")
         assert result(cluster, "n1", "start", NAME)["node"] == "n2"

@@ -101,7 +101,7 @@ def test_a_pool_that_fills_up_is_in_the_list_the_status_the_metrics_and_an_alert
 
     cluster.run("n3", "umount", FOLDER)
     (unmounted,) = json.loads(kvmha(cluster, "n3", "pool list --json", 1).out)
-    assert "n3 sees none of its disks" in str(unmounted["problems"])
+    assert "n3 cannot find any disk of the pool" in str(unmounted["problems"])
 
 
 def test_only_a_disk_that_nothing_has_named_for_seven_days_is_deleted(cluster, folder):

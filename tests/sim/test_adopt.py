@@ -87,7 +87,7 @@ def test_it_stays_in_maintenance_if_the_scheduler_would_move_it_either_way():
         ban = '<rsc_location id="old1-place" rsc="old1" node="n2" score="-INFINITY"/>'
         assert world.run("n1", "cibadmin", "--modify", "--xml-text", ban).rc == 0
     assert (adopt.done.rc, stays_in_maintenance(world), invariants.find_places(world)) == (1, True, {"old1": "n2"})
-    assert "after maintenance the cluster would move old1" in adopt.done.err
+    assert "at the end of the maintenance mode, the cluster would move old1" in adopt.done.err
 
 
 def test_a_guest_that_the_old_agent_kept_down_may_start():

@@ -114,7 +114,7 @@ def test_a_guest_that_does_not_stop_is_not_copied():
     world = local_disk()
     with held(world, COPY, "cibadmin --patch") as copy:
         unmanage(world, "old1")
-    assert (copy.done.rc, "old1: not stopped by the cluster" in copy.done.err) == (1, True), copy.done.err
+    assert (copy.done.rc, "old1: the cluster has not stopped it" in copy.done.err) == (1, True), copy.done.err
     assert (list_files(world), invariants.find_leftovers(world)) == ([[NAME], []], [])
 
 

@@ -180,7 +180,7 @@ def test_a_snapshot_keeps_its_name_and_definition_after_the_loss_of_its_node():
     world = devices.with_devices()
     world.guests.allow("gw", END, STOP, REWIND, DROP)
     type_lines(world, "snapshot create gw --name old --note '-a \"note\" $(x)'")
-    assert "is called old" in type_lines(world, "snapshot create gw --name old", rc=2)
+    assert "already has the name old" in type_lines(world, "snapshot create gw --name old", rc=2)
     assert "not 8 hexadecimal digits" in type_lines(world, "snapshot create gw --name deadbeef", rc=2)
     type_lines(world, "guest cdrom gw --eject", f"guest nic gw remove {FIRST}")
     lose_node(world)

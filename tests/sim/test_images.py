@@ -80,9 +80,9 @@ def test_a_damaged_copy_is_not_passed_on():
 @pytest.mark.parametrize(
     ("words", "given", "message"),
     [
-        ("-", CONTENT, "standard input: has no name for the image (give one with --name)"),
+        ("-", CONTENT, "standard input: the image needs a name (give one with --name)"),
         ("- --name ../x", CONTENT, '--name: not valid: "../x"'),
-        (f"- --name a.iso --size {len(OTHER)}", CONTENT, f"has given {len(CONTENT)} bytes (expected {len(OTHER)}; "),
+        (f"- --name a.iso --size {len(OTHER)}", CONTENT, f"has {len(CONTENT)} bytes (expected {len(OTHER)}; "),
         (f"- --name a.iso --sha256 {'0' * 64}", CONTENT, f"has the SHA-256 {hashlib.sha256(CONTENT).hexdigest()}"),
         (
             "- --name a.iso",

@@ -75,7 +75,7 @@ def test_the_repository_is_made_once_and_cuts_files_as_that_of_the_home(sites):
     sites.back_up()
     sites.pull("--dry-run")
     assert not (sites.folder / "copy").exists()
-    assert "the repository is made" in sites.pull()
+    assert "the repository was created" in sites.pull()
     polynomials = sites.sh(
         "for each in copy repository; do restic -r $each -p password cat config | grep chunker; done"
     )

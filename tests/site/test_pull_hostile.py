@@ -42,7 +42,7 @@ def test_backups_that_are_not_as_kvmha_makes_them_are_refused(sites):
         ("its tags cannot be read", "", {"tags": ("disk=vdb=much",)}),
         ("it is a note too", "", {"tags": (catalog.RENAMED, "from=web1")}),
         ("is not the name of a guest", "", {"guest": "../../etc/web1"}),
-        ("is no part of vda", "mv vda/000000/01 vda/000000/ff", {}),
+        ("is not a part of vda", "mv vda/000000/01 vda/000000/ff", {}),
         ("lacks a part of its disks", "rm vda/000000/01", {}),
         ("is not a file of the expected size; it keeps", f"ln -sf {sites.folder}/secret vda/000000/01", {}),
         (

@@ -127,7 +127,7 @@ def test_a_download_is_whole_or_gone_and_its_password_stays_with_its_server(node
     with serve(content, logins) as mirror, serve(content, logins, mirror) as server:
         url, texts = f"http://me:se%2Fcret7@{server}", []
         for source, message in {
-            f"{url}/half/a.qcow2": f"has given {len(content) // 2} bytes (expected {len(content)}",
+            f"{url}/half/a.qcow2": f"has {len(content) // 2} bytes (expected {len(content)}",
             f"{url}/none/a.qcow2?key=cret7": "cannot download: the server answers 404 Not Found",
             f"http://me:se/cret7@{server}/a.qcow2": "not a URL",
             f"{FOLDER}/cut.qcow2": "is truncated or damaged",

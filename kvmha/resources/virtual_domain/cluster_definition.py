@@ -104,5 +104,5 @@ def _query_definition(agent: VirtualDomain, *, timeout: float) -> tuple[GuestIde
     except DomainXmlError as error:
         raise OcfError(codes.ERR_INSTALLED, f"{name}: the cluster's definition cannot be used: {error}") from None
     if guest.name != name:
-        raise OcfError(codes.ERR_INSTALLED, f"{name}: the cluster's definition of it defines {guest.name}")
+        raise OcfError(codes.ERR_INSTALLED, f"{name}: its definition in the cluster has the name {guest.name}")
     return guest, xml

@@ -100,7 +100,7 @@ class DiskChanges(MemoryBitmaps, GuestBackup):
         storage = f"libvirt-{index}-storage"
         node = nodes.get(f"libvirt-{index}-format") or nodes.get(storage)
         if node is None:
-            raise LibvirtError(f"has no node for the image {index}")
+            raise LibvirtError(f"has no block node for the image {index}")
         # QEMU wants all options again that the node was opened with.
         source: dict[str, object]
         if node["node-name"] != storage:

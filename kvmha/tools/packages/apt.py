@@ -44,7 +44,7 @@ def parse_updates(text: str) -> tuple[PackageUpdate, ...]:
     """Return the packages that a simulated upgrade would install. Raises ValueError for another text."""
     summary = _SUMMARY.search(text)
     if summary is None or int(summary[1]) > len(_INSTALLED.findall(text)):
-        raise ValueError("no summary, or fewer packages than it counts")
+        raise ValueError("the summary is missing, or counts more packages than are listed")
     return tuple(
         PackageUpdate(name=name, version=version, installed=installed)
         for name, installed, version in _INSTALLED.findall(text)

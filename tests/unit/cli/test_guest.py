@@ -64,7 +64,7 @@ def test_the_same_again_changes_nothing(cluster, capsys):
     [
         (b"no XML", "not a guest's definition: it is not well-formed XML: syntax error: line 1, column 0 (expected "),
         (XML.encode("utf-16"), "UTF-16 text (save the file as UTF-8)"),
-        (XML.replace("<name>", "<!-- \u00fc -->\n<name>").encode("cp1252"), "2: not UTF-8, as an old Windows encoding"),
+        (XML.replace("<name>", "<!-- \u00fc -->\n<name>").encode("cp1252"), "2: not UTF-8, perhaps an old Windows"),
         (XML.replace("'kvm'", "'xen'").encode(), "type of the domain: xen (expected kvm or qemu)"),
         (XML.replace("web1<", "web/1<").encode(), '<name>: not valid: "web/1" (expected one line without /'),
         (XML.replace("web1<", "vip<").encode(), "the name vip is taken by a resource of ocf:kvmha:FloatingIP"),

@@ -102,7 +102,9 @@ def test_a_target_is_named_in_either_way_and_once(host, capsys, verb):
     wanted = "no such node: n9 (nodes: n1, n2)"
     for words in (["n9"], ["--to", "n9"], ["n9", "--to", "n9"]):
         assert refused(host, capsys, verb, "web1", *words) == wanted
-    assert refused(host, capsys, verb, "web1", "n2", "--to", "n1") == "two targets: n2 and --to n1 (one would be right)"
+    assert (
+        refused(host, capsys, verb, "web1", "n2", "--to", "n1") == "two targets given: n2 and --to n1 (name only one)"
+    )
 
 
 @pytest.mark.parametrize(

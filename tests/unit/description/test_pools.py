@@ -58,7 +58,7 @@ def parse(pools, *disks):
         (FAST + "  - {name: b, drbd: vg0/pool, ports: 1000-1001}", "pools[1].drbd: duplicate thin pool: vg0/pool"),
         (FAST + "  - {name: fast, folder: /a}", "pools[1].name: duplicate name: fast"),
         ("  - {name: a, drbd: a/b, ports: 1-2, nodes: [n1, n9]}", "pools[0].nodes[1]: no such node: n9"),
-        ("  - {name: a, drbd: a/b, ports: 1-2, nodes: [n1]}", "pools[0].nodes: 1 nodes (expected at least 2)"),
+        ("  - {name: a, drbd: a/b, ports: 1-2, nodes: [n1]}", "pools[0].nodes: 1 node (expected at least 2)"),
     ],
 )
 def test_a_mistake_is_named_with_its_field(pools, mistake):

@@ -182,7 +182,7 @@ def test_every_rule_bears_a_document_of_which_nothing_is_right():
                      "10: drbd[0].diskless: not possible with replication.version 8.4 (needs DRBD 9)",
                      id="DRBD 8.4 has no diskless nodes"),
         pytest.param(TRIO, "nodes: [n1, n2]}\nguests", "nodes: [n1]}\nguests",
-                     "10: drbd[0].nodes: 1 nodes (expected at least 2)",
+                     "10: drbd[0].nodes: 1 node (expected at least 2)",
                      id="one copy is no replication"),
         pytest.param(PAIR, "disks: [d2]", "disks: [d1]",
                      "31: guests[1].disks[0]: duplicate disk: d1 (also guests[0].disks[0])",

@@ -36,7 +36,7 @@ def test_no_rate_spans_a_migration_and_a_guest_that_is_gone_ends_the_watch(guest
     assert run(guest_cluster, "load", "db1", "--watch", "--json") == 2
     out, err = capsys.readouterr()
     assert [json.loads(line)["received_bytes_s"] for line in out.splitlines()] == pytest.approx([10, 20])
-    assert "db1: does not run where the cluster has it" in err
+    assert "db1: does not run on the node that the cluster reports" in err
 
 
 def test_an_unknown_guest_is_refused(guest_cluster, capsys):

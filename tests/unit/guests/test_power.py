@@ -105,7 +105,7 @@ def test_another_guest_is_stopped_only_with_override_and_force_is_no_such_word(d
     monkeypatch.setattr(crm_simulate, "simulate", simulate)
     assert "web1: stops with db1\n" in refuses(demo, capsys, "stop", "db1", "--force")
     assert run(demo, "stop", "db1", "--override", "--dry-run") == 0
-    assert "db1: what stops with it: vip, web1\n" in capsys.readouterr().out
+    assert "db1: also stops: vip, web1\n" in capsys.readouterr().out
 
 
 def test_a_guest_is_added_without_a_start_unless_it_would_be_stopped_by_that(demo, capsys):

@@ -55,7 +55,7 @@ def test_a_backup_that_does_not_follow_the_base_or_has_odd_tags_is_refused(field
     ],
 )  # fmt: skip
 def test_a_piece_outside_of_its_disk_is_refused(fields):
-    with pytest.raises(ValueError, match="no part of a disk"):
+    with pytest.raises(ValueError, match="does not belong to any disk"):
         plan(pieces=[PIECE.replace(**fields)])
 
 

@@ -46,7 +46,7 @@ def test_a_backup_that_kvmha_would_not_make_is_refused_in_printable_words(fields
 @pytest.mark.parametrize("path", ["/vda", "/vda/000000", "/vda/000001/00", "/vda/0/0", "/vda/000000/00/x"])
 def test_a_file_that_is_no_piece_of_its_disk_is_refused(path):
     assert parse_pieces(["/vda/000000/ff", "/vdaa/000000/01", "/domain.xml"], "vda", GIB) == {255}
-    with pytest.raises(ValueError, match="is no part of vda"):
+    with pytest.raises(ValueError, match="is not a part of vda"):
         parse_pieces([path], "vda", GIB)
 
 

@@ -97,7 +97,7 @@ def test_a_pool_that_stops_answering_is_no_better_than_it_was(used, level):
 def test_the_disk_below_a_missing_mount_is_not_measured():
     node = Node()
     del node.files[DISK.source]
-    assert node.measure(NAS) == {"nas": ("unknown", "nas: /nas: n1 sees none of its disks")}
+    assert node.measure(NAS) == {"nas": ("unknown", "nas: /nas: n1 cannot find any disk of the pool")}
     assert stored_samples.read_latest(node)[0].fills == ()
 
 

@@ -63,7 +63,7 @@ def test_what_makes_no_sense_is_refused_in_one_sentence(words, said):
 @pytest.mark.parametrize(
     ("words", "said"),
     [
-        ("lose-device", "lose-device: unknown whether there is a quorum device"),
+        ("lose-device", "lose-device: not known whether there is a quorum device"),
         ("link n1 \u00b2", "not the number of a link: \u00b2"),
     ],
 )

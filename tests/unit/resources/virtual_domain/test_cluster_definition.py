@@ -90,7 +90,7 @@ def test_without_a_definition_nothing_is_started(host, libvirt, answer, code, me
 @pytest.mark.parametrize(
     ("xml", "message"),
     [
-        (definition("web2"), "web1: the cluster's definition of it defines web2"),
+        (definition("web2"), "web1: its definition in the cluster has the name web2"),
         ("<domain", "web1: the cluster's definition cannot be used: it is not well-formed XML"),
     ],
 )
