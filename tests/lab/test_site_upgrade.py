@@ -13,14 +13,12 @@ from tests.lab.conftest import LAB
 from tests.lab.earlier_release import build_release
 from tests.lab.fresh_cluster import newest
 from tests.lab.machine_site import parse_records
+from tests.lab.shared_folder import gluster_folder
 from tests.lab.test_upgrade import install
 
 pytestmark = [pytest.mark.slow(rare="the upgrade from the release before"), pytest.mark.timeout(1800)]
 
 EARLIER, GUEST = "29fb8672", "rec1"
-
-UNSAFE = "options.migrate_options=--unsafe"
-"""libvirt does not know that both nodes have the guest's folder."""
 
 OF_THE_LAB = {("fencing", "reduced"), ("pools", "reduced")}
 """No node has been switched off in a test, and the pool is as full as this machine's disk."""
@@ -32,11 +30,13 @@ def sites(request, checkout, tmp_path):
     if os.geteuid() != 0:
         pytest.skip("a lab needs root")
     (tmp_path / "earlier").mkdir()
-    with two_clusters(tmp_path, str(build_release(checkout, EARLIER, tmp_path / "earlier"))) as sites:
+    package = build_release(checkout, EARLIER, tmp_path / "earlier")
+    # A guest migrates only on a file system that several nodes can mount.
+    with gluster_folder(tmp_path) as folder, two_clusters(folder, str(package)) as sites:
         before = request.session.stash.get(LAB, None)
         request.session.stash[LAB] = sites.clusters["a"].lab
         try:
-            sites.add_recorder(GUEST, UNSAFE)
+            sites.add_recorder(GUEST)
             sites.kvmha("a", "disk", "add", GUEST, "8M")
             sites.wait("the guest writes", lambda: sites.records("a", GUEST))
             sites.replicate()
