@@ -22,6 +22,7 @@ from kvmha.policy.cold_start import WAIT_S
 from kvmha.policy.guest_state import WAIT_META
 from tests.lab.conftest import Cluster
 from tests.lab.quiet_lab import LONG_TOKEN_MS, QuietLab, note_time
+from tests.lab.test_shutdown import begin, ignore_power_button
 
 RUNS = int(os.environ.get("KVMHA_TEST_BLACKOUTS", "20"))
 
@@ -284,17 +285,19 @@ def alerts_timer(cluster):
 @pytest.mark.timeout(900)
 @pytest.mark.usefixtures("alerts_timer")
 def test_the_hold_of_a_shutdown_that_was_ended_is_removed(cluster):
-    assert_guests_answer(cluster)
     # A guest that does not shut down keeps all nodes waiting.
-    (pid,) = cluster.qemu_pids("n3", "web3")
-    cluster.run("n3", "kill", "-STOP", pid)
+    ignore_power_button(cluster, "web3", "n3")
+    journal = ("journalctl", f"--since=@{begin(cluster):.0f}", "--unit=kvmha-shutdown")
     try:
         cluster.run("n1", "kvmha", "cluster", "shutdown", "--confirm", cluster.plan.name, timeout=120)
         cluster.wait("web1 is off", lambda: cluster.guest_nodes("n1").get("web1") == ())
+        # Until then a node would start the service again where it was stopped.
+        for node in cluster.nodes:
+            cluster.wait(f"{node} waits", lambda node=node: "shutting down: " in cluster.run(node, *journal).out)
         assert "is shutting down" in start(cluster, ok=(2,))
         on_all(cluster, "systemctl stop kvmha-shutdown")
     finally:
-        cluster.run("n3", "kill", "-CONT", pid, ok=None)
+        cluster.run("n3", "virsh", "destroy", "web3", ok=None)
     assert "removing the hold" in start(cluster)
     assert_guests_answer(cluster)
     on_all(cluster, "systemctl is-active kvmha-alerts.timer")

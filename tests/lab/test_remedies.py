@@ -125,6 +125,8 @@ def test_the_spare_nodes_and_the_guest_are_asked(cluster):
 
 @pytest.mark.slow
 def test_a_cold_start_with_a_dead_node_and_what_counts_as_a_proof_of_fencing(cluster):
+    # The cluster remembers the fencings of earlier tests.
+    began_at = int(cluster.host.wall_clock())
     cluster.run("n1", "pcs", "stonith", "fence", "n2", timeout=240)
     cluster.restore()
     cluster.run("n1", "kvmha", "fence", "prove", "--here", timeout=240)
@@ -145,7 +147,7 @@ def test_a_cold_start_with_a_dead_node_and_what_counts_as_a_proof_of_fencing(clu
         type_remedy(cluster, cause, "n3")
         cluster.wait("all guests run", lambda: all(cluster.guest_nodes().get(guest) for guest in cluster.guests))
         nodes = json.loads(cluster.run("n1", "kvmha", "status", "--json", ok=None, timeout=120).out)["nodes"]
-        assert {node["name"]: node["fenced_at"] is not None for node in nodes[1:]} == {"n2": True, "n3": False}
+        assert {node["name"]: (node["fenced_at"] or 0) >= began_at for node in nodes[1:]} == {"n2": True, "n3": False}
     finally:
         cluster.run("n1", "pcs", "stonith", "update", "fence-n3", f"ip={cluster.plan.node('n3').bmc}", ok=None)
         cluster.restore()
