@@ -234,6 +234,7 @@ def test_a_node_is_added(bare, checkout, log):
     assert "kvmha node add n3 cluster.yaml" in run(bare, "n1", "kvmha node replace n3 cluster.yaml", ok=(2,))
     assert len(kill_at_each_step(bare, log, "node", "add", "n3", "cluster.yaml")) >= 9
     assert type_in(bare, title + rest, log) == []
+    run(bare, "n1", "kvmha cluster diff cluster.yaml")
     assert (list_online(bare), list_guests(bare)) == (["n1", "n2", "n3"], guests)
     for node in ("n1", "n2", "n3"):
         votes = " ".join(run(bare, node, "corosync-quorumtool -s").split())

@@ -19,10 +19,11 @@ ANSWERS = ("kvmha status",)
 
 
 def section(text, title):
-    """Return the part of a page below a heading, up to the next one of the same depth."""
-    depth, _, rest = text.partition(f"# {title}\n")
-    marks = re.search(r"#*$", depth)[0] + "#"
-    return re.split(rf"\n{marks} ", rest)[0]
+    """Return the part of a page below a heading, up to the next one that is not deeper."""
+    before, _, rest = text.partition(f"# {title}\n")
+    depth = len(re.search(r"#*\Z", before)[0]) + 1
+    # One mark alone begins a comment of an example.
+    return re.split(rf"\n#{{{min(depth, 2)},{depth}}} ", rest)[0]
 
 
 def files(text):

@@ -260,6 +260,7 @@ def test_outputs_of_a_page_are_compared_line_by_line():
     page = "# A\n\n    n1# ls\n    a 1\n    ...\n    z\n\ntext\n\n    b\n\n## B\n\n1. c\n\n       every# pwd\n"
     assert typed_page.commands(page) == [("n1", "ls", "a 1\n...\nz"), ("every", "pwd", "")]
     assert typed_page.commands(typed_page.section(page, "B")) == [("every", "pwd", "")]
+    assert typed_page.section("## A\n### B\nb\n# comment\n## C\n### D\n", "B") == "b\n# comment"
     assert typed_page.difference("a 1\n...\nz", "a 23\nb\nc\nz\n") == ""
     assert typed_page.difference("a\nz", "a\nb\nz") == "z"
     assert typed_page.difference("a", "a\nb") == "nothing more, but there was: b"
