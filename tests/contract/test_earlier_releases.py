@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+import json
 import re
 import sys
 
@@ -11,9 +12,12 @@ import pytest
 from kvmha.apply.parameter_meaning import TABLES, is_same_parameter
 from kvmha.description import cluster_yaml, primary_role, render
 from kvmha.host import Host
+from kvmha.policy.node_facts import format_node_facts
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import difference
 from kvmha.tools.pacemaker.cib.configuration_items import RESOURCE
+from tests.unit.check import examples
+from tests.unit.check.hosts import healthy
 
 RELEASES = ("d10af15", "064374f5", "29fb8672")
 
@@ -94,3 +98,11 @@ def test_no_parameter_restarts_for_a_word_that_yaml_takes_for_a_boolean(release,
     text = text.replace("noprefixroute: {0}, arp_count: {1}", format_options("FloatingIP", "ip", "cidr_netmask", "nic"))
     (tmp_path / "cluster.yaml").write_text(text.format(word, 5))
     assert find_restarts(release, tmp_path / "cluster.yaml", tmp_path / "out") == []
+
+
+@pytest.mark.parametrize("release", RELEASES[1:], indirect=True)
+def test_the_facts_of_a_node_are_understood_in_the_format_that_it_asks_for(release):
+    facts = examples.facts("three").nodes[0].replace(host=healthy.HOST)
+    code = "import json, sys; from kvmha.policy import node_facts; node_facts.parse_node_facts(json.load(sys.stdin))"
+    given = json.dumps(format_node_facts(facts, 1))
+    Host().run("env", f"--chdir={release}", sys.executable, "-c", code, given=given, timeout=60)

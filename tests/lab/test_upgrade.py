@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 import shutil
 
 import pytest
@@ -59,12 +60,15 @@ def two_versions(cluster, earlier_package):
 
 
 QUESTIONS = (
-    "status", "cluster check --live --via n1,n2", "host check --via n1,n2", "rto", "log --since 5m", "incidents",
-    "whatif kill n2", "update plan",
+    "status", "cluster check --live --via 'ssh -o BatchMode=yes root@%n'", "host check --via n1,n2", "rto",
+    "log --since 5m", "incidents", "whatif kill n2", "update plan",
 )  # fmt: skip
 """Not fence prove and double-run: with them the earlier release does not know a host whose name has a domain."""
 
-SILENCE = ("Traceback", "defect in kvmha", "unreachable", "cannot read", "does not answer", "usage:", "unrecognized")
+SILENCE = (
+    "Traceback", "defect in kvmha", "unreachable", "cannot read", "does not answer", "usage:", "unrecognized",
+    "cannot reach it", "cannot reach the node",
+)  # fmt: skip
 
 
 @pytest.mark.slow
@@ -73,7 +77,7 @@ def test_a_node_works_with_one_of_another_version(two_versions, node, other):
     cluster = two_versions
 
     def kvmha(line, ok=(0,)):
-        done = cluster.run(node, "kvmha", *line.split(), timeout=300, ok=ok)
+        done = cluster.run(node, "kvmha", *shlex.split(line), timeout=300, ok=ok)
         print(f"$ kvmha {line}\n{done.out}{done.err}")
         return done
 
