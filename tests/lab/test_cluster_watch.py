@@ -47,6 +47,10 @@ def read_history(cluster):
     return cluster.run("n1", "cibadmin", "--query", "--scope", "status").out
 
 
+def read_history_of(cluster, node):
+    return cluster.run("n1", "cibadmin", "--query", "--xpath", f"//node_state[@uname='{node}']").out
+
+
 def find_bad(cluster, node="n1"):
     points = json.loads(cluster.run(node, "kvmha", "status", "--json", ok=None, timeout=120).out)["points"]
     return " ".join(point["said"] for point in points if point["level"] == "bad")
@@ -67,7 +71,8 @@ def test_a_migrated_guest_outlives_the_executor_of_its_new_node(cluster, mover):
     cluster.wait("the migration is forgotten", lambda: "web3_migrate_to_0" not in read_history(cluster), limit=30)
     pids, executor = cluster.qemu_pids("n2", "web3"), cluster.run("n2", "pidof", "pacemaker-execd").out.strip()
     cluster.run("n2", "kill", "-KILL", executor)
-    cluster.wait("n2 has a new history", lambda: "web3_migrate_from_0" not in read_history(cluster))
+    # n3 keeps the entry of an earlier way home.
+    cluster.wait("n2 has a new history", lambda: "web3_migrate_from_0" not in read_history_of(cluster, "n2"))
     cluster.wait("the cluster is back", lambda: cluster.guest_nodes("n1").get("web3"))
     assert (cluster.settled("n1")["web3"], cluster.qemu_pids("n2", "web3")) == (("n2",), pids)
 

@@ -89,7 +89,8 @@ def test_a_guest_whose_definition_starts_it_again_stays_down_all_the_same(unmana
     started_from(unmanaged, end=("<on_poweroff>destroy", "<on_poweroff>restart"))
     timed_stop(unmanaged, config="/root/test.xml")
     said = unmanaged.run(NODE, "journalctl", "--no-pager", "--lines=3", f"--identifier=VirtualDomain({GUEST})").out
-    assert "could not" not in said, said
+    assert "may start it again" not in said, said
+    assert "cannot destroy" not in said, said
     assert call(unmanaged, "monitor").rc == 7
 
 
