@@ -112,8 +112,9 @@ def test_after_any_writes_crashes_and_migrations_the_restored_disk_is_the_guests
             restart_guest(cluster, GUEST, guest.node)
             process = cluster.qemu_pids(guest.node, GUEST)
             # What kvmha status advises does not restart a guest that has migrated before.
-            status = cluster.run(SERVER, "kvmha", "status", "--json", ok=(0, 1)).out
-            cluster.run(SERVER, "sh", "-c", re.search(r'shows why; then ([^"]*)', status)[1], timeout=180)
+            points = json.loads(cluster.run(SERVER, "kvmha", "status", "--json", ok=(0, 1)).out)["points"]
+            (remedy,) = (point["remedy"] for point in points if point["name"] == "actions")
+            cluster.run(SERVER, "sh", "-c", re.search(r"shows why; then ([^(]*)", remedy)[1], timeout=180)
             assert cluster.qemu_pids(guest.node, GUEST) == process
 
 

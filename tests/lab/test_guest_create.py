@@ -58,7 +58,7 @@ def create(cluster, node, *more, ok=(0,)):
 def test_a_seed_is_there_for_the_first_boot_only(cluster, node):
     write_bytes(cluster, node, "/srv/new/image.raw", POWER_OFF_ONCE.ljust(510, b"\0") + b"\x55\xaa")
     cluster.lab.write_file(node, "/srv/new/user.yaml", USER_DATA)
-    create(cluster, node, "image=/srv/new/image.raw", "size=10M", "user-data=/srv/new/user.yaml")
+    create(cluster, node, "image=/srv/new/image.raw", "size=10M", "user-data=/srv/new/user.yaml", QUICK)
     assert cluster.settled()["new1"] == (node,)
     shown = json.loads(cluster.run(node, "kvmha", "guest", "show", "new1", "--json").out)
     assert ("first-boot" in shown["xml"], "cdrom" in shown["xml"]) == (False, True)
@@ -103,6 +103,8 @@ def test_all_nodes_have_the_firmware_state_of_an_installation_before_the_guest_s
     record = cluster.run(node, "crm_attribute", "--query", "--quiet", "--name", "kvmha-firmware-new1").out
     assert set(json.loads(record)["copies"]) == set(cluster.nodes)
     assert kvmha(cluster, node, "guest", "start", "new1").rc == 0
+    # Its removal would wait for a shutdown.
+    kvmha(cluster, node, "guest", "stop", "new1", "--force")
 
 
 @pytest.mark.slow

@@ -13,11 +13,12 @@ from tests.lab.test_guest_daily import has_failures
 NAME, DISK = "leaver1", "/var/lib/libvirt/images/leaver1.img"
 FOLDER, PROBE = "/srv/leaver", "/usr/local/bin/probe-leaver"
 
+AWAY = f"/run/kvmha/shut-down/{NAME}"
 SHUTDOWN_S = 12
 
 PREPARE = f"""\
 python3 -IS -c 'open("{DISK}", "wb").write(bytes.fromhex("{format_sectors(SHUTDOWN_S * 18).hex()}").ljust(64 << 20))'
-printf '#!/bin/sh\\ntest ! -e /run/kvmha/shut-down/{NAME} || ! touch {FOLDER}/probed\\n' > {PROBE}
+printf '#!/bin/sh\\ntouch {FOLDER}/probed\\ntest ! -e {AWAY} || ! touch {FOLDER}/missed\\n' > {PROBE}
 chmod 755 {PROBE}
 mkdir -p {FOLDER}
 """
@@ -68,10 +69,12 @@ def guest(cluster):
 @pytest.mark.usefixtures("guest")
 def test_a_guest_leaves_and_is_given_back(cluster):
     call(cluster, "back_up_anywhere")
+    cluster.wait("its service is probed", lambda: "probed" in cluster.run("n2", "ls", FOLDER).out)
     last = call(cluster, "back_up_last", "site:lyon")
     assert pids(cluster, NAME) == {}
     assert numbers(cluster)[1:3] == (1, 1)
-    cluster.run("n2", "test", "-e", f"{FOLDER}/probed")
+    # Its shutdown has lasted for two monitors, and they have left the service alone.
+    assert "missed" not in cluster.run("n2", "ls", FOLDER).out
     assert not has_failures(cluster, NAME)
     told = cluster.run("n2", "journalctl", "--output=cat", f"KVMHA_GUEST={NAME}", "--grep", "backed up", "--lines=1")
     assert int(told.out.split()[3]) <= 12
