@@ -163,7 +163,8 @@ def _without_added_guests(by_hand: Sequence[Difference]) -> tuple[list[str], lis
     """Return the guests of kvmha guest add, and the differences that are not about them or their constraints."""
     added = [each for each in by_hand if each.act == differences.REMOVE]
     guests = [each.item.id for each in added if each.item.fields.get("params.definition") == "cluster"]
-    prefixes, suffixes = tuple(f"{guest}-" for guest in guests), tuple(f"-then-{guest}" for guest in guests)
+    prefixes = tuple(f"{guest}-" for guest in guests)
+    suffixes = tuple(f"-{order}-{guest}" for guest in guests for order in ("then", "stops-after"))
     constraints = (each.item.id for each in added if each.item.kind == CONSTRAINT)
     own = {*guests, *(name for name in constraints if name.startswith(prefixes) or name.endswith(suffixes))}
     roles = {name for each in added if each.item.id in own for name in each.item.refers if name.startswith("primary-")}

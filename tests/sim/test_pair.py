@@ -38,3 +38,8 @@ def test_a_guest_runs_on_after_a_migration_that_fails():
     world.kvmha("n1", "migrate web1 n2", rc=1)
     world.settle()
     assert invariants.find_places(world) == {"web1": "n1"}
+
+
+def test_a_guest_on_drbd_that_is_not_in_the_description_takes_one_line_of_the_differences():
+    printed = pair().kvmha("n1", "cluster diff /root/cluster.yaml", rc=0).out
+    assert printed == "guests that are not in the description, kept: web1\n"
