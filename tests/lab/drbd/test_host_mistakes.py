@@ -9,7 +9,7 @@ import pytest
 
 from kvmha.host import Host
 from tests.lab.drbd.network_storage import SHARED, network_storage, run_script
-from tests.lab.drbd.pair import GUEST, Pair
+from tests.lab.drbd.pair import GUEST, NFS_GUEST, Pair
 from tests.lab.drbd.test_story import boot_of
 from tests.lab.root_logins import root_logins
 from tests.lab.test_host_check import check
@@ -85,6 +85,9 @@ def hosts(uml_lab):
     """The pair, whose guest has disks on iSCSI, multipath and NFS in its definition."""
     pair = Pair(uml_lab, Host())
     pair.take_form("guest")
+    # In a new lab it runs, and would go into swap too.
+    if pair.places(NFS_GUEST):
+        pair.guest("Stopped", NFS_GUEST)
     pair.guest("Started")
     before = pair.run(NODE, "cat", FILE).out
     with network_storage(pair), root_logins(uml_lab, (NODE,)):
