@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from kvmha import system_log
 from kvmha.drill import catalogue
 from kvmha.outages import drill_store
 from kvmha.outages.drill_records import BROKEN, ERROR, LATE
@@ -90,9 +89,8 @@ class DrillContext:
         drill_store.record_step(self.host, self.id, state, self.order, pid=os.getpid())
 
     def log_event(self, text: str) -> None:
-        """Write the drill's beginning, or its end, to the journal: whoever reads of a fault sees what it was."""
-        fields = {"EVENT": "drill", "DRILL": self.id, "GUEST": self.order.guest, "TARGET": self.order.node}
-        system_log.write("kvmha", f"drill {self.id} of {self.order.guest or self.order.node} {text}", fields=fields)
+        """Write the drill's beginning, or its end, to the journal."""
+        drill_store.log_event(self.id, self.order, text)
 
     def report(self, text: str) -> None:
         """Print a message, and keep it for the report."""

@@ -57,6 +57,8 @@ def revert_orphaned(access: NodeAccess, *, is_confirmed: bool = False) -> tuple[
         except (CommandError, OSError) as error:
             raise UserError(f"drill {name}: cannot revert: {error} (try again)") from None
         drill_store.record_reverted(host, record)
+        if "outcome" not in record:
+            drill_store.log_event(name, order, "has ended: its runner died")
         reverted = ", ".join(undone) or "nothing to revert"
         reason = "not reverted at its end" if "outcome" in record else "its runner died"
         messages.append(f"drill {name}: {reason}: {reverted}")

@@ -64,12 +64,17 @@ class Fault(Record):
 
 def find_drill(lines: Iterable[LogLine], since: float) -> str:
     """Return the id of the drill that was running at a time or has begun after it; empty for none."""
-    spans: dict[str, list[float]] = {}
+    spans: dict[str, list[LogLine]] = {}
     for line in lines:
         drill = line.fields.get("DRILL", "")
         if isinstance(drill, str) and drill:
-            spans.setdefault(drill, []).append(line.at)
-    running = [drill for drill, times in spans.items() if len(times) == 1 or max(times) >= since]
+            spans.setdefault(drill, []).append(line)
+    # A single line is its end if it began before the first line that was read.
+    running = [
+        drill
+        for drill, own in spans.items()
+        if (len(own) == 1 and own[0].text.endswith(" begins")) or any(line.at >= since for line in own)
+    ]
     return running[-1] if running else ""
 
 

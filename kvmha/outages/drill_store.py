@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import json
 
+from kvmha import system_log
 from kvmha.errors import UserError
 from kvmha.nodes import lock
 from kvmha.outages.drill_records import DrillOrder, Outcome
@@ -63,6 +64,12 @@ def record_step(host: Host, drill_id: str, state: str, order: DrillOrder, *, pid
     host.write(file_path(drill_id), json.dumps(values), mode=0o600)
     if state not in UNFINISHED:
         host.remove(UNFINISHED_MARKER)
+
+
+def log_event(drill_id: str, order: DrillOrder, text: str) -> None:
+    """Write a drill's beginning, or its end, to the journal: whoever reads of a fault sees what it was."""
+    fields = {"EVENT": "drill", "DRILL": drill_id, "GUEST": order.guest, "TARGET": order.node}
+    system_log.write("kvmha", f"drill {drill_id} of {order.guest or order.node} {text}", fields=fields)
 
 
 def record_outcome(host: Host, outcome: Outcome) -> None:

@@ -196,6 +196,14 @@ def test_a_drill_is_called_one(sent):
     assert incident.drill == "", "it had ended"
 
 
+def test_a_drill_whose_beginning_is_too_long_ago_to_be_read_is_over_all_the_same(sent):
+    host = power_cut()
+    line = {"MESSAGE": "drill x of n2 has ended: passed", "KVMHA_DRILL": "x"}
+    host.journals["n3"].append(json.dumps({**line, "__REALTIME_TIMESTAMP": f"{FAULT_AT - 800:.0f}000000"}))
+    (incident,) = writer.write_due_reports(host)
+    assert incident.drill == ""
+
+
 @pytest.mark.parametrize(
     ("journal", "at", "title", "saving"),
     [

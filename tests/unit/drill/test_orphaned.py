@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from kvmha import system_log
 from kvmha.cli.main import main
 from kvmha.drill import orphaned, revert
 from kvmha.errors import UserError
@@ -53,6 +54,15 @@ def test_a_node_takes_its_own_drill_back_when_the_runner_dies(host):
     assert host.clock - host.dies_at < 5
     assert not drill_store.find_unfinished(host)
     assert drill_store.UNFINISHED_MARKER not in host.files
+
+
+def test_the_end_of_such_a_drill_is_logged(host, monkeypatch):
+    """Without that, the report of a real failure in the next minutes would call it a drill."""
+    lines = []
+    monkeypatch.setattr(system_log, "write", lambda _by, text, fields: lines.append((text, fields["DRILL"])))
+    drill_store.record_step(host, "d1", drill_store.STRUCK, DRAIN)
+    orphaned.revert_orphaned(NodeAccess(host, "n1"))
+    assert lines == [("drill d1 of n2 has ended: its runner died", "d1")]
 
 
 def test_it_does_nothing_where_the_runner_has_undone_it(host):
