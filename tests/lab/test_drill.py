@@ -12,7 +12,7 @@ import pytest
 from kvmha.drill import catalogue, drill_statistics, faults
 from kvmha.gather import preconditions
 from kvmha.lab.guest import domain_xml
-from kvmha.outages import drill_store
+from kvmha.outages import drill_store, outage_history
 from kvmha.outages.drill_records import GUEST, NODE
 from kvmha.record import plain
 from tests import browser
@@ -255,6 +255,13 @@ def test_a_power_cycle_proves_the_path_that_it_took(drill):
     assert {path["node"]: path["cycled_at"] is not None for path in told["paths"]} == {"n1": True, "n3": False}
 
 
+def forget_real_failures(cluster):
+    """kvmha rto takes what earlier tests have started, in the 15 minutes after a fencing of theirs, for recoveries."""
+    for node in cluster.nodes:
+        cluster.run(node, "journalctl", "--quiet", "--rotate", "--vacuum-time=1s")
+        cluster.run(node, "rm", "-f", outage_history.STORE)
+
+
 LIMITS = """\
 import sys, yaml
 told = yaml.safe_load(open("/root/kvmha-cluster/cluster.yaml"))
@@ -275,6 +282,7 @@ def test_a_change_that_pushes_a_recovery_beyond_its_limit_is_told(drill):
         found = [json.loads(line) for line in told.splitlines()]
         return [each["MESSAGE"] for each in found if each.get("KVMHA_ALERT_KIND") == kind]
 
+    forget_real_failures(cluster)
     begun = int(float(run(RUNNER, "date", "+%s").out))
     run(RUNNER, "python3", "-c", LIMITS)
     try:
@@ -304,6 +312,7 @@ def ledger(cluster, guest):
 def test_a_real_failure_is_measured_by_the_node_that_took_over(drill):
     """A node loses its power outside of any drill; nobody but the journals of the others tells of it."""
     cluster, guest = drill.cluster, drill.guest
+    forget_real_failures(cluster)
     before, _ = ledger(cluster, guest)
     # What happens in the minute after a drill is taken for a part of it.
     drills = json.loads(cluster.run(RUNNER, "kvmha", "rto", "--measured").out)["drills"]

@@ -89,10 +89,13 @@ def test_a_node_that_is_cut_off_is_fenced_and_its_guest_runs_elsewhere(cluster):
 @pytest.mark.slow(guards=("returning-node-wins",))
 def test_changes_of_a_node_that_was_cut_off_do_not_return_with_it(cluster):
     note = ("crm_attribute", "--type", "crm_config", "--name", "note")
+    earlier = set(cluster.status("n1").losses_of_power("n3"))
+    changes = f"for number in 1 2 3 4 5; do {' '.join(note)} --update $number & done; wait"
     cluster.lab.cut("n3")
-    cluster.run("n3", "sh", "-c", f"for number in 1 2 3 4 5; do {' '.join(note)} --update $number & done; wait")
+    # The fencing may end this shell; the node's files show below that it has made a change.
+    cluster.run("n3", "sh", "-c", changes, ok=None)
     cluster.wait("n3 is lost", lambda: not node_is_online(cluster, "n3"))
-    cluster.wait("n3 was fenced", lambda: cluster.status("n1").losses_of_power("n3"))
+    cluster.wait("n3 was fenced", lambda: set(cluster.status("n1").losses_of_power("n3")) - earlier)
     cluster.lab.heal("n3")
     cluster.wait("n3 has booted and joined", lambda: node_is_online(cluster, "n3"))
     assert cluster.run("n3", "sh", "-c", "grep -l 'name=.note.' /var/lib/pacemaker/cib/cib-*.raw").out

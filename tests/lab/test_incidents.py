@@ -14,6 +14,16 @@ from tests.lab.test_whatif import first, kill
 REPORT_LIMIT = 190.0
 """Seconds from the cut to the report."""
 
+REPORT_NOW = """\
+import sys
+from kvmha.cli.main import main
+from kvmha.incidents import writer
+writer.DELAY_S = writer.REPEAT_S = 0.0
+writer._is_coordinator = lambda host, status: True
+sys.exit(main(["incidents", "--write"]))
+"""
+"""Reports what earlier tests have left in a node's journal while the unit was masked: it would join our report."""
+
 
 def read_incidents(cluster, node):
     return json.loads(cluster.run(node, "kvmha", "incidents", "--json", timeout=60).out)
@@ -32,6 +42,8 @@ def test_the_death_of_the_coordinator_is_reported_by_the_next_one_on_every_node(
         return cluster.run(node, "systemctl", "is-active", "kvmha-incidents.service", ok=None).out == "inactive\n"
 
     cluster.wait("the trouble of earlier tests is reported", lambda: all(map(is_idle, cluster.nodes)), limit=400)
+    for node in cluster.nodes:
+        cluster.run(node, "python3", "-c", REPORT_NOW, timeout=300)
     victim = next(node.name for node in cluster.status().nodes if node.is_dc)
     places = cluster.settled()
     guests = [guest for guest in cluster.guests if places[guest] == (victim,)]
