@@ -219,6 +219,9 @@ def find_recovery_obstacle(before: ClusterStatus, now: ClusterStatus | None) -> 
         problem = "failed" if resource.is_failed else resource.pending.lower() if resource.pending else ""
         if problem:
             return f"{resource.name} is {problem}"
+        # Between the two halves of a migration nothing is pending.
+        if len(resource.nodes) > 1:
+            return f"{resource.name} is active on {' and '.join(resource.nodes)}"
     return "" if now.is_quorate else "no quorum"
 
 

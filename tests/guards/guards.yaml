@@ -361,6 +361,14 @@ promote-is-checked:
   tests:
     - unit/resources/drbd/test_roles.py::TestPromote::test_after_a_crash_of_both_it_is_refused_and_the_score_is_away
 
+score-rises-after-migration:
+  harm: a guest is restarted because its failed disk returns while it migrates away
+  file: resources/drbd/promotion_score.py
+  text: 'if any(delays) and is_in_cluster:'
+  instead: 'if delays[0] and is_in_cluster:'
+  tests:
+    - unit/resources/drbd/test_promotion_score.py::test_and_for_the_end_of_all_migrations_of_its_node
+
 promote-one-primary:
   harm: a permission for two primaries outlasts the migration that gave it
   file: resources/drbd/promote.py

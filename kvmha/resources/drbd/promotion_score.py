@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import posix
 
-from kvmha import PROMOTION_SCORE_PREFIX
+from kvmha import DUAL_PRIMARY_MARKS, PROMOTION_SCORE_PREFIX
 from kvmha.host import CommandError
 from kvmha.ocf import state_file
 from kvmha.policy import promotion
@@ -26,6 +26,9 @@ alone, and lost it."""
 
 FALL_DELAY = 1.5
 """Monitor intervals that pass before the score of a promoted replica falls because its disk has failed."""
+
+RISE_DELAY_S = 20.0
+"""Seconds beyond a monitor interval for a migration from a failed disk to begin, or for the cluster to complete it."""
 
 NONE = "-"
 
@@ -74,7 +77,8 @@ def update_score(agent: Agent, resource: str, state: ReplicaState, *, is_forced:
     now = agent.host.now()
     # Attributes are lost when Pacemaker stops, and so is the executor that starts the agent.
     is_in_cluster = not is_forced and stored_values.get("scored_by") == str(posix.getppid())
-    if _delays_fall(agent, resource, state, score) and is_in_cluster:
+    delays = _delays_fall(agent, resource, state, score), _delays_rise(agent, resource, state, score)
+    if any(delays) and is_in_cluster:
         return score
     is_known = is_in_cluster and stored_values.get("score") == value
     if is_known and 0 <= now - float(stored_values.get("scored_at") or 0) < REVIEW_INTERVAL:
@@ -96,17 +100,38 @@ def _delays_fall(agent: Agent, resource: str, state: ReplicaState, score: Promot
     The peers' monitors report that disk too, within one interval. Such a report makes Pacemaker plan again, and between
     the migration of the Primary role and that of the guest it then restarts the guest.
     """
-    replica, written, stored_since = state.replica, state.words.get("score", ""), state.words.get("falling", "")
-    has_lost_disk = replica.is_promoted and not replica.is_up_to_date and not replica.is_client
+    written, stored_since = state.words.get("score", ""), state.words.get("falling", "")
     is_lower = score.value is not None and written.isdigit() and score.value < int(written)
     now = agent.host.now()
-    since = (stored_since or str(int(now))) if agent.env.is_plain_clone and has_lost_disk and is_lower else ""
+    since = (stored_since or str(int(now))) if agent.env.is_plain_clone and _has_lost_disk(state) and is_lower else ""
     if since != stored_since:
         replica_state.update_words(agent, resource, {"falling": since})
     # A time that could not be recorded would start again with each monitor, and the score would never fall.
     if not since or state_file.read(agent.host, replica_state.STATE_FILE, resource).get("falling") != since:
         return False
     return now - float(since) < FALL_DELAY * agent.env.interval
+
+
+def _delays_rise(agent: Agent, resource: str, state: ReplicaState, score: PromotionScore) -> bool:
+    """Tell whether the score of a disk that is back has to wait for the guest that leaves it; record until when.
+
+    Pacemaker restarts a guest whose source has become the better node during its migration. It completes none of them
+    before all migrations that are under way have ended.
+    """
+    written, until, now = state.words.get("score", ""), state.words.get("low_until", ""), agent.host.now()
+    if not agent.env.is_plain_clone:
+        return False
+    if _has_lost_disk(state) or (until and agent.host.list_names(DUAL_PRIMARY_MARKS)):
+        until = str(int(now + agent.env.interval + RISE_DELAY_S))
+    elif until and now >= float(until):
+        until = ""
+    if until != state.words.get("low_until", ""):
+        replica_state.update_words(agent, resource, {"low_until": until})
+    return bool(until) and score.value is not None and written.isdigit() and score.value > int(written)
+
+
+def _has_lost_disk(state: ReplicaState) -> bool:
+    return state.replica.is_promoted and not state.replica.is_up_to_date and not state.replica.is_client
 
 
 def _write_score(agent: Agent, resource: str, score: PromotionScore, *, compares: bool) -> bool:

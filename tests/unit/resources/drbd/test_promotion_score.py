@@ -11,6 +11,7 @@ import pytest
 from kvmha.host import CommandTimeout
 from kvmha.ocf.agent import run_action
 from kvmha.ocf.env import OcfEnv
+from kvmha.policy.replica import dual_primary_mark
 from kvmha.resources.drbd.primary import DRBDPrimary
 
 SCORE = "drbd-promotion-score-r0"
@@ -118,6 +119,21 @@ def test_a_disk_that_fails_again_has_its_own_time(failed_disk, act, drbd, host):
     scores_of_monitors(act, drbd, host, 3)
     drbd.disk = "Diskless"
     assert scores_of_monitors(act, drbd, host, 3) == ["10000", "10000", "10"]
+
+
+def test_the_score_of_a_disk_that_is_back_waits_for_a_migration_to_begin(failed_disk, act, drbd, host):
+    scores_of_monitors(act, drbd, host, 3)
+    drbd.disk = "UpToDate"
+    assert scores_of_monitors(act, drbd, host, 4) == ["10", "10", "10000", "10000"]
+
+
+def test_and_for_the_end_of_all_migrations_of_its_node(failed_disk, act, drbd, host):
+    scores_of_monitors(act, drbd, host, 3)
+    host.write(dual_primary_mark("r1"), "source 0.0\n")
+    drbd.disk, drbd.role = "UpToDate", "Secondary"
+    assert scores_of_monitors(act, drbd, host, 6) == ["10"] * 6
+    host.remove(dual_primary_mark("r1"))
+    assert scores_of_monitors(act, drbd, host, 3) == ["10", "10", "10000"]
 
 
 def test_a_replica_that_loses_the_last_data_in_that_time_loses_its_score_at_once(failed_disk, act, drbd, host):
