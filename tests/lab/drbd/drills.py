@@ -9,6 +9,7 @@ import pytest
 from kvmha.drill import catalogue, faults
 from kvmha.outages import drill_store
 from kvmha.outages.drill_records import CLUSTER
+from kvmha.policy.failover import UP_TO_DATE_SCORE
 from tests.lab.root_logins import root_logins
 
 DATA = "/dev/mapper/data"
@@ -21,6 +22,8 @@ def logged_in(uml_lab):
     with root_logins(uml_lab, nodes):
         for node in nodes:
             uml_lab.run(node, "kvmha", "fence", "prove", "--here", "--count", "1", timeout=200)
+            # The keys are to outlast a power cut.
+            uml_lab.run(node, "sync", timeout=120)
         yield
 
 
@@ -30,6 +33,7 @@ def drill(logged_in, build):
 
     def run(pair, runner, target, name, *more):
         """Return the outcome, whatever it is."""
+        open_gates(pair)
         about = catalogue.find_drill(name)
         whom = pair.plan.name if about.aim == CLUSTER else target
         words = ["--despite", "room", f"--limit={pair.limit:.0f}", "--json", *more]
@@ -41,6 +45,14 @@ def drill(logged_in, build):
         return outcome
 
     return run
+
+
+def open_gates(pair):
+    """End what an earlier test may have left in a pair that is well, and what would refuse a drill."""
+    if 'name="fail-count-' in pair.run(pair.nodes[0], "cibadmin", "--query", "--scope", "status").out:
+        pair.run(pair.nodes[0], "crm_resource", "--cleanup")
+    pair.wait("both replicas have their scores", lambda: min(map(pair.score, pair.nodes)) >= UP_TO_DATE_SCORE)
+    pair.settled()
 
 
 def check_whole(pair, outcome):

@@ -135,6 +135,12 @@ class Pair:
         text = self.ask(self.nodes[0], "cibadmin", "--query", "--scope", "constraints")
         return re.findall(r'<rsc_location id="(drbd-fence[^"]*)"', text)
 
+    def score(self, node):
+        """Return the promotion score that a node has told the cluster; 0 for none."""
+        said = self.ask(node, "attrd_updater", "--query", "--name", f"drbd-promotion-score-{RESOURCE}", "--node", node)
+        value = said.partition('value="')[2].partition('"')[0]
+        return int(value) if value.isdigit() else 0
+
     def is_well(self):
         """Tell whether both nodes are online, the replicas alike, the right one primary, nothing to be repaired."""
         # What is asked of the kernel comes first: crm_mon costs such a node a second, and it may be busy enough.
@@ -207,6 +213,9 @@ class Pair:
             editor.set_value(
                 root, editor.require_element(root, guest.name), "meta_attributes", "target-role", "Stopped"
             )
+        # The nodes' attributes stay: drills need the proofs of fencing in them.
+        live = cib.load(self.run(first, "cibadmin", "--query").out).copy_tree()
+        root.find("configuration/nodes")[:] = live.find("configuration/nodes")[:]
         self.run(first, "cibadmin", "--replace", "--scope", "configuration", "--xml-pipe", given=cib.format_tree(root))
         self.settled()
 

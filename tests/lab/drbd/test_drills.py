@@ -8,7 +8,7 @@ from kvmha.drill import faults
 from kvmha.lab.plan import VAGRANT
 from kvmha.outages.drill_store import UNFINISHED_MARKER
 from tests.lab.drbd.conftest import MODULES
-from tests.lab.drbd.drills import DATA, check_whole, drill, logged_in
+from tests.lab.drbd.drills import DATA, check_whole, drill, logged_in, open_gates
 from tests.lab.drbd.pair import GUEST
 from tests.lab.drbd.test_story import boot_of
 from tests.lab.drbd.writer import Customer, Writer, checksum, say
@@ -64,6 +64,7 @@ def test_a_guest_that_migrates_away_from_a_failed_disk_breaks_no_invariant(guest
 def test_a_copy_whose_node_boots_before_it_gives_way_does_so_when_it_is_back(pair, logged_in):
     here, there = pair.sides()
     words = ("split-brain", "--node", there, "--destructive", "--confirm", there, "--despite", "room")
+    open_gates(pair)
     pair.run(here, "systemd-run", "--quiet", "--collect", "kvmha", "drill", "run", *words)
     pair.wait("the two have parted", lambda: pair.replica(here).connection == "StandAlone")
     pair.lab.power(there, "off")

@@ -45,7 +45,7 @@ def test_a_loss_that_is_accepted_goes_on_with_the_old_data_and_the_lost_side_is_
     common = writer.read(0.0)
     writer.write_at_least(50)
     # Until a monitor of the other side is sure that its peer went on.
-    pair.wait("the older side has no score", lambda: not score(pair, there))
+    pair.wait("the older side has no score", lambda: not pair.score(there))
     pair.lab.power(here, "off")
     writer.read(1.0)
     pair.wait(f"{here} is fenced", lambda: is_off(pair, there, here))
@@ -117,13 +117,6 @@ def test_io_that_stayed_frozen_goes_on_once_the_peer_was_fenced_at_last(stays_of
 def kernel_log(pair, node):
     """Return what the kernel of a node said of DRBD's helpers of late."""
     return pair.ask(node, "sh", "-c", "journalctl -k --no-pager --since=-5min | grep helper")
-
-
-def score(pair, node):
-    """Return the promotion score that a node has told the cluster."""
-    argv = ("attrd_updater", "--query", "--name", f"drbd-promotion-score-{RESOURCE}", "--node", node)
-    said = pair.ask(node, *argv)
-    return said.partition('value="')[2].partition('"')[0]
 
 
 def is_off(pair, asked, node):

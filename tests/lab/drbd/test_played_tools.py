@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-import contextlib
-
 import pytest
 
 from kvmha.host import Host
 from tests.lab.drbd import pool_pair
-from tests.lab.drbd.pair import CLONE, NFS_GUEST, Pair
+from tests.lab.drbd.pair import NFS_GUEST, Pair
 from tests.lab.drbd.thin_pair import without_drbd
 from tests.sim.contract.drbd_calls import ANSWERS, BLOCK, FOLDER, Caller
 
@@ -18,6 +16,13 @@ PREPARE = """\
 mkdir -p /root/.ssh
 sed -i 's/usage-count yes/usage-count no/' /etc/drbd.d/global_common.conf
 """
+
+CLEAN_UP = f"""\
+drbdsetup down c1
+rm -rf {FOLDER} /etc/drbd.d/c1.res
+"""
+
+FENCING = ("crm_attribute", "--name", "stonith-enabled", "--update")
 
 
 class LabCaller(Caller):
@@ -63,17 +68,30 @@ class LabCaller(Caller):
 
 
 @pytest.fixture(scope="module")
-def caller(uml_lab):
+def idle_pair(uml_lab):
+    """The pair, whose cluster has no replica up, and fences no node that a call switches off and on."""
     pair = Pair(uml_lab, Host())
     if pair.plan.drbd_modules:
         pytest.skip("DRBD 8.4 only")
+    if pair.status() is None:
+        # A bare lab will do, and is far quicker.
+        yield pair
+        return
     if pair.places(NFS_GUEST):
         pair.guest("Stopped", NFS_GUEST)
-    # A bare lab will do, and is far quicker.
-    with without_drbd(pair) if pair.places(CLONE) else contextlib.nullcontext():
-        pool_pair.on_all(pair, PREPARE + pool_pair.MAKE)
-        yield LabCaller(pair)
-        pool_pair.on_all(pair, f"{pool_pair.REMOVE}rm -rf {FOLDER}")
+    with without_drbd(pair):
+        pair.run("n2", *FENCING, "false")
+        yield pair
+        pair.wait("all nodes are online", lambda: (seen := pair.status()) and all(n.is_online for n in seen.nodes))
+        pair.run("n2", *FENCING, "true")
+
+
+@pytest.fixture
+def caller(idle_pair):
+    """Each file begins with new pools, as it does in the simulation."""
+    pool_pair.on_all(idle_pair, PREPARE + pool_pair.MAKE)
+    yield LabCaller(idle_pair)
+    pool_pair.on_all(idle_pair, CLEAN_UP + pool_pair.REMOVE)
 
 
 @pytest.mark.slow(rare="the answers change only with the versions of DRBD and LVM, or with a new call")
