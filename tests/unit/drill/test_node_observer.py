@@ -333,7 +333,7 @@ def test_what_keeps_a_cluster_from_being_well_is_named():
     assert cluster_watch.find_recovery_obstacle(before, status(failed="true")) == "web1 is failed"
     assert cluster_watch.find_recovery_obstacle(before, status(pending='pending="Starting"')) == "web1 is starting"
     half_migrated = crm_mon.parse(STATUS.format(**WELL).replace("</resource>", '<node name="n1"/></resource>'))
-    assert cluster_watch.find_recovery_obstacle(before, half_migrated) == "web1 is active on n2 and n1"
+    assert cluster_watch.find_recovery_obstacle(before, half_migrated) == "web1 is active on n1 and n2"
 
 
 def test_what_is_left_behind_is_a_breach():
