@@ -179,10 +179,15 @@ def find_outages(
     """
     wanted = set(guests)
     ordered = sorted(entries, key=lambda entry: entry.at)
-    return tuple(
-        outage
+    # A start after two fencings belongs to the later one.
+    losses = {
+        (start.subject, start.at): lost
         for lost, fenced in _find_fencings(ordered)
-        for outage in _find_starts(ordered, wanted, lost, fenced, detection_s)
+        for start in _find_starts(ordered, wanted, lost, fenced)
+    }
+    return tuple(
+        MeasuredRecovery(guest=guest, seconds=round(started - lost + detection_s, 2), at=lost, drill=REAL_FAILURE)
+        for (guest, started), lost in losses.items()
     )
 
 
@@ -210,14 +215,17 @@ def _find_fencings(entries: Sequence[ClusterEvent]) -> Iterator[tuple[float, flo
                 yield began, entry.at
 
 
-def _find_starts(
-    entries: Sequence[ClusterEvent], wanted: set[str], lost: float, fenced: float, detection_s: float
-) -> Iterator[MeasuredRecovery]:
-    """Yield the first start of each guest here after a fencing."""
-    started: set[str] = set()
-    for entry in entries:
-        is_start = entry.kind == cluster_log.AGENT_STARTED and entry.subject in wanted - started
-        if is_start and fenced <= entry.at <= lost + MAX_FAILURE_S:
-            started.add(entry.subject)
-            seconds = round(entry.at - lost + detection_s, 2)
-            yield MeasuredRecovery(guest=entry.subject, seconds=seconds, at=lost, drill=REAL_FAILURE)
+def _find_starts(entries: Sequence[ClusterEvent], guests: set[str], lost: float, fenced: float) -> list[ClusterEvent]:
+    """Return the first start of each guest here after a fencing.
+
+    A guest that is stopped here before anything starts it has run here, and not on the lost node.
+    """
+    first_kinds: dict[str, str] = {}
+    starts: dict[str, ClusterEvent] = {}
+    for entry in (each for each in entries if each.subject in guests and lost <= each.at <= lost + MAX_FAILURE_S):
+        if entry.kind in (cluster_log.START_ASKED, cluster_log.STOP_ASKED):
+            first_kinds.setdefault(entry.subject, entry.kind)
+        elif entry.kind == cluster_log.AGENT_STARTED and entry.at >= fenced:
+            first_kinds.setdefault(entry.subject, entry.kind)
+            starts.setdefault(entry.subject, entry)
+    return [start for guest, start in starts.items() if first_kinds[guest] != cluster_log.STOP_ASKED]

@@ -139,3 +139,32 @@ def test_other_nodes_are_asked_and_who_is_silent_is_named():
     assert [each.guest for each in found[0].measured] == ["web2"]
     assert found[0].drills == ((1.0, 2.0),)
     assert "No route to host" in silent["n3"]
+
+
+def event_at(seconds, by, text):
+    return cluster_log.event_of(cluster_log.LogLine(at=LOST_AT + seconds, by=by, text=text))
+
+
+def restart_of(guest, seconds):
+    asked = f" notice: Requesting local execution of stop operation for {guest} on n1"
+    started = event_at(seconds + 5, f"VirtualDomain({guest})", f"started {guest}")
+    return [event_at(seconds, "pacemaker-controld", asked), started]
+
+
+def test_a_guest_of_this_node_that_restarts_soon_after_a_fencing_was_not_recovered():
+    entries = [*ENTRIES, *restart_of("web1", 600), *restart_of("web2", 700)]
+    found = outage_history.find_outages(entries, ["web1", "web2"], detection_s=1.5)
+    assert [(each.guest, round(each.seconds, 1)) for each in found] == [("web2", 9.8)]
+
+
+def test_a_recovery_whose_first_start_has_failed_lasts_until_the_second():
+    entries = [*without(cluster_log.AGENT_STARTED), *restart_of("web2", 100)]
+    (found,) = outage_history.find_outages(entries, ["web2"], detection_s=1.5)
+    assert round(found.seconds, 1) == 106.5
+
+
+def test_a_start_counts_only_for_the_last_fencing_before_it():
+    """The guest ran on the node that was lost second, or it would have been started after the first loss."""
+    first = [each.replace(at=each.at - 300, subject="n3") for each in ENTRIES if each.subject == "n2"]
+    (found,) = outage_history.find_outages([*first, *ENTRIES], ["web2"], detection_s=1.5)
+    assert round(found.seconds, 1) == 9.8

@@ -256,7 +256,7 @@ def test_a_power_cycle_proves_the_path_that_it_took(drill):
 
 
 def forget_real_failures(cluster):
-    """kvmha rto takes what earlier tests have started, in the 15 minutes after a fencing of theirs, for recoveries."""
+    """kvmha rto takes a stopped guest that an earlier test has started soon after a fencing for a recovered one."""
     for node in cluster.nodes:
         cluster.run(node, "journalctl", "--quiet", "--rotate", "--vacuum-time=1s")
         cluster.run(node, "rm", "-f", outage_history.STORE)

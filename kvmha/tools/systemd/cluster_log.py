@@ -89,7 +89,7 @@ LOST, DECIDED, FENCING_ASKED, FENCING_CONFIRMED, START_ASKED, STARTED, AGENT_STA
     "lost", "decided", "fencing asked", "fencing confirmed", "start asked", "started", "agent done",
 )  # fmt: skip
 FENCING_FAILED, OPERATION_FAILED, RESULT, RETURNED = "fencing failed", "operation failed", "result", "returned"
-QUORUM_LOST, QUORUM_BACK = "quorum lost", "quorum back"
+QUORUM_LOST, QUORUM_BACK, STOP_ASKED = "quorum lost", "quorum back", "stop asked"
 
 
 class LogLine(Record):
@@ -165,11 +165,12 @@ _TROUBLE = (
     (RESULT,
      re.compile(r"Result of (?P<operation>\w+) operation for (?P<subject>\S+) on (?P<node>\S+): "
                 r"(?!(?:ok|OK)\b)(?P<reason>.+)")),
+    (STOP_ASKED, re.compile(r"Requesting local execution of stop operation for (?P<subject>\S+) on (?P<node>\S+)")),
     (RETURNED, re.compile(r"Node (?P<subject>\S+) state is now member")),
     (QUORUM_LOST, re.compile(r"\bQuorum lost\b")),
     (QUORUM_BACK, re.compile(r"\bQuorum acquired\b")),
 )  # fmt: skip
-"""What a drill does not need: failures, the return of a node, and quorum."""
+"""What a drill does not need: failures, stops, the return of a node, and quorum."""
 
 _AGENT = re.compile(r"VirtualDomain\((?P<subject>.+)\)")
 """The name by which our agent of a guest writes to the journal."""
