@@ -64,6 +64,7 @@ class Devices:
         disks = [data + bytes(-len(data) % MIB) for data in map(self.read, self.disks.values())]
         conf = re.sub(r"(?m)^(scsi0|ide2|boot|cpu|cores|smbios1|net0):.*\n", "", CONF) + "cores: 2\nboot: order=scsi0\n"
         conf += "bios: ovmf\n" * (self.running().find("os/nvram") is not None)
+        self.sh("rm -rf dump")
         folder.mkdir()
         for number, data in enumerate(disks):
             (folder / f"drive-scsi{number}.img").write_bytes(data)

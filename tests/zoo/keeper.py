@@ -58,7 +58,7 @@ def furnish(folder):
 
 def clear_away(place, animal):
     """Remove a guest under each name that it may have, and its copies."""
-    for end in ("", "-new", "-copy", "-old", "-first", "-imported"):
+    for end in ("", "-new", "-copy", "-old", "-first", "-imported", "-new-imported"):
         place.kvmha(("guest", "remove", animal.name + end), None, {})
 
 
