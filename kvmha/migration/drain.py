@@ -18,6 +18,7 @@ from kvmha.migration.prediction import predict_for_guest
 from kvmha.migration.preflight import gather_preflight
 from kvmha.migration.supervision import abort_moves, clean_up, wait_for_moves
 from kvmha.operations.frame import operate
+from kvmha.operations.progress import say_nothing
 from kvmha.policy import drain_plan, migration_devices
 from kvmha.policy.claims import CONTROL, DRAIN
 from kvmha.policy.drain_plan import DrainGuest, DrainTarget
@@ -345,15 +346,30 @@ class Drain:
 
     def _abort(self) -> None:
         if self.is_in_standby:
-            self.reporter.warning(
-                f"{self.node}: in standby, and the cluster continues to empty it (kvmha undrain {self.node} ends that)"
-            )
+            remedy = f"kvmha undrain {self.node} then uses it again"
+            self.reporter.warning(f"{self.node}: in standby, and the cluster continues to empty it ({remedy})")
             return
         self.reporter.warning(f"{self.node}: not drained, stays in use")
         abort_moves(self.context, self._running, self.reporter)
 
 
-def undrain(context: MigrationContext, node: str) -> tuple[str, ...]:
+def _wait_for_leaving_guests(context: MigrationContext, say: Callable[[str], None]) -> None:
+    """Wait until the cluster has emptied its nodes in standby. Raises UserError if that takes too long.
+
+    Pacemaker restarts a guest if another node than its target becomes the best one during its migration.
+    """
+    nodes = [node.name for node in context.status.nodes if node.is_standby and node.is_online]
+    leaving = ", ".join(guest.name for node in nodes for guest in context.guests_on(node))
+    if not leaving:
+        return
+    say(f"waiting until the cluster has moved {leaving}")
+    try:
+        crm_resource.wait_idle(context.host, timeout=EMPTY_TIMEOUT_S)
+    except CommandError:
+        raise UserError(f"{leaving}: still being moved after {EMPTY_TIMEOUT_S:.0f} s (run this again later)") from None
+
+
+def undrain(context: MigrationContext, node: str, say: Callable[[str], None] = say_nothing) -> tuple[str, ...]:
     """End the standby of a node, wait until the cluster is idle, and return the resources that run there then.
 
     A dry run makes the check, and returns what runs there now. Raises UserError for a node that is not in standby.
@@ -366,6 +382,7 @@ def undrain(context: MigrationContext, node: str) -> tuple[str, ...]:
         raise UserError(f"{node}: not in standby, nothing to undo")
     with operate(context.host, "undrain", details=node, is_dry_run=context.is_dry_run) as operation:
         if operation.proceed():
+            _wait_for_leaving_guests(context, say)
             context.host.run(*crm_attribute.standby_argv(node, is_on=False), timeout=STANDBY_TIMEOUT_S)
             crm_resource.wait_idle(context.host, timeout=EMPTY_TIMEOUT_S)
     configuration = cib.query_document(context.host).records

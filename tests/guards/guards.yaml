@@ -2050,3 +2050,11 @@ pull-follows-renames:
   tests:
     - sim/test_walk.py::test_walk_on_two_sites
     - sim/test_sites_endings.py::test_guests_that_swap_their_names_keep_their_replicas_and_backups
+
+undrain-waits-for-migrations:
+  harm: a guest is restarted because its node leaves standby while it migrates away
+  file: migration/drain.py
+  text: '_wait_for_leaving_guests(context, say)'
+  instead: 'pass'
+  tests:
+    - sim/test_undrain.py::test_a_guest_that_migrates_is_not_restarted
