@@ -74,7 +74,7 @@ def _judge_loss(
         return loss.replace(is_survived=True)
     names = ", ".join(stranded.guest for stranded in plan.stranded)
     if all(stranded.is_unknown for stranded in plan.stranded):
-        remedy = "set the sizes of guests and nodes (utilization hv_memory)"
+        remedy = "set memory for nodes and guests in cluster.yaml (or hv_memory)"
         return loss.replace(
             is_survived=None, said=f"not known whether {without} capacity is left for {names}", remedy=remedy
         )

@@ -40,7 +40,7 @@ def judge_room(snapshot: ClusterSnapshot, losses: int) -> ProtectionPoint:
     plans = placement.n_plus_one(snapshot, losses)
     level = {True: WELL, False: BAD, None: UNKNOWN}[plans.holds]
     message = "; ".join(filter(None, (plans.said, placement.describe_unchecked(snapshot))))
-    remedy = "set the sizes of guests and nodes (utilization hv_memory)" if level == UNKNOWN else ""
+    remedy = "set memory for nodes and guests in cluster.yaml (or hv_memory)" if level == UNKNOWN else ""
     return ProtectionPoint(name=ROOM, level=level, said=message, remedy=remedy)
 
 
