@@ -148,7 +148,8 @@ def _choose_link(request: DrillRequest, drill: Drill, host: Host) -> str:
     links = sorted(faults.read_links(host), key=int)
     if len(links) < 2:
         raise UserError(
-            f"{drill.name}: corosync has only one link here, so the node would be lost (links-cut does that)"
+            f"{drill.name}: corosync has only one link here, so the node would be lost"
+            " (to test that, run the drill links-cut)"
         )
     if request.link and request.link not in links:
         raise no_such("link", request.link, links, option="--link")

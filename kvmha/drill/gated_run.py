@@ -85,7 +85,7 @@ def _admit(host: Host, request: DrillRequest, operator: Operator) -> tuple[Prepa
     preconditions.check_gate_names(request.open_gates)
     if drill.is_destructive:
         if not request.destructive:
-            raise UserError(f"{drill.name}: interrupts guests (--destructive allows it)")
+            raise UserError(f"{drill.name}: interrupts guests (add --destructive to run it anyway)")
         operator.check_confirmation({GUEST: request.guest, NODE: request.node}.get(drill.aim))
     prepared = preparation.prepare_drill(request, host)
     operator.show_plan(prepared)

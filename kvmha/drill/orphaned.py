@@ -58,9 +58,9 @@ def revert_orphaned(access: NodeAccess, *, is_confirmed: bool = False) -> tuple[
             raise UserError(f"drill {name}: cannot revert: {error} (try again)") from None
         drill_store.record_reverted(host, record)
         if "outcome" not in record:
-            drill_store.log_event(name, order, "has ended: its runner died")
+            drill_store.log_event(name, order, "has ended: its process died")
         reverted = ", ".join(undone) or "nothing to revert"
-        reason = "not reverted at its end" if "outcome" in record else "its runner died"
+        reason = "not reverted at its end" if "outcome" in record else "its process died"
         messages.append(f"drill {name}: {reason}: {reverted}")
     return tuple(messages)
 
@@ -112,7 +112,7 @@ def _check_age(host: Host, record: dict[str, Any]) -> bool:
     drill = catalogue.find_drill(order.drill)
     if age > MAX_AGE_S and (drill.takes_node or drill.name == catalogue.DRAIN):
         raise TooOld(
-            f"drill {record['id']}: its runner died {format_age(age)}; {order.node} may still be off or in standby "
+            f"drill {record['id']}: its process died {format_age(age)}; {order.node} may still be off or in standby "
             "(kvmha drill abort reverts that)"
         )
     return age > MAX_AGE_S

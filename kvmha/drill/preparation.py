@@ -73,7 +73,7 @@ def prepare_drill(request: DrillRequest, host: Host) -> Prepared:
 def check_own_name(here: str, names: list[str]) -> None:
     """Raise UserError where the cluster does not know this host: it might take itself away."""
     if here not in names:
-        raise UserError(f"this host is called {here}, and the nodes are {', '.join(names)}; a drill is run on a node")
+        raise UserError(f"this host is called {here}, and the nodes are {', '.join(names)} (run the drill on a node)")
 
 
 def _with_pending(snapshot: ClusterSnapshot, source: Source) -> ClusterSnapshot:

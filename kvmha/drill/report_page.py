@@ -70,10 +70,10 @@ def _describe_fault(outcome: Outcome) -> str:
 
 def _describe_observation(outcome: Outcome) -> str:
     clocks = ", ".join(f"{node} {value * 1000:+.0f} ms" for node, value in sorted(outcome.offsets.items()))
-    stalled = f" The runner's machine itself stalled for {outcome.stalled_s:.1f} s, which does not count as an outage."
+    stalled = f" The drill's own node stalled for {outcome.stalled_s:.1f} s, which does not count as an outage."
     return (
         f"The processes and addresses of all nodes were checked {outcome.looks} times, never more than "
-        f"{outcome.longest_pause_s:.2f} s apart on a node that was up. Clocks against the runner's: {clocks}."
+        f"{outcome.longest_pause_s:.2f} s apart on a node that was up. Clock offsets from the drill's node: {clocks}."
         f"{stalled if outcome.stalled_s else ''}"
     )
 

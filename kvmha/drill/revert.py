@@ -168,7 +168,7 @@ def _leave_standby(access: NodeAccess, name: str) -> tuple[str, ...]:
         status = crm_mon.query(access.host, timeout=CLUSTER_TIMEOUT_S)
     # A node that is cut off reads and changes only its own copy, which is lost when it is fenced.
     if status is not None and not status.has_majority:
-        raise CommandError((f"{name}:",), "may still be in standby: this node has no majority")
+        raise CommandError((f"{name}:",), "may still be in standby: the node that runs the drill has no majority")
     return (f"{name} has left standby",) if is_standby else ()
 
 
@@ -186,7 +186,7 @@ def _revert_on_node(access: NodeAccess, order: DrillOrder, node: str, *, is_fenc
         if is_fenced and _was_lost(host, node):
             return _switch_on_fenced(access, node)
     message = f"{node}: cannot request the revert of {order.drill}: {reason}"
-    raise UserError(f"{message} (its timer reverts it; kvmha drill abort checks again)")
+    raise UserError(f"{message} (a timer on {node} reverts the fault; run kvmha drill abort later to check)")
 
 
 def _adjust_drbd(access: NodeAccess, node: str) -> tuple[str, ...]:

@@ -128,12 +128,17 @@ class DrillRunner:
         silent = sorted(set(self.inputs.nodes) - set(streams.offsets))
         if silent:
             reason = "; ".join(filter(None, (streams.errors.get(node) for node in silent)))
-            raise UserError(f"{', '.join(silent)}: cannot be observed: {reason or 'no data received'}")
+            raise UserError(
+                f"{', '.join(silent)}: cannot be observed, so the drill did not start: {reason or 'no data received'}"
+            )
         if watcher.status is None:
             raise UserError("no cluster runs on this host (run this on a cluster node)")
         idle = [writer.service.name for writer in writers.writers if not writer.acknowledged]
         if idle:
-            raise UserError(f"--writes: {', '.join(idle)}: no record acknowledged in {FIRST_ANSWER_S:g} s")
+            raise UserError(
+                f"--writes: {', '.join(idle)}: no test write was acknowledged in {FIRST_ANSWER_S:g} s,"
+                " so the drill did not start (check the service and its address)"
+            )
         return evaluation.take_baseline(self.host, watcher.status, watcher, tuple(self.inputs.uuids))
 
     def _inject_and_recover(self) -> tuple[str, str]:

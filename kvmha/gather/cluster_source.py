@@ -44,7 +44,7 @@ BOOT_WAIT_FILE = "/run/kvmha/cold-start"
 DESCRIPTION = "/etc/kvmha/cluster.yaml"
 """Where a node has the description of its cluster, if an administrator has put it there."""
 
-REMEDY = "run it on a node, or give a saved one with --cib"
+REMEDY = "run it on a node, or give a saved CIB with --cib"
 """What to do if no cluster answers."""
 
 
@@ -148,8 +148,8 @@ def _check_node_states(root: Element, source: str) -> None:
     if root.find("status/node_state") is None:
         lacks = "state of its nodes" if root.find("configuration/nodes/node") is not None else "nodes"
         raise UserError(
-            f"{source}: the CIB has no {lacks}, like the copy in /var/lib/pacemaker/cib (give the output of cibadmin "
-            "--query on a node of the cluster)"
+            f"{source}: the CIB has no {lacks} (give the output of cibadmin --query on a node of the cluster, "
+            "not the file in /var/lib/pacemaker/cib)"
         )
 
 

@@ -192,7 +192,9 @@ def select_devices(facts: Facts, target: str, node: str) -> tuple[FenceDevice, .
     for level in facts.fencing_of(target):
         if all(node not in device.banned for device in level):
             return tuple(level)
-    raise UserError(f"{target}: no fence device may be used from {node}")
+    raise UserError(
+        f"{target}: no fence device may be used from {node} (check the devices and their location constraints)"
+    )
 
 
 def query_limit(device: FenceDevice) -> float:

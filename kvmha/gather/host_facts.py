@@ -113,7 +113,7 @@ def _huge_pages(host: Host, texts: Mapping[str, str], reasons: Mapping[str, str]
     pools = gather_huge_pages(host, texts.values())
     if pools and reasons:
         raise ValueError(
-            f"not known how many huge pages the guests need: {next(iter(reasons))}: {next(iter(reasons.values()))}"
+            f"cannot tell how many huge pages the guests need: {next(iter(reasons))}: {next(iter(reasons.values()))}"
         )
     return pools
 

@@ -26,7 +26,7 @@ def read(live: Cib) -> UpdateRun | None:
     try:
         return update_run.parse_run(zlib.decompress(base64.b64decode(packed, validate=True)).decode())
     except (update_run.UnreadableUpdate, ValueError, zlib.error) as error:
-        raise UserError(f"the record of the last update: {error}") from None
+        raise UserError(f"cannot read the record of the last kvmha update in the CIB: {error}") from None
 
 
 def write(root: Element, run: UpdateRun) -> None:

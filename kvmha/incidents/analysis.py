@@ -366,5 +366,7 @@ def _describe_saving(failure: ClusterEvent) -> str:
     name, seconds = failure.subject, failure.interval_ms / 1000
     if failure.operation in MIGRATIONS:
         remedy = "migration.given_up: stay in cluster.yaml, or on-fail=block for its migrate_to"
-        return f"{name} was restarted because its migration failed; it would have run on with {remedy}"
-    return f"{name} is monitored every {seconds:g} s, and its failure seen up to {seconds:g} s late" if seconds else ""
+        return f"{name} was restarted because its migration failed; it would have kept running with {remedy}"
+    return (
+        f"{name} is monitored every {seconds:g} s, so its failure was seen up to {seconds:g} s late" if seconds else ""
+    )

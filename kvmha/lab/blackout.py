@@ -75,7 +75,10 @@ class BlackoutDrill:
                 stack.enter_context(writers)
             stack.enter_context(watch)
             if not self._wait(lambda: self._is_served(clients, writers)):
-                raise LabError(f"not all guests answer and write before the drill: {', '.join(guests)}")
+                raise LabError(
+                    f"the drill did not start: not all of {', '.join(guests)} answer and accept writes"
+                    " (see kvmha lab status)"
+                )
             seen = self._predict()
             begun_at = host.wall_clock()
             seen = self._shut_down(seen)

@@ -250,7 +250,9 @@ def _wait_started(host: Host, lab: Lab, first: str, progress: Progress) -> None:
         lacking = now
         # On a node with a slow kernel the question costs its one processor a second, which the guest needs to boot.
         host.sleep(min(max(0.3, 2 * (host.now() - begun)), 3.0))
-    raise LabError(f"the cluster did not start {lacking} within {timeout:.0f} s ({_next_steps(lab.plan)})")
+    raise LabError(
+        f"the cluster is not ready after {timeout:.0f} s: still missing: {lacking} ({_next_steps(lab.plan)})"
+    )
 
 
 def _find_missing(plan: LabPlan, status: crm_mon.ClusterStatus) -> str:

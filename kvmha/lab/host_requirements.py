@@ -106,6 +106,6 @@ def memory_error(meminfo: str, count: int, node_memory: int = NODE_MEMORY) -> st
             available, needed = int(line.split()[1]) * 1024, count * node_memory
             if available < needed:
                 has, wants = f"{available / GIB:.1f}", f"{needed / GIB:.2g}"
-                remedy = "free some or take fewer" if count > min(SIZES) else "free some"
+                remedy = "free some, or use fewer nodes" if count > min(SIZES) else "free some"
                 return f"only {has} GiB of memory available ({count} nodes need {wants}; {remedy})"
     return None

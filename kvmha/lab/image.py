@@ -157,9 +157,14 @@ def _bootstrap(host: Host, draft: Image, log: str, progress: Progress) -> None:
                 host, *isolated_argv(*argv), on_line=each, timeout_s=BUILD_TIMEOUT_S, env=proxies()
             )
         except CommandTimeout as error:
-            raise LabError(f"{error} (is the Debian mirror slow? log: {log})") from error
+            raise LabError(
+                f"the nodes' image ({draft.suite}) was not built within {BUILD_TIMEOUT_S:g} s"
+                f" (check whether the Debian mirror is slow, then try again; log: {log})"
+            ) from error
     if code != 0:
-        raise LabError(f"the image of {draft.suite} was not built: {reader.error or 'mmdebstrap failed'} (log: {log})")
+        raise LabError(
+            f"the nodes' image ({draft.suite}) was not built: {reader.error or 'mmdebstrap failed'} (log: {log})"
+        )
 
 
 class ProgressReader:

@@ -19,7 +19,7 @@ def find_package(path: str | None) -> str:
     checkout = os.path.dirname(os.path.dirname(os.path.abspath(kvmha.__file__)))
     built = glob.glob(f"{glob.escape(checkout)}/dist/kvmha_*_all.deb")
     if not built:
-        raise LabError("no Debian package of kvmha for the nodes (./dev deb builds one; --package FILE names one)")
+        raise LabError("no Debian package of kvmha for the nodes (give one with --package FILE, or run ./dev deb)")
     return max(built, key=os.path.getmtime)
 
 

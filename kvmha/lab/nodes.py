@@ -65,7 +65,7 @@ def stop(host: Host, plan: LabPlan, node: NodePlan) -> None:
     deadline = host.now() + DEATH_TIMEOUT_S
     while pids := processes(host, plan, node):
         if host.now() > deadline:
-            raise CommandError((f"node {node.name}",), f"did not end within {DEATH_TIMEOUT_S:g} s")
+            raise CommandError((f"node {node.name}",), f"did not power off within {DEATH_TIMEOUT_S:g} s")
         first = leader(host, plan, node)
         if first is not None:
             host.kill(first, SIGKILL, still=_is_leader(host, plan, node, first), wait=DEATH_TIMEOUT_S)

@@ -195,8 +195,8 @@ def make_plan(
         raise LabError(f"--sbd: needs --kernel {VAGRANT}")
     if sbd == DISKLESS and nodes == min(SIZES) and not quorum_device:
         raise LabError(
-        f"--sbd: without a disk, neither of two nodes is reset when they lose each other; use {DISK}, "
-        "--quorum-device or --nodes 3")  # fmt: skip
+        f"--sbd: without a disk, neither of two nodes is reset when they lose each other (use --sbd {DISK}, "
+        "--quorum-device or --nodes 3)")  # fmt: skip
     guests = MOST_GUESTS if kernel == CONTAINER else REPLICATED_GUESTS
     folder = f"{state or state_folder()}/{name}"
     node_plans = tuple(_node(name, number, folder) for number in range(1, nodes + 1))

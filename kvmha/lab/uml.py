@@ -316,7 +316,7 @@ def _make_initrd(plan: LabPlan, node: NodePlan, base: NodeBase) -> bytes:
     ]
     folder = initramfs.module_folder(base.layers[-2])
     if folder is None:
-        raise LabError(f"the kernel {base.kernel} has no modules (kvmha lab down and up makes it again)")
+        raise LabError(f"the kernel {base.kernel} has no modules (run kvmha lab down, then kvmha lab up)")
     modules = initramfs.modules(folder, MODULES)
     entries += [initramfs.file_entry(f"modules/{n:02d}-{name}", content) for n, (name, content) in enumerate(modules)]
     return initramfs.cpio(entries)

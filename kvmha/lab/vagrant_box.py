@@ -98,9 +98,12 @@ def _run_build(host: Host, argv: tuple[str, ...], log: str, progress: Progress) 
                 host, *isolated_argv(*argv), on_line=each, timeout_s=BUILD_TIMEOUT_S, env=proxies()
             )
         except CommandTimeout as error:
-            raise LabError(f"{error} (is the Debian mirror slow? log: {log})") from error
+            raise LabError(
+                f"the nodes' Vagrant box was not built within {BUILD_TIMEOUT_S:g} s"
+                f" (check whether the Debian mirror is slow, then try again; log: {log})"
+            ) from error
     if code != 0:
-        raise LabError(f"the box was not built: {reader.error or 'its build failed'} (log: {log})")
+        raise LabError(f"the nodes' Vagrant box was not built: {reader.error or 'its build failed'} (log: {log})")
 
 
 def _remove_old_boxes(host: Host, box: VagrantBox) -> None:

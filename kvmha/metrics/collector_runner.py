@@ -95,7 +95,7 @@ class CollectorRunner:
         """Return what a collector has found until its end or its error, the error, and the seconds that it took."""
         samples, begun, error = Samples(), self._host.now(), ""
         if name in self._busy:
-            return samples, "the last question is still not answered", 0.0
+            return samples, "still no answer to the previous query", 0.0
         self._busy.add(name)
         try:
             self._collectors[name](self._host, samples)

@@ -149,7 +149,7 @@ def _find_lost(service: WriteService, count: int, mark: str) -> tuple[int, ...]:
         for number in range(count):
             status, body = _request(service, "GET", number, None, READ_TIMEOUT_S)
             if status not in (200, 404, 410):
-                raise ValueError(f"it answers {status}")
+                raise ValueError(f"the service answers {status}")
             if status != 200 or body != make_record(number, mark):
                 lost.append(number)
         return tuple(lost)
@@ -160,7 +160,7 @@ def _find_lost_between(service: WriteService, first: int, last: int, mark: str) 
     """Halve what does not agree until single records are left."""
     answer = _send_line(service, f"sum {first} {last}", READ_TIMEOUT_S).split()
     if answer[:3] != ["sum", str(first), str(last)] or len(answer) != 4:
-        raise ValueError(f"it answers {' '.join(answer) or 'nothing'}")
+        raise ValueError(f"the service answers {' '.join(answer) or 'nothing'}")
     value = 0
     for number in range(first, last + 1):
         value = binascii.crc32(make_record(number, mark), value)

@@ -94,7 +94,7 @@ def _describe_unchecked(facts: Facts, reports: Reports | None) -> str:
     if reports is None:
         return f"; its rules about the nodes{' and corosync.conf' * (facts.ring is None)} are not checked"
     nodes = ", ".join(node for node, age_s in reports.ages_s.items() if age_s is None)
-    return f"; no report from {nodes} yet ({RENEW})" if nodes else ""
+    return f"; no report from {nodes} yet (run {RENEW})" if nodes else ""
 
 
 def _find_ages(findings: Sequence[Finding], reports: Reports) -> list[str]:
@@ -126,7 +126,7 @@ def _make_point(finding: Finding, age: str) -> ProtectionPoint:
     if len(steps) > MOST_STEPS:
         remedy = f"kvmha cluster check --live lists {len(steps)} steps"
     if age and "--publish" not in remedy:
-        remedy += f"; after a change on a node, {RENEW}"
+        remedy += f"; after a change on a node, run {RENEW}"
     level, doubt = BAD if _is_bad(finding) else REDUCED, ", in the worst case" * finding.is_assumed
     message = f"{subjects}: {finding.message}{doubt}{age} [{finding.rule}]"
     return ProtectionPoint(name=POINT, level=level, said=message, remedy=remedy)

@@ -81,7 +81,7 @@ def _judge_hold(root: Element, status: ClusterStatus, now: float) -> Iterator[Pr
     if not held:
         return
     if left_s <= 0:
-        yield _point(WELL, f"the hold of a shutdown has ended {format_duration(-left_s)} ago; {END_IT} removes it")
+        yield _point(WELL, f"the hold of a shutdown expired {format_duration(-left_s)} ago ({END_IT} removes it)")
         return
     names = ", ".join(held[:3]) + " ..." * (len(held) > 3)
     hold = f"{names}: held{_format_age(shutdown_hold.read_beginning(root), now)}"

@@ -88,7 +88,7 @@ def check_path(host: Host, path: str) -> None:
     """Raise UserError unless the path names a file in a folder that exists."""
     if not host.exists(os.path.dirname(path) or ".") or path.endswith("/"):
         raise UserError(
-            f"--html: not a file in a folder that exists: {path or 'nothing'} (give FILE, or - for standard output)"
+            f"--html: invalid path: {path or 'nothing'} (give a file in an existing folder, or - for standard output)"
         )
 
 

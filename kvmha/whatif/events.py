@@ -69,7 +69,9 @@ def parse(event_words: Sequence[str], snapshot: ClusterSnapshot) -> tuple[tuple[
             phases.append([])
             continue
         if word not in EVENTS:
-            raise UserError(f'no such event: {word} (events: {", ".join(EVENTS)}; "then" between two phases)')
+            raise UserError(
+                f'no such event: {word} (events: {", ".join(EVENTS)}; put "then" between events that follow each other)'
+            )
         names, _ = EVENTS[word]
         values, left = tuple(left[: len(names)]), left[len(names) :]
         if len(values) < len(names) or any(value in EVENTS or value == THEN for value in values):

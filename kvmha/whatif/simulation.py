@@ -169,7 +169,7 @@ def _not_at_rest(snapshot: ClusterSnapshot, now: crm_simulate.Transition) -> tup
         return ()
     actions = ", ".join(f"{change.action} {change.subject}" for change in changes[:4])
     more = f" and {len(changes) - 4} more" if len(changes) > 4 else ""
-    message = f"the cluster is not idle, Pacemaker acts without any event: {actions}{more}"
+    message = f"the cluster is not idle; even without these events, Pacemaker would do: {actions}{more}"
     return (Caution(code="not-at-rest", severity=WARNING, subject=snapshot.cluster or "cluster", said=message),)
 
 

@@ -255,7 +255,7 @@ def test_a_dry_run_prints_the_plan_asks_nothing_and_changes_nothing(capsys):
     ("words", "message"),
     [
         (HARMFUL, "these gates are closed"),
-        ((*HARMFUL[:-1], *OPEN), "--destructive allows it"),
+        ((*HARMFUL[:-1], *OPEN), "add --destructive"),
         ((*HARMFUL, *OPEN, "--confirm", "n3"), "n3 is not n2"),
     ],
 )

@@ -209,11 +209,12 @@ def test_a_drill_whose_beginning_is_too_long_ago_to_be_read_is_over_all_the_same
     [
         pytest.param(
             "failure-n1.json", 1797878795.8, "monitor of web1 failed on n1; vip and web1 were away for up to 73.2 s",
-            "web1 is monitored every 10 s, and its failure seen up to 10 s late", id="a-guest-that-died",
+            "web1 is monitored every 10 s, so its failure was seen up to 10 s late", id="a-guest-that-died",
         ),
         pytest.param(
             "migration-n1.json", 1797879191.6, "migration of web1 was given up on n1; web1 was away for 42.4 s",
-            "web1 was restarted because its migration failed; it would have run on with migration.given_up: stay in "
+            "web1 was restarted because its migration failed; it would have kept running with "
+            "migration.given_up: stay in "
             "cluster.yaml, or on-fail=block for its migrate_to", id="a-migration-that-was-given-up",
         ),
     ],

@@ -174,7 +174,7 @@ def test_what_may_not_be_is_refused_with_the_reason_and_nothing_is_done(drill):
             ("run", "power-cut", "--node", RUNNER, "--destructive", "--confirm", RUNNER),
             "place: n1: the drill is run from this node",
         ),
-        (("run", "power-cut", "--node", TARGET), "--destructive allows it"),
+        (("run", "power-cut", "--node", TARGET), "add --destructive"),
         (("run", "power-cut", "--node", TARGET, "--destructive"), "no terminal to ask on"),
         (("run", "power-cut", "--node", TARGET, "--destructive", "--confirm", "n3"), "n3 is not n2"),
         (

@@ -197,7 +197,7 @@ def test_the_runner_is_killed_and_nothing_is_left(drill, name, state):
     def is_told():
         """Nobody calls kvmha drill again: the runner's node finds that out itself."""
         said = cluster.run(RUNNER, "journalctl", "--unit=kvmha-lost-drill", "--no-pager", "--output=cat").out
-        return f"-{name}: its runner died" in said
+        return f"-{name}: its process died" in said
 
     cluster.wait("it is undone", is_told, limit=200)
     cluster.wait("the cluster is well", cluster.is_well)

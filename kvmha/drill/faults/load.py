@@ -81,7 +81,10 @@ def _io(host: Host, fault: Fault) -> FaultPlan:
     mount, kind = find_file_system(host.read(MOUNTS), folder)
     # An overlay is fine here: what is written is small, and taken away.
     if kind in SHARED_SPACE and kind != "overlay":
-        raise UserError(f"{folder}: its file system {mount} ({kind}) is shared with other hosts")
+        raise UserError(
+            f"{folder}: its file system {mount} ({kind}) is shared with other hosts"
+            " (give a folder on a local disk with --path)"
+        )
     file, size = f"{folder if folder != '/' else ''}/{WRITTEN_NAME}", fault.size_mib or DEFAULT_SIZE_MIB
     return FaultPlan(
         act=background_argv(fault, "sh", "-c", WRITE, "write", file, str(size)), undo=(stop_background_argv(),),

@@ -86,7 +86,10 @@ one that cut itself off before the others, so it does nothing where it cannot wa
 
 def _partition(host: Host, fault: Fault) -> FaultPlan:
     if fault.at and fault.at < host.wall_clock() + MIN_LEAD_S:
-        raise UserError("the request came too late to act at the same moment as the other nodes")
+        raise UserError(
+            "the drill's command came too late to cut the links at the same moment as the other nodes"
+            " (run the drill again)"
+        )
     plan = _links_cut(host, fault)
     argv = ("sh", "-c", CUT_AND_HEAL, "cut-and-heal", f"{fault.at:.3f}", f"{fault.hold_s:g}", NFT_TABLE)
     return plan.replace(act=argv, is_timed=True)
@@ -159,7 +162,7 @@ def _fencing_lost(host: Host, fault: Fault) -> FaultPlan:
         raise UserError(f"{fault.target}: no fence device")
     without = [name for name, address in names.items() if not address]
     if without:
-        raise UserError(f"{', '.join(without)}: no option ip, so its network is unknown")
+        raise UserError(f"{', '.join(without)}: fence device without the option ip, so the drill cannot block it")
     addresses = _resolve_devices(host, names)
     return drop_packets(
         message=f"{', '.join(sorted(names))} at {', '.join(addresses)} cannot be reached",

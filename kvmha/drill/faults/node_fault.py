@@ -156,7 +156,10 @@ def _read_state(host: Host, path: str) -> Any:
     except FileNotFoundError:
         return None
     except ValueError as error:
-        raise UserError(f"{path}: cannot read: {error} (check nft list ruleset and systemctl status)") from None
+        raise UserError(
+            f"{path}: cannot read: {error}; a drill's fault may still be active"
+            " (look for it with nft list ruleset and systemctl status)"
+        ) from None
 
 
 def revert_fault(host: Host) -> tuple[str, ...]:

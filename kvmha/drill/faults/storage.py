@@ -115,7 +115,10 @@ def _split_brain(host: Host, fault: Fault) -> FaultPlan:
     written = [replica.resource for replica in unpromoted if any(peer.role == PRIMARY for peer in replica.peers)]
     names = [name for name in names if name in written]
     if not names:
-        raise UserError(f"{fault.target}: no DRBD resource is promoted on another node (choose the other node)")
+        raise UserError(
+            f"{fault.target}: no DRBD resource is promoted on another node "
+            "(give a node with a secondary replica as --node)"
+        )
     return FaultPlan(
         act=("sh", "-c", SPLIT, "part", *names), undo=(("sh", "-c", GIVE_WAY, "give-way", *names),),
         message=f"its replicas of {', '.join(names)} are marked as written independently",
@@ -237,7 +240,10 @@ def _device_full(host: Host, fault: Fault) -> FaultPlan:
         raise UserError(f"{own_name(host)}: no such folder: {folder}")
     mount, kind = find_file_system(host.read(MOUNTS), folder)
     if kind in SHARED_SPACE or kind.startswith("fuse"):
-        raise UserError(f"{folder}: its file system {mount} ({kind}) is shared with other hosts")
+        raise UserError(
+            f"{folder}: its file system {mount} ({kind}) is shared with other hosts"
+            " (give a folder on a local disk with --path)"
+        )
     file = f"{folder if folder != '/' else ''}/{FILL_NAME}"
     # systemd answers when the shell has ended, and so when it is full.
     act = background_argv(

@@ -50,7 +50,7 @@ def test_a_node_takes_its_own_drill_back_when_the_runner_dies(host):
     """After two hours of a long drill, too: it was there until now."""
     drill_store.record_step(host, "d1", drill_store.STRUCK, DRAIN)
     host.dies_at = host.clock + 7200
-    assert list(orphaned.guard_runner(NodeAccess(host, "n1"))) == ["drill d1: its runner died: n2 has left standby"]
+    assert list(orphaned.guard_runner(NodeAccess(host, "n1"))) == ["drill d1: its process died: n2 has left standby"]
     assert host.clock - host.dies_at < 5
     assert not drill_store.find_unfinished(host)
     assert drill_store.UNFINISHED_MARKER not in host.files
@@ -62,7 +62,7 @@ def test_the_end_of_such_a_drill_is_logged(host, monkeypatch):
     monkeypatch.setattr(system_log, "write", lambda _by, text, fields: lines.append((text, fields["DRILL"])))
     drill_store.record_step(host, "d1", drill_store.STRUCK, DRAIN)
     orphaned.revert_orphaned(NodeAccess(host, "n1"))
-    assert lines == [("drill d1 of n2 has ended: its runner died", "d1")]
+    assert lines == [("drill d1 of n2 has ended: its process died", "d1")]
 
 
 def test_it_does_nothing_where_the_runner_has_undone_it(host):
@@ -92,7 +92,7 @@ def test_a_node_that_is_off_for_days_is_not_switched_on_by_the_way(host, capsys,
     host.clock += 3 * 86400
     assert main(words, host) == 0
     message = "".join(capsys.readouterr())
-    assert "drill d1: its runner died 3 days ago; n2 may still be off or in standby" in message
+    assert "drill d1: its process died 3 days ago; n2 may still be off or in standby" in message
     assert "kvmha drill abort reverts that" in message
     assert host.ran == []
     assert main(["drill", "abort"], host) == 0
@@ -102,7 +102,7 @@ def test_a_node_that_is_off_for_days_is_not_switched_on_by_the_way(host, capsys,
 def test_what_a_node_has_long_undone_itself_needs_nobody(host):
     drill_store.record_step(host, "d1", drill_store.STRUCK, CUT)
     host.clock += 3 * 86400
-    assert orphaned.revert_orphaned(NodeAccess(host, "n1")) == ("drill d1: its runner died: nothing to revert",)
+    assert orphaned.revert_orphaned(NodeAccess(host, "n1")) == ("drill d1: its process died: nothing to revert",)
     assert host.ran == [], "a node that has gone for good would keep all drills away"
 
 

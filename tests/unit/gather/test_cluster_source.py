@@ -65,7 +65,7 @@ def test_without_a_cluster_one_sentence_says_what_to_do(capsys, monkeypatch, ver
     host.commands[QUERY] = answer
     assert main(verb, host) == 2
     err = capsys.readouterr().err
-    assert "run it on a node, or give a saved one with --cib" in err
+    assert "run it on a node, or give a saved CIB with --cib" in err
     assert err.count("\n") == 1
 
 

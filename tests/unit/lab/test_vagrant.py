@@ -115,7 +115,7 @@ def test_the_machine_of_the_quorum_device_needs_memory_as_well(monkeypatch):
     host = FakeHost()
     host.files["/proc/meminfo"] = b"MemAvailable: 3000000 kB\n"
     assert host_requirements.capacity_error(host, PLAN) is None
-    assert "take fewer" in host_requirements.capacity_error(host, WITH_DEVICE)
+    assert "use fewer nodes" in host_requirements.capacity_error(host, WITH_DEVICE)
 
 
 def test_a_machine_that_is_gone_is_missed_by_name():

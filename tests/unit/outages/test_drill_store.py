@@ -135,7 +135,7 @@ def test_every_verb_undoes_what_it_finds(host, words, capsys):
     drill_store.record_step(host, "d1", drill_store.STRUCK, CUT)
     assert main(["drill", *words], host) == 0
     told = capsys.readouterr()
-    assert "drill d1: its runner died: link-cut" in told.err + told.out
+    assert "drill d1: its process died: link-cut" in told.err + told.out
     assert not drill_store.find_unfinished(host)
 
 

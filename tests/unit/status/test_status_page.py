@@ -127,7 +127,7 @@ class TestCommandLine:
     def test_a_place_that_is_none_is_refused_before_anything_is_read(self, host, capsys, path):
         host.files["/srv/www/index.html"] = b"old"
         assert main(["status", "--html", path], host) == 2
-        assert capsys.readouterr().err.startswith("kvmha: --html: not a file in a folder that exists")
+        assert capsys.readouterr().err.startswith("kvmha: --html: invalid path")
         assert host.ran == []
 
     @pytest.mark.parametrize("option", ["--watch", "--json"])

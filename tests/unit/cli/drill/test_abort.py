@@ -135,7 +135,7 @@ def test_an_abort_prints_json_and_its_dry_run_changes_nothing(capsys, is_dry_run
     assert json.loads(capsys.readouterr().out) == {
         "faults": ["cpu-load"],
         "ended": "the drill d1",
-        "reverted": ["drill d1: would be reverted" if is_dry_run else "drill d1: its runner died: link-cut"],
+        "reverted": ["drill d1: would be reverted" if is_dry_run else "drill d1: its process died: link-cut"],
         "dry_run": is_dry_run,
     }
     assert (host.files == files, not host.killed, not host.ran) == (is_dry_run,) * 3

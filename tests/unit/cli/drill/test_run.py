@@ -23,7 +23,7 @@ from tests.unit.outages.test_drill_store import outcome
     ("words", "message"),
     [
         pytest.param(["no-such-drill"], "no such drill: no-such-drill (drills: power-cut, ", id="drill"),
-        pytest.param(["power-cut", "--node", "n2"], "power-cut: interrupts guests (--destructive", id="harm"),
+        pytest.param(["power-cut", "--node", "n2"], "power-cut: interrupts guests (add --destructive", id="harm"),
         pytest.param(
             ["power-cut", "--node", "n2", "--destructive"], "no terminal to ask on (--confirm n2", id="nobody"
         ),

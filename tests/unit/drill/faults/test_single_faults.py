@@ -101,7 +101,13 @@ def as_it_is(host):
             "kernel-crash", in_container, "", r"cannot crash the kernel of a container \(systemd-nspawn\)", id="crash"
         ),
         pytest.param("qdevice-lost", without_quorum_device, "", "no quorum device of model net", id="qdevice"),
-        pytest.param("fencing-lost", by_watchdog, "", r"fence-n2 \(fence_ipmilan\): no option ip", id="fencing"),
+        pytest.param(
+            "fencing-lost",
+            by_watchdog,
+            "",
+            r"fence-n2 \(fence_ipmilan\): fence device without the option ip",
+            id="fencing",
+        ),
         pytest.param("link-delay", without_netem, "", "qdisc kind is unknown.*netem", id="netem"),
         pytest.param("drbd-cut", without_drbd, "", "no DRBD resource with a peer", id="drbd"),
         pytest.param("split-brain", without_drbd, "", "no DRBD resource with a peer", id="split"),
