@@ -142,7 +142,7 @@ class ClusterPools:
         room = self._sizes.get(disk.pool)
         if room is not None and size > room:
             problem = f"{format_bytes(size)} is more than the size of the pool {disk.pool}, {format_bytes(room)}"
-            self.report(f"{disk.name}: {problem} (a guest that fills it stops all guests of the pool)")
+            self.report(f"{disk.name}: {problem} (if the guest fills the disk, all guests of the pool stop)")
 
     def _locate(self, disk: PoolDisk, live: Cib) -> PoolDisk:
         storage, others = self.storage(disk.pool), pool_disks.read(live)

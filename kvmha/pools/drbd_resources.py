@@ -120,7 +120,7 @@ def _wait_until_usable(host: Host, described: ClusterDescription, node: str, *, 
         if calm_since and host.now() - calm_since > CALM_S * described.timing.patience:
             break
     if not is_ready:
-        problem = "has no current replica of it" if is_held else "does not make it Primary"
+        problem = "has not started a current replica" if is_held else "has not made the disk Primary"
         raise CommandError((f"{name}:",), f"the cluster {problem} on {node} (see kvmha status)")
 
 
@@ -153,7 +153,7 @@ def remove(host: Host, name: str) -> None:
         if not any(each.nodes or each.pending for each in own):
             break
     else:
-        raise CommandError((f"{name}:",), "the cluster does not stop its resources (see kvmha status)")
+        raise CommandError((f"{name}:",), "the cluster has not stopped the disk's resources (see kvmha status)")
 
     def edit(root: Element) -> None:
         for element in list(_find_parts(root, name)):

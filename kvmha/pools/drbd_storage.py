@@ -220,7 +220,7 @@ class DrbdStorage(PoolStorage):
         taken = {each.port for each in known}.union(*(survey.ports for survey in surveys))
         port = next((port for port in pools.list_ports(self.pool.ports or "") if port not in taken), None)
         if port is None:
-            remedy = "widen them in cluster.yaml, and run kvmha cluster setup; or kvmha pool prune"
+            remedy = "widen the range in cluster.yaml and run kvmha cluster setup, or run kvmha pool prune"
             raise UserError(f"pool {self.pool.name}: all its ports are taken: {self.pool.ports} ({remedy})")
         return disk.replace(place=self.thin_pool, source=f"/dev/drbd{minor}", minor=minor, port=port,
                             nodes=self.nodes, diskless=self.pool.diskless)  # fmt: skip
@@ -254,7 +254,7 @@ class DrbdStorage(PoolStorage):
                 self.report(f"{disk.name}: {self.absent} gets its replica when it is back")
                 ban = functools.partial(replica_bans.write, disk=disk, node=self.absent, reason=MISSING)
         elif node in banned:
-            raise UserError(f"{disk.name}: its replica on {node} has to catch up (kvmha pool repair {node})")
+            raise UserError(f"{disk.name}: its replica on {node} has to catch up (run kvmha pool repair {node})")
         drbd_resources.start_on(self.host, self.describe(disk), node, disk.guest, ban)
 
     def bring(self, disk: PoolDisk, node: str) -> None:
@@ -288,7 +288,7 @@ class DrbdStorage(PoolStorage):
         self.on_each(nodes, lambda node: node.bring_up(disk))
         first = self.parts[disk.nodes[0]]
         if not self._wait(first, disk, lambda replica: all(peer.agrees for peer in replica.peers)):
-            remedy = "kvmha cluster setup cluster.yaml opens the pool's ports in kvmha's firewall"
+            remedy = "if kvmha's firewall blocks the port, run kvmha cluster setup cluster.yaml"
             raise CommandError((f"{disk.name}:",), f"its replicas do not connect on port {disk.port} ({remedy})")
         self.on_each([first.name], lambda node: node.run(*commands.declare_equal_argv(disk.name)))
         if not all(self.on_each(disk.nodes, lambda node: self._wait(node, disk, is_in_step))):
@@ -326,7 +326,7 @@ class DrbdStorage(PoolStorage):
         if lone:
             (other,) = set(disk.nodes) - {lone}
             raise CommandError(
-                (f"{disk.name}:",), f"its replica on {other} has to catch up (kvmha pool repair {other})"
+                (f"{disk.name}:",), f"its replica on {other} has to catch up (run kvmha pool repair {other})"
             )
         replicas = self.on_each(disk.nodes, lambda node: node.query_replica(disk))
         for node, replica in zip(disk.nodes, replicas):
@@ -340,7 +340,10 @@ class DrbdStorage(PoolStorage):
     def refuse_out_of_step(self, disk: PoolDisk, *, is_captured: bool = False) -> None:
         """Refuse a disk whose replicas are not all current, and for a capture one that lacks any, or has unequal."""
         if is_captured and not set(self.nodes) <= set(disk.nodes):
-            raise UserError(f"{disk.name}: has replicas on {', '.join(disk.nodes)} only (clone it to another pool)")
+            raise UserError(
+                f"{disk.name}: has replicas on {', '.join(disk.nodes)} only, but a clone in this pool needs one on "
+                "each of the pool's nodes (clone it to another pool)"
+            )
         try:
             self._require_in_step(disk, must_be_equal=is_captured)
         except CommandError as error:
@@ -349,7 +352,10 @@ class DrbdStorage(PoolStorage):
     def capture(self, origin: PoolDisk, disk: PoolDisk) -> None:
         """Give each node a volume that shares the blocks of its replica of the origin."""
         if not set(disk.nodes) <= set(origin.nodes):
-            raise UserError(f"{origin.name}: has replicas on {', '.join(origin.nodes)} only (clone it to another pool)")
+            raise UserError(
+                f"{origin.name}: has replicas on {', '.join(origin.nodes)} only, but a clone in this pool needs one on "
+                "each of the pool's nodes (clone it to another pool)"
+            )
         nodes = self._without_absent(*disk.nodes)
         if any(self.on_each(nodes, lambda node: data_volume(disk) in node.query_volumes())):
             self.delete(disk)

@@ -65,7 +65,7 @@ def refuse_unavailable(host: Host, resources: Iterable[str], node: str = "") -> 
     for name in held:
         promoted = attrd_updater.query_all(host, HELD_ROLE_PREFIX + name, timeout=TIMEOUT_S) or {}
         for other in sorted(promoted.keys() - {node}):
-            remedy = "a guest or a command has it there: wait for its end, or see kvmha drbd status"
+            remedy = "a guest or a command uses it there: wait until that ends, or see kvmha drbd status"
             raise UserError(f"{name}: is Primary on {other} ({remedy})")
         current = [each.name for each in status.nodes if each.is_online and is_current_on(each.attributes, [name])]
         if node not in current:
@@ -195,7 +195,7 @@ def _lease(access: NodeAccess, node: str, resource: str) -> Iterator[str]:
             last = "no answer"
             while not (line := output.readline()).startswith(GRANTED):
                 if not line:
-                    raise CommandError((f"{node}:",), f"cannot hold {resource}: {last.removeprefix('kvmha: ')}")
+                    raise CommandError((f"{node}:",), f"cannot make {resource} Primary: {last.removeprefix('kvmha: ')}")
                 last = line.strip() or last
             path = line.removeprefix(GRANTED).strip()
             try:

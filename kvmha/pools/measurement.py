@@ -89,7 +89,9 @@ def _take_samples(pools: ClusterPools) -> tuple[PoolSample, ...]:
         elif stored:
             stored_samples.remove(host)
     except OSError as error:
-        pools.report(f"{stored_samples.LATEST}: cannot write: {error.strerror} (kvmha status gets no new sample)")
+        pools.report(
+            f"{stored_samples.LATEST}: cannot write: {error.strerror} (kvmha status cannot show how full pools are)"
+        )
     return tuple(samples.values())
 
 
@@ -155,7 +157,7 @@ def _find_missing_files(pools: ClusterPools, storage: PoolStorage) -> Iterator[P
     if missing and len(missing) == len(disks):
         raise CommandError((pools.access.here,), "cannot find any disk of the pool")
     if missing:
-        remedy = "kvmha backup restore brings it back; kvmha pool prune forgets one that no guest has"
+        remedy = "if a guest needs the disk, run kvmha backup restore; if none does, run kvmha pool prune"
         yield PoolProblem(level=REDUCED, said=f"no file of {name_first(missing)}", remedy=remedy)
 
 

@@ -140,7 +140,7 @@ class Prune:
         elif verdict == USED and disk.state == DELETING:
             users = ", ".join(found.users[disk.name])
             self.problems.append(
-                f"{disk.name}: may be half deleted, and {users} still names it (remove the disk there)"
+                f"{disk.name}: may be half deleted, and {users} still refers to it (remove the disk from {users})"
             )
 
     def _report_kept(self, disk: PoolDisk) -> None:

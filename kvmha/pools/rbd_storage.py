@@ -87,8 +87,8 @@ class RbdStorage(PoolStorage):
         away = [node for node in self.nodes if node not in self._online]
         if away and not any((other.pool, other.state) == (disk.pool, READY) for other in others):
             raise UserError(
-                f"pool {self.pool.name}: {', '.join(away)} is not online (with the first disk, libvirt gets Ceph's key "
-                "on all nodes)"
+                f"pool {self.pool.name}: {', '.join(away)} is not online (bring all nodes online: the pool's first "
+                "disk needs them, to give Ceph's key to libvirt on each)"
             )
         return disk.replace(place=str(self.pool.rbd), source=f"{self.pool.rbd}/{disk.name}")
 

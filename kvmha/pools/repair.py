@@ -85,7 +85,7 @@ def repair_node(pools: ClusterPools, node: str, *, is_dry_run: bool = False, is_
             pools.report(f"{name}: would get a replica on {node}")
         sourceless = {name for each in repairs for name in each.sourceless}
         for name in () if is_background else (name for name in waiting if name not in sourceless):
-            pools.report(f"{name}: gets its replica on {node} by itself, once the earlier disks are copied")
+            pools.report(f"{name}: gets its replica on {node} automatically, after other disks have been copied")
         problems = tuple(problem for each in repairs for problem in each.list_problems())
         operation.end(int(bool(problems) and not is_background))
     return Repair(disks=made, waiting=waiting, problems=problems)
@@ -141,12 +141,13 @@ class _PoolRepair:
         """Yield which replicas have no source, or do not fit."""
         if self.sourceless:
             problem = f"no other node that is online has current data of {', '.join(self.sourceless)}"
-            yield f"pool {self._storage.pool.name}: {problem} (bring it back; {self._node} then catches up by itself)"
+            remedy = f"bring a node with the data online; {self._node} then catches up by itself"
+            yield f"pool {self._storage.pool.name}: {problem} ({remedy})"
         if names := self.list_names(NO_ROOM):
             size, node = format_bytes(sum(self._lacking[name].used for name in names)), self._node
-            remedy = f"lvextend --size +SIZE {self._storage.thin_pool} there, then kvmha pool repair {node}"
+            remedy = f"run lvextend --size +SIZE {self._storage.thin_pool} there, then kvmha pool repair {node}"
             yield (
-                f"pool {self._storage.pool.name}: {node} has no free space for {', '.join(names)}: up to {size} "
+                f"pool {self._storage.pool.name}: {node} has no free space for {', '.join(names)}: up to {size} needed "
                 f"({remedy})"
             )
 

@@ -263,7 +263,9 @@ class Discard:
 
     def _leave_connection(self, open_command: OpenCommand) -> None:
         self.open_commands.append(open_command)
-        self._report(f"{open_command.node}: once it is connected to its peer, run here: {open_command.command}")
+        self._report(
+            f"{open_command.node}: once it is connected to its peer, run on {open_command.node}: {open_command.command}"
+        )
 
 
 def _is_taken_for_newer(host: Host, resource: str, replicas: dict[str, SplitReplica | None], victim: str) -> bool:

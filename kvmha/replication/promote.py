@@ -114,8 +114,8 @@ def _accept_loss(host: Host, check: PromotionCheck, report: Callable[[str], None
     peer_data_store.accept_loss(host, local.resource, absent_peers, life=life, now=host.wall_clock())
     for name in absent_peers:
         report(
-            f"{name}: does not know of this promotion (if it returns, {local.node} has to run first, or {name}'s disk "
-            "has to be wiped)"
+            f"{name}: does not know of this promotion (if it returns with its old data, it can cause a split brain: "
+            f"wipe its replica with drbdadm wipe-md before it returns, and never start it while {local.node} is down)"
         )
     if any(peer.connection == STANDALONE for peer in local.replica.peers):
         # A connection that DRBD has dropped would still look like a split brain after the promotion.
@@ -138,7 +138,7 @@ def _promote_once(host: Host, resource: str, report: Callable[[str], None]) -> b
 
 def _wait_for_promotion(host: Host, resource: str, seconds: float, report: Callable[[str], None]) -> bool:
     """Wait until the cluster has promoted it, which it does after the agent's next monitor has set its score."""
-    report(f"{resource}: waiting for its promotion, within the interval of its monitor")
+    report(f"{resource}: waiting for the cluster to promote it, which can take one monitor interval")
     started_at = host.now()
     for _ in host.poll(seconds, POLL_S):
         replica = drbd.replica(host, resource)

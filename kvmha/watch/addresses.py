@@ -47,7 +47,7 @@ def record_addresses(context: MigrationContext, say: Callable[[str], None]) -> b
     except HeldError:
         return False
     for name in names if is_done else ():
-        say(f"{name}: its definition now has the addresses that its devices run with")
+        say(f"{name}: its definition now has the addresses of its devices (such as PCI slots), so a restart keeps them")
     return is_done and len(names) == len(due)
 
 

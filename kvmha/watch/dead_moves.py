@@ -44,7 +44,7 @@ def remove_dead_moves(context: MigrationContext, say: Callable[[str], None]) -> 
             # Without its constraint the cluster would act on the failure, by a restart.
             remove_orphaned_moves(host, (name,), timeout=IDLE_TIMEOUT_S)
         if apply_when_quiet(host, functools.partial(_remove, name, end)):
-            say(f"{name}: removed the constraint of a command that has died")
+            say(f"{name}: removed the constraint that an interrupted migration or restart left behind")
     return not any(ends.values())
 
 

@@ -25,7 +25,7 @@ def outdate_absent_peers(context: MigrationContext, say: Callable[[str], None]) 
     for name, peer in list(parted.items()):
         try:
             if lone_replica.outdate_peer(host, context.document.records, context.status, name, peer):
-                say(f"{name}: goes on without {parted.pop(name)}")
+                say(f"{name}: marked the replica on {parted.pop(name)} as outdated, to go on without that node")
         except UserError as error:
             errors.append(str(error))
     if errors:

@@ -68,7 +68,7 @@ def _force_secondary(agent: Agent, replica: Replica, reason: str) -> None:
     if not agent.values.get("force_demote"):
         raise OcfError(codes.ERR_GENERIC, f"{resource}: cannot demote: {reason}")
     if not commands.is_version_9(replica):
-        raise OcfError(codes.ERR_GENERIC, f"{resource}: cannot demote, and DRBD 8.4 has no force: {reason}")
+        raise OcfError(codes.ERR_GENERIC, f"{resource}: cannot demote, and DRBD 8.4 cannot force it: {reason}")
     agent.report.log(f"{resource}: demoting by force: {reason}", warning=True)
     trouble = _set_secondary(agent, replica, force=True)
     if trouble:

@@ -134,14 +134,14 @@ class DRBDPrimary(Agent):
         from kvmha.resources.drbd import dual_primary
 
         if not self.env.migrate_target:
-            raise OcfError(codes.ERR_ARGS, "migrate_to: no target given (Pacemaker names it)")
+            raise OcfError(codes.ERR_ARGS, "migrate_to: no target given (only Pacemaker calls this action)")
         dual_primary.open_for_target(self, self.env.migrate_target)
         return codes.SUCCESS
 
     def migrate_from(self) -> int:
         """Promote DRBD on the target of the migration, beside its source."""
         if not self.env.migrate_source:
-            raise OcfError(codes.ERR_ARGS, "migrate_from: no source given (Pacemaker names it)")
+            raise OcfError(codes.ERR_ARGS, "migrate_from: no source given (only Pacemaker calls this action)")
         replica = self.read_replica()
         if replica is None or not replica.is_promoted:
             self.promote_beside(self.env.migrate_source)
@@ -163,7 +163,7 @@ class DRBDPrimary(Agent):
         """Check that DRBD's tools are there."""
         for program in ("drbdsetup", "drbdadm"):
             if self.host.which(program) is None:
-                raise OcfError(codes.ERR_INSTALLED, f"{program} is not installed (drbd-utils)")
+                raise OcfError(codes.ERR_INSTALLED, f"{program} is not installed (install drbd-utils)")
         return codes.SUCCESS
 
     def resume_io(self, replica: Replica) -> None:

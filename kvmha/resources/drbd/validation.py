@@ -108,9 +108,13 @@ def check_version(agent: Agent) -> None:
         raise OcfError(codes.ERR_GENERIC, f"{drbd.LOADED}: no version found")
     text = ".".join(map(str, loaded))
     if oldest is not None and loaded < oldest:
-        raise OcfError(codes.ERR_INSTALLED, f"DRBD module {text}: too old (at least {agent.param(VERSIONS[0])})")
+        raise OcfError(
+            codes.ERR_INSTALLED, f"DRBD module {text}: too old (expected at least {agent.param(VERSIONS[0])})"
+        )
     if first_too_new is not None and loaded >= first_too_new:
-        raise OcfError(codes.ERR_INSTALLED, f"DRBD module {text}: too new (older than {agent.param(VERSIONS[1])})")
+        raise OcfError(
+            codes.ERR_INSTALLED, f"DRBD module {text}: too new (expected older than {agent.param(VERSIONS[1])})"
+        )
 
 
 def loaded_version(agent: Agent) -> tuple[int, int, int] | None:

@@ -276,7 +276,10 @@ def _wait_until_usable(agent: FloatingIP, link: Link, address: str) -> None:
         if not places[0].is_tentative:
             return
         if agent.time_left(announce.ANNOUNCE_RESERVE) < POLL:
-            raise OcfError(codes.ERR_GENERIC, f"{address} on {link.name} is still tentative")
+            raise OcfError(
+                codes.ERR_GENERIC,
+                f"{address} on {link.name} is still tentative: duplicate address detection has not ended",
+            )
         agent.host.sleep(POLL)
 
 

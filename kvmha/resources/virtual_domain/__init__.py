@@ -212,7 +212,7 @@ class VirtualDomain(Agent):
 
         target = self.env.migrate_target
         if not target:
-            raise OcfError(codes.ERR_ARGS, "migrate_to: no target given (Pacemaker names it)")
+            raise OcfError(codes.ERR_ARGS, "migrate_to: no target given (only Pacemaker calls this action)")
         guest = self.find_guest() or guest_name.find_by_file_name(self)
         if guest is None:
             raise OcfError(codes.ERR_GENERIC, f"{self.source}: not readable, so the guest to migrate is unknown")
@@ -395,7 +395,9 @@ class VirtualDomain(Agent):
         except LibvirtUnreachable as error:
             pids = qemu_process.find_processes(self.host, guest)
             if not pids and self.is_start_pending():
-                raise OcfError(codes.ERR_GENERIC, f"{guest.name}: may still start here: {error}") from None
+                raise OcfError(
+                    codes.ERR_GENERIC, f"{guest.name}: its start here may still be under way: {error}"
+                ) from None
             if not pids:
                 return codes.NOT_RUNNING
             return self.degraded(f"{guest.name} runs as process {pids[0]}, but {error}")
@@ -409,7 +411,7 @@ class VirtualDomain(Agent):
             # then.
             raise OcfError(
                 codes.ERR_GENERIC,
-                f"{guest.name}: may still start here: libvirt was asked to start it, and has not answered",
+                f"{guest.name}: its start here may still be under way: libvirt has not answered the request",
             )
         if self.env.interval and self.read_started() is not None:
             from kvmha.resources.virtual_domain import guest_end

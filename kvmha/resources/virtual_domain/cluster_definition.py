@@ -92,7 +92,7 @@ def _query_definition(agent: VirtualDomain, *, timeout: float) -> tuple[GuestIde
     except DefinitionsError as error:
         raise OcfError(codes.ERR_GENERIC, f"{name}: cannot read its definition: {error}") from None
     if stored is None:
-        reason = f"{name}: no definition in the cluster's configuration (kvmha guest undo --all takes it back)"
+        reason = f"{name}: no definition in the cluster's configuration (kvmha guest undo --all restores it)"
         raise OcfError(codes.ERR_INSTALLED, reason)
     xml = stored.xml
     if stored.passwords:

@@ -123,7 +123,7 @@ def _read_from_libvirt(agent: VirtualDomain) -> Definition:
     if domain is None:
         raise OcfError(
             codes.ERR_INSTALLED,
-            f'domain="{name}": no such persistent domain on this node (virsh define makes it, on each node that '
+            f'domain="{name}": no such persistent domain on this node (run virsh define on each node that '
             "may run the guest)",
         )
     return Definition(guest=domain.identity, xml=domain.xml, is_persistent=True)

@@ -96,7 +96,10 @@ def restore_before_start(agent: VirtualDomain) -> None:
     try:
         restore_disk_names(host, state)
     except OSError as error:
-        raise OcfError(codes.ERR_GENERIC, f"{renamed[0]}: cannot be renamed back: {error.strerror}") from None
+        raise OcfError(
+            codes.ERR_GENERIC,
+            f"{renamed[0]}: cannot get its name back after an interrupted migration: {error.strerror}",
+        ) from None
     agent.report.log(f"gave {', '.join(renamed)} their names back after an interrupted migration", warning=True)
 
 

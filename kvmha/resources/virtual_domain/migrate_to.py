@@ -209,7 +209,9 @@ class GuestMigration:
             ) from None
         if copy is not None and copy.is_active:
             state = " ".join(part for part in (copy.seen.state, copy.seen.reason) if part)
-            raise OcfError(codes.ERR_GENERIC, f"{name}: cannot migrate to {target}, which has a copy of it ({state})")
+            raise OcfError(
+                codes.ERR_GENERIC, f"{name}: cannot migrate to {target}, where the guest is active too ({state})"
+            )
         return domain
 
     def _check_target_definition(self, *, is_persistent: bool) -> None:

@@ -45,7 +45,7 @@ def take_over(agent: VirtualDomain, guest: GuestIdentity, disks: str) -> str:
         running = parse_lasting_disks(agent.host.read(f"{qemu_process.STATUS_FOLDER}/{guest.name}.xml"))
         stored = guest_definitions.query(agent.host, timeout=agent.time_left() * SHARE).get(guest.name)
         if stored is None:
-            return "no definition in the cluster's configuration (kvmha guest undo --all takes it back)"
+            return "no definition in the cluster's configuration (kvmha guest undo --all restores it)"
         defined = parse_lasting_disks(stored.xml)
         moved = [
             target

@@ -151,7 +151,7 @@ def _check_state(libvirt: Libvirt, guest: GuestIdentity, path: str) -> None:
         raise
     except (LibvirtError, DomainXmlError) as error:
         raise OcfError(
-            codes.ERR_GENERIC, f"{path}: not a saved state (without the file the guest boots): {error}"
+            codes.ERR_GENERIC, f"{path}: not a saved state (remove the file to let the guest boot): {error}"
         ) from None
     if not qemu_process.is_same_guest(guest, saved) or guest.name != saved.name:
         raise OcfError(

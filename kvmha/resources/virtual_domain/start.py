@@ -179,7 +179,7 @@ class GuestStart:
         for pid in qemu_process.find_processes(self.host, guest):
             process = self.host.process(pid)
             if process is not None and (process.is_ending or process.state in "ZX"):
-                raise OcfError(codes.ERR_GENERIC, f"{guest.label} is still ending as process {pid}")
+                raise OcfError(codes.ERR_GENERIC, f"{guest.label}: its old QEMU process {pid} has not ended yet")
 
     def _wait_and_adopt(self, guest: GuestIdentity) -> int:
         self._wait_for_process(guest)

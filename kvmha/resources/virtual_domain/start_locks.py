@@ -62,7 +62,7 @@ class LockWait:
             waited_s = agent.host.now() - agent.started_at
             raise OcfError(
                 codes.ERR_GENERIC,
-                f"{name}: still locked on its server after {waited_s:.0f} s "
+                f"{name}: disk still locked on its storage server after {waited_s:.0f} s "
                 f"(a lost node's locks last {self._lock_s} s): {error}",
             )
         agent.host.sleep(PAUSE)

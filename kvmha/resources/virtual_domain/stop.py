@@ -201,7 +201,7 @@ class GuestStop:
         try:
             self._call(lambda: self.shutdown_libvirt.disable_restart(self.guest))
         except LibvirtError as error:
-            self._warn(f"its definition may start it again: {error}")
+            self._warn(f"cannot turn off the restart in its definition, so libvirt may start it again: {error}")
         modes = self._modes()
         is_accepted = False
         for position, mode in enumerate(modes):
@@ -366,11 +366,11 @@ class GuestStop:
             domain = self.libvirt.domain(self.guest, limit=PROOF_LIMIT if self._skips_libvirt else CALL_LIMIT)
         except LibvirtUnreachable as error:
             # The process table is proof by itself, except for what libvirt is about to start.
-            return f"{name}: may still start here: {error}" if self.agent.is_start_pending() else None
+            return f"{name}: its start here may still be under way: {error}" if self.agent.is_start_pending() else None
         if domain is not None and domain.is_active:
             return f"{name}: still active in libvirt, though without a process"
         if self.agent.is_start_pending() and self.host.now() < self._settled_at:
-            return f"{name}: may still start here: libvirt was just asked to start it"
+            return f"{name}: its start here may still be under way: libvirt was just asked to start it"
         return None
 
     def _why_unkillable(self, pid: int) -> str:

@@ -169,13 +169,13 @@ def check_domain(libvirt: Libvirt, definition: Definition) -> None:
     if domain.starts_with_host:
         raise OcfError(
             codes.ERR_INSTALLED,
-            f"{name}: autostart is on: libvirt would start it here at boot, wherever the cluster has it (virsh "
+            f"{name}: autostart is on, so libvirt could start a second copy when this node boots (run virsh "
             f"autostart --disable '{name}')",
         )
     if domain.is_saved:
         raise OcfError(
             codes.ERR_INSTALLED,
-            f"{name}: managed save on this node, which is older than its disks if it ran since (virsh "
+            f"{name}: has a managed save on this node, which may be older than its disks (run virsh "
             f"managedsave-remove '{name}')",
         )
 

@@ -91,7 +91,7 @@ def test_the_lock_of_a_guest_that_lives_is_not_broken_and_it_keeps_its_disk(stoc
     succeeds(stock, first, "start")
     done = agent(stock, second, "start", peer_check="false", timeout=70)
     assert done.rc == 1
-    assert "still locked on its server" in done.err
+    assert "still locked on its storage server" in done.err
     assert 'Failed to get "write" lock' in done.err.partition("ocf-exit-reason:")[2][:KEPT_LENGTH]
     assert writes(stock, first)
 

@@ -155,7 +155,7 @@ def test_json_is_one_object_whatever_is_done(host, capsys):
         pytest.param('{"resource": "r1"}\nn2: discards its changes\n', "n2: discards its changes", id="older-kvmha"),
         pytest.param(
             json.dumps({"open_commands": [{"node": "n2", "command": "drbdadm connect r1:n3"}]}),
-            "n2: once it is connected to its peer, run here: drbdadm connect r1:n3",
+            "n2: once it is connected to its peer, run on n2: drbdadm connect r1:n3",
             id="open-command",
         ),
     ],

@@ -451,7 +451,7 @@ class TestDemote:
     def test_force_is_for_drbd_9_and_for_who_wants_it(self, act, primary, host, reasons):
         primary.holder_leaves_at = host.now() + 1000.0
         assert act("demote", force_demote="true") == 1
-        assert "cannot demote, and DRBD 8.4 has no force" in reasons[-1]
+        assert "cannot demote, and DRBD 8.4 cannot force it" in reasons[-1]
         primary.nine = "may_promote:no promotion_score:10102"
         assert act("demote") == 1
         assert act("demote", force_demote="true") == 0

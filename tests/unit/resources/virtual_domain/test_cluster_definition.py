@@ -67,7 +67,7 @@ WITHOUT = {
     "none": (
         (105, "", "No such device or address"),
         codes.ERR_INSTALLED,
-        "web1: no definition in the cluster's configuration (kvmha guest undo --all takes it back)",
+        "web1: no definition in the cluster's configuration (kvmha guest undo --all restores it)",
     ),
     "damaged": (
         "<cluster_property_set><nvpair name='kvmha-guests' value='x'/></cluster_property_set>",

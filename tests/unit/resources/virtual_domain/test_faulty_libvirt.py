@@ -386,7 +386,7 @@ class TestStartWithoutAnswer:
     def test_stop_does_not_succeed_while_libvirt_may_still_start_it(self, host, libvirt, trouble, capfd):
         libvirt.trouble[""] = trouble
         assert Called(host, "stop").code == codes.ERR_GENERIC
-        assert "may still start" in reason(capfd)
+        assert "may still be under way" in reason(capfd)
 
     def test_the_monitor_does_not_say_that_it_is_absent(self, host, libvirt):
         libvirt.trouble[""] = HANGS

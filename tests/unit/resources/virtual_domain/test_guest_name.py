@@ -50,7 +50,7 @@ class TestPersistentDomain:
 
     def test_a_node_that_does_not_have_it_is_told_what_to_do(self, host, libvirt, domain, capfd):
         assert call(host, "start", {"domain": domain}) == codes.ERR_INSTALLED
-        assert "virsh define makes it" in reason(capfd)
+        assert "run virsh define on each node" in reason(capfd)
         assert REMEMBERED not in host.files
         assert call(host, "validate-all", {"domain": domain}, level=10) == codes.ERR_INSTALLED
         assert call(host, "validate-all", {"domain": domain}) == codes.SUCCESS

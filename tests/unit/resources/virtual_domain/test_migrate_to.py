@@ -233,7 +233,9 @@ def test_a_target_that_has_the_guest_already_is_not_moved_to(host, libvirt, targ
     libvirt.run_guest()
     target.put_state(target.run_guest(), *state)
     assert call(host, "migrate_to") == codes.ERR_GENERIC
-    assert reason(capfd) == f"web1: cannot migrate to n2, which has a copy of it ({' '.join(filter(None, state))})"
+    assert (
+        reason(capfd) == f"web1: cannot migrate to n2, where the guest is active too ({' '.join(filter(None, state))})"
+    )
     assert libvirt.orders == []
 
 

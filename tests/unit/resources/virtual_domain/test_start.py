@@ -188,7 +188,7 @@ def test_a_process_that_a_stop_has_killed_and_that_waits_for_its_storage_is_no_s
     guest = libvirt.run_guest()
     host.states[guest.pid] = state
     assert call(host, "start") == codes.ERR_GENERIC
-    assert reason(capfd) == f"web1 is still ending as process {guest.pid}"
+    assert reason(capfd) == f"web1: its old QEMU process {guest.pid} has not ended yet"
     host.states.pop(guest.pid)
     assert call(host, "start") == codes.SUCCESS
 

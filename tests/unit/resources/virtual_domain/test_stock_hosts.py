@@ -64,7 +64,7 @@ def test_a_start_waits_for_the_lease_of_a_dead_node(host, libvirt, log):
 def test_a_lock_that_stays_fails_the_start_in_time_and_leaves_nothing_to_stop(host, libvirt, capfd, log):
     refuse_until(host, libvirt, 10_000)
     assert call(host, "start", timeout=150) == codes.ERR_GENERIC
-    assert "web1: still locked on its server after 13" in reason(capfd)[:KEPT_LENGTH]
+    assert "web1: disk still locked on its storage server after 13" in reason(capfd)[:KEPT_LENGTH]
     assert IMAGE in log[-1]
     assert call(host, "monitor") == codes.NOT_RUNNING
 

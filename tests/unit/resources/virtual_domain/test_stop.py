@@ -86,7 +86,7 @@ def test_a_stuck_libvirt_that_was_asked_to_start_the_guest_is_no_proof(host, lib
     host.files[f"{REMEMBERED}/web1"] = text.encode()
     libvirt.trouble[""] = HANGS
     assert Stop(host).code == codes.ERR_GENERIC
-    assert "may still start here" in reason(capfd)
+    assert "its start here may still be under way" in reason(capfd)
 
 
 def test_a_start_that_shows_late_is_stopped(host, libvirt):
