@@ -227,7 +227,8 @@ def _check_foreign(links: Iterable[Path]) -> None:
     foreign = [link for link in links if os.path.lexists(link) and not _is_ours(link)]
     if foreign:
         names = " and ".join(map(str, foreign))
-        raise UserError(f"{names}: not made by kvmha install-agents (remove by hand, or with its package)")
+        remedy = "if a package has installed it, remove that package; if not, remove the file"
+        raise UserError(f"{names}: not made by kvmha install-agents, so nothing was changed ({remedy})")
 
 
 def _is_ours(link: Path) -> bool:
@@ -251,8 +252,8 @@ def shipped_files(kind: str) -> list[Path]:
     files = in_checkout or installed_files(f"share/kvmha/{kind}")
     if not files:
         raise UserError(
-            f"{LIBRARY}: no {kind} beside this kvmha (a Debian package has installed them; a copy by hand lacks them: "
-            "use pip install, or python3 -m kvmha in a checkout)"
+            f"{LIBRARY}: this copy of kvmha has no {kind} to install (if it is from a Debian package, there is nothing "
+            "to do; if not, install kvmha with pip, or run python3 -m kvmha install-agents in a checkout)"
         )
     return files
 

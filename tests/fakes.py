@@ -794,7 +794,7 @@ class FakeLibvirt:
         self.orders.append(order)
         found = self._find(guest)
         if found is None:
-            raise LibvirtError(f"says: {guest.label} is no longer here")
+            raise LibvirtError(f"says: {guest.label} is no longer on this node")
         found.is_moving = True
         target = self._machine(order.target_uri)
         until = self.host.now() + timeout

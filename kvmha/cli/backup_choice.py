@@ -44,9 +44,7 @@ def read_settings(args: argparse.Namespace, host: Host, settings: BackupSettings
     try:
         return (settings or cluster_records.read_known(host).settings).replace(**given)
     except UserError as error:
-        raise UserError(
-            f"{error}; without a cluster, --repository and --password-file say where the backups are"
-        ) from None
+        raise UserError(f"{error}; to use backups without a cluster, give --repository and --password-file") from None
 
 
 def choose(args: argparse.Namespace, host: Host) -> tuple[Restic, Backup]:
@@ -99,8 +97,8 @@ def format_backup(backup: Backup, now: float) -> str:
 def format_ahead(backup: Backup) -> str:
     """Return the line about a backup from the future."""
     return (
-        f"{backup.guest}: backup {backup.id} is dated ahead, {format_made_at(backup)}, and is ignored (check the "
-        "clocks; --id chooses it)"
+        f"{backup.guest}: backup {backup.id} is ignored, as its date is in the future: {format_made_at(backup)} "
+        "(check the clocks; to use it anyway, name it with --id)"
     )
 
 

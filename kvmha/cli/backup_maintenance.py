@@ -45,7 +45,7 @@ def prune(args: argparse.Namespace, host: Host) -> int:
         backup_settings.from_description(cluster_yaml.read(host, args.file)) if known is None else known.settings
     )
     if described is None:
-        raise UserError(f"{args.file}: no section backup (expected the description of a cluster with backups)")
+        raise UserError(f"{args.file}: has no backup section (give the cluster.yaml of a cluster with backups)")
     old = maintenance.prune(host, read_settings(args, host, described), known, is_dry_run=args.dry_run)
     _print_removed(args, old)
     return 0
@@ -54,7 +54,7 @@ def prune(args: argparse.Namespace, host: Host) -> int:
 def remove(args: argparse.Namespace, host: Host) -> int:
     """Remove some backups of a guest, or all, from both repositories."""
     if bool(args.ids) == args.all:
-        raise UserError("expected ID or --all, and only one of them")
+        raise UserError("no backup given, or a backup and --all (give the IDs of the backups, or --all)")
 
     def confirm(count: int, total: int) -> None:
         confirm_loss(args, f"This removes {count} of the {total} backups of {args.guest}.")

@@ -73,7 +73,7 @@ def _open(args: argparse.Namespace, host: Host, at: str | None = None) -> Stored
     """Return the repository up to a time; name the backups that are passed over for their date."""
     until = (math.inf,) if at is None else parse_until(at)
     if len(until) > 1:
-        raise UserError("--at: the clocks change at that time (add an offset such as +02:00)")
+        raise UserError("--at: ambiguous, as the clocks change at that time (add a UTC offset such as +02:00)")
     stored = StoredCluster(host, repository.open_repository(host, read_settings(args, host)), until[0])
     for guest in sorted({backup.guest for backup in stored.catalog.backups}):
         for backup in stored.catalog.dated_ahead(guest)[-1:]:

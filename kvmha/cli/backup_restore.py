@@ -58,7 +58,7 @@ def _check_arguments(args: argparse.Namespace) -> None:
     of_old["--id"] = args.all and args.id is not None
     new, old = (next((word for word in words if words[word]), "") for words in (of_new, of_old))
     if new and old:
-        raise UserError(f"{old}: not with {new} (leave one of them out)")
+        raise UserError(f"{old}: cannot be used with {new} (leave one of them out)")
     if new and new not in adding:
         raise UserError(f"{new}: only for a guest that is added (give --add, --new NAME or --all)")
 
@@ -93,7 +93,7 @@ def _overwrite(
             report.step(line)
         for disk in plan.disks:
             report.step(f"  {verb} {disk.target}: {disk.path} on {host.name()}, {format_bytes(disk.size)}")
-        confirm_loss(args, f"What {guest} has written there since is lost.")
+        confirm_loss(args, f"What {guest} has written to these disks since this backup will be lost.")
 
     command = _format_command(args, backup)
     order = InPlaceOrder(disks=tuple(args.disks), verify=args.verify, override=args.override, command=command)

@@ -32,7 +32,7 @@ def run_backups(args: argparse.Namespace, host: Host) -> int:
     if bool(args.guests) + args.all + args.due + args.from_snapshot != 1 or (args.from_snapshot and args.dry_run):
         raise UserError("expected GUEST, --all or --due, and only one of them")
     if args.due and (args.full or args.override):
-        raise UserError("--full and --override are for backups by hand (expected GUEST or --all)")
+        raise UserError("--due: cannot be used with --full or --override (name a guest, or give --all instead)")
     if args.when_idle or args.last is not None or args.give_back:
         return _work_for_site(args, host)
     background.yield_to_guests(host)

@@ -183,7 +183,8 @@ def _double_fencing_lines(plan: ApplyPlan) -> Iterator[str]:
     for old, address in list_devices(plan.comparison.by_hand(), differences.REMOVE):
         twins = ", ".join(name for name, other in new if address and other == address)
         if twins:
-            yield f"{old} has the same address as the new {twins} (after kvmha fence prove: pcs stonith delete {old})"
+            remedy = f"run kvmha fence prove; if it passes, run pcs stonith delete {old}"
+            yield f"{old} has the same address as the new {twins} ({remedy})"
 
 
 def _manual_headline(difference: Difference) -> str:

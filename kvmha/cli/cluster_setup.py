@@ -57,5 +57,5 @@ def _run(args: argparse.Namespace, work: Callable[[ApplyOptions, CertificateOpti
     code = cluster_apply.print_applied(result.plan, result.applied, report, is_fencing_proven=result.is_fencing_proven)
     if result.is_fencing_proven:
         return code
-    print("kvmha: not all fence devices answer (correct cluster.yaml; kvmha cluster setup applies it)", file=sys.stderr)
+    print("kvmha: not all fence devices answer (correct cluster.yaml, then run this command again)", file=sys.stderr)
     return cluster_apply.FAILED

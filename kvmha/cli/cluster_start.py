@@ -74,4 +74,4 @@ def _check_options(args: argparse.Namespace) -> None:
         raise UserError(f"--wait: invalid number: {args.wait} (expected seconds above 0)")
     for node in args.confirm:
         if node not in args.without:
-            raise UserError(f"--confirm: {node}: not named by --without")
+            raise UserError(f"--confirm {node}: needs --without {node}")

@@ -65,7 +65,7 @@ def _run_verb(args: argparse.Namespace, host: Host, options: ChangeOptions) -> D
     if args.cancel:
         return move.cancel_move(host, args.guest, args.disk, options)
     if not args.pool:
-        raise UserError(f"{args.guest}: no pool given (expected one of kvmha pool list, or --cancel)")
+        raise UserError(f"{args.guest}: no pool given (name the target pool; kvmha pool list shows the pools)")
     if not 0 <= args.bandwidth <= MOST_MIB_S:
         raise UserError(f"--bandwidth: not valid: {args.bandwidth} (expected MiB/s, such as 100)")
     pool = args.pool.removeprefix("pool=")

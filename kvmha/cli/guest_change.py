@@ -58,7 +58,7 @@ def _print_outcome(outcome: add.AddOutcome, report: ChangeReport) -> int:
         _print_text(report, f"{addition.guest}: {_format_addition(addition, is_dry_run=report.is_dry_run)}")
     report.finish(**result)
     if addition is not None and outcome.was_restarted:
-        print_progress(f"kvmha: {addition.guest}: has another QEMU process now: it was restarted")
+        print_progress(f"kvmha: {addition.guest}: was restarted while it was added (it has another QEMU process now)")
         return FAILED
     return 0 if addition is None else _print_error(addition.guest, addition.error)
 
@@ -172,7 +172,7 @@ def _remove(args: argparse.Namespace, host: Host, options: ChangeOptions, report
         where = f"; its definition {tense} in {removal.definition}" if removal.definition else ""
         _print_text(report, f"{name}: {'would be stopped and ' if is_dry_run else ''}removed{where}; its disks stay")
         if removal.pool_disks:
-            back = f"kvmha guest add {removal.definition} brings the guest back until then"
+            back = f"until then, kvmha guest add {removal.definition} brings the guest back"
             _print_text(
                 report, f"{', '.join(removal.pool_disks)}: kvmha pool prune deletes the data after 7 days ({back})"
             )

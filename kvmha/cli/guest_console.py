@@ -22,7 +22,7 @@ def run(args: argparse.Namespace, host: Host) -> int:
     if args.at_node:
         return console.open_here(host, args.guest, args.at_node, takes_over=args.take_over)
     if args.take_over and (args.vnc or args.stdio):
-        raise UserError("--take-over: is for the serial console (leave it out: several people can see the screen)")
+        raise UserError("--take-over: only for the serial console (leave it out: several people can share the screen)")
     if not args.vnc:
         kind = console.SCREEN if args.stdio else console.SERIAL
         return console.open_console(host, args.guest, kind, takes_over=args.take_over)

@@ -26,7 +26,7 @@ def change_medium(args: argparse.Namespace, host: Host) -> int:
     if bool(args.image) == args.eject:
         raise UserError(f"{args.guest}: no image given, or an image and --eject (name an image, or give --eject)")
     if args.eject and args.boot_once:
-        raise UserError(f"{args.guest}: --boot-once with --eject (name the image to boot from)")
+        raise UserError(f"{args.guest}: --boot-once cannot be used with --eject (name the image to boot from)")
     report = start_report(args)
     change = cdrom.change_medium(
         host, args.guest, args.image or "", make_options(args, host, "guest cdrom", report), drive=args.drive or "",

@@ -34,5 +34,5 @@ def run(args: argparse.Namespace, host: Host) -> int:
         left_out=outcome.left_out, changed=outcome.changed, trial=outcome.trial,
     )  # fmt: skip
     if outcome.has_failed_trial:
-        print_progress(f"kvmha: {name}: its copy has not passed --try (kvmha guest edit {name} changes its devices)")
+        print_progress(f"kvmha: {name}: the test boot of --try failed (check its devices with kvmha guest edit {name})")
     return FAILED if outcome.has_failed_trial else 0

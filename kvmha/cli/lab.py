@@ -228,7 +228,7 @@ def _down(args: argparse.Namespace, host: Host) -> int:
     from kvmha.lab.plan import make_plan
 
     make_plan(args.name)
-    with _report(args, f"remove all that there is of the lab {args.name}", lab=args.name):
+    with _report(args, f"remove the lab {args.name} completely", lab=args.name):
         if not args.dry_run:
             remove_lab(host, args.name)
     return 0

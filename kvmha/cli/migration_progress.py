@@ -84,7 +84,7 @@ def format_result(move: PacemakerMove) -> str:
         pacemaker_move.STAYED: f"not migrated, {'' if result.is_cold else 'still '}runs on {result.source}",
         pacemaker_move.RESTARTED: f"restarted on {result.restarted_on}, its memory is lost",
         pacemaker_move.NOWHERE: "not running, the cluster decides what to do",
-        pacemaker_move.LATE: f"neither arrived nor stayed after {duration}, the cluster continues by itself",
+        pacemaker_move.LATE: f"the move has not ended after {duration}, the cluster continues it by itself",
     }
     line = f"{name}: {messages.get(result.result, result.result)}{f': {result.reason}' if result.reason else ''}"
     is_avoidable = result.result == pacemaker_move.RESTARTED and move.guest.has_primary_role

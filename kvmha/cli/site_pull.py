@@ -64,7 +64,7 @@ def _copy_home(args: argparse.Namespace, host: Host, report: ChangeReport) -> in
 def pull_guests(args: argparse.Namespace, host: Host) -> int:
     """Bring the replicas up to date, and print what came of each."""
     if args.due and args.guests:
-        raise UserError("expected GUEST or --due, and only one of them")
+        raise UserError("--due: cannot be used with a guest's name (leave one of them out)")
     report = start_report(args)
     standby = this_site.find_standby(host, report.step)
     if standby is None and (code := _copy_home(args, host, report)) is not None:

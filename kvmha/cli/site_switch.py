@@ -79,7 +79,9 @@ def return_guests(args: argparse.Namespace, host: Host) -> int:
 
     report = _start(args)
     if args.lost and args.keep == STANDBY:
-        raise UserError(f"--keep {STANDBY}: not with --lost, which always uses the newest backup of the standby site")
+        raise UserError(
+            f"--keep {STANDBY}: cannot be used with --lost, which always uses the newest backup of the standby site"
+        )
     with _operate(args, host, "site back") as operation:
         if args.lost:
             return operation.end(_reclaim(args, host, operation, report))
@@ -87,7 +89,7 @@ def return_guests(args: argparse.Namespace, host: Host) -> int:
         link = link_to_home(standby)
         guests = way_back.check_back(standby, link, args.guests, args.keep)
         move = functools.partial(way_back.return_guest, standby, link, wait_s=args.wait, keep=args.keep)
-        way_on = "kvmha site switch {} has it run here".format
+        way_on = "kvmha site switch {} runs it at this site".format
         return operation.end(_move_each(operation, report, guests, move, link.other, way_on))
 
 
@@ -165,7 +167,8 @@ def _reclaim(args: argparse.Namespace, host: Host, operation: Operation, report:
     results = [Arrival(guest=guest.guest) for guest in guests]
     if guests and operation.proceed(by_transaction=True):
         text = (
-            f"If {cluster.standby} still runs these guests, they run at both sites until kvmha site back --keep there."
+            f"If {cluster.standby} still runs these guests, they run at both sites until you run kvmha site back "
+            f"--keep at {cluster.standby}."
         )
         _confirm(args, cluster.standby, text)
         results = [reclaim.reclaim_guest(cluster, plan, wait_s=args.wait) for plan in plans]

@@ -41,7 +41,7 @@ def create(args: argparse.Namespace, host: Host) -> int:
     label = snapshot_records.parse_label(args.guest or "--due", args.name, args.note)
     if args.due:
         if label != new_snapshot.NO_LABEL:
-            raise UserError("--due: takes no --name and no --note (name a guest instead)")
+            raise UserError("--due: cannot be used with --name or --note (name a guest instead of --due)")
         timer = SnapshotTimer(host, is_dry_run=args.dry_run)
         timer.run()
         return _print_created(args, timer.created, timer.removed, timer.problems)

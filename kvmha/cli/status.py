@@ -49,7 +49,7 @@ def run(args: argparse.Namespace, host: Host) -> int:
 def _feed(args: argparse.Namespace, host: Host) -> int:
     """Print an object to a line until the reader has gone."""
     if args.cib:
-        raise UserError("--watch: with --json it needs the running cluster (leave out --cib)")
+        raise UserError("--watch --json: needs the running cluster (leave out --cib)")
     from kvmha.cli.remedy_commands import add_commands
 
     def send(values: dict[str, Any]) -> None:

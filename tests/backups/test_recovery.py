@@ -198,8 +198,8 @@ def test_bad_input_and_a_dry_run_change_nothing(site):
     for words, message in (
         ("", "no guest given"),
         ("phoenix --all", "a guest and --all"),
-        ("--all --id abcd", "--id: not with --all"),
-        ("phoenix --new a --disk vda", "--disk: not with --new"),
+        ("--all --id abcd", "--id: cannot be used with --all"),
+        ("phoenix --new a --disk vda", "--disk: cannot be used with --new"),
         ("phoenix --new phoenix", "the cluster has it already"),
         ("phoenix --new a/b", "not a guest's name"),
         ("phoenix --new ''", "not a guest's name"),

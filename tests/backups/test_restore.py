@@ -95,7 +95,7 @@ def test_a_backup_from_the_future_is_named_and_is_never_the_newest(guest):
         read = guest.check()
     assert read < 20
     output = guest.kvmha("status")
-    assert ("web1: backed up just now" in output, f"backup {ahead['id']} is dated ahead" in output) == (True, True)
+    assert ("web1: backed up just now" in output, f"backup {ahead['id']} is ignored" in output) == (True, True)
     assert guest.restored(f"--id {ahead['id']}") == then
     guest.ahead_s += 366 * DAY
     assert guest.restored() == guest.digests(), "also once its date has come"

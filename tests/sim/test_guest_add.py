@@ -117,7 +117,7 @@ def test_a_restart_during_the_takeover_of_a_domain_is_told():
     with held(world, "guest add new1", PATCH) as command:
         for verb in ("destroy", "start"):
             virsh(world, "n1", verb, "new1")
-    assert (command.done.rc, "new1: has another QEMU process now: it was restarted" in command.done.err) == (1, True)
+    assert (command.done.rc, "new1: was restarted while it was added" in command.done.err) == (1, True)
 
 
 def test_the_definition_moves_into_the_cluster_and_back_to_files_while_the_guest_runs():

@@ -121,7 +121,7 @@ def test_foreign_files_are_named_and_nothing_is_changed(
     message = capsys.readouterr().err
     assert f"{folder}/VirtualDomain" in message
     assert f"{folder}/FloatingIP" in message
-    assert "remove by hand, or with its package" in message
+    assert "if a package has installed it, remove that package" in message
 
 
 def test_remove_leaves_no_trace_of_its_own(tmp_path: Path) -> None:

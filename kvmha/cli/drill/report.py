@@ -27,7 +27,7 @@ def show_report(args: argparse.Namespace, host: Host) -> int:
     revert_orphaned(host)
     outcomes = drill_store.read_outcomes(host)
     if not args.id and not outcomes:
-        raise UserError("no drill was run from this node yet (kvmha drill list has all drills)")
+        raise UserError("no drill was run from this node yet (kvmha drill list shows which drills can be run)")
     outcome = drill_store.read_outcome(host, args.id) if args.id else outcomes[-1]
     for path, text in (
         (args.html, report_page.render_html(outcome, outcomes, drill_store.read_journals(host, outcome.id))),

@@ -246,16 +246,17 @@ def _metadata_snapshot(host: Host, pool: ThinPool) -> Iterator[None]:
     """Keep a copy of the pool's metadata that does not change. Raises CommandError if another program has one."""
     message = ("dmsetup", "message", f"{pool.device}-tpool", "0")
     mark = f"{METADATA_MARKS}/{pool.device.rpartition('/')[2]}"
+    in_use = f"cannot read the metadata of the thin pool {pool.name}: in use by another program"
     lock = host.lock(METADATA_LOCK, timeout=DELTA_TIMEOUT_S)
     if lock is None:
-        raise CommandError(message, f"{pool.name}: its metadata are in use")
+        raise CommandError(message, in_use)
     try:
         if host.exists(mark):
             host.run(*message, "release_metadata_snap", timeout=TIMEOUT_S, ok=None)
         host.write(mark, "")
         if host.run(*message, "reserve_metadata_snap", timeout=TIMEOUT_S, ok=None).rc:
             host.remove(mark)
-            raise CommandError(message, f"{pool.name}: its metadata are in use")
+            raise CommandError(message, in_use)
         try:
             yield
         finally:

@@ -45,7 +45,8 @@ def run_as(host: Host, user: str, program: str, *words: str, timeout: float = 0.
     try:
         done = host.run(*ending_with_us(), *argv, timeout=timeout or TIMEOUT_S, ok=None)
     except CommandTimeout:
-        raise CommandError(argv, f"got no answer from Ceph within {timeout or TIMEOUT_S:g} s (ceph status)") from None
+        message = f"got no answer from Ceph within {timeout or TIMEOUT_S:g} s (check ceph status)"
+        raise CommandError(argv, message) from None
     return done.replace(argv=argv)
 
 
@@ -80,7 +81,7 @@ def query_use(host: Host, user: str, pool: str) -> PoolUse:
     stats = next((entry["stats"] for entry in parse_json(done)["pools"] if entry["name"] == pool), None)
     if stats is None:
         raise CommandError(
-            done.argv, f"does not report the usage of {pool} (expected that pool, and a running manager)"
+            done.argv, f"does not report the usage of {pool} (check that the pool exists, and that ceph-mgr runs)"
         )
     size = stats["stored"] + stats["max_avail"]
     return PoolUse(size=min(size, stats.get("quota_bytes") or size), used=stats["stored"])

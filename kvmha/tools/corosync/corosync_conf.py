@@ -114,7 +114,9 @@ def parse(text: str) -> Section:
             # A colon before the brace, as in "quorum: {", belongs to no name.
             name = line.partition("{")[0].rstrip(" \t:")
             if not name or line.partition("{")[2].strip():
-                raise CorosyncConfError(f"line {number}: not the start of a section: {line} (expected NAME {{ alone)")
+                raise CorosyncConfError(
+                    f"line {number}: not the start of a section: {line} (expected NAME {{ on a line of its own)"
+                )
             stack.append(_OpenSection(name, number))
         elif line == "}":
             if len(stack) == 1:

@@ -95,7 +95,7 @@ class GuestBackup(Libvirt):
             return True
 
         if not self._on_domain(guest, act, limit=BEGIN_LIMIT):
-            raise LibvirtError(f"says: {guest.label} is no longer here")
+            raise LibvirtError(f"says: {guest.label} is no longer on this node")
 
     def backup_socket(self, guest: GuestIdentity) -> str | None:
         """Return the socket of the guest's backup job, empty for one that serves nothing there; None without a job."""

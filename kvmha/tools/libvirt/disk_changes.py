@@ -100,7 +100,7 @@ class DiskChanges(MemoryBitmaps, GuestBackup):
         storage = f"libvirt-{index}-storage"
         node = nodes.get(f"libvirt-{index}-format") or nodes.get(storage)
         if node is None:
-            raise LibvirtError(f"has no block node for the image {index}")
+            raise LibvirtError(f"shows no QEMU block node libvirt-{index}-* for the copy of the disk")
         # QEMU wants all options again that the node was opened with.
         source: dict[str, object]
         if node["node-name"] != storage:
@@ -166,5 +166,5 @@ class DiskChanges(MemoryBitmaps, GuestBackup):
 
         answer = self._on_domain(guest, on_active, limit=CHANGE_LIMIT)
         if answer is None:
-            raise LibvirtError(f"says: {guest.label} no longer runs there")
+            raise LibvirtError(f"says: {guest.label} no longer runs on that node")
         return answer[0]

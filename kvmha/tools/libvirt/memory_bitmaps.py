@@ -42,7 +42,7 @@ class MemoryBitmaps(Libvirt):
         for name in (f"libvirt-{index}-{layer}" for layer in LAYERS):
             if name in nodes:
                 return name, tuple(bitmap.get("name", "") for bitmap in nodes[name].get("dirty-bitmaps", ()))
-        raise LibvirtError(f"has no block node for the image {index} of {guest.label}")
+        raise LibvirtError(f"shows no QEMU block node libvirt-{index}-* for a disk of {guest.label}")
 
     def add_bitmap(self, guest: GuestIdentity, node: str, name: str) -> None:
         """Have QEMU note what is written from now on."""

@@ -175,7 +175,7 @@ class GuestMigration(Connection):
         def move(libvirt: Any, connection: Any) -> None:
             domain = find_domain(libvirt, connection, guest)
             if domain is None:
-                raise LibvirtError(f"says: {guest.label} is no longer here")
+                raise LibvirtError(f"says: {guest.label} is no longer on this node")
             if order.downtime_ms:
                 # QEMU keeps the limit as a parameter, so it can be set before the job begins.
                 domain.migrateSetMaxDowntime(order.downtime_ms, 0)

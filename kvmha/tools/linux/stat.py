@@ -41,7 +41,7 @@ def query(host: Host, path: str) -> FileStatus:
     """Ask it. Raises CommandError."""
     status = parse(host.run(*argv(path), timeout=TIMEOUT).out)
     if status is None:
-        raise CommandError(argv(path), "printed nothing that can be read")
+        raise CommandError(argv(path), f"gave an answer for {path} that cannot be parsed")
     return status
 
 

@@ -32,7 +32,7 @@ class _Redirects(urllib.request.HTTPRedirectHandler):
         """Return the request for the new address."""
         old, new = urllib.parse.urlsplit(request.full_url), urllib.parse.urlsplit(url)
         if new.scheme not in (old.scheme, "https"):
-            raise urllib.error.URLError(f"the server redirects from {old.scheme} to {new.scheme}")
+            raise urllib.error.URLError(f"the server redirects from {old.scheme} to {new.scheme}, which is not allowed")
         following = super().redirect_request(request, answer, code, message, headers, url)
         if following is not None and new[:2] == old[:2] and request.has_header("Authorization"):
             following.add_unredirected_header("Authorization", request.get_header("Authorization"))
@@ -59,7 +59,9 @@ def _make_request(url: str, label: str) -> urllib.request.Request:
     except ValueError:
         is_valid = False
     if not is_valid:
-        raise UserError(f"{label}: not a URL (expected http:// or https://; write /, ? and # of a password as %2F...)")
+        raise UserError(
+            f"{label}: not a URL (expected http:// or https://; in a password, write / as %2F, ? as %3F, # as %23)"
+        )
     login, _, server = parts.netloc.rpartition("@")
     address = urllib.parse.quote(parts._replace(netloc=server, fragment="").geturl(), safe="%/:=&?~+!$,;'@()*[]")
     request = urllib.request.Request(address, headers={"User-Agent": "kvmha"})

@@ -246,7 +246,7 @@ def _dump_table(question: int, answer: int, body: bytes) -> list[bytes]:
                 messages.append(message)
         if is_whole:
             return messages
-    raise OSError(errno.EAGAIN, f"the kernel's table changed during each of {TRIES} reads")
+    raise OSError(errno.EAGAIN, f"the network configuration changed during each of {TRIES} reads")
 
 
 def _request(question: int, flags: int, body: bytes) -> Iterator[tuple[int, int, bytes]]:

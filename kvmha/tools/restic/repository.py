@@ -145,7 +145,7 @@ class Restic(ResticRunner):
         except ResticError:
             raise parse_error(1, last) from None
         if added is None:
-            raise ResticError(f"diff: snapshots {old} and {new} were not compared")
+            raise ResticError(f"diff: ended without a result for the snapshots {old} and {new}")
         return Differences(old=frozenset(before), new=frozenset(after), bytes_added=added)
 
     def forget(self, *snapshots: str) -> None:

@@ -71,7 +71,7 @@ def test_without_a_cluster_one_sentence_says_what_to_do(capsys, monkeypatch, ver
 
 def test_a_saved_cluster_is_not_watched_as_json(capsys):
     assert main(["status", "--watch", "--json", "--cib", "/cib.xml"], FakeHost()) == 2
-    assert "--watch: with --json it needs the running cluster" in capsys.readouterr().err
+    assert "--watch --json: needs the running cluster" in capsys.readouterr().err
 
 
 def test_a_cib_that_cannot_be_read_is_named(capsys):

@@ -44,7 +44,7 @@ def replace(host: Host, name: str, old: StoredDefinition, new: StoredDefinition,
     def edit(root: Element) -> None:
         definitions = read(root)
         if definitions.get(name) != old:
-            raise DefinitionsError(f"the definition of {name} was changed at the same time")
+            raise DefinitionsError(f"the definition of {name} was changed at the same time by another command")
         write(root, {**definitions, name: new})
 
     try:

@@ -58,7 +58,7 @@ def is_at_other_site(root: Element, name: str) -> bool:
 def refuse_at_other_site(root: Element, name: str) -> None:
     """Raise UserError if a guest is kept stopped for another site: its disks are the base of its way back."""
     if is_at_other_site(root, name):
-        remedy = f"kvmha site back {name} at the standby site returns it"
+        remedy = f"to bring it back, run kvmha site back {name} at the standby site"
         raise UserError(f"{name}: is kept stopped, as it has left for another site ({remedy})")
 
 

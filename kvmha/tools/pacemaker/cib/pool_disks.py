@@ -41,7 +41,7 @@ def query(host: Host, cluster: str) -> list[PoolDisk]:
     except CommandError as error:
         if isinstance(error, CommandTimeout) or (isinstance(error, CommandFailed) and error.done.rc == TIMED_OUT):
             # Without them, a description would not ask for the resources below running guests.
-            raise UserError(f"the disks of the cluster's pools: {error}") from None
+            raise UserError(f"cannot read which disks the cluster's pools have: {error}") from None
         return []
     return list(read(live).values()) if live.properties.get("cluster-name", cluster) == cluster else []
 
@@ -53,7 +53,7 @@ def _parse(name: str, text: str) -> PoolDisk:
             raise UserError(f"{name}: written by a newer kvmha (upgrade kvmha on this node)")
         return from_plain(PoolDisk, values)
     except (ValueError, KeyError, TypeError) as error:
-        remedy = "/var/lib/pacemaker/cib has earlier configurations"
+        remedy = "look for an intact record in the earlier configurations in /var/lib/pacemaker/cib"
         raise UserError(f"{name}: damaged in the cluster's configuration: {error} ({remedy})") from None
 
 

@@ -239,7 +239,7 @@ def parse_graph(xml: str) -> tuple[PlannedAction, ...]:
     try:
         root = ElementTree.fromstring(xml)
     except ElementTree.ParseError as error:
-        raise CommandError(("crm_simulate",), f"wrote an unreadable graph: {error}") from None
+        raise CommandError(("crm_simulate",), f"wrote a transition graph that cannot be parsed: {error}") from None
     actions = []
     for synapse in root.iter("synapse"):
         after = tuple(int(trigger.get("id", "0")) for trigger in synapse.iterfind("inputs/trigger/*"))
