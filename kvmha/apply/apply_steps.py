@@ -119,7 +119,9 @@ class ApplyRun:
         """Raise ApplyError for restarts hidden while this node's cluster was stopped: guests of other nodes."""
         plan = apply_plan.make_plan(self._host, self._wanted, self._overwrite, self._predict_stranded)
         reason = why_refused(plan, allows_restart=self._allows_restart)
-        reason = reason or ("it has DRBDPrimary resources (run this again)" if plan.converts else "")
+        reason = reason or (
+            "its DRBDPrimary resources have yet to be converted (run this again)" if plan.converts else ""
+        )
         if reason:
             raise ApplyError(f"the cluster was started, nothing else was changed: {reason}")
 
@@ -232,7 +234,9 @@ class ApplyRun:
         """Change the configuration. Without quorum it would later replace that of the other nodes."""
         status = crm_mon.query(self._host, timeout=self._wanted.query_timeout_s)
         if status is not None and not status.is_quorate:
-            raise ApplyError("quorum was lost, so the remaining steps are not taken (run this again when it is back)")
+            raise ApplyError(
+                "quorum was lost, so the remaining steps are not taken (run this again when quorum is back)"
+            )
         cib.apply_edit(self._host, edit)
 
     def _wait_until_idle(self) -> None:

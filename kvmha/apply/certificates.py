@@ -87,7 +87,7 @@ def plan_certificates(
     stale = tuple(node for node in receivers if not _is_ready(host, f"{folder}/{node}", authority, names[node]))
     if stale and authority and not can_sign:
         problem = "belongs to another authority than the certificates in use" if has_key else "is missing"
-        remedy = f"put the right one there, or name its folder with --certificates; if it is lost, {REPLACE_ALL}"
+        remedy = f"put the right key there, or name its folder with --certificates; if it is lost, {REPLACE_ALL}"
         raise UserError(f"{', '.join(stale)}: no certificate, and {folder}/{KEY} {problem} ({remedy})")
     return CertificatePlan(folder=folder, receivers=receivers, stale=stale, authority=authority)
 

@@ -104,7 +104,7 @@ def apply_and_prove(hosts: HostPreparation, wanted: WantedCluster) -> SetupResul
     plan = apply_description.plan_wanted(host, wanted, options.overwrite)
     reason = apply_description.find_refusal(host, wanted, plan, options) if plan.is_there else crm_mon.NO_CLUSTER
     if reason:
-        raise apply_steps.ApplyError(f"the hosts are set up, and the description is not applied: {reason}")
+        raise apply_steps.ApplyError(f"the hosts are set up, but the description is not applied: {reason}")
     applied = apply_description.carry_out(host, wanted, plan, options)
     status = crm_mon.query_again(host, timeout=wanted.query_timeout_s)
     is_whole = all(node.is_online for node in status.nodes if node.name in hosts.shell.names)

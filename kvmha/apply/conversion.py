@@ -73,7 +73,7 @@ def run_conversion(host: Host, report: Callable[[str], None], *, is_dry_run: boo
             return Conversion()
         applied = stored_description.read(live.records)
         if applied is not None and applied.replication.primary == RESOURCE:
-            remedy = "write guest there, and kvmha cluster apply converts the cluster"
+            remedy = "set it to guest in cluster.yaml, then run kvmha cluster apply"
             raise UserError(f"replication.primary: resource in {stored_description.SOURCE} ({remedy})")
         return convert(host, described or live_description.describe(host, live.records), report, is_dry_run=is_dry_run)
 
@@ -137,7 +137,7 @@ def _node_errors(host: Host, status: ClusterStatus) -> Iterator[str]:
         elif node.name in reports and node.name != here and reports[node.name].facts.has_libvirt_hook:
             continue
         elif not (hook.is_installed(host) if node.name == here else _has_hook(host, here, node.name)):
-            remedy = hook.REMEDY if node.name == here else f"{hook.REMEDY}; then kvmha cluster facts there"
+            remedy = hook.REMEDY if node.name == here else f"{hook.REMEDY}; then run kvmha cluster facts there"
             yield f"{node.name}: has not reported that it has {hook.PATH} ({remedy})"
 
 
@@ -170,7 +170,7 @@ def _work_errors(before: Document) -> Iterator[str]:
         if each.resource in own and each.rc == node_status.PENDING and not each.interval_ms:
             yield f"{each.resource}: {each.operation} is under way on {each.node} (wait for its end)"
     for name in sorted(own.intersection(move_constraint.constrained_resources(root))):
-        yield f"{name}: has a constraint of kvmha migrate (wait for the end of that, or migrate it again)"
+        yield f"{name}: has a constraint of kvmha migrate (wait until the migration ends, or migrate it again)"
     for disk in pool_disks.read(live).values():
         if disk.kind == "drbd" and disk.work not in RESTING_WORKS:
             yield (
@@ -201,7 +201,7 @@ def _configuration_errors(before: Document) -> Iterator[str]:
                 f"{primaries[roles[0]]}: a replica is behind ({item.id}; wait until kvmha drbd status shows no problem)"
             )
         elif "-being-made" in item.id:
-            yield f"{primaries[roles[0]]}: is being made or moved (wait, or run that command again: kvmha disk list)"
+            yield f"{primaries[roles[0]]}: is being made or moved (wait, or repeat that command; see kvmha disk list)"
         else:
             yield (
                 f"{item.id}: refers to {roles[0]}, which would be removed (remove the constraint, or make it refer to "

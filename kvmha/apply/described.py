@@ -55,5 +55,7 @@ def _refuse_stopped_cluster(host: Host) -> None:
     except (OSError, ValueError):
         return
     if guest_definitions.PROPERTY.encode() in saved and apply_plan.read_live_cib(host) is None:
-        remedy = "start it first, or run this on another node"
-        raise UserError(f"the cluster keeps definitions of guests, and is stopped on {host.name()} ({remedy})")
+        remedy = "start the cluster here first, or run this on another node"
+        raise UserError(
+            f"the cluster is stopped on {host.name()}, so its guests' definitions cannot be read ({remedy})"
+        )

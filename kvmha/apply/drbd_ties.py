@@ -60,7 +60,7 @@ def keep_open_disks(host: Host, described: ClusterDescription, live: Cib) -> tup
         ]
         still_open = open_disks.find_open(host, resource, leaving, known) if resource is not None else set()
         for disk in sorted(still_open - resources.keys()):
-            remedy = f"leave it under drbd until kvmha guest restart {guest.name}"
+            remedy = f"keep it under drbd in cluster.yaml until you have run kvmha guest restart {guest.name}"
             raise UserError(f"{guest.name}: may still have {disk} open, which is no longer described ({remedy})")
         guests.append(guest.replace(disks=(*guest.disks, *sorted(still_open))))
         kept |= still_open

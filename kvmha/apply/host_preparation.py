@@ -209,7 +209,9 @@ class HostPreparation:
             for words in (("pcsd", "accept_token"), ("host", "auth", *hosts, "--token")):
                 self.run_on(self.shell.names, RUN_WITH_TOKEN, *words, given=token)
         except ApplyError as error:
-            self.options.warn(f"{error} (pcs cluster stop --all and the like need pcs host auth first)")
+            self.options.warn(
+                f"{error} (kvmha works without that; for pcs cluster stop --all and the like, run pcs host auth first)"
+            )
 
     def prove_fencing(self) -> bool:
         """Try every fence device from every node that may need it, switching nothing; tell whether all answered."""

@@ -112,7 +112,7 @@ def _storage_errors(shell: RootShell, description: ClusterDescription, survey: H
     for device in settings.devices:
         if failure := _find_failure(shell, survey.node, sbd.dump_argv(device)):
             create = f"sbd -d {device} -1 {settings.watchdog_timeout} -4 {msgwait_s(settings)} create"
-            yield f"{device}: no header of sbd: {failure} ({create} writes it over what is there)"
+            yield f"{device}: no header of sbd: {failure} (if the device holds no data, run {create})"
 
 
 def _find_pool_problem(shell: RootShell, pool: Pool, survey: HostSurvey) -> str:

@@ -133,7 +133,9 @@ def wait_for_nodes(host: Host, names: tuple[str, ...], *, patience: int = 1) -> 
             missing = ", ".join(name for name in names if name not in online)
             if not missing:
                 return
-    raise UserError(f"missing after {limit} s: {missing} (see journalctl -u corosync -u pacemaker there)")
+    raise UserError(
+        f"still waiting for {missing} after {limit} s, giving up (see journalctl -u corosync -u pacemaker there)"
+    )
 
 
 def _run_pcs(host: Host, argv: tuple[str, ...], given: str = "") -> None:

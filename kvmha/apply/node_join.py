@@ -170,12 +170,14 @@ class NodeJoin:
         elif self._verb == REPLACE and node not in listed:
             yield f"{node}: not a node of the cluster (kvmha node add {node} {path})"
         elif node in self._hosts.list_hosts(MEMBER) and not is_continued:
-            remedy = f"kvmha pool repair {node} fills new disks; kvmha cluster setup {path} renews its files"
+            remedy = (
+                f"if it has new disks, run kvmha pool repair {node}; to renew its files, run kvmha cluster setup {path}"
+            )
             if not self._is_online(node):
-                remedy = f"systemctl start pacemaker there lets it join; {remedy}"
+                remedy = f"to let it join, run systemctl start pacemaker there; {remedy}"
             yield f"{node}: has the cluster's configuration, so it is not a new host ({remedy})"
         elif self._verb == ADD and node in listed and not is_continued:
-            yield f"{node}: is a node of the cluster already (kvmha node replace {node} {path})"
+            yield f"{node}: is a node of the cluster already (for a new host, run kvmha node replace {node} {path})"
         elif node in listed and "corosync" not in self._own_daemons() and self._is_in_ring(listed[node]):
             yield f"{node}: the old host is still a member, beside the new one (switch it off, and keep it off)"
         elif seen is not None and seen.is_unclean:
@@ -215,7 +217,7 @@ class NodeJoin:
         if _list_links(described[node]) != links:
             yield f"{node}: has other links than the cluster (expected {', '.join(links)})"
         if new_cluster.quorum_device_host(self._conf):
-            yield "the quorum device has the votes for two nodes (remove it first: pcs quorum device remove)"
+            yield "the cluster has a quorum device, set up for two nodes (remove it first: pcs quorum device remove)"
 
     # ------------------------------------------------------------------- steps
 

@@ -46,7 +46,7 @@ def find_warnings(shell: RootShell, description: ClusterDescription, live: Cib, 
         if cluster_processor.is_too_new(machine := find_attribute(domain, "os/type", "machine"), answers[new]):
             guests.setdefault((f"cannot run on {new}, whose QEMU has no {machine}", "machine"), []).append(name)
     for (harm, field), names in guests.items():
-        yield f"{', '.join(names)}: {harm} (kvmha guest set GUEST {field}=cluster, and a restart of the guest)"
+        yield f"{', '.join(names)}: {harm} (run kvmha guest set GUEST {field}=cluster, then restart the guest)"
 
 
 def _read_definitions(host: Host, live: Cib) -> Iterator[tuple[str, str]]:

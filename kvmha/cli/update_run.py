@@ -54,7 +54,7 @@ def _print_result(result: UpdateResult, now: float) -> None:
 
 def _accepts_one_way(args: argparse.Namespace, problem: str) -> bool:
     """Tell whether to go on although guests cannot return to old nodes, or those cannot join again."""
-    print(f"no way back from here: {problem}", flush=True)
+    print(f"no way back to the old version: {problem}", flush=True)
     if args.one_way or not sys.stdin.isatty():
         return bool(args.one_way)
     try:

@@ -229,7 +229,7 @@ def _read_nodes(
         reader.report(place, problem)
     for place, node in reader.secrets.items() if needs_secrets else ():
         if node.value == HIDDEN:
-            reader.report(place, f"hidden: {HIDDEN} (expected the value itself)")
+            reader.report(place, f"{HIDDEN} stands for a hidden password (write the real value)")
     if reader.mistakes:
         raise DescriptionError(source, reader.mistakes)
     _fill_in_timing(values)

@@ -62,10 +62,10 @@ def query_stored(host: Host) -> dict[str, StoredDefinition]:
     except CommandError as error:
         if isinstance(error, CommandTimeout) or (isinstance(error, CommandFailed) and error.done.rc == TIMED_OUT):
             # Without them each guest would get another UUID, and other MAC addresses.
-            raise UserError(f"the definitions that the cluster keeps: {error}") from None
+            raise UserError(f"cannot read the guests' definitions from the cluster: {error}") from None
         return {}
     except guest_definitions.DefinitionsError as error:
-        raise UserError(f"the definitions that the cluster keeps: {error}") from None
+        raise UserError(f"cannot read the guests' definitions from the cluster: {error}") from None
 
 
 def domain_name(guest: Mapping[str, Any]) -> str:

@@ -86,7 +86,7 @@ def _former_files(host: Host, folder: str, option: str) -> list[str]:
     first = [name for name in host.list_names(folder) if name != DRAFT_FOLDER]
     if first and MANIFEST not in first:
         # Before everything below it is read, which may be a whole disk.
-        problem = f"{folder}: holds {first[0]}, which was not rendered"
+        problem = f"{folder}: holds {first[0]}, which kvmha did not write"
         raise UserError(f"{problem} (give {option} a folder that is new or empty)")
     names = sorted(_files_below(host, folder))
     if not names:
@@ -95,10 +95,10 @@ def _former_files(host: Host, folder: str, option: str) -> list[str]:
     sums = dict(line.split("  ", 1)[::-1] for line in lines if "  " in line)
     for name in names:
         if name != MANIFEST and name not in sums:
-            problem = f"{folder}: holds {name}, which was not rendered"
+            problem = f"{folder}: holds {name}, which kvmha did not write"
             raise UserError(f"{problem} (give {option} a folder that is new or empty)")
         if name != MANIFEST and sums[name] != _digest(host.read(f"{folder}/{name}")):
-            problem = f"{folder}/{name}: changed since it was rendered"
+            problem = f"{folder}/{name}: changed since kvmha wrote it"
             raise UserError(f"{problem} (move the folder away, or give {option} another one)")
     return names
 

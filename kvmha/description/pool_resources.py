@@ -76,7 +76,7 @@ def lost_pool_errors(pools: Sequence[Mapping[str, Any]], disks: Collection[PoolD
     for name, kind, place in sorted({(disk.pool, disk.kind, disk.place) for disk in disks}):
         if not any(pool.get("name") == name and _is_same_place(pool.get(kind, place), place) for pool in pools):
             names = ", ".join(disk.name for disk in disks if disk.pool == name)
-            remedy = f"expected {{name: {name}, {kind}: {place}}} until kvmha pool prune has deleted them"
+            remedy = f"keep {{name: {name}, {kind}: {place}}} under pools until kvmha pool prune has deleted them"
             yield f"the cluster has disks in {name}: {names} ({remedy})"
 
 

@@ -51,8 +51,8 @@ def _common_errors(values: dict[str, Any], own_name: str | None) -> Errors:
     site, backup = values["site"], values.get("backup", {})
     roles = [name for name in ("of", "standby") if site.get(name, "") is not None]
     if len(roles) != 1:
-        problem = "has both of and standby" if roles else "has neither of nor standby"
-        yield "site", f"{problem} (expected of at the standby site, and standby at the home site)"
+        problem = "has both site.of and site.standby" if roles else "has neither site.of nor site.standby"
+        yield "site", f"{problem} (expected site.of at the standby site, and site.standby at the home site)"
         return
     (role,) = roles
     if own_name and site.get(role) == own_name:

@@ -129,7 +129,7 @@ def _sbd_errors(values: Values) -> Errors:
     sbd = _group(values, "sbd")
     watchdog, devices = sbd.get("watchdog_timeout"), sbd.get("devices")
     if len(devices or ()) == 2 or len(devices or ()) > 3:
-        message = f"{len(devices or ())} devices (expected none, 1 or 3: of 2, both must work)"
+        message = f"{len(devices or ())} devices (expected none, 1 or 3: with 2, both must work)"
         yield "sbd.devices", message
     for field in ("msgwait", "stonith_watchdog_timeout"):
         time = sbd.get(field)

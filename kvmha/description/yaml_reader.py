@@ -276,7 +276,7 @@ class Reader:
             is_rest = is_secret(last) and value.tag == NULL and value.start_mark.index == value.end_mark.index
             if is_rest:
                 # {password: one,two}: the name would be the end of the password.
-                self.report(_join(place, last), "ends at a comma (put the value in quotes)")
+                self.report(_join(place, last), "the value is cut off at a comma (put the value in quotes)")
             elif value.tag.startswith("!"):
                 self.report(inside, "begins with !, which is not text for YAML (put the value in quotes)")
             elif taken:

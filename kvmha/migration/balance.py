@@ -168,7 +168,9 @@ class Balance:
         nodes = _list_online(context)
         answers = zip(nodes, run_parallel(*(partial(query_readiness, context.access, node) for node in nodes)))
         _refuse([
-            f"{node}: {answer.why} (expected root's ssh to it)" if answer.why else f"{answer.drill} is run from {node}"
+            f"{node}: {answer.why} (check that root can log in there by ssh)"
+            if answer.why
+            else f"{answer.drill} is run from {node}"
             for node, answer in answers if answer.why or answer.drill
         ])  # fmt: skip
         return context
@@ -202,7 +204,9 @@ def read_situation(context: MigrationContext) -> Situation:
         text = own_properties.read(context.cib, PROPERTY).get(PROPERTY, "[]")
         past = tuple(from_plain(Move, values) for values in json.loads(text))
     except (ValueError, TypeError) as error:
-        raise UserError(f"{PROPERTY}: cannot be parsed: {error} (crm_attribute --delete --name {PROPERTY})") from None
+        raise UserError(
+            f"{PROPERTY}: cannot be parsed: {error} (delete this history: crm_attribute --delete --name {PROPERTY})"
+        ) from None
     results = node_status.operation_results(context.document.root)
     arrivals = {(each.resource, each.node): each.at for each in results if each.operation in ("start", "migrate_from")}
     guests = tuple(

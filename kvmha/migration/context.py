@@ -227,7 +227,7 @@ class MigrationContext:
     def guest_list(self) -> str:
         """Return the names of the guests, for a message."""
         names = sorted(r.id for r in self.cib.primitives() if self.cib.effective(r).agent == GUEST_AGENT)
-        return f"guests: {', '.join(names)}" if names else f"no resource is of {GUEST_AGENT}"
+        return f"guests: {', '.join(names)}" if names else f"no resource has the agent {GUEST_AGENT}"
 
     def guest(self, name: str) -> GuestResource:
         """Return a guest. Raises UserError if there is none of that name."""

@@ -142,7 +142,7 @@ class DiskCopy:
         name, timeout = self.guest.name, self._timeout_s("stop")
         guest_watch.wait_until_stopped(self.host, name, timeout=timeout, on_poll=lambda _seen: self._extend_hold())
         if not self._is_guest_stopped():
-            raise DiskCopyError(f"{name}: the cluster has not stopped it")
+            raise DiskCopyError(f"{name}: the cluster has not stopped it, so its disks are not copied")
 
     def _is_guest_stopped(self) -> bool:
         status = self.context.refresh().resource(self.guest.name)
@@ -319,7 +319,7 @@ def recover_disk_copy(context: MigrationContext, name: str, *, may_change: bool,
         )
     if not may_change:
         message = f"{name}: an earlier migration with its disks was interrupted"
-        raise UserError(f"{message} (without --dry-run it is reverted first)")
+        raise UserError(f"{message} (a run without --dry-run reverts that first)")
     report(f"{name}: an earlier migration with its disks was interrupted, reverting it")
     message = DiskCopy.for_recovery(context, context.guest(name), state, report=report).revert()
     report(message.lstrip("; "))

@@ -255,7 +255,7 @@ def data_loss_errors(context: MigrationContext, node: str) -> list[str]:
     }
     elsewhere_current = {disk for name, disks in current.items() if name != node for disk in disks}
     errors += [
-        f"DRBD resource {disk} would be left without an UpToDate replica, by its promotion scores"
+        f"DRBD resource {disk} would be left without an UpToDate replica, according to its promotion scores"
         for disk in sorted(current.get(node, set()) - elsewhere_current - local_resources)
     ]
     return errors
@@ -346,7 +346,7 @@ class Drain:
 
     def _abort(self) -> None:
         if self.is_in_standby:
-            remedy = f"kvmha undrain {self.node} then uses it again"
+            remedy = f"to use it again afterwards, run kvmha undrain {self.node}"
             self.reporter.warning(f"{self.node}: in standby, and the cluster continues to empty it ({remedy})")
             return
         self.reporter.warning(f"{self.node}: not drained, stays in use")

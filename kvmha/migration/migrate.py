@@ -61,7 +61,7 @@ def recover_failed_move(context: MigrationContext, name: str, *, may_change: boo
     if not has_failed or name not in move_constraint.constrained_resources(root):
         return False
     if not may_change:
-        raise UserError(f"{name}: an earlier migration has failed (without --dry-run that is cleared first)")
+        raise UserError(f"{name}: an earlier migration has failed (a run without --dry-run clears that first)")
     # With its score the constraint would have the cluster try again.
     cib.apply_edit(context.host, lambda live: move_constraint.zero_scores(live, name))
     remove_orphaned_moves(context.host, (name,), timeout=CLEANUP_TIMEOUT_S)

@@ -82,7 +82,7 @@ def hold_everywhere(access: NodeAccess, nodes: Iterable[str], name: str, refusal
         answers = access.host.call_in_parallel(calls, what="ssh", timeout=ASK_TIMEOUT_S + 2.0)
         for node, is_held_there in zip(others, answers):
             if isinstance(is_held_there, CommandError):
-                raise UserError(f"{node}: {is_held_there} (expected root's ssh to it)")
+                raise UserError(f"{node}: {is_held_there} (check that root can log in there by ssh)")
             if isinstance(is_held_there, BaseException):
                 raise is_held_there
             if is_held_there:

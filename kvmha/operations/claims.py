@@ -140,7 +140,9 @@ class Claimant:
             return
         shared = ", ".join(guest for guest in self._claim.guests if guest in rival.guests)
         problem = f"{shared}: another command works on it" if shared else "another command migrates guests"
-        if_dead = f"; if it is dead, kvmha tasks on {rival.node} ends its claim" * (rival.node in self._silent)
+        if_dead = f"; if that command has died, run kvmha tasks on {rival.node} to end its claim" * (
+            rival.node in self._silent
+        )
         raise lock.HeldError(f"{problem}: {describe(rival, self._host.wall_clock())} (wait for its end{if_dead})")
 
 

@@ -64,7 +64,7 @@ def plan_disk_copy(view: DiskCopyContext) -> DiskCopyPlan:
     going = tuple(file for file in view.files if not (file.is_read_only and file.is_there))
     reasons += _storage_reasons(going, view)
     if not going and not reasons:
-        message = f"{view.guest}: nothing to copy: {view.target} has all of its files on {view.source}"
+        message = f"{view.guest}: nothing to copy: it has no disk file that {view.target} lacks"
         reasons.append(_make_refusal("nothing-to-copy", message))
     return DiskCopyPlan(files=() if reasons else going, reasons=tuple(reasons))
 

@@ -102,7 +102,7 @@ def _cluster_reasons(view: PreflightContext) -> list[MigrationReason]:
             _make_refusal("target-maintenance", f"{target} is in maintenance: the cluster starts nothing there")
         )
     elif place.is_banned:
-        reasons.append(_make_refusal("target-banned", f"a constraint keeps {guest.name} from {target}"))
+        reasons.append(_make_refusal("target-banned", f"a constraint bans {guest.name} from {target}"))
     reasons += [
         _make_refusal("fencing-pending", f"{node.name} is to be fenced: until then it is not known what runs there")
         for node in view.places
@@ -180,7 +180,7 @@ def _placement_reasons(view: PreflightContext) -> list[MigrationReason]:
             else f"kvmha whatif migrate {guest} {target} shows more"
         )
         return [
-            _make_refusal("not-followed", f"{guest}: asked to move it to {target}, the cluster would {where}: {why}")
+            _make_refusal("not-followed", f"{guest}: if asked to move it to {target}, the cluster would {where}: {why}")
         ]
     reasons = []
     if placing.how not in ("", "migrate") and view.guest.is_movable and view.guest.mode != "cold":
@@ -339,7 +339,7 @@ def _disk_reasons(view: PreflightContext) -> list[MigrationReason]:
         message = f"{path}: {view.target} has another disk there, or none (--copy-disks takes a file along)"
         reasons.append(_make_refusal("disk-local", message))
     for path in view.absent_files:
-        remedy = f"put it there, or remove it from {view.guest.name}; eject a CD"
+        remedy = f"put it there, or remove it from {view.guest.name}; if it is a CD, eject it"
         remedy = "its replica is missing or down there: see kvmha status" if path.startswith("/dev/drbd") else remedy
         reasons.append(_make_refusal("disk-absent", f"{view.target}: no {path} ({remedy})"))
     if view.missing_hook:

@@ -118,7 +118,7 @@ class ColdStart:
             if node not in self._nodes.names:
                 raise no_such("node", node, self._nodes.names, option="--without")
         if self._nodes.here in named:
-            raise UserError(f"--without: {self._nodes.here}: is this node")
+            raise UserError(f"--without: {self._nodes.here}: is this node (name only nodes that are dead)")
         self._start_corosync()
         self._refuse_members(named)
         for node in named:
@@ -205,8 +205,8 @@ class ColdStart:
     def _refuse_running(self, node: str) -> None:
         if self._is_answering(node):
             raise UserError(
-                f"{node}: answers ssh, so it is not dead and may run guests (kvmha cluster start lets it join; else "
-                "repair the network, or power it off)"
+                f"{node}: answers ssh, so it is not dead and may run guests (run kvmha cluster start to let it join; "
+                "if that fails, repair the network or power it off)"
             )
 
     def _ensure_off(self, node: str, confirm: Callable[[str, str], None]) -> None:
@@ -317,7 +317,9 @@ class ColdStart:
         live = cib.query_document(self._host)
         if live.edited(end).text == cib.format_tree(live.root):
             return
-        self._report(f"{'would remove' if self._is_dry_run else 'removing'} the hold of the shutdown")
+        self._report(
+            f"{'would remove' if self._is_dry_run else 'removing'} the hold that keeps guests stopped after a shutdown"
+        )
         if not self._is_dry_run:
             self._refuse_shutdown()
             cib.apply_edit(self._host, end)

@@ -60,7 +60,7 @@ def promote_all(
                     f"{disk}: not promoted (kvmha drbd promote {disk} --accept-loss, on the node with the best data)"
                 )
             elif not is_equal and not accepts_loss:
-                report(f"{disk}: not promoted ({without_command(dead)} --accept-loss accepts that loss)")
+                report(f"{disk}: not promoted (to accept that loss, run {without_command(dead)} --accept-loss)")
             elif is_dry_run:
                 report(f"{disk}: would be promoted on {node}")
             else:

@@ -93,5 +93,5 @@ class ClusterNodes:
         except DEVICE_ERRORS as error:
             raise UserError(f"{node}: {devices[0].id} cannot switch it {wanted}: {error}") from None
         if power != wanted:
-            raise UserError(f"{node}: {devices[0].id} has switched it {wanted}, and reports it as {power}")
+            raise UserError(f"{node}: {devices[0].id} has switched it {wanted}, but reports it as {power}")
         return True

@@ -73,7 +73,7 @@ class ResourceStops:
         for resource in next(filter(None, active), ()):
             is_left = (self.is_stalled or not resource.is_managed) and resource.pending in ("", "Monitoring")
             if is_left and self._here in resource.nodes and resource.name not in self._agents:
-                self._say(f"{resource.name}: the cluster does not stop it, so this node calls its agent")
+                self._say(f"{resource.name}: the cluster does not stop it, so this node stops it directly")
                 action = "demote" if resource.agent in DRBD_AGENTS else "stop"
                 argv = crm_resource.force_argv(resource.name, action, self._here, self._read_timeout_s(resource))
                 self._agents[resource.name] = start_logged(host, *argv)

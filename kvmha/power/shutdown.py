@@ -102,7 +102,9 @@ def plan_shutdown(host: Host, request: ShutdownRequest | None = None) -> Shutdow
     running = [resource for resource in status.resources if set(resource.nodes) & set(nodes) & set(online)]
     waves = plan_waves(live, {resource.name for resource in running})
     unmanaged = [resource.name for resource in running if resource.agent in GUEST_AGENTS and not resource.is_managed]
-    notes = [f"{', '.join(unmanaged)}: not managed; shut down too, and not started until that ends"] * bool(unmanaged)
+    notes = [f"{', '.join(unmanaged)}: not managed; is shut down too, and starts only once it is managed again"] * bool(
+        unmanaged
+    )
     notes += ["no quorum: each node stops its own guests"] * (not status.is_quorate)
     return ShutdownPlan(
         cluster=_read_cluster_name(access), nodes=nodes, waves=waves, ups=ups, notes=tuple(notes),
@@ -134,7 +136,7 @@ def _refuse_unreachable(access: NodeAccess, nodes: list[str]) -> None:
         try:
             access.run(node, "kvmha", "cluster", "shutdown", "--help", timeout=LOGIN_TIMEOUT_S)
         except CommandError as error:
-            remedy = "expected root's ssh to it, and a kvmha with this command; nothing was changed"
+            remedy = "check that root can log in there by ssh, and that kvmha there is up to date; nothing was changed"
             raise UserError(f"{node}: cannot be shut down from here: {error} ({remedy})") from None
 
     run_parallel(*(partial(check, node) for node in nodes))
@@ -182,7 +184,9 @@ def parse_request(text: str) -> ShutdownRequest:
     try:
         return from_plain(ShutdownRequest, json.loads(text))
     except ValueError as error:
-        raise UserError(f"not a request for a shutdown: {error}") from None
+        raise UserError(
+            f"--at-node: not a valid request: {error} (the option is for kvmha itself: leave it out)"
+        ) from None
 
 
 def query_status(host: Host) -> ClusterStatus | None:
@@ -246,7 +250,7 @@ def finish_after_boot(host: Host, say: Callable[[str], None]) -> None:
             if request.ends_standby:
                 host.run(*crm_attribute.standby_argv(here, is_on=False), timeout=60.0)
         except CommandError as error:
-            say(f"cannot release the guests after the shutdown yet: {error}")
+            say(f"cannot let the guests start after the shutdown yet, trying again: {error}")
             continue
         host.remove(MARK)
         say("the shutdown is over: the guests may start")

@@ -85,7 +85,7 @@ def hand_over(access: NodeAccess, run: UpdateRun, options: Sequence[str]) -> str
             continue
         _wait_for_start(access, node.name)
         return node.name
-    reason = "; ".join(reasons) or "none is in use (kvmha status shows why)"
+    reason = "; ".join(reasons) or "no other node is in use (kvmha status shows why)"
     raise UserError(f"{access.here}: has to be updated from another node: {reason}")
 
 

@@ -174,7 +174,7 @@ def install_updates(access: NodeAccess, node: str, manager: PackageManager) -> N
         raise UserError(f"{node}: {reason} ({INSTALL_LOG} there has the details)")
     # A service that was ended by that has not failed.
     if node_boot.query_boot(access, node) != boot:
-        raise UserError(f"{node}: rebooted while packages were being installed (its journal may say why)")
+        raise UserError(f"{node}: rebooted while packages were being installed (the node's journal may say why)")
 
 
 def wait_for_installation(access: NodeAccess, node: str) -> str:

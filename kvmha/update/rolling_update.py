@@ -219,7 +219,7 @@ class RollingUpdate:
         options = [f"--watch={text}" for text in self.request.watched]
         node = handover.hand_over(self.access, run, [*options, "--one-way"] if self.request.is_one_way else options)
         hint = "kvmha update status there shows how it goes"
-        message = f"{self.access.here}: updated from {node}, which goes on now ({hint})"
+        message = f"{self.access.here}: is updated by {node}, which now continues the update ({hint})"
         return UpdateResult(ending=HANDED_OVER, message=message, run=run.replace(runner=node), successor=node)
 
     def _send_alert(self, sentence: str) -> None:

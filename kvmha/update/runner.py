@@ -91,7 +91,7 @@ class UpdateRunner:
         try:
             self._save(self.run.replace(state=STOPPED, said=reason))
         except CommandError as error:
-            self.reporter.warning(f"kvmha: the cluster does not keep the state of the update: {error}")
+            self.reporter.warning(f"kvmha: cannot save the state of the update in the cluster: {error}")
 
     def _save(self, run: UpdateRun) -> None:
         cluster_record.write(self.host, run)
@@ -261,7 +261,7 @@ class UpdateRunner:
         old_nodes = [name for name in update_plan.query_nodes(self.host) if name not in updated]
         if not old_nodes:
             return
-        self._report(f"{node.node}: a guest migrates to {old_nodes[0]} and back")
+        self._report(f"{node.node}: testing that a guest migrates to {old_nodes[0]} and back")
         problem = self.moves.find_way_back_problem(node.node, old_nodes)
         if not problem:
             # The cluster may be moving it already.
@@ -269,4 +269,4 @@ class UpdateRunner:
             self.moves.bring_back(node.node, node.guests)
         problems = "; ".join(filter(None, (problem, update_plan.find_rejoin_problem(self.access))))
         if problems and not self.accepts_one_way(problems):
-            raise UserError(f"no way back from here: {problems}")
+            raise UserError(f"no way back to the old version: {problems} (to update anyway, add --one-way)")

@@ -153,7 +153,7 @@ def test_all_nodes_are_updated_and_no_client_waits_longer_than_in_a_single_move(
         code = update.run_observed(observer, log=build / "update-run.txt")
         said = (build / "update-run.txt").read_text()
         assert code == 0, said
-        assert f"{RUNNER}: updated from {FIRST}, which goes on now" in said
+        assert f"{RUNNER}: is updated by {FIRST}, which now continues the update" in said
         until = cluster.host.now() + RUN_LIMIT
         while (found := update.status(FIRST)) is None or found["state"] == "running":
             assert cluster.host.now() < until, found

@@ -149,7 +149,9 @@ def test_a_second_application_changes_nothing_and_every_node_shows_the_descripti
     copy = world.kvmha("n2", "cluster show", rc=0).out
     assert copy == read_description(world).replace("password: kvmha", "password: ...")
     world.nodes["n1"].files.put(DESCRIPTION, copy)
-    assert "cluster.yaml:6: nodes[0].fencing.options.password: hidden: ..." in unchanged(world, APPLY, rc=2)
+    assert "cluster.yaml:6: nodes[0].fencing.options.password: ... stands for a hidden password" in unchanged(
+        world, APPLY, rc=2
+    )
 
 
 def test_no_token_or_login_of_an_alert_is_printed():

@@ -80,7 +80,7 @@ def test_no_guest_gets_another_uuid_because_the_cluster_is_stopped_here():
     world = with_definition()
     before = stored(world)
     by_hand(world, "n1", "systemctl stop pacemaker corosync")
-    message = "the cluster keeps definitions of guests, and is stopped on n1 (start it first"
+    message = "the cluster is stopped on n1, so its guests' definitions cannot be read (start the cluster here"
     assert message in unchanged(world, APPLY, rc=2)
     by_hand(world, "n1", "systemctl start corosync pacemaker")
     world.kvmha("n1", APPLY, rc=0)
@@ -118,7 +118,7 @@ def test_a_node_that_would_start_another_definition_is_named_and_nothing_is_chan
     world = applied()
     add(world)
     world.nodes["n2"].files.make_folders(DEFINITIONS_MODULE[0])
-    message = "n2: its kvmha does not know definitions that the cluster keeps (upgrade kvmha on every node first)"
+    message = "n2: kvmha there is too old to read guests' definitions from the cluster"
     assert unchanged(world, f"{APPLY} --override", rc=2).endswith(f"{message}; nothing was changed\n")
     assert f"would be refused: {message}" in unchanged(world, f"{APPLY} --dry-run", rc=1)
 

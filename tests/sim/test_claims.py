@@ -114,7 +114,7 @@ def test_without_ssh_the_timer_ends_the_claim_of_a_killed_command():
     world = without_ssh(clusters.three_nodes())
     with held(world, MIGRATE, "cibadmin --query") as migration:
         migration.command.end()
-    assert "if it is dead, kvmha tasks on n1 ends its claim" in world.kvmha("n2", MIGRATE, rc=2).err
+    assert "if that command has died, run kvmha tasks on n1 to end its claim" in world.kvmha("n2", MIGRATE, rc=2).err
     assert re.search("(?m)^Wants=.*kvmha-claims", (CHECKOUT / "packaging/systemd/kvmha-snapshot.service").read_text())
     assert world.run("n1", "systemctl", "start", "kvmha-claims.service").rc == 0
     world.settle()

@@ -140,7 +140,7 @@ def killed(*steps):
 def test_what_was_cut_short_is_left_to_a_command_that_may_revert_it():
     world = killed(*SET_ASIDE)
     assert (
-        "was interrupted (without --dry-run it is reverted first)" in world.kvmha("n1", f"{COPY} --dry-run", rc=2).err
+        "interrupted (a run without --dry-run reverts that first)" in world.kvmha("n1", f"{COPY} --dry-run", rc=2).err
     )
     assert "kvmha migrate old1 on n1 reverts it" in world.kvmha("n2", COPY, rc=2).err
     # The record of n1 is of an earlier move then: to revert that would offer the cluster old disks.

@@ -57,7 +57,7 @@ def test_one_node_after_the_other_is_emptied_updated_and_used_again():
     world.events.clear()
     printed = run_for_json(world, "update run")
     assert (printed["result"], printed["successor"], printed["dry_run"]) == ("handed-over", "n2", False)
-    assert "n1: updated from n2, which goes on now" in printed["said"]
+    assert "n1: is updated by n2, which now continues the update" in printed["said"]
     assert not world.nodes["n1"].files.find(lock.PID_FILE)
     world.settle()
     assert re.findall(r"(\w+: (?:has migrated to n\d|reboot))$", world.story(1000), re.MULTILINE) == [
@@ -230,7 +230,9 @@ def test_before_the_second_node_it_is_known_whether_guests_can_return():
     def is_back(world):
         return world.nodes["n2"].part(Packages).versions["tzdata"] != "1"
 
-    assert "no way back from here: db1: cannot migrate from n2 to n1" in world.kvmha("n1", "update run", rc=1).err
+    assert (
+        "no way back to the old version: db1: cannot migrate from n2 to n1" in world.kvmha("n1", "update run", rc=1).err
+    )
     assert_only_n2_was_begun(world)
     assert invariants.find_places(world) == HOMES
 
@@ -239,7 +241,7 @@ def test_before_the_second_node_it_is_said_that_an_old_one_cannot_join_again():
     world = outdated("pacemaker")
     world.part(Archive).versions["pacemaker"] = "2.1.7"
     error = world.kvmha("n1", "update run", rc=1).err
-    assert re.search(r"no way back from here: .* 3\.19\.0 on n2, and 3\.16\.2 on n1, n3: .* join", error)
+    assert re.search(r"no way back to the old version: .* 3\.19\.0 on n2, and 3\.16\.2 on n1, n3: .* join", error)
     assert_only_n2_was_begun(world)
     assert "paused" in world.kvmha("n1", f"{CONTINUE} --one-way --pause", rc=0).out
 
@@ -278,5 +280,5 @@ def test_the_longest_pause_of_each_service_is_kept(monkeypatch):
 def test_a_cluster_that_keeps_no_record_stops_the_update():
     world = outdated("tzdata")
     world.on_step = lambda _process, name: name.startswith("cibadmin --patch")
-    assert "the cluster does not keep the state of the update" in world.kvmha("n1", N2, rc=2).err
+    assert "cannot save the state of the update in the cluster" in world.kvmha("n1", N2, rc=2).err
     assert (invariants.find_places(world), invariants.find_leftovers(world)) == (HOMES, [])

@@ -82,7 +82,9 @@ def seen_from_elsewhere(**scores: str):
 def test_the_last_copy_of_a_disk_is_seen_from_a_node_that_has_none(scores, is_refused):
     found = drain.data_loss_errors(seen_from_elsewhere(**scores), "n1")
     assert bool(found) == is_refused
-    assert not found or found == ["DRBD resource r1 would be left without an UpToDate replica, by its promotion scores"]
+    assert not found or found == [
+        "DRBD resource r1 would be left without an UpToDate replica, according to its promotion scores"
+    ]
 
 
 EVENTS = """\

@@ -87,7 +87,8 @@ def test_bad_input_writes_nothing(cluster, tmp_path, capsys):
     assert main(["export", "web1", "--kubevirt", str(tmp_path)], cluster) == 2
     assert capsys.readouterr().err == (
         "kvmha: no such guest: web9 (guests: db1, web1)\n"
-        f"kvmha: {tmp_path}: holds notes.txt, which was not rendered (give --kubevirt a folder that is new or empty)\n"
+        f"kvmha: {tmp_path}: holds notes.txt, which kvmha did not write "
+        "(give --kubevirt a folder that is new or empty)\n"
     )
     assert [path.name for path in tmp_path.iterdir()] == ["notes.txt"]
 

@@ -423,8 +423,8 @@ def test_a_file_that_is_no_group_of_fields_is_refused(text: str, message: str):
         ("!geheim!x y", "not valid YAML: found undefined tag handle (quote a value"),
         ("!geheim x", "options.password: begins with !"),
         ('"a\\geheim"', "not valid YAML: found unknown escape character (quote a value"),
-        ("p@ss,geheim", "options.password: ends at a comma (put the value in quotes)"),
-        ("p@ss,ge@heim", "options.password: ends at a comma (put the value in quotes)"),
+        ("p@ss,geheim", "options.password: the value is cut off at a comma (put the value in quotes)"),
+        ("p@ss,ge@heim", "options.password: the value is cut off at a comma (put the value in quotes)"),
         ("geheim\tx", "found character '\\t' that cannot start any token"),
     ],
 )

@@ -133,7 +133,7 @@ def test_a_cluster_that_does_not_answer_in_time_is_not_one_without_definitions()
     assert guest_sizes.query_stored(host) == {}
     for answer in (CommandTimeout, (124, "", "Timer expired")):
         host.commands[QUERY] = answer
-        with pytest.raises(UserError, match="the definitions that the cluster keeps: cibadmin"):
+        with pytest.raises(UserError, match="cannot read the guests' definitions from the cluster: cibadmin"):
             guest_sizes.query_stored(host)
 
 

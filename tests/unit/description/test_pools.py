@@ -101,7 +101,7 @@ def test_apply_does_not_start_a_disk_that_is_not_whole(state):
 
 @pytest.mark.parametrize("pools", ["  - {name: nas, folder: /a}", FAST.replace("g0", "g1"), FAST.replace("fast", "b")])
 def test_a_pool_that_has_disks_stays_where_it_is(pools):
-    with pytest.raises(cluster_yaml.DescriptionError, match=r"in fast: web1-vda \(expected {name: fast, drbd: vg0"):
+    with pytest.raises(cluster_yaml.DescriptionError, match=r"in fast: web1-vda \(keep {name: fast, drbd: vg0"):
         parse(pools, DISK)
 
 

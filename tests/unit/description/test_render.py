@@ -423,7 +423,7 @@ def test_a_rendering_that_somebody_changed_is_kept(tmp_path, yaml, capsys):
     assert kvmha(yaml, "--out", tmp_path / "out") == 0
     (tmp_path / "out/cib.sh").write_text("mine")
     assert kvmha(yaml, "--out", tmp_path / "out") == 2
-    assert f"{tmp_path}/out/cib.sh: changed since it was rendered" in capsys.readouterr().err
+    assert f"{tmp_path}/out/cib.sh: changed since kvmha wrote it" in capsys.readouterr().err
     assert (tmp_path / "out/cib.sh").read_text() == "mine"
 
 
@@ -431,7 +431,7 @@ def test_a_folder_of_other_things_is_kept(tmp_path, yaml, capsys):
     (tmp_path / "out").mkdir()
     (tmp_path / "out/notes").write_text("mine")
     assert kvmha(yaml, "--out", tmp_path / "out") == 2
-    assert f"{tmp_path}/out: holds notes, which was not rendered" in capsys.readouterr().err
+    assert f"{tmp_path}/out: holds notes, which kvmha did not write" in capsys.readouterr().err
     assert [path.name for path in (tmp_path / "out").iterdir()] == ["notes"]
 
 

@@ -57,7 +57,7 @@ def test_a_copy_without_its_passwords_is_not_applied():
     with pytest.raises(cluster_yaml.DescriptionError) as caught:
         cluster_yaml.parse(description_text.hide_secrets(TEXT), "copy.yaml", needs_secrets=True)
     assert str(caught.value).splitlines()[0] == (
-        "copy.yaml:7: nodes[0].fencing.options.password: hidden: ... (expected the value itself)"
+        "copy.yaml:7: nodes[0].fencing.options.password: ... stands for a hidden password (write the real value)"
     )
     assert cluster_yaml.parse(TEXT, "cluster.yaml", needs_secrets=True).cluster == "demo"
 

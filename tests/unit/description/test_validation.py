@@ -109,7 +109,7 @@ def test_every_rule_bears_a_document_of_which_nothing_is_right():
                      "(expected sbd.devices, quorum.device or a third node)",
                      id="a watchdog alone needs a majority"),
         pytest.param(PAIR, "[/dev/sdx]", "[/dev/sdx, /dev/sdy]",
-                     "18: sbd.devices: 2 devices (expected none, 1 or 3: of 2, both must work)",
+                     "18: sbd.devices: 2 devices (expected none, 1 or 3: with 2, both must work)",
                      id="two disks for sbd are worse than one"),
         pytest.param(PAIR, "[/dev/sdx]", "[/dev/sdx], watchdog_timeout: 10, msgwait: 15",
                      "18: sbd.msgwait: too short: 15 (expected at least 20, twice watchdog_timeout)",

@@ -74,7 +74,7 @@ def test_a_node_with_power_that_cannot_be_switched_off_is_not_confirmed_by_hand(
 
 def test_a_device_that_claims_success_is_asked_again(host):
     answer(host, BMC, ON, ON, ON)
-    with pytest.raises(UserError, match="has switched it off, and reports it as on"):
+    with pytest.raises(UserError, match="has switched it off, but reports it as on"):
         start_without_n3(host)
 
 
