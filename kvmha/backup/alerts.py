@@ -19,7 +19,7 @@ def send_for_backup(host: Host, outcome: BackupOutcome) -> None:
     if outcome.is_alert_due and outcome.record is not None:
         alert.tell(host, "backup-unusual", guest, f"{guest}: backup: {outcome.record.warning}")
     elif outcome.is_alert_due:
-        sentence = f"{guest}: its last backup is too old, and a new backup has failed: {outcome.failure}"
+        sentence = f"{guest}: its newest backup is too old, and a new backup has failed: {outcome.failure}"
         alert.tell(host, "backup-failed", guest, sentence)
 
 

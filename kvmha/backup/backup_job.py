@@ -335,10 +335,10 @@ class _Watch:
             if operation != BACKUP:
                 self.reason = _end_reason(self._libvirt, self._guest, self._folder)
             elif free < reserve or (state is not None and (state.state, state.reason) == ("paused", "ioerror")):
-                why = f"{free // MIB} MiB are left in {self._folder} for what the guest overwrites"
+                why = f"only {free // MIB} MiB are left in {self._folder} for what the guest overwrites"
                 if free >= reserve:
-                    why = "an I/O error has paused the guest, which was resumed without its backup"
-                self.reason = ViewError(self._guest.name, f"backup ended: {why}")
+                    why = "an I/O error paused the guest; the guest was resumed"
+                self.reason = ViewError(self._guest.name, f"backup aborted: {why}")
                 with contextlib.suppress(LibvirtError):
                     _abort(self._host, self._libvirt, self._guest)
 

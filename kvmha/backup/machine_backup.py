@@ -138,7 +138,7 @@ class _DomainBackup:
         """Shut the guest down, store its disks, and end its QEMU."""
         host, name, identity = self._host, self._name, self._identity
         if self._domain.is_saved:
-            remedy = f"first: virsh start {identity.name}"
+            remedy = f"run virsh start {identity.name} first"
             raise UserError(f"{name}: its memory is saved, and backups do not include saved memory ({remedy})")
         if not self._is_active():
             backup = self._find_unchanged() or self.make()
@@ -184,7 +184,7 @@ class _DomainBackup:
 
         def check(*, is_last: bool = False) -> None:
             if qemu_process.read_status(host, self._identity) or (is_last and self._is_active()):
-                raise ViewInterruptedError(name, "backup interrupted: the guest starts (run the backup again)")
+                raise ViewInterruptedError(name, "backup interrupted: the guest was started (run the backup again)")
 
         at = host.wall_clock()
         with stopped_disks.serve_disks(host, name, xml, self._own.without) as disks:

@@ -36,7 +36,7 @@ LOOK_INTERVAL_S = 300.0
 TASK_WORDS = {
     COPY: "get copies of new backups",
     **dict.fromkeys((VERIFY, VERIFY_OFFSITE), "be verified"),
-    **dict.fromkeys((PRUNE, PRUNE_OFFSITE), "lose the backups that are not to be kept"),
+    **dict.fromkeys((PRUNE, PRUNE_OFFSITE), "have its old backups removed"),
 }
 
 

@@ -52,7 +52,7 @@ def back_up_guests(
         if guest.is_at_other_site and not guest.nodes:
             if not names:
                 # Its old disks here would become its newest backup.
-                say(f"{guest.name}: left out: it has left for another site, which backs it up")
+                say(f"{guest.name}: skipped: it has left for another site, which backs it up")
                 continue
             say(f"{guest.name}: it has left for another site, so this backup lacks what it has written there")
         node, obstacle = backup_plan.choose_node(snapshot, guest) if guest.nodes else (access.here, "")

@@ -100,7 +100,7 @@ def back_up_by_peer(
     except thin_replicas.NotThinError:
         return None
     except (CommandError, UserError) as error:
-        text = f"{guest}: its own node reads the disks for the backup: {error}"
+        text = f"{guest}: the guest's own node makes the backup, as no other node can: {error}"
         if not held_disks.is_dry_run():
             system_log.write("kvmha", text, fields={"EVENT": "backup", "GUEST": guest, "NODE": own_name(host)})
         return None

@@ -43,7 +43,7 @@ class StoredCopies:
                         f"{old}"
                     )
         except CommandError as error:
-            raise UserError(f"{old}: its backups could not be renamed: {error}") from None
+            raise UserError(f"{old}: cannot rename its backups: {error}") from None
         by_node, silent = self._find_snapshots()
         guests = {stored.snapshot.guest for _node, snapshots in by_node for stored in snapshots}
         if new in guests:

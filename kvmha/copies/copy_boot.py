@@ -123,7 +123,7 @@ class BootWatch:
         if took_s < limit_s and (not is_up or self._network.has_service(copy.guest)):
             return None
         obstacle, error = self._network.obstacles.get(copy.guest), self._service_error
-        notes = [f"its service was not asked: {obstacle}"] if obstacle else []
+        notes = [f"its service was not checked: {obstacle}"] if obstacle else []
         notes += [f"its service did not answer within {limit_s:.0f} s: {error}"] if error else []
         return _judge(host, activity, notes, copy.has_agent, limit_s)
 

@@ -158,7 +158,10 @@ def hold_copy(host: Host, copy: GuestCopy) -> Iterator[str]:
     path = f"{lock.FOLDER}/copy-{copy.identity.uuid}"
     with lock.try_to_hold(host, path, timeout=LOCK_LIMIT) as is_free:
         if not is_free:
-            raise UserError(f"{copy.identity.name}: runs on this node already (end its command, or use another node)")
+            raise UserError(
+                f"{copy.identity.name}: this copy runs on this node already (end the kvmha command that started it, "
+                "or use another node)"
+            )
         yield path
 
 

@@ -218,7 +218,9 @@ def _try_to_open(host: Host, target: str, disk: Disk) -> tuple[Disk, int]:
         raise UserError(f"{target}: cannot write {path}: {error} (--as FOLDER restores it to a file)") from None
     except OSError as error:
         remedy = (
-            " (run it on the node where DRBD is primary: kvmha drbd status)" if path.startswith("/dev/drbd") else ""
+            " (run the command on the node where DRBD is primary; see kvmha drbd status)"
+            if path.startswith("/dev/drbd")
+            else ""
         )
         raise UserError(f"{target}: cannot write {path} on this node: {error.strerror}{remedy}") from None
     except CommandError as error:

@@ -67,7 +67,7 @@ class SnapshotMaker:
         for pool in (volume.pool for volume in self.origins[name].values()):
             if pool.used_percent > CREATE_LIMIT_PERCENT:
                 raise UserError(
-                    f"thin pool {pool.name} is {pool.used_percent:.0f} % full (at most {CREATE_LIMIT_PERCENT} %: "
+                    f"thin pool {pool.name} is {pool.used_percent:.0f} % full (the limit is {CREATE_LIMIT_PERCENT} %; "
                     "extend it with lvextend, or run kvmha snapshot remove)"
                 )
         self._generations[name] = thin_replicas.read_generations(self.nodes[name], self.disks)

@@ -103,5 +103,5 @@ class StartWatch:
         if not is_last and self._host.now() < self._next:
             return
         if self._runs.has_run(self._read_cluster()):
-            raise ViewInterruptedError(self._guest, "backup interrupted: the guest starts (run the backup again)")
+            raise ViewInterruptedError(self._guest, "backup interrupted: the guest was started (run the backup again)")
         self._next = self._host.now() + QUERY_INTERVAL

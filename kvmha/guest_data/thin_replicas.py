@@ -123,13 +123,13 @@ def read_generations(node: Host, disks: Sequence[ReplicatedDisk]) -> list[str]:
     for resource in sorted({disk.resource for disk in disks}):
         replica = drbd.replica(node, resource, timeout=TIMEOUT_S)
         if replica is None or not replica.is_up_to_date:
-            raise UserError(f"its replica of {resource} is not up to date (kvmha drbd status)")
+            raise UserError(f"its replica of {resource} is not up to date (see kvmha drbd status)")
         if not replica.is_promoted and not any(disk.is_closed for disk in disks if disk.resource == resource):
             volumes = [volume for peer in replica.peers if peer.role == PRIMARY for volume in peer.volumes]
             if not volumes or any(volume.replication not in IN_STEP for volume in volumes):
-                raise UserError(f"its replica of {resource} is not connected (kvmha drbd status)")
+                raise UserError(f"its replica of {resource} is not connected (see kvmha drbd status)")
             if not drbd.is_synchronous(node.run(*drbd.show_argv(resource), timeout=TIMEOUT_S).out):
-                raise UserError(f"its replica of {resource} may lag behind (DRBD needs protocol C)")
+                raise UserError(f"its replica of {resource} may lag behind (snapshots need DRBD's protocol C)")
         generations += [volume.current for volume in generation.read(node, resource, timeout=TIMEOUT_S)]
     return generations
 

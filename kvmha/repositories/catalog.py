@@ -44,7 +44,7 @@ SINCE = "since="
 
 OLD_NAME = "from="
 
-AHEAD, UNCONFIRMED, NOT_WHOLE = "is dated ahead", "was not finished", "lacks a part of its disks"
+AHEAD, UNCONFIRMED, NOT_WHOLE = "is dated in the future", "was not finished", "lacks a part of its disks"
 """Why a backup does not count."""
 
 

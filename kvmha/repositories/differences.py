@@ -72,7 +72,7 @@ def list_foreign(source: Restic) -> Listing:
 def _snapshot_error(snapshot: Snapshot) -> str:
     """Return why a snapshot must not come into a repository, where it would rename backups or spoil their list."""
     if FORMATS.keys() & snapshot.tags and {NOTE, RENAMED} & {*snapshot.tags}:
-        return "it is a note too"
+        return "its tags mark it both as a backup and as a note about other backups"
     try:
         parse_backups([snapshot.replace(tags=(*snapshot.tags, catalog.FORMAT))])
     except ValueError:
@@ -95,8 +95,8 @@ def refuse_full_repository(own: Restic, needed: int = 0) -> None:
         reserve = min(int(usage.total * RESERVE_SHARE), RESERVE_BYTES)
         if usage.free - needed < reserve:
             raise UserError(
-                f"{own.repository}: {format_bytes(usage.free)} are free (expected {format_bytes(reserve + needed)}; "
-                "free some space, or keep fewer backups)"
+                f"{own.repository}: only {format_bytes(usage.free)} are free ({format_bytes(reserve + needed)} are "
+                "needed; free some space, or keep fewer backups)"
             )
 
 
@@ -130,7 +130,10 @@ def copy_backup(
         raise ResticError(f"backup {backup.id} was removed before it was copied")
     copy = found[0]
     if any((each.uuid, each.disks, each.data) != (backup.uuid, backup.disks, backup.data) for each in found):
-        raise UserError(f"{backup.guest}: {own.repository} has another backup of the same moment, {copy.id}")
+        raise UserError(
+            f"{backup.guest}: backup {backup.id} is refused: {own.repository} has a different backup with the same "
+            f"date ({copy.id})"
+        )
     if copy.bytes_stored is None:
         copy = catalog.confirm_backup(own, copy, backup.bytes_stored or 0, pulled_at=host.wall_clock())
     if copy.guest != backup.guest:

@@ -35,7 +35,7 @@ class PiecesError(CommandError):
     """The pieces cannot be shown, or the disk below them cannot be read."""
 
     def __init__(self, message: str) -> None:
-        super().__init__(("disk pieces:",), message)
+        super().__init__(("cannot read the disks:",), message)
 
 
 class MountedPieces:
@@ -55,7 +55,7 @@ class MountedPieces:
         deadline = self._host.now() + MOUNT_LIMIT
         while "mounted" not in self._read_lines(0.25):
             if self._host.now() > deadline:
-                raise PiecesError(f"not mounted within {MOUNT_LIMIT:g} s")
+                raise PiecesError(f"the FUSE file system for the backup was not mounted within {MOUNT_LIMIT:g} s")
 
     def check(self) -> None:
         """Take note of what was read. Raises PiecesError if something cannot be."""

@@ -66,7 +66,7 @@ def adapt_guest(
     xml, notes = boot_order.with_boot_once(stored.definition, ""), [*stored.notes, *_describe_disks(stored, disks)]
     if not is_trusted:
         xml, lost = foreign_definition.keep_allowed(xml, mapped=networks)
-        notes += [f"{part}: left out, as it belongs to a host" for part in lost]
+        notes += [f"{part}: left out of the definition, as it depends on the old host" for part in lost]
     identity, media = parse_identity(xml.encode()), {}
     for disk in parse_disks(stored.definition):
         if disk.is_drive and disk.image.label and not (is_trusted and has_file(disk.image.label)):
@@ -116,13 +116,15 @@ def _adapt_fields(
         if place in names:
             kept = [name for name in text.split(",") if name in names[place]]
             if gone := [name for name in text.split(",") if name and name not in kept]:
-                outcome = "left out, unless it arrives first" if place == "after" else "not here, and left out"
+                outcome = (
+                    "left out, unless that guest is added here first" if place == "after" else "not here, and left out"
+                )
                 notes.append(f"{place}: {', '.join(gone)}: {outcome}")
             fields.update({place: ",".join(kept)} if kept else {})
         elif _is_kept(place, text, has_file):
             fields[place] = text
         else:
-            notes.append(f"{place}: {text}: left out, as it belongs to its old cluster")
+            notes.append(f"{place}: {text}: left out, as it applies only to the guest's old cluster")
     if "nodes" in fields and fields.get("prefers", "") not in fields["nodes"].split(","):
         fields.pop("prefers", None)
     has_probe = "service.probe" in fields

@@ -88,7 +88,7 @@ def find_foreign(host: Host, catalog: Catalog, known: ClusterBackups, guest: str
 
 def format_foreign(backup: Backup) -> str:
     """Return why a guest with such a backup is not backed up."""
-    remedy = f"restore it, or run kvmha backup run {backup.guest} --override"
+    remedy = f"if that backup has the right data, restore it; if not, run kvmha backup run {backup.guest} --override"
     return f"this cluster did not make its backup {backup.id} ({remedy})"
 
 
@@ -165,7 +165,10 @@ def _read_environment(host: Host, path: str) -> dict[str, str]:
             raise UserError(f"{path}:{number}: not a variable (expected NAME=VALUE, without spaces around the =)")
         found = VALUE.fullmatch(value)
         if found is None:
-            raise UserError(f"{path}:{number}: {name}: not one value (expected one variable, and quotes around spaces)")
+            raise UserError(
+                f"{path}:{number}: {name}: not one value (write one variable on each line, and put a value with "
+                "spaces in quotes)"
+            )
         environment[name] = " ".join(
             re.sub(WORD_PART, _unquote, word) for word in re.findall(f"(?:{WORD_PART})+", found[1])
         )

@@ -83,6 +83,7 @@ def refuse_encrypted_bytes(restic: Restic, backup: Backup, targets: Sequence[str
     for target in targets:
         if restic.read_file(backup.id, f"/{piece_path(target, 0)}").startswith(LUKS_MAGIC):
             raise UserError(
-                f"{backup.guest}: backup {backup.id} has the encrypted bytes of {target}, and may lack their end "
-                "(choose a backup that was made while the guest ran; --as FOLDER writes them to a file)"
+                f"{backup.guest}: backup {backup.id} has the encrypted bytes of {target}, and the end of that disk "
+                "may be missing (choose a backup that was made while the guest ran, or give --as FOLDER to write the "
+                "disk to a file)"
             )

@@ -129,7 +129,8 @@ def store_view(
         backup = run.store(None)
     if run.missed:
         warnings.append(
-            f"{', '.join(run.missed)} had changed unnoticed, so earlier backups may be wrong; everything was read again"
+            f"{', '.join(run.missed)} had changed unnoticed, so earlier backups may be wrong; this backup has read "
+            "all data again"
         )
         backup = run.store(None)
     confirm()
@@ -139,7 +140,9 @@ def store_view(
     if usual is not None and before is not None:
         protect_backup(restic, before)
         amounts = f"stored {format_bytes(run.bytes_stored)}, usually {format_bytes(usual)}"
-        warnings.append(f"{amounts}, as when a guest is being encrypted; backup {before.id} is now protected")
+        warnings.append(
+            f"{amounts}; ransomware may be encrypting the guest, so the earlier backup {before.id} is now protected"
+        )
     backup = confirm_backup(restic, backup, run.bytes_stored)
     # What a warning has protected here, the other site learns from the repository.
     if send is not None and not warnings:

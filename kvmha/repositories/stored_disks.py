@@ -44,8 +44,8 @@ def choose_backup(catalog: Catalog, guest: str, until: Sequence[float] = ()) -> 
     if last is not None:
         return last
     if until and catalog.newest(guest) is not None:
-        raise UserError(f"{guest}: no backup is as old as that (the first is {own[0].id})")
-    raise UserError(f"{guest}: its last backup {own[-1].id} {catalog.objection(own[-1])} (see kvmha backup list)")
+        raise UserError(f"{guest}: no backup from before the time of --at (the oldest backup is {own[0].id})")
+    raise UserError(f"{guest}: its newest backup {own[-1].id} {catalog.objection(own[-1])} (see kvmha backup list)")
 
 
 def find_by_id(catalog: Catalog, guest: str, wanted: str) -> Backup:
@@ -55,7 +55,7 @@ def find_by_id(catalog: Catalog, guest: str, wanted: str) -> Backup:
         if backup.guest == guest and len(wanted) >= SHORTEST_ID and backup.id.startswith(wanted[: len(backup.id)])
     ]  # fmt: skip
     if len(found) != 1:
-        raise UserError(f"{guest}: no such backup: {wanted or 'nothing'} (kvmha backup list {guest} has the ids)")
+        raise UserError(f"{guest}: no such backup: {wanted or 'nothing'} (see kvmha backup list {guest})")
     return found[0]
 
 

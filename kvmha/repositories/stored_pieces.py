@@ -101,7 +101,7 @@ class PieceReader:
         free = shutil.disk_usage(self._place).free
         count = min(LARGEST.get(self._place, LARGEST[ON_DISK]), free // 4) // self._size
         if not count:
-            raise UserError(f"{self._place}: {free >> 20} MiB are free (a restore needs {4 * self._size >> 20})")
+            raise UserError(f"{self._place}: {free >> 20} MiB are free (a restore needs {4 * self._size >> 20} MiB)")
         return count
 
     def _plan_batches(self) -> tuple[list[list[int]], int]:
@@ -135,7 +135,9 @@ class PieceReader:
         drain()
         missing = [name for name in names if not (folder / name).exists()]
         if missing:
-            raise ResticError(f"backup {backup.id}: {target} lacks {format_count(len(missing), 'piece')}")
+            raise ResticError(
+                f"backup {backup.id} is incomplete: {target} lacks {format_count(len(missing), 'part')} of its data"
+            )
         return [folder / name for name in names]
 
     def _drain(self, write: Callable[[bytes, int], object], progress: Progress) -> None:
@@ -148,7 +150,8 @@ class PieceReader:
             size = min(self._size, self._backup.disks[self._target] - index * self._size)
             if not stat.S_ISREG(status.st_mode) or status.st_size != size:
                 raise ResticError(
-                    f"backup {self._backup.id}: piece {index} of {self._target} is not a file of the expected size"
+                    f"backup {self._backup.id} is damaged: part {index} of {self._target} is not a file of the "
+                    "expected size"
                 )
             for number, data in enumerate(_read_steps(path)):
                 write(data, index * self._size + number * STEP)

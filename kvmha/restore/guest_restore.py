@@ -143,7 +143,9 @@ class _NewGuest(PoolGuest):
             added = self.find_added(trusts_unknown=True)
             own = next((each for each in self.pools.storage().described.guests if each.name == name), None)
             if added is None and own is not None and (own.config or own.definition or own.disks):
-                raise UserError(f"{name}: cluster.yaml has it, with its old definition or disks ({STILL_DESCRIBED})")
+                raise UserError(
+                    f"{name}: is still in cluster.yaml, with its old definition or disks ({STILL_DESCRIBED})"
+                )
             domain = parse_identity(self.stored.definition.encode()).name
             if not self.is_copy and domain != name:
                 refuse_known_guest(self.host, live, domain)
@@ -158,10 +160,12 @@ class _NewGuest(PoolGuest):
         record = records.get(name, BackupRecord())
         # A record without a node is that of a restore.
         if not is_one_of_all and (record.node or not record.at):
-            remedy = "without --add its disks are overwritten; --new makes a second one"
+            remedy = (
+                "to overwrite its disks, leave out --add and --new; for a second guest, give --new with another name"
+            )
             raise UserError(f"{name}: the cluster has it already ({remedy})")
         if not record.at:
-            remedy = f"{STILL_DESCRIBED}; kvmha backup restore {name} overwrites the disks that it has"
+            remedy = f"{STILL_DESCRIBED}; or, to overwrite its present disks, run kvmha backup restore {name}"
             raise UserError(
                 f"{name}: the cluster has this guest already, and it was not restored from this backup ({remedy})"
             )
@@ -195,9 +199,9 @@ class _Restore:
         try:
             replica = site_records.read(self._guest.store.live.records).replicas.get(name)
         except ValueError as error:
-            raise UserError(f"{name}: not known whether it runs at another site: {error}") from None
+            raise UserError(f"{name}: cannot tell whether it runs at another site: {error}") from None
         if replica is not None and replica.state == REPLICA:
-            remedy = f"kvmha site switch {name} takes it over; --new with another name makes a second guest"
+            remedy = f"to take it over, run kvmha site switch {name}; for a second guest, give --new with another name"
             raise UserError(
                 f"{name}: this cluster has its site replica, and the guest may run at its home site ({remedy})"
             )
@@ -209,7 +213,7 @@ class _Restore:
         if encrypted and not self._stored.is_as_guest_sees:
             restore_checks.refuse_encrypted_bytes(self._restic, backup, encrypted)
         if encrypted and not self._order.allows_plain:
-            problem = "libvirt encrypted it, and a pool would store it unencrypted"
+            problem = "libvirt encrypted this disk, and a pool would store it unencrypted"
             raise UserError(f"{name}: {', '.join(encrypted)}: {problem} (--unencrypted permits that)")
         refuse_unreadable(self._host, self._restic, backup, backup.disks)
         # While old backups are removed, this is refused before a disk is made.
@@ -280,7 +284,10 @@ class _Restore:
             networks = self._order.networks
             return guest_networks.find_reason_to_stay_stopped(name, origin, self._stored.definition, networks)
         if not self._guest.is_copy and any(disk.is_written for disk in shared):
-            return f"stays stopped until it shares that disk again (kvmha guest edit {name}, and guest start)"
+            return (
+                "stays stopped, as it has only a copy of a shared disk (share the disk again with kvmha guest edit "
+                f"{name}, then run kvmha guest start {name})"
+            )
         return ""
 
     def _describe_copy(self) -> list[str]:

@@ -39,7 +39,9 @@ def find_descriptions(repository: StoredCluster, guest: str = "") -> dict[str, S
     subject = guest or repository.restic.repository
     if not newest:
         raise UserError(f"{subject}: no backup (see kvmha backup list)")
-    raise UserError(f"{subject}: no cluster.yaml in its backups, which an older kvmha has made (write a new one)")
+    raise UserError(
+        f"{subject}: no cluster.yaml in its backups, as an older kvmha has made them (write a new cluster.yaml)"
+    )
 
 
 def choose_cluster(by_cluster: Mapping[str, StoredGuest], wanted: str | None) -> str:
@@ -66,7 +68,9 @@ def format_for_new_cluster(stored: StoredGuest) -> str:
             text = yaml_editor.set_value(text, (section,), "[]").replace(f"\n{section}: []\n", "\n")
         text, following = _without_followers(text)
     except (yaml.YAMLError, AttributeError, TypeError, RecursionError):
-        raise UserError(f"backup {stored.backup.id}: its cluster.yaml is damaged (--whole prints it)") from None
+        raise UserError(
+            f"backup {stored.backup.id}: its cluster.yaml is damaged (give --whole to print it as it is)"
+        ) from None
     notes.append("The guests are left out: kvmha backup restore --all brings them back, with their fields.")
     if not values.get("pools"):
         notes.append("Add pools: the guests get their new disks there.")

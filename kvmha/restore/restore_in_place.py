@@ -58,7 +58,8 @@ def restore_in_place(
         objections = tuple(f"{guest}: {text}" for text in _find_objections(host, restic, backup, targets))
         disks, is_whole = _find_disks(host, backup, targets, order), len(targets) == len(backup.disks)
         if objections and not order.override:
-            raise UserError("\n".join((*objections, "--as FOLDER writes the disks to files; --override continues")))
+            choices = "give --as FOLDER to write the disks to files, or --override to restore in place anyway"
+            raise UserError("\n".join((*objections, choices)))
         firmware = stored_disks.read_firmware(host, restic, backup) if is_whole else None
         plan = RestoredDisks(disks=disks, objections=objections)
         secret = [each.target for each in disks if each.disk.image.encryption]
@@ -69,7 +70,7 @@ def restore_in_place(
             reader.read(lambda _data, _offset: None, "verifying")
         # The question may have stood there for an hour, and virsh and older nodes know of no claim.
         if _find_disks(host, backup, targets, order) != disks:
-            raise UserError(f"{guest}: its disks have changed in the meantime")
+            raise UserError(f"{guest}: not restored: its disks have changed in the meantime (run the command again)")
         # While old backups are removed, this is refused before anything is written.
         restic.can_lock()
         if not operation.proceed(by_transaction=True):
@@ -83,7 +84,7 @@ def restore_in_place(
 
         guest_disks.write_disks(host, operation, guest, disks, write)
         if is_whole:
-            operation.remedy = f"its disks are restored; if it is not backed up any more: {order.command}"
+            operation.remedy = f"its disks are restored; if its next backup is refused, run {order.command}"
             repository.record_restore(host, restic, guest)
         return plan.replace(notes=tuple(notes))
 
@@ -92,7 +93,7 @@ def _find_disks(host: Host, backup: Backup, targets: Sequence[str], order: InPla
     disks = guest_disks.find_guest_disks(host, backup.guest, {target: backup.disks[target] for target in targets})
     for disk in disks:
         if disk.disk.is_shareable and disk.target not in order.disks:
-            remedy = "stop those, and name each disk that is to be restored by --disk"
+            remedy = "stop those guests, then give --disk for each disk to restore"
             raise UserError(f"{backup.guest}: other guests may write to {disk.target} too ({remedy})")
     return disks
 

@@ -83,7 +83,7 @@ def _mount_one(files: GuestFiles, guest: str, device: str) -> str:
     if not device and len(kinds) != 1:
         found = ", ".join(f"{name} ({kind})" for name, kind in sorted(kinds.items()))
         raise UserError(
-            f"{guest}: the backup does not have exactly one operating system (choose with --from: "
+            f"{guest}: found no operating system in the backup, or several (choose a file system with --from: "
             f"{found or 'no file system'})"
         )
     device = device or next(iter(kinds))

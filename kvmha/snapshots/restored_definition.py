@@ -59,8 +59,10 @@ class RestoredDefinition:
         for target, disk in parse_hard_disks(self.xml).items():
             # Its old source may be deleted, or another guest's by now.
             if target not in now or now[target].image.label != disk.image.label:
-                expected = "expected the same disks as then, none moved or removed"
-                raise UserError(f"{guest}: {target} is no longer {disk.image.label} ({expected})")
+                expected = "a snapshot cannot be restored after a disk was moved or removed"
+                raise UserError(
+                    f"{guest}: {target} was {disk.image.label} at the time of the snapshot, and is not now ({expected})"
+                )
         if self._kept:
             self._store = GuestStore(host, document, options)
             self._store.check(self._plan())

@@ -108,15 +108,17 @@ class GuestImages:
         sizes = {}
         for target, disk in self.disks.items():
             if disk.is_shareable:
-                raise UserError(f"{self.guest}: other guests may write to {target} too (expected no <shareable/>)")
+                raise UserError(
+                    f"{self.guest}: no snapshot made: {target} is <shareable/>, so other guests may write to it"
+                )
             # Also shows that the storage answers: QEMU would wait for it with the guest standing still.
             sizes[target] = self.query(target).size
             percent = _query_percent(self._host, layers.locate(self._host, disk).path)
             if percent > CREATE_LIMIT_PERCENT:
                 raise CommandError(
                     (f"{self.guest}:",),
-                    f"no snapshot made: the file system of {target} is {percent:.0f} % full (at most "
-                    f"{CREATE_LIMIT_PERCENT} %: extend it, or run kvmha snapshot remove)",
+                    f"no snapshot made: the file system of {target} is {percent:.0f} % full (the limit is "
+                    f"{CREATE_LIMIT_PERCENT} %; extend it, or run kvmha snapshot remove)",
                 )
             if self.identity is not None:
                 self._nodes[target] = self._monitor.find_top_node(self.identity, disk)

@@ -66,11 +66,11 @@ def choose_snapshot(
     node, chosen = find_node(host, cluster, guest), listed.choose(snapshot_id)
     snapshot, nodes = chosen.snapshot, chosen.nodes
     if chosen.missing:
-        lost = f"{', '.join(chosen.missing)} (expected the same disks as then, none moved or removed)"
+        lost = f"{', '.join(chosen.missing)} (a snapshot cannot be restored after a disk was moved or removed)"
         raise UserError(f"{guest}: snapshot {snapshot.id} lacks {lost}")
     if nodes and node not in nodes:
         is_running = any(each.nodes for each in cluster.guests if each.name == guest)
-        remedy = f"first: kvmha migrate {guest} {nodes[0]}" if is_running else f"run the command on {nodes[0]}"
+        remedy = f"run kvmha migrate {guest} {nodes[0]} first" if is_running else f"run the command on {nodes[0]}"
         raise UserError(f"{guest}: snapshot {snapshot.id} is not on {node} ({remedy})")
     if listed.hosts[node] is not host:
         raise UserError(f"{guest}: runs on {node} (run the command there)")
@@ -155,7 +155,10 @@ class _Restore:
         self._refuse_other_disks()
         self._image_sizes = self._read_image_sizes(pool_disks.read(document.records).values())
         if find_params(document, guest).get("snapshot") and guest_watch.obstacle(cluster, guest):
-            raise UserError(f"{guest}: its memory is saved at each stop (first: kvmha guest stop {guest})")
+            raise UserError(
+                f"{guest}: its memory is saved at each stop, and would not fit the restored disks (run kvmha guest "
+                f"stop {guest} first)"
+            )
         self._least_sizes = {name: size if name in replicated else 0 for name, size in sorted(snapshot.disks.items())}
         guest_disks.check_before_stop(host, guest, self._least_sizes)
         self._note = kept_stopped.read_stop_note(document.root, guest)
@@ -170,8 +173,8 @@ class _Restore:
         same.update(self._in_images.snapshot.disks if self._in_images is not None else ())
         for target in sorted({*origins, *self._images.disks, *snapshot.disks} - same):
             raise UserError(
-                f"{self._guest}: {target} is not the same disk in the guest and in {snapshot.id} (expected the same "
-                f"disks as then, none added, moved or removed; {WITH_DEFINITION} takes out one that was added)"
+                f"{self._guest}: {target} is not the same disk in the guest and in snapshot {snapshot.id} (a disk was "
+                f"added, moved or removed since; if it was added, give {WITH_DEFINITION} to take it out)"
             )
         for disk in self._replicated.values():
             if disk.size < snapshot.disks[disk.target]:
@@ -263,7 +266,9 @@ class _Restore:
             guest_watch.wait_until_stopped(host, guest, timeout=STOP_LIMIT_S, for_disks=True)
             # The agent writes it into the definition if the guest has come to other images.
             if GuestImages(host, cib.query_document(host), guest, as_defined=True).disks != self._defined:
-                raise UserError(f"{guest}: its disks have changed in the meantime")
+                raise UserError(
+                    f"{guest}: not restored: its disks have changed in the meantime (run the command again)"
+                )
             return guest_disks.find_guest_disks(host, guest, self._least_sizes, without_layers=True)
         except BaseException:
             with Undisturbed():
@@ -302,7 +307,7 @@ def _check_room(host: Host, cluster: ClusterSnapshot, sizes: Mapping[ReplicatedD
             if pool.data_percent + 100 * size / pool.size > KEEP_LIMIT_PERCENT:
                 raise UserError(
                     f"{name}: thin pool {pool.name} is {pool.data_percent:.0f} % full, and the restore writes up to "
-                    f"{size // MIB} MiB (extend it with lvextend)"
+                    f"{size // MIB} MiB (extend the pool with lvextend)"
                 )
 
 

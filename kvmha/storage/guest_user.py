@@ -78,8 +78,8 @@ def launcher_for_new_file(host: Host, folder: str, subject: str) -> tuple[str, .
     except OSError:
         is_squashed = True
     if is_squashed and not passes_test(host, user, "-w", folder):
-        raise UserError(f"{subject}: neither root nor {user.name} may make a file for QEMU in {folder} (on its "
-                        f"server: chown {user.uid}:{user.gid})")  # fmt: skip
+        raise UserError(f"{subject}: neither root nor {user.name} may make a file for QEMU in {folder} (on the "
+                        f"file server, run chown {user.uid}:{user.gid} on that folder)")  # fmt: skip
     return user.server_launcher if is_squashed else ()
 
 

@@ -62,8 +62,8 @@ def reach(host: Host, disk: Disk, *, write: bool) -> Iterator[BlockAccess]:
         raise LayerError("its volume is neither a file nor a device")
     unnamed = next((image for image in read_chain(host, disk) if not image.image_format), None)
     if unnamed is not None:
-        remedy = "qemu-img rebase -u -F FORMAT names it"
-        raise LayerError(f"the format of its backing file {unnamed.path} is not named ({remedy})")
+        remedy = "record it with qemu-img rebase -u -b BACKING_FILE -F FORMAT IMAGE"
+        raise LayerError(f"the format of its backing file {unnamed.path} is not recorded in the image ({remedy})")
     secrets = tuple(dict.fromkeys(each for image in disk.images for each in (image.key, image.password) if each))
     # QEMU's drivers for files and for devices each refuse the other.
     image, *chain = (each.replace(kind=plain_disk(host, each.path).image.kind) for each in disk.images)

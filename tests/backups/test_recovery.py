@@ -186,7 +186,7 @@ def test_a_standby_adds_no_guest_that_it_has_a_replica_of_and_trusts_no_pulled_b
     assert "the guest may run at its home" in site.kvmha("backup restore phoenix --add --confirm phoenix", code=2)
     assert "the guest may run at its home" in site.kvmha(ALL, code=1)
     assert site.state() == before
-    assert "left out, as it belongs to a host" in site.kvmha("backup restore phoenix --new a --stopped")
+    assert "as it depends on the old host" in site.kvmha("backup restore phoenix --new a --stopped")
     assert site.definition("a").find("devices/serial/source") is None
 
 
@@ -277,7 +277,7 @@ def test_a_guest_that_the_new_cluster_has_from_the_old_description_is_not_taken_
     site.add("phoenix")
     site.kvmha("backup run phoenix")
     site.burn(f"{DESCRIPTION}{POOLS}guests: [{{name: phoenix, config: /etc/kvmha/phoenix.xml}}]\n")
-    assert "phoenix: cluster.yaml has it, with its old definition or disks" in site.kvmha(ALL, code=1)
+    assert "phoenix: is still in cluster.yaml, with its old definition or disks" in site.kvmha(ALL, code=1)
     site.burn()
     site.add("phoenix")
     before = site.state()

@@ -89,7 +89,9 @@ def test_a_backup_from_the_future_is_named_and_is_never_the_newest(guest):
     guest.back_up()
     guest.ahead_s -= 365 * DAY
     (ahead,), then = guest.backups(), guest.digests()
-    assert f"its last backup {ahead['id']} is dated ahead" in guest.kvmha(f"restore web1 --as {FOLDER}/x", code=2)
+    assert f"its newest backup {ahead['id']} is dated in the future" in guest.kvmha(
+        f"restore web1 --as {FOLDER}/x", code=2
+    )
     for mib in (5, 9):
         guest.io("vda", f"write -P 2 {mib}M 64k")
         read = guest.check()

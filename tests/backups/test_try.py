@@ -152,7 +152,7 @@ def test_nothing_is_left_however_the_command_ends(node, place, number):
     back_up(place, "web1", probe="tcp://192.0.2.1:80")
     with in_background(node, f"guest try web1 {ALONE}") as (process, output):
         wait_until(lambda: "web1-try" in node.sh("virsh list --state-running --name"))
-        assert "web1-try: runs on this node already" in try_guests(node, "web1", code=2).err
+        assert "web1-try: this copy runs on this node already" in try_guests(node, "web1", code=2).err
         assert node_work.is_idle(node)
         assert list(node.folder.glob("repository/locks/*")) == []
         process.send_signal(number)
@@ -187,7 +187,7 @@ def test_what_cannot_be_tried_is_refused_before_anything_starts(node, place):
     for words, message in (
         ("web1 --for soon", "--for: not a time: soon"),
         ("web1 web9", "web9: no backup in the repository"),
-        ("web1 --at 2001-01-01", "web1: no backup is as old as that"),
+        ("web1 --at 2001-01-01", "web1: no backup from before the time of --at"),
         ("web1 big", "not enough capacity: the group needs"),
     ):
         assert message in try_guests(node, words, code=2).err

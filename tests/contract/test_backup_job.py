@@ -225,7 +225,7 @@ def test_a_backup_ends_before_its_scratch_files_have_no_room(libvirt):
             ViewError, match=r"writer: 50 MiB are free in .* \(65 MiB are needed for what the guest overwrites"
         ):
             make_view(guest)
-        with pytest.raises(ViewError, match=r"writer: backup ended: .* MiB are left in"):
+        with pytest.raises(ViewError, match=r"writer: backup aborted: .* MiB are left in"):
             make_view(guest, write, reserve=20 * MIB)
         assert libvirt.virsh("domstate", "writer", "--reason") == before
         assert libvirt.virsh("domjobinfo", "writer").split() == ["Job", "type:", "None"]

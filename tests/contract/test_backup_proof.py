@@ -312,4 +312,4 @@ def test_a_probe_that_cannot_reach_the_second_guest_is_not_used(libvirt, place, 
     monkeypatch.setattr(copy_boot, "STEADY_S", 1.0)
     back_up(place, WRITER)
     record = prove(place, probe, limit_s=200)
-    assert (record.state, record.said) == (BOOTED, f"its service was not asked: {reason}")
+    assert (record.state, record.said) == (BOOTED, f"its service was not checked: {reason}")

@@ -106,6 +106,6 @@ def test_a_guest_goes_to_the_repository_and_comes_back(libvirt, tmp_path, monkey
         return begin(*words, **how)
 
     monkeypatch.setattr(run, "store_view", store)
-    with pytest.raises(ViewInterruptedError, match="web1: backup interrupted: the guest starts"):
+    with pytest.raises(ViewInterruptedError, match="web1: backup interrupted: the guest was started"):
         run.back_up_guest(host, settings, "web1")
     assert find_backups(repository, "web1")[-1].id == third.id

@@ -18,7 +18,7 @@ def test_a_backup_of_a_stopped_guest_that_starts_meanwhile_does_not_count():
     with held(world, "backup run web1", "FUSE: read", "FUSE: read") as backup:
         world.kvmha("n2", "guest start web1", rc=0)
         invariants.write_records(world, 8)
-    assert "the guest starts" in backup.done.out + backup.done.err
+    assert "the guest was started" in backup.done.out + backup.done.err
     assert (backup.done.rc, read_backups(world, "web1")) == (1, before)
 
 

@@ -208,6 +208,6 @@ def test_a_snapshots_definition_does_not_come_back_with_a_disk_that_the_guest_ha
         "/root/more.xml", xml.replace("</devices>", extra.replace("</disk>", "<readonly/></disk></devices>"))
     )
     type_lines(world, "guest edit db1 /root/more.xml", "snapshot create db1", "guest undo db1")
-    assert "vdb is no longer /srv/shared/old.raw" in type_lines(
+    assert "vdb was /srv/shared/old.raw at the time of the snapshot" in type_lines(
         world, "snapshot restore db1 --with-definition --confirm db1", rc=2
     )

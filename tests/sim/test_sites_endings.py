@@ -183,11 +183,11 @@ def test_a_guest_that_runs_at_the_standby_goes_back_to_an_earlier_point():
 @pytest.mark.parametrize(
     ("line", "error"),
     [
-        (f"{SWITCH} --at 2001-01-01", "no backup is as old as that"),
+        (f"{SWITCH} --at 2001-01-01", "no backup from before the time of --at"),
         (f"{SWITCH} --at 2999-01-01", "--at: not in the past"),
         (f"{SWITCH} --id ffffffff", "no such backup: ffffffff"),
         ("site switch --all --id ffffffff", "--id: names the backup of one guest"),
-        ("site rehearse web1 --at 2001-01-01", "cannot be rehearsed: no backup is as old as that"),
+        ("site rehearse web1 --at 2001-01-01", "cannot be rehearsed: no backup from before the time of --at"),
     ],
 )
 def test_a_point_that_is_not_there_is_refused_while_the_guest_runs(line, error):

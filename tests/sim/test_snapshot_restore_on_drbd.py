@@ -221,12 +221,14 @@ def hold_lock(world):
 
 REFUSALS = {
     "web1: no snapshot (kvmha snapshot create web1": lambda world: remove_snapshots(world, *NODES),
-    "snapshot aa11 is not on n1 (first: kvmha migrate web1 n2)": lambda world: remove_snapshots(world, "n1"),
+    "snapshot aa11 is not on n1 (run kvmha migrate web1 n2 first)": lambda world: remove_snapshots(world, "n1"),
     "another command works on its disks": hold_lock,
     "vda is not a raw disk on DRBD": change_format,
     "vda is not primary on this node": promote_peer,
     "web1-vda is primary on two nodes": promote_both,
-    "vda is not the same disk in the guest and in aa11": lambda world: setattr(snapshots(world, "n1")[0], "origin", ""),
+    "vda is not the same disk in the guest and in snapshot aa11": lambda world: setattr(
+        snapshots(world, "n1")[0], "origin", ""
+    ),
     "vda is too small": lambda world: retag(world, "aa11", **{"size.vda": 17 * MIB}),
     "its memory is saved at each stop": save_memory,
     "its memory was saved when it stopped": stop_with_saved_memory,

@@ -148,7 +148,7 @@ def test_a_full_repository_is_foreseen_or_else_the_copy_ends(sites, monkeypatch)
     sites.write(16, 40)
     sites.back_up()
     used = sites.sh("du -s copy")
-    assert "are free (expected 41 MiB" in sites.pull(code=1)
+    assert "are free (41 MiB are needed" in sites.pull(code=1)
     assert sites.sh("du -s copy") == used
 
     monkeypatch.setattr(pull.site_pull, "estimate_copy", lambda *_args: 0)

@@ -40,7 +40,7 @@ def test_backups_that_are_not_as_kvmha_makes_them_are_refused(sites):
         ("is not the target of a disk", "", {"disks": {"../x": MIB}, "data": {"../x": 0}}),
         ("the size of vda is not plausible", "", {"disks": {"vda": 1 << 60}}),
         ("its tags cannot be read", "", {"tags": ("disk=vdb=much",)}),
-        ("it is a note too", "", {"tags": (catalog.RENAMED, "from=web1")}),
+        ("both as a backup and as a note", "", {"tags": (catalog.RENAMED, "from=web1")}),
         ("is not the name of a guest", "", {"guest": "../../etc/web1"}),
         ("is not a part of vda", "mv vda/000000/01 vda/000000/ff", {}),
         ("lacks a part of its disks", "rm vda/000000/01", {}),
@@ -124,7 +124,7 @@ def pull_for_days(sites):
 def test_a_single_machine_keeps_backups_by_when_it_got_them(sites):
     sites.set_up(backup=f"offsite: {sites.folder}/third, {KEEP}")
     real = pull_for_days(sites)
-    assert "would lose the backups that are not to be kept" in sites.pull("--due --dry-run")
+    assert "would have its old backups removed" in sites.pull("--due --dry-run")
     sites.pull("--due")
     kept = [copy.id for copy in sites.copies()]
     assert (kept[:3], len(kept)) == ([real[0], *real[3:]], 6)

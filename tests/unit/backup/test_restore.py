@@ -24,7 +24,7 @@ def test_the_last_backup_of_a_time_is_chosen(workplace):
     assert choose_backup(catalog, "web1", [new.at - 0.01]) == choose_by_id(catalog, "web1", old.id[:5]) == old
     with pytest.raises(UserError, match="web2: no backup in the repository"):
         choose_backup(catalog, "web2")
-    with pytest.raises(UserError, match="web1: no backup is as old as that"):
+    with pytest.raises(UserError, match="web1: no backup from before the time of --at"):
         choose_backup(catalog, "web1", [old.at - 1])
     for wrong in ("", old.id[:2], "xyz12345"):
         with pytest.raises(UserError, match="web1: no such backup"):

@@ -98,7 +98,7 @@ def test_bad_input_is_named_before_anything_is_written(workplace, restore):
     folder = workplace.folder / "web1-old"
     for options, expected in (
         (("--disk", "vdb"), "--disk: no such disk: vdb (disks: vda)"),
-        (("--at", "2001-01-01"), "web1: no backup is as old as that"),
+        (("--at", "2001-01-01"), "web1: no backup from before the time of --at"),
         (("--at", "yesterday"), "--at: not a time: yesterday (expected a date such as 2026-12-24"),
         (("--password-file", "/missing/key"), "/missing/key: no such file"),
     ):

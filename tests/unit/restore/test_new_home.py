@@ -143,7 +143,7 @@ def test_a_guest_comes_after_those_that_are_there_before_it(is_trusted):
     stored = stored_guest(fields={"after": ["db1", "db2"], "apart_from": ["db1"]})
     adapted = adapt(stored, is_trusted=is_trusted, guests=["db2"], coming=["db1"])[1]
     assert set(adapted.fields) == {"after=db2", "apart_from=db1"}
-    assert adapted.notes == ("after: db1: left out, unless it arrives first",)
+    assert adapted.notes == ("after: db1: left out, unless that guest is added here first",)
 
 
 def test_without_trust_no_field_names_a_command_or_a_path():
