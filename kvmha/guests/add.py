@@ -95,7 +95,7 @@ def add_guest(
 def _find_resource(live: Document, name: str) -> Resource | None:
     resource = live.records.resource(name)
     if resource is not None and resource.agent in SHELL_AGENTS:
-        raise UserError(f"{resource.id}: a guest of {resource.agent} (run kvmha adopt {resource.id} first)")
+        raise UserError(f"{resource.id}: still uses the agent {resource.agent} (run kvmha adopt {resource.id} first)")
     return resource
 
 
@@ -110,7 +110,7 @@ def _refuse_running(store: GuestStore, planned: GuestChange) -> None:
     if resource is not None:
         _refuse_wanted(store.live, resource)
     elif qemu_process.find_processes(store.host, GuestIdentity(name=new.name, uuid=new.uuid)):
-        remedy = f"leave --stopped out; kvmha guest stop {planned.name} stops it afterwards"
+        remedy = f"leave --stopped out, then run kvmha guest stop {planned.name}"
         raise UserError(f"--stopped: {new.name} runs on {own_name(store.host)} ({remedy})")
 
 

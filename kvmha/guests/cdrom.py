@@ -49,7 +49,7 @@ def change_medium(
         path = _find_path(guest, image) if image else ""
         target, xml = _choose_drive(guest, path, drive), guest.xml
         if boots_once and (parse_tree(xml).findtext("on_reboot") or "restart").strip() == "destroy":
-            remedy = f"kvmha guest set {name} boot= changes its order"
+            remedy = f"change the boot order instead, with kvmha guest set {name} boot="
             raise UserError(
                 f"{name}: --boot-once needs a reset, but its <on_reboot> turns a reset into a power-off ({remedy})"
             )
@@ -147,7 +147,7 @@ def _change_running(guest: LiveGuest, target: str, path: str, *, is_forced: bool
         except LibvirtError as error:
             if LOCKED not in str(error):
                 raise
-            state = f"its definition has {_name_medium(path)} already"
+            state = f"its definition has {_name_medium(path)} already, but the running guest is unchanged"
             remedy = "unmount the medium in the guest and repeat the command, or add --force"
             raise UnfinishedError(f"{guest.name}: has locked the tray of {target}; {state} ({remedy})") from None
     return ""

@@ -262,7 +262,7 @@ class _Cloning:
             firmware.put_in_place()
         self._options.report(f"{self._name}: first boot, without its network")
         if system.obstacle:
-            self._options.warn(f"{self._name}: this boot ends only if cloud-init is switched on in {self._origin.name}")
+            self._options.warn(f"{self._name}: this boot times out unless cloud-init is enabled in {self._origin.name}")
         medium = first_boot.make_seed(host, identity, seed)
         try:
             first_boot.run(host, identity, new_machine.with_seed_alone(xml, medium), timeout=self._order.timeout_s)
@@ -276,7 +276,7 @@ class _Cloning:
         kept = () if is_seeded else IDENTITY if system.obstacle else (ADDRESSES,)
         if not self._options.is_dry_run:
             own = ("UUID", "MAC addresses", *(part for part in IDENTITY if part not in kept))
-            self._options.report(f"{self._name}: its own: {', '.join(own)}")
+            self._options.report(f"{self._name}: has its own {', '.join(own)}")
         if paths.parse_paths(self._planned.stored.xml).keys() - {paths.NVRAM}:
             self._options.warn(f"{self._name}: its TPM is empty: a disk that the TPM unlocks needs its recovery key")
         if kept:

@@ -129,7 +129,8 @@ class _BackupJob:
         with contextlib.suppress(FileNotFoundError):
             free = shutil.disk_usage(self._folder).free
             if free < min(RESERVE, sum(disk.size for disk in self._disks)):
-                raise self._origin.error(f"{format_bytes(free)} free in {self._folder}, for what it overwrites")
+                problem = f"only {format_bytes(free)} free in {self._folder}, too little to copy it while it runs"
+                raise self._origin.error(f"{problem} (free some space there, or stop the guest first)")
 
     def copy(self, images: Mapping[str, DiskImage]) -> None:
         """Begin the job, copy what it serves, and end it in any case."""

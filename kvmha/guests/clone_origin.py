@@ -83,7 +83,7 @@ class Origin:
         node = self.node or self.access.here
         domain = self._connect(node).domain(self.identity)
         if (domain is not None and domain.is_active) != bool(self.node):
-            raise self.error(f"{'does not run' if self.node else 'runs'} on {node}, unlike what the cluster says")
+            raise self.error(f"{'does not run' if self.node else 'runs'} on {node}, but the cluster says otherwise")
         running = self._connect(node).live_definition(self.identity) if self.node else None
         if running and _list_sources(running) != _list_sources(self.xml):
             raise self.error(f"runs with other disks than its definition has: see kvmha guest show {self.name}")
@@ -119,7 +119,7 @@ class Origin:
                 work()
                 if has_stayed():
                     return
-            self.report(f"{self.name}: may have written to its disks meanwhile")
+            self.report(f"{self.name}: may have written to its disks during this attempt to clone them")
         raise self.error(f"could not be paused in {len(PAUSE_LIMITS_S)} attempts")
 
     @contextlib.contextmanager

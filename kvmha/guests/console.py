@@ -48,7 +48,7 @@ def open_console(host: Host, name: str, kind: str, *, stdio: int | None = None, 
     """
     access, node = _find_node(host, name)
     if kind == SERIAL and not os.isatty(0):
-        raise UserError(f"{name}: its console needs a terminal (ssh -t gives one)")
+        raise UserError(f"{name}: its console needs a terminal (over ssh, use ssh -t)")
     if kind == SCREEN and stdio is None and os.isatty(1):
         raise UserError(f"--stdio: only for programs (to see the screen, run kvmha guest console {name} --vnc)")
     if node == access.here and stdio is None:
@@ -140,7 +140,7 @@ def _refuse_no_console(name: str, xml: str) -> None:
     """Raise UserError unless libvirt can attach a terminal; it shows a running guest's first serial port as console."""
     console = parse_tree(xml).find("devices/console")
     if console is None:
-        remedy = f"--vnc shows its screen; kvmha guest set {name} -- --add-device --serial pty adds one"
+        remedy = f"use --vnc, or add a port with kvmha guest set {name} -- --add-device --serial pty"
         raise UserError(f"{name}: has no serial port ({remedy})")
     if console.get("type") != "pty":
         raise UserError(f"{name}: its serial port is of the type {console.get('type')} (expected pty)")

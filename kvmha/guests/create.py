@@ -253,7 +253,7 @@ class _Creation:
             status, name = self._store.status, self.new.name
             uris = installation.list_uris(self._host, params, nodes or [node.name for node in status.nodes])
             for node in self._listeners.start(uris, safety.list_online(status, nodes)):
-                remedy = f"if the installation is done, kvmha guest cdrom {name} --eject ends the wait"
+                remedy = f"if this command still waits after the installation, run kvmha guest cdrom {name} --eject"
                 self._store.options.warn(
                     f"{name}: libvirt on {node} does not report the end of the installation ({remedy})"
                 )
@@ -309,7 +309,7 @@ def _choose_os(store: GuestStore, new: NewGuest) -> str:
     if not is_overruled and (detected := installer.detect(store.host, new.iso)):
         return detected
     other = "os=generic if it finds no disk" if guessed == installer.LINUX else "os=win11 for UEFI and a TPM"
-    store.options.report(f"{new.name}: its installer looks like {guessed} (os= names another system; {other})")
+    store.options.report(f"{new.name}: its installer looks like {guessed} (if that is wrong, give os=; use {other})")
     return guessed
 
 

@@ -143,7 +143,8 @@ def refuse_overlap(name: str, own: str, path: str, user_data: str) -> None:
     """Raise UserError for a setting that both parts have: cloud-init would drop one of them."""
     for setting in yaml.safe_load(own) or ():
         if re.search(rf"^{setting} *:", user_data, re.MULTILINE):
-            raise UserError(f"{name}: user-data: {path} sets {setting}, as a field does (leave one of them out)")
+            problem = f"{path} sets {setting}, and so does user=, ssh-key= or password-file="
+            raise UserError(f"{name}: user-data: {problem} (leave one of them out)")
 
 
 def find_name_servers(host: Host) -> tuple[str, ...]:

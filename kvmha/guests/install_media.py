@@ -75,7 +75,7 @@ def find_obstacle(store: GuestStore, new: NewGuest, fields: Collection[str]) -> 
     access = NodeAccess(host, safety.own_node(host, store.status))
     for node, answer in node_copies.query(access, store.live.records, safety.list_online(store.status)).items():
         if answer.error or (answer.has_libvirt and answer.room < size):
-            return f"{node}: {answer.error or f'no room in {catalog.FOLDER}'}"
+            return f"{node}: {answer.error or f'not enough free space in {catalog.FOLDER}'}"
     return ""
 
 
@@ -104,7 +104,7 @@ def remove_copy(host: Host, guest: str, options: ChangeOptions) -> None:
         if _is_copy(query_cluster(host).records, name, guest):
             remove_image(host, name, options.replace(command="image remove"))
     except (UserError, CommandError) as error:
-        options.warn(f"{name}: the image stays (kvmha image remove {name}): {error}")
+        options.warn(f"{name}: cannot remove this installer image: {error} (later, run kvmha image remove {name})")
 
 
 def with_media(machine: str, new: NewGuest, *, has_installer: bool = True) -> str:

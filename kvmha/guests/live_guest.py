@@ -63,7 +63,7 @@ class LiveGuest:
         if seen is None or not seen.is_managed:
             problem = "the cluster does not manage it, and may not know where it runs (end the maintenance first"
         elif seen.pending not in ("", "Monitoring"):
-            problem = f"{seen.pending.lower()} (wait for the end of that"
+            problem = f"is {seen.pending.lower()} (wait for the end of that"
         elif seen.is_failed or len(seen.nodes) > 1:
             problem = "has failed (see kvmha status"
         elif move_constraint.moving_until(root, self.name) > self.host.wall_clock():
@@ -89,7 +89,7 @@ class LiveGuest:
         """Return the objection to a stopped guest that may go on from its saved memory, with its old devices."""
         if self.node or not self.params.get("snapshot"):
             return []
-        return [f"{self.name}: may go on from its saved memory, with the devices that it had (start it first)"]
+        return [f"{self.name}: may resume from its saved memory, which still has the old devices (start it first)"]
 
     def plug(self, device: Element, open_device: Callable[[Callable[[], None]], None] = lambda call: call()) -> str:
         """Plug a device of the definition in at its address; return why it has to wait for the next start.

@@ -191,7 +191,8 @@ def read_image(host: Host, new: NewGuest) -> tuple[str, int]:
         # libvirt gives QEMU the file, and not the folders above it.
         if path and user.uid and not guest_user.passes_test(host, user, "-e", path):
             problem = f"QEMU runs as {user.name}, who may not enter {os.path.dirname(path)}"
-            remedy = "let every user pass, with chmod o+x" if catalog.name_image(path) else f"kvmha image add {path}"
+            chmod = "run chmod o+x on that folder and those above it"
+            remedy = chmod if catalog.name_image(path) else f"run kvmha image add {path}, then give the image's name"
             raise UserError(f"{new.name}: {field}: {problem} ({remedy})")
     return "", 0
 

@@ -90,7 +90,9 @@ def _split_networks(name: str, assignments: Iterable[str]) -> Iterator[str]:
     for assignment in assignments:
         if assignment.partition("=")[0] == "password":
             remedy = "give password-file=FILE, or password-file=- to type it"
-            raise UserError(f"{name}: password: every user can read the arguments of a command ({remedy})")
+            raise UserError(
+                f"{name}: password: not accepted, as every user can read the arguments of a command ({remedy})"
+            )
         yield from re.split(r"[, ]+(?=vlan=)", assignment) if assignment.startswith("network=") else [assignment]
 
 
@@ -121,7 +123,7 @@ def _refuse_combination(name: str, values: dict[str, str]) -> None:
         if field not in values:
             raise UserError(f"{name}: {field}: missing (expected {field}=, {EXPECTED[field]})")
     if ("image" in values) == ("iso" in values):
-        problem = "image and iso: both given" if "image" in values else "neither image nor iso"
+        problem = "image and iso: both given" if "image" in values else "neither image nor iso is given"
         raise UserError(f"{name}: {problem} (expected image=, {EXPECTED['image']}, or iso=, {EXPECTED['iso']})")
     if "drivers" in values and "iso" not in values:
         raise UserError(f"{name}: drivers: only for an installer (add iso=, or use kvmha guest cdrom afterwards)")

@@ -137,7 +137,8 @@ def _find(xml: str, mac: str) -> Interface | None:
 def _require(guest: LiveGuest, mac: str) -> Interface:
     own = _find(guest.xml, mac)
     if own is None and _find(guest.running_xml, mac) is not None:
-        raise UserError(f"{guest.name}: {mac} is not in its definition (kvmha guest take {guest.name} keeps it)")
+        remedy = f"to store it there, run kvmha guest take {guest.name}"
+        raise UserError(f"{guest.name}: runs with {mac}, which is not in its definition ({remedy})")
     if own is None:
         macs = [each.mac for each in interfaces.list_interfaces(guest.xml)]
         raise no_such("interface", mac, macs, option=guest.name)
@@ -155,7 +156,7 @@ def _find_added(guest: LiveGuest, port: Port, mac: str, model: str) -> Interface
         if own.mac == mac or (is_alike and not mac and guest.node and _find(guest.running_xml, own.mac) is None):
             return own
     if mac and _find(guest.running_xml, mac) is not None:
-        remedy = f"kvmha guest nic {guest.name} remove {mac} first"
+        remedy = f"run kvmha guest nic {guest.name} remove {mac} first"
         raise UserError(f"{guest.name}: runs with {mac}, which is not in its definition ({remedy})")
     return None
 
@@ -232,7 +233,7 @@ def _unplug(guest: LiveGuest, mac: str, timeout_s: float) -> None:
         reason = f"{mac} cannot be unplugged: {error}"
     guest.read()
     if _find(guest.running_xml, mac) is not None:
-        remedy = f"repeat the command once its system runs, or kvmha guest restart {guest.name}"
+        remedy = f"repeat the command once its system runs, or run kvmha guest restart {guest.name}"
         raise UnfinishedError(
             f"{guest.name}: {reason}. The guest will not have the interface after its next start ({remedy})"
         )

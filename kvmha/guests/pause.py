@@ -57,10 +57,11 @@ def pause_guest(host: Host, name: str, *, is_dry_run: bool) -> PauseChange:
         if guest.seen.state not in guest_state.AWAKE:
             raise UserError(f"{name}: is {run_state.describe_state(guest.seen)} (expected a guest that runs)")
         if guest.params.get("on_paused") == guest_state.FAILED:
-            raise UserError(f"{name}: has on_paused=failed, so the cluster would restart it (set on_paused=degraded)")
+            remedy = f"run kvmha guest set {name} on_paused=degraded first"
+            raise UserError(f"{name}: not paused: with on_paused=failed the cluster would restart it ({remedy})")
         if guest.as_node:
             raise UserError(
-                f"{name}: is the node {guest.as_node} of the cluster, which restarts it when it does not answer"
+                f"{name}: not paused: it is the guest node {guest.as_node}, so the cluster would restart it"
             )
         if operation.proceed():
             if guest.waits_for_room():
@@ -78,7 +79,9 @@ def resume_guest(host: Host, name: str, *, is_dry_run: bool) -> PauseChange:
             return PauseChange(guest=name, result="unchanged", node=guest.node)
         is_asleep = seen.state == "pmsuspended"
         if not is_asleep and (seen.state != "paused" or seen.reason not in RESUMABLE):
-            raise UserError(f"{name}: is {run_state.describe_state(seen)} (kvmha log --guest {name} shows more)")
+            raise UserError(
+                f"{name}: cannot be resumed: it is {run_state.describe_state(seen)} (see kvmha log --guest {name})"
+            )
         if SWITCH_URI in (libvirt.live_definition(guest.identity) or ""):
             raise UserError(f"{name}: is paused for the move of a disk (its monitor resumes it within a minute)")
         if operation.proceed():

@@ -236,11 +236,14 @@ class GuestPower:
         way_back = f"kvmha site back {name} at the standby site returns it"
         if described is not None and described.site is not None and described.site.standby:
             # Only that command knows of half written disks, and ends what the nodes have heard from the standby.
-            if_lost = f"if {described.site.standby} is gone for good: kvmha site back {name} --lost, here"
+            if_lost = f"if {described.site.standby} is gone for good, run kvmha site back {name} --lost here"
             raise UserError(f"{problem} ({way_back}; {if_lost})")
         if described is not None and described.site is not None and described.site.of:
-            ways = f"run kvmha site back {name}; or kvmha site switch {name}, with --lost if its home site is lost"
-            problem = f"{name}: is kept stopped for its way back, and may run at {described.site.of} ({ways})"
+            ways = (
+                f"to finish the return, run kvmha site back {name}; to start it here again, run "
+                f"kvmha site switch {name}, with --lost if its home site is lost"
+            )
+            problem = f"{name}: is kept stopped for its return, and may be running at {described.site.of} ({ways})"
             self._store.refuse([problem])
             return
         risk = (
@@ -260,7 +263,9 @@ class GuestPower:
             "it has is-managed=false": not cib.is_true(meta.get("is-managed", ""), default=True),
         }
         for cause in filter(causes.get, causes):
-            raise UserError(f"{self._name}: not managed by the cluster: {cause} (end that first)")
+            raise UserError(
+                f"{self._name}: not managed by the cluster: {cause} (have the cluster manage it again first)"
+            )
 
     def _check_others(self, after: Document, verb: str) -> None:
         """Report what cannot run without the guest; another guest is an objection."""

@@ -146,7 +146,7 @@ def _write_definition(host: Host, root: Element, domain: str) -> None:
 
 
 def _still_running_error(name: str, nodes: tuple[str, ...], state: str) -> UserError:
-    return UserError(f"{name}: {state}, on {', '.join(nodes)} (see kvmha status; it was not removed)")
+    return UserError(f"{name}: not removed: it is on {', '.join(nodes)}, and is {state} (see kvmha status)")
 
 
 def _stop_guest(operation: Operation, host: Host, name: str) -> None:
@@ -161,7 +161,7 @@ def _stop_guest(operation: Operation, host: Host, name: str) -> None:
         status = cluster.resource(name)
         if status is not None and status.nodes:
             if not cluster.is_quorate:
-                remedy = f"with quorum, run the command again, or kvmha guest start {name}"
+                remedy = f"once quorum is back, repeat the command; to keep the guest, run kvmha guest start {name}"
                 raise UnfinishedError(f"{name}: not removed, and may be stopped: quorum is lost ({remedy})")
             state = "not managed" if not status.is_managed else "still running after its stop"
             raise _still_running_error(name, status.nodes, state)

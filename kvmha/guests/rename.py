@@ -92,8 +92,8 @@ def rename_guest(host: Host, old: str, new: str, options: ChangeOptions, copies:
         if is_continued and live.records.resource(old) is not None:
             operation.remedy = "choose another name"
             raise UserError(
-                f"{old}: not renamed: {new} is an earlier guest of that name, whose interrupted renaming has just "
-                "been finished"
+                f"{old}: not renamed: the name {new} is taken; this command has only finished the interrupted "
+                f"renaming of an earlier {old} to {new}"
             )
     return renaming
 
@@ -120,7 +120,8 @@ def _check(store: GuestStore, old: str, new: str, edit: Callable[[Element], None
     safety.refuse_too_large(host, live.records, after.text)
     is_domain_renamed = _is_domain_renamed(live, after, old, new)
     if is_domain_renamed and params.get("snapshot") and host.exists(f"{params['snapshot']}/{old}.state"):
-        raise UserError(f"{old}: its saved memory has the old name (remove {params['snapshot']}/{old}.state first)")
+        remedy = f"to discard it, remove {params['snapshot']}/{old}.state"
+        raise UserError(f"{old}: has saved memory, which cannot be resumed under another name ({remedy})")
     objections = [*copies.find_objections(old, new), *_find_patterns(live, old, new)]
     if is_domain_renamed:
         objections += node_objections.find_objections(

@@ -49,7 +49,7 @@ def grow_running(
             obstacle = f"{error} (the same command tries again)"
         tense = "would take" if options.is_dry_run else "takes"
         options.report(
-            f"{name}: {what}: not at once: {obstacle}" if obstacle else
+            f"{name}: {what} cannot take effect at once: {obstacle}" if obstacle else
             f"{name}: {what} {tense} effect at once, {before} before"
         )  # fmt: skip
         return not obstacle
@@ -75,6 +75,6 @@ def _memory_error(libvirt: resize.GuestResize, node: str, now: Room, added: int)
     if now.free_slot is None:
         return "all its slots for memory are taken"
     if added % BLOCK_MIB:
-        return f"{added} MiB more (expected a multiple of {BLOCK_MIB})"
+        return f"the increase of {added} MiB is not a multiple of {BLOCK_MIB}"
     free = libvirt.free_memory_mib()
     return f"{node} has {free:.0f} MiB of memory free" if free is not None and free < added else ""

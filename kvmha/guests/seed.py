@@ -26,7 +26,7 @@ class Seed:
             first_login.refuse_overlap(new.name, own, new.user_data, "".join(self._parts))
             self._parts.append(own)
         if login.user and not (login.keys or password or new.user_data):
-            report(f"{new.name}: {login.user} cannot log in (give ssh-key= or password-file=)")
+            report(f"{new.name}: {login.user} will not be able to log in (give ssh-key= or password-file=)")
         if login.addresses and not login.name_servers:
             self._name_servers = first_login.find_name_servers(host) or login.gateways
             report(f"{new.name}: name servers: {', '.join(self._name_servers) or 'none'} (dns= sets others)")

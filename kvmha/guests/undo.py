@@ -59,7 +59,7 @@ def undo_change(host: Host, name: str, revision: int | None, options: ChangeOpti
         others = [each for each in followed if each.xml != current.xml and revision in (None, each.revision)]
         if not others:
             which = "earlier definition" if revision is None else f"revision {revision}"
-            raise UserError(f"{name}: no {which} on any node (kvmha guest log lists them)")
+            raise UserError(f"{name}: no {which} on any node (kvmha guest log {name} lists its revisions)")
         xml = graphics_passwords.put_back(others[0].xml, others[0].passwords)
         return store_definition(operation, store, name, xml, source=f"revision {others[0].revision}")
 

@@ -61,7 +61,7 @@ def store_definition(
         store.report_definition(planned)
         if operation.proceed(by_transaction=True):
             store.write(planned)
-            operation.remedy = f"the change is stored; kvmha guest undo {name} takes a new definition back"
+            operation.remedy = f"the change is stored; kvmha guest undo {name} restores the earlier definition"
             _node, reason = store.wait_for_start(name)
             operation.end(bool(reason))
         else:
@@ -149,7 +149,7 @@ def edit_definition(host: Host, name: str, options: ChangeOptions) -> Update:
     live = query_cluster(host)
     kept, before = change.read_kept_definition(live, name), change.read_kept_text(live, name)
     if options.is_dry_run:
-        remedy = f"kvmha guest show {name} --xml > FILE, edit FILE, and give it"
+        remedy = f"run kvmha guest show {name} --xml > FILE, edit FILE, then repeat this command with FILE"
         raise UserError(f"--dry-run: needs FILE, since the editor's text would be lost ({remedy})")
     # A text that could not be stored is there until somebody removes it.
     paths = (f"{FOLDER}/{name}.mine{number}.xml" for number in itertools.chain([""], itertools.count(2)))

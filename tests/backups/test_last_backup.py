@@ -268,7 +268,7 @@ def test_a_guest_that_runs_during_or_after_its_backup_is_noticed(home):
 
     with (
         home.after(run, "back_up_guest", lambda: (boot(2), home.sh("virsh -q suspend ledger"))),
-        pytest.raises(CommandError, match="was resumed, moved or stopped during its last backup"),
+        pytest.raises(CommandError, match="was resumed, moved or stopped during its final backup"),
     ):
         home.leave()
     assert (home.note(), home.state()) == ("", "running")
@@ -352,7 +352,7 @@ def test_a_stopped_guest_leaves_and_only_a_lost_standby_is_overridden(home):
 
     home.leave()
     stored_description.write(home.node.pacemaker.root, f"{DESCRIPTION}site: {{standby: lyon, hosts: [b1]}}\n")
-    assert "kvmha site back ledger --lost, here" in home.kvmha("guest start ledger --override", code=2)
+    assert "kvmha site back ledger --lost here" in home.kvmha("guest start ledger --override", code=2)
     stored_description.write(home.node.pacemaker.root, DESCRIPTION)
     home.kvmha("guest start ledger --override")
     home.wait_for_boot(2)

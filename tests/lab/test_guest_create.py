@@ -219,7 +219,7 @@ def test_a_grown_guest_migrates_and_starts_again_with_its_size(cluster, pool):  
     assert cluster.run("n2", "virsh", "dumpxml", "new1").out.count("<memory model='dimm'") == 2
 
     later = kvmha(cluster, "n1", "guest", "set", "new1", "memory=1536", "vcpu=20").out
-    assert "1536 MiB: not at once: it was started with a maximum of 1024 MiB" in later
+    assert "1536 MiB cannot take effect at once: it was started with a maximum of 1024 MiB" in later
     assert "vcpu 20 from its next start on, now 2" in later
     assert "256 MiB from its next start on, now 512" in kvmha(cluster, "n1", "guest", "set", "new1", "memory=256").out
     assert read_info(cluster, "n2") == (2, 512)

@@ -95,7 +95,7 @@ def test_the_cluster_counts_memory_before_the_guest_has_it_and_the_same_command_
         lambda _world: (read_cib(world).resource("new1").utilization["hv_memory"], qemu.definition.findtext("memory")),
     )
     world.on_step = lambda _process, name: "attachDevice" in name
-    assert "new1: 2048 MiB: not at once: " in world.kvmha("n1", line, rc=0).out
+    assert "new1: 2048 MiB cannot take effect at once: " in world.kvmha("n1", line, rc=0).out
     world.on_step = None
     assert "new1: 2048 MiB takes effect at once, 1024 before" in world.kvmha("n1", line, rc=0).out
     assert sizes == [("1024", "1048576"), ("2048", "1048576"), ("2048", "2097152")]

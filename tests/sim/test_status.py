@@ -363,7 +363,7 @@ def test_a_guest_that_is_a_node_of_the_cluster_is_not_paused():
     block = f'<primitive id="db1"><meta_attributes id="db1-as-node">{pair_of_meta}</meta_attributes></primitive>'
     run(world, "n1", "crm_attribute", "--type", "crm_config", "--name", "maintenance-mode", "--update", "true")
     run(world, "n1", "cibadmin", "--modify", "--xml-text", block)
-    assert "is the node inside" in world.kvmha("n1", "guest pause db1", rc=2).err
+    assert "is the guest node inside" in world.kvmha("n1", "guest pause db1", rc=2).err
 
 
 def test_a_guest_is_not_resumed_beside_a_second_copy():

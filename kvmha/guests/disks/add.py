@@ -128,7 +128,7 @@ def _refuse_taken(guest: GuestDisks, disk: PoolDisk, wish: Wish) -> None:
         raise guest.refusal(disk.name, "is unfinished, or being deleted", "see kvmha disk list")
     for target, own in guest.defined.items():
         if name_source(own) == disk.source and not is_own_work:
-            raise guest.refusal(disk.name, f"is its {target} already", "give a size to add a new disk")
+            raise guest.refusal(disk.name, f"is attached already, as {target}", "give a size to add a new disk")
     guest.pools.storage(disk.pool).refuse_unready()
     held_disks.refuse_unavailable(guest.host, [guest.find_drbd(disk.source)], guest.choose_node())
 
@@ -144,7 +144,7 @@ def _define(guest: GuestDisks, disk: PoolDisk, bus: str, node: str) -> PoolDisk:
     disk = guest.make(guest.pools.update(guest.pools.reserve(disk), **fields), node)
     guest.read()
     if disk.target in guest.defined:
-        raise UserError(f"{guest.name}: got another disk {disk.target} in the meantime")
+        raise UserError(f"{guest.name}: another command has added a disk {disk.target} in the meantime")
     hand_over = functools.partial(guest.pools.hand_over, disk=disk, is_finished=False)
     guest.store.apply(guest.plan(_with_disk(guest, disk, bus), hand_over))
     guest.read()

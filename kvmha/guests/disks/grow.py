@@ -83,7 +83,9 @@ def _refuse_foreign_storage(guest: GuestDisks, disk: Disk, image: GuestImage, si
         path = layers.locate(guest.host, disk).path
         if not path and disk.image.protocol != "rbd":
             raise guest.refusal(
-                disk.target, f"is {disk.image.label}", "grow it on its server, then with virsh blockresize"
+                disk.target,
+                f"is {disk.image.label}, which kvmha cannot grow",
+                "grow it on its server, then run virsh blockresize",
             )
         script = 'test ! -b "$0" || blockdev --getsize64 "$0"'
         if image.closed_size:
@@ -95,7 +97,9 @@ def _refuse_foreign_storage(guest: GuestDisks, disk: Disk, image: GuestImage, si
                 ).out.strip()
     if device and not (disk.image.is_plain and int(device) == size):
         problem = f"is the device {path} of {format_size(int(device))}, which kvmha has not made"
-        remedy = "grow the device on all nodes, and give its size" if disk.image.is_plain else "move it into a pool"
+        remedy = (
+            "grow the device on all nodes, then give its new size" if disk.image.is_plain else "move it into a pool"
+        )
         raise guest.refusal(disk.target, problem, remedy)
 
 
@@ -119,7 +123,7 @@ def _grow(guest: GuestDisks, disk: Disk, made: PoolDisk | None, size: int) -> No
         # That may have taken long.
         guest.read()
         if guest.find_disk(target).image != disk.image or (was_open and target not in guest.running):
-            raise UserError(f"{guest.name}: was stopped or changed in the meantime")
+            raise UserError(f"{guest.name}: was stopped or changed while {target} was being grown")
     if target in guest.running:
         if guest.libvirt.query_size(guest.identity, target) > size:
             raise UserError(f"{guest.name}: {target} was grown further in the meantime")

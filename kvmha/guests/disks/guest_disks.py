@@ -88,7 +88,9 @@ class GuestDisks(LiveGuest):
         """Return a hard disk of the definition which the guest, if it runs, has alike or not at all."""
         disk, running = self.defined.get(target), self.running.get(target)
         if disk is None and running is not None:
-            raise self.refusal(target, "is not in its definition", f"kvmha guest take {self.name} keeps it")
+            raise self.refusal(
+                target, "is attached, but not in its definition", f"to store it there, run kvmha guest take {self.name}"
+            )
         if disk is None:
             targets = [target for target, disk in self.defined.items() if not disk.is_drive]
             raise no_such("disk", target, targets, option=self.name)
@@ -159,7 +161,7 @@ class GuestDisks(LiveGuest):
     def refuse_foreign_use(self, disk: Disk) -> None:
         """Refuse a disk whose size and place are not this guest's business alone."""
         if problem := limits.find_foreign_use(disk):
-            raise self.refusal(disk.target, problem, f"do it by hand, then run kvmha guest edit {self.name}")
+            raise self.refusal(disk.target, problem, f"change the disk by hand, then run kvmha guest edit {self.name}")
         self.refuse_other_users(name_source(disk))
 
     def refuse_other_users(self, source: str) -> None:

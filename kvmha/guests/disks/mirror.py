@@ -45,8 +45,8 @@ def copy(guest: GuestDisks, disk: PoolDisk, bandwidth_mib_s: int) -> None:
     while True:
         mirror = disk_elements.find_mirror(libvirt.query_running(identity), target)
         if mirror is None or mirror.source != disk.source:
-            causes = f"it was cancelled, as for a migration, or {disk.pool} is full or has failed"
-            raise UserError(f"{guest.name}: the copy of {target} has ended: {causes}. The guest stays on its old disk")
+            causes = f"it was cancelled (by a migration, for example), or {disk.pool} is full or has failed"
+            raise UserError(f"{guest.name}: the copy of {target} has failed: {causes}. The guest stays on its old disk")
         if not is_set_up:
             _keep_holes(guest, target, mirror.index)
             libvirt.set_copy_speed(identity, target, bandwidth_mib_s)

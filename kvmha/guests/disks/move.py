@@ -51,7 +51,9 @@ def move_disk(
         guest.operation.check_unfinished(guest.live, disk=target)
         new = guest.find_unfinished(MOVE, target)
         if new is not None and new.pool != storage.pool.name:
-            raise guest.refusal(target, f"has an unfinished move to {new.pool}", "name that pool, or give --cancel")
+            raise guest.refusal(
+                target, f"has an unfinished move to {new.pool}", f"give {new.pool} to finish that move, or --cancel"
+            )
         guest.refuse_jobs(own_copy=target if new is not None else "")
         if new is not None and (new.work_size or SWITCH_URI in guest.running_xml) and guest.operation.proceed():
             _end_switch(guest)
@@ -86,13 +88,15 @@ def cancel_move(host: Host, name: str, word: str, options: ChangeOptions) -> Dis
         if new is None:
             raise guest.refusal(target, "has no unfinished move", "see kvmha disk list")
         if _is_defined(guest, new):
-            raise guest.refusal(target, f"is in {new.pool} already", f"give {new.pool} to finish the move")
+            raise guest.refusal(
+                target, f"is in {new.pool} already", f"to finish the move, give {new.pool} instead of --cancel"
+            )
         if guest.operation.proceed():
             _end_switch(guest)
             guest.abandon(new)
             guest.demote_closed(new.source)
     cancelled = f"its move {'would be' if options.is_dry_run else 'is'} cancelled"
-    options.report(f"{name}: {target} stays {new.origin}: {cancelled}, and {new.name} is deleted after 7 days")
+    options.report(f"{name}: {target} stays on {new.origin}: {cancelled}, and {new.name} is deleted after 7 days")
     return DiskOutcome(guest=name, target=target, result="cancelled", source=new.origin, left=new.source)
 
 
@@ -233,7 +237,7 @@ def _move_closed(guest: GuestDisks, new: PoolDisk, bandwidth_mib_s: int) -> Pool
         mirror.refuse_new_actions(root, guest.name, watch)
         if new.target in guest.running or kept_stopped.is_kept_stopped(root, guest.name):
             raise UserError(
-                f"{guest.name}: {new.target} was opened during the copy, so the guest stays on its old disk"
+                f"{guest.name}: {new.target} may have been in use during the copy, so the guest stays on its old disk"
             )
         planned.apply(root)
 

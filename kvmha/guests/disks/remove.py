@@ -90,7 +90,7 @@ def _detach(guest: GuestDisks, target: str, source: str, timeout_s: float) -> No
         reason = f"{target} cannot be unplugged: {error}"
     guest.read()
     if target in guest.running:
-        remedy = f"unmount it in the guest, or kvmha guest restart {guest.name}; then the same command finishes"
+        remedy = f"unmount it in the guest, or run kvmha guest restart {guest.name}; then repeat this command"
         state = "The guest may still release the disk, and will not have it after its next start"
         raise UnfinishedError(f"{guest.name}: {reason}. {state} ({remedy})")
     if source in map(name_source, guest.defined.values()):

@@ -27,7 +27,7 @@ def make_seed(*fields, network="br0"):
 @pytest.mark.parametrize(
     ("fields", "message"),
     [
-        (["password=secret7"], "password: every user can read the arguments"),
+        (["password=secret7"], "password: not accepted, as every user can read the arguments"),
         (["password-file=secret7"], "password-file: cannot read: No such file"),
         (["user=Admin"], 'user: not valid: "Admin"'),
         ([f"ssh-key={KEY[:40]}"], "ssh-key: a line is not a complete public key"),
@@ -77,5 +77,5 @@ def test_another_key_is_another_order_and_a_password_is_no_part_of_one(tmp_path)
 def test_a_setting_of_user_data_is_not_dropped_for_a_field(tmp_path):
     (tmp_path / "user.yaml").write_text(f"#cloud-config\nssh_authorized_keys: ['{KEY}']\n")
     assert make_seed(f"user-data={tmp_path}/user.yaml", "user=admin").list_files(MACHINE)["user-data"]
-    with pytest.raises(UserError, match="sets ssh_authorized_keys, as a field does"):
+    with pytest.raises(UserError, match="sets ssh_authorized_keys, and so does user="):
         make_seed(f"user-data={tmp_path}/user.yaml", f"ssh-key={KEY}")

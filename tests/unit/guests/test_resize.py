@@ -22,11 +22,11 @@ def libvirt(guest_cluster, libvirts):
 @pytest.mark.parametrize(
     ("field", "message"),
     [
-        ("memory=9G", "9216 MiB: not at once: it was started with a maximum of 8192 MiB"),
-        ("memory=1100", "1100 MiB: not at once: 76 MiB more (expected a multiple of 128)"),
-        ("memory=6G", "6144 MiB: not at once: n1 has 4096 MiB of memory free"),
+        ("memory=9G", "9216 MiB cannot take effect at once: it was started with a maximum of 8192 MiB"),
+        ("memory=1100", "1100 MiB cannot take effect at once: the increase of 76 MiB is not a multiple of 128"),
+        ("memory=6G", "6144 MiB cannot take effect at once: n1 has 4096 MiB of memory free"),
         ("memory=512", "512 MiB from its next start on, now 1024"),
-        ("vcpu=17", "vcpu 17: not at once: it was started with a maximum of 16"),
+        ("vcpu=17", "vcpu 17 cannot take effect at once: it was started with a maximum of 16"),
         ("vcpu=1", "vcpu 1 from its next start on, now 2"),
     ],
 )
