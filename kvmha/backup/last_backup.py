@@ -238,7 +238,7 @@ def _hold(host: Host, guest: str) -> Iterator[None]:
     """Hold the lock by which the guest's monitor knows that its silence and its pause are no failures."""
     with lock.try_to_hold(host, state_file.path(LAST_BACKUP_LOCK, guest), timeout=WAIT_LIMIT_S) as is_free:
         if not is_free:
-            raise UserError(f"{guest}: its last backup is being made (wait for its end)")
+            raise UserError(f"{guest}: its final backup for a switch is still being made (run the command again later)")
         yield
 
 
@@ -273,7 +273,11 @@ def _make_last(
 
         def edit(root: Element) -> None:
             if kept_stopped.read_stop_note(root, guest) != note:
-                raise ViewError(guest, "was returned to its site during its last backup")
+                raise ViewError(
+                    guest,
+                    "not switched: another command has cancelled its stop during the final backup (see kvmha site "
+                    "status)",
+                )
             kept_stopped.write_last_backup(root, guest, note, last_id)
 
         cib.apply_edit(host, edit)

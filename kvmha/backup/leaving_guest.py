@@ -48,7 +48,7 @@ class LeavingGuest:
         if state is not None and state.state not in AWAKE and not self._read_note():
             remedy = f"virsh {'dompmwakeup' if state.state == 'pmsuspended' else 'resume'} {self._identity.name}"
             raise UserError(
-                f"{self._name}: is {state.state} ({state.reason}), so it cannot shut down (first: {remedy})"
+                f"{self._name}: is {state.state} ({state.reason}), so it cannot shut down (first run {remedy})"
             )
 
     @contextlib.contextmanager
@@ -111,7 +111,7 @@ class LeavingGuest:
     def require_shut_down(self) -> None:
         """Raise ViewError unless ``is_shut_down``."""
         if not self.is_shut_down():
-            raise ViewError(self._name, "was resumed, moved or stopped during its last backup (run the command again)")
+            raise ViewError(self._name, "was resumed, moved or stopped during its final backup (run the command again)")
 
     def is_awake(self) -> bool:
         """Tell whether the guest's processors run on this machine, without asking libvirt."""

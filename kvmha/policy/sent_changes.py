@@ -78,7 +78,7 @@ def parse_line(text: str) -> SentLine:
     try:
         return from_plain(SentLine, json.loads(text[len(PREFIX) :]))
     except (ValueError, RecursionError):
-        raise ValueError("a line cannot be read") from None
+        raise ValueError("the received data cannot be read") from None
 
 
 def pack(content: bytes) -> str:
@@ -92,9 +92,9 @@ def unpack(text: str, limit: int) -> bytes:
     try:
         content = stream.decompress(base64.b64decode(text, validate=True), limit + 1)
     except (ValueError, zlib.error):
-        raise ValueError("its data are damaged") from None
+        raise ValueError("the received data are damaged") from None
     if len(content) > limit or not stream.eof:
-        raise ValueError("its data are damaged, or too large")
+        raise ValueError("the received data are damaged, or too large")
     return content
 
 
@@ -103,7 +103,7 @@ def unpack_parts(piece: SentPiece) -> Iterator[tuple[bytes, int]]:
     size, place = sum(length for _start, length in piece.parts), 0
     data = unpack(piece.data, size)
     if len(data) != size:
-        raise ValueError("its data are damaged")
+        raise ValueError("the received data are damaged")
     for start, length in piece.parts:
         yield data[place : place + length], start
         place += length
@@ -139,23 +139,23 @@ def plan_received(
     """Return by target the pieces of a backup that follows one with the pieces ``before``. Raises ValueError."""
     backup = sent.backup
     if not 0 < sent.base_at < backup.at < 1 << 62 or abs(sent.base_at - base.at) >= 0.0005:
-        raise ValueError("they are based on another backup")
+        raise ValueError("the two sites do not have the same previous backup")
     if (backup.guest, backup.uuid, backup.disks, backup.version) != (base.guest, base.uuid, base.disks, base.version):
-        raise ValueError("they belong to another guest, or to other disks")
+        raise ValueError("the guest or its disks have changed since the previous backup")
     words = (backup.checkpoint, backup.cluster, *backup.identities, *backup.identities.values())
     if not 0 <= backup.order < 1 << 62 or backup_error(backup) or not all(map(WORD.fullmatch, words)):
-        raise ValueError("their backup has a name or a number that kvmha does not make")
+        raise ValueError("the received backup has an invalid name or number")
     after = {target: set(before[target]) - set(sent.emptied.get(target, ())) for target in base.disks}
     for piece in pieces:
         if not _is_within(piece, base.disks.get(piece.target, 0)):
-            raise ValueError("a piece does not belong to any disk")
+            raise ValueError("a received block does not belong to any disk")
         after[piece.target].add(piece.index)
     if sum(count_room(piece.parts) for piece in pieces) > MOST_BYTES:
-        raise ValueError("they are too large")
+        raise ValueError("the changes are too large")
     if backup.data != {
         target: sum(locate_piece(index, size)[1] for index in after[target]) for target, size in base.disks.items()
     }:
-        raise ValueError("a piece is missing")
+        raise ValueError("some blocks are missing")
     return after
 
 

@@ -112,9 +112,9 @@ def parse_message(kind: type[R], text: str) -> R:
     try:
         values = _clean(json.loads(text))
     except (RecursionError, OverflowError, json.JSONDecodeError):
-        raise ValueError("not a message") from None
+        raise ValueError("not a message of kvmha") from None
     if not isinstance(values, dict) or "format" not in values:
-        raise ValueError("not a message")
+        raise ValueError("not a message of kvmha")
     if values["format"] != FORMAT:
         raise ValueError(f"format {values['format']!r:.20} (expected {FORMAT}: install the same kvmha at both sites)")
     message = from_plain(kind, values)

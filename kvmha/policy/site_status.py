@@ -197,7 +197,10 @@ def _judge_silence(watch: Watch, now: float) -> str:
     if not since or now - since <= SILENT_S:
         return ""
     remedy = "check the link and kvmha-site-watch.timer, then run kvmha site watch"
-    return f"{watch.standby}: no answer for {format_loss(now - since)}, so a guest that it takes runs twice ({remedy})"
+    return (
+        f"{watch.standby}: no answer for {format_loss(now - since)}; if it has taken a guest, that guest runs at "
+        f"both sites ({remedy})"
+    )
 
 
 def _is_twice(replica: Replica) -> bool:
@@ -308,7 +311,7 @@ def _find_problems(status: ReplicaStatus, pull: Pull) -> Iterator[tuple[str, str
     if status.damage:
         yield BAD, f"its site replica is damaged: {status.damage} (run kvmha site pull {guest}, which mends it)"
     elif (status.comparison_age_s or 0.0) > disk_marks.OVERDUE_S:
-        yield REDUCED, f"the comparison of its site replica is overdue (run kvmha site pull {guest})"
+        yield REDUCED, f"the comparison of its site replica with its backup is overdue (run kvmha site pull {guest})"
     if status.obstacle:
         yield BAD, f"cannot be started here: {status.obstacle}"
     if status.rehearsal is not None and status.has_passed is False:

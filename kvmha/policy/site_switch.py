@@ -163,9 +163,9 @@ def end_absence(absence: Absence, turn: int, at: float, *, is_held: bool) -> Abs
     if is_over(absence, turn):
         return absence.replace(is_twice=False)
     if absence.is_away and absence.next_at:
-        raise TurnError("its disks are half written")
+        raise TurnError("its disks are half written by an unfinished kvmha site back")
     if at and not (is_held and turn == absence.turn and is_same_time(absence.at, at)):
-        raise TurnError("its disks do not hold its last backup")
+        raise TurnError("its disks there do not hold its final backup from the standby site")
     return Absence(turn=turn, aside=absence.aside if absence.is_away else "")
 
 

@@ -59,7 +59,7 @@ class ChangesReceiver:
         self._host, self._restic, self._base, self._disks, self._check = host, restic, base, disks, check
         self._files = restic.list_files(base.id)
         if base.version < 2 or not catalog.is_whole(base, self._files) or not base.disks.keys() <= disks.keys():
-            raise ValueError(f"backup {base.id} is not the base of the changes")
+            raise ValueError(f"the previous backup {base.id} is incomplete, has an old format, or has other disks")
         if any(image.encryption for disk in disks.values() for image in disk.images):
             raise ValueError("the changes would be stored unencrypted in /var/tmp")
         self._pieces: list[SentPiece] = []
@@ -70,7 +70,7 @@ class ChangesReceiver:
         """Take the next line; return the backup once it counts here."""
         self._letters += len(text)
         if self._letters > 2 * sent_changes.MOST_BYTES:
-            raise ValueError("they are too large")
+            raise ValueError("the changes are too large")
         line = sent_changes.parse_line(text)
         if line.piece is not None:
             self._pieces.append(line.piece)
@@ -85,7 +85,7 @@ class ChangesReceiver:
     def _confirm(self, stored: Received, line: SentLine) -> Received:
         is_plausible = type(line.bytes_stored) is int and 0 <= line.bytes_stored < 1 << 50
         if line.confirmed_at != stored.backup.at or not is_plausible:
-            raise ValueError("another backup has replaced the backup of the changes")
+            raise ValueError("the other site has confirmed a different backup than the one it has sent")
         now = self._host.wall_clock()
         return stored.replace(
             backup=catalog.confirm_backup(self._restic, stored.backup, line.bytes_stored, pulled_at=now)
@@ -148,5 +148,5 @@ class ChangesReceiver:
                 image.write_if_other(data, offset)
             first, length = locate_piece(piece.index, size)
             if hashlib.sha256(image.read(length, first)).hexdigest() != piece.digest:
-                raise ValueError(f"piece {piece.index} of {target} is not the same here")
+                raise ValueError(f"{target} differs between the two sites near byte {first}")
         return DiskView(target=target, size=size, source=uri)

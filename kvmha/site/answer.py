@@ -84,7 +84,7 @@ def answer(host: Host, text: str, say: Callable[[str], None]) -> Reply:
 
 def _refuse_stranger(request: Request, own: str, other: str) -> None:
     if request.receiver != own:
-        raise UserError(f"belongs to {own} (expected {request.receiver}: see site.hosts)")
+        raise UserError(f"this host belongs to {own} (expected {request.receiver}: check site.hosts)")
     if request.sender != other:
         raise UserError(f"{own}: its other site is {other} (expected {request.sender})")
 

@@ -200,8 +200,10 @@ class ClusterStandby(Standby):
         planned, lost = self._plan(store, replica, stored, dict.fromkeys(replica.disks), storage)
         store.check(planned)
         larger = (
-            f"{target} is {more} bytes larger here, as DRBD has whole extents (kvmha site back needs that size at the "
-            "home site)"
+            (
+                f"{target} is {more} bytes larger here, as DRBD disks are rounded up (before kvmha site back, grow the "
+                "disk at the home site to that size)"
+            )
             for target, disk in replica.disks.items()
             if (more := _find_disk(pools, disk).size - disk.size) > 0
         )
@@ -220,7 +222,10 @@ class ClusterStandby(Standby):
         """Return the addition of a replica, and what the guest loses by it."""
         guest = replica.guest
         if store.live.records.resource(guest) is not None:
-            raise UserError(f"{guest}: this cluster has another resource of that name (kvmha guest rename {guest} NEW)")
+            raise UserError(
+                f"{guest}: this cluster has another resource of that name (if that is a guest, run kvmha guest rename "
+                f"{guest} NEW)"
+            )
         others = [each.id for each in store.live.records.primitives() if each.agent in GUEST_AGENTS]
         adapted = adapt_guest(
             stored, disks=disks, networks=self.settings.networks, nodes=storage.nodes, is_trusted=False, guests=others
@@ -337,7 +342,7 @@ def _read_records(live: Cib) -> SiteState:
     try:
         return site_records.read(live)
     except ValueError as error:
-        raise UserError(f"{error} (in the cluster's configuration; /var/lib/pacemaker/cib has earlier ones)") from None
+        raise UserError(f"{error} (this entry is in the CIB; /var/lib/pacemaker/cib has earlier versions)") from None
 
 
 def _find_disk(pools: ClusterPools, disk: ReplicaDisk) -> PoolDisk:
@@ -352,7 +357,7 @@ def _find_disk(pools: ClusterPools, disk: ReplicaDisk) -> PoolDisk:
 def _refuse_used(live: Document, disk: PoolDisk) -> None:
     for name, stored in change.read_definitions(live.root).items():
         if is_named(disk, stored.xml):
-            raise UserError(f"{disk.name}: is a disk of the guest {name}")
+            raise UserError(f"{disk.name}: cannot be used for a site replica: it is a disk of the guest {name}")
 
 
 def _find_definition(live: Document, replica: Replica) -> str:

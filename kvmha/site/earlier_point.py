@@ -68,7 +68,10 @@ class EarlierPoints:
         else:
             backup = stored_disks.choose_by_id(self._catalog, guest, self._translate_id(guest, self._id))
         if not is_same_guest(backup.uuid, replica.uuid):
-            remedy = f"choose a later one; kvmha backup restore {guest} --id {backup.id} --as FOLDER writes its disks"
+            remedy = (
+                f"choose a later backup; to get the disks of this one, run kvmha backup restore {guest} --id "
+                f"{backup.id} --as FOLDER"
+            )
             raise UserError(f"{guest}: backup {backup.id} belongs to another guest of that name ({remedy})")
         return backup
 
@@ -83,8 +86,8 @@ class EarlierPoints:
             if is_early and each not in backdated and not self._catalog.objection(each):
                 return each
         raise UserError(
-            f"{chosen.guest}: backup {chosen.id} has an older date than a backup that was made before it (choose a "
-            "backup with --id)"
+            f"{chosen.guest}: --at cannot trust the date of backup {chosen.id}: an earlier backup has a later date "
+            "(choose a backup with --id)"
         )
 
     def _translate_id(self, guest: str, wanted: str) -> str:

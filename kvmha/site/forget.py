@@ -38,7 +38,7 @@ def forget_replica(standby: Standby, guest: str) -> None:
     unused = (*replica.old_disks, *replica.disks.values())
     replica = standby.update(guest, backup="", at=0.0, next_backup="", disks={}, old_disks=unused)
     if pull_disks.give_up(standby, replica).old_disks:
-        raise CommandError((f"{guest}:",), "not all of its disks are deleted")
+        raise CommandError((f"{guest}:",), "not all disks of its site replica could be deleted (run the command again)")
     standby.forget(guest)
     replica_files.synchronize(standby)
     pull.log(guest, "its site replica is deleted by kvmha site forget")
@@ -51,7 +51,7 @@ def check_stay(standby: Standby, guest: str, *, is_lost: bool) -> Replica:
         again = f"kvmha site switch {guest}" + " --lost" * is_lost
         raise UserError(f"{guest}: is not a guest of {standby.name} yet (first run {again})")
     if is_lost:
-        refuse_alive(link, standby.report, f"there, run kvmha guest remove {guest}, and forget without --lost")
+        refuse_alive(link, standby.report, f"run kvmha guest remove {guest} there, then this command without --lost")
         return replica
     try:
         guests = link.open(GUESTS)[0].guests

@@ -34,14 +34,14 @@ def find_guest(home: HomeCluster, taken: Taken) -> HomeGuest:
     guest = home.find(taken)
     if guest is None:
         ways = (
-            "there, kvmha site watch keeps it from starting, and kvmha backup restore --all --repository "
-            f"{home.settings.repository or 'ADDRESS'} adds it; then repeat this command. "
-            f"Or let {home.name} stand by for {home.standby}, and switch"
+            "to add it, run kvmha site watch there, then kvmha backup restore --all --repository "
+            f"{home.settings.repository or 'ADDRESS'}, then repeat this command; if you prefer a full copy, make "
+            f"{home.name} the standby site of {home.standby}, and switch to it"
         )
         raise UserError(f"{taken.guest}: {home.name} has no guest with the UUID {taken.uuid} ({ways})")
     if guest.guest != taken.guest:
         rename = f"run kvmha guest rename {guest.guest} {taken.guest}"
-        remedy = f"there, {rename if guest.is_held else f'stop it, {rename}, start it'}, and repeat this"
+        remedy = f"there, {rename if guest.is_held else f'stop it, {rename}, start it'}; then repeat this command"
         raise UserError(f"{taken.guest}: is called {guest.guest} at {home.name} ({remedy})")
     return guest
 
@@ -107,8 +107,9 @@ def keep_aside(home: HomeCluster, taken: Taken) -> Absence:
 def format_aside(guest: str, home: str, backup: str) -> str:
     """Return where a guest's lost data are."""
     return (
-        f"{guest}: what it last wrote at {home} is kept there in the protected backup {backup} (kvmha backup files "
-        f"{guest} PATH --id {backup}; kvmha backup restore {guest} --id {backup} --new {guest}-old)"
+        f"{guest}: what it last wrote at {home} is kept there in the protected backup {backup} (for single files, run "
+        f"kvmha backup files {guest} PATH --id {backup}; for a whole guest, kvmha backup restore {guest} --id {backup} "
+        f"--new {guest}-old)"
     )
 
 
@@ -146,7 +147,10 @@ def _write_disks(home: HomeCluster, taken: Taken, absence: Absence, at: float, *
     if plan is None and is_recorded and not disks.has_changed(guest, absence):
         return
     if plan is None:
-        raise UserError(f"{guest}: {home.name} cannot find that backup in {home.settings.repository}")
+        raise UserError(
+            f"{guest}: the backup to be written to its disks at {home.name} is neither in the repository there nor in "
+            f"{home.settings.repository} (check site.repository at {home.name})"
+        )
     if not plan.is_done:
         guest_disks.refuse_locked(home.host, plan.disks)
         if plan.foreign:

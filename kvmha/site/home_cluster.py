@@ -44,7 +44,7 @@ def open_home(host: Host, say: Callable[[str], None], *, standby: str = "NAME") 
     """Return this cluster. Raises UserError unless it has a standby, and CommandError."""
     described = cluster_records.read_description(host)
     if described is None or described.site is None or not described.site.standby:
-        remedy = f"the guests' home has site: {{standby: {standby}}} in its cluster.yaml"
+        remedy = f"at the home site, add site: {{standby: {standby}}} to cluster.yaml"
         raise UserError(f"{described.cluster if described else host.name()}: has no standby site ({remedy})")
     return HomeCluster(host, described, say)
 
@@ -273,4 +273,4 @@ def _read_absence(live: Document, key: str) -> Absence:
     try:
         return absences.parse_absence(own_properties.read(live.records, absences.BLOCK), key)
     except ValueError as error:
-        raise UserError(f"{error} (in the cluster's configuration; /var/lib/pacemaker/cib has earlier ones)") from None
+        raise UserError(f"{error} (this entry is in the CIB; /var/lib/pacemaker/cib has earlier versions)") from None

@@ -93,7 +93,7 @@ class HomeDisks:
         disks = parse_hard_disks(read_definition(self.host, query_cluster(self.host), guest))
         for target, size in sizes.items():
             if target not in disks:
-                remedy = f"there: kvmha disk add {guest}, with {format_bytes(size)} at least"
+                remedy = f"run kvmha disk add {guest} SIZE there, with {format_bytes(size)} at least"
                 raise UserError(f"{guest}: has no disk {target} at {self.name} ({remedy})")
             if target in self._home.backup.of_guest(guest).without:
                 remedy = f"at {self.standby}, remove the disk from the guest, or from its backups"
@@ -102,7 +102,10 @@ class HomeDisks:
                 )
             if disks[target].is_shareable:
                 remedy = f"at {self.standby}, remove the disk from the guest, or from its backups"
-                raise UserError(f"{guest}: other guests may write to {target} at {self.name} ({remedy})")
+                raise UserError(
+                    f"{guest}: {target} cannot be overwritten at {self.name}: other guests may write to it there "
+                    f"({remedy})"
+                )
 
     def _find_disks(self, guest: str, sizes: Mapping[str, int]) -> tuple[guest_disks.GuestDisk, ...]:
         self._refuse_other_disks(guest, sizes)
@@ -110,7 +113,8 @@ class HomeDisks:
         for disk in (disk for disk in disks if disk.size < sizes[disk.target]):
             amounts = f"{disk.size} bytes at {self.name}, and {sizes[disk.target]} at {self.standby}"
             raise UserError(
-                f"{guest}: {disk.target} has {amounts} (at {self.name}: kvmha disk grow {guest} {disk.target})"
+                f"{guest}: {disk.target} is too small at home: {amounts} (run kvmha disk grow {guest} {disk.target} "
+                f"SIZE at {self.name})"
             )
         return disks
 
@@ -207,7 +211,7 @@ class HomeDisks:
         self.say(f"{old.guest}: comparing {target} at {self.name} with its backup {old.id}")
         is_same = disk_comparison.is_same_disk(self.host, own, old, target, disk, say=self.say)
         if not is_same:
-            self.say(f"{old.guest}: {target} at {self.name} no longer matches that backup, so it is copied in full")
+            self.say(f"{old.guest}: {target} at {self.name} no longer matches backup {old.id}, so it is copied in full")
         return is_same
 
     def _has_data(self, disk: Disk) -> bool:

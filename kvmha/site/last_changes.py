@@ -25,7 +25,10 @@ UNUSABLE = (*FAILURES, ValueError)
 def format_unused(guest: str, error: Exception) -> str:
     """Return why the blocks are dropped."""
     reason = str(error).removeprefix(f"{guest}: ")
-    return f"{guest}: its last backup is copied from the repository, as the changes sent ahead are of no use: {reason}"
+    return (
+        f"{guest}: direct transfer of changed blocks is not possible: {reason} (nothing to do: its final backup is "
+        "copied from the repository instead)"
+    )
 
 
 class LastBackupListener:

@@ -128,7 +128,7 @@ class Link:
         if reply.error:
             raise UserError(reply.error) if reply.is_refused else SiteError(reply.error)
         if reply.site != self.other:
-            raise UserError(f"belongs to {reply.site or 'no site'} (expected {self.other}: see site.hosts)")
+            raise UserError(f"this host belongs to {reply.site or 'no site'} (expected {self.other}: check site.hosts)")
         return reply
 
     def _contact(self, name: str, text: str, timeout: float) -> Contact:
@@ -181,11 +181,14 @@ def refuse_alive(link: Link, say: Callable[[str], None], remedy: str) -> None:
     """Raise UserError unless all hosts of the other site are silent; say which were tried."""
     contacts = link.contact_all(CLOCK)
     if any(contact.state in (ANSWERS, ssh.REFUSES) for contact in contacts):
-        problem = f"not lost: a host answers ({remedy}; or switch that host off)"
+        problem = f"not lost: a host answers ({remedy}; if the site must count as lost, switch that host off)"
     elif not contacts:
         problem = "none of its hosts is known, so nothing shows that it is lost (name them in site.hosts)"
     elif any(contact.state == ssh.UNKNOWN_NAME for contact in contacts):
-        problem = "an unknown name does not show that a host is lost (put its address into /etc/hosts or site.hosts)"
+        problem = (
+            "a host name cannot be resolved, so nothing shows that the site is lost (put the address into /etc/hosts "
+            "or site.hosts)"
+        )
     else:
         for line in (f"{link.other}: no host answers", *format_contacts(contacts)):
             say(line)

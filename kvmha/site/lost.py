@@ -77,7 +77,7 @@ class LostSwitch:
 
     def refuse_alive(self) -> None:
         """Refuse unless the home is silent."""
-        refuse_alive(self._link, self._standby.report, "switch without --lost")
+        refuse_alive(self._link, self._standby.report, "run the command without --lost")
 
     @contextlib.contextmanager
     def prepare(self) -> Iterator[None]:
@@ -89,7 +89,10 @@ class LostSwitch:
             deadline = standby.host.now() + LAST_PULLS_S
             for guest in waiting if has_repository else ():
                 if standby.host.now() >= deadline:
-                    standby.report(f"{guest}: no time is left for a last pull (kvmha site pull has no time limit)")
+                    standby.report(
+                        f"{guest}: no time is left for a last pull, so its site replica is used as it is (kvmha site "
+                        "pull has no time limit)"
+                    )
                     continue
                 try:
                     standby.report(

@@ -192,7 +192,7 @@ class MachineStandby(Standby):
         if error := libvirt.judge_definition(adapted.xml).error:
             raise UserError(f"{guest}: libvirt would not start it: {error}")
         if new.memory_mib > (have := capacity.total_kib() // 1024):
-            raise UserError(f"{guest}: {new.memory_mib} MiB of memory, and {self.name} has {have}")
+            raise UserError(f"{guest}: needs {new.memory_mib} MiB of memory, but {self.name} has only {have} MiB")
         return tuple(adapted.notes)
 
     def start(self, replica: Replica, stored: StoredGuest) -> None:
@@ -240,7 +240,9 @@ class MachineStandby(Standby):
         if domain is None:
             return
         if domain.live_xml:
-            raise UserError(f"{replica.guest}: runs on {self.name} (virsh shutdown ends it)")
+            raise UserError(
+                f"{replica.guest}: still runs on {self.name} (stop it with virsh shutdown, and repeat the command)"
+            )
         found = {target: disk.path for target, disk in parse_hard_disks(domain.xml).items()}
         if any(found.get(target) != disk.name for target, disk in replica.disks.items()):
             self.update(replica.guest, disks={}, backup="", at=0.0)
@@ -250,7 +252,7 @@ class MachineStandby(Standby):
 def _find_remedy(missing: str) -> str:
     if missing.startswith("/"):
         return "install the file's package, or mount its folder"
-    return "virsh secret-define adds a secret" if "secret " in missing else "site.networks names other bridges"
+    return "virsh secret-define adds a secret" if "secret " in missing else "set other bridges in site.networks"
 
 
 def _make_element(disk: ReplicaDisk) -> ElementTree.Element:

@@ -79,7 +79,8 @@ def finish_update(standby: Standby, replica: Replica) -> Replica:
     if replica.next_backup not in backups:
         pull_disks.give_up(standby, replica)
         raise UserError(
-            f"{replica.guest}: half written from backup {replica.next_backup}, which was removed (run kvmha site pull)"
+            f"{replica.guest}: its site replica is half written, and backup {replica.next_backup} that would complete "
+            "it was removed (run kvmha site pull)"
         )
     standby.report(f"{replica.guest}: completing an update of its site replica that was interrupted")
     try:
@@ -118,7 +119,9 @@ def _read_from_repository(standby: Standby, replica: Replica) -> tuple[Backup, d
 
 def _refuse_guest(standby: Standby, replica: Replica) -> None:
     if standby.is_guest(replica):
-        raise UserError(f"{replica.guest}: {standby.name} has a guest with its UUID {replica.uuid} (it is not pulled)")
+        raise UserError(
+            f"{replica.guest}: not pulled: {standby.name} already has a guest with the same UUID {replica.uuid}"
+        )
 
 
 def log(guest: str, text: str) -> None:
@@ -166,7 +169,10 @@ class Puller:
         """Refuse the name of one of this site's own guests, whose backups would be mixed with others."""
         for name in filter(None, names):
             if self._standby.has_name(name):
-                raise UserError(f"{self._standby.name} has its own {name} (rename it, or set site.guests)")
+                raise UserError(
+                    f"{self._standby.name} has its own {name} (rename one of the two, or leave {name} out of "
+                    "site.guests)"
+                )
 
     def choose(self, replica: Replica, at: float | None = None) -> Backup:
         """Return the other site's backup that a replica is to have."""
@@ -280,7 +286,10 @@ class Puller:
             standby.change_state(lambda state: state.replace(pull=state.pull.replace(line_rate=rate)))
         updated = self._write(replica, update, stored.replace(backup=copy), self._files[backup.id])
         if old is not None and updated.uuid != replica.uuid:
-            text = f"is another guest now, UUID {updated.uuid}; backup {old.id} of the earlier one stays"
+            text = (
+                f"is another guest now at the home site, with UUID {updated.uuid}; backup {old.id} of the earlier "
+                "guest stays"
+            )
             standby.report(f"{guest}: {text}")
             log(guest, text)
         return updated

@@ -262,7 +262,11 @@ class PullRound:
         if replica is None and self._has_moved(standby.read_state(), guest):
             return PullOutcome(guest=guest, result=LEFT, message=f"left alone: it is a guest of {standby.name}")
         if replica is not None and not self._is_pulled(replica):
-            return PullOutcome(guest=guest, result=LEFT, message=f"left alone: it is at {standby.name}, or on its way")
+            return PullOutcome(
+                guest=guest,
+                result=LEFT,
+                message=f"left alone: it is switched to {standby.name}, or a switch is under way",
+            )
         try:
             with standby.hold(guest):
                 if self._host.now() - puller.refreshed_at > STALE_S:
@@ -326,7 +330,9 @@ class PullRound:
             raise UserError(f"more than {site_pull.MOST_REPLICAS} guests (list the guests to copy in site.guests)")
         uuid = site_pull.format_uuid(backups[-1]) if backups else ""
         if same := next((each.guest for each in replicas.values() if uuid and each.uuid == uuid), ""):
-            raise UserError(f"the site replica {same} has the same UUID, and is not renamed")
+            raise UserError(
+                f"not pulled: the site replica {same} has the same UUID, and has not been renamed to {guest}"
+            )
         return Replica(guest=guest, uuid=uuid, first_at=self._host.wall_clock())
 
     def _describe(self, guest: str) -> dict[str, object]:

@@ -97,5 +97,9 @@ def _write(cluster: HomeCluster, plan: Reclaim, at: float) -> None:
         else:
             writer.request(WRITE, taken=(taken,), at=at)
     except (UserError, CommandError) as error:
-        remedy = f"repeat the command; with --keep {HOME} it goes on from its disks here" if plan.at else "repeat this"
+        remedy = (
+            f"repeat the command; to start it from its disks here instead, add --keep {HOME}"
+            if plan.at
+            else "repeat the command"
+        )
         raise SiteError(f"{error}\n{name}: not started ({remedy})") from None

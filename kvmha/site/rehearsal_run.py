@@ -158,9 +158,7 @@ class _Run:
         age = age_s(replica, standby.read_state().pull, now)
         self.guests[guest] = RehearsedGuest(guest=guest, backup=replica.next_backup or replica.backup, age_s=age)
         if replica.next_backup:
-            standby.report(
-                f"{guest}: the last update of its site replica would be completed first, so it is not checked"
-            )
+            standby.report(f"{guest}: not checked: an interrupted update of its site replica would be completed first")
             return None
         try:
             return self._plan_copy(replica)

@@ -49,7 +49,10 @@ def open_home(standby: Standby, link: Link) -> tuple[HomeGuest, ...]:
     reply, (least, most) = link.open(GUESTS)
     if least > CLOCK_AHEAD_S or most < -CLOCK_AHEAD_S:
         how = f"{least:.0f} s ahead" if least > 0 else f"{-most:.0f} s behind"
-        raise UserError(f"{link.other}: its clock is {how} (set both by NTP: backups are ordered by their times)")
+        raise UserError(
+            f"{link.other}: its clock is {how} (set the clocks of both sites by NTP: backups are ordered by their "
+            "times)"
+        )
     return reply.guests
 
 
@@ -72,14 +75,20 @@ def is_at_home(standby: Standby, replica: Replica) -> bool:
 
 def _refuse_given_up(replica: Replica) -> None:
     if replica.stage in GIVEN_UP:
-        remedy = f"kvmha site back {replica.guest} completes that; if its home site is lost, add --lost to this command"
+        remedy = (
+            f"run kvmha site back {replica.guest} to complete that; if its home site is lost, add --lost to this "
+            "command"
+        )
         raise UserError(f"{replica.guest}: has been given back to its home site ({remedy})")
 
 
 def _check_at_home(link: Link, guests: Sequence[HomeGuest], replica: Replica) -> None:
     guest = next((each for each in guests if each.guest == replica.guest), None)
     if guest is None:
-        raise UserError(f"{replica.guest}: {link.other} no longer has it (kvmha site forget {replica.guest})")
+        raise UserError(
+            f"{replica.guest}: {link.other} no longer has it (kvmha site forget {replica.guest} deletes its site "
+            "replica)"
+        )
     if not site_switch.is_meant(name_taken(replica), guest.guest, guest.uuid):
         raise UserError(
             f"{replica.guest}: is a different guest at {link.other}: UUID {guest.uuid}, here {replica.uuid}"
@@ -192,7 +201,7 @@ def _fetch(standby: Standby, link: Link, replica: Replica) -> tuple[Replica, flo
         with_changes = is_running and listener.prepare()
         if is_running and not replica.point:
             standby.prepare_start(replica, read_whole(standby, replica))
-        say(f"{name}: stopping at {link.other}, for its last backup")
+        say(f"{name}: stopping at {link.other}, for its final backup")
         at = link.request(LEAVE, hear=listener.hear, taken=(name_taken(replica),), with_changes=with_changes).at
         return _pull(standby, replica, at, listener.written), listener.stopped_at if is_running else None
 
@@ -221,7 +230,7 @@ def tell_ways_on(guest: str, home: str) -> Iterator[None]:
 
 def format_ways_on(guest: str, home: str) -> str:
     """Return the two ways out of a switch that is not complete."""
-    return f"kvmha site switch {guest} has it run here, and kvmha site back {guest} at {home}"
+    return f"to run it here, type kvmha site switch {guest}; to run it at {home}, type kvmha site back {guest}"
 
 
 def welcome(standby: Standby, replica: Replica, stored: StoredGuest, wait_s: float) -> Arrival:

@@ -78,8 +78,13 @@ def _choose(replica: Replica, keep: str) -> str:
 def _refuse_other_choice(link: Link, replica: Replica, keep: str) -> None:
     guest, kept = replica.guest, replica.keep or STANDBY
     if replica.stage == RELEASED and keep not in ("", kept):
-        remedy = f"run kvmha site back {guest}; kvmha backup restore {guest} --id at {link.other} then sets it back"
-        raise UserError(f"{guest}: has been given back with the data of the {kept} site ({remedy})")
+        remedy = (
+            f"run kvmha site back {guest} without --keep; then, for the other site's data, run kvmha backup restore "
+            f"{guest} --id ID at {link.other}"
+        )
+        raise UserError(
+            f"{guest}: too late for --keep {keep}: it has been given back with the data of the {kept} site ({remedy})"
+        )
 
 
 def _check_return(standby: Standby, link: Link, guests: Sequence[HomeGuest], replica: Replica, keep: str) -> None:
@@ -89,7 +94,7 @@ def _check_return(standby: Standby, link: Link, guests: Sequence[HomeGuest], rep
     link.request(CHECK_RETURN, taken=(name_taken(claimed if keep == STANDBY else replica),), sizes=sizes)
     if keep == HOME or (is_taken_back and not keep):
         age = format_loss(standby.host.wall_clock() - (replica.switched_at or replica.at))
-        other = "" if keep else f" (--keep {STANDBY} goes on from that instead)"
+        other = "" if keep else f" (to use the data of {standby.name} instead, add --keep {STANDBY})"
         standby.report(
             f"{guest}: goes on from its data at {link.other}; what it has written at {standby.name}, in up to {age}, "
             f"is only kept in a protected backup{other}"
@@ -110,7 +115,7 @@ def _has_run(standby: Standby, replica: Replica) -> bool:
     if standby.is_guest(replica):
         return True
     if replica.stage:
-        remedy = f"kvmha site switch {replica.guest} adds it again, with its disks as they are"
+        remedy = f"first run kvmha site switch {replica.guest}, which adds it again with its disks as they are"
         raise UserError(f"{replica.guest}: has run at {standby.name}, and is no longer a guest there ({remedy})")
     return False
 
@@ -146,7 +151,7 @@ def return_guest(standby: Standby, link: Link, guest: str, *, wait_s: float, kee
             elif is_given_up and at:
                 link.request(WRITE, taken=taken, at=at)
             if standby.is_active(replica):
-                raise SiteError(f"{guest}: has been started at {standby.name} during kvmha site back")
+                raise SiteError(f"{guest}: something has started it at {standby.name} during kvmha site back")
             reply = link.request(RESUME, taken=taken, at=at, wait_s=wait_s)
             outage_s = None if stopped_at is None else standby.host.now() - stopped_at
         # The wait for its service may have taken minutes.
@@ -165,8 +170,10 @@ def _tell_way_on(guest: str, home: str) -> Iterator[None]:
     try:
         yield
     except (UserError, CommandError) as error:
-        remedy = f"kvmha site back {guest} continues; if {home} is lost, run kvmha site switch {guest} --lost"
-        raise SiteError(f"{error}\n{guest}: given back here, and may not be running at {home} ({remedy})") from None
+        remedy = f"run kvmha site back {guest} again; if {home} is lost, run kvmha site switch {guest} --lost"
+        raise SiteError(
+            f"{error}\n{guest}: kvmha site back is not complete, and the guest may not be running at {home} ({remedy})"
+        ) from None
 
 
 def _has_run_again(standby: Standby, replica: Replica) -> bool:
@@ -221,13 +228,16 @@ def _restore_home(standby: Standby, link: Link, replica: Replica) -> float:
 def _release(standby: Standby, link: Link, replica: Replica, listener: LastBackupListener, *, is_next: bool) -> Replica:
     """Stop a guest, have the home write its last backup or keep that aside, and give the guest up."""
     guest, keep = replica.guest, replica.keep
-    standby.report(f"{guest}: stopping at {standby.name}, for its last backup")
+    standby.report(f"{guest}: stopping at {standby.name}, for its final backup")
     last = standby.back_up(guest, is_last=True, hear=listener.hear)
     at, marks = last.at, standby.read_marks(replica)
     taken = (name_taken(replica),)
     if keep != HOME and not link.request(WRITE, taken=taken, at=at, is_next=is_next, changes=listener.changes).at:
         if keep:
-            raise SiteError(f"{guest}: {link.other} has just taken the guest back with kvmha site back --lost")
+            raise SiteError(
+                f"{guest}: --keep {keep} is not applied: {link.other} has just taken the guest back with kvmha site "
+                "back --lost"
+            )
         standby.report(f"{guest}: {link.other} has taken the guest back, and runs it from its own disks")
         keep = HOME
     if keep == HOME:

@@ -78,7 +78,7 @@ def test_a_disk_that_has_changed_at_home_is_compared_while_the_guest_runs(change
     world = switched()
     change(world)
     before, after = go_back(world)
-    assert ("no longer matches that backup" in before, "comparing" in after) == (True, False)
+    assert ("no longer matches backup" in before, "comparing" in after) == (True, False)
     assert ("were changed while it was away" in before) == has_other_data
     assert any((STRAY_AT, STRAY) in each["vdb"] for each in list_aside(world)) == (change is started_by_hand)
 

@@ -17,7 +17,7 @@ from tests.sim.moments import held
 from tests.sim.sites import HOME, STANDBY, expect
 from tests.sim.verbs.sites import BACK, GUEST, SWITCH, is_back, is_switched, replicated, switched
 
-UNUSED = "as the changes sent ahead are of no use: "
+UNUSED = "direct transfer of changed blocks is not possible: "
 
 WAYS = {SWITCH: (replicated, HOME, STANDBY, is_switched), BACK: (switched, STANDBY, HOME, is_back)}
 
@@ -76,14 +76,14 @@ def spoil_sent(change):
 
 
 SPOILED = {
-    "is not the same here": spoil_piece(parts=(), data=pack(b"")),
+    "differs between the two": spoil_piece(parts=(), data=pack(b"")),
     "an unknown file": spoil_sent(lambda sent: sent.replace(files={**sent.files, "../x": pack(b"")})),
     "domain.xml": spoil_sent(lambda sent: sent.replace(files={**sent.files, "domain.xml": pack(b"<no")})),
-    "has replaced the backup": lambda line: line.replace(confirmed_at=line.confirmed_at and line.confirmed_at - 1),
+    "confirmed a different": lambda line: line.replace(confirmed_at=line.confirmed_at and line.confirmed_at - 1),
 }
 
 
-@pytest.mark.parametrize(("line", "reason"), [*((SWITCH, each) for each in SPOILED), (BACK, "is not the same here")])
+@pytest.mark.parametrize(("line", "reason"), [*((SWITCH, each) for each in SPOILED), (BACK, "differs between the two")])
 def test_changes_that_are_wrong_are_dropped_and_the_guest_moves_with_all_its_records(line, reason, monkeypatch):
     world = WAYS[line][0]()
     monkeypatch.setattr(changes_sender, "format_line", lambda sent: format_line(SPOILED[reason](sent)))

@@ -43,7 +43,7 @@ def test_written_parts_are_cut_at_the_ends_of_the_pieces_that_are_read():
     ],
 )  # fmt: skip
 def test_a_backup_that_does_not_follow_the_base_or_has_odd_tags_is_refused(fields):
-    with pytest.raises(ValueError, match=r"they |their |missing"):
+    with pytest.raises(ValueError, match=r"previous backup|invalid name or number|missing"):
         plan(SENT.replace(backup=SENT.backup.replace(**fields)))
 
 
@@ -60,7 +60,7 @@ def test_a_piece_outside_of_its_disk_is_refused(fields):
 
 
 def test_changes_that_count_from_another_backup_are_refused():
-    with pytest.raises(ValueError, match="are based on another backup"):
+    with pytest.raises(ValueError, match="do not have the same previous backup"):
         plan(SENT.replace(base_at=100.001))
 
 

@@ -16,10 +16,10 @@ def test_a_guest_comes_home_on_disks_that_hold_its_last_backup():
 @pytest.mark.parametrize(
     ("absence", "is_held", "reason"),
     [
-        (AWAY.replace(at=1000.0), True, "do not hold its last backup"),
-        (AWAY.replace(at=0.0), True, "do not hold its last backup"),
-        (AWAY.replace(turn=6), True, "do not hold its last backup"),
-        (AWAY, False, "do not hold its last backup"),
+        (AWAY.replace(at=1000.0), True, "do not hold its final backup"),
+        (AWAY.replace(at=0.0), True, "do not hold its final backup"),
+        (AWAY.replace(turn=6), True, "do not hold its final backup"),
+        (AWAY, False, "do not hold its final backup"),
         (AWAY.replace(next_at=3000.0), True, "half written"),
     ],
     ids=["older backup", "unknown backup", "earlier switch", "may have run at home", "half written"],

@@ -59,7 +59,7 @@ def test_one_host_that_answers_in_any_way_shows_that_its_site_is_not_lost(result
 
 
 def test_an_unknown_name_and_no_name_prove_nothing():
-    with pytest.raises(UserError, match="an unknown name"):
+    with pytest.raises(UserError, match="a host name cannot be resolved"):
         judge(OFF, (255, "", "ssh: Could not resolve hostname a2: Temporary failure in name resolution\r\n"))
     with pytest.raises(UserError, match="none of its hosts is known"):
         judge()
@@ -71,7 +71,7 @@ def test_any_host_of_the_right_site_will_do_and_its_clock_is_never_underrated():
     script(host, "a1", Reply(site="other", now=1.0))
     script(host, "a2", lambda: (host.sleep(4.0), format_message(Reply(site="demo", now=1031.0)))[1])
     assert Link(host, "lyon", "demo", ["a1", "a2"], print).open(messages.CLOCK)[1] == (27.0, 31.0)
-    with pytest.raises(UserError, match="a1: belongs to other"):
+    with pytest.raises(UserError, match="a1: this host belongs to other"):
         Link(host, "lyon", "demo", ["a1"], print).open(messages.CLOCK)
 
 

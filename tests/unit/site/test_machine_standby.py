@@ -14,8 +14,8 @@ from tests.unit.restore.stored import UUID, stored_guest
     ("missing", "remedy"),
     [
         (("/usr/share/OVMF/OVMF_CODE.fd",), "install the file's package, or mount its folder"),
-        (("bridge br7", "network lan"), "site.networks names other bridges"),
-        ((f"secret {UUID}", "bridge br7"), "virsh secret-define adds a secret; site.networks names other bridges"),
+        (("bridge br7", "network lan"), "set other bridges in site.networks"),
+        ((f"secret {UUID}", "bridge br7"), "virsh secret-define adds a secret; set other bridges in site.networks"),
     ],
 )
 def test_each_kind_of_missing_thing_has_its_own_remedy(mocker, missing, remedy):
