@@ -129,8 +129,8 @@ def _exact_machine_type(host: Host, xml: str) -> str:
 
 def autostart_error(name: str, node: str) -> str:
     """Return the message for a domain that the libvirt of a node starts by itself."""
-    remedy = f"virsh autostart --disable {shlex.quote(name)} there"
-    return f"{name}: libvirt on {node} starts it at boot, wherever the cluster has it ({remedy})"
+    remedy = f"run virsh autostart --disable {shlex.quote(name)} on {node}"
+    return f"{name}: libvirt on {node} starts it at boot, even if it runs on another node ({remedy})"
 
 
 def find_readable_secrets(xml: str) -> tuple[str, ...]:

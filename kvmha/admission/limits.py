@@ -23,8 +23,8 @@ STORAGE_LIMIT = 5.0
 ENCRYPTED = "is encrypted, and its copy would not be"
 
 MACVTAP = (
-    "has only macvtap interfaces, through which its own node does not reach it: a service.probe would restart it for "
-    "nothing (put an interface on a bridge)"
+    "has only macvtap interfaces, through which its own node does not reach it: a service.probe would fail, and "
+    "restart the healthy guest (put an interface on a bridge)"
 )
 
 # QEMU's notes on deprecated features, "gluster backend (since 9.2)".

@@ -55,7 +55,7 @@ def find_objections(
         yield from _judge(name, new, [node for node in answers if not node.silence])
     have = capacity.total_kib() // 1024 if here in nodes else 0
     if have and new.memory_mib > have:
-        yield f"{name}: {new.memory_mib} MiB of memory, and {here} has {have}"
+        yield f"{name}: needs {new.memory_mib} MiB of memory, and {here} has {have} MiB"
     other_nodes.refuse_outdated(others)
     running = [here] if _runs_here(host, GuestIdentity(name=new.name, uuid=new.uuid)) else []
     running += [
@@ -64,7 +64,7 @@ def find_objections(
         if node.domain is not None and node.domain.is_active and not is_waiting_for_memory(node.domain.seen)
     ]
     if len(running) > 1:
-        raise UserError(f"{name}: runs on {' and on '.join(running)} (stop one of them)")
+        raise UserError(f"{name}: runs on {' and on '.join(running)} (stop it on all but one node)")
     for node in answers:
         if node.silence:
             unreachable.update({node.node} - {here})
@@ -73,7 +73,7 @@ def find_objections(
             f"{name}: {node.node} has no {_describe(need)}" for need in node.missing if need not in future_files
         )
         if node.domain is not None and node.domain.identity.uuid != new.uuid:
-            remedy = f"virsh undefine {shlex.quote(new.name)} there"
+            remedy = f"if it is not needed, run virsh undefine {shlex.quote(new.name)} there"
             yield f"{name}: libvirt on {node.node} has another domain of that name ({remedy})"
         if node.starts_with_host:
             yield definitions.autostart_error(new.name, node.node)

@@ -66,7 +66,7 @@ def refuse_outdated(nodes: Iterable[OtherNode]) -> None:
     """Raise UserError for nodes whose agents would start the guest from another definition than the cluster's."""
     outdated = [node.node for node in nodes if node.is_outdated]
     if outdated:
-        problem = "its kvmha does not know definitions that the cluster keeps"
+        problem = "kvmha there is too old to read guests' definitions from the cluster"
         raise UserError(f"{', '.join(outdated)}: {problem} (upgrade kvmha on every node first)")
 
 

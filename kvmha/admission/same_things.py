@@ -79,13 +79,14 @@ def find_objections(
         answers.update(_query_nodes(NodeAccess(host, here), others, graphics_passwords.take_out(xml)[0]))
     for path in paths:
         if why := disk_places.describe_unshared({node: each.places.get(path, "") for node, each in answers.items()}):
-            remedy = "put it on shared storage or into a pool; with nodes=NODE the guest stays there, unprotected"
+            remedy = "put it on shared storage or into a pool; or give nodes=NODE for one node, without failover"
             yield f"{name}: {path} is no shared disk: {why} ({remedy})"
     for label in labels:
         digests = {node: each.secrets[label] for node, each in answers.items() if label in each.secrets}
         first = next(iter(digests), "")
         for node in (node for node, digest in digests.items() if digest != digests[first]):
-            yield f"{name}: the secret {label} has another value on {node} than on {first} (virsh secret-set-value)"
+            remedy = "set the same value on all nodes with virsh secret-set-value"
+            yield f"{name}: the secret {label} has another value on {node} than on {first} ({remedy})"
 
 
 def _query_nodes(access: NodeAccess, nodes: list[str], xml: str) -> dict[str, NodeThings]:

@@ -127,7 +127,7 @@ def plan_addition(
     # Other tools remove a resource, and leave its definition.
     has_resource = live.resource(name) is not None
     if has_resource and previous is not None and not definitions.is_same(host, new.xml, previous):
-        remedy = f"kvmha guest edit {name} and kvmha guest set {name} change it"
+        remedy = f"change it with kvmha guest edit {name} or kvmha guest set {name}"
         raise UserError(f"{name}: exists already, with a different definition ({remedy})")
     complete = describe_cluster(host, live, described, name, assignments)
     own = _find_guest(complete, name) or Guest(**{**defaults(GUEST), "name": name})
@@ -165,9 +165,10 @@ def plan_update(
     new = definitions.parse(xml, source)
     known = definitions.parse(previous.xml, name)
     if new.name != known.name:
-        raise UserError(f"{source}: <name>: {new.name} (expected {known.name}; kvmha guest add makes another guest)")
+        remedy = f"keep {known.name}; to rename the guest, run kvmha guest rename"
+        raise UserError(f"{source}: <name>: cannot be changed to {new.name} ({remedy})")
     if new.uuid not in ("", known.uuid):
-        raise UserError(f"{source}: <uuid>: {new.uuid} (expected {known.uuid}, which identifies the guest)")
+        raise UserError(f"{source}: <uuid>: cannot be changed to {new.uuid} (expected {known.uuid})")
     complete = describe_cluster(host, live, described, name, assignments)
     own = _find_guest(complete, name)
     assert own is not None, "it is a resource"
@@ -271,7 +272,7 @@ def _refuse_taken_name(live: Cib, name: str, domain: str, source: str) -> None:
         raise UserError(f"{source}: the cluster has the guest {name}, but does not keep its definition ({remedy})")
     kind = resource.agent or resource.kind
     raise UserError(
-        f"{source}: the name {name} is taken by a resource of {kind} (give the guest another <name>, or name=)"
+        f"{source}: the name {name} is taken by a resource of {kind} (change <name>, or add name=NEW to the command)"
     )
 
 

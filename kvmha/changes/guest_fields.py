@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from kvmha.description.yaml_reader import Field
 
 FIXED = {
-    "name": "it is that of the definition",
+    "name": "the name comes from the guest's definition",
     "config": "the cluster keeps the definition",
     "definition": "the cluster keeps the definition",
 }

@@ -128,7 +128,7 @@ class GuestNodes:
         # What it requires is among the lacks.
         for feature in cpu.disabled if self._own is not None else ():
             if not node_processors.connect(self._store.host).knows_feature(feature):
-                raise UserError(f"{self._name}: {place}: no such feature: {feature} (expected libvirt's name, as aes)")
+                raise UserError(f"{self._name}: {place}: no such feature: {feature} (use libvirt's name, such as aes)")
         if lacks:
             remedy = f"all nodes have {describe_cpu(self._compute_cpu())}, which is the default"
             self._store.refuse([f"{self._name}: {place}: {text}: {describe_lacks(lacks)} ({remedy})"])

@@ -144,7 +144,9 @@ class GuestStore:
         for part in set(definition.find_readable_secrets(planned.stored.xml)) - set(known):
             report(f"{name}: <{part}> can be read by root and the group haclient on every node")
         for kind in sorted(previous.passwords.keys() - planned.stored.passwords.keys()):
-            report(f"{name}: {kind} without its password from its next start on (passwd of <graphics> sets one)")
+            report(
+                f"{name}: its {kind} console has no password from the next start on (passwd= in <graphics> sets one)"
+            )
         if planned.still_open and planned.stored != previous:
             report(
                 f"{name}: still depends on {', '.join(planned.still_open)} for as long as its QEMU has that disk open"
@@ -187,7 +189,7 @@ class GuestStore:
         # A move names a new copy, whose device may have the number of a disk that was left and deleted.
         if planned.previous is not None and not options.author.name.endswith(old_configurations.MOVED):
             yield from (
-                f"{name}: {disk}: {old} lacks what the guest has written to {now} since"
+                f"{name}: {disk}: {old} is out of date: it lacks what the guest has written to {now}"
                 for disk, old, now in self.history(name).find_left_disks(
                     planned.definition.name, planned.previous, planned.stored.xml
                 )

@@ -25,7 +25,7 @@ def read_domain(host: Host, name: str) -> KeptDomain:
         names = ", ".join(domains.domain_names()) or "none"
         raise UserError(f"{name}: no such file, and no such domain in libvirt on {own_name(host)} (domains: {names})")
     if domain.is_saved:
-        remedy = f"virsh start {name} continues from it, virsh managedsave-remove {name} drops it"
+        remedy = f"first resume it with virsh start {name}, or discard the state with virsh managedsave-remove {name}"
         raise UserError(f"{name}: libvirt keeps a saved state of its memory ({remedy})")
     return domain
 
@@ -47,7 +47,7 @@ def release_domain(host: Host, domain: KeptDomain, uri: str = LIBVIRT_URI) -> st
             return ""
         domains.disable_autostart(name)
         if now.xml != domain.xml:
-            return f"changed in the meantime (kvmha guest take {name} keeps that)"
+            return f"it was changed in the meantime (to keep that change, run kvmha guest take {name})"
         if now.live_xml and forgets_tpm(now.live_xml):
             return f"its TPM would lose its state at the next stop (after that stop: {undefine})"
     except CommandError as error:

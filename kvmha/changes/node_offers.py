@@ -60,5 +60,5 @@ def _query_offers(store: GuestStore, name: str, xml: str, fields: Sequence[str])
     answers = dict(zip(online, host.call_in_parallel(calls, what="libvirt", timeout=TIMEOUT_S)))
     for node in planned.guest.nodes or [each.name for each in planned.after.nodes]:
         if not isinstance(answer := answers.get(node, "it is not online"), Offer):
-            store.warn_once(f"{name}: not fitted to {node}, where it may not start: {answer}")
+            store.warn_once(f"{name}: might not start on {node}, whose features could not be checked: {answer}")
     return {node: answer for node, answer in answers.items() if isinstance(answer, Offer)}

@@ -66,7 +66,7 @@ class History:
         answers = self._host.call_in_parallel(calls, what="libvirt", timeout=TIMEOUT_S + 1.0) if calls else []
         for node, answer in zip(self._uris, answers):
             if isinstance(answer, BaseException):
-                self._warn(f"{node}: its earlier definitions are not known: {answer}")
+                self._warn(f"{node}: cannot read earlier definitions from this node, so some may be missing: {answer}")
             else:
                 yield from answer
 

@@ -56,7 +56,7 @@ def refuse_known_guest(host: Host, live: cib.Document, name: str) -> None:
     if live.records.resource(name) is not None or name in change.read_definitions(live.root):
         raise UserError(f"{name}: the cluster has it already (choose a new name, or run kvmha guest remove {name})")
     if libvirt_access.domains_at(host).kept_domain(name) is not None:
-        remedy = f"kvmha guest add {name} gives it to the cluster; virsh destroy and undefine remove it"
+        remedy = f"choose a new name; if the cluster is to take over that domain, run kvmha guest add {name}"
         raise UserError(f"{name}: libvirt on {host.name()} has a domain of that name ({remedy})")
 
 
@@ -192,7 +192,7 @@ class PoolGuest:
             nodes = tuple(node for node in nodes if node in own)
             if not nodes or planned.guest.prefers not in (None, *own):
                 field = f"prefers: {planned.guest.prefers}" if nodes else f"nodes: {', '.join(allowed)}"
-                raise UserError(f"{self.name}: {field}: pool {pool} is not there (expected {' or '.join(own)})")
+                raise UserError(f"{self.name}: {field}: no access to pool {pool} there (expected {' or '.join(own)})")
         if nodes != allowed:
             others = [field for field in self._fields if guest_fields.assigned_places([field]) != [("nodes",)]]
             planned = self._plan_addition(xml, (*others, f"nodes={','.join(nodes)}"))

@@ -97,7 +97,7 @@ def write(root: Element, image: Image) -> None:
 def refuse_other(known: Image | None, sha256: str) -> None:
     """Raise UserError if the cluster has an image of a name, and with other content."""
     if known is not None and known.sha256 != sha256:
-        remedy = f"choose another name with --name, or kvmha image remove {known.name}"
+        remedy = f"choose another name with --name, or run kvmha image remove {known.name} first"
         raise UserError(f"{known.name}: the cluster has another image of that name ({remedy})")
 
 
@@ -130,5 +130,6 @@ def _parse(name: str, text: str) -> Image:
         if not FILE.fullmatch(image.file):
             raise ValueError("no valid name and digest")
     except (ValueError, KeyError, TypeError, AttributeError) as error:
-        raise UserError(f"{name}: its record cannot be parsed: {error} (delete it with crm_attribute)") from None
+        remedy = "delete that cluster property with crm_attribute, then add the image again"
+        raise UserError(f"{name}: this record of an image cannot be parsed: {error} ({remedy})") from None
     return image

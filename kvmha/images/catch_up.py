@@ -76,7 +76,7 @@ def tidy_up(host: Host, say: Say) -> None:
     here = safety.own_node(host, status)
     for name in own_copies.list_drafts(host):
         with contextlib.suppress(HeldError), own_copies.hold(host, name):
-            say(f"{name}: deleting a part of the image, which an interrupted command has left")
+            say(f"{name}: deleting the incomplete copy that an interrupted command has left")
     for file in _list_removed(host, query_cluster(host), here):
         path = f"{catalog.FOLDER}/{file}"
         # Who adds an image holds it until it is listed.

@@ -46,11 +46,12 @@ def read_disk_image(
     except CommandError as error:
         raise UserError(f"{subject}: {error}") from None
     if other := other or qemu_img.parse_backing(info):
-        remedy = "expected an image in one file; if you trust it, qemu-img convert makes one"
+        remedy = "if you trust the image, merge it into one file with qemu-img convert, and use that file"
         raise UserError(f"{subject} keeps part of its data in {other!r} too ({remedy})")
     image_format = qemu_img.parse_format(info)
     if qemu_img.is_encrypted(info):
-        raise UserError(f"{subject} is encrypted (kvmha guest add takes a definition with its secret)")
+        remedy = "use an unencrypted image; if the disk must stay encrypted, write the guest's XML for kvmha guest add"
+        raise UserError(f"{subject} is encrypted, and kvmha cannot copy it to a guest's disk ({remedy})")
     if not image_format or (image_format == "raw" and head[510:512] != BOOT_SIGNATURE):
         raise UserError(f"{subject} is not a disk image (expected {expected}, not compressed)")
     return image_format, qemu_img.parse_size(info)

@@ -31,7 +31,7 @@ def remove_image(host: Host, name: str, options: ChangeOptions) -> ImageChange:
         listed = inventory.describe(image, live.root, answers)
         _refuse_used(name, listed.guests)
         unknown = {node: each.error for node, each in answers.items() if each.error}
-        store.refuse([f"{name}: a guest on {node} may have the image: {error}" for node, error in unknown.items()])
+        store.refuse([f"{name}: cannot tell whether a guest on {node} uses it: {why}" for node, why in unknown.items()])
 
         def edit(root: Element) -> None:
             # A colleague may have put it into a drive since.
@@ -46,7 +46,7 @@ def remove_image(host: Host, name: str, options: ChangeOptions) -> ImageChange:
                 try:
                     access.run(node, *node_copies.AT_NODE, "--tidy", timeout=node_copies.ASK_TIMEOUT_S)
                 except CommandError as error:
-                    options.warn(f"{name}: {node} deletes its copy later: {error}")
+                    options.warn(f"{name}: removed, but {node} will delete its copy only later: {error}")
         return ImageChange(image=listed, result="removed")
 
 

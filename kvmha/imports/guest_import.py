@@ -202,7 +202,7 @@ class _Import:
         if not virt_v2v.find_program(self._host):
             raise UserError(f"not installed: {virt_v2v.PROGRAM} (apt install virt-v2v; --as-is imports without it)")
         if self.guest.pools.storage(self._pool).pool.kind == "rbd":
-            remedy = "choose another pool and kvmha disk move afterwards, or --as-is"
+            remedy = "import into another pool, then run kvmha disk move; or give --as-is to import without conversion"
             raise UserError(f"{self._name}: virt-v2v converts no disks on Ceph ({remedy})")
         self._converts = True
         return VIRTIO
@@ -324,7 +324,7 @@ class _Import:
         self.guest.store.report_definition(self._planned)
         self.guest.report_disks()
         if self._order.is_tried:
-            self._say("a copy would be started without an uplink")
+            self._say("a copy would be started as a test, in an isolated network")
         return self._finish(Addition(guest=self._name, result="added"))
 
     def _finish(self, addition: Addition) -> ImportOutcome:
@@ -363,4 +363,5 @@ class _Import:
     def _refuse_changed_source(self) -> None:
         with _refusing(self._order.source):
             if self._source.query_stamp() != self._stamp:
-                raise SourceError("has changed during the copy, so the copy begins again")
+                remedy = "keep the source off, and repeat the command: it copies the disks again"
+                raise SourceError(f"has changed during the copy, so the guest is not imported ({remedy})")

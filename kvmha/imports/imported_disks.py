@@ -143,7 +143,8 @@ class ImportedGuest(PoolGuest):
         self._read_cluster()
         percent = max((use.percent for use in self.pools.storage(pool).query_use()), default=0.0)
         if percent > FULL_PERCENT:
-            raise CommandError((f"pool {pool}:",), f"{percent:.0f} % full, and its guests need the rest")
+            problem = "so the copy has stopped, as its guests need the rest (free some space in the pool)"
+            raise CommandError((f"pool {pool}:",), f"{percent:.0f} % full, {problem}")
 
     def _record(self, step: str, *disks: PoolDisk) -> None:
         def edit(root: Element) -> None:

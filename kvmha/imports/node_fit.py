@@ -57,13 +57,13 @@ def _plug_in(host: Host, card: Card, old: str) -> Card:
             if not card.trunks:
                 return card.replace(has_vlan_bridge=True)
             remedy = "expected Open vSwitch, or libvirt 11 and a bridge with vlan_filtering"
-            remedy += f"; {_suggest_bridge(card, old)}" * bool(card.vlan)
+            remedy += f"; or {_suggest_bridge(card, old)}" * bool(card.vlan)
             raise SourceError(f"{card.key}: libvirt cannot give it its VLANs on {card.network} ({remedy})")
     return card
 
 
 def _suggest_bridge(card: Card, old: str) -> str:
-    return f"network={old}.{card.vlan}:br{card.vlan} names a bridge that is this VLAN"
+    return f"give network={old}.{card.vlan}:br{card.vlan} if you have a bridge for this VLAN alone"
 
 
 def refuse_lost_vlans(store: GuestStore, machine: Machine, source: Machine, fields: Sequence[str]) -> None:

@@ -105,7 +105,7 @@ def _refuse_cut_end(host: Host, options: Mapping[str, Any], head: bytes, length:
             entry = qemu_io.parse_dump(_run(host, *qemu_io.dump_argv(raw, "raw", at, 8)))
             end = qemu_img.parse_compressed_end(head, entry)
     if end > length:
-        raise SourceError(f"has {length} of at least {end} bytes (copy it again)")
+        raise SourceError(f"has only {length} of at least {end} bytes (copy it again)")
 
 
 def _find_data_ends(host: Host, name: str, image_format: str) -> tuple[int, int]:

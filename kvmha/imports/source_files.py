@@ -98,7 +98,7 @@ class Folder(abc.ABC):
     def read_text(self, file: SourceFile) -> bytes:
         """Return all of a configuration or descriptor."""
         if file.size > MOST_TEXT:
-            raise SourceError(f"{file.name}: has {format_bytes(file.size)} (expected a short text)")
+            raise SourceError(f"{file.name}: too large: {format_bytes(file.size)} (expected a short text file)")
         return self.read_head(file, MOST_TEXT)
 
     def reach(self, file: SourceFile) -> dict[str, Any]:
@@ -127,7 +127,8 @@ def _is_same_name(named: str, own: str) -> bool:
 
 
 def _outside(name: str) -> SourceError:
-    return SourceError(f"{name}: points outside of the guest's folder (move the file there, and correct its name)")
+    remedy = "move the file into that folder, and correct the path that refers to it"
+    return SourceError(f"{name}: points outside of the guest's folder ({remedy})")
 
 
 class LocalFolder(Folder):
@@ -241,7 +242,7 @@ def unpack(file: SourceFile, most: int, stack: contextlib.ExitStack) -> SourceFi
         with open(file.path, "rb") as opened, gzip.GzipFile(fileobj=_Part(opened, file), mode="rb") as packed:  # type: ignore[call-overload]
             while block := packed.read(BLOCK):
                 if plain.tell() + len(block) > most:
-                    raise SourceError(f"{file.name}: unpacks to more than the disk size in the descriptor")
+                    raise SourceError(f"{file.name}: unpacks to more than the disk size in the OVF file")
                 room = os.fstatvfs(plain.fileno())
                 if room.f_bavail < room.f_blocks // 20:
                     raise SourceError(
@@ -332,7 +333,8 @@ class OtherHost:
             if has_ended or b": error: " in output:
                 break
         lines = [line for line in output.decode("utf-8", "replace").splitlines() if re.search("nbdkit|qemu-nbd", line)]
-        raise SourceError(f"{self.name}: {lines[0] if lines else 'no disk can be read (let its sshd forward sockets)'}")
+        unread = "no disk can be read through ssh (check that sshd there allows the forwarding of Unix sockets)"
+        raise SourceError(f"{self.name}: {lines[0] if lines else unread}")
 
     def _end(self, pid: int) -> None:
         with contextlib.suppress(ChildProcessError):

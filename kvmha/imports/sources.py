@@ -84,7 +84,7 @@ def open_source(host: Host, text: str, stack: contextlib.ExitStack, say: Callabl
     if text.lower().endswith(".conf"):
         return _BackupSource(host, folder, name)
     if re.search(r"\.vma(\.\w+)?$", text):
-        raise SourceError("is an archive of vzdump (vma extract on Proxmox writes a folder: import that)")
+        raise SourceError("is an archive of vzdump (unpack it on Proxmox with vma extract, then import the folder)")
     if name.startswith("vzdump-lxc-"):
         raise SourceError(conf_file.CONTAINER)
     raise SourceError(f"unknown kind of file ({EXPECTED})")
@@ -141,7 +141,7 @@ class _ProxmoxSource(Source):
     def _refuse_running(self) -> None:
         status = commands.parse_status(self._other.run(*commands.status_argv(self._number)))
         if status != "stopped":
-            raise SourceError(f"it is {status}, and must be off (qm shutdown {self._number} on {self._other.name})")
+            raise SourceError(f"it is {status}, and must be off (run qm shutdown {self._number} on {self._other.name})")
 
     def _find_volume(self, name: str) -> commands.Volume:
         return commands.parse_volume(self._other.run(*commands.volume_argv(name)))
@@ -213,7 +213,7 @@ class _VmxSource(_FolderSource):
         for name in self._folder.list_names():
             if name.lower().endswith((".lck", ".vswp")):
                 remedy = "shut the guest down and close it; if it is off already, remove that file"
-                raise SourceError(f"{name}: it runs, and must be off ({remedy})")
+                raise SourceError(f"{name}: this file shows that the guest runs, and it must be off ({remedy})")
 
     def _open_disk(self, drive: Drive) -> SourceDisk:
         file = self._folder.find(drive.volume)
@@ -251,7 +251,7 @@ class _OvfSource(_FolderSource):
             if drive.volume and not any(self._find(drive.volume).name in each for each in listed)
         ]  # fmt: skip
         if unchecked:
-            self._say(f"not checked, as no manifest has a checksum: {', '.join(unchecked)}")
+            self._say(f"disks not checked, as no manifest (.mf) has their checksums: {', '.join(unchecked)}")
         signatures = [f"{name} (the signature is not checked)" for name in beside if name.lower().endswith(".cert")]
         self.machine = self.machine.with_notes(left_out=signatures)
         super().open_disks()

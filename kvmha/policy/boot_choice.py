@@ -165,7 +165,7 @@ def _choose_disk(machine: Machine, chances: Mapping[str, Chance], named: list[st
 def _unbootable(machine: Machine, contents: Mapping[str, DiskContent], chances: Mapping[str, Chance]) -> SourceError:
     own, other = (UEFI, BIOS) if machine.is_uefi else (BIOS, UEFI)
     able = [key for key in chances if (contents[key].bios if machine.is_uefi else contents[key].uefi).rank]
-    remedies = [f"add firmware={other}, with which {key} can" for key in able[:1]]
+    remedies = [f"add firmware={other}, with which {key} can boot" for key in able[:1]]
     remedies += ["add boot=network if it boots from the network"] * bool(machine.cards)
     remedies.append(f"add boot={next(iter(chances))} or boot=none to import it all the same")
     found = "; ".join(f"{key} has {chance.reason}" for key, chance in chances.items())
@@ -178,7 +178,9 @@ def order_cards(machine: Machine, wanted: str) -> Machine:
         return machine
     cards, keys = {card.key: card for card in machine.cards}, wanted.split(",")
     if any(card.address for card in machine.cards):
-        raise SourceError("interfaces: its network interfaces keep their PCI addresses (leave the field out)")
+        raise SourceError(
+            "interfaces: the order cannot be changed, as they keep their PCI addresses (leave the field out)"
+        )
     if sorted(keys) != sorted(cards):
         raise not_valid("interfaces", wanted, f"each of {','.join(cards) or 'its network interfaces'} once")
     return machine.replace(

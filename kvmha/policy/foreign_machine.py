@@ -288,8 +288,9 @@ def connect_cards(machine: Machine, networks: Mapping[str, str]) -> Machine:
             left_out.append(f"{card.key} (as network= says)")
             continue
         if not re.fullmatch(r"[\w.-]{1,15}", bridge, re.ASCII):
-            remedy = f'network="{old}:br0" names its bridge' if old else "network=br0 names one"
-            raise SourceError(f"{card.key}: {f'is on {old}' if old else 'has no bridge'} ({remedy})")
+            example = f'network="{old}:br0"' if old else "network=br0"
+            problem = f"is on {old}, which is not a bridge's name" if old else "has no bridge"
+            raise SourceError(f"{card.key}: {problem} (choose a bridge, such as {example})")
         if is_untagged:
             changed.append(f"{card.key}: on {bridge} without a tag{' or trunks' * bool(card.trunks)}, was on {old}")
         elif bridge != old:

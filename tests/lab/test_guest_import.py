@@ -133,7 +133,7 @@ def test_what_is_refused_leaves_nothing(cluster, pool, old_host):  # noqa: F811
     for conf, message in (
         (CONF, "points outside of itself, to the backing file base.qcow2"),
         (CONF + "[before-upgrade]\nmemory: 128\n", "has snapshots: before-upgrade"),
-        (CONF.replace("firewall=1", "tag=20,trunks=30"), "network=vmbr0.20:br20 names a bridge that is this VLAN"),
+        (CONF.replace("firewall=1", "tag=20,trunks=30"), "give network=vmbr0.20:br20 if you have a bridge"),
         (CONF.replace("vm-101-disk-0.qcow2", "vm-101-disk-9.raw"), "vm-101-disk-9.raw"),
         (CONF.replace("new1", "web1"), "web1: the cluster has it already"),
     ):

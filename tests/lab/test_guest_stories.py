@@ -121,7 +121,7 @@ def test_an_older_agent_keeps_a_guest_that_was_moved_to_it_and_starts_none(shop)
     try:
         with without_modules(shop, old):
             refused = kvmha(shop, home, "set", NEW, "vcpu=2", ok=(2,))
-        assert f"{old}: its kvmha does not know definitions that the cluster keeps" in refused.err
+        assert f"{old}: kvmha there is too old to read guests' definitions from the cluster" in refused.err
         # Only a live move can bring it there.
         shop.move(NEW, old)
         shop.run(old, "kill", "-KILL", *pids(shop, NEW)[old])

@@ -114,7 +114,7 @@ def test_what_virsh_changed_is_taken_from_where_the_guest_runs_and_a_later_chang
     define("n3", 2048)
     with held(world, "guest take new1", PATCH, node="n2") as command:
         define("n3", 4096)
-    assert "libvirt on n3 keeps its own definition: changed in the meantime (kvmha guest take new1" in command.done.err
+    assert "libvirt on n3 keeps its own definition: it was changed in the meantime (to keep that" in command.done.err
     assert (command.done.rc, read_kept(world)[0]) == (0, 2048)
     run_both(world, "guest take new1", node="n2")
     assert read_kept(world)[0] == 4096

@@ -184,7 +184,8 @@ def test_libvirt_tells_what_a_node_offers(pair):
 def test_a_clone_of_a_created_windows(pair):
     with with_n2_online():
         assert (
-            "not fitted" not in pair.create("kvm2", "memory=128M", f"disk={FOLDER}/kvm2.qcow2", IMAGE, "os=win10").err
+            "whose features could not be checked"
+            not in pair.create("kvm2", "memory=128M", f"disk={FOLDER}/kvm2.qcow2", IMAGE, "os=win10").err
         )
     pair.kvmha("guest", "clone", "kvm2", "kvm3", "--keep-identity", *pair.fields, "--stopped")
     xml = pair.read_xml("kvm3")

@@ -20,7 +20,7 @@ def extract_variables(key: str, volume: bytes) -> bytes:
     """Return the variables for a firmware of 4 MiB, which is the only one in Debian 13. Raises SourceError."""
     size = int.from_bytes(volume[32:40], "little")
     if volume[40:44] != b"_FVH" or size not in (SMALL, LARGE) or len(volume) < size:
-        raise SourceError(f"{key}: does not hold the variables of OVMF (remove the disk to import the guest without)")
+        raise SourceError(f"{key}: does not hold the variables of OVMF (detach that disk, then import again)")
     if size == LARGE:
         return volume[:size]
     # The firmware sets up its spare areas by itself where they are erased.
@@ -39,5 +39,5 @@ def extract_tpm_state(key: str, volume: bytes) -> bytes:
         return b""
     offset, size = (int.from_bytes(volume[at : at + 4], "little") for at in (12, 16))
     if volume[:9] != TPM_MAGIC + b"\1" or not offset or not 0 < size <= len(volume) - offset:
-        raise SourceError(f"{key}: does not hold the state of swtpm (remove the disk to import the guest without)")
+        raise SourceError(f"{key}: does not hold the state of swtpm (detach that disk, then import again)")
     return volume[offset : offset + size]

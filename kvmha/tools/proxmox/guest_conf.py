@@ -32,10 +32,10 @@ if TYPE_CHECKING:
     from kvmha.policy.foreign_machine import PciAddress
 
 REFUSED = {
-    "lock": "Proxmox is at work on it, or it is suspended (wait for that, and shut it down)",
+    "lock": "a Proxmox task works on the guest, or it is suspended (wait for the task or resume it, then shut it down)",
     "vmstate": "it is suspended (resume it, and shut it down)",
-    "amd-sev": "a guest with encrypted memory cannot migrate (remove the key to import it without)",
-    "intel-tdx": "a guest with encrypted memory cannot migrate (remove the key to import it without)",
+    "amd-sev": "a guest with encrypted memory cannot migrate (remove this setting, then import it again)",
+    "intel-tdx": "a guest with encrypted memory cannot migrate (remove this setting, then import it again)",
 }
 
 DRIVES = {"ide": 4, "scsi": 31, "virtio": 16, "sata": 6}
@@ -151,7 +151,9 @@ def _read_firmware(conf: ConfFile, machine: Machine) -> Machine:
         if version not in ("v1.2", "v2.0"):
             raise not_valid("tpmstate0: version", version, "v1.2 or v2.0")
         machine = machine.replace(tpm_version=version[1:], tpm_state=_read_volume("tpmstate0", options))
-        machine = machine.with_notes(changed=["firmware: another build, so BitLocker asks for its recovery key once"])
+        machine = machine.with_notes(
+            changed=["firmware: not the build of Proxmox, so BitLocker asks for its recovery key once"]
+        )
     return machine
 
 
@@ -198,7 +200,7 @@ def _read_drive(conf: ConfFile, key: str, bus: str) -> Drive | None:
     if media == "cdrom" or is_seed:
         options.clear()
         if volume != "none":
-            what = "cloud-init's data; the guest keeps what that has set" if is_seed else "the drive is empty"
+            what = "cloud-init's data; the guest keeps its present settings" if is_seed else "the drive is empty"
             conf.left_out.append(f"{volume} in {key} ({what})")
         return None if bus == "virtio" else Drive(key=key, bus=bus, is_cdrom=True)
     if ":iso/" in volume:

@@ -157,7 +157,9 @@ def _parse_tree(content: bytes) -> Element:
     """Return the document without its name spaces, which every program writes in its own way."""
     text = decode_text(content, ENCODING).strip()
     if "<!DOCTYPE" in text:
-        raise SourceError("DOCTYPE: it could name other files (expected an OVF descriptor without one)")
+        raise SourceError(
+            "DOCTYPE: not allowed, as it could refer to other files (expected an OVF descriptor without one)"
+        )
     try:
         root = ElementTree.fromstring(text)
     except (ElementTree.ParseError, ValueError) as error:

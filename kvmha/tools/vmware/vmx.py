@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
 ENCODING = r'^\s*\.?encoding\s*=\s*"?([\w-]+)'
 
-NO_VTPM = "VMware does not give its state away (switch off BitLocker and the like, and remove the vTPM)"
+NO_VTPM = "VMware does not export a vTPM's state (switch off BitLocker and the like, and remove the vTPM)"
 
 BUSES = ("scsi", "nvme", "sata", "ide")
 
@@ -95,7 +95,7 @@ def parse(content: bytes, default_name: str) -> Machine:
     if keys.take_present("vtpm") or any(key.startswith("vtpm.") for key in keys.values):
         raise SourceError(f"vtpm: {NO_VTPM}")
     if keys.take("encryption.keySafe") or keys.take("encryption.data"):
-        raise SourceError("encryption.keySafe: VMware has encrypted it, as it does for a vTPM (decrypt it there)")
+        raise SourceError("encryption.keySafe: the guest is encrypted, perhaps for a vTPM (decrypt it in VMware)")
     if keys.take("checkpoint.vmState"):
         raise SourceError("checkpoint.vmState: it is suspended (resume it, and shut it down)")
     if "virtualhw.version" not in keys.values:

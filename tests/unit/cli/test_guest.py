@@ -186,12 +186,12 @@ def test_a_domain_that_libvirt_would_start_at_boot_is_refused(cluster, capsys, l
     assert run(cluster, "add", "/root/web1.xml") == 2
     libvirts["n2"].keep()
     assert (
-        "web1: libvirt on n2 starts it at boot, wherever the cluster has it (virsh autostart --disable web1 there)"
-        in (capsys.readouterr().err)
+        "web1: libvirt on n2 starts it at boot, even if it runs on another node "
+        "(run virsh autostart --disable web1 on n2)" in (capsys.readouterr().err)
     )
     cluster.files["/etc/libvirt/qemu/autostart/web1.xml"] = b""
     assert run(cluster, "add", "/root/web1.xml", "--force") == 2
-    assert "web1: libvirt on n1 starts it at boot, wherever the cluster has it" in capsys.readouterr().err
+    assert "web1: libvirt on n1 starts it at boot, even if it runs on another node" in capsys.readouterr().err
 
 
 def test_a_guest_that_runs_on_two_other_nodes_is_refused(cluster, capsys, libvirts):
@@ -199,7 +199,7 @@ def test_a_guest_that_runs_on_two_other_nodes_is_refused(cluster, capsys, libvir
     libvirts["n3"].keep(kept_domain())
     cluster.set_status({"db1": "n1"}, {"n3": ONLINE})
     assert run(cluster, "add", "/root/web1.xml", "--force") == 2
-    assert "web1: runs on n2 and on n3 (stop one of them); nothing was changed" in capsys.readouterr().err
+    assert "web1: runs on n2 and on n3 (stop it on all but one node); nothing was changed" in capsys.readouterr().err
 
 
 def test_a_guest_that_is_moving_to_this_node_does_not_run_twice(cluster, libvirts):
@@ -247,11 +247,11 @@ def test_a_host_may_have_a_longer_name_than_its_node(cluster, libvirts):
 def test_a_domain_that_cannot_be_taken_over_changes_nothing(cluster, capsys, libvirts):
     cluster.processes = {700: qemu_cmdline("web1", UUID)}
     here = libvirts["n1"].keep(kept_domain(is_saved=True))
-    error = "libvirt keeps a saved state of its memory (virsh start web1 continues from it"
+    error = "libvirt keeps a saved state of its memory (first resume it with virsh start web1"
     assert error in refuses(cluster, capsys, "add", "web1")
     error = "web9: no such file, and no such domain in libvirt on n1 (domains: web1)"
     assert error in refuses(cluster, capsys, "add", "web9")
     here.domains = libvirts["n2"].keep(kept_domain()).domains
-    error = "web1: runs on n1 and on n2 (stop one of them); nothing was changed"
+    error = "web1: runs on n1 and on n2 (stop it on all but one node); nothing was changed"
     assert error in refuses(cluster, capsys, "add", "web1", "--force")
     assert here.calls == []

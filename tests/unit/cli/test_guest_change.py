@@ -76,7 +76,7 @@ def test_a_size_that_would_interrupt_the_running_guest_needs_override(added, cap
     [
         (["web1"], "web1: nothing to set (expected memory=4G"),
         (["web1", "memory=much"], 'web1: memory: not valid: "much" (expected a size such as 4G, or MiB)'),
-        (["web1", "memory=200000"], "web1: 200000 MiB of memory, and n1 has 131072"),
+        (["web1", "memory=200000"], "web1: needs 200000 MiB of memory, and n1 has 131072"),
         (["web1", "priority=high"], 'web1: priority: not valid: "high" (expected a number from 0 to 1000000)'),
         (["db1", "memory=1"], "db1: the cluster does not keep its definition (kvmha guest add db1 takes it over)"),
         (["web1", "--", "--define", "--disk", "x"], "--define: cannot be used here"),
@@ -121,8 +121,8 @@ def test_the_editors_command_is_split_as_by_a_shell(added, capsys, monkeypatch):
     ("old", "new", "message"),
     [
         ("</domain>", "", "not a guest's definition: it is not well-formed XML"),
-        ("web1<", "web2<", "web1: <name>: web2 (expected web1; kvmha guest add makes another guest)"),
-        ("3f1f9a52", "3f1f9a53", "web1: <uuid>: 3f1f9a53-0c1b-4b6f-9d3e-5f7c2f6b1a01 (expected 3f1f9a52-"),
+        ("web1<", "web2<", "web1: <name>: cannot be changed to web2 (keep web1; to rename the guest, run"),
+        ("3f1f9a52", "3f1f9a53", "web1: <uuid>: cannot be changed to 3f1f9a53-0c1b-4b6f-9d3e-5f7c2f6b1a01 (expected"),
     ],
 )
 def test_a_text_that_cannot_be_stored_is_kept_in_a_file(added, editor, capsys, old, new, message):
@@ -138,7 +138,7 @@ def test_a_password_that_a_file_lacks_is_told(added, capsys):
     added.files["/root/shown.xml"] = text(added).replace("1024", "2048").encode()
     change(added, "edit", "web1", "/root/shown.xml")
     assert (
-        "web1: vnc without its password from its next start on (passwd of <graphics> sets one)\n"
+        "web1: its vnc console has no password from the next start on (passwd= in <graphics> sets one)\n"
         in capsys.readouterr().out
     )
 
@@ -212,7 +212,10 @@ def test_a_node_whose_earlier_definitions_are_not_known_is_named(added, capsys, 
     assert run(added, "log", "web1") == 0
     answer = capsys.readouterr()
     assert answer.out.startswith("revision 1: ")
-    assert answer.err == "n2: its earlier definitions are not known: libvirt is not reachable\n"
+    assert (
+        answer.err
+        == "n2: cannot read earlier definitions from this node, so some may be missing: libvirt is not reachable\n"
+    )
 
 
 @pytest.fixture
@@ -243,7 +246,7 @@ def test_undo_leaves_disks_where_the_agent_found_them(snapshot):
 def test_a_definition_from_before_a_snapshot_needs_override(snapshot, capsys):
     snapshot.files["/root/web1.xml"] = XML.replace("1024", "4096").encode()
     assert run(snapshot, "edit", "web1", "/root/web1.xml") == 2
-    error = "web1: vda: /srv/web1.qcow2 lacks what the guest has written to /srv/web1.snapshot since"
+    error = "web1: vda: /srv/web1.qcow2 is out of date: it lacks what the guest has written to /srv/web1.snapshot"
     assert error in capsys.readouterr().err
     change(snapshot, "edit", "web1", "/root/web1.xml", "--force")
 
@@ -308,7 +311,7 @@ def test_a_dry_run_is_refused_as_the_real_run_and_logs_no_override(added, capsys
     monkeypatch.setattr(decision_journal, "log_warning", logged.append)
     assert run(added, "set", "web1", "memory=200000", "--dry-run") == 2
     assert run(added, "set", "web1", "memory=200000", "--dry-run", "--override") == 0
-    assert "would be overridden: web1: 200000 MiB of memory" in capsys.readouterr().out
+    assert "would be overridden: web1: needs 200000 MiB of memory" in capsys.readouterr().out
     assert logged == []
 
 

@@ -49,7 +49,7 @@ def test_fields_that_are_not_given_stay():
         ("prioirty=2", "web1: prioirty: unknown field (did you mean priority?)"),
         ("priority", "not a field: priority (expected field=value, such as priority=20)"),
         ("priority=", 'web1: priority: not valid: "" (expected a number from 0 to 1000000)'),
-        ("name=web3", "name: cannot be given here: it is that of the definition (leave it out)"),
+        ("name=web3", "name: cannot be given here: the name comes from the guest's definition (leave it out)"),
         ("migrate=perhaps", 'web1: migrate: not valid: "perhaps" (expected yes or no, without quotes)'),
         ("prefers=[n1", 'web1: prefers: not valid: "[n1" (expected the name of a node)'),
     ],

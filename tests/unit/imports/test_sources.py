@@ -38,7 +38,7 @@ def test_a_guest_of_vmware_must_be_off(lock, tmp_path):
     (tmp_path / "new1.vmx").write_text(VMX)
     open_source(FakeHost(), str(tmp_path))
     (tmp_path / lock).touch()
-    with pytest.raises(SourceError, match="it runs, and must be off"):
+    with pytest.raises(SourceError, match="the guest runs, and it must be off"):
         open_source(FakeHost(), str(tmp_path))
 
 
