@@ -124,7 +124,8 @@ def _table_row(backup: Backup, last: Backup, now: float) -> tuple[str, ...]:
     is_ahead = not backup_records.is_past(backup.at, now)
     notes = {
         "by hand": backup.is_by_hand, "protected": backup.is_protected, "kept aside": backup.is_aside,
-        "dated ahead": is_ahead, f"another guest, UUID {backup.uuid}": not is_same_guest(backup.uuid, last.uuid),
+        "dated in the future": is_ahead,
+        f"another guest, UUID {backup.uuid}": not is_same_guest(backup.uuid, last.uuid),
     }  # fmt: skip
     state = "frozen" if backup.is_frozen else "as after a power cut"
     return (

@@ -89,7 +89,7 @@ def format_disks(backup: Backup) -> str:
 
 def format_backup(backup: Backup, now: float) -> str:
     """Return which backup it is, its age, and the state of its file systems."""
-    age = format_age(now - backup.at) if is_past(backup.at, now) else "dated ahead"
+    age = format_age(now - backup.at) if is_past(backup.at, now) else "dated in the future"
     state = "frozen" if backup.is_frozen else "as after a power cut"
     return f"backup {backup.id} of {format_made_at(backup)} ({age}), file systems {state}"
 

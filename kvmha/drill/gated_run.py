@@ -38,7 +38,7 @@ if TYPE_CHECKING:
             """Have the target confirmed; tell whether that meant waiting for an answer. Raises UserError."""
 
 
-LOCK_IS_HELD = "another drill or an update is running here, or being reverted (kvmha drill abort ends it)"
+LOCK_IS_HELD = "another drill or an update is running here, or being reverted (kvmha drill abort ends a drill)"
 
 ALERT_TIMEOUT_S = 30.0
 

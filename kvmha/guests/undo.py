@@ -57,6 +57,8 @@ def undo_change(host: Host, name: str, revision: int | None, options: ChangeOpti
             # That start is over.
             followed = [each.replace(xml=boot_order.with_boot_once(each.xml, "")) for each in followed]
         others = [each for each in followed if each.xml != current.xml and revision in (None, each.revision)]
+        if not others and any(each.revision == revision for each in followed):
+            raise UserError(f"{name}: revision {revision} is the same as its current definition")
         if not others:
             which = "earlier definition" if revision is None else f"revision {revision}"
             raise UserError(f"{name}: no {which} on any node (kvmha guest log {name} lists its revisions)")

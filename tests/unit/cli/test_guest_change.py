@@ -183,6 +183,8 @@ def test_earlier_definitions_are_listed_and_taken_back(added, capsys):
     assert ("1024" in text(added), stored(added)["web1"].revision) == (True, 3)
     assert run(added, "undo", "web1", "--revision", "9") == 2
     assert "web1: no revision 9 on any node" in capsys.readouterr().err
+    assert run(added, "undo", "web1", "--revision", "1") == 2
+    assert "web1: revision 1 is the same as its current definition" in capsys.readouterr().err
 
 
 def test_undo_goes_back_by_the_order_of_changes_whatever_the_clocks_say(added, monkeypatch):
