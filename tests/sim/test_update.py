@@ -218,7 +218,7 @@ def test_a_node_that_is_empty_already_hands_its_update_over_without_an_error():
     line = "update run --node n1"
     with held(world, line, "is-active kvmha-update-install"):
         world.run("n2", "systemctl", "kill", "--signal=KILL", "kvmha-update")
-    assert "updated from n2" in world.kvmha("n1", CONTINUE, rc=0).out
+    assert "is updated by n2" in world.kvmha("n1", CONTINUE, rc=0).out
     world.settle()
     assert is_updated(world, "n1")
 

@@ -388,7 +388,7 @@ def test_a_number_of_nodes_without_templates_is_refused(count: int):
     nodes = "".join(
         f"  - {{name: n{n}, addresses: [10.0.0.{n}], fencing: {{agent: fence_x}}}}\n" for n in range(1, count + 1)
     )
-    expected = f"2: nodes: {count} nodes (expected 2 or 3)"
+    expected = f"2: nodes: {count} node{'s' * (count != 1)} (expected 2 or 3)"
     assert mistakes(f"cluster: demo\nnodes:\n{nodes}") == [f"cluster.yaml:{expected}"]
 
 
