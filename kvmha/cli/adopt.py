@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 def handler(args: argparse.Namespace, host: Host) -> int:
     """Make the plan, carry it out, and print the proof. Raises UserError if it is refused."""
     if bool(args.resources) == args.all:
-        raise UserError("no resources given, or both names and --all (name the resources, or give --all)")
+        raise UserError("give either the names of resources, or --all")
     report = start_report(args)
     plan = live_plan.make_plan(host, tuple(args.resources), adopt_plan.TO_SHELL if args.back else adopt_plan.TO_KVMHA)
     if not plan.swaps:

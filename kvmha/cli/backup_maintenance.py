@@ -54,7 +54,7 @@ def prune(args: argparse.Namespace, host: Host) -> int:
 def remove(args: argparse.Namespace, host: Host) -> int:
     """Remove some backups of a guest, or all, from both repositories."""
     if bool(args.ids) == args.all:
-        raise UserError("no backup given, or a backup and --all (give the IDs of the backups, or --all)")
+        raise UserError("give either the IDs of backups, or --all")
 
     def confirm(count: int, total: int) -> None:
         confirm_loss(args, f"This removes {count} of the {total} backups of {args.guest}.")

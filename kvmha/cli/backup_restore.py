@@ -46,7 +46,7 @@ def _check_arguments(args: argparse.Namespace) -> None:
     if args.guest is not None and "=" in args.guest:
         args.guest, args.fields = None, [args.guest, *args.fields]
     if bool(args.guest) == args.all:
-        raise UserError("no guest given, or a guest and --all (name the guest, or give --all)")
+        raise UserError("give either the name of a guest, or --all")
     adding = {"--all": args.all, "--add": args.add, "--new": args.new is not None}
     of_new = {
         **adding,

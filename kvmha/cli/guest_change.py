@@ -148,7 +148,7 @@ def _print_update(update: update_definition.Update, report: ChangeReport) -> int
 
 def _undo(args: argparse.Namespace, host: Host, options: ChangeOptions, report: ChangeReport) -> int:
     if bool(args.guest) == args.all:
-        raise UserError("no guest given, or a guest and --all (name the guest, or give --all)")
+        raise UserError("give either the name of a guest, or --all")
     if not args.all:
         return _print_update(undo.undo_change(host, args.guest, args.revision, options), report)
     restoration = undo.restore_all(host, options)

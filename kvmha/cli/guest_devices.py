@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 def change_medium(args: argparse.Namespace, host: Host) -> int:
     """Insert an image, or eject the medium."""
     if bool(args.image) == args.eject:
-        raise UserError(f"{args.guest}: no image given, or an image and --eject (name an image, or give --eject)")
+        raise UserError(f"{args.guest}: give either an image, or --eject")
     if args.eject and args.boot_once:
         raise UserError(f"{args.guest}: --boot-once cannot be used with --eject (name the image to boot from)")
     report = start_report(args)

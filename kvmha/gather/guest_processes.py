@@ -59,7 +59,11 @@ class Run(Record):
     def __str__(self) -> str:
         if self.process:
             return f"process {self.process} on {self.node}, started {self.started} ticks after its boot"
-        return f"run {self.number} of {self.node}'s libvirt" if self.number else f"not known: {self.silence}"
+        return (
+            f"run {self.number} of {self.node}'s libvirt"
+            if self.number
+            else f"cannot check that it was not restarted: {self.silence}"
+        )
 
 
 class ResourceState(Record):
@@ -176,7 +180,7 @@ def read_identity(host: Host, params: Mapping[str, str]) -> GuestIdentity:
     try:
         return parse_identity(host.read_bytes(params["config"]))
     except (OSError, ValueError, KeyError) as error:
-        raise CommandError(("config",), f"cannot be read, so the guest cannot be identified: {error}") from None
+        raise CommandError(("the guest's definition",), f"cannot be read (parameter config): {error}") from None
 
 
 def libvirt_uri(params: Mapping[str, str], node: str) -> str:

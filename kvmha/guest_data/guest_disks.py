@@ -158,9 +158,7 @@ def _refuse_saved_memory(host: Host, guest: str, folder: str, name: str) -> None
     """Raise UserError if the guest would go on from a memory that does not fit other disks."""
     for path in (f"{folder}/{name}.state", f"{folder}/{name}.state.new") if folder else ():
         if host.exists(path):
-            raise UserError(
-                f"{guest}: its memory was saved when it stopped, and does not fit a restored disk (remove {path} first)"
-            )
+            raise UserError(f"{guest}: its saved memory would not match a restored disk (remove {path} first)")
 
 
 def _is_active(host: Host, uri: str, identity: GuestIdentity) -> bool:

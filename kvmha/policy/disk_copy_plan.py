@@ -89,7 +89,7 @@ def _file_reasons(file: DiskFile, target: str) -> list[MigrationReason]:
         )
         return [_make_refusal("file-there", message)]
     if file.is_there is None:
-        return [_make_refusal("unknown-there", f"{target}: not known whether it already has a file {file.path}")]
+        return [_make_refusal("unknown-there", f"{target}: cannot check whether {file.path} exists there already")]
     return []
 
 

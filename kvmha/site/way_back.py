@@ -79,11 +79,11 @@ def _refuse_other_choice(link: Link, replica: Replica, keep: str) -> None:
     guest, kept = replica.guest, replica.keep or STANDBY
     if replica.stage == RELEASED and keep not in ("", kept):
         remedy = (
-            f"run kvmha site back {guest} without --keep; then, for the other site's data, run kvmha backup restore "
-            f"{guest} --id ID at {link.other}"
+            f"finish with kvmha site back {guest}; then, to get the {keep} site's data, run at {link.other}: "
+            f"kvmha backup restore {guest} --id ID"
         )
         raise UserError(
-            f"{guest}: too late for --keep {keep}: it has been given back with the data of the {kept} site ({remedy})"
+            f"{guest}: too late for --keep {keep}: it is already returning with the {kept} site's data ({remedy})"
         )
 
 

@@ -156,8 +156,8 @@ class _Restore:
         self._image_sizes = self._read_image_sizes(pool_disks.read(document.records).values())
         if find_params(document, guest).get("snapshot") and guest_watch.obstacle(cluster, guest):
             raise UserError(
-                f"{guest}: its memory is saved at each stop, and would not fit the restored disks (run kvmha guest "
-                f"stop {guest} first)"
+                f"{guest}: cannot be restored while it runs, as it would resume from saved memory that does not "
+                f"match the restored disks (run kvmha guest stop {guest}, then restore again)"
             )
         self._least_sizes = {name: size if name in replicated else 0 for name, size in sorted(snapshot.disks.items())}
         guest_disks.check_before_stop(host, guest, self._least_sizes)

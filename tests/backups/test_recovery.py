@@ -196,7 +196,7 @@ def test_bad_input_and_a_dry_run_change_nothing(site):
     site.kvmha("backup run phoenix")
     before = site.state()
     for words, message in (
-        ("", "no guest given"),
+        ("", "give either the name of a guest"),
         ("phoenix --all", "a guest and --all"),
         ("--all --id abcd", "--id: cannot be used with --all"),
         ("phoenix --new a --disk vda", "--disk: cannot be used with --new"),

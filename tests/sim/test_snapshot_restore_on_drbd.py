@@ -230,8 +230,8 @@ REFUSALS = {
         snapshots(world, "n1")[0], "origin", ""
     ),
     "vda is too small": lambda world: retag(world, "aa11", **{"size.vda": 17 * MIB}),
-    "its memory is saved at each stop": save_memory,
-    "its memory was saved when it stopped": stop_with_saved_memory,
+    "it would resume from saved memory": save_memory,
+    "its saved memory would not match": stop_with_saved_memory,
     "n1: thin pool vg0/pool is 90 % full": lambda world: fill_pool(world, "n1", 89.99),
     "n2: thin pool vg0/pool is 90 % full": lambda world: fill_pool(world, "n2", 89.99),
     "web1: no quorum": lose_quorum,

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 def run(args: argparse.Namespace, host: Host) -> int:
     """Compare one resource after the other; return 0 if all replicas are equal."""
     if bool(args.resource) == args.everything:
-        raise UserError("no resource given, or both a resource and --all (name one, or give --all)")
+        raise UserError("give either the name of a resource, or --all")
     if args.report is not None:
         storage_report.check_report_path(args.report)
     report = output.start_report(args)

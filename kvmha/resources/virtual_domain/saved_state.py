@@ -208,9 +208,9 @@ def _check_file(old: bytes, guest: GuestIdentity) -> None:
     try:
         defined = parse_identity(old)
     except DomainXmlError as error:
-        raise OcfError(codes.ERR_GENERIC, f"the file is not a domain definition: {error}") from None
+        raise OcfError(codes.ERR_GENERIC, f"the file in config= is not a domain definition: {error}") from None
     if not qemu_process.is_same_guest(defined, guest):
-        raise OcfError(codes.ERR_GENERIC, f"the file defines {defined.name} ({defined.uuid}), which is another guest")
+        raise OcfError(codes.ERR_GENERIC, f"config= defines another guest, {defined.name} ({defined.uuid})")
 
 
 def _digest(xml: str) -> str:

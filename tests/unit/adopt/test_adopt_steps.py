@@ -124,7 +124,7 @@ def test_what_cannot_be_adopted_is_refused_before_anything_is_changed(capsys):
 @pytest.mark.parametrize("words", [(), ("web1", "--all")])
 def test_names_or_all(words, capsys):
     assert main(["adopt", *words], FakeHost()) == 2
-    assert "name the resources, or give --all" in capsys.readouterr().err
+    assert "give either the names of resources, or --all" in capsys.readouterr().err
 
 
 def test_without_a_cluster_there_is_a_sentence(capsys):

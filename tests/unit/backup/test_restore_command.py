@@ -194,7 +194,7 @@ def test_nothing_is_written_while_the_guest_may_run(workplace, restore, guest_di
         vars(guest_disk).update(usual)
     (workplace.folder / "web1.state").write_text("memory")
     code, output = restore("--confirm", "web1")
-    assert (code, "its memory was saved when it stopped" in output) == (2, True), output
+    assert (code, "its saved memory would not match" in output) == (2, True), output
     assert workplace.digest(guest_disk.disk) == before
 
 

@@ -36,7 +36,11 @@ def test_what_is_only_read_goes_where_it_is_missing():
     ("found", "code", "said"),
     [
         (view(DISK.replace(is_there=True)), "file-there", "n2: already has a file /d/web1.img"),
-        (view(DISK.replace(is_there=None)), "unknown-there", "n2: not known whether it already has a file /d/web1.img"),
+        (
+            view(DISK.replace(is_there=None)),
+            "unknown-there",
+            "n2: cannot check whether /d/web1.img exists there already",
+        ),
         (view(DISK.replace(kind="block device")), "no-file", "a block device and not a regular file"),
         (view(DISK.replace(backing="/d/base")), "has-backing", "/d/web1.img: has the backing file /d/base"),
         (view(DISK, free=5), "storage-short", "n2: short of 0 MiB for the disks of web1 (0 MiB free)"),

@@ -53,8 +53,8 @@ def _parse(name: str, text: str) -> PoolDisk:
             raise UserError(f"{name}: written by a newer kvmha (upgrade kvmha on this node)")
         return from_plain(PoolDisk, values)
     except (ValueError, KeyError, TypeError) as error:
-        remedy = "look for an intact record in the earlier configurations in /var/lib/pacemaker/cib"
-        raise UserError(f"{name}: damaged in the cluster's configuration: {error} ({remedy})") from None
+        remedy = "copy the entry back from an earlier CIB in /var/lib/pacemaker/cib"
+        raise UserError(f"{name}: this entry of the CIB cannot be parsed: {error!r} ({remedy})") from None
 
 
 def write(root: Element, disk: PoolDisk) -> None:
