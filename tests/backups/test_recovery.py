@@ -197,7 +197,7 @@ def test_bad_input_and_a_dry_run_change_nothing(site):
     before = site.state()
     for words, message in (
         ("", "give either the name of a guest"),
-        ("phoenix --all", "a guest and --all"),
+        ("phoenix --all", "give either the name of a guest"),
         ("--all --id abcd", "--id: cannot be used with --all"),
         ("phoenix --new a --disk vda", "--disk: cannot be used with --new"),
         ("phoenix --new phoenix", "the cluster has it already"),

@@ -211,8 +211,8 @@ def test_a_disk_in_the_guests_folder_is_found_by_the_name_that_its_old_host_had(
 
 @pytest.mark.parametrize(
     ("named", "message"),
-    [("/vmfs/volumes/ds2/guest/new1.vmdk", "that is the disk of scsi0:0"), ("/vmfs/other/new1.vmdk", "points outside"),
-     ("{folder}/../elsewhere/guest/new1.vmdk", "points outside")],
+    [("/vmfs/volumes/ds2/guest/new1.vmdk", "scsi0:0 has a file of the same name"),
+     ("/vmfs/other/new1.vmdk", "points outside"), ("{folder}/../elsewhere/guest/new1.vmdk", "points outside")],
 )  # fmt: skip
 def test_a_disk_elsewhere_is_not_taken_for_the_one_of_the_same_name(folder, raw, named, message):
     path = make_vmx(folder, raw, "monolithicSparse")

@@ -68,7 +68,7 @@ SYSINFO = f"<sysinfo type='smbios'><oemStrings><entry>{SECRET}</entry></oemStrin
 
 # They do no more than the real ones with these arguments; tests/lab/test_cockpit_console.py has those.
 SYSTEMD = {
-    "systemd-run": 'exec < "${3#*file:}"; shift 3; exec 3<&0\n"$@" <&3 > out 2>&1 &\necho $! > pid',
+    "systemd-run": 'exec < "${3#*file:}"; shift 3; exec 3<&0 > out 2>&1\n"$@" <&3 &\necho $! > pid',
     "systemctl": 'kill -USR1 "$(cat pid)"',
 }
 
