@@ -276,8 +276,9 @@ def check_promotion(replica: Replica, known: PeerDataAccount, scores: PromotionS
         assert replica.promotion_score != 0, "DRBD says that it cannot be promoted"
         assert replica.promotion_score is None or given.value <= replica.promotion_score, "above DRBD's own score"
     assert given.value <= scores.best, "above the best score"
-    assert all(volume.has_quorum is not False and volume.disk not in DISK_PASSING for volume in replica.volumes)
+    assert all(volume.has_quorum is not False for volume in replica.volumes), "a volume has no quorum"
     if not replica.is_promoted:
+        assert all(volume.disk not in DISK_PASSING for volume in replica.volumes), "a disk's data are not known yet"
         for peer in replica.peers:
             knowledge = known.of(peer.name)
             standing = peer_data.UNSEEN if knowledge is None else knowledge.standing

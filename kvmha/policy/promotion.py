@@ -25,6 +25,7 @@ from kvmha.policy.peer_data import (
     is_left_behind,
 )
 from kvmha.policy.replica import (
+    CONNECTED,
     CONSISTENT,
     DISK_PASSING,
     DISKLESS,
@@ -182,7 +183,7 @@ def _why_impossible(replica: Replica, *, is_accepted: bool) -> str | None:
     for volume in replica.volumes:
         if volume.has_quorum is False:
             return f"volume {volume.number} has no quorum"
-        if volume.disk in DISK_PASSING:
+        if volume.disk in DISK_PASSING and not (replica.is_promoted and _find_good_peers(replica)):
             return f"the disk of volume {volume.number} is {volume.disk}"
     if not replica.volumes:
         return "it has no volume"
@@ -198,8 +199,16 @@ def _why_impossible(replica: Replica, *, is_accepted: bool) -> str | None:
     return None
 
 
+def _find_good_peers(replica: Replica) -> list[Peer]:
+    """Return the peers with current data. A promoted replica works on them also while its own disk comes back."""
+    if not replica.is_promoted:
+        return [peer for peer in replica.peers if peer.is_up_to_date]
+    connected = (peer for peer in replica.peers if peer.connection == CONNECTED)
+    return [peer for peer in connected if {volume.disk for volume in peer.volumes} == {UP_TO_DATE}]
+
+
 def _score_by_data(replica: Replica, account: PeerDataAccount, scores: PromotionScores) -> tuple[int, str]:
-    good_peers = [peer for peer in replica.peers if peer.is_up_to_date]
+    good_peers = _find_good_peers(replica)
     if replica.is_client:
         if not good_peers:
             return 0, "it has no disk, and no peer with current data"

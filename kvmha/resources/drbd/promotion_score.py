@@ -127,7 +127,9 @@ def _delays_rise(agent: Agent, resource: str, state: ReplicaState, score: Promot
         until = ""
     if until != state.words.get("low_until", ""):
         replica_state.update_words(agent, resource, {"low_until": until})
-    return bool(until) and score.value is not None and written.isdigit() and score.value > int(written)
+    if not until or score.value is None:
+        return False
+    return score.value > int(written) if written.isdigit() else not _has_lost_disk(state)
 
 
 def _has_lost_disk(state: ReplicaState) -> bool:

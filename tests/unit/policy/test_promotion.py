@@ -315,3 +315,14 @@ def test_who_was_fenced_is_behind():
         name="n2", standing="behind", since=7.0, lost=7.0
     )
     assert promotion.why_stale(replica("UpToDate", AWAY), mark_behind(known("ahead"), ("n2",), now=7.0)) is None
+
+
+@pytest.mark.parametrize(
+    ("disk", "replication"),
+    [("Attaching", "Established"), ("Inconsistent", "WFBitMapT"), ("Inconsistent", "WFSyncUUID")],
+)
+def test_only_a_promoted_replica_keeps_a_score_while_its_disk_comes_back(disk, replication):
+    source = peer().replace(volumes=(PeerVolume(number=0, replication=replication, disk="UpToDate"),))
+    assert given(replica(disk, source, role="Primary")) == SCORES.remote
+    assert given(replica(disk, source)) is None
+    assert given(replica(disk, AWAY, role="Primary")) is None

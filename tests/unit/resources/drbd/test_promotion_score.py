@@ -127,6 +127,24 @@ def test_the_score_of_a_disk_that_is_back_waits_for_a_migration_to_begin(failed_
     assert scores_of_monitors(act, drbd, host, 4) == ["10", "10", "10000", "10000"]
 
 
+@pytest.mark.parametrize("disk", ["Attaching", "Negotiating"])
+def test_a_guest_keeps_its_node_while_its_disk_returns(failed_disk, act, drbd, host, disk):
+    scores_of_monitors(act, drbd, host, 3)
+    drbd.disk = disk
+    assert scores_of_monitors(act, drbd, host, 2) == ["10", "10"]
+
+
+def test_a_score_that_was_taken_away_meanwhile_waits_too(failed_disk, act, drbd, host):
+    scores_of_monitors(act, drbd, host, 3)
+    host.write(dual_primary_mark("r1"), "source 0.0\n")
+    drbd.disk, drbd.role = "Attaching", "Secondary"
+    assert scores_of_monitors(act, drbd, host, 1) == [None]
+    drbd.disk = "UpToDate"
+    assert scores_of_monitors(act, drbd, host, 6) == [None] * 6
+    host.remove(dual_primary_mark("r1"))
+    assert scores_of_monitors(act, drbd, host, 3) == [None, None, "10000"]
+
+
 def test_and_for_the_end_of_all_migrations_of_its_node(failed_disk, act, drbd, host):
     scores_of_monitors(act, drbd, host, 3)
     host.write(dual_primary_mark("r1"), "source 0.0\n")
