@@ -128,7 +128,7 @@ def test_an_import_keeps_its_tag_on_a_linux_bridge(with_vlans):
     files.put(path, f"{conf}{card}\n")
     world.nodes["n3"].files.put(hook.PATH, "", 0o755)
     refusal = type_lines(world, IMPORT, rc=2)
-    assert ("VLAN 20 on n3: " in refusal, "network=br0.20:br20 names a bridge" in refusal) == (True, True)
+    assert ("VLAN 20 on n3: " in refusal, "give network=br0.20:br20 if you have" in refusal) == (True, True)
     assert "VLAN tags" in type_lines(world, f"{IMPORT} nodes=n1,n2")
     assert list_ports(world, "old1") == ([("br0", 20)], False)
 

@@ -25,7 +25,7 @@ def find_replica_disk(world):
 def test_a_restore_at_the_standby_does_not_add_a_guest_that_runs_at_home():
     world = replicated()
     done = world.kvmha("b1", "backup restore web1 --add pool=one --confirm web1", rc=2)
-    assert "kvmha site switch web1 takes it over" in done.err
+    assert "to take it over, run kvmha site switch web1" in done.err
     assert list_defined(world) == [HOME]
 
 

@@ -197,7 +197,7 @@ def test_the_disk_of_a_pool_follows_a_renaming_and_has_its_seven_days_while_its_
     for line in ("guest stop new1", "guest rename new1 shop"):
         world.kvmha("n1", line, rc=0)
     out = world.kvmha("n1", "guest remove shop", rc=0).out
-    assert f"new1-vda: kvmha pool prune deletes the data after 7 days (kvmha guest add {path}" in out
+    assert f"new1-vda: kvmha pool prune deletes the data after 7 days (until then, kvmha guest add {path}" in out
     world.kvmha("n1", f"guest add {path} --stopped", rc=0)
     assert states == [("new1", True, False), ("shop", True, False), ("shop", False, True), ("shop", True, False)]
     run_both(world, "guest remove shop")

@@ -217,7 +217,7 @@ def test_a_guest_that_was_taken_under_its_old_name_gets_that_back_and_no_other()
     expect(world, "b1", LOST)
     world.cut_line(False)
     sites.watch(world)
-    assert "run kvmha guest rename www web1," in world.kvmha("b1", f"{BACK} --keep home", rc=2).err
+    assert "run kvmha guest rename www web1;" in world.kvmha("b1", f"{BACK} --keep home", rc=2).err
     expect(world, "n1", "guest rename www web1")
     assert "has left for another site" in world.kvmha("n1", "guest rename web1 www", rc=2).err
     expect(world, "b1", f"{BACK} --keep home")

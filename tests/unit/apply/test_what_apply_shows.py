@@ -81,7 +81,7 @@ def test_no_token_or_login_is_printed(capsys):
     shown = capsys.readouterr().out
     assert "SECRET" not in printed + shown
     assert "ops@example.org" in shown
-    with pytest.raises(UserError, match=r"recipients\[0\]: hidden"):
+    with pytest.raises(UserError, match=r"recipients\[0\]: \.\.\. stands for a hidden"):
         cluster_yaml.parse_complete(host, shown, "shown.yaml")
 
 

@@ -28,7 +28,7 @@ def test_the_password_is_only_in_files_that_root_alone_reads():
     assert "put nut/n1.conf /etc/ups/upsmon.conf 600" in files["node.sh"]
     hidden = description_text.hide_secrets(f"{EXAMPLE}power: {power}\n")
     assert "sesame" not in hidden
-    with pytest.raises(cluster_yaml.DescriptionError, match=r"power\.login\.password: hidden"):
+    with pytest.raises(cluster_yaml.DescriptionError, match=r"power\.login\.password: \.\.\. stands for a hidden"):
         cluster_yaml.parse(hidden, "cluster.yaml", needs_secrets=True)
 
 

@@ -14,6 +14,8 @@ from tests.unit.description.test_pools import DISK
 
 EMPTY = "<cib><configuration><crm_config/><nodes/><resources/><constraints/></configuration><status/></cib>"
 
+DAMAGED = "this entry of the CIB cannot be parsed"
+
 FORMAT_1 = (
     '{"format":1,"name":"web1-vda","id":"0123456789ab","pool":"fast","kind":"drbd","size":1073741824,"guest":"web1",'
     '"target":"vda","place":"vg0/pool","source":"/dev/drbd100","state":"ready","minor":100,"port":7800,'
@@ -44,7 +46,7 @@ def test_a_record_of_format_1_opens_also_with_a_field_of_a_later_release():
 
 @pytest.mark.parametrize(
     ("text", "message"),
-    [(FORMAT_1[:-9], "damaged"), ("[]", "damaged"), (FORMAT_1.replace('"minor":100', '"minor":"x"'), "damaged"),
+    [(FORMAT_1[:-9], DAMAGED), ("[]", DAMAGED), (FORMAT_1.replace('"minor":100', '"minor":"x"'), DAMAGED),
      (FORMAT_1.replace('"format":1', '"format":2'), "written by a newer kvmha")],
 )  # fmt: skip
 def test_a_record_that_cannot_be_read_is_never_taken_for_none(text, message):

@@ -20,7 +20,7 @@ def test_a_report_that_cannot_be_written_is_refused_before_the_work(host, capsys
 
 def test_a_migration_without_disks_has_no_report(host, capsys):
     assert main(["migrate", "web1", "--measure-disks"], host) == 2
-    assert "add --copy-disks" in capsys.readouterr().err
+    assert "only work with --copy-disks" in capsys.readouterr().err
 
 
 def test_names_stay_text_and_a_missing_fio_is_named(host):

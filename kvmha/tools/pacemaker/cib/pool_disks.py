@@ -54,7 +54,7 @@ def _parse(name: str, text: str) -> PoolDisk:
         return from_plain(PoolDisk, values)
     except (ValueError, KeyError, TypeError) as error:
         remedy = "copy the entry back from an earlier CIB in /var/lib/pacemaker/cib"
-        raise UserError(f"{name}: this entry of the CIB cannot be parsed: {error!r} ({remedy})") from None
+        raise UserError(f"{name}: this entry of the CIB cannot be parsed: {error} ({remedy})") from None
 
 
 def write(root: Element, disk: PoolDisk) -> None:
