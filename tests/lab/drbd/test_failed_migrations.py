@@ -21,8 +21,6 @@ ENDLESS = ("options.migration_bandwidth=1", "options.migration_schedule=gentle",
 SHORT_S = 130
 """The timeout of a migration that is to reach it: on such nodes over a minute can pass until memory flows."""
 
-PARAMETER = ("crm_resource", "--resource", RECORDER, "--set-parameter")
-
 LOG, CODE = "/run/migrate.log", "/run/migrate.code"
 
 # A shell without job control has its children in the background ignore SIGINT.
@@ -184,8 +182,7 @@ def test_a_standby_moves_four_guests_live_two_of_them_with_after(recording):
     target = next(node for node in pair.nodes if node != source)
     for name, order in zip(others, ([f"after={RECORDER}"], [f"after={RECORDER}"], [])):
         kvmha(pair, source, *create(pair, source, name, "8M"), f"prefers={source}", "options.force_stop=true", *order)
-    pair.run(source, *PARAMETER, "migration_bandwidth", "--parameter-value", "0")
-    pair.run(source, *PARAMETER, "migration_downtime", "--parameter-value", "2000")
+    kvmha(pair, source, "guest", "set", RECORDER, "options.migration_bandwidth=0", "options.migration_downtime=2000")
     guests = (RECORDER, *others)
     assert {pair.settled()[name] for name in guests} == {(source,)}
 
@@ -199,7 +196,6 @@ def test_a_standby_moves_four_guests_live_two_of_them_with_after(recording):
         assert pair.run(target, "virsh", "domstate", "--reason", name).out.strip() == "running (migrated)"
     assert_well(pair, target, boot)
     assert [pair.primaries(f"{name}-vda") for name in others] == [(target,)] * 3
-    pair.run(source, *PARAMETER, "migration_bandwidth", "--parameter-value", "1")
-    pair.run(source, *PARAMETER, "migration_downtime", "--parameter-value", "100")
+    kvmha(pair, target, "guest", "set", RECORDER, *ENDLESS)
     for name in others:
         kvmha(pair, target, "guest", "remove", name)
