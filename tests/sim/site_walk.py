@@ -22,7 +22,7 @@ REMEDY = re.compile(r"kvmha (site (?:switch|back) \w+)((?: --keep home)?)")
 """What a message may tell to type at the standby. Once the faults have ended, nobody adds --lost."""
 
 
-RENAME_BACK = re.compile(r"kvmha guest rename (\w+) (\w+),")
+RENAME_BACK = re.compile(r"kvmha guest rename (\w+) (\w+)[,;]")
 
 
 class SiteWalk(BaseWalk):
