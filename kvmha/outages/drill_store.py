@@ -67,7 +67,7 @@ def record_step(host: Host, drill_id: str, state: str, order: DrillOrder, *, pid
 
 
 def log_event(drill_id: str, order: DrillOrder, text: str) -> None:
-    """Write a drill's beginning, or its end, to the journal: whoever reads of a fault sees what it was."""
+    """Log a drill's beginning or end, so that incident reports can tell its faults from real ones."""
     fields = {"EVENT": "drill", "DRILL": drill_id, "GUEST": order.guest, "TARGET": order.node}
     system_log.write("kvmha", f"drill {drill_id} of {order.guest or order.node} {text}", fields=fields)
 
