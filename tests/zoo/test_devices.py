@@ -172,9 +172,10 @@ SERIAL = f"<serial type='file'><source path='{FOLDER}/gate7.log' append='on'/></
 
 DRIVE = "<disk type='file' device='cdrom'><target dev='{}' bus='{}'/></disk>"
 
+RESET_DRIVE = ("b 0x3f6 4", "b 0x3f6 0")
+
 LOCK_TRAY = (
-    "b 0x3f6 4",
-    "b 0x3f6 0",
+    *RESET_DRIVE,
     "b 0x1f6 0xa0",
     "b 0x1f1 0",
     "b 0x1f7 0xa0",
@@ -184,6 +185,16 @@ LOCK_TRAY = (
     *["h 0x1f0 0"] * 3,
 )
 """A reset, and ATAPI's PREVENT MEDIUM REMOVAL to the first drive of IDE, as writes to its ports."""
+
+
+def write_ports(node, writes):
+    """Pause the guest, and write to its ports as its driver would."""
+    words = (f"qemu-monitor-command --hmp gate7 'o/{write}'" for write in writes)
+    node.sh(f'virsh -q "suspend gate7; {"; ".join(words)}"')
+
+
+def read_media(node):
+    return [drive.source for drive in drives.list_drives(node.sh("virsh dumpxml gate7"))]
 
 
 def wait_for_boots(node, count):
@@ -224,24 +235,42 @@ def test_a_guest_boots_from_its_drive_once(node, gate, firmware):
 
 
 def test_a_locked_tray_opens_by_force_and_a_drive_of_scsi_is_plugged_in(node, gate):
-    def read_media():
-        return [drive.source for drive in drives.list_drives(node.sh("virsh dumpxml gate7"))]
-
     iso = f"{FOLDER}/locked.iso"
     node.sh(f"truncate -s 1M {iso}")
     kvmha(node, "guest", "add", write(node, DRIVE.format("hda", "ide"), "pc"), "options.force_stop=true", "--stopped")
     kvmha(node, "guest", "cdrom", gate, iso)
     kvmha(node, "guest", "start", gate)
-    words = (f"qemu-monitor-command --hmp gate7 'o/{write}'" for write in LOCK_TRAY)
-    node.sh(f'virsh -q "suspend gate7; {"; ".join(words)}"')
+    write_ports(node, LOCK_TRAY)
     assert "has locked the tray of hda" in kvmha(node, "guest", "cdrom", gate, "--eject", code=1)
-    assert read_media() == [iso]
+    assert read_media(node) == [iso]
     kvmha(node, "guest", "cdrom", gate, "--eject", "--force")
-    assert read_media() == [""]
+    assert read_media(node) == [""]
     kvmha(node, "guest", "edit", gate, write(node, "<controller type='scsi' model='virtio-scsi'/>", "pc"))
     kvmha(node, "guest", "restart", gate)
     assert "next start" not in kvmha(node, "guest", "cdrom", gate, iso)
-    assert read_media() == [iso]
+    assert read_media(node) == [iso]
+
+
+def test_a_medium_is_changed_after_a_reset_of_the_drive_has_closed_its_tray(node, gate):
+    def open_and_write(writes):
+        node.sh("""virsh qemu-monitor-command gate7 blockdev-open-tray '{"id": "ide0-0-0"}'""")
+        write_ports(node, writes)
+        assert "tray closed" in node.sh("virsh qemu-monitor-command --hmp gate7 info block")
+        assert "tray='open'" in node.sh("virsh dumpxml gate7")
+
+    iso = f"{FOLDER}/reset.iso"
+    node.sh(f"truncate -s 1M {iso}")
+    kvmha(node, "guest", "add", write(node, DRIVE.format("hda", "ide"), "pc"), "options.force_stop=true", "--stopped")
+    kvmha(node, "guest", "start", gate)
+    node.sh("virsh suspend gate7")
+    open_and_write(RESET_DRIVE)
+    kvmha(node, "guest", "cdrom", gate, iso)
+    assert iso in node.sh("virsh qemu-monitor-command --hmp gate7 info block")
+    open_and_write(LOCK_TRAY)
+    assert "has locked the tray of hda" in kvmha(node, "guest", "cdrom", gate, "--eject", code=1)
+    assert read_media(node) == [iso]
+    kvmha(node, "guest", "cdrom", gate, "--eject", "--force")
+    assert read_media(node) == [""]
 
 
 FILLED_IN = """\

@@ -21,6 +21,10 @@ if TYPE_CHECKING:
 LOCKED = "timed out waiting to open tray"
 """libvirt has pressed the drive's button, and has waited five seconds for the guest."""
 
+CLOSED = "is not open"
+"""QEMU says so of the tray when libvirt removes or inserts a medium."""
+
+TRAY_TIMEOUT_S = 5
 AGENT_TIMEOUT_S = 2
 
 
@@ -28,13 +32,24 @@ class DeviceChanges(DiskChanges):
     """The other devices of a running guest. All methods raise LibvirtError, also if the guest is no longer there."""
 
     def update(self, guest: GuestIdentity, device: Element, *, is_forced: bool = False) -> None:
-        """Give a drive its medium, or an interface its bridge; ``is_forced`` opens a tray that the guest has locked."""
+        """Give a drive its medium, or an interface its bridge; ``is_forced`` opens a tray that the guest has locked.
+
+        A guest that resets its drive, as each firmware does, closes the tray without an event. From then on libvirt
+        takes the tray for open, and never opens it again (seen with libvirt 9.0 and QEMU 7.2).
+        """
 
         def act(libvirt: Any, domain: Any) -> None:
             flags = libvirt.VIR_DOMAIN_AFFECT_LIVE | libvirt.VIR_DOMAIN_DEVICE_MODIFY_FORCE * is_forced
             domain.updateDeviceFlags(disk_elements.format_element(device), flags)
 
-        self._change(guest, act)
+        for _ in self._host.poll(TRAY_TIMEOUT_S, 0.5):
+            try:
+                return self._change(guest, act)
+            except LibvirtError as error:
+                if CLOSED not in str(error):
+                    raise
+            self._execute(guest, "blockdev-open-tray", id=find_attribute(device, "alias", "name"), force=is_forced)
+        raise LibvirtError(f"says: {LOCKED}")
 
     def boot_once(self, guest: GuestIdentity, target: str) -> None:
         """Have a guest that has not run yet boot from a drive, and by its own order after its next reset.
