@@ -61,7 +61,7 @@ class CommandError(Exception):
     """A command failed; the message names it, its exit code and its last words."""
 
     def __init__(self, argv: tuple[str, ...], message: str) -> None:
-        super().__init__(f"{argv[0].rpartition('/')[2]} {message}")
+        super().__init__(f"{_name_program(argv)} {message}")
         self.argv = argv
 
 
@@ -97,6 +97,16 @@ def ending_with_us() -> tuple[str, ...]:
     The kernel sends no signal for a parent that has died before setpriv asks for one, so the parent is checked after.
     """
     return ("setpriv", "--pdeathsig", "KILL", "sh", "-c", '[ "$PPID" = "$0" ] && exec "$@"', str(posix.getpid()))
+
+
+def _name_program(argv: tuple[str, ...]) -> str:
+    """Return the program of a command. setpriv only starts another one: as a user, or by ``ending_with_us``."""
+    while argv[0] == "setpriv" and argv[1:]:
+        if argv[: len(ending := ending_with_us())] == ending:
+            argv = argv[len(ending) :]
+        else:
+            argv = argv[next(n for n, word in enumerate(argv) if n and word[:2] != "--" and word != "KILL") :]
+    return argv[0].rpartition("/")[2]
 
 
 class Host:
@@ -330,7 +340,7 @@ class Host:
     def _find_program(self, argv: tuple[str, ...]) -> str:
         program = self.which(argv[0])
         if program is None:
-            raise CommandMissing(argv, "is not installed")
+            raise CommandMissing(argv[:1] if argv[0] == "setpriv" else argv, "is not installed")
         return program
 
     def _read_streams(

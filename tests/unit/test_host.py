@@ -21,6 +21,7 @@ from kvmha.host import (
     CommandTimeout,
     Host,
     Process,
+    ending_with_us,
 )
 
 SIGSTOP = 19
@@ -87,6 +88,17 @@ def test_death_by_a_signal_is_told(host):
 def test_a_missing_program_is_told_by_its_name(host):
     with pytest.raises(CommandMissing, match=r"^no-such-program-of-ours is not installed$"):
         host.run("no-such-program-of-ours", "x", timeout=20)
+
+
+@pytest.mark.parametrize("launcher", [(), ("setpriv", "--no-new-privs"), ("setpriv", "--pdeathsig", "KILL")])
+def test_an_error_names_the_program_and_not_setpriv(host, launcher, monkeypatch):
+    with pytest.raises(CommandFailed, match=r"^sh exited with 3$"):
+        host.run(*launcher, "sh", "-c", "exit 3", timeout=20)
+    with pytest.raises(CommandTimeout, match=r"^sleep "):
+        host.run(*launcher, *ending_with_us(), "/bin/sleep", "60", timeout=0.1)
+    monkeypatch.setattr(Host, "which", lambda *_: None)
+    with pytest.raises(CommandMissing, match=r"^setpriv is not installed$"):
+        host.run(*launcher, *ending_with_us(), "true", timeout=20)
 
 
 def test_a_program_that_cannot_be_executed_is_an_error_without_leaks(host, tmp_path):
