@@ -33,10 +33,12 @@ OPTIONS = [
 NAMES = {"tie_breaker": "auto_tie_breaker_node"}
 
 # vqsim takes a configuration by a path of seven letters at most, waits for its nodes, and prints what they say when
-# they say it; so it is given time, and asked at the end.
+# they say it; so it is given time, and asked at the end. A node may outlive it, in the process group of timeout.
 SIMULATION = """\
-cd {folder} && ( sleep {pause}; {split} echo show; sleep {pause}; echo exit; sleep 0.2 ) |
-timeout 60 corosync-vqsim -c c.conf 2>/dev/null
+cd {folder} || exit
+( sleep {pause}; {split} echo show; sleep {pause}; echo exit; sleep 0.2 ) |
+timeout 60 corosync-vqsim -c c.conf 2>/dev/null &
+wait; kill -s KILL -- -$!
 """
 STATE = re.compile(r"^\d+:(\d+): q=(\d) ring=\S+ nodes=\[([\d ]*)\]", re.MULTILINE)
 
