@@ -52,7 +52,7 @@ def only_work(host: Host, subject: str, *, wait_s: float = 0.0) -> Iterator[None
     with lock.try_to_hold(host, LOCK, timeout=wait_s) as is_free:
         if not is_free:
             raise UserError(
-                f"{subject}: this node is making another backup (try again after it; see kvmha backup status)"
+                f"{subject}: this node has other backup work (try again after it; see kvmha backup status)"
             )
         yield
 

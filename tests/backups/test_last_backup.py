@@ -337,7 +337,7 @@ def test_it_waits_for_another_backup_of_the_node(home):
     threading.Timer(5.0, lambda: (states.append(home.numbers().is_clean), home.node.unlock(lock))).start()
     home.require_same(home.leave())
     assert states == [0]
-    assert "ledger: waiting for the end of another backup on n1" in home.said
+    assert "ledger: waiting for the end of other backup work on n1" in home.said
 
 
 @pytest.mark.slow

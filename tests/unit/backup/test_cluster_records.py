@@ -119,7 +119,7 @@ def test_a_backup_is_marked_while_it_is_made_and_kept(made_repositories):
 
     def make(_host, settings, guest):
         assert (settings.repository, guest, host.marks) == ("/srv/backup", "db1", {MARK: "5000"})
-        with pytest.raises(UserError, match="this node is making another backup"):
+        with pytest.raises(UserError, match="this node has other backup work"):
             schedule.make_backup(host, "db1", RunOrder(make=make))
         return DONE
 

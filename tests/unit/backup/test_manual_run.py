@@ -81,7 +81,7 @@ def test_a_node_of_another_version_is_understood(host, capsys, record):
 @pytest.mark.parametrize(
     ("output", "code", "failure"),
     [
-        ("kvmha: there: this node is making another backup", 2, "n2: there: this node is making another backup"),
+        ("kvmha: there: this node has other backup work", 2, "n2: there: this node has other backup work"),
         ("ssh: connect to host n2 port 22: No route", 255, "n2: ssh: connect to host n2 port 22: No route"),
         ("[\n  {", 255, "n2: exited with 255"),
         ("", 0, "n2: exited with 0"),
