@@ -252,11 +252,17 @@ def lacks_first_backup(world):
 
 
 def run_timers(line):
-    """Return what the timers of all nodes do some hours later, when a failure is tried again."""
+    """Return what the timers of all nodes do some hours later, when a failure is tried again.
+
+    They run twice: the node that copies backups to the second repository may come before the one that makes them.
+    """
 
     def again(world, _done):
-        world.skip_time(3 * 3600)
-        return max((world.kvmha(node, line) for node in world.nodes), key=lambda done: done.rc)
+        results = []
+        for seconds in (3 * 3600, 300):
+            world.skip_time(seconds)
+            results += [world.kvmha(node, line) for node in world.nodes]
+        return max(results, key=lambda done: done.rc)
 
     return again
 
