@@ -21,10 +21,10 @@ def run(call):
     """Run a utility, and return its exit code."""
     try:
         result = UTILITIES[call.argv[0]](call)
+        if isinstance(result, str):
+            call.output.write(result)
+            return 0
     except OSError as error:
         call.errors.write(f"{call.argv[0]}: {error.filename}: {error.strerror}\n")
         return 1
-    if isinstance(result, str):
-        call.output.write(result)
-        return 0
     return result or 0
