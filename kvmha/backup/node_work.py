@@ -51,9 +51,7 @@ def only_work(host: Host, subject: str, *, wait_s: float = 0.0) -> Iterator[None
     """Keep this node from other work on backups for as long as the context lasts. Raises UserError if there is some."""
     with lock.try_to_hold(host, LOCK, timeout=wait_s) as is_free:
         if not is_free:
-            raise UserError(
-                f"{subject}: this node has other backup work (try again after it; see kvmha backup status)"
-            )
+            raise UserError(f"{subject}: this node has other backup work (try again after it; see kvmha backup status)")
         yield
 
 

@@ -369,6 +369,22 @@ score-rises-after-migration:
   tests:
     - unit/resources/drbd/test_promotion_score.py::test_and_for_the_end_of_all_migrations_of_its_node
 
+reconnect-after-migration:
+  harm: a link that fails during a migration leaves the guest without its second replica for ever
+  file: resources/drbd/__init__.py
+  text: 'if state.mismatched and not self.env.is_probe:'
+  instead: 'if False:'
+  tests:
+    - sim/test_held_roles.py::test_replicas_connect_again_if_only_one_has_heard_of_the_permission
+
+reconnect-keeps-apart:
+  harm: the monitor connects replicas that were both written, and DRBD overwrites one
+  file: resources/drbd/__init__.py
+  text: 'if before_resync.peers_to_keep_apart(self, resource):'
+  instead: 'if False:'
+  tests:
+    - unit/resources/drbd/test_monitor.py::test_but_not_by_a_probe_or_between_replicas_that_were_written_apart
+
 promote-one-primary:
   harm: a permission for two primaries outlasts the migration that gave it
   file: resources/drbd/promote.py

@@ -28,6 +28,11 @@ DISKS = {"vda": "web1-vda", "vdb": "web1-vdb"}
 
 KILL, ERROR, REPLICATION = faults.KILL, faults.ERROR, "replication cut"
 
+SHORT_CUT, SHORT_CUT_S = "short replication cut", 11.0
+"""The link is back just after DRBD has missed it, and before all monitors have run."""
+
+CUTS = (REPLICATION, SHORT_CUT)
+
 OF_NODES = {"n1 off": (faults.POWER, "n1"), "n2 off": (faults.POWER, "n2"), "links cut": (faults.CUT, "n1")}
 
 MONITORS_S = 45.0
@@ -157,9 +162,11 @@ class Run:
         if self.fault in OF_NODES:
             kind, node = OF_NODES[self.fault]
             faults.inject(world, kind, world.nodes[node], None)
-        elif self.fault == REPLICATION:
+        elif self.fault in CUTS:
             # Of two primaries one is fenced, and it must not be the one with the guest.
             world.cut_path("drbd")
+            if self.fault == SHORT_CUT:
+                world.after(SHORT_CUT_S, world.cut_path, "drbd", False)
         elif self.fault == KILL:
             process.origin.end()
         self._excuse(process)
@@ -170,13 +177,13 @@ class Run:
         action, guests = getattr(process.origin, "action", None), self.world.guests
         source = qemu.running(self.world.nodes["n1"]) if self.world.nodes["n1"].is_up else ()
         is_before_hand_over = any(each.is_executing for each in source) and not any(
-            step.name.endswith("memory 2 of 2") for step in self.steps[: -1 if self.fault != REPLICATION else None]
+            step.name.endswith("memory 2 of 2") for step in self.steps[: None if self.fault in CUTS else -1]
         )
         stays = self.scene.line.startswith("migrate") and (is_before_hand_over or self.scene.fails_at)
-        is_unharmed = self.fault == REPLICATION and (action is None or action.task != "migrate_to")
+        is_unharmed = self.fault in CUTS and (action is None or action.task != "migrate_to")
         if not (stays or is_unharmed):
             guests.allow("web1", END)
-        guests.failed_nodes |= {"n2"} if stays and self.fault == REPLICATION else set()
+        guests.failed_nodes |= {"n2"} if stays and self.fault in CUTS else set()
 
     def run(self):
         """Raise Violation, with the story of the run, if an invariant does not hold."""
@@ -218,7 +225,7 @@ def find_points(name):
         if step.is_new:
             seen.clear()
         seen[step.name, step.node] += 1
-        kinds = [KILL, *OF_NODES, REPLICATION] * step.is_new + [ERROR] * (seen[step.name, step.node] == 1)
+        kinds = [KILL, *OF_NODES, *CUTS] * step.is_new + [ERROR] * (seen[step.name, step.node] == 1)
         points += [(number, kind) for kind in kinds]
     return points
 
@@ -227,7 +234,7 @@ def choose_points(name, count):
     """Return as many points of each fault."""
     points = find_points(name)
     shuffled = random.Random(name).sample(points, len(points))
-    same = ([point for point in shuffled if point[1] == kind] for kind in (KILL, ERROR, REPLICATION, *OF_NODES))
+    same = ([point for point in shuffled if point[1] == kind] for kind in (KILL, ERROR, *CUTS, *OF_NODES))
     return sorted(point for each in same for point in each[:count])
 
 

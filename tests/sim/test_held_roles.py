@@ -253,6 +253,25 @@ def test_a_source_that_died_with_the_permission_connects_again_although_nothing_
     assert "do not connect" not in world.story(100)
 
 
+def test_replicas_connect_again_if_only_one_has_heard_of_the_permission():
+    world = running()
+    world.cut_path("drbd")
+    world.run("n1", "drbdadm", "net-options", "--allow-two-primaries=yes", VDA)
+    world.sleep(600.0)
+    world.cut_path("drbd", False)
+    come_to_rest(world)
+    assert "their settings differ" in world.story(100)
+    world.run("n2", "drbdadm", "disconnect", VDA)
+    world.sleep(held_roles.MONITORS_S)
+    assert replica(world, "n2", VDA).connection == "StandAlone", "a disconnect by hand is undone"
+
+
+def test_a_short_cut_between_two_primaries_is_not_taken_for_a_split_brain():
+    steps = held_roles.Run("migration").run().steps
+    number = next(number for number, step in enumerate(steps, 1) if step.name.endswith("web1: finish"))
+    assert "their settings differ" in held_roles.Run("migration", number, held_roles.SHORT_CUT).run().world.story(200)
+
+
 def test_a_guest_whose_second_disk_fails_migrates():
     world = running()
     world.run("n1", "drbdadm", "detach", VDB)

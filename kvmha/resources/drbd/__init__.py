@@ -8,7 +8,7 @@ promotion score follows the state, and never changes the result of an action.
 from __future__ import annotations
 
 from kvmha import FENCE_MARKS, HELD_MARKS, SPLIT_BRAIN_MARKS
-from kvmha.host import CommandTimeout
+from kvmha.host import CommandError, CommandTimeout
 from kvmha.ocf import codes, state_file
 from kvmha.ocf.agent import Agent, OcfError
 from kvmha.ocf.spec import Action
@@ -126,6 +126,8 @@ class DRBD(Agent):
 
     def _update_beside(self, resource: str, state: ReplicaState) -> ReplicaState:
         """Update the marks, constraints and notices of the replica, if a mark or a change says that it is needed."""
+        if state.mismatched and not self.env.is_probe:
+            state = self._reconnect(resource, state)
         is_migrating = self.host.exists(replica.dual_primary_mark(resource))
         mark = state_file.read(self.host, HELD_MARKS, resource)
         if mark and (is_migrating or not self._is_in_use(state.replica, mark.get("opener", ""))):
@@ -153,6 +155,26 @@ class DRBD(Agent):
             replica_state.update_words(self, resource, changes)
             state = state.replace(words={**state.words, **changes})
         return state
+
+    def _reconnect(self, resource: str, state: ReplicaState) -> ReplicaState:
+        """Connect again, with the configured settings, where only one side allowed two primaries; return the state.
+
+        A change of that setting does not reach the peer over a link that has just failed, although DRBD still shows
+        Connected. So this node may have no mark of a migration.
+        """
+        from kvmha.resources.drbd import before_resync
+        from kvmha.tools.drbd import commands
+
+        if before_resync.peers_to_keep_apart(self, resource):
+            return state
+        try:
+            for name in state.mismatched:
+                argv = commands.connect_argv(name, configuration=self.param("drbdconf"))
+                self.host.run(*argv, timeout=self.time_left() / 4 + 0.1)
+                self.report.log(f"{name}: connecting again, as only one side allowed two primaries")
+            return replica_state.gather_state(self, resource) or state
+        except CommandError as error:
+            return state.replace(trouble=state.trouble or f"cannot connect again: {error}")
 
     def _is_in_use(self, seen: replica.Replica, opener: str) -> bool:
         """Tell whether a held replica needs no care: its last opener still has the device, and its I/O goes on."""

@@ -7,7 +7,7 @@ from kvmha.ocf import codes, state_file
 from kvmha.ocf.agent import OcfError
 from kvmha.policy import peer_data
 from kvmha.policy.peer_data import NodeView, PeerDataAccount
-from kvmha.policy.replica import UP_TO_DATE, Peer, Replica
+from kvmha.policy.replica import STANDALONE, UP_TO_DATE, Peer, Replica
 from kvmha.record import Record
 from kvmha.resources.drbd import peer_data_store
 from kvmha.tools import drbd
@@ -53,6 +53,8 @@ class ReplicaState(Record):
     """Why the knowledge about the peers' data could not be updated."""
     split: tuple[str, ...] = ()
     """Peers with which there is a split brain."""
+    mismatched: tuple[str, ...] = ()
+    """Connections, by drbdadm's names, that DRBD has given up because only one side allowed two primaries."""
 
 
 def resource_name(agent: Agent) -> str:
@@ -92,7 +94,8 @@ def gather_state(agent: Agent, resource: str, *, asks_cluster: bool = False) -> 
         settings = {name: " ".join(agent.env.params.get(name, "").split()) for name in SETTINGS}
         if any(stored_values.get(name, "") != value for name, value in settings.items()):
             update_words(agent, resource, settings)
-    replica = with_peer_names(unnamed, stored_values)
+    named = with_peer_names(unnamed, stored_values)
+    replica, mismatched = _without_mismatches(agent, named)
     previous = peer_data_store.read(host, resource)
     nodes = None
     is_anyone_away = not all(peer.agrees or peer.is_client for peer in replica.peers)
@@ -112,7 +115,33 @@ def gather_state(agent: Agent, resource: str, *, asks_cluster: bool = False) -> 
     )
     if account != previous and not trouble:
         trouble = _write_account(agent, resource, account)
-    return ReplicaState(replica=replica, known=account, words=stored_values, nodes=nodes, trouble=trouble)
+    return ReplicaState(
+        replica=named, known=account, words=stored_values, nodes=nodes, trouble=trouble, mismatched=mismatched
+    )
+
+
+def _without_mismatches(agent: Agent, replica: Replica) -> tuple[Replica, tuple[str, ...]]:
+    """Return the replica as if its mismatched connections were only lost, and their names.
+
+    DRBD gives them up before it compares any data, so their StandAlone is no sign of a split brain.
+    """
+    if all(peer.connection != STANDALONE for peer in replica.peers):
+        return replica, ()
+    from kvmha.tools.drbd import kernel_log
+
+    try:
+        log = agent.host.run(*kernel_log.ARGV, timeout=min(drbd.TIMEOUT, agent.time_left() / 4 + 0.1)).out
+    except CommandError as error:
+        agent.report.log(f"{replica.resource}: cannot tell why it is StandAlone: {error}", warning=True)
+        return replica, ()
+    names = {
+        peer.name: name
+        for name in kernel_log.parse_mismatched(log, replica.resource)
+        for peer in replica.peers
+        if peer.connection == STANDALONE and name in (replica.resource, f"{replica.resource}:{peer.name}")
+    }
+    peers = tuple(peer.replace(connection="Connecting") if peer.name in names else peer for peer in replica.peers)
+    return replica.replace(peers=peers), tuple(names.values())
 
 
 def read_settings(host: Host, resource: str) -> dict[str, str]:

@@ -140,6 +140,21 @@ def test_the_replication_link_is_cut_as_a_guest_arrives_and_nobody_is_fenced(lea
     assert story.checksum(pair, customer) == customer.expected()
 
 
+@pytest.mark.slow(guards=("reconnect-after-migration",))
+def test_replicas_connect_again_if_only_one_has_heard_that_two_primaries_are_allowed(written):
+    pair, here, there, writer = written
+    pair.lab.cut(there, REPLICATION_LINK)
+    pair.wait("the connection is lost", lambda: pair.replica(here).connection != "Connected")
+    pair.run(here, "drbdadm", "net-options", "--allow-two-primaries=yes", RESOURCE)
+    writer.write_at_least(20)
+    pair.lab.heal(there)
+    pair.wait("the pair is well again", pair.is_well)
+    assert not any(allows_two(pair, node) for node in pair.nodes)
+    writer.stop()
+    move(pair, here, there)
+    assert checksum(pair, there, writer.safe) == writer.expected()
+
+
 @pytest.mark.slow
 def test_the_source_of_a_full_resync_loses_its_power(written):
     pair, here, there, writer = written

@@ -14,7 +14,7 @@ from types import SimpleNamespace
 from kvmha.pools.drbd_node import WRITE_RESOURCE
 from kvmha.tools import drbd
 from kvmha.tools.block import lvm, thin_pools
-from kvmha.tools.drbd import commands, configuration, drbd_conf, generation, proc
+from kvmha.tools.drbd import commands, configuration, drbd_conf, generation, kernel_log, proc
 
 ANSWERS = sorted((Path(__file__).parent / "drbd_answers").glob("*.txt"))
 
@@ -184,8 +184,10 @@ class Caller:
     def part(self):
         """Disconnect both sides, and tell whether one had given up already; it is chance whether both have."""
         self.settle()
-        errors = [self.run(node, *commands.disconnect_argv("c1")).err for node in NODES]
-        return ["given up" if any("(162)" in error for error in errors) else "not given up"]
+        alone = [node for node in NODES if "(162)" in self.run(node, *commands.disconnect_argv("c1")).err]
+        logs = (self.run(node, *kernel_log.ARGV).out for node in alone)
+        reasons = {" for allow-two-primaries" * bool(kernel_log.parse_mismatched(log, "c1")) for log in logs}
+        return [f"given up{reason}" for reason in sorted(reasons)] or ["not given up"]
 
     def state(self):
         """Describe the replicas of c1 once they are at rest."""

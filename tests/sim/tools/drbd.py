@@ -32,7 +32,7 @@ class Drbd:
     """The module of a node's kernel, with its resources by name."""
 
     def __init__(self, node):
-        self.node, self.replicas = node, {}
+        self.node, self.replicas, self.log = node, {}, []
         node.files.put(drbd_configuration.PATH, 'include "drbd.d/global_common.conf";\ninclude "drbd.d/*.res";\n')
         node.files.put("/etc/drbd.d/global_common.conf", "global { usage-count no; }\ncommon { }\n")
 
@@ -42,6 +42,7 @@ class Drbd:
             self.node.files.put("/sys/module/drbd/version", f"{VERSION}\n")
 
     def power_off(self):
+        self.log.clear()
         for replica in list(self.replicas.values()):
             self.remove(replica)
         for path in MODULE_FILES:
@@ -196,6 +197,7 @@ def _connect(replica, resource, *, discards_data=False):
     if discards_data and replica.role == PRIMARY:
         raise Exit(10, f"{replica.name}: Failure: (123) --discard-my-data not allowed when primary.")
     addresses = tuple((host.address, host.port) for host in resource.sides(replica.node))
+    replica.module.log.append(f"drbd {replica.name}: conn( StandAlone -> Unconnected ) ")
     replica.change(net={**resource.options("net"), "addresses": addresses}, discards_data=discards_data)
     replica.start_thread(drbd_connection.seek, replica)
 
@@ -385,6 +387,14 @@ def _change(module, call, resource, minor):
         request(replica, CHANGES[call])
     else:
         raise NotPlayed(("drbdadm", *call, resource.name))
+
+
+@program("dmesg")
+def dmesg(process):
+    """Of the kernel's log only the lines that tell why a connection was given up."""
+    if process.argv[1:] != ("--notime",):
+        raise NotPlayed(process.argv)
+    return "".join(f"{line}\n" for line in process.node.part(Drbd).log)
 
 
 @program("modprobe", "modinfo")

@@ -99,6 +99,9 @@ def seek(replica):
 def _meet(one, other):
     differs = any(one.net[option] != other.net[option] for option in ("protocol", "allow-two-primaries"))
     are_two = one.role == other.role == PRIMARY and one.net["allow-two-primaries"] != "yes"
+    if one.net["allow-two-primaries"] != other.net["allow-two-primaries"]:
+        for side in (one, other):
+            side.module.log.append(f"drbd {side.name}: incompatible allow-two-primaries settings")
     if differs or (one.discards_data and other.discards_data):
         _give_up(one, other, "their settings differ")
         return

@@ -57,6 +57,7 @@ class FakeDrbd:
         self.words = {"n2": {}}
         """Transient attributes of other nodes."""
         self.cluster_hangs = False
+        self.kernel_log = ""
         self.ran = []
 
     def lose_peer(self):
@@ -81,6 +82,9 @@ class FakeDrbd:
         if ok is not None and rc not in ok:
             raise CommandFailed(done)
         return done
+
+    def _dmesg(self, _argv):
+        return self.kernel_log
 
     def _drbdsetup(self, argv):
         order = argv[1]
@@ -137,6 +141,9 @@ class FakeDrbd:
             return self.generation
         if argv[1] == "net-options":
             self.shown = self.shown.replace("allow-two-primaries yes", "allow-two-primaries no")
+            return ""
+        if argv[-2] == "connect":
+            self.lose_peer()
             return ""
         if argv[-2] == "dump-xml":
             return self.dump or (1, "'r0' not defined in your config (for this host).\n")

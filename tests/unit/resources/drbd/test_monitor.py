@@ -58,6 +58,34 @@ def test_a_shortfall_has_its_code_and_reason(act, drbd, reasons, state, code, wo
     assert word in reasons[-1]
 
 
+MISMATCH = "drbd {}: incompatible allow-two-primaries settings\n"
+ATTEMPT = "drbd {}: conn( StandAlone -> Unconnected ) \n"
+
+
+@pytest.mark.parametrize(
+    ("log", "connected"),
+    [
+        pytest.param(ATTEMPT.format("r0") + MISMATCH.format("r0"), ["r0"], id="8.4"),
+        pytest.param(MISMATCH.format("r0 n2") + ATTEMPT.format("r0 n3"), ["r0:n2"], id="9"),
+        pytest.param(MISMATCH.format("r0") + ATTEMPT.format("r0"), [], id="an-earlier-attempt"),
+        pytest.param(MISMATCH.format("r01"), [], id="another-resource"),
+        pytest.param((1, "dmesg: read kernel buffer failed"), [], id="no-log"),
+    ],
+)
+def test_a_closed_connection_is_made_again_only_after_unequal_permissions(act, drbd, log, connected):
+    drbd.connection, drbd.kernel_log = "StandAlone", log
+    assert act("monitor") == 190
+    assert [argv[-1] for argv in drbd.ran if "connect" in argv] == connected
+
+
+def test_but_not_by_a_probe_or_between_replicas_that_were_written_apart(act, drbd, mocker):
+    drbd.connection, drbd.kernel_log = "StandAlone", MISMATCH.format("r0")
+    act("monitor", interval=0.0)
+    mocker.patch("kvmha.resources.drbd.before_resync.peers_to_keep_apart", return_value={"n2": "both were written"})
+    assert act("monitor") == 190
+    assert not any("connect" in argv for argv in drbd.ran)
+
+
 def test_two_primaries_are_well_only_while_a_guest_moves(act, drbd, host, reasons):
     drbd.role = "Primary"
     drbd.find_peer(role="Primary")
