@@ -136,7 +136,8 @@ CASES = [
     ),
     disk_case(
         "pool prune",
-        lambda world: not list_pool(world, "one") and len(list_pool(world, "two")) == 1,
+        # A node that is cut off may delete the disk, and leave its record to the next prune.
+        lambda world: not list_pool(world, "one") and len(list_pool(world, "two")) == len(read_records(world)) == 1,
         unused_disk,
         points=30,
     ),
