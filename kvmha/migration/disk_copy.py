@@ -129,6 +129,27 @@ class DiskCopy:
                 self.report(message.lstrip("; "))
             raise
 
+    def hand_over(self, order_move: Callable[[], None]) -> None:
+        """Give the order that replaces the hold, and starts the guest on the target.
+
+        Raises DiskCopyError after all has been reverted; CommandError if the cluster may have taken the order.
+        """
+        try:
+            order_move()
+        except CommandError as error:
+            self._confirm_hold(error)
+            raise DiskCopyError(f"{error}{self.revert()}") from None
+
+    def _confirm_hold(self, error: CommandError) -> None:
+        """Raise the error unless the guest is still held. After this change, an order that is late no longer fits."""
+
+        def extend(root: cib.Element) -> None:
+            if move_constraint.held_node(root, self.guest.name) != self.source:
+                raise error
+            move_constraint.hold(root, self.guest.name, self.source, until=int(self._held_until + HOLD_INTERVAL_S))
+
+        cib.apply_edit(self.host, extend)
+
     # -------------------------------------------------------------------- steps
 
     def _keep_stopped(self) -> None:

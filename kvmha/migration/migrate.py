@@ -143,11 +143,13 @@ def run_migration(
         disk_copy = DiskCopy(context, guest, target, plan.disk_copy, report=reporter.progress)
         with Undisturbed():
             disk_copy.run()
+            move = PacemakerMove(context, guest, target, is_cold=plan.is_cold, stopped_s=disk_copy.elapsed)
+            disk_copy.hand_over(move.start)
+    else:
+        move = PacemakerMove(context, guest, target, is_cold=plan.is_cold)
     # A guest that boots does other things than one that ran for long, and tells nothing about the node.
     compares_performance = compares_performance and not plan.is_cold
     before = guest_check.sample_performance(context, guest, guest.source) if compares_performance else None
-    stopped_s = disk_copy.elapsed if disk_copy is not None else None
-    move = PacemakerMove(context, guest, target, is_cold=plan.is_cold, stopped_s=stopped_s)
     was_interrupted = run_move(context, move, reporter)
     checks: tuple[CheckResult, ...] = ()
     is_well = False

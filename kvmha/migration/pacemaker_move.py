@@ -117,6 +117,8 @@ class PacemakerMove:
         self.target = target
         self.is_cold = is_cold
         self._stopped_s = stopped_s
+        self.has_copied_disks = stopped_s is not None
+        """The disks of the source have other names, so the guest cannot start there again."""
         self.state = WAITING
         self.progress: Progress | None = None
         self.reason = ""
@@ -135,7 +137,7 @@ class PacemakerMove:
 
     def start(self) -> None:
         """Add the move constraint to the cluster's configuration. Raises CommandError."""
-        if self._stopped_s is None and self.guest.name in move_constraint.constrained_resources(
+        if not self.has_copied_disks and self.guest.name in move_constraint.constrained_resources(
             cib.query_document(self.host).root
         ):
             # A run that was killed has left it, perhaps with a failure that the cluster is kept from acting on.
@@ -150,7 +152,7 @@ class PacemakerMove:
 
     def _order_move(self, root: Element) -> None:
         add_move_constraint(root, self.context, self.guest, self.target, is_cold=self.is_cold)
-        for key in (self.guest.identity.uuid, self.guest.identity.name) if self._stopped_s is not None else ():
+        for key in (self.guest.identity.uuid, self.guest.identity.name) if self.has_copied_disks else ():
             disk_records.add_node(root, key, self.target)
 
     @property
@@ -350,6 +352,8 @@ class PacemakerMove:
         The constraint stays until that is so: without it the cluster would stop a guest that is half over. Where
         libvirt has not begun yet, it is told again with each look.
         """
+        if self.has_copied_disks:
+            return
         if self._aborted_at is None:
             self._aborted_at = self.host.now()
         if self.is_cold:

@@ -94,8 +94,9 @@ def run_move(context: MigrationContext, move: PacemakerMove, reporter: Reporter)
     # Once it is being undone, nobody ends it half way.
     with Undisturbed():
         try:
-            with Interruptible():
-                move.start()
+            if not move.is_under_way:
+                with Interruptible():
+                    move.start()
             wait_for_moves(context, lambda: () if move.is_over else (move,), reporter)
         except KeyboardInterrupt:
             abort_moves(context, (move,), reporter)
@@ -133,6 +134,8 @@ def _abort_message(move: PacemakerMove) -> str:
     name = move.guest.name
     if move.progress is not None and move.progress.is_post_copy:
         return f"{name}: already runs on {move.target}, its memory follows (post-copy cannot be aborted)"
+    if move.has_copied_disks:
+        return f"{name}: too late to abort: its disks are on {move.target}, and it starts there"
     if move.is_cold:
         return f"{name}: aborting the migration, starts on {move.source} again unless {move.target} is starting it"
     if not move.keeps_running_on_failure:

@@ -369,6 +369,14 @@ score-rises-after-migration:
   tests:
     - unit/resources/drbd/test_promotion_score.py::test_and_for_the_end_of_all_migrations_of_its_node
 
+disk-copy-reverts-only-held:
+  harm: the copied disks are removed although the guest may have started from them
+  file: migration/disk_copy.py
+  text: 'if move_constraint.held_node(root, self.guest.name) != self.source:'
+  instead: 'if False:'
+  tests:
+    - sim/test_disk_copy.py::test_nothing_is_reverted_if_the_cluster_no_longer_holds_the_guest
+
 reconnect-after-migration:
   harm: a link that fails during a migration leaves the guest without its second replica for ever
   file: resources/drbd/__init__.py

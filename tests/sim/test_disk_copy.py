@@ -7,6 +7,9 @@ import os
 import re
 import signal
 
+import pytest
+
+from kvmha.migration.disk_copy import HOLD_S
 from kvmha.tools.pacemaker.cib import move_constraint
 from tests.sim import invariants
 from tests.sim.guests import STOP
@@ -38,6 +41,11 @@ def check_reverted(world, done, reason, *, left=()):
     assert re.search(f"{reason}.*old1: started on n1 again", done.out + done.err, re.DOTALL), done.out + done.err
     assert (done.rc != 0, list_files(world)) == (True, [[NAME], list(left)])
     assert (invariants.find_places(world)["old1"], invariants.find_leftovers(world)) == ("n1", [])
+
+
+def end_hold(world):
+    for name in invariants.find_leftovers(world):
+        world.run("n1", "cibadmin", "--delete", "--xml-text", f"<rsc_location id='{name}'/>")
 
 
 def spoil(world):
@@ -110,6 +118,48 @@ def test_ctrl_c_reverts_it():
     assert copy.done.rc == 130
 
 
+@pytest.mark.parametrize("later", [(), ("cibadmin --patch",), ("cibadmin --patch", "crm_mon")], ids=len)
+def test_once_the_disks_are_renamed_ctrl_c_lets_the_guest_start_on_the_target(later):
+    world = stoppable()
+    with held(world, COPY, *SET_ASIDE, *later) as copy:
+        copy.command.send_signal(signal.SIGINT)
+    world.settle()
+    assert (invariants.find_places(world).get("old1"), invariants.find_leftovers(world)) == ("n3", [])
+    assert "n1: start old1" not in world.story().partition("stop old1")[2]
+    assert "starts on n1" not in copy.done.out + copy.done.err
+
+
+def refuse_order(world, errors):
+    """Have so many changes of the configuration fail after the disk is renamed; return the finished command."""
+    left = iter([True] * errors)
+    with held(world, COPY, *SET_ASIDE) as copy:
+        world.on_step = lambda _process, name: "cibadmin --patch" in name and next(left, False)
+    world.on_step = None
+    return copy.done
+
+
+def test_a_cluster_that_does_not_take_the_move_leaves_all_as_it_was():
+    world = stoppable()
+    check_reverted(world, refuse_order(world, 1), "not migrated: cibadmin")
+
+
+def test_one_that_takes_nothing_more_starts_the_guest_on_the_source_later():
+    world = stoppable()
+    assert refuse_order(world, 100).rc == 1
+    assert world.wait_until(lambda: invariants.find_places(world).get("old1") == "n1", 2 * HOLD_S)
+
+
+def test_nothing_is_reverted_if_the_cluster_no_longer_holds_the_guest():
+    """The order may have arrived although its command has failed."""
+    world = stoppable()
+    with held(world, COPY, *SET_ASIDE) as copy:
+        unmanage(world, "old1")
+        end_hold(world)
+        once = iter([True])
+        world.on_step = lambda _process, name: "cibadmin --patch" in name and next(once, False)
+    assert (copy.done.rc, list_files(world)) == (1, [[f"{NAME}.moved-to-n3"], [NAME]])
+
+
 def test_a_guest_that_does_not_stop_is_not_copied():
     world = local_disk()
     with held(world, COPY, "cibadmin --patch") as copy:
@@ -121,8 +171,7 @@ def test_a_guest_that_does_not_stop_is_not_copied():
 def test_a_guest_that_was_started_meanwhile_is_not_moved():
     world = stoppable()
     with held(world, COPY, "sparseSendAll", "crm_mon") as copy:
-        for name in invariants.find_leftovers(world):
-            world.run("n1", "cibadmin", "--delete", "--xml-text", f"<rsc_location id='{name}'/>")
+        end_hold(world)
         assert world.wait_until(lambda: "old1" in invariants.find_places(world), 60)
     check_reverted(world, copy.done, "old1: was started while its disks were copied")
 

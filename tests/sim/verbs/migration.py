@@ -59,6 +59,10 @@ def copy_again(world, done):
     if f"{LOCAL_DISK}: not removed on n3, remove it there" in done.err:
         world.nodes["n3"].files.remove(LOCAL_DISK)
     done = world.kvmha("n1", "migrate old1 n3 --copy-disks")
+    if "n3: already has a file" in done.err and not world.nodes["n3"].files.get(LOCAL_DISK).content.records:
+        # It was killed before it had noted the new file, which could be somebody else's as well.
+        world.nodes["n3"].files.remove(LOCAL_DISK)
+        done = world.kvmha("n1", "migrate old1 n3 --copy-disks")
     if "the cluster would leave it on n1" in done.err:
         # While n1 was off its starts on n3 have failed, and kvmha status says how to clear that.
         world.kvmha("n1", "guest start old1", rc=0)
