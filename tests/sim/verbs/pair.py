@@ -198,9 +198,10 @@ CASES = [
         "pool repair n2", lambda world: is_replicated(world, VDA, VDB), with_replaced_host, spared="^power cut of n1 ",
     ),
     _case(f"drbd verify {VDA}", is_verified, points=10),
+    # Until the copy has ended, the kept data are on n2 only, and the guest must not start from those of n1.
     _case(
         f"drbd heal {VDA} --discard n1 --confirm {VDA}", lambda world: is_replicated(world, VDA), with_split_brain,
-        node="n2",
+        node="n2", spared="^power cut of n2 ",
     ),
     # n2 is the last node.
     _case(
