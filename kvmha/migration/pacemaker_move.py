@@ -6,12 +6,13 @@ is under way it stays: without it Pacemaker would stop a guest that is half over
 
 from __future__ import annotations
 
+from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.ocf import state_file
 from kvmha.record import Record
 from kvmha.resources.virtual_domain import migration_history
 from kvmha.tools.libvirt import LibvirtError
-from kvmha.tools.pacemaker import cib, crm_resource
+from kvmha.tools.pacemaker import cib, crm_resource, rest
 from kvmha.tools.pacemaker.cib import disk_records, move_constraint, node_status, stale_history
 
 TYPE_CHECKING = False
@@ -218,9 +219,10 @@ class PacemakerMove:
         nodes = status.nodes if status is not None else ()
         is_busy = status is not None and bool(status.pending)
         try:
-            root = cib.query_document(self.host).root
+            document = cib.query_document(self.host)
         except CommandError:
             return self.check_timeout()
+        root = document.root
         failures = [
             failure
             for failure in move_constraint.failed_operations(root, self.guest.name)
@@ -238,7 +240,7 @@ class PacemakerMove:
             return False
         if nodes == (self.target,):
             has_arrived = not self._is_stop_due(root) and self._is_running(self._target_libvirt)
-            return has_arrived and self._set_final_state(self._arrival_state())
+            return has_arrived and not self._may_return(document) and self._set_final_state(self._arrival_state())
         if not self.is_cold and nodes == (self.source,) and self._list_starts(root) - self._earlier_starts:
             self._is_back_on_source = self._is_running(self._source_libvirt)
             return self._is_back_on_source and self._set_final_state(RESTARTED)
@@ -371,23 +373,35 @@ class PacemakerMove:
 
         Where the cluster does not take that, it is told again with each look.
         """
-        status = self.context.status.resource(self.guest.name)
-        is_on_target = status is not None and (self.target in status.nodes or status.pending == "Starting")
-        if self._is_returning or is_on_target:
+        if self._is_returning:
             return
         expires_at = int(self.host.wall_clock() + self.timeout_s)
         settings = move_constraint.MigrationSettings(allow_migrate="false", on_fail=self.guest.on_fail)
+
+        def order_return(root: Element) -> None:
+            # Asked within the transaction, which is made again if a start is recorded meanwhile.
+            self._is_returning = not self._is_on_target()
+            if self._is_returning:
+                move_constraint.add(root, self.guest.name, self.source, until=expires_at, settings=settings)
+
         try:
-            cib.apply_edit(
-                self.host,
-                lambda root: move_constraint.add(
-                    root, self.guest.name, self.source, until=expires_at, settings=settings
-                ),
-            )
+            cib.apply_edit(self.host, order_return)
         except CommandError:
-            return
-        self._is_returning = True
-        self.reason = self.reason or ABORTED
+            self._is_returning = False
+        if self._is_returning:
+            self.reason = self.reason or ABORTED
+
+    def _is_on_target(self) -> bool:
+        """Tell whether the guest runs or starts on the target now. Raises CommandError."""
+        status = self.context.refresh().resource(self.guest.name)
+        return status is not None and (self.target in status.nodes or status.pending == "Starting")
+
+    def _may_return(self, document: cib.Document) -> bool:
+        """Tell whether the cluster may still take the guest back, as its start on the target has crossed the abort."""
+        try:
+            return self._is_returning and not rest.is_at_rest(self.host, document)
+        except (CommandError, UserError):
+            return True
 
     def remove_constraint(self) -> None:
         """Remove the move constraint, and clear a failure of the migration. Raises CommandError.

@@ -377,6 +377,14 @@ disk-copy-reverts-only-held:
   tests:
     - sim/test_disk_copy.py::test_nothing_is_reverted_if_the_cluster_no_longer_holds_the_guest
 
+aborted-cold-move-returns:
+  harm: a guest on its way back is reported on the target, and the clean-up restarts it once more
+  file: migration/pacemaker_move.py
+  text: 'and not self._may_return(document)'
+  instead: ''
+  tests:
+    - sim/test_aborted_cold_move.py::test_a_start_that_the_status_does_not_show_yet_is_not_taken_for_the_end
+
 reconnect-after-migration:
   harm: a link that fails during a migration leaves the guest without its second replica for ever
   file: resources/drbd/__init__.py
