@@ -20,7 +20,8 @@ class Guest:
         self.names, self.count = set(), 0
         self.disks = {}
         """The records that were flushed, by target."""
-        self.booted_with = {}
+        self.site, self.booted_with = None, {}
+        """Its last boot, but for one at the same site that goes on from what was flushed, as in a failover."""
 
 
 class Guests:
@@ -88,8 +89,10 @@ class Guests:
         loss = self.find_loss(qemu.uuid, disks)
         if loss and self.is_watched:
             self.world.fail(Violation("no record is lost", f"{qemu.name} boots on {qemu.node.name}, and {loss}"))
-        guest.disks = {target: own_records(records) for target, records in disks.items()}
-        guest.booted_with = dict(guest.disks)
+        found = {target: own_records(records) for target, records in disks.items()}
+        if (qemu.node.site, found) != (guest.site, guest.disks):
+            guest.site, guest.booted_with = qemu.node.site, dict(found)
+        guest.disks = found
 
     def ended(self, qemu, reason):
         self.world.note(f"{qemu.name}: ends on {qemu.node.name} ({reason})")

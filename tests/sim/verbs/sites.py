@@ -92,7 +92,7 @@ def is_kept_aside(world):
 
 
 def goes_on_from(site, find_disks):
-    """Return the test that the guest has arrived at a site, and has booted last with these disks."""
+    """Return the test that the guest has arrived at a site, and goes on from these disks."""
     has_arrived = is_switched if site == STANDBY else is_back
     return lambda world: has_arrived(world) and read_booted(world) == find_disks(world)
 
