@@ -22,6 +22,7 @@ from kvmha.policy import disk_places
 from kvmha.policy.disk_places import DiskRecord
 from kvmha.tools.pacemaker.cib import disk_records, node_status, stale_history
 from kvmha.watch import addresses, blocked_guests, closed_disks, dead_moves, full_pools, networks, replicas
+from kvmha.watch.paused_sources import unblock_paused_sources
 from kvmha.watch.quiet_edit import apply_when_quiet, is_quiet
 
 TYPE_CHECKING = False
@@ -72,6 +73,7 @@ def _run_steps(host: Host, say: Callable[[str], None]) -> list[str]:
         functools.partial(networks.publish_and_rank, context, facts, say),
         functools.partial(_publish_files, context, facts),
         functools.partial(catch_up.start_if_due, host, context.document, context.here),
+        functools.partial(unblock_paused_sources, context, say),
         functools.partial(dead_moves.remove_dead_moves, context, say),
         functools.partial(closed_disks.untie_closed_disks, context, say),
         functools.partial(blocked_guests.resume_blocked_guests, context, say),

@@ -259,6 +259,8 @@ def test_the_watch_rests_until_a_carrier_or_the_configuration_changes(node):
     assert not is_started_once()
     node.put("/run/libvirt/qemu/web1.xml", "<domstatus state='paused' reason='ioerror' pid='1394'>\n")
     assert is_started_once()
+    node.put("/run/libvirt/qemu/web2.xml", "<domstatus state='paused' reason='migration' pid='1395'>\n")
+    assert is_started_once()
     node.put("/run/libvirt/qemu/db1.xml", f"<domstatus state='paused' reason='user'>\n<{NO_ROOM_MARK} free='1'/>\n")
     assert is_started_once()
     node.answer(cibadmin="""echo '<nvpair id="status-2-standby" name="standby" value="on"/>'""")

@@ -385,6 +385,14 @@ aborted-cold-move-returns:
   tests:
     - sim/test_aborted_cold_move.py::test_a_start_that_the_status_does_not_show_yet_is_not_taken_for_the_end
 
+paused-source-is-unblocked:
+  harm: a guest whose target is lost in the hand-over stays paused until a person comes
+  file: watch/run.py
+  text: 'functools.partial(unblock_paused_sources, context, say),'
+  instead: ''
+  tests:
+    - sim/test_paused_source.py::test_the_watch_has_the_guest_restarted_once
+
 reconnect-after-migration:
   harm: a link that fails during a migration leaves the guest without its second replica for ever
   file: resources/drbd/__init__.py

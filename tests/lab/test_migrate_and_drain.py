@@ -6,6 +6,7 @@ import json
 
 import pytest
 
+from tests.lab.guest_migration import when_it_is_handed_over
 from tests.lab.node_packages import unpack_packages
 
 GUEST, NODE, TARGET = "web3", "n3", "n2"
@@ -131,6 +132,24 @@ def test_an_interrupted_command_has_a_guest_that_is_shut_down_started_where_it_w
     (place,) = cluster.settled()[GUEST]
     assert f"runs on {NODE}: aborted" in said if place == NODE else f"started on {TARGET}" in said, said
     assert remains(cluster) == []
+
+
+@pytest.mark.slow(rare="the target is lost in the hand-over")
+def test_a_guest_that_stays_paused_and_blocked_is_restarted_after_the_watch(slow):
+    def run_watch():
+        slow.run(NODE, "systemctl", "start", "kvmha-watch.service", timeout=180, ok=None)
+
+    before = slow.wait("the guest answers", lambda: slow.boot_id(GUEST))
+    set_timeout(slow, "60s", on_fail="block")
+    change(slow, "--set-parameter", "migration_bandwidth", "--parameter-value", "15")
+    slow.run(NODE, "crm_resource", "--move", "--resource", GUEST, "--node", TARGET)
+    when_it_is_handed_over(slow)
+    slow.lab.power(TARGET, "off")
+    slow.wait("it is blocked", lambda: (status := slow.status(NODE)) and status.resource(GUEST).is_blocked, limit=60)
+    assert slow.run(NODE, "virsh", "domstate", GUEST).out.strip() == "paused"
+    slow.wait("it has booted again", lambda: run_watch() or slow.boot_id(GUEST) not in ("", before), limit=60)
+    assert "paused since its migration failed" in slow.run(NODE, "journalctl", "--unit=kvmha-watch").out
+    slow.restore()
 
 
 def test_a_node_is_drained_and_used_again(cluster):

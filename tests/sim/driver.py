@@ -217,6 +217,9 @@ class Run:
 
     def _check_failover(self):
         """Check that the guests do not wait for the lost node."""
+        if any(not each.is_executing for each in invariants.find_qemus(self.world)):
+            # A paused guest starts the timer's service.
+            run_watch(self.world)
         invariants.check_guests_run(self.world)
         invariants.check_status(self.world)
 

@@ -1,0 +1,50 @@
+"""Have the cluster restart a guest that a failed migration has left paused, and blocked.
+
+The target may have written to its disks, so it must not go on from its memory here. on-fail=block is meant for a guest
+that keeps running; this one would wait for a person.
+
+Invariant: nothing is resumed or ended here. The cluster probes all nodes again, and decides by what it finds.
+"""
+
+from __future__ import annotations
+
+from kvmha.pools import absent_nodes
+from kvmha.tools.pacemaker import crm_resource
+from kvmha.tools.pacemaker.cib import move_constraint
+from kvmha.tools.pacemaker.orphaned_moves import CLEANUP_TIMEOUT_S
+from kvmha.tools.qemu import qemu_process
+from kvmha.watch.blocked_guests import has_copy_on
+from kvmha.watch.quiet_edit import is_quiet
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from kvmha.migration.context import GuestResource, MigrationContext
+
+
+def unblock_paused_sources(context: MigrationContext, say: Callable[[str], None]) -> bool:
+    """Clear the failure of those on this node; tell whether no guest is paused for a migration. Raises CommandError."""
+    paused = [guest for guest in context.guests_on(context.here) if _is_paused_for_migration(guest)]
+    online = [node.name for node in context.status.nodes if node.is_online]
+    for guest in paused:
+        others = set(guest.nodes) - {context.here} - absent_nodes.list_off(context.status)
+        if _is_blocked(context, guest.name) and not has_copy_on(guest, others) and is_quiet(context.host):
+            say(f"{guest.name}: paused since its migration failed; clearing the failure, so the cluster restarts it")
+            crm_resource.refresh_after_migration(
+                context.host, guest.name, online, runs_on=context.here, timeout=CLEANUP_TIMEOUT_S
+            )
+    # The failure of a migration that is still under way starts no run.
+    return not paused
+
+
+def _is_paused_for_migration(guest: GuestResource) -> bool:
+    state = qemu_process.read_status(guest.host, guest.identity) if guest.identity.name else None
+    return state is not None and (state.state, state.reason) == ("paused", "migration")
+
+
+def _is_blocked(context: MigrationContext, name: str) -> bool:
+    """Tell whether a migration from this node has failed, and the cluster does nothing about it."""
+    status, failures = context.status.resource(name), move_constraint.failed_operations(context.document.root, name)
+    has_failed = any((failure.operation, failure.node) == ("migrate_to", context.here) for failure in failures)
+    return has_failed and status is not None and status.is_blocked and not status.pending
