@@ -10,7 +10,7 @@ from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.ocf import state_file
 from kvmha.record import Record
-from kvmha.resources.virtual_domain import migration_history
+from kvmha.resources.virtual_domain import migration_history, started_domains
 from kvmha.tools.libvirt import LibvirtError
 from kvmha.tools.pacemaker import cib, crm_resource, rest
 from kvmha.tools.pacemaker.cib import disk_records, move_constraint, node_status, stale_history
@@ -246,7 +246,7 @@ class PacemakerMove:
             return self._is_back_on_source and self._set_final_state(RESTARTED)
         if failures and self.source in nodes and self._is_running(self._source_libvirt):
             # A cluster that does not leave it alone stops it in a moment, and starts it again.
-            if self.keeps_running_on_failure and self._is_libvirt_idle():
+            if self.keeps_running_on_failure and self._is_libvirt_idle() and not self._awaits_restart():
                 return self._set_final_state(STAYED)
         elif failures and not nodes and self.keeps_running_on_failure:
             return self._set_final_state(NOWHERE)
@@ -306,15 +306,21 @@ class PacemakerMove:
         last = past_migrations[-1] if past_migrations else None
         if last is not None and last.reason and last.at >= self.host.wall_clock() - self.elapsed - 1.0:
             return last.reason
-        path = state_file.path(migration_history.FAILURE_FILE, self.guest.name)
+        text = self._read_on_source(state_file.path(migration_history.FAILURE_FILE, self.guest.name))
+        return text.partition("=")[2].strip().removeprefix(f"{self.guest.name}: ")
+
+    def _awaits_restart(self) -> bool:
+        """Tell whether the agent has paused the guest for good; kvmha cluster watch then has it restarted."""
+        started = started_domains.parse(self._read_on_source(f"{started_domains.FOLDER}/{self.guest.name}"))
+        return started is not None and started.is_stale and not self._is_running(self._target_libvirt)
+
+    def _read_on_source(self, path: str) -> str:
         try:
             if self.context.here == self.source:
-                text = self.host.read(path)
-            else:
-                text = self.context.access.run(self.source, "cat", path, timeout=REASON_TIMEOUT_S).out
+                return self.host.read(path)
+            return self.context.access.run(self.source, "cat", path, timeout=REASON_TIMEOUT_S).out
         except (CommandError, OSError):
             return ""
-        return text.partition("=")[2].strip().removeprefix(f"{self.guest.name}: ")
 
     def _arrival_state(self) -> str:
         """Return MOVED for a guest that arrived live, RESTARTED for one that was booted on the target."""

@@ -9,6 +9,7 @@ Invariant: nothing is resumed or ended here. The cluster probes all nodes again,
 from __future__ import annotations
 
 from kvmha.pools import absent_nodes
+from kvmha.resources.virtual_domain import started_domains
 from kvmha.tools.pacemaker import crm_resource
 from kvmha.tools.pacemaker.cib import move_constraint
 from kvmha.tools.pacemaker.orphaned_moves import CLEANUP_TIMEOUT_S
@@ -40,7 +41,8 @@ def unblock_paused_sources(context: MigrationContext, say: Callable[[str], None]
 
 def _is_paused_for_migration(guest: GuestResource) -> bool:
     state = qemu_process.read_status(guest.host, guest.identity) if guest.identity.name else None
-    return state is not None and (state.state, state.reason) == ("paused", "migration")
+    is_left_paused = state is not None and (state.state, state.reason) == ("paused", "migration")
+    return is_left_paused or started_domains.is_paused_as_stale(guest.host, guest.name, state)
 
 
 def _is_blocked(context: MigrationContext, name: str) -> bool:

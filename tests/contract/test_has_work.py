@@ -261,6 +261,8 @@ def test_the_watch_rests_until_a_carrier_or_the_configuration_changes(node):
     assert is_started_once()
     node.put("/run/libvirt/qemu/web2.xml", "<domstatus state='paused' reason='migration' pid='1395'>\n")
     assert is_started_once()
+    node.put("/run/kvmha/VirtualDomain/web3", "name=web3\nstale=1\n")
+    assert is_started_once()
     node.put("/run/libvirt/qemu/db1.xml", f"<domstatus state='paused' reason='user'>\n<{NO_ROOM_MARK} free='1'/>\n")
     assert is_started_once()
     node.answer(cibadmin="""echo '<nvpair id="status-2-standby" name="standby" value="on"/>'""")

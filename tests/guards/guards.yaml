@@ -393,6 +393,14 @@ paused-source-is-unblocked:
   tests:
     - sim/test_paused_source.py::test_the_watch_has_the_guest_restarted_once
 
+stale-memory-is-recorded:
+  harm: a guest goes on from memory that is older than its disks, as its pause is taken for an administrator's
+  file: resources/virtual_domain/migrate_to.py
+  text: 'self.agent.record_stale(self.guest, is_stale=True)'
+  instead: 'pass'
+  tests:
+    - unit/resources/virtual_domain/test_migrate_to.py::test_memory_that_may_be_older_than_the_disks_is_not_saved_for_the_next_start
+
 reconnect-after-migration:
   harm: a link that fails during a migration leaves the guest without its second replica for ever
   file: resources/drbd/__init__.py

@@ -103,6 +103,8 @@ def test_a_guest_that_ran_on_the_target_and_has_ended_never_runs_on_from_its_old
     path.join()
     assert f"stays paused here until it is started again, as {TARGET} may have run it until it ended" in over(unmanaged)
     assert status(unmanaged, NODE).startswith("paused")
+    done = call(unmanaged, "monitor")
+    assert (done.rc, "left paused by a migration" in done.err) == (1, True), done.err
 
 
 def test_a_copy_that_dies_in_the_last_step_lets_the_guest_run_on_here(unmanaged, census):

@@ -9,6 +9,8 @@ from tests.sim.guests import END
 
 MOVE = "<rsc_location id='cli-prefer-db1' rsc='db1' node='n3' score='INFINITY'/>"
 
+FINISH = "migrate db1: finish"
+
 ORDERS = {
     "by Pacemaker": ("n2", "cibadmin", "--create", "--scope", "constraints", "--xml-text", MOVE),
     "by a command that is lost too": ("n3", "kvmha", "migrate", "db1", "n3"),
@@ -16,16 +18,20 @@ ORDERS = {
 }
 
 
-def lose_target(order):
-    """Return the world after the target's fencing, and the command that has ordered the migration."""
+def lose_target(order, *, is_resumed=False):
+    """Return the world after the target's fencing, and the command that has ordered the migration.
+
+    With ``is_resumed`` the call to the target fails at once. libvirt then resumes the guest, and the agent pauses it.
+    """
     world = clusters.three_nodes()
     world.guests.allow("db1", END)
     world.events.clear()
 
     def on_step(_process, name):
-        if name.endswith("migrate db1: finish"):
+        if ("suspend" if is_resumed else FINISH) in name:
             world.on_step = None
             faults.inject(world, faults.CUT, world.nodes["n3"], None)
+        return is_resumed and FINISH in name
 
     world.on_step, command = on_step, world.start(*ORDERS[order])
     assert world.wait_until(lambda: "fences n3" in world.story(), 600.0)
@@ -35,11 +41,13 @@ def lose_target(order):
 
 
 @pytest.mark.parametrize("order", ORDERS)
-def test_the_watch_has_the_guest_restarted_once(order):
-    world, command = lose_target(order)
+@pytest.mark.parametrize("is_resumed", [False, True], ids=["left paused", "paused again"])
+def test_the_watch_has_the_guest_restarted_once(order, is_resumed):
+    world, command = lose_target(order, is_resumed=is_resumed)
     world.events.clear()
     assert "db1: paused since its migration failed" in world.kvmha("n2", "cluster watch", rc=0).out
-    driver.finish(world, command)
+    done = driver.finish(world, command)
+    assert order != "by a command that waits" or "db1: restarted on n2, its memory is lost" in done.out + done.err
     world.settle()
     invariants.check_guests_run(world)
     assert world.story(100).count("db1: boots") == 1, world.story(100)

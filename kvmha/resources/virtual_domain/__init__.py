@@ -92,6 +92,11 @@ class VirtualDomain(Agent):
         if started is None and not self.env.is_probe:
             # Somebody else started it. From here on its definition may go away, as after a start.
             self.record_running(guest)
+        if started_domains.is_paused_as_stale(self.host, self.env.instance, status):
+            return self.report_state(guest, status)
+        if started is not None and started.is_stale:
+            # A person has resumed it.
+            self.record_stale(guest, is_stale=False)
         if (status.state, status.reason) == ("paused", "user"):
             from kvmha.resources.virtual_domain import site_departure
 
@@ -341,6 +346,14 @@ class VirtualDomain(Agent):
         except OSError:
             pass
 
+    def record_stale(self, guest: GuestIdentity, *, is_stale: bool) -> None:
+        """Record whether the guest's memory may be older than its disks; a failure to write is only logged."""
+        started = self.read_started() or StartedDomain(source=self.source, guest=guest)
+        try:
+            started_domains.write(self.host, self.env.instance, started.replace(is_stale=is_stale))
+        except OSError as error:
+            self.report.log(f"{guest.label}: cannot write its state file: {error}", warning=True)
+
     def find_wait(self, guest: GuestIdentity) -> StartWait | None:
         """Return the wait of a guest that was started paused here, also if it is over; None for any other guest."""
         from kvmha.ocf import state_file
@@ -374,7 +387,9 @@ class VirtualDomain(Agent):
     def judge_state(self, guest: GuestIdentity, state: GuestState) -> tuple[int, str]:
         """Return the exit code for a state, and the reason for it unless all is well."""
         operation = None
-        if guest_state.is_paused_by_operation(state):
+        if started_domains.is_paused_as_stale(self.host, self.env.instance, state):
+            state, operation = state.replace(reason="migration"), ""
+        elif guest_state.is_paused_by_operation(state):
             state, operation = qemu_process.read_operation(self.host, guest) or (state, None)
             if operation == "migration in":
                 from kvmha.resources.virtual_domain import incoming_copy

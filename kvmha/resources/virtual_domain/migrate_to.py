@@ -345,6 +345,7 @@ class GuestMigration:
                 else None
             )
         # It was paused for the hand-over, so the target may have been told to run it, and libvirt resumed it here.
+        self.agent.record_stale(self.guest, is_stale=True)
         self.libvirt.suspend(self.guest)
         self._is_held = True
         return self._outcome_if_held()
@@ -354,6 +355,7 @@ class GuestMigration:
         if target_has == ABSENT:
             self._is_held = False
             self.libvirt.resume(self.guest)
+            self.agent.record_stale(self.guest, is_stale=False)
             return self._runs_on_here()
         if target_has in (FENCED, ENDED):
             return self._stays_paused_here()

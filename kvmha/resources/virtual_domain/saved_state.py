@@ -9,7 +9,7 @@ from __future__ import annotations
 from kvmha.host import CommandError
 from kvmha.ocf import codes
 from kvmha.ocf.agent import OcfError
-from kvmha.resources.virtual_domain import definition
+from kvmha.resources.virtual_domain import definition, started_domains
 from kvmha.tools.domain import DomainXmlError, parse_identity
 from kvmha.tools.libvirt import LibvirtError, LibvirtUnreachable
 from kvmha.tools.pacemaker import csync2
@@ -61,6 +61,9 @@ def save_instead(agent: VirtualDomain, guest: GuestIdentity, libvirt: Libvirt) -
     try:
         domain = libvirt.domain(guest)
         if domain is None or not domain.is_active:
+            return False
+        if started_domains.is_paused_as_stale(agent.host, agent.env.instance, domain.seen):
+            _warn_not_saved(agent, guest, "a migration has failed, so its memory may be older than its disks")
             return False
         is_paused = (domain.seen.state, domain.seen.reason) == ("paused", "user")
         if domain.seen.state not in ("running", "blocked") and not is_paused:

@@ -166,7 +166,8 @@ class GuestStart:
             status = qemu_process.read_status(self.host, guest)
         started = agent.read_started()
         digest, disks = (started.digest, started.disks) if started is not None else ("", "")
-        agent.record_started(guest, digest=digest, disks=disks)
+        if started is None or not started.is_stale:
+            agent.record_started(guest, digest=digest, disks=disks)
         code = agent.monitor()
         if code == codes.NOT_RUNNING:
             raise OcfError(codes.ERR_GENERIC, f"{guest.label}: ended during its start")

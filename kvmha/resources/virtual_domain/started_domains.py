@@ -5,7 +5,7 @@ The files lie below /run: they do not survive a reboot, as the guests do not.
 
 from __future__ import annotations
 
-from kvmha.policy.guest import GuestIdentity
+from kvmha.policy.guest import GuestIdentity, GuestState
 from kvmha.record import Record
 from kvmha.tools.qemu import qemu_process
 
@@ -30,14 +30,20 @@ class StartedDomain(Record):
     """Errors in parameters that were changed while the guest runs; its next start will be refused for them."""
     disks: str = ""
     """Its disks when they were those of its definition, as qemu_process.read_disks returns them; empty if not known."""
+    is_stale: bool = False
+    """migrate_to has paused it, as the target may have run it: its memory may be older than its disks."""
 
 
 def read(host: Host, instance: str) -> StartedDomain | None:
     """Return the domain that a resource has started here, or None."""
     try:
-        text = host.read(f"{FOLDER}/{instance}")
+        return parse(host.read(f"{FOLDER}/{instance}"))
     except OSError:
         return None
+
+
+def parse(text: str) -> StartedDomain | None:
+    """Return what a state file says; None if it names no guest."""
     values = {}
     for line in text.split("\n"):
         key, _, value = line.partition("=")
@@ -52,6 +58,7 @@ def read(host: Host, instance: str) -> StartedDomain | None:
         digest=values.get("digest", ""),
         wrong=values.get("wrong", ""),
         disks=values.get("disks", ""),
+        is_stale="stale" in values,
     )
 
 
@@ -65,7 +72,15 @@ def write(host: Host, instance: str, started: StartedDomain) -> None:
         text += f"wrong={' '.join(started.wrong.split())}\n"
     if started.disks:
         text += f"disks={started.disks}\n"
+    if started.is_stale:
+        text += "stale=1\n"
     host.write(f"{FOLDER}/{instance}", text + ("starting=1\n" if started.is_starting else ""), mode=0o600)
+
+
+def is_paused_as_stale(host: Host, instance: str, state: GuestState | None) -> bool:
+    """Tell whether a guest is in the pause of migrate_to, which libvirt takes for an administrator's."""
+    started = read(host, instance) if state is not None and (state.state, state.reason) == ("paused", "user") else None
+    return started is not None and started.is_stale
 
 
 def find_arrived(host: Host, instance: str) -> GuestIdentity | None:

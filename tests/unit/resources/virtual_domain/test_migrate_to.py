@@ -405,6 +405,43 @@ def test_a_target_that_said_itself_that_it_does_not_run_the_guest_is_believed(ho
     assert executes(libvirt), reason(capfd)
 
 
+@pytest.fixture
+def paused_again(host, libvirt, target):
+    """Return a guest that libvirt resumed, and that the agent paused as the target runs it too."""
+    libvirt.run_guest()
+    hand_over(libvirt, here=RESUMED_HERE, there=("running", "migrated"))
+    assert call(host, "migrate_to") == codes.ERR_GENERIC
+    return libvirt.guests[0]
+
+
+@pytest.mark.parametrize("action", ["monitor", "start"])
+def test_the_pause_of_the_agent_is_not_taken_for_an_administrators(host, paused_again, action, capfd):
+    capfd.readouterr()
+    assert call(host, action, on_paused="running") == codes.ERR_GENERIC
+    assert "left paused by a migration that has ended" in reason(capfd)
+
+
+def test_memory_that_may_be_older_than_the_disks_is_not_saved_for_the_next_start(host, libvirt, paused_again, mocker):
+    save = mocker.spy(libvirt, "save")
+    assert call(host, "stop", snapshot="/srv/saved") == codes.SUCCESS
+    assert (save.call_count, libvirt.guests) == (0, [])
+
+
+def test_a_guest_that_a_person_has_resumed_all_the_same_may_be_paused_later(host, libvirt, paused_again):
+    libvirt.resume(paused_again.identity)
+    assert call(host, "monitor") == codes.SUCCESS
+    libvirt.suspend(paused_again.identity)
+    assert call(host, "monitor", on_paused="running") == codes.SUCCESS
+
+
+def test_so_may_one_that_the_agent_has_resumed(host, libvirt, target):
+    libvirt.run_guest()
+    hand_over(libvirt, here=RESUMED_HERE, there=None)
+    assert call(host, "migrate_to") == codes.ERR_GENERIC
+    libvirt.suspend(libvirt.guests[0].identity)
+    assert call(host, "monitor", on_paused="running") == codes.SUCCESS
+
+
 def test_a_guest_that_is_nowhere_after_its_move_is_not_called_running(host, libvirt, target, capfd):
     libvirt.run_guest()
 
