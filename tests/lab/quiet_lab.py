@@ -79,8 +79,8 @@ class QuietLab(Lab):
 def query_at_rest(lab, node):
     """Return the status if the cluster has nothing to do and no action is under way, as a node sees it; or None."""
     done = lab.run(node, "crm_resource", "--wait", f"--timeout={SETTLE_STEP_S}s", timeout=120, ok=None)
-    # crm_resource.wait_idle tells why it may wait in vain, with no action in its list.
-    if done.rc != 0 and (done.rc != crm_resource.TIMED_OUT or "Action " in done.out + done.err):
+    # crm_resource.wait_idle tells why it may wait in vain.
+    if done.rc != 0 and (done.rc != crm_resource.TIMED_OUT or not crm_resource.lists_only_monitors(done.out)):
         return None
     status = crm_mon.parse(lab.run(node, *crm_mon.ARGV, timeout=120, ok=None).out)
     if status is None:

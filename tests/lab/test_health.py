@@ -111,6 +111,20 @@ def test_a_remark_after_a_good_monitor_reaches_people_until_it_is_over(cluster):
     assert_remark_reaches_people(cluster)
 
 
+@pytest.mark.slow(rare="a guest in maintenance whose monitor once had a remark")
+def test_an_old_remark_of_a_guest_in_maintenance_holds_up_no_drain(cluster):
+    assert_remark_reaches_people(cluster)
+    cluster.pause_management(GUEST, NODE)
+    try:
+        waited = cluster.run(NODE, "crm_resource", "--wait", "--timeout=3s", ok=(124,))
+        assert f"{GUEST}_monitor_10000" in waited.out
+        cluster.run("n1", "kvmha", "drain", "n1", timeout=120)
+    finally:
+        cluster.run("n1", "kvmha", "undrain", "n1", timeout=120)
+        cluster.resume_management(GUEST, NODE)
+        cluster.restore()
+
+
 def assert_remark_reaches_people(cluster):
     """Pause a guest whose monitor was content, and resume it."""
     (node,) = cluster.settled()[GUEST]

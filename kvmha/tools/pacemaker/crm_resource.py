@@ -53,15 +53,29 @@ def wait_idle(host: Host, *, timeout: float) -> None:
     Since version 2.1.7 crm_resource also waits for what has begun, and Pacemaker keeps the record of a begun monitor
     whose first result is not 0 (pull requests 3256 and 3041 of ClusterLabs/pacemaker). Beside a guest that runs with a
     reduced service (190) it would wait in vain, with no action in its list; earlier versions look at that list alone.
+
+    If a guest goes into maintenance after such a result, every later plan cancels its monitor again (seen with 2.1.5).
+    The list shows that like a monitor that is to begin, so the controller is asked.
     """
+    from kvmha.tools.pacemaker import crmadmin
+
     until = host.now() + timeout
     while True:
         step = max(min(until - host.now(), WAIT_STEP_S), 1.0)
         done = host.run(PROGRAM, "--wait", f"--timeout={int(step)}s", timeout=step + 10.0, ok=(0, TIMED_OUT))
         if done.rc == 0 or "Action " not in done.out:
             return
+        if lists_only_monitors(done.out) and crmadmin.wait_until_idle(host, timeout=1.0):
+            return
         if host.now() >= until:
             raise CommandFailed(done)
+
+
+def lists_only_monitors(text: str) -> bool:
+    """Tell whether a wait that has timed out lists nothing but recurring monitors."""
+    import re
+
+    return all(re.search(r"_monitor_[1-9]\d*(\s|$)", line) for line in text.splitlines() if "Action " in line)
 
 
 def refresh(host: Host, resource: str, *, timeout: float, node: str = "") -> None:

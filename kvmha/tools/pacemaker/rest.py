@@ -38,5 +38,6 @@ def is_at_rest(host: Host, document: cib.Document) -> bool:
     if any(result.rc == node_status.PENDING and not result.interval_ms for result in results):
         return False
     with crm_simulate.temporary_folder() as folder:
-        # With a placement strategy even an empty transition has pseudo actions.
-        return not any(action.is_real for action in crm_simulate.transition(host, document.text, folder=folder).graph)
+        graph = crm_simulate.transition(host, document.text, folder=folder).graph
+    # With a placement strategy even an empty transition has pseudo actions. For cancel, see crm_resource.wait_idle.
+    return not any(action.is_real and action.operation != "cancel" for action in graph)

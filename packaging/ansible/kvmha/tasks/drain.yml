@@ -10,8 +10,8 @@
 - name: Wait until the cluster has emptied a host that was in standby
   ansible.builtin.command: crm_resource --wait --timeout=15
   register: kvmha_wait
-  # Since Pacemaker 2.1.7 it waits in vain beside a guest with a reduced service (190), and then lists no action.
-  failed_when: kvmha_wait.rc not in [0, 124] or 'Action ' in kvmha_wait.stdout
+  # Beside a guest that has had a reduced service (190) it may wait in vain, and then lists recurring monitors at most.
+  failed_when: kvmha_wait.rc not in [0, 124] or kvmha_wait.stdout is search('Action (?!.*_monitor_[1-9][0-9]*[^0-9_])')
   until: kvmha_wait is succeeded
   retries: 20
   delay: 1

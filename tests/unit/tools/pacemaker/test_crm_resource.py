@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import contextlib
+
 import pytest
 
 from kvmha.host import CommandFailed
@@ -51,6 +53,20 @@ def test_the_controller_tells_when_a_short_transition_has_ended(busy_s, rc, wait
     host.commands |= {crmadmin.DC_ARGV: '<dc node_name="n2"/>', crmadmin.status_argv("n2"): answer}
     assert crmadmin.wait_until_idle(host, timeout=10.0) == is_idle
     assert host.now() - begun == pytest.approx(waited_s, abs=0.06)
+
+
+@pytest.mark.parametrize(
+    ("action", "is_idle", "is_waited_for"),
+    [("web3_monitor_10000", True, False), ("web3_monitor_10000", False, True), ("web3_monitor_0", True, True),
+     ("web_monitor_1_start_0", True, True)],
+)  # fmt: skip
+def test_nor_is_a_monitor_waited_for_that_every_plan_cancels_again(action, is_idle, is_waited_for, mocker):
+    mocker.patch.object(crmadmin, "wait_until_idle", return_value=is_idle)
+    host = busy_host(f"Pending actions:\n\tAction 4: {action}\ton n3\n")
+    begun = host.now()
+    with pytest.raises(CommandFailed) if is_waited_for else contextlib.nullcontext():
+        crm_resource.wait_idle(host, timeout=25.0)
+    assert host.now() - begun == (25.0 if is_waited_for else 10.0)
 
 
 def test_actions_to_come_are_waited_for():
