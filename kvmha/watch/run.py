@@ -1,8 +1,8 @@
 """One run of kvmha cluster watch on this node.
 
-handlers/has-work writes what it sees of the configuration, standbys, carriers, devices, shares, images, paused guests
-and DRBD peers to SEEN, and no Python is started while that is the same as DONE. A run that is unfinished, fails or is
-killed leaves none.
+handlers/has-work writes what it sees of the configuration, standbys, carriers, devices, shares, images, paused guests,
+cancelled monitors and DRBD peers to SEEN, and no Python is started while that is the same as DONE. A run that is
+unfinished, fails or is killed leaves none.
 """
 
 from __future__ import annotations
@@ -22,6 +22,7 @@ from kvmha.policy import disk_places
 from kvmha.policy.disk_places import DiskRecord
 from kvmha.tools.pacemaker.cib import disk_records, node_status, stale_history
 from kvmha.watch import addresses, blocked_guests, closed_disks, dead_moves, full_pools, networks, replicas
+from kvmha.watch.cancelled_monitors import remove_cancelled_remarks
 from kvmha.watch.paused_sources import unblock_paused_sources
 from kvmha.watch.quiet_edit import apply_when_quiet, is_quiet
 
@@ -112,6 +113,7 @@ def _publish_files(context: MigrationContext, facts: Facts) -> bool:
 
 def _tidy_up(context: MigrationContext, facts: Facts, root: Element) -> None:
     stale_history.remove_all(root)
+    remove_cancelled_remarks(context.host, root)
     # What was read of the guests may not fit another configuration; the change of that starts the next run.
     if root.get("epoch") == context.document.root.get("epoch"):
         _record_disks(context, facts, root)

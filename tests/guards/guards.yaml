@@ -401,6 +401,14 @@ stale-memory-is-recorded:
   tests:
     - unit/resources/virtual_domain/test_migrate_to.py::test_memory_that_may_be_older_than_the_disks_is_not_saved_for_the_next_start
 
+monitor-after-maintenance:
+  harm: a guest that was once paused has no monitor after maintenance, and stays down after a crash
+  file: watch/run.py
+  text: 'remove_cancelled_remarks(context.host, root)'
+  instead: 'pass'
+  tests:
+    - sim/test_cancelled_monitors.py::test_a_guest_that_crashes_after_maintenance_is_restarted
+
 reconnect-after-migration:
   harm: a link that fails during a migration leaves the guest without its second replica for ever
   file: resources/drbd/__init__.py

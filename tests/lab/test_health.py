@@ -10,7 +10,7 @@ from kvmha.lab.guest import domain_xml
 
 GUEST, NODE = "web3", "n3"
 CONFIG, HOME, DISK = "/etc/kvmha/guests/health.xml", "/run/kvmha-test-storage", "/run/kvmha-test-storage/disk"
-DEGRADED = 190
+DEGRADED, PENDING = 190, 193
 
 
 def call(cluster, action, depth=0, *, config=CONFIG, **params):
@@ -123,6 +123,40 @@ def test_an_old_remark_of_a_guest_in_maintenance_holds_up_no_drain(cluster):
         cluster.run("n1", "kvmha", "undrain", "n1", timeout=120)
         cluster.resume_management(GUEST, NODE)
         cluster.restore()
+
+
+@pytest.mark.slow(rare="a guest in maintenance whose monitor once had a remark")
+@pytest.mark.parametrize("is_first_result", [False, True], ids=["after a good result", "as the first result"])
+def test_a_monitor_with_a_remark_runs_again_after_maintenance(cluster, is_first_result):
+    def change(*words):
+        cluster.run(NODE, "crm_resource", "--resource", GUEST, *words)
+        cluster.settled(NODE)
+
+    def has_result(rc):
+        path = f"//lrm_resource[@id='{GUEST}']/*[@on_node='{NODE}'][@interval>0][@rc-code={rc}]"
+        return cluster.run(NODE, "cibadmin", "--query", "--xpath", path, ok=None).rc == 0
+
+    def run_watch():
+        cluster.run(NODE, "systemctl", "start", "kvmha-watch.service", timeout=180)
+
+    boot = cluster.wait("the guest answers", lambda: cluster.boot_id(GUEST))
+    cluster.run(NODE, "virsh", "suspend", GUEST)
+    try:
+        if is_first_result:
+            change("--refresh")
+        cluster.wait("the monitor has its remark", lambda: has_result(DEGRADED), limit=30)
+        change("--meta", "--set-parameter", "maintenance", "--parameter-value", "true")
+        assert has_result(PENDING) == is_first_result
+        if is_first_result:
+            run_watch()
+    finally:
+        cluster.run(NODE, "virsh", "resume", GUEST)
+        change("--meta", "--delete-parameter", "maintenance")
+    if not is_first_result:
+        assert not has_result(0), "Pacemaker starts the monitor again by itself"
+        run_watch()
+    cluster.wait("the monitor runs again", lambda: has_result(0), limit=20)
+    assert cluster.boot_id(GUEST) == boot
 
 
 def assert_remark_reaches_people(cluster):

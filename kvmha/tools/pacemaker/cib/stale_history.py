@@ -14,7 +14,7 @@ of a change that does so anyway, or waits until nothing migrates.
 from __future__ import annotations
 
 from kvmha.tools.pacemaker.cib import editor
-from kvmha.tools.pacemaker.cib.node_status import LAST_FAILURE_SUFFIX, PENDING
+from kvmha.tools.pacemaker.cib.node_status import DEGRADED, LAST_FAILURE_SUFFIX, PENDING
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -48,6 +48,15 @@ def is_stop_due(root: Element, resource: str, node: str) -> bool:
     )
 
 
+def find_monitor_remarks(root: Element) -> Iterator[tuple[str, Element, Element]]:
+    """Yield node, history and entry of each reduced service that a recurring monitor has reported since the start."""
+    for node, history in _list_histories(root):
+        for entry in history:
+            is_remark = _read_number(entry, "rc-code") in DEGRADED and _read_number(entry, "interval") > 0
+            if is_remark and not _has_later_action(history, entry):
+                yield node, history, entry
+
+
 def _list_histories(root: Element) -> Iterator[tuple[str, Element]]:
     for state in root.iterfind("status/node_state"):
         for history in state.iterfind("lrm/lrm_resources/lrm_resource[@provider='kvmha']"):
@@ -63,10 +72,10 @@ def _find_ended_migrations(root: Element) -> Iterator[Element]:
                 yield entry
 
 
-def _has_later_action(history: Element, migration: Element) -> bool:
-    """Tell whether the source has ended another action than a monitor since a migration."""
+def _has_later_action(history: Element, earlier: Element) -> bool:
+    """Tell whether a resource has stopped, started or arrived on a node since an entry."""
     return any(
-        _read_number(entry, "call-id") > _read_number(migration, "call-id")
+        _read_number(entry, "call-id") > _read_number(earlier, "call-id")
         for entry in history
         if entry.get("operation") in ("stop", "start", "migrate_from") and entry.get("rc-code") != str(PENDING)
     )
