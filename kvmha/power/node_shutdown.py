@@ -40,6 +40,7 @@ if TYPE_CHECKING:
 
     from kvmha.host import Host
     from kvmha.policy.replica import Replica
+    from kvmha.policy.shutdown import UpsState
 
 INTERVAL_S = 1.0
 
@@ -62,6 +63,8 @@ class NodeShutdown:
         self._here, self._began_at = self._access.here, host.now()
         self._ups, self._is_primary = nut.read_monitored(host)
         self._empty_at, self._reviewed_at = math.inf, -math.inf
+        self._reboots = False
+        """By the UPS's last answer, the mains are back and it will not cycle: a node that went off would stay off."""
         self._live: cib.Cib | None = None
         self._is_whole, self._is_quorate = not request.drains, False
         self._held: dict[str, str] = {}
@@ -102,7 +105,7 @@ class NodeShutdown:
         host, request = self._host, self._request
         if host.now() - self._reviewed_at < REVIEW_S:
             return
-        state = nut.query_state(host, self._ups) if self._ups else None
+        state = self._query_ups()
         if state is not None and not state.is_on_battery:
             self._empty_at = math.inf
         elif state is not None and state.runtime_s is not None:
@@ -123,11 +126,20 @@ class NodeShutdown:
         self._tell_joining_nodes()
         self._reviewed_at = host.now()
 
+    def _query_ups(self) -> UpsState | None:
+        state = nut.query_state(self._host, self._ups) if self._ups else None
+        if state is not None:
+            self._reboots = self._request.is_ups and state.keeps_power
+        return state
+
     def _review_now(self) -> None:
         self._reviewed_at = -math.inf
         self._review()
 
     def _tell_joining_nodes(self) -> None:
+        if self._reboots and not self._held:
+            # The shutdown is over for a node that joins now.
+            return
         # A node that has not been part of a quorum does not know whether more than its own UPS fails.
         if self._is_whole and (self._has_held or self._request.others):
             self._joining.tell()
@@ -344,18 +356,17 @@ class NodeShutdown:
             self._tell_joining_nodes()
         if self._is_primary and self._is_whole and self._request.is_ups:
             for _ in self._poll(SHORT_LIMIT_S, spare=0.2, least_s=0.0):
-                pass
+                if self._reboots:
+                    break
 
     def _switch_off(self) -> None:
-        """Power off; or boot again, if the mains are back and the UPS will not cycle, as the node would stay off."""
-        host, request = self._host, self._request
-        state = nut.query_state(host, self._ups) if self._ups and request.is_ups else None
-        reboots = state is not None and state.keeps_power
-        if state is not None and self._is_primary and not reboots:
+        """Power off, or boot again. The UPS's server may be a node that has gone already."""
+        host = self._host
+        if self._request.is_ups and self._query_ups() is not None and self._is_primary and not self._reboots:
             with contextlib.suppress(CommandError):
                 nut.request_power_cycle(host)
-        self._say(f"{'rebooting' if reboots else 'powering off'} after {host.now() - self._began_at:.0f} s")
-        host.run(*(systemctl.REBOOT if reboots else systemctl.POWER_OFF), timeout=STEP_LIMIT_S)
+        self._say(f"{'rebooting' if self._reboots else 'powering off'} after {host.now() - self._began_at:.0f} s")
+        host.run(*(systemctl.REBOOT if self._reboots else systemctl.POWER_OFF), timeout=STEP_LIMIT_S)
 
 
 def _walk(resource: cib.Resource) -> list[cib.Resource]:

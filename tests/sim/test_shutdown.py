@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import pytest
 
+from kvmha.policy.package_updates import INSTALL_UNIT
 from kvmha.tools.pacemaker.cib import shutdown_hold
+from kvmha.tools.systemd import systemctl
 from tests.sim import clusters, driver, faults, invariants
 from tests.sim.faults import POWER
 from tests.sim.guests import STOP
 from tests.sim.plugin import judge
-from tests.sim.tools.nut import UpsServers
+from tests.sim.tools.nut import Ups, UpsServers
 from tests.sim.tools.pacemaker import Pacemaker
 from tests.sim.tools.qemu import Habits
 from tests.sim.verbs import power
@@ -85,6 +87,51 @@ def test_a_node_boots_again_only_if_nothing_else_would_bring_it_back(flags, line
     world.kvmha("n2", f"cluster shutdown {line}", rc=0)
     world.settle()
     assert (node.boots - before, node.has_power) == (boots, bool(boots))
+
+
+def begin_on_one_ups():
+    """Return a cluster that shuts down for the battery of its one UPS, whose server is n1, and that UPS."""
+    world = allow_stops(clusters.three_nodes())
+    ups = world.part(UpsServers)["ups@n1"] = Ups()
+    world.part(UpsServers).lose_mains("ups@n1", 300)
+    for name, node in world.nodes.items():
+        role = "primary" if name == "n1" else "secondary"
+        node.files.put("/etc/nut/upsmon.conf", f"MONITOR ups@n1 1 none none {role}\n")
+    world.kvmha("n1", "cluster shutdown --ups", rc=0)
+    return world, ups
+
+
+@pytest.mark.parametrize("answers", [True, False], ids=["its server stays", "its server goes first"])
+def test_all_nodes_boot_once_if_the_mains_return_to_their_ups(answers):
+    world, ups = begin_on_one_ups()
+    boots, ups.flags = [node.boots + 1 for node in world.nodes.values()], "OL"
+
+    def on_step(_process, name):
+        if "stop --no-block pacemaker" in name:
+            ups.is_answering = answers
+
+    world.on_step = on_step
+    world.settle()
+    assert power.is_whole(world), world.story(100)
+    assert [node.boots for node in world.nodes.values()] == boots
+
+
+def test_the_cluster_comes_back_if_the_mains_return_when_only_the_ups_server_is_on():
+    world, ups = begin_on_one_ups()
+    assert world.wait_until(lambda: power.list_powered(world) == ["n1"], 120)
+    ups.flags = "OL"
+    world.settle()
+    assert power.is_whole(world)
+
+
+def test_a_slow_node_does_not_shut_those_down_again_that_have_booted_with_the_mains():
+    world, ups = begin_on_one_ups()
+    boots, ups.flags = [node.boots + 1 for node in world.nodes.values()], "OL"
+    assert world.run("n3", *systemctl.transient_argv(INSTALL_UNIT, "sleep", "100")).rc == 0
+    world.sleep(400)
+    world.settle()
+    assert power.is_whole(world), world.story(100)
+    assert [node.boots for node in world.nodes.values()] == boots
 
 
 def test_a_step_that_fails_does_not_keep_the_node_on():
