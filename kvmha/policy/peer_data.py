@@ -163,7 +163,11 @@ def _update_peer(
         is_same = before.standing == standing and before.role == peer.role and not before.lost
         return PeerKnowledge(name=peer.name, standing=standing, role=peer.role, since=before.since if is_same else now)
     if not replica.is_promoted:
-        before = _with_absence(before, find_node_view(peer.name, nodes), now)
+        node = find_node_view(peer.name, nodes)
+        if account.life == life and not before.lost and node is not None and node.is_online and node.is_promoted:
+            # It may have been promoted and lost between two looks.
+            before = before.replace(role=PRIMARY)
+        before = _with_absence(before, node, now)
     standing = _standing_when_away(before, account, replica, peer, life, now, nodes)
     is_same = standing == before.standing
     return before.replace(
@@ -312,6 +316,14 @@ def without_generation(known: PeerDataAccount) -> PeerDataAccount:
     """Return what is known of a replica that was down and has no generation of its own: it has not gone on alone."""
     peers = tuple(peer.replace(standing=UNSEEN) if peer.standing in (BEHIND, PARTED) else peer for peer in known.peers)
     return known.replace(peers=peers)
+
+
+def mark_parted(known: PeerDataAccount, name: str) -> PeerDataAccount:
+    """Return what is known once a peer that counted as behind has shown data of its own."""
+    peers = (
+        each.replace(standing=PARTED) if (each.name, each.standing) == (name, BEHIND) else each for each in known.peers
+    )
+    return known.replace(peers=tuple(peers))
 
 
 def mark_behind(known: PeerDataAccount, names: tuple[str, ...], *, now: float) -> PeerDataAccount:

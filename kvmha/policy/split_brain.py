@@ -42,7 +42,7 @@ class SplitReplica(Record):
     excluded: tuple[str, ...] = ()
     """The nodes that the cluster may not promote."""
     went_on: bool = False
-    """By its own account it was promoted without its peer, and it has a generation that the peer does not have."""
+    """By its own account it was promoted without its peer, and it has data that the peer does not have."""
     peer_bases: tuple[str, ...] = ()
     """With several peers, ``base`` for each of them: the volumes' generations with blanks between them."""
 

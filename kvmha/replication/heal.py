@@ -276,8 +276,5 @@ def _is_taken_for_newer(host: Host, resource: str, replicas: dict[str, SplitRepl
     side = replicas[victim]
     peers = [other for name, other in replicas.items() if name != victim]
     if side is None or None in peers:
-        return bool(
-            set(split_brain_mark.split_peers(host, resource))
-            - set(split_brain_mark.split_peers_of_drbd(host, resource))
-        )
+        return split_brain_mark.is_kept_apart(host, resource)
     return any(split_brain.compare_generations(side, other) == split_brain.AHEAD for other in peers)

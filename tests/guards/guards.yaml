@@ -2114,3 +2114,10 @@ undrain-waits-for-migrations:
   instead: 'pass'
   tests:
     - sim/test_undrain.py::test_a_guest_that_migrates_is_not_restarted
+
+refused-copy-outlasts-a-start:
+  harm: a replica that has refused to be overwritten is overwritten after its next start
+  file: resources/drbd/before_resync.py
+  text: ' or split_brain_mark.is_kept_apart(agent.host, resource)'
+  tests:
+    - unit/resources/drbd/test_before_resync.py::test_who_has_refused_a_copy_is_not_overwritten_after_its_next_start

@@ -61,6 +61,7 @@ def keep_apart(
     report.log(f"{resource}: not connected to {peer}: {reason}", warning=True)
     try:
         split_brain_mark.add_to_mark(host, resource, split_brain_mark.KEPT_APART + peer)
+        peer_data_store.write(host, resource, peer_data.mark_parted(peer_data_store.read(host, resource), peer))
     except OSError as error:
         report.log(f"{resource}: cannot record the split brain: {error}", warning=True)
     alert.send(host, split_brain_mark.make_alert(host, resource, own_name(host), peer, reason=reason), seconds=seconds)
@@ -74,7 +75,7 @@ def correct_account(agent: Agent, resource: str) -> None:
     before = peer_data_store.read(agent.host, resource)
     after = peer_data.without_generation(before)
     conf = str(agent.values.get("drbdconf") or commands.DEFAULT_CONFIGURATION)
-    if after == before:
+    if after == before or split_brain_mark.is_kept_apart(agent.host, resource):
         return
     try:
         if not _has_own_data(agent.host, resource, conf):

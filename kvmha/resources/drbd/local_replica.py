@@ -55,6 +55,7 @@ class LocalReplica:
         states = {peer.name: peer.connection for peer in replica.peers}
         lost = [peer.lost for peer in stored.peers if peer.lost]
         is_known = stored.role == replica.role and stored.since
+        has_generation = any(item.base != generation.NO_GENERATION for item in generations)
         return SplitReplica(
             node=self.node,
             resource=self.resource,
@@ -70,7 +71,7 @@ class LocalReplica:
             parted_at=min(lost) if lost else None,
             excluded=_excluded_nodes(self.host, self.resource),
             went_on=any(item.standing in (BEHIND, PARTED) for item in stored.peers)
-            and any(item.base != generation.NO_GENERATION for item in generations),
+            and (has_generation or split_brain_mark.is_kept_apart(self.host, self.resource)),
             peer_bases=tuple(" ".join(item.base for item in each) for each in by_peer) if len(by_peer) > 1 else (),
         )
 

@@ -56,6 +56,15 @@ def split_peers_of_drbd(host: Host, resource: str) -> tuple[str, ...]:
     return tuple(entry for entry in _read_mark(host, resource) if _peer_name(entry) == entry)
 
 
+def is_kept_apart(host: Host, resource: str) -> bool:
+    """Tell whether before_resync has refused a copy.
+
+    The replica then has data of its own, whatever its generations say: DRBD forgets the one of the side that is to be
+    overwritten before it calls the handler there (seen with 8.4.11).
+    """
+    return bool(set(split_peers(host, resource)) - set(split_peers_of_drbd(host, resource)))
+
+
 def add_to_mark(host: Host, resource: str, word: str) -> None:
     """Add a peer to the mark, by its name or with KEPT_APART before it. Raises OSError."""
     _write_mark(host, resource, tuple(dict.fromkeys((*_read_mark(host, resource), word))))

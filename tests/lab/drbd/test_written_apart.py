@@ -5,7 +5,12 @@ from __future__ import annotations
 import pytest
 
 from tests.lab.drbd.conftest import MODULES
-from tests.lab.drbd.pair import RESOURCE
+from tests.lab.drbd.pair import PRIMARY, RESOURCE
+
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.skipif(bool(MODULES), reason="DRBD 8.4 only: the moment is found in its /proc/drbd"),
+]
 
 WRITE = "dd if=/dev/urandom of=/dev/drbd0 bs=16k count={count} seek={block} oflag=direct conv=notrunc,fsync"
 SUM = "dd if=/dev/mapper/data bs=16k count=1 skip={block} iflag=direct | sha256sum"
@@ -29,17 +34,9 @@ done
 """Ends the connection in the moment in which the resynchronisation ends: its source then begins no new generation."""
 
 
-@pytest.mark.slow
-@pytest.mark.skipif(bool(MODULES), reason="DRBD 8.4 only: the moment is found in its /proc/drbd")
 def test_the_guests_side_is_not_overwritten_and_people_decide(pair):
     here, there = pair.sides()
-    part_unseen(pair, here, there)
-    pair.run(there, "drbdadm", "primary", "--force", RESOURCE)
-    pair.run(there, "sh", "-c", WRITE.format(count=1, block=OTHERS))
-    pair.run(there, "drbdadm", "secondary", RESOURCE)
-    pair.run(here, "sh", "-c", WRITE.format(count=1, block=GUESTS))
-    written = data(pair, here, GUESTS)
-    pair.wait("both have noticed", lambda: all(noticed(pair, node) for node in pair.nodes))
+    written = write_apart(pair, here, there)
 
     # Both lose their power, and the one without the guest is back first.
     for node in pair.nodes:
@@ -65,6 +62,48 @@ def test_the_guests_side_is_not_overwritten_and_people_decide(pair):
         pair.run(node, *heal, "--here", timeout=300)
     pair.wait("the pair is well again", pair.is_well)
     assert data(pair, here, GUESTS) == data(pair, there, GUESTS) == written
+
+
+def test_the_guests_side_refuses_by_itself_through_a_restart_and_can_be_kept(pair):
+    here, there = pair.sides()
+    written = write_apart(pair, here, there)
+    clone = f"drbd-{RESOURCE}-clone"
+    pair.guest("Stopped", PRIMARY)
+    try:
+        for refusals in (1, 2):
+            set_role(pair, clone, "Stopped")
+            pair.wait("both are down", lambda: not pair.places(f"drbd-{RESOURCE}"), limit=60)
+            # The other side knows nothing, as if it had crashed before its monitor ran.
+            pair.run(there, "rm", f"/var/lib/kvmha/drbd/{RESOURCE}")
+            told = alerts(pair, here)
+            set_role(pair, clone, "Started")
+            pair.wait(f"refusal {refusals}", lambda told=told: alerts(pair, here) != told, limit=60)
+            pair.settled()
+            assert data(pair, here, GUESTS) == written
+        heal = ("kvmha", "drbd", "heal", RESOURCE, "--discard", there, "--confirm", RESOURCE, "--here", "--whole")
+        for node in (there, here):
+            pair.run(node, *heal, timeout=300)
+    finally:
+        set_role(pair, PRIMARY, "Started")
+    pair.wait("the pair is well again", pair.is_well)
+    assert data(pair, here, GUESTS) == data(pair, there, GUESTS) == written
+
+
+def set_role(pair, name, role):
+    change = ("--meta", "--set-parameter", "target-role", "--parameter-value", role)
+    pair.run(pair.nodes[0], "crm_resource", "--resource", name, *change)
+
+
+def write_apart(pair, here, there):
+    """Have both sides written, and return the checksum of what the one in use has written."""
+    part_unseen(pair, here, there)
+    pair.run(there, "drbdadm", "primary", "--force", RESOURCE)
+    pair.run(there, "sh", "-c", WRITE.format(count=1, block=OTHERS))
+    pair.run(there, "drbdadm", "secondary", RESOURCE)
+    pair.run(here, "sh", "-c", WRITE.format(count=1, block=GUESTS))
+    written = data(pair, here, GUESTS)
+    pair.wait("both have noticed", lambda: all(noticed(pair, node) for node in pair.nodes))
+    return written
 
 
 def part_unseen(pair, here, there):

@@ -450,6 +450,13 @@ def test_nobody_has_to_tell_of_the_demotion_before_a_stop():
     assert world.b.role == PRIMARY
 
 
+def test_a_peer_that_was_promoted_and_lost_between_two_looks_was_promoted_when_it_was_lost():
+    world = World(fences=True)
+    world.a.role, world.is_connected = PRIMARY, False
+    world.look(world.b)
+    assert world.b.known.of("a").role == PRIMARY
+
+
 def test_a_writer_that_lost_its_link_before_it_was_demoted_and_stopped_is_not_followed():
     world = run(f"{FAILOVER}, unplug, write")
     world.a.role = SECONDARY

@@ -116,6 +116,14 @@ def test_heal_waits_until_drbd_has_given_the_connection_up_of_which_it_tells_alr
     assert DISCARD in host.ran
 
 
+@pytest.mark.parametrize(("mark", "code"), [(b"kept-apart:n2", 0), (b"", 2)])
+def test_an_outdated_side_without_a_generation_can_be_kept_if_it_has_refused_a_copy(host, mark, code):
+    host.parts()
+    host.disk, host.generation = "Outdated", f"{ONE}:{'0' * 16}"
+    host.files["/var/lib/kvmha/drbd-split-brain/r1"] = mark
+    assert run(host, "heal", "r1", "--discard", "n2", "--here", "--dry-run") == code
+
+
 def test_sides_that_are_connected_are_left_alone(host, capsys):
     host.commands[ASK] = json.dumps({"resources": [{"side": {**host.other, "connections": ["Connected"]}}]})
     assert run(host, "heal", "r1", "--discard", "n1", "--confirm", "r1") == 2

@@ -97,6 +97,16 @@ def test_who_was_frozen_until_it_was_fenced_is_overwritten_after_its_start(act, 
     assert called(host, "target") == 0
 
 
+@pytest.mark.parametrize("words", [SERVED, "parted Secondary"])
+def test_who_has_refused_a_copy_is_not_overwritten_after_its_next_start(act, parted, drbd, host, words):
+    parted(words)
+    assert called(host, "target") == 1
+    drbd.lose_peer()
+    drbd.generation, drbd.is_up = NO_OWN, False
+    assert act("start") == 0
+    assert called(host, "target") == 1
+
+
 def test_a_copy_that_was_broken_off_goes_on(parted, drbd, host):
     drbd.disk = "Inconsistent"
     assert called(host, "target") == 0
