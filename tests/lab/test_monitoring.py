@@ -50,6 +50,8 @@ def monitoring(lab, build):
     shutil.rmtree(folder, ignore_errors=True)
     folder.mkdir()
     cluster = Cluster(lab, Host())
+    # Otherwise the alert for a fencing in an earlier test would have to end first.
+    cluster.run("n1", "stonith_admin", "--history", LOST, "--cleanup")
     with exporters(cluster), node_exporters(cluster), Monitoring(cluster, folder) as monitoring:
         cluster.wait("all exporters answer Prometheus", monitoring.all_answer, limit=120)
         yield monitoring
@@ -58,9 +60,10 @@ def monitoring(lab, build):
 @pytest.fixture(scope="module")
 def power_cut(monitoring):
     cluster, host = monitoring.cluster, monitoring.host
-    # After the fencing of an earlier test its alert fires for a quarter of an hour, and is not sent a second time.
-    firing = f'kvmha_power_cycle_age_seconds{{node="{LOST}"}} < 900 or ALERTS{{node="{LOST}"}}'
-    cluster.wait("no alert about the node fires", lambda: not monitoring.query(firing), limit=1000)
+    # After a power cycle in an earlier test its alert fires for a quarter of an hour, and is not sent a second time.
+    alert = f'ALERTS{{node="{LOST}",alertname=~"KvmhaNodeLost|KvmhaNodeFenced"}}'
+    firing = f'kvmha_power_cycle_age_seconds{{node="{LOST}"}} < 900 or {alert}'
+    cluster.wait("no alert about a loss of the node fires", lambda: not monitoring.query(firing), limit=1000)
     # It is fenced, which gives it power again, but nobody starts the cluster there.
     cluster.run(LOST, "systemctl", "--quiet", "disable", "corosync", "pacemaker")
     begun = host.wall_clock()
