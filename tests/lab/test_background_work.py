@@ -34,3 +34,13 @@ def test_a_timer_of_an_idle_node_starts_no_command(cluster, name):
     cluster.run("n1", "systemctl", "start", unit, timeout=60)
     assert cluster.run("n1", "/usr/lib/kvmha/has-work", name, ok=None).rc == 1
     assert show(cluster, unit, "ExecMainStartTimestampMonotonic") in (before, "0")
+
+
+@pytest.mark.parametrize("name", ["claims", "site-watch"])
+def test_a_service_that_prints_at_each_run_logs_only_its_errors(cluster, name):
+    unit = f"kvmha-{name}.service"
+    lines = (*cluster.run("n1", "systemctl", "cat", unit).out.splitlines(), f"SyslogIdentifier={name}")
+    settings = [f"--property={line}" for line in lines if line.startswith(("Standard", "Syslog", "Log"))]
+    cluster.run("n1", "systemd-run", "--wait", *settings, "sh", "-c", "echo usual; echo wrong >&2; sleep 1")
+    cluster.run("n1", "journalctl", "--sync")
+    assert cluster.run("n1", "journalctl", "--output=cat", f"--identifier={name}").out == "wrong\n"

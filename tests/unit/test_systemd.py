@@ -95,6 +95,15 @@ def test_every_unit_calls_a_verb_with_options_that_it_has(checkout):
         assert callable(main.make_parser(words).parse_args(words).handler)
 
 
+def test_a_service_that_keeps_its_runs_out_of_the_log_still_logs_why_it_fails(checkout):
+    """LogLevelMax also drops what the command prints, at the level SyslogLevel; errors go where the output goes."""
+    for name, text in units(checkout, "service").items():
+        settings = dict(line.split("=", 1) for line in text.splitlines() if "=" in line)
+        if "LogLevelMax" in settings:
+            assert settings.get("SyslogLevel") == settings["LogLevelMax"], name
+        assert settings.get("StandardError", settings.get("StandardOutput")) != "null", name
+
+
 def test_every_timer_has_its_service_and_only_what_harms_nobody_is_on_from_the_installation(checkout):
     timers, services = units(checkout, "timer"), units(checkout, "service")
     assert set(timers) <= set(services)
