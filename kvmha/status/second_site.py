@@ -71,9 +71,14 @@ def _judge_cluster(
 ) -> SiteStatus:
     if settings.standby:
         notes = {resource.id: resource.meta.get(kept_stopped.LEAVING, "") for resource in live.primitives()}
-        stopped = (name for name, note in notes.items() if note.startswith(kept_stopped.SITE))
-        records = absences.parse_all(own_properties.read(live, absences.BLOCK)).values()
-        return site_status.judge_home(settings, stopped, running, now=now, absences=records, watch=watch)
+        stopped = {name for name, note in notes.items() if note.startswith(kept_stopped.SITE)}
+        records, running = absences.parse_all(own_properties.read(live, absences.BLOCK)), set(running)
+        # After a loss the agent refuses these at once. The cluster records that later, and only with quorum.
+        for taken in watch.taken if watch is not None and watch.standby == settings.standby else ():
+            record = records.get(taken.uuid.lower()) or records.get(taken.guest)
+            if taken.guest in notes.keys() - running and (record is None or record.turn < taken.turn):
+                stopped.add(taken.guest)
+        return site_status.judge_home(settings, stopped, running, now=now, absences=records.values(), watch=watch)
     try:
         guests = {resource.id for resource in live.primitives()}
         return site_status.judge_standby(settings, site_records.read(live), now=now, guests=guests)

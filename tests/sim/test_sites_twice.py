@@ -13,7 +13,17 @@ from tests.sim.moments import held
 from tests.sim.sites import HOME, STANDBY, expect
 from tests.sim.test_sites_faults import run_until, wrong_loss
 from tests.sim.verbs.disks import DAY_S
-from tests.sim.verbs.sites import BACK, GUEST, LOST, check_stays, end_orders, is_back, replicated, switched
+from tests.sim.verbs.sites import (
+    BACK,
+    GUEST,
+    LOST,
+    check_stays,
+    end_orders,
+    home_returned,
+    is_back,
+    replicated,
+    switched,
+)
 
 RECLAIM = "site back web1 --lost --confirm lyon"
 
@@ -139,6 +149,18 @@ def test_the_standby_finds_it_out_by_itself_and_a_removal_at_home_ends_it():
     for line in ("guest remove web1", "site watch", "site status"):
         expect(world, "n1", line)
     expect(world, "b1", "site status")
+
+
+def test_a_home_shows_a_guest_as_away_from_its_boot_until_the_way_back_without_a_watch():
+    world = home_returned()
+    assert json.loads(world.kvmha("n1", "site status --json").out)["away"] == [GUEST]
+    assert json.loads(world.kvmha("n1", "status --json").out)["guests"][0]["state"] == "away"
+    world.guests.allow(GUEST, STOP)
+    expect(world, "b1", BACK)
+    world.guests.allow(GUEST, STOP)
+    expect(world, "n1", "guest stop web1")
+    for node in sites.NODES[HOME]:
+        assert "no guest is away" in expect(world, node, "site status").out
 
 
 def test_a_standby_that_is_silent_for_long_is_not_well():
