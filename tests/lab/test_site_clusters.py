@@ -15,6 +15,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(1200)]
 
 GUEST, OTHER = "rec1", "rec2"
 LOST = ("site", "switch", GUEST, "--lost", "--confirm", "paris")
+ROLE = ("crm_resource", "--resource", GUEST, "--meta", "--get-parameter", "target-role")
 
 
 @pytest.fixture(scope="module")
@@ -113,7 +114,8 @@ def test_a_power_cut_of_the_home_costs_no_more_than_the_quote(sites, work, secon
     with sites.watch(lambda: sites.running(GUEST)) as seen:
         sites.give_power()
         sites.wait("the other guest is back", lambda: sites.running(OTHER) == "a")
-        sites.wait("the watch has stopped it", lambda: "away at lyon" in sites.kvmha("a", "site", "status").out)
+        sites.wait("the watch has stopped it", lambda: "Stopped" in sites.clusters["a"].run("n1", *ROLE, ok=None).out)
+        assert "away at lyon" in sites.kvmha("a", "site", "status").out
     assert {places for _at, places in seen} == {"b"}
     assert sites.records("a", GUEST) == at_home
     sites.kvmha("b", "site", "back", GUEST)
