@@ -20,6 +20,8 @@ class Guest:
         self.names, self.count = set(), 0
         self.disks = {}
         """The records that were flushed, by target."""
+        self.dropped = set()
+        """The targets that it has lost by an order since it last wrote to them: a new, empty disk may get one."""
         self.site, self.booted_with = None, {}
         """Its last boot, but for one at the same site that goes on from what was flushed, as in a failover."""
 
@@ -65,6 +67,7 @@ class Guests:
                 before = guest.disks.get(target, own_records(records))
                 guest.disks[target] = frozenset(item for item in before if item[0] != offset) | {(offset, record)}
                 self.states.add(guest.disks[target])
+                guest.dropped.discard(target)
         self.world.changes = changes
 
     def find_loss(self, uuid, disks):
@@ -73,13 +76,15 @@ class Guests:
         for target in sorted(guest.disks.keys() - disks.keys()):
             if not self.is_allowed(uuid, DROP):
                 return f"its disk {target} is missing"
+            guest.dropped.add(target)
         for target, records in disks.items():
             if records is None:
                 continue
             found, flushed = own_records(records), guest.disks.get(target)
             if found not in self.states:
                 return f"{target} is a mixture of states: {_format(found)}"
-            if flushed not in (None, found) and not (self.is_allowed(uuid, REWIND) and found):
+            may_differ = self.is_allowed(uuid, REWIND) if found else target in guest.dropped
+            if flushed not in (None, found) and not may_differ:
                 return f"{target} lacks flushed records: {_format(flushed - found)}"
         return ""
 

@@ -162,6 +162,10 @@ class Operator:
         for name, uuid in named.items() if is_move and not done.rc and was_linked and self.is_linked() else ():
             if re.search(f"(?m)^{name}: (runs|stays stopped) at ", done.out):
                 self._check_move(name, uuid, words, before[uuid])
+        for name, uuid in named.items() if "--lost" in words else ():
+            # A second copy that runs there already comes to count without a boot.
+            if f"{name}: starting at {site}" in done.out and site in world.guests.find_sites(uuid):
+                self._let_count(name, uuid, site)
         self._check_dropped()
         return done
 
@@ -183,13 +187,17 @@ class Operator:
                 history = self.histories[uuids[loss[0]]]
                 history.lost_since = min(history.lost_since, loss[1])
 
+    def _let_count(self, name, uuid, site):
+        history = self.histories[uuid]
+        if silent := history.let_count(site, history.last[site]):
+            raise Violation(STATED, f"{name} goes on at {site} {silent}")
+
     def _check_move(self, name, uuid, words, before):
         """Check a switch or a way back that has ended with 0 between two sites that hear each other."""
         history, site = self.histories[uuid], STANDBY if words[1] == "switch" else HOME
         if site not in self.world.guests.find_sites(uuid) and not self.world.guests.failed_nodes:
             raise Violation("the command works", f"{name} does not run at {site}")
-        if silent := history.let_count(site, history.last[site]):
-            raise Violation(STATED, f"{name} goes on at {site} {silent}")
+        self._let_count(name, uuid, site)
         kept = {"home": HOME, "standby": STANDBY}.get(words[-1])
         if kept in before and history.list_lacking(before[kept], history.last[site]):
             raise Violation(ACKNOWLEDGED, f"{name} does not go on from its data at {kept}")

@@ -39,7 +39,7 @@ FOR_STOPPED = (
     *FOR_ANY,
     ("guest rename {guest} {new}",),
     ("guest remove {guest}", STOP),
-    ("snapshot restore {guest} --confirm {guest}", REWIND),
+    ("snapshot restore {guest} --confirm {guest}", END, REWIND),
     *[("backup restore {guest} --confirm {guest}", REWIND)] * 2,
     *[("guest start {guest}",)] * 5,
 )
