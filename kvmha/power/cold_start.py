@@ -34,6 +34,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterator, Sequence
 
     from kvmha.host import Host
+    from kvmha.policy.cluster_snapshot import ClusterSnapshot
     from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 
 POLL_S = 2.0
@@ -285,17 +286,22 @@ class ColdStart:
             self._host.run(*corosync_quorumtool.expect_argv(votes.total), timeout=QUERY_TIMEOUT_S)
             self._report(f"expected votes: {votes.total} instead of {votes.expected}, until a node returns")
 
-    def _wait_idle(self) -> None:
-        """Wait until the cluster is idle, or all runs but fence devices: a dead node's fails to start for minutes."""
+    def _wait_idle(self) -> tuple[str, ...]:
+        """Wait until the cluster is idle, or all runs but fence devices: a dead node's fails to start for minutes.
+
+        Returns what does not run then, with the reasons.
+        """
         self._wait_for("quorum", lambda status: status.is_quorate)
+        was_idle = False
         for _ in self._host.poll(self._timeout, POLL_S):
             snapshot = gather_live_snapshot(self._host)
-            is_busy = any(resource.pending for resource in snapshot.resources if resource.kind != FENCING)
-            if not is_busy and not stopped_resources.find_stopped(snapshot):
-                return
+            stopped = stopped_resources.find_stopped(snapshot)
+            if (was_idle or not stopped) and (later := self._query_status()) and _is_steady(snapshot, later):
+                return tuple(map(str, stopped))
+            was_idle = False
             with contextlib.suppress(CommandFailed):
                 crm_resource.wait_idle(self._host, timeout=POLL_S)
-                return
+                was_idle = True
         raise UserError(f"the cluster is still busy after {self._timeout:.0f} s (see kvmha status, and kvmha log)")
 
     # ------------------------------------------------------------------ guests
@@ -339,12 +345,12 @@ class ColdStart:
         if any(node.is_unclean and not node.is_online for node in status.nodes) and self._list_missing():
             # Nothing starts before that node is fenced, which may never be.
             return self._list_stopped()
-        self._wait_idle()
+        if not self._wait_idle():
+            return ()
         for _ in self._host.poll(GRACE_S, POLL_S):
             if not self._list_stopped():
                 break
-        self._wait_idle()
-        return self._list_stopped()
+        return self._wait_idle()
 
     def _list_stopped(self) -> tuple[str, ...]:
         return tuple(map(str, stopped_resources.find_stopped(gather_live_snapshot(self._host))))
@@ -361,6 +367,23 @@ class ColdStart:
             stopped=self._list_stopped(),
             predicted_s=cold_start.predict_start_s(snapshot, guest_order.read_after(facts.cib), election_s=election_s),
         )
+
+
+def _is_steady(snapshot: ClusterSnapshot, later: ClusterStatus) -> bool:
+    """Tell whether what a snapshot counts as running does run; fence devices are left out.
+
+    A resource has a node from the beginning of its start, and after a failure until the end of its stop.
+    """
+    for resource in (each for each in snapshot.resources if each.kind != FENCING):
+        instances = [each for each in later.resources if each.name.partition(":")[0] == resource.name]
+        is_changing = not {resource.pending, *(each.pending for each in instances)}.isdisjoint(crm_mon.PENDING_ROLES)
+        is_recovering = any(
+            each.nodes and each.is_failed and each.is_managed and not each.is_blocked for each in instances
+        )
+        has_moved = bool(instances) and set(resource.nodes) != {node for each in instances for node in each.nodes}
+        if is_changing or is_recovering or has_moved:
+            return False
+    return True
 
 
 def _has_coordinator(status: ClusterStatus) -> bool:

@@ -185,3 +185,23 @@ def test_with_fencing_off_a_guest_starts_once_its_dead_node_is_named(restarted):
     assert not invariants.find_places(world).get("web1")
     world.kvmha("n2", "cluster start --without n1", rc=0)
     assert invariants.find_places(world)["web1"] in ("n2", "n3")
+
+
+@pytest.mark.parametrize(("start_s", "stop_s"), [(1, 3), (5, 5), (20, 5)])
+def test_a_cluster_start_does_not_take_a_failing_start_for_a_running_guest(start_s, stop_s):
+    """Pacemaker shows the guest on a node while its start runs, and from the failure until the end of the stop."""
+    world = power.one_node_left()
+
+    def on_step(process, name):
+        is_agent = process.env.get("OCF_RESOURCE_INSTANCE") == "db1"
+        if is_agent and "createXML" in name:
+            world.sleep(start_s)
+            return True
+        if is_agent and process.argv[-1] == "stop" and name.endswith(": open"):
+            world.sleep(stop_s)
+        if name.startswith("crm_mon") and process.argv[1:] == ["cluster", "start"]:
+            world.sleep(stop_s + 1)
+        return False
+
+    world.on_step = on_step
+    assert "db1: Pacemaker starts it on no node" in world.kvmha("n1", "cluster start", rc=1).out
