@@ -28,6 +28,8 @@ return [...top.querySelectorAll(selector)].find(each => each.checkVisibility() &
     : !text || each.innerText.includes(text)));
 """
 
+COUNT_JOBS = "return document.querySelector('.jobs').childElementCount"
+
 HEIGHT = """\
 const dialog = document.querySelector("dialog[open]");
 const height = dialog ? dialog.scrollHeight + 60 : document.body.scrollHeight;
@@ -140,7 +142,10 @@ class Page:
         assert ending == "Done", self.text("dialog")
         if last_words:
             self.find("[role=log]", last_words)
+        listed = self.script(COUNT_JOBS)
         self.click("Close")
+        # All below it then moves up, so that a click in that moment would miss.
+        self.wait("the job has left the list", lambda: self.script(COUNT_JOBS) < listed)
 
     def act(self, command, last_words="", **values):
         self.start(command, **values)

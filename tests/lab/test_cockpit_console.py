@@ -39,7 +39,7 @@ set -e
 cd "$(mktemp -d)"
 mkdir -p root/etc
 head -c 2500000 /dev/urandom > root/etc/large
-mke2fs -q -t ext4 -d root disk.raw 16M
+mke2fs -q -t ext4 -d root disk.raw 16M >&2
 qemu-img convert -O qcow2 disk.raw "$0"
 sha256sum < root/etc/large
 rm -r "$PWD"
