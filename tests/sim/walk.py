@@ -174,6 +174,9 @@ class Walk(BaseWalk):
         if world.guests.failed_nodes:
             self.lines.append(f"back: {', '.join(sorted(world.guests.failed_nodes))}")
         faults.end_all(world)
+        if not all(node.has_power for node in world.nodes.values()):
+            # A drained node that is fenced as it returns stays off, until a person switches it on.
+            faults.end_all(world)
         lines, self.unfinished = self.unfinished, []
         drained = [name.rpartition(" ")[2] for name in invariants.find_leftovers(world) if name.startswith("standby")]
         for line in (*lines, *(f"undrain {name}" for name in drained)):
