@@ -165,10 +165,11 @@ def judge_home(
     absences: Iterable[Absence] = (), watch: Watch | None = None,
 ) -> SiteStatus:  # fmt: skip
     """Return the status of the guests' home; ``stopped`` are the guests that it is to keep stopped for the standby."""
-    standby, given, records = settings.standby or "", set(stopped), {each.guest: each for each in absences}
+    standby, given, records = settings.standby or "", set(stopped), tuple(absences)
     still_here = given.intersection(running)
     away = tuple(sorted(given - still_here))
-    twice = sorted(name for name, each in records.items() if each.is_twice and name not in away)
+    # A record has the guest's name at the standby. Here that may be the name of another guest.
+    twice = sorted({each.guest for each in records if each.is_twice and not (each.is_away and each.guest in away)})
     problems = [f"{guest}: {site_switch.format_twice(guest, standby)}" for guest in twice]
     problems += [
         f"{name}: should be stopped because {standby} has it, but still runs here"
@@ -177,7 +178,7 @@ def judge_home(
     watch = watch if watch is not None and watch.standby == standby else None
     never = f"{standby}: this node has not asked it yet which guests it runs (run kvmha site watch)"
     silence = never if watch is None else _judge_silence(watch, now)
-    copies = {guest: records[guest] for guest in away if guest in records and records[guest].is_away}
+    copies = {guest: each for guest in away for each in records if each.guest == guest and each.is_away}
     one_site = [guest for guest, each in copies.items() if now - (each.copied_at or each.turn) > ONE_SITE_S]
     lacks = (
         f"is backed up at one site only: its newest backups are not copied from {standby} (run kvmha site pull here)"

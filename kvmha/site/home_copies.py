@@ -37,6 +37,17 @@ def list_away(cluster: HomeCluster, names: Sequence[str] = ()) -> list[HomeGuest
     return [guest for guest in guests if guest.absence.is_away and guest.is_held]
 
 
+def describe_other_name(cluster: HomeCluster, guest: HomeGuest) -> str:
+    """Return why the standby's backups of a guest cannot be used, if it was taken under an earlier name."""
+    name = guest.absence.guest
+    if not guest.absence.is_away or name in ("", guest.guest):
+        return ""
+    return (
+        f"{guest.guest}: is called {name} at {cluster.standby}, so its backups from there cannot be used here "
+        f"(run kvmha guest rename {guest.guest} {name} first)"
+    )
+
+
 def find_newest(backups: Iterable[Backup], guest: HomeGuest, now: float) -> Backup | None:
     """Return the newest of the standby's backups that a guest has got since it left."""
     own = (each for each in backups if each.guest == guest.guest and guest.uuid in ("", site_pull.format_uuid(each)))
@@ -80,6 +91,8 @@ def _copy(cluster: HomeCluster, taken: Taken, there: Sequence[Backup], *, is_rea
     host, guest = cluster.host, cluster.find(taken)
     if guest is None or is_over(guest.absence, taken.turn) or not guest.absence.is_kept:
         return LEFT, "left alone: a switch is under way, or kvmha site watch has not backed up its disks yet"
+    if problem := describe_other_name(cluster, guest):
+        return FAILED, problem
     result, message, copy_at = CURRENT, f"{cluster.standby} has no newer backup of it", guest.absence.copy_at
     newest = find_newest(there, guest, host.wall_clock())
     if is_real and any(each.is_aside and is_same_time(copy_at, each.at) for each in there):

@@ -68,6 +68,8 @@ def plan_reclaim(cluster: HomeCluster, guests: Sequence[HomeGuest], keep: str) -
     backups = _list_backups(cluster) if guests and keep != HOME else []
     now, plans = cluster.host.wall_clock(), []
     for guest in guests:
+        if backups and (problem := home_copies.describe_other_name(cluster, guest)):
+            cluster.say(problem)
         newest = home_copies.find_newest(backups, guest, now) if guest.absence.is_away else None
         since = find_departure(guest.absence) if newest is None else newest.at
         loss_s = max(now - since, 1.0) if since else None

@@ -273,12 +273,13 @@ class Operator:
         for name, uuid in twice.items():
             news = self.list_alerts(uuid)
             if len(find_sites(uuid)) < 2:
-                is_reported = bool(news)
+                is_reported, told = bool(news), {}
             else:
-                levels = {level for site in NODES for level, _said in self.read_levels(site, "site")}
+                told = {site: self.read_levels(site, "site") for site in NODES}
+                levels = {level for points in told.values() for level, _said in points}
                 is_reported = levels == {"bad"} and all((site, "site-twice") in news for site in NODES)
             if not is_reported:
-                raise Violation(REPORTED, f"{name} runs at {find_sites(uuid)}; alerts: {sorted(news)}")
+                raise Violation(REPORTED, f"{name} runs at {find_sites(uuid)}; alerts: {sorted(news)}; {told}")
         for watch in watches:
             world.finish(watch)
         world.settle()

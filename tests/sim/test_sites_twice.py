@@ -228,22 +228,43 @@ def test_a_home_that_has_renamed_its_copy_is_told_to_rename_it_back():
     assert (is_back(world), read_disks(world, HOME)) == (True, world.written[HOME])
 
 
-def test_a_guest_that_was_taken_under_its_old_name_gets_that_back_and_no_other():
+@clusters.stored
+def taken_under_old_name():
     world = replicated()
     world.watchers = [sites.check_replicas]
     world.guests.allow(GUEST, END, REWIND, STOP)
     for line in ("guest stop web1", "guest rename web1 www", "guest start www"):
         expect(world, "n1", line)
-    written = write(world, HOME)
+    world.written = write(world, HOME)
     world.cut_line()
     expect(world, "b1", LOST)
     world.cut_line(False)
     sites.watch(world)
+    return world
+
+
+def test_a_home_does_not_take_backups_under_another_name_for_none():
+    world, remedy = taken_under_old_name(), "run kvmha guest rename www web1"
+    written = write(world, STANDBY)
+    expect(world, "b1", "backup run web1")
+    done = world.kvmha("n1", "site pull", rc=1)
+    assert remedy in done.out + done.err
+    for name in sites.NODES[STANDBY]:
+        world.nodes[name].is_broken = True
+        invariants.cut_power(world, world.nodes[name])
+    assert remedy in expect(world, "n1", "site back www --lost --dry-run").out
+    for line in ("guest rename www web1", "site pull", RECLAIM):
+        expect(world, "n1", line)
+    assert read_disks(world, HOME) == written
+
+
+def test_a_guest_that_was_taken_under_its_old_name_gets_that_back_and_no_other():
+    world = taken_under_old_name()
     assert "run kvmha guest rename www web1;" in world.kvmha("b1", f"{BACK} --keep home", rc=2).err
     expect(world, "n1", "guest rename www web1")
     assert "has left for another site" in world.kvmha("n1", "guest rename web1 www", rc=2).err
     expect(world, "b1", f"{BACK} --keep home")
-    assert read_disks(world, HOME) == written
+    assert read_disks(world, HOME) == world.written
     check_protected(world)
 
 

@@ -7,7 +7,7 @@ import pytest
 from kvmha.policy import site_status
 from kvmha.policy.backup_records import UpkeepRecord
 from kvmha.policy.site import Pull, Rehearsal, Replica, SiteSettings, SiteState
-from kvmha.policy.site_switch import Watch
+from kvmha.policy.site_switch import Absence, Watch
 
 NOW, DAY = 1_800_000_000.0, 86_400
 SETTINGS = SiteSettings(of="demo", password_file="/key")
@@ -110,3 +110,9 @@ def test_a_home_that_has_never_asked_its_standby_site_is_not_well(watch):
     status = site_status.judge_home(SiteSettings(standby="lyon", password_file="/key"), [], [], now=NOW, watch=watch)
     assert status.level == "reduced"
     assert "run kvmha site watch" in status.problems[0]
+
+
+def test_a_guest_at_both_sites_is_not_hidden_by_another_that_has_had_its_name():
+    settings, twice = SiteSettings(standby="lyon", password_file="/key"), Absence(guest="web2", is_twice=True)
+    for other in (Absence(guest="web1", is_away=True), Absence(guest="web2")):
+        assert site_status.judge_home(settings, ["web2"], ["web1"], now=NOW, absences=[twice, other]).twice == ("web2",)
