@@ -54,6 +54,9 @@ def test_backups_and_moved_disks_are_right_with_the_libvirt_of_debian_13(trixie,
     copy_into(f"/proc/{trixie.leader('n3')}/root", str(checkout))
     files = ("tests/backups/test_tracking.py", "tests/disks/test_verbs.py")
     chosen = ("-k", "only_what_was_written or job_has_ended or gets_grows_and_moves or holes_stay")
+    # A container has no files for this machine's loop devices.
+    device = Host().run("losetup", "--find", timeout=10).out.strip()
+    trixie.run("n3", "mknod", device, "b", "7", device.removeprefix("/dev/loop"), timeout=10)
     # A private libvirt lays overlays over the node's folders, and sees no guest of the cluster.
     own = (*OWN_PROCESSES, "sh", "-c", 'mount -t tmpfs none /tmp && exec "$@"', "sh")
     done = trixie.run("n3", *own, *PYTEST_ARGV, "slow or not slow", *chosen, *files, timeout=TIMEOUT_S, ok=None)
