@@ -164,7 +164,8 @@ class Operator:
                 self._check_move(name, uuid, words, before[uuid])
         for name, uuid in named.items() if "--lost" in words else ():
             # A second copy that runs there already comes to count without a boot.
-            if f"{name}: starting at {site}" in done.out and site in world.guests.find_sites(uuid):
+            is_taken = f"{name} loses up to" in done.out and f"{name}: starting at {site}" in done.out
+            if is_taken and site in world.guests.find_sites(uuid):
                 self._let_count(name, uuid, site)
         self._check_dropped()
         return done
