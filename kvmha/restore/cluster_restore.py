@@ -9,13 +9,14 @@ from kvmha.description.fields.resources import GUEST
 from kvmha.description.yaml_reader import defaults
 from kvmha.errors import UserError
 from kvmha.host import CommandError
-from kvmha.policy import backup_records
+from kvmha.policy import backup_records, site_pull
 from kvmha.policy.stored_backups import Backup
 from kvmha.pools.cluster_pools import ClusterPools
 from kvmha.record import Record
 from kvmha.repositories.stored_guest import read_priority, sort_for_arrival
 from kvmha.restore import guest_restore
 from kvmha.restore.stored_cluster import NO_BACKUP, REMOVED, STOPPED
+from kvmha.site import watch
 from kvmha.tools.pacemaker.cib import own_properties
 
 TYPE_CHECKING = False
@@ -84,7 +85,7 @@ class ClusterRestore:
             self._settled.append(GuestOutcome(guest=name, result=FAILED, error=error))
         elif backup is None:
             self._settled.append(GuestOutcome(guest=name, result=LEFT_OUT, reason=f"it has {NO_BACKUP}"))
-        elif listed.state == REMOVED:
+        elif listed.state == REMOVED and not self._is_at_standby(backup):
             self._leave_out(backup, "it had been removed")
         else:
             try:
@@ -97,6 +98,10 @@ class ClusterRestore:
                 self._leave_out(backup, f"it is a guest of {self._other_site}")
             else:
                 yield stored
+
+    def _is_at_standby(self, backup: Backup) -> bool:
+        """Tell whether a guest is to come back from there; one that was renamed after its last pull looks removed."""
+        return watch.is_at_standby(self._repository.host, self._described, backup.guest, site_pull.format_uuid(backup))
 
     def _leave_out(self, backup: Backup, why: str) -> None:
         reason = f"{why} (kvmha backup restore {backup.guest} --add brings it back)"

@@ -24,6 +24,7 @@ if TYPE_CHECKING:
 
     from kvmha.description.fields import ClusterDescription
     from kvmha.host import Host
+    from kvmha.policy.site_messages import Reply
     from kvmha.policy.site_switch import Watch
     from kvmha.site.home_cluster import HomeCluster
 
@@ -85,19 +86,34 @@ def query_standby(host: Host, watch: Watch, say: Callable[[str], None], *, is_dr
     return WatchResult(is_answered=bool(replies), taken=taken, errors=tuple(errors), has_twice=has_twice)
 
 
+def _query_guest(host: Host, described: ClusterDescription, guest: str, uuid: str) -> tuple[list[Reply], str]:
+    """Return what the standby's hosts answer on a guest, and why they do not."""
+    site = described.site
+    if site is None or not site.standby:
+        return [], ""
+    link = Link(host, described.cluster, site.standby, site.hosts, say_nothing)
+    try:
+        contacts = link.contact_all(TAKEN_GUESTS, timeout=TIMEOUT_S, taken=(Taken(guest=guest, uuid=uuid or guest),))
+    except CommandError as error:
+        return [], str(error)
+    # A host that is cut off from the others answers from old records.
+    replies = [contact.reply for contact in contacts if contact.reply is not None]
+    return replies, "; ".join(f"{contact.host}: {contact.problem}" for contact in contacts)
+
+
+def is_at_standby(host: Host, described: ClusterDescription, guest: str, uuid: str) -> bool:
+    """Tell whether a standby answers that it has taken a guest, and not for good."""
+    replies, _why = _query_guest(host, described, guest, uuid)
+    is_taken = any(site_switch.is_meant(each, guest, uuid) for reply in replies for each in reply.taken)
+    return is_taken and not any(reply.has_moved for reply in replies)
+
+
 def find_reason_to_stay_stopped(host: Host, described: ClusterDescription, guest: str, uuid: str) -> str:
     """Return why a guest that is restored must not start: the standby has it, or does not say that it has not."""
     site = described.site
     if site is None or not site.standby:
         return ""
-    link = Link(host, described.cluster, site.standby, site.hosts, say_nothing)
-    try:
-        contacts = link.contact_all(TAKEN_GUESTS, timeout=TIMEOUT_S, taken=(Taken(guest=guest, uuid=uuid or guest),))
-        why = "; ".join(f"{contact.host}: {contact.problem}" for contact in contacts)
-    except CommandError as error:
-        contacts, why = [], str(error)
-    # A host that is cut off from the others answers from old records.
-    replies = [contact.reply for contact in contacts if contact.reply is not None]
+    replies, why = _query_guest(host, described, guest, uuid)
     if not replies:
         remedy = (
             f"once kvmha site watch gets an answer, or {site.standby} is gone for good, run kvmha guest start {guest}"

@@ -238,3 +238,17 @@ def test_an_ending(what, number):
     finally:
         print(*operator.lines, operator.world.story(12), sep="\n")
         operator.world.close()
+
+
+def test_a_burnt_home_gets_a_guest_back_whose_new_name_the_standby_has_never_pulled():
+    """The later backup of another guest lacks the old name, as if the guest had been removed."""
+    operator = Operator()
+    try:
+        for line in ("guest stop web2", "guest rename web2 www", "guest start www"):
+            operator.expect(HOME, line)
+        operator.expect(STANDBY, "site switch web1")
+        operator.burn(HOME)
+        operator.end_burnt_home(Way(operator, BURNT_HOME))
+        assert sites.find_sites(operator.world, "web2") == [HOME]
+    finally:
+        operator.world.close()
