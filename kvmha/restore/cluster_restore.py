@@ -85,7 +85,7 @@ class ClusterRestore:
             self._settled.append(GuestOutcome(guest=name, result=FAILED, error=error))
         elif backup is None:
             self._settled.append(GuestOutcome(guest=name, result=LEFT_OUT, reason=f"it has {NO_BACKUP}"))
-        elif listed.state == REMOVED and not self._is_at_standby(backup):
+        elif listed.state == REMOVED and not (self._has_standby and self._is_at_standby(backup)):
             self._leave_out(backup, "it had been removed")
         else:
             try:

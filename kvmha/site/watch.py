@@ -89,9 +89,8 @@ def query_standby(host: Host, watch: Watch, say: Callable[[str], None], *, is_dr
 def _query_guest(host: Host, described: ClusterDescription, guest: str, uuid: str) -> tuple[list[Reply], str]:
     """Return what the standby's hosts answer on a guest, and why they do not."""
     site = described.site
-    if site is None or not site.standby:
-        return [], ""
-    link = Link(host, described.cluster, site.standby, site.hosts, say_nothing)
+    assert site is not None, "the caller has looked"
+    link = Link(host, described.cluster, site.standby or "", site.hosts, say_nothing)
     try:
         contacts = link.contact_all(TAKEN_GUESTS, timeout=TIMEOUT_S, taken=(Taken(guest=guest, uuid=uuid or guest),))
     except CommandError as error:
@@ -102,7 +101,7 @@ def _query_guest(host: Host, described: ClusterDescription, guest: str, uuid: st
 
 
 def is_at_standby(host: Host, described: ClusterDescription, guest: str, uuid: str) -> bool:
-    """Tell whether a standby answers that it has taken a guest, and not for good."""
+    """Tell whether the standby of a home answers that it has taken a guest, and not for good."""
     replies, _why = _query_guest(host, described, guest, uuid)
     is_taken = any(site_switch.is_meant(each, guest, uuid) for reply in replies for each in reply.taken)
     return is_taken and not any(reply.has_moved for reply in replies)
