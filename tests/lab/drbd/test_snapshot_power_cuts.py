@@ -28,13 +28,21 @@ MOMENTS = {
 NEW_DATA = ("dd", "if=/dev/urandom", "of=/dev/drbd0", "bs=4M", "seek=1", "count=6", "oflag=direct")
 """More than restic puts into one file."""
 
+THIN_DELTA = "/usr/local/sbin/thin_delta"
+SLOW_DELTA = '#!/bin/sh\n[ "$1" = --version ] || sleep 5\nexec /usr/sbin/thin_delta "$@"\n'
+"""It takes seconds, as on a large volume. On this small one it would end before the power is cut."""
+
 
 @pytest.fixture(scope="module")
 def thin(uml_lab):
     with on_thin_volumes(Pair(uml_lab, Host())) as pair:
         back_up(pair)
+        for node in pair.nodes:
+            pair.run(node, "sh", "-c", 'cat > "$0" && chmod 755 "$0" && sync', THIN_DELTA, given=SLOW_DELTA)
         yield pair
         pair.restore()
+        for node in pair.nodes:
+            pair.run(node, "rm", THIN_DELTA)
 
 
 @pytest.mark.parametrize(
