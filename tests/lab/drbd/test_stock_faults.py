@@ -91,8 +91,9 @@ def test_the_lock_of_a_guest_that_lives_is_not_broken_and_it_keeps_its_disk(stoc
     succeeds(stock, first, "start")
     done = agent(stock, second, "start", peer_check="false", timeout=70)
     assert done.rc == 1
-    assert "still locked on its storage server" in done.err
-    assert 'Failed to get "write" lock' in done.err.partition("ocf-exit-reason:")[2][:KEPT_LENGTH]
+    assert "still locked on its storage server" in done.err.partition("ocf-exit-reason:")[2][:KEPT_LENGTH]
+    logged = stock.run(second, "journalctl", "-t", f"VirtualDomain({NAME})", "--grep", "start failed", "-n", "1")
+    assert 'Failed to get "write" lock' in logged.out
     assert writes(stock, first)
 
 
