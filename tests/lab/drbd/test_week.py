@@ -96,6 +96,7 @@ def _do_daily_verbs(pair, node):
     kvmha(pair, node, "cluster", "watch")
     # To DRBD and its agent that is what a reboot of the node is.
     pair.run(node, "crm_resource", "--restart", "--resource", "drbd-base-vda-clone", timeout=600)
+    pair.settled(node)
     kvmha(pair, node, "guest", "clone", "base", "copy", "--stopped", "--keep-identity")
     kvmha(pair, node, "guest", "create", "new", *FIELDS)
     kvmha(pair, node, "disk", "grow", "old", "vda", "24M")
