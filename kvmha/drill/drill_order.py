@@ -57,7 +57,8 @@ OUTCOME_TEXTS = {
     RESTARTED: "the guest restarts",
     MOVED: "guests migrate, and keep running",
     LEFT: "guests migrate before the node shuts down, the node returns, and no node is fenced",
-    PARTED: "no node has quorum and nothing is started; afterwards everything runs again",
+    PARTED: "no node has quorum and nothing is started; afterwards everything runs again, "
+    "but the last node to reconnect may be fenced",
     KEPT: "the guest keeps running or restarts, and is never active twice",
     ENDURED: "no effect, or the node is fenced and its guests run elsewhere",
 }

@@ -59,6 +59,17 @@ def was_fenced(context: DrillContext) -> bool:
     return any(target == context.order.node for target, _ in new_fencings)
 
 
+def accept_late_fencings(context: DrillContext) -> None:
+    """Report the fencings that the end of a partition may bring, and count them as no disturbance."""
+    status, baseline = context.watcher.status, context.baseline
+    if context.drill.leads_to != PARTED or status is None or context.struck_at is None:
+        return
+    late = evaluation.find_fencings_after_partition(baseline, status, context.struck_at + context.order.hold_s)
+    for name, when in sorted(late):
+        context.report(f"{name} was fenced at {when}, after the partition had ended")
+    context.baseline = baseline.replace(fencings=baseline.fencings | late)
+
+
 def find_silent_client(context: DrillContext) -> str:
     """Return which client's target answered before the fault and does not now, as a message; empty if none."""
     now = context.host.wall_clock()

@@ -71,6 +71,16 @@ def successful_fencings(status: ClusterStatus) -> frozenset[tuple[str, str]]:
     return frozenset((event.target, event.completed) for event in status.fencings if event.has_taken_power)
 
 
+def find_fencings_after_partition(baseline: Baseline, now: ClusterStatus, ended_at: float) -> set[tuple[str, str]]:
+    """Return the fencings by the nodes that had quorum again first: of a minority, after the partition's end.
+
+    Each node's links come up by its own pings, so two of three nodes can have quorum a second before the last joins.
+    """
+    new = successful_fencings(now) - baseline.fencings
+    late = {(name, when) for name, when in new if (_parse_latest_time(when) or 0.0) >= ended_at}
+    return late if 2 * len(late) < len(now.nodes) else set()
+
+
 def find_breaches(
     host: Host, leads_to: str, baseline: Baseline, watcher: cluster_watch.ClusterWatch
 ) -> tuple[Breach, ...]:
@@ -247,10 +257,13 @@ def apply_limits(outcome: Outcome) -> Outcome:
 
 
 def _find_fencing_time(status: ClusterStatus | None, node: str, since: float) -> float | None:
-    """Return when a node was fenced by the cluster's history, which may tell whole seconds, cut off."""
-    times = []
-    for event in status.fencings if status is not None else ():
-        at = crm_mon.parse_time(event.completed)
-        if event.target == node and event.has_taken_power and at is not None:
-            times.append(at if "." in event.completed else at + 1.0)
-    return min((at for at in times if at >= since), default=None)
+    """Return when a node was fenced by the cluster's history."""
+    fencings = successful_fencings(status) if status is not None else frozenset()
+    times = (_parse_latest_time(when) for name, when in fencings if name == node)
+    return min((at for at in times if at is not None and at >= since), default=None)
+
+
+def _parse_latest_time(completed: str) -> float | None:
+    """Return the latest moment that a time of the fencing history can mean: it may tell whole seconds, cut off."""
+    at = crm_mon.parse_time(completed)
+    return at if at is None or "." in completed else at + 1.0

@@ -77,6 +77,7 @@ class DrillRunner:
             written = writers.stop_and_verify()
             breaches = evaluation.find_lost_records(written, self.host.wall_clock())
             if result in (PASSED, LATE):
+                effect.accept_late_fencings(context)
                 breaches = (
                     *evaluation.find_breaches(self.host, context.drill.leads_to, context.baseline, watcher),
                     *breaches,

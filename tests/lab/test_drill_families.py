@@ -63,6 +63,25 @@ def test_every_drill_that_a_container_can_do_ends_as_it_should(drill, name):
     nothing_left(drill.cluster)
 
 
+STAY_APART = f"""\
+until nft list tables | grep -q {faults.NFT_TABLE}; do sleep 1; done
+nft 'table inet apart {{ chain in {{ type filter hook input priority 0; udp dport 5405-5412 drop; }}; }}'
+sleep 60
+nft delete table inet apart
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(900)
+def test_the_last_node_to_reconnect_after_a_partition_is_fenced_and_the_drill_says_so(drill):
+    drill.cluster.run(TARGET, "systemd-run", "sh", "-c", STAY_APART)
+    outcome = drill.run(catalogue.PARTITION)
+    assert (outcome["result"], outcome["breaches"]) == ("passed", []), (outcome["said"], outcome["log"])
+    assert f"{TARGET} was fenced at" in " ".join(outcome["log"])
+    assert "apart" not in drill.cluster.run(TARGET, "nft", "list", "tables").out
+    nothing_left(drill.cluster)
+
+
 def nothing_left(cluster):
     """Check that no node shows that there ever was a drill."""
     for node in cluster.nodes:

@@ -6,6 +6,7 @@ tests/sim/test_drills.py has those whose faults the simulation plays.
 from __future__ import annotations
 
 import argparse
+from datetime import datetime, timezone
 
 import pytest
 
@@ -15,7 +16,7 @@ from kvmha.drill.faults.plan import FOLDER, WORK_UNIT
 from kvmha.errors import UserError
 from kvmha.nodes.access import NodeAccess
 from kvmha.outages import drill_store
-from kvmha.outages.drill_records import AT_NODE, ENDURED, FENCED, KEPT, LATE, LEFT, PASSED
+from kvmha.outages.drill_records import AT_NODE, BROKEN, ENDURED, FENCED, KEPT, LATE, LEFT, PASSED
 from tests.fakes import FakeHost
 from tests.unit.drill.faults.test_node_fault import Node, changes, struck
 from tests.unit.drill.scenes import EXPECTED, Scene, ScriptedHost, make_order, make_runner, scripted_nodes  # noqa: F401
@@ -50,6 +51,25 @@ def test_it_does_not_pass_if_nothing_happens(name):
 def test_where_a_node_may_be_fenced_that_passes_too(leads_to):
     name = next(name for name, drill in DRILLS.items() if drill.leads_to == leads_to)
     assert make_runner(ScriptedHost(EXPECTED[FENCED]), name).run().result == PASSED
+
+
+@pytest.mark.parametrize(
+    ("fenced", "result"),
+    [
+        pytest.param([("n2", 30)], PASSED, id="the-last-to-reconnect"),
+        pytest.param([("n2", 8)], BROKEN, id="without-quorum"),
+        pytest.param([("n2", 8), ("n2", 30)], BROKEN, id="both"),
+        pytest.param([("n2", 30), ("n3", 30)], BROKEN, id="a-majority"),
+    ],
+)
+def test_only_after_a_partition_may_the_nodes_with_quorum_fence_the_rest(monkeypatch, fenced, result):
+    host = ScriptedHost({5: Scene(has_quorum=False), 30: Scene(was_fenced=True)})
+    event = '<fence_event target="{}" action="reboot" status="success" completed="{:%Y-%m-%d %H:%M:%SZ}"/>'
+    events = (event.format(node, datetime.fromtimestamp(host.clock + at, timezone.utc)) for node, at in fenced)
+    monkeypatch.setattr("tests.unit.drill.scenes.FENCING", "".join(events))
+    outcome = make_runner(host, catalogue.PARTITION).run()
+    assert outcome.result == result
+    assert "n2 was fenced" in (outcome.log[-1] if result == PASSED else outcome.message)
 
 
 @pytest.mark.parametrize("name", [name for name, drill in DRILLS.items() if drill.made_by == AT_NODE])
