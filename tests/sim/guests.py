@@ -64,7 +64,9 @@ class Guests:
         for target, records in qemu.read_disks().items():
             record = MARK + f"{guest.count} of {qemu.uuid[:8]} {target}".encode()
             if qemu.write(target, offset, record.ljust(512, b"\0")):
-                before = guest.disks.get(target, own_records(records))
+                found = own_records(records)
+                is_new = target in guest.dropped and not found
+                before = found if is_new else guest.disks.get(target, found)
                 guest.disks[target] = frozenset(item for item in before if item[0] != offset) | {(offset, record)}
                 self.states.add(guest.disks[target])
                 guest.dropped.discard(target)
