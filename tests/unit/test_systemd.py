@@ -128,9 +128,16 @@ def test_a_drill_that_is_under_way_has_its_runner_s_death_waited_for(checkout):
 
 def test_a_change_of_the_configuration_is_what_the_foretelling_waits_for(checkout):
     watched = units(checkout, "path")
-    assert set(watched) <= set(units(checkout, "service"))
+    assert {name for name, text in watched.items() if "\nUnit=" not in text} <= set(units(checkout, "service"))
     assert "PathChanged=/var/lib/pacemaker/cib/cib.xml" in watched["kvmha-rto"]
     assert "ExecStart=/usr/bin/kvmha rto --alert\n" in units(checkout, "service")["kvmha-rto"]
+
+
+def test_each_file_that_tells_of_a_fencing_is_watched_by_a_unit_of_its_own(checkout):
+    warnings, errors = (units(checkout, "path")[f"kvmha-after-fencing{end}"] for end in ("", "-errors"))
+    assert warnings.count("PathChanged=") == errors.count("PathChanged=") == 1
+    assert "Wants=kvmha-after-fencing-errors.path\n" in warnings
+    assert "Unit=kvmha-after-fencing.service\n" in errors
 
 
 def test_the_decisions_of_the_cluster_are_what_the_reports_of_incidents_wait_for(checkout):
