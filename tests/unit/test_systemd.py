@@ -128,7 +128,8 @@ def test_a_drill_that_is_under_way_has_its_runner_s_death_waited_for(checkout):
 
 def test_a_change_of_the_configuration_is_what_the_foretelling_waits_for(checkout):
     watched = units(checkout, "path")
-    assert {name for name, text in watched.items() if "\nUnit=" not in text} <= set(units(checkout, "service"))
+    started = {text.partition("\nUnit=")[2].partition(".service\n")[0] or name for name, text in watched.items()}
+    assert started <= set(units(checkout, "service"))
     assert "PathChanged=/var/lib/pacemaker/cib/cib.xml" in watched["kvmha-rto"]
     assert "ExecStart=/usr/bin/kvmha rto --alert\n" in units(checkout, "service")["kvmha-rto"]
 
