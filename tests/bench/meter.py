@@ -14,6 +14,7 @@ counted  The command and all that comes of it is traced (ptrace(2), PTRACE_O_TRA
 
 from __future__ import annotations
 
+import contextlib
 import ctypes
 import json
 import os
@@ -43,10 +44,6 @@ STOPPING = (signal.SIGSTOP, signal.SIGTSTP, signal.SIGTTIN, signal.SIGTTOU)
 libc = ctypes.CDLL(None, use_errno=True)
 libc.ptrace.restype = ctypes.c_long
 libc.ptrace.argtypes = (ctypes.c_long, ctypes.c_long, ctypes.c_void_p, ctypes.c_void_p)
-
-
-class Overdue(Exception):
-    """A counted command took more than its time."""
 
 
 def timed(argv: list[str], env: dict[str, str], timeout: float) -> dict[str, Any]:
@@ -124,20 +121,15 @@ def counted(argv: list[str], env: dict[str, str], timeout: float) -> dict[str, A
     _ptrace(PTRACE_SEIZE, pid, 0, OPTIONS)
     os.kill(pid, signal.SIGCONT)
     census = Census(pid)
-    signal.signal(signal.SIGALRM, _overdue)
+    signal.signal(signal.SIGALRM, census.kill)
     signal.setitimer(signal.ITIMER_REAL, timeout)
-    is_killed = False
     try:
-        census.follow()
-    except Overdue:
-        is_killed = True
-        os.killpg(pid, signal.SIGKILL)
         census.follow()
     finally:
         signal.setitimer(signal.ITIMER_REAL, 0)
     return {
         "rc": census.rc,
-        "is_killed": is_killed,
+        "is_killed": census.is_killed,
         "processes": census.processes,
         "threads": census.threads,
         "programs": census.programs,
@@ -161,10 +153,6 @@ def _become(argv: list[str], env: dict[str, str], out: int, err: int) -> None:
         os._exit(127)
 
 
-def _overdue(_signal: int, _frame: object) -> None:
-    raise Overdue
-
-
 class Census:
     """All that comes of one traced process."""
 
@@ -174,9 +162,19 @@ class Census:
         self.processes, self.threads, self.programs = 1, 0, 0
         self.largest_kib = self.together_kib = 0
         self.rc = 0
+        self.is_killed = False
+
+    def kill(self, _signal: int, _frame: object) -> None:
+        """Kill the process group at the alarm.
+
+        This must not raise: a process that follow() has just found stopped at its exit would never go on.
+        """
+        with contextlib.suppress(ProcessLookupError):
+            os.killpg(self.first, signal.SIGKILL)
+            self.is_killed = True
 
     def follow(self) -> None:
-        """Let all of them go on from stop to stop until none is left. Raises Overdue when the alarm comes."""
+        """Let all of them go on from stop to stop until none is left."""
         while self.alive:
             try:
                 pid, status = os.waitpid(-1, ALL_KINDS)

@@ -40,6 +40,12 @@ def test_an_overdue_command_is_killed_with_its_whole_process_group(how):
     assert (found["rc"], found["is_killed"], found["out"]) == (-9, True, "")
 
 
+def test_the_time_may_end_while_a_process_is_being_counted():
+    for milliseconds in range(20, 50):
+        found = measure("/bin/sh", "-c", "while /bin/true; do :; done", how="counted", timeout=milliseconds / 1000)
+        assert (found["rc"], found["is_killed"]) == (-9, True)
+
+
 def test_the_time_is_that_of_the_command_alone():
     begun = time.monotonic()
     found = measure("/bin/sh", "-c", "sleep 77 & sleep 0.3", how="timed")
