@@ -47,6 +47,26 @@ def list_guests(backups: Iterable[Backup]) -> dict[str, list[Backup]]:
     return {guest: own for guest, own in by_guest.items() if not own[-1].uuid or names[format_uuid(own[-1])] == guest}
 
 
+def name_uuids(guests: Mapping[str, Sequence[Backup]]) -> dict[str, str]:
+    """Return the names in a result of ``list_guests`` by UUID."""
+    return {format_uuid(own[-1]): guest for guest, own in guests.items() if own[-1].uuid}
+
+
+def format_same_uuid(old: str, new: str) -> str:
+    """Return why a guest is not pulled under its new name."""
+    return f"not pulled: the site replica {old} has the same UUID, and has not been renamed to {new}"
+
+
+def format_rename_remedy(replica: Replica, holder: Replica | None, *, is_holder_renamed: bool) -> str:
+    """Return what lets a replica get its guest's new name; ``holder`` is the replica that has that name."""
+    for each in filter(None, (replica, holder)):
+        if each.state != REPLICA:
+            return f"run kvmha site back {each.guest}, then kvmha site pull"
+    if holder is None or is_holder_renamed:
+        return "kvmha site pull tries again, and prints the reason"
+    return f"an earlier guest's site replica has that name: kvmha site forget {holder.guest} deletes it"
+
+
 def choose_rename(waiting: Mapping[str, str], taken: Collection[str]) -> tuple[str, str] | None:
     """Return the old and the new name of the replica to rename next; of guests that swap names, one steps aside."""
     for old, new in waiting.items():

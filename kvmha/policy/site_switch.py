@@ -77,6 +77,8 @@ class Absence(Record):
     """The time of the newest backup from the standby that the home's repository has."""
     copied_at: float = 0.0
     """When the standby was last seen to have no newer one."""
+    resumed_at: float = 0.0
+    """Once the turn is over, the time of the backup that the guest has gone on from; 0 for its disks as they were."""
 
 
 class Watch(Record):
@@ -166,7 +168,7 @@ def end_absence(absence: Absence, turn: int, at: float, *, is_held: bool) -> Abs
         raise TurnError("its disks are half written by an unfinished kvmha site back")
     if at and not (is_held and turn == absence.turn and is_same_time(absence.at, at)):
         raise TurnError("its disks there do not hold its final backup from the standby site")
-    return Absence(turn=turn, aside=absence.aside if absence.is_away else "")
+    return Absence(turn=turn, aside=absence.aside if absence.is_away else "", resumed_at=at)
 
 
 def is_done(replica: Replica) -> bool:

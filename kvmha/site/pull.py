@@ -220,10 +220,7 @@ class Puller:
             raise UserError(f"{replica.guest}: backup {backup.id} belongs to another guest of that name, UUID {uuid}")
         for each in standby.read_state().replicas.values():
             if each.uuid == uuid and each.guest != replica.guest and each.backup:
-                raise UserError(
-                    f"the site replica {each.guest} has the same UUID (kvmha site forget {each.guest} deletes that "
-                    "replica)"
-                )
+                raise UserError(site_pull.format_same_uuid(each.guest, replica.guest))
         for used in {replica.uuid, uuid} - {""}:
             _refuse_guest(standby, replica.replace(uuid=used))
         differences.refuse_full_repository(self.own, self._estimate(replica, backup))

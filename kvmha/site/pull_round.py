@@ -175,7 +175,7 @@ class PullRound:
 
     def _follow_renames(self, rename: Callable[[str, str], None]) -> dict[str, str]:
         """Give replicas the names that their guests have now, as far as those are free; return them by the old ones."""
-        names = {site_pull.format_uuid(own[-1]): guest for guest, own in self._puller.guests.items() if own[-1].uuid}
+        names = site_pull.name_uuids(self._puller.guests)
         replicas, renamed = dict(self._standby.read_state().replicas), dict[str, str]()
         waiting = {old: names[each.uuid] for old, each in replicas.items() if names.get(each.uuid, old) != old}
         while step := site_pull.choose_rename(waiting, replicas):
@@ -252,6 +252,17 @@ class PullRound:
         # A backup of the way back was made by this site.
         return latest.knows_removed(last.replace(cluster=latest.backup.cluster) if last.pulled_at else last)
 
+    def _find_new_name(self, replica: Replica) -> str:
+        """Return the name of a replica's guest at its home, if it is still there under another one."""
+        name = site_pull.name_uuids(self._puller.guests).get(replica.uuid, replica.guest)
+        return "" if name == replica.guest or self._is_removed(name) else name
+
+    def _describe_old_name(self, replica: Replica, name: str) -> str:
+        holder = self._standby.read_state().replicas.get(name)
+        is_renamed = holder is not None and bool(self._find_new_name(holder))
+        remedy = site_pull.format_rename_remedy(replica, holder, is_holder_renamed=is_renamed)
+        return f"not pulled: it is called {name} at {self._standby.settings.of}, and cannot be renamed here ({remedy})"
+
     def _try(
         self, guest: str, work: Callable[[Replica, bool], PullOutcome],
         on_failure: Callable[[str, str], None] = lambda _guest, _reason: None,
@@ -304,6 +315,10 @@ class PullRound:
         standby, puller, guest, now = self._standby, self._puller, before.guest, self._host.wall_clock()
         if is_new:
             standby.add(before)
+        if name := self._find_new_name(before):
+            self._update(before, removed_at=0.0, **self._describe(name))
+            replica_checks.compare_due(standby, pull.finish_update(standby, standby.find(guest)))
+            raise UserError(self._describe_old_name(before, name))
         if self._is_removed(guest) and before.backup:
             # Its last backup may have come since the last pull.
             with contextlib.suppress(UserError):
@@ -330,9 +345,7 @@ class PullRound:
             raise UserError(f"more than {site_pull.MOST_REPLICAS} guests (list the guests to copy in site.guests)")
         uuid = site_pull.format_uuid(backups[-1]) if backups else ""
         if same := next((each.guest for each in replicas.values() if uuid and each.uuid == uuid), ""):
-            raise UserError(
-                f"not pulled: the site replica {same} has the same UUID, and has not been renamed to {guest}"
-            )
+            raise UserError(site_pull.format_same_uuid(same, guest))
         return Replica(guest=guest, uuid=uuid, first_at=self._host.wall_clock())
 
     def _describe(self, guest: str) -> dict[str, object]:
@@ -349,6 +362,8 @@ class PullRound:
 
     def _plan(self, replica: Replica, _is_new: bool) -> PullOutcome:
         puller, guest = self._puller, replica.guest
+        if name := self._find_new_name(replica):
+            raise UserError(self._describe_old_name(replica, name))
         if self._is_removed(guest) and replica.backup:
             return self._describe_removed(guest)
         backup = puller.choose(replica)

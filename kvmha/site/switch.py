@@ -82,7 +82,16 @@ def _refuse_given_up(replica: Replica) -> None:
         raise UserError(f"{replica.guest}: has been given back to its home site ({remedy})")
 
 
+def _describe_new_name(link: Link, guests: Sequence[HomeGuest], replica: Replica) -> str:
+    guest = double_run.find_at_home(guests, replica)
+    if guest is None or guest.guest == replica.guest:
+        return ""
+    return f"is called {guest.guest} at {link.other} (kvmha site pull renames its site replica)"
+
+
 def _check_at_home(link: Link, guests: Sequence[HomeGuest], replica: Replica) -> None:
+    if problem := _describe_new_name(link, guests, replica):
+        raise UserError(f"{replica.guest}: {problem}")
     guest = next((each for each in guests if each.guest == replica.guest), None)
     if guest is None:
         raise UserError(
@@ -142,7 +151,8 @@ def _why_left_out(link: Link, guests: Sequence[HomeGuest], replica: Replica) -> 
     if replica.state == RETURNING:
         return f"left out: it is on its way back to {link.other}"
     if replica.state == REPLICA and guest is None:
-        return f"left out: {link.other} no longer has it"
+        problem = _describe_new_name(link, guests, replica)
+        return f"left out: it {problem}" if problem else f"left out: {link.other} no longer has it"
     if replica.state == REPLICA and guest is not None and not guest.is_wanted:
         return f"left out: it is stopped at {link.other} (name the guest to switch and start it)"
     return ""

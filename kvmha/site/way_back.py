@@ -7,15 +7,18 @@ does only once the home's disks hold the last backup, or a protected backup has 
 from __future__ import annotations
 
 import contextlib
+import math
 
 from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.policy.disk_marks import SAME
 from kvmha.policy.site import REPLICA, RETURNING, format_loss
 from kvmha.policy.site_messages import BACK_UP, CHECK_RETURN, GUESTS, RESUME, WRITE, Arrival
+from kvmha.policy.site_pull import note_failure
 from kvmha.policy.site_switch import (
     GIVEN_UP,
     HOME,
+    MOMENT_S,
     RELEASED,
     STANDBY,
     STARTED,
@@ -241,9 +244,9 @@ def _release(standby: Standby, link: Link, replica: Replica, listener: LastBacku
         standby.report(f"{guest}: {link.other} has taken the guest back, and runs it from its own disks")
         keep = HOME
     if keep == HOME:
+        shared_at = set_aside(standby, last, _find_fork(link, replica))
         # The disks here lack all that it has written there since the switch, and an estimated loss has to say so.
-        at = replica.at
-        set_aside(standby, last)
+        at = min(replica.at, shared_at)
         standby.report(format_aside(guest, standby.name, last.id))
     disks = {target: disk.replace(size=last.disks.get(target, disk.size)) for target, disk in replica.disks.items()}
     # With other disks than those of the record, the next pull compares all of them.
@@ -251,6 +254,12 @@ def _release(standby: Standby, link: Link, replica: Replica, listener: LastBacku
     return standby.update(
         guest, stage=RELEASED, disks=disks, backup=backup, at=at, keep=keep, is_twice=False, marks=marks, damage=""
     )
+
+
+def _find_fork(link: Link, replica: Replica) -> float:
+    """Return the time after which the home's copy of a guest has nothing that was written here."""
+    guest = double_run.find_at_home(link.request(GUESTS).guests, replica)
+    return max(replica.switched_at or replica.at, 0.0 if guest is None else guest.absence.resumed_at)
 
 
 def _withdraw(standby: Standby, link: Link, replica: Replica) -> None:
@@ -266,12 +275,19 @@ def _withdraw(standby: Standby, link: Link, replica: Replica) -> None:
     at = replica.at if standby.find(guest).backup else 0.0
     standby.update(
         guest, state=REPLICA, stage="", is_after_loss=False, switched_at=0.0, at=at, was_stopped=False, keep="",
-        is_twice=False, copied_at=0.0,
+        is_twice=False, copied_at=0.0, **note_failure(replica, "", 0.0),
     )  # fmt: skip
     for name, problem in replica_files.synchronize(standby).items():
         standby.report(f"{name}: {problem}")
 
 
-def set_aside(standby: Standby, backup: Backup) -> None:
-    """Protect a backup in this site's repository."""
-    catalog.set_aside(open_repository(standby.host, standby.backup), backup)
+def set_aside(standby: Standby, backup: Backup, since: float = math.inf) -> float:
+    """Protect a backup in this site's repository, and set it aside with those that this site has made after a time.
+
+    Returns the time of the last backup before them; without one, ``since``.
+    """
+    own = open_repository(standby.host, standby.backup)
+    backups = catalog.find_backups(own, backup.guest)
+    first = min((each.at for each in backups if not each.pulled_at and each.at > since + MOMENT_S), default=backup.at)
+    catalog.set_aside_since(own, backup, first - 0.01)
+    return max((each.at for each in backups if each.at < first and not each.is_aside), default=since)

@@ -271,7 +271,11 @@ class SiteWalk(BaseWalk):
             )
             if not remedies:
                 return
-            text = self.operator.type(STANDBY, self.chance.choice(remedies)).err
+            line = self.chance.choice(remedies)
+            is_pull_next = f"{line}, then kvmha site pull" in " ".join(text.split())
+            text = self.operator.type(STANDBY, line).err
+            if is_pull_next and not text:
+                self.operator.type(STANDBY, "site pull")
             if match := RENAME_BACK.search(text):
                 self._rename_back(*match.groups())
             self.operator.run_timers("site watch")

@@ -252,3 +252,19 @@ def test_a_burnt_home_gets_a_guest_back_whose_new_name_the_standby_has_never_pul
         assert sites.find_sites(operator.world, "web2") == [HOME]
     finally:
         operator.world.close()
+
+
+def test_a_loss_is_not_counted_from_an_earlier_point_of_the_copy_that_has_lost():
+    operator = Operator()
+    world = operator.world
+    try:
+        world.cut_line()
+        operator.expect(STANDBY, "site switch web1 --lost")
+        work(operator, is_copied=False)
+        operator.expect(STANDBY, f"site switch web1 --lost --at {sites.format_time(world.wall_clock() - 60)}")
+        world.cut_line(False)
+        operator.expect(STANDBY, "site back web1 --keep home")
+        operator.burn(HOME)
+        assert "web1 loses up to" in operator.expect(STANDBY, "site switch web1 --lost").out
+    finally:
+        world.close()

@@ -381,3 +381,21 @@ def test_a_restore_leaves_a_guest_stopped_that_the_standby_may_run(is_cut, why):
     world.cut_line(is_cut)
     assert why in expect(world, "n1", "backup restore web1 --add --confirm web1").out
     assert sites.find_sites(world, GUEST) == [STANDBY]
+
+
+@pytest.mark.parametrize("keep", ["", " --keep home"], ids=["from a backup", "from its own disks"])
+def test_all_backups_of_the_copy_that_loses_are_set_aside_but_none_that_the_home_has_gone_on_from(keep):
+    world = away()
+    left = sites.read_backups(world, STANDBY)[-1][1]
+    copied = write(world, STANDBY)
+    expect(world, "b1", "backup run web1")
+    expect(world, "n1", "site pull")
+    world.cut_line()
+    expect(world, "n1", RECLAIM + keep)
+    write(world, STANDBY)
+    expect(world, "b1", "backup run web1")
+    world.cut_line(False)
+    expect(world, "b1", BACK)
+    counting = [records for backup, records in sites.read_backups(world, STANDBY) if not backup.is_aside]
+    assert counting[-1] == (left if keep else copied)
+    check_protected(world)

@@ -15,7 +15,11 @@ QUICK_SITE_SEEDS = (1, 3)
 
 RARE = pytest.mark.slow(rare="more walks on two sites")
 
-SITE_SEEDS = [pytest.param(seed, marks=() if seed in QUICK_SITE_SEEDS else RARE) for seed in range(1, 20)]
+FOUND_BY_SOAK = (439748822, 439748855)
+
+SITE_SEEDS = [
+    pytest.param(seed, marks=() if seed in QUICK_SITE_SEEDS else RARE) for seed in (*range(1, 20), *FOUND_BY_SOAK)
+]
 
 
 def pytest_generate_tests(metafunc):

@@ -10,7 +10,7 @@ AWAY = Absence(turn=7, is_away=True, at=2000.0)
 
 
 def test_a_guest_comes_home_on_disks_that_hold_its_last_backup():
-    assert end_absence(AWAY, 7, 2000.0, is_held=True) == Absence(turn=7)
+    assert end_absence(AWAY, 7, 2000.0, is_held=True) == Absence(turn=7, resumed_at=2000.0)
 
 
 @pytest.mark.parametrize(
