@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from kvmha.errors import UserError, no_such
+from kvmha.gather.site_state import read_watch
 from kvmha.host import CommandError
 from kvmha.policy.site_messages import WRITE, Arrival, HomeGuest
-from kvmha.policy.site_switch import HOME, find_departure
+from kvmha.policy.site_switch import HOME, find_departure, is_meant, note_taken
 from kvmha.record import Record
 from kvmha.repositories import catalog
 from kvmha.repositories.repository import open_repository
@@ -16,6 +17,7 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from kvmha.policy.site_switch import Taken
     from kvmha.policy.stored_backups import Backup
     from kvmha.site.home_cluster import HomeCluster
 
@@ -34,9 +36,20 @@ class Reclaim(Record):
     """For how long it has written at most what is lost; None if that is not known."""
 
 
+def _with_heard(guest: HomeGuest, heard: Sequence[Taken]) -> HomeGuest:
+    """Return a guest with a switch that only this node knows of, as between its boot and the first watch."""
+    for taken in heard:
+        if is_meant(taken, guest.guest, guest.uuid) and taken.turn > guest.absence.turn:
+            new = note_taken(guest.absence, taken, is_held=guest.is_held) or guest.absence
+            return guest.replace(absence=new.replace(guest=new.guest or taken.guest, since=new.since or taken.since))
+    return guest
+
+
 def check_reclaim(cluster: HomeCluster, names: Sequence[str]) -> list[HomeGuest]:
     """Return the named guests, or without names all, that are away. Raises UserError unless the standby is silent."""
-    guests = {guest.guest: guest for guest in cluster.list_guests()}
+    watch = read_watch(cluster.host)
+    heard = watch.taken if watch is not None and watch.standby == cluster.standby else ()
+    guests = {guest.guest: _with_heard(guest, heard) for guest in cluster.list_guests()}
     for name in names:
         if name not in guests:
             raise no_such("guest", name, sorted(guests))

@@ -268,3 +268,26 @@ def test_a_loss_is_not_counted_from_an_earlier_point_of_the_copy_that_has_lost()
         assert "web1 loses up to" in operator.expect(STANDBY, "site switch web1 --lost").out
     finally:
         world.close()
+
+
+@pytest.mark.parametrize("has_repository", [False, True])
+def test_the_home_takes_back_a_guest_of_which_it_has_heard_only_at_its_boot(has_repository):
+    operator = Operator()
+    world = operator.world
+    try:
+        sites.lose(world, HOME)
+        operator.expect(STANDBY, "site switch web1 --lost")
+        operator.expect(STANDBY, "backup run web1")
+        sites.give_power(world, HOME)
+        operator.burn(STANDBY)
+        if has_repository:
+            server = world.nodes[sites.SERVERS[STANDBY]]
+            server.is_broken = False
+            server.power_on()
+        world.settle()
+        out = operator.expect(HOME, "site back --all --lost").out
+        assert "web1 loses up to" in out
+        assert ("from its disks here" not in out) == has_repository, out
+        assert sites.find_sites(world, "web1") == [HOME]
+    finally:
+        world.close()
