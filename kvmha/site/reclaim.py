@@ -36,9 +36,9 @@ class Reclaim(Record):
     """For how long it has written at most what is lost; None if that is not known."""
 
 
-def _with_heard(guest: HomeGuest, heard: Sequence[Taken]) -> HomeGuest:
+def _with_unrecorded_switch(guest: HomeGuest, answer: Sequence[Taken]) -> HomeGuest:
     """Return a guest with a switch that only this node knows of, as between its boot and the first watch."""
-    for taken in heard:
+    for taken in answer:
         if is_meant(taken, guest.guest, guest.uuid) and taken.turn > guest.absence.turn:
             new = note_taken(guest.absence, taken, is_held=guest.is_held) or guest.absence
             return guest.replace(absence=new.replace(guest=new.guest or taken.guest, since=new.since or taken.since))
@@ -48,8 +48,8 @@ def _with_heard(guest: HomeGuest, heard: Sequence[Taken]) -> HomeGuest:
 def check_reclaim(cluster: HomeCluster, names: Sequence[str]) -> list[HomeGuest]:
     """Return the named guests, or without names all, that are away. Raises UserError unless the standby is silent."""
     watch = read_watch(cluster.host)
-    heard = watch.taken if watch is not None and watch.standby == cluster.standby else ()
-    guests = {guest.guest: _with_heard(guest, heard) for guest in cluster.list_guests()}
+    answer = watch.taken if watch is not None and watch.standby == cluster.standby else ()
+    guests = {guest.guest: _with_unrecorded_switch(guest, answer) for guest in cluster.list_guests()}
     for name in names:
         if name not in guests:
             raise no_such("guest", name, sorted(guests))
