@@ -98,10 +98,18 @@ exec $b switch_root /root /sbin/init
 """
 
 START = """\
-#!/bin/bash
+#!/usr/bin/python3 -IS
+import contextlib, os, signal, sys
 # A kernel that reboots calls what it was called by. It still has all files open then, and so has a process that it left
 # behind: its own disk and interfaces would be busy. This is the first process of a namespace, where -1 is all others.
-[ $$ != 1 ] || kill -KILL -1; for fd in {3..250}; do exec {fd}>&-; done; exec -a "$0" ./linux.uml "$@"
+if os.getpid() == 1:
+    with contextlib.suppress(ProcessLookupError):
+        os.kill(-1, signal.SIGKILL)
+os.closerange(3, 251)
+# Among many interrupts the kernel can lose that of its timer. It then sets no next one, and no sleep in the node ends.
+# So it gets a spare one four times a second, from ten seconds on, when it is ready for them. This timer survives exec.
+signal.setitimer(signal.ITIMER_REAL, 10, 0.25)
+os.execv("./linux.uml", sys.argv)
 """
 
 # Runs in a mount namespace of its own, as that of a container does, and in a process namespace, with whose first

@@ -89,6 +89,14 @@ def test_one_node_after_the_other_is_rebooted_and_none_is_fenced(pair, boots):
     assert {node.name: len(switchings(pair, node)) for node in pair.plan.nodes} == switched
 
 
+def test_the_timers_of_a_node_go_on_through_a_million_interrupts_of_its_disk(pair):
+    """User Mode Linux loses the interrupt of its timer about twice in a minute of this."""
+    read = "while dd if=/dev/mapper/data of=/dev/null bs=512 iflag=direct status=none; do :; done"
+    for node in pair.nodes:
+        done = pair.run(node, "timeout", "45", "sh", "-c", read, ok=None, timeout=120)
+        assert (done.rc, done.err) == (124, "")
+
+
 def started_at(pair, node):
     """Return when the kernel of a node was started, in seconds since 1970: it had been reset before that."""
     lines = pair.run(node, "cat", "/proc/stat").out.splitlines()
