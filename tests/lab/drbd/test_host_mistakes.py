@@ -73,9 +73,10 @@ swapon $device
 echo 1G > /sys/fs/cgroup/machine.slice/memory.reclaim || test -e /sys/fs/cgroup/machine.slice/memory.reclaim
 """
 
+# Both directions: the target pings too, and each ping that arrives starts the timeout of the initiator again.
 CUT = """\
 table bridge cut {
-  chain in { type filter hook prerouting priority -300; tcp dport 3260 drop; }
+  chain in { type filter hook prerouting priority -300; tcp dport 3260 drop; tcp sport 3260 drop; }
 }
 """
 
