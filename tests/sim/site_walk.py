@@ -18,11 +18,12 @@ DARK, FIRE = "site without power", "site lost for good"
 
 FAULTS = (*[None] * 13, KILL, KILL, KILL, ERROR, ERROR, LINE, LINE, LINE, POWER, DARK, FIRE)
 
-REMEDY = re.compile(r"kvmha (site (?:switch|back) \w+)((?: --keep home)?)")
+NAME = r"\w+(?:[.-]\w+)*"
+
+REMEDY = re.compile(rf"kvmha (site (?:switch|back) {NAME})((?: --keep home)?)")
 """What a message may tell to type at the standby. Once the faults have ended, nobody adds --lost."""
 
-
-RENAME_BACK = re.compile(r"kvmha guest rename (\w+) (\w+)[,;]")
+RENAME_BACK = re.compile(rf"kvmha guest rename ({NAME}) ({NAME})[,;]")
 
 
 class SiteWalk(BaseWalk):
