@@ -62,13 +62,14 @@ class Fault(Record):
     """Or the resource."""
 
 
-def find_drill(lines: Iterable[LogLine], since: float) -> str:
-    """Return the id of the drill that was running at a time or has begun after it; empty for none."""
+def find_drill(lines: Iterable[LogLine], since: float, until: float = float("inf")) -> str:
+    """Return the id of the drill that was running between two times; empty for none."""
     spans: dict[str, list[LogLine]] = {}
     for line in lines:
         drill = line.fields.get("DRILL", "")
         if isinstance(drill, str) and drill:
             spans.setdefault(drill, []).append(line)
+    spans = {drill: own for drill, own in spans.items() if own[0].at <= until or not own[0].text.endswith(" begins")}
     # A single line is its end if it began before the first line that was read.
     running = [
         drill
@@ -275,13 +276,35 @@ def _find_reason(event: ClusterEvent, entries: Iterable[ClusterEvent]) -> str:
     return event.reason
 
 
-def select_related(trouble: Sequence[ClusterEvent]) -> tuple[ClusterEvent, ...]:
-    """Return the trouble before a failed monitor that follows a fencing by a minute or more, and is not part of it."""
+def select_related(trouble: Sequence[ClusterEvent], span_s: float = float("inf")) -> tuple[ClusterEvent, ...]:
+    """Return the first incident's trouble.
+
+    After a fencing, the next incident begins with a monitor that fails after a quiet minute, or with any new trouble
+    more than ``span_s`` after the first.
+    """
     for number, event in enumerate(trouble[1:], 1):
-        is_late = event.operation == "monitor" and event.at - trouble[number - 1].at > UNRELATED_S
+        quiet_s = event.at - trouble[number - 1].at
+        is_late = event.operation == "monitor" and quiet_s > UNRELATED_S
+        is_late |= event.at - trouble[0].at > span_s and quiet_s > 2 * SAME_S
         if is_late and any(earlier.kind == cluster_log.FENCING_CONFIRMED for earlier in trouble[:number]):
             return tuple(trouble[:number])
     return tuple(trouble)
+
+
+def without_next_incident(evidence: Evidence, until: float) -> Evidence:
+    """Return the evidence up to the first trouble after a time, and the later start of what was still away then."""
+    end = min((each.at for each in evidence.entries if each.kind in TROUBLE and each.at > until), default=float("inf"))
+    failed = {event.subject for event in evidence.events}
+    resources = evidence.before.resources if evidence.before is not None else ()
+    away = {each.name for each in resources if failed.intersection(each.nodes)}
+    entries = []
+    for entry in evidence.entries:
+        is_back = entry.kind in STARTS and entry.subject in away and entry.at >= evidence.events[0].at
+        if is_back:
+            away.remove(entry.subject)
+        if is_back or entry.at < end:
+            entries.append(entry)
+    return evidence.replace(entries=tuple(entries))
 
 
 def make_title(events: Sequence[ClusterEvent], recoveries: Sequence[Recovery]) -> str:

@@ -85,7 +85,7 @@ def write_due_reports(host: Host) -> tuple[Incident, ...]:
                 # In steps: another node may become the coordinator, or something worse happen.
                 host.sleep(min(remaining, POLL_S))
                 continue
-            related = analysis.select_related(trouble)
+            related = analysis.select_related(trouble, DELAY_S)
             until = now if related == trouble else trouble[len(related)].at - analysis.SAME_S
             written.append(_write_report(host, status, related, until=until))
             # If that fails, kvmha fence prove does it within a day.
@@ -185,22 +185,22 @@ def make_incident(host: Host, status: ClusterStatus, trouble: tuple[ClusterEvent
     access = NodeAccess(host)
     log = journals.gather_log(access, _list_members(status), trouble[0].at - EARLIER_S)
     entries = tuple(filter(None, map(cluster_log.event_of, log.lines)))
-    # What has failed since belongs to the next report.
-    end = min(
-        (each.at for each in entries if each.kind == cluster_log.OPERATION_FAILED and each.at > until), default=None
-    )
-    entries = tuple(entry for entry in entries if end is None or entry.at < end)
-    lost_at = analysis.find_loss(entries, trouble[0].subject, trouble[0].at)
-    before, problem = read_cluster_before(host, trouble[0].at if lost_at is None else lost_at)
-    evidence = Evidence(events=trouble, entries=entries, before=before, now=now)
+    first = trouble[0]
+    lost_at = analysis.find_loss(entries, first.subject, first.at)
+    # If the first decision of this node follows the recovery, another node was the coordinator at the time.
+    starts = (each.at for each in entries if each.kind == cluster_log.START_ASKED and each.at >= first.at)
+    decided_by = min(starts, default=float("inf")) + analysis.SAME_S
+    before, problem = read_cluster_before(host, first.at if lost_at is None else lost_at, decided_by)
+    evidence = analysis.without_next_incident(Evidence(events=trouble, entries=entries, before=before, now=now), until)
     faults = analysis.find_faults(evidence)
     recoveries = analysis.find_recoveries(evidence, faults)
     phases = analysis.find_phases(evidence, recoveries, faults)
     subjects = tuple(dict.fromkeys(event.subject for event in trouble))
-    at = min([trouble[0].at, *(fault.at for fault in faults)])
+    at = min([first.at, *(fault.at for fault in faults)])
     return Incident(
         id=_make_id(at, subjects[0]), at=at, until=until, node=access.here, cluster=now.cluster,
-        title=analysis.make_title(trouble, recoveries), subjects=subjects, drill=analysis.find_drill(log.lines, at),
+        title=analysis.make_title(trouble, recoveries), subjects=subjects,
+        drill=analysis.find_drill(log.lines, at, first.at),
         moments=analysis.find_moments(evidence, faults), recoveries=recoveries, phases=phases,
         savings=analysis.find_savings(evidence, phases, recoveries), level=protection_status.level,
         points=tuple(point for point in protection_status.points if point.level != WELL),
@@ -222,13 +222,16 @@ def _make_id(at: float, subject: str) -> str:
     return f"{datetime.fromtimestamp(at, timezone.utc):%Y%m%dT%H%M%S}-{plain_subject}"
 
 
-def read_cluster_before(host: Host, at: float) -> tuple[ClusterSnapshot | None, str]:
-    """Return the cluster as Pacemaker's scheduler was given it first after a time, and why that is not known."""
+def read_cluster_before(host: Host, at: float, until: float = float("inf")) -> tuple[ClusterSnapshot | None, str]:
+    """Return the cluster as Pacemaker's scheduler was given it first between two times, and why that is not known."""
     inputs = [f"{SAVED_INPUTS}/{name}" for name in host.list_names(SAVED_INPUTS) if name.endswith(".bz2")]
     times = sorted((host.changed_at(path), path) for path in inputs)
-    path = next((path for changed_at, path in times if changed_at >= at), "")
+    path = next((path for changed_at, path in times if at <= changed_at <= until), "")
     if not path:
-        return None, "no predictions: Pacemaker has not saved how the cluster was before"
+        return None, (
+            "no predictions: Pacemaker on this node has not saved how the cluster was before, so every guest that "
+            "has started since counts as away"
+        )
     try:
         with crm_simulate.temporary_folder() as folder:
             files = ClusterFiles(cib=path, corosync_conf=corosync_conf.PATH)

@@ -196,6 +196,53 @@ def test_a_drill_is_called_one(sent):
     assert incident.drill == "", "it had ended"
 
 
+def test_a_drill_that_begins_after_a_failure_does_not_make_that_a_drill(sent):
+    host = power_cut()
+    line = {"MESSAGE": "drill x begins", "__REALTIME_TIMESTAMP": f"{FENCED_AT + 90:.0f}000000", "KVMHA_DRILL": "x"}
+    host.journals["n3"].append(json.dumps(line))
+    (incident,) = writer.write_due_reports(host)
+    assert incident.drill == ""
+
+
+def test_a_later_coordinator_does_not_take_its_own_first_decision_for_the_cluster_before(sent):
+    """After a cold start no guest runs in that, and so none would have been away."""
+    host = power_cut()
+    host.sleep(600)
+    host.written[SAVED] = FENCED_AT + 300
+    (incident,) = writer.write_due_reports(host)
+    assert incident.title == "n2 was fenced; web2 was away for 54.5 s"
+    assert incident.recoveries[0].expected_s is None
+    assert "every guest that has started since counts as away" in incident.notes[0]
+
+
+def shift(lines, seconds):
+    """Return lines of a journal as if they were written later."""
+    stamp = "__REALTIME_TIMESTAMP"
+    return [json.dumps({**line, stamp: str(int(line[stamp]) + seconds * 10**6)}) for line in map(json.loads, lines)]
+
+
+def two_power_cuts():
+    """Return a coordinator that finds two power cuts without a report, five minutes apart."""
+    host = power_cut()
+    host.journals = {node: lines + shift(lines, 300) for node, lines in host.journals.items()}
+    host.sleep(600)
+    return host
+
+
+def test_fencings_that_are_minutes_apart_have_a_report_each_although_both_are_written_late(sent):
+    first, second = writer.write_due_reports(two_power_cuts())
+    assert first.title == second.title == "n2 was fenced; web2 was away for 54.5 s"
+    assert second.at - first.at == pytest.approx(300)
+    assert [moment.message for moment in first.moments].count("web2 runs") == 1
+
+
+def test_a_guest_that_is_back_only_after_the_next_incident_was_away_until_then(sent):
+    host = two_power_cuts()
+    for node, lines in power_cut().journals.items():
+        host.journals[node] = [line for line in host.journals[node] if line not in lines or "web2" not in line]
+    assert writer.write_due_reports(host)[0].title == "n2 was fenced; web2 was away for 354.5 s"
+
+
 def test_a_drill_whose_beginning_is_too_long_ago_to_be_read_is_over_all_the_same(sent):
     host = power_cut()
     line = {"MESSAGE": "drill x of n2 has ended: passed", "KVMHA_DRILL": "x"}
