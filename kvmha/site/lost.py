@@ -176,10 +176,12 @@ class LostSwitch:
     def _start_guest(self, replica: Replica) -> Replica:
         standby, guest, replica = self._standby, replica.guest, self._points.record(replica)
         if self._is_new(replica):
-            now = standby.host.wall_clock()
+            now, is_released = standby.host.wall_clock(), replica.stage == RELEASED
+            # A guest on its way back may have been started by hand: its home lacks all since the backup that it has.
+            since = min(replica.at or now, now) if is_released else now
             replica = standby.update(
                 guest, state=TAKEN, is_after_loss=True, turn=site_switch.choose_turn(now, replica.turn),
-                switched_at=now, stage=STARTED if replica.stage == RELEASED else "",
+                switched_at=since, stage=STARTED if is_released else "",
             )  # fmt: skip
             arrival.log(guest, f"{guest}: taken by {standby.name}, as {self._link.other} was declared lost")
         elif replica.state != TAKEN:

@@ -306,6 +306,18 @@ def test_such_a_guest_is_reported_if_its_home_has_started_it_too():
     check_protected(world)
 
 
+@RARE
+def test_what_such_a_guest_has_written_before_a_switch_with_lost_counts_in_a_stated_loss():
+    world = away()
+    break_at_resume(world)
+    expect(world, "b1", "guest start web1 --override")
+    write(world, STANDBY)
+    world.skip_time(4.5 * 3600)
+    expect(world, "b1", LOST)
+    world.cut_line(False)
+    assert "at lyon, in up to 5 hours, is only kept" in world.kvmha("b1", f"{BACK} --keep home", rc=0).out
+
+
 # ------------------------------------------------------------------- a lost standby
 
 
