@@ -16,15 +16,16 @@ from kvmha.host import CommandTimeout
 from kvmha.repositories.repository import refuse_unwritable
 from kvmha.repositories.stored_disks import restore_disk
 from kvmha.tools.restic import RepositoryDamagedError, RepositoryLockedError, Restic, ResticError
+from kvmha.tools.restic.process import WATCH_INTERVAL
 from tests.backup_workplace import MIB, Workplace, missing_parts
 
 pytestmark = pytest.mark.timeout(240)
 
-SILENT = 0
+SILENT, SLOW = 0, 1
 
 
 class Handler(BaseHTTPRequestHandler):
-    """Serves a folder. ``server.refusals`` has a status, or SILENT, by method and the beginning of a path."""
+    """Serves a folder. ``server.refusals`` has a status, SILENT or SLOW, by method and the beginning of a path."""
 
     def answer(self):
         body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
@@ -35,6 +36,9 @@ class Handler(BaseHTTPRequestHandler):
         if status == SILENT:
             self.server.ended.wait()
             return
+        if status == SLOW:
+            self.server.ended.wait(WATCH_INTERVAL + 1)
+            status = 200
         if status != 200:
             pass
         elif path.is_dir():
@@ -114,6 +118,7 @@ def test_a_slow_server_is_not_read_without_a_lock_while_it_is_cleaned_up(place):
     place.refusals["DELETE /locks"] = 403
     with contextlib.suppress(ResticError, CommandTimeout):
         place.served._run("prune", timeout=10)
+    place.refusals["GET /config"] = SLOW
     with pytest.raises(RepositoryLockedError, match="exclusively by PID"):
         place.served.can_lock(timeout=0.001)
 
