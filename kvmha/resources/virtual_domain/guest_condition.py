@@ -24,25 +24,26 @@ class ConditionReader:
     def __init__(self, host: Host, libvirt: Libvirt, guest: GuestIdentity) -> None:
         self._host, self._libvirt, self._guest = host, libvirt, guest
         self._begun_at = host.now()
+        self._xml: str | None = None
         try:
+            # A small guest may leave within a second, and libvirt then has its stopped definition or none. Counters
+            # show that it still ran when this was read.
+            self._xml = libvirt.live_definition(guest)
             self._counters = libvirt.counters(guest)
         except LibvirtError:
             self._counters = None
 
     def finish(self) -> GuestCondition:
         """Return what is known of the guest."""
-        if self._counters is None:
+        if self._counters is None or self._xml is None:
             return GuestCondition()
         self._host.sleep(max(self._begun_at + LEAST_S - self._host.now(), 0.0))
         condition = GuestCondition()
         try:
+            condition = condition.replace(traits=domain_traits.parse_traits(self._xml))
             counters = self._libvirt.counters(self._guest)
-            xml = self._libvirt.live_definition(self._guest)
-            condition = condition.replace(
-                performance=guest_performance.measure_performance(self._counters, counters),
-                traits=domain_traits.parse_traits(xml) if xml else None,
-            )
-            if xml and has_connected_agent(xml):
+            condition = condition.replace(performance=guest_performance.measure_performance(self._counters, counters))
+            if has_connected_agent(self._xml):
                 condition = condition.replace(clock_offset_s=self._read_clock_offset())
         except (LibvirtError, ValueError):
             # What was read before that is known all the same.

@@ -1,11 +1,13 @@
-"""How far the clock of a guest's system is ahead of the node's."""
+"""What is read of a guest around its migration: its devices, and how far its clock is ahead of the node's."""
 
 from __future__ import annotations
 
 import pytest
 
 from kvmha.policy.guest import GuestIdentity
+from kvmha.policy.migrated_guest import GuestCondition
 from kvmha.resources.virtual_domain.guest_condition import ConditionReader
+from kvmha.tools.domain.traits import parse_traits
 from tests.fakes import FakeHost
 
 XML = """<domain><devices><channel type='unix'>
@@ -38,3 +40,15 @@ def test_a_slow_answer_says_nothing_of_the_clock(monkeypatch, seconds, offset_s)
     monkeypatch.setattr("kvmha.policy.guest_performance.measure_performance", lambda first, second: None)
     reader = ConditionReader(host, Libvirt(host, seconds), GuestIdentity(name="web1"))
     assert reader.finish().clock_offset_s == (offset_s and pytest.approx(offset_s))
+
+
+@pytest.mark.parametrize("left_behind", [None, "<domain><cpu mode='host-model'/></domain>"], ids=["nothing", "defined"])
+@pytest.mark.parametrize("answers", [0, 1, 2])
+def test_a_guest_that_leaves_soon_is_known_as_it_ran_or_not_at_all(answers, left_behind):
+    host, runs = FakeHost(), iter([True] * answers)
+    libvirt = Libvirt(host, 0.0)
+    libvirt.counters = lambda guest: object() if next(runs, False) else None
+    libvirt.live_definition = lambda guest: XML if next(runs, False) else left_behind
+    libvirt.guest_time = lambda guest: None
+    condition = ConditionReader(host, libvirt, GuestIdentity(name="web1")).finish()
+    assert condition == GuestCondition(traits=parse_traits(XML) if answers == 2 else None)
