@@ -15,7 +15,7 @@ from kvmha.host import Host
 from kvmha.lab.lab import Lab
 from kvmha.lab.plan import make_plan
 from kvmha.policy import disk_places
-from kvmha.tools.pacemaker import crm_mon
+from kvmha.tools.pacemaker import cib, crm_mon
 from tests.lab import lab_state, stories
 from tests.lab.guest_migration import census, unmanaged
 from tests.lab.quiet_lab import LONG_TOKEN_MS, PATIENCE, QuietLab, query_at_rest
@@ -221,6 +221,15 @@ class Cluster:
             self.wait("the cluster is well", self.is_well)
         finally:
             self.run(node, "crm_resource", "--clear", "--resource", resource, ok=None)
+
+    def read_epoch(self):
+        """Return the version of the configuration."""
+        return cib.parse(self.run(self.nodes[0], "cibadmin", "--query").out).attributes["epoch"]
+
+    def settle_epoch(self):
+        """Return that version after the removal of stale history, which raises it some seconds after a migration."""
+        self.run(self.nodes[0], "kvmha", "cluster", "watch", "--history", timeout=60)
+        return self.read_epoch()
 
     def _all_online(self):
         status = self.status()

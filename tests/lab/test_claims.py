@@ -24,11 +24,8 @@ def test_a_claim_is_seen_on_all_nodes_and_ends_with_its_process(cluster):
         found = json.loads(cluster.run("n3", "kvmha", "tasks", "--guest", "web1", "--json").out)["tasks"]
         return [task["result"] for task in found if task["verb"] == "disk move"][:1]
 
-    def read_epoch():
-        return cluster.run("n1", "cibadmin", "--query", "--no-children").out.partition(" epoch=")[2].split()[0]
-
     assert cluster.run("n1", *ATTRIBUTE[:-1], "kvmha-no-such", ok=None).rc == 78
-    epoch = read_epoch()
+    epoch = cluster.settle_epoch()
     cluster.run("n2", "systemd-run", "--quiet", "--collect", "--unit=kvmha-test-claim", "python3", "-c", HOLDER)
     try:
         cluster.wait("it has the claim", lambda: "disk move" in cluster.run("n1", *ATTRIBUTE, ok=None).out)
@@ -44,4 +41,4 @@ def test_a_claim_is_seen_on_all_nodes_and_ends_with_its_process(cluster):
     cluster.wait("its claim has ended", lambda: "no such node" in cluster.run("n1", *MIGRATE, ok=(2,)).err)
     cluster.run("n2", "systemctl", "start", "kvmha-claims.service")
     cluster.wait("the cluster has forgotten it", lambda: "disk move" not in cluster.run("n1", *ATTRIBUTE, ok=None).out)
-    assert (list_results(), read_epoch()) == (["killed"], epoch)
+    assert (list_results(), cluster.read_epoch()) == (["killed"], epoch)

@@ -88,7 +88,7 @@ def test_a_pool_that_fills_up_is_in_the_list_the_status_the_metrics_and_an_alert
     assert read_point(cluster, "n2") == ("well", "nas: 0 % used, growth not known yet; measured just now")
 
     (folder / "ballast").write_bytes(bytes(62 << 20))
-    version = cluster.run("n1", *cib.VERSION_ARGV).out.partition(" epoch=")[2].split()[0]
+    epoch = cluster.settle_epoch()
     # As the timer does it, on a node that has no sample.
     cluster.run("n1", "rm", "-f", LATEST)
     cluster.run("n1", "systemctl", "start", "kvmha-snapshot.service", timeout=120)
@@ -97,7 +97,7 @@ def test_a_pool_that_fills_up_is_in_the_list_the_status_the_metrics_and_an_alert
     assert read_point(cluster, "n1") == ("bad", "nas: 97 % used: a full pool stops all its guests")
     assert 'kvmha_pool_level{pool="nas"} 2.0' in kvmha(cluster, "n1", "metrics").out
     assert "a full pool stops all its guests" in kvmha(cluster, "n1", "status --html -", 1).out
-    assert f" epoch={version}" in cluster.run("n1", *cib.VERSION_ARGV).out
+    assert cluster.read_epoch() == epoch
 
     cluster.run("n3", "umount", FOLDER)
     (unmounted,) = json.loads(kvmha(cluster, "n3", "pool list --json", 1).out)
