@@ -18,7 +18,8 @@ from kvmha.operations.progress import say_nothing
 from kvmha.policy.backup_records import BackupRecord
 from kvmha.policy.pool_users import is_named
 from kvmha.policy.pools import DELETING, MADE, REPLICA_WORK
-from kvmha.policy.site import ReplicaDisk, list_disk_names
+from kvmha.policy.site import TAKEN, ReplicaDisk, list_disk_names
+from kvmha.policy.site_switch import STARTED
 from kvmha.pools import held_disks
 from kvmha.pools.live_pools import open_pools
 from kvmha.repositories import cluster_records, repository
@@ -292,6 +293,9 @@ class ClusterStandby(Standby):
             for disk in disks.values():
                 pools.hand_over(root, disk)
                 pools.edit(root, disk, guest=replica.guest)
+            state = _read_records(cib.read_records(root))
+            started = state.replicas[replica.guest].replace(state=TAKEN, stage=STARTED)
+            site_records.write(root, state.replace(replicas={**state.replicas, replica.guest: started}))
 
         planned = planned.replace(also=(hand_over,))
         subject = (planned.stored.xml, planned.fields, store.describe_load())

@@ -21,7 +21,8 @@ from kvmha.policy import site_records
 from kvmha.policy.formats import format_bytes
 from kvmha.policy.guest import GuestIdentity
 from kvmha.policy.pools import FULL_PERCENT, PoolUse
-from kvmha.policy.site import ReplicaDisk, list_disk_names
+from kvmha.policy.site import TAKEN, ReplicaDisk, list_disk_names
+from kvmha.policy.site_switch import STARTED
 from kvmha.pools.disk_element import make_disk_element
 from kvmha.repositories.new_home import adapt_guest
 from kvmha.site.standby import Standby
@@ -202,6 +203,7 @@ class MachineStandby(Standby):
             xml = self._adapt(replica, stored).xml
             self._write_firmware(xml, stored)
             definitions.define(xml)
+        self.update(replica.guest, state=TAKEN, stage=STARTED)
         identity, libvirt = (
             GuestIdentity(name="", uuid=replica.uuid),
             libvirt_access.connect(self.host, timeout=WORK_TIMEOUT_S),

@@ -12,7 +12,6 @@ from kvmha import alert, system_log
 from kvmha.errors import UserError
 from kvmha.policy import disk_marks
 from kvmha.policy.disk_marks import SAME, UNSEEN, WRITTEN
-from kvmha.policy.site import REPLICA, TAKING
 from kvmha.policy.site_switch import UNDONE
 from kvmha.repositories import catalog, disk_comparison, stored_disks
 from kvmha.repositories.repository import open_repository
@@ -90,7 +89,7 @@ def compare_due(standby: Standby, replica: Replica) -> Replica:
 
 
 def _is_comparable(replica: Replica) -> bool:
-    has_not_run = replica.state in (REPLICA, TAKING) or replica.stage == UNDONE
+    has_not_run = replica.stage in ("", UNDONE)
     return has_not_run and bool(replica.backup) and not replica.next_backup
 
 

@@ -158,7 +158,8 @@ class Standby(abc.ABC):
     def start(self, replica: Replica, stored: StoredGuest) -> None:
         """Make a whole replica a guest of this site, with its firmware's state, and have it started; do not wait.
 
-        One that is a guest already is only started.
+        It is recorded as started before it can run, or its writes would later be repaired as damage. One that is a
+        guest already is only started.
         """
 
     @abc.abstractmethod

@@ -177,6 +177,8 @@ def switch_guest(
         with tell_ways_on(guest, link.other):
             if replica.state == RETURNING:
                 replica = standby.update(guest, state=TAKEN)
+            if not is_fetched:
+                replica = replica_checks.verify_after_loss(standby, pull.finish_update(standby, replica))
             replica = points.go_back(replica)
             stored = read_whole(standby, replica)
             standby.start(replica, stored)

@@ -1409,6 +1409,14 @@ lost-written-replica:
   tests:
     - sim/test_sites_base.py::test_after_a_loss_it_is_mended_or_not_started
 
+switch-recorded-with-guest:
+  harm: what a guest has written after an interrupted switch is taken for damage, and overwritten
+  file: site/cluster_standby.py
+  text: '.replace(state=TAKEN, stage=STARTED)'
+  instead: '.replace()'
+  tests:
+    - sim/test_sites_meetings.py::test_what_a_guest_has_written_after_a_broken_switch_is_no_damage_once_it_is_removed
+
 replica-disk-of-guest:
   harm: a pull writes to a disk that a guest of the standby has
   file: site/cluster_standby.py

@@ -167,14 +167,14 @@ def keep_aside(world, _line):
 
 STORIES = [
     # Where it begins, the command, the way on, and the states that it leaves; the default run tries those of the last.
-    (replicated, SWITCH, take_back, 11, {3: ERROR, 4: KILL}),
+    (replicated, SWITCH, take_back, 10, {3: ERROR, 4: KILL}),
     (switched, BACK, call_off, 12, {6: KILL, 8: ERROR}),
-    (replicated, SWITCH, lose_home, 11, {7: KILL}),
+    (replicated, SWITCH, lose_home, 10, {7: KILL}),
     (switched, BACK, lose_home, 12, {10: KILL}),
-    (without_home, LOST, take_again, 4, {1: KILL}),
+    (without_home, LOST, take_again, 3, {1: KILL}),
     (wrong_loss, WATCH, keep_aside, 3, {1: KILL}),
     (wrong_loss, BACK, keep_aside, 15, {3: KILL}),
-    (replicated, SWITCH, go, 11, {}),
+    (replicated, SWITCH, go, 10, {}),
     (switched, BACK, go, 12, {}),
 ]
 

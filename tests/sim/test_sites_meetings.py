@@ -7,12 +7,13 @@ import json
 import pytest
 
 from kvmha.policy.site import TAKING
+from kvmha.site.this_site import open_standby
 from tests.sim import clusters, invariants, sites
 from tests.sim.faults import KILL
 from tests.sim.guests import END, REWIND, STOP
 from tests.sim.moments import held
 from tests.sim.sites import HOME, STANDBY, expect
-from tests.sim.test_sites_base import STRAY, STRAY_AT, go_back, started_by_hand
+from tests.sim.test_sites_base import STRAY, STRAY_AT, check_mended, find_replica, go_back, started_by_hand
 from tests.sim.test_sites_endings import NAS_B, attacked
 from tests.sim.test_sites_faults import run_until
 from tests.sim.test_sites_twice import (
@@ -51,6 +52,11 @@ def test_a_guest_whose_switch_was_killed_after_its_start_is_reported_if_it_runs_
     world = replicated()
     world.guests.allow(GUEST, END, REWIND)
     run_until(world, SWITCH, lambda: STANDBY in list_defined(world), KILL)
+
+    def leave_as_format_3(process):
+        open_standby(process.node.host, print).update(GUEST, state=TAKING, stage="")
+
+    world.finish(world.nodes["b1"].spawn(("kvmha", "site", "switch"), play=leave_as_format_3))
     assert (sites.read_replicas(world)[GUEST].state, sites.find_sites(world, GUEST)) == (TAKING, [STANDBY])
     world.watchers = []
     world.cut_line()
@@ -70,6 +76,30 @@ def test_a_guest_that_a_switch_after_a_loss_has_not_started_is_not_well():
     world.skip_time(3600)
     world.kvmha("b1", "site pull --due")
     assert ["site switch web1 --lost" in text for text in list_alerts(world, STANDBY, UNFINISHED)] == [True]
+
+
+@pytest.mark.parametrize("line", [SWITCH, LOST])
+def test_a_replica_that_is_written_to_after_a_broken_switch_is_mended_before_its_start(line):
+    world = without_home()
+    run_until(world, LOST, lambda: sites.read_replicas(world)[GUEST].is_after_loss, KILL)
+    world.watchers.remove(sites.check_replicas)
+    sites.write_stray(world, "b1", find_replica(world))
+    world.guests.allow(GUEST, REWIND)
+    expect(world, "b1", line)
+    check_mended(world)
+
+
+@pytest.mark.parametrize(("build", "line"), [(replicated, SWITCH), (without_home, LOST)])
+def test_what_a_guest_has_written_after_a_broken_switch_is_no_damage_once_it_is_removed(build, line):
+    world = build()
+    run_until(world, line, lambda: STANDBY in list_defined(world), KILL)
+    world.watchers.remove(sites.check_replicas)
+    world.guests.allow(GUEST, STOP, END)
+    write(world, STANDBY)
+    for removal in ("guest stop web1", "guest remove web1"):
+        expect(world, "b1", removal)
+    assert "repaired" not in expect(world, "b1", line).out
+    assert sites.find_sites(world, GUEST) == [STANDBY]
 
 
 def test_people_hear_of_a_way_back_whose_last_answer_was_lost():

@@ -158,7 +158,7 @@ def test_a_guest_that_runs_here_is_backed_up_and_is_a_replica_again_after_the_wa
     sites.check()
     standby = sites.standby
     standby.start(sites.replica(), pull.read_stored(standby, sites.replica()))
-    standby.update("web1", state=TAKEN)
+    assert (sites.replica().state, sites.replica().stage) == (TAKEN, "started")
     with sites.without("repository"):
         assert "web1: backed up as" in sites.pull("--due", 1)
         assert "backed up" not in sites.pull("--due", 1)
