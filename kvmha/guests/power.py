@@ -233,7 +233,7 @@ class GuestPower:
         if not kept_stopped.is_at_other_site(self._live.root, name):
             return
         problem = f"{name}: is kept stopped, as it has left for another site"
-        way_back = f"kvmha site back {name} at the standby site returns it"
+        way_back = unfinished.format_way_back(self._live, name)
         if described is not None and described.site is not None and described.site.standby:
             # Only that command knows of half written disks, and ends what the nodes have heard from the standby.
             if_lost = f"if {described.site.standby} is gone for good, run kvmha site back {name} --lost here"

@@ -40,6 +40,7 @@ if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.policy.claims import Claim
     from kvmha.policy.pools import PoolDisk
+    from kvmha.policy.site_switch import Absence
     from kvmha.tools.pacemaker.cib import Document
 
 RENAMES = "kvmha-renames"
@@ -65,17 +66,32 @@ def find_obstacle(live: Document, verb: str, *guests: str, disk: str = "", order
     """Return the work that refuses a command; the name of a guest that is not there yet is free."""
     known = [guest for guest in guests if live.records.resource(guest) is not None]
     found = (work for work in find(live, known) if is_refused(verb, work, disk=disk, order=order))
-    return next((work for work in found if verb != "guest rename" or not _is_misnamed(live, work)), None)
+    return next((work for work in found if verb != "guest rename" or not _may_be_misnamed(live, work)), None)
 
 
-def _is_misnamed(live: Document, work: UnfinishedWork) -> bool:
-    """Tell whether the standby has taken a guest under another name, which it needs again for its way back."""
+def _may_be_misnamed(live: Document, work: UnfinishedWork) -> bool:
+    """Tell whether the standby may have taken a guest under another name, which it needs again for its way back.
+
+    A way back that was interrupted after the end of the turn has left no name in the record.
+    """
+    is_at_home = work.kind == AWAY and work.order != RETURNING
+    absence = _find_absence(live, work.guest) if is_at_home else None
+    return absence is not None and (not absence.is_away or absence.guest not in ("", work.guest))
+
+
+def _find_absence(live: Document, guest: str) -> Absence | None:
     with contextlib.suppress(ValueError, DefinitionsError):
-        stored = guest_definitions.read(live.root).get(work.guest) if work.kind == AWAY else None
+        stored = guest_definitions.read(live.root).get(guest)
         for uuid, absence in absences.parse_all(own_properties.read(live.records, absences.BLOCK)).items():
             if stored is not None and f"<uuid>{uuid}</uuid>" in stored.xml.lower():
-                return absence.is_away and absence.guest not in ("", work.guest)
-    return False
+                return absence
+    return None
+
+
+def format_way_back(live: Document, guest: str) -> str:
+    """Return how a guest that is away comes back; the standby knows it by the name under which it has taken it."""
+    absence = _find_absence(live, guest)
+    return f"kvmha site back {absence.guest if absence and absence.guest else guest} at the standby site returns it"
 
 
 def refuse(live: Document, verb: str, *guests: str, disk: str = "", order: str = "") -> None:
@@ -95,8 +111,7 @@ def _read_stops(live: Document) -> Iterator[UnfinishedWork]:
         if note.startswith(kept_stopped.SITE):
             yield UnfinishedWork(
                 guest=guest, kind=AWAY, verb="site switch", said="is kept stopped, as it has left for another site",
-                remedy=f"kvmha site back {guest} at the standby site returns it",
-                order=note.removeprefix(kept_stopped.SITE),
+                remedy=format_way_back(live, guest), order=note.removeprefix(kept_stopped.SITE),
             )  # fmt: skip
         elif note == kept_stopped.REMOVAL:
             yield UnfinishedWork(

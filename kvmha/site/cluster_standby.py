@@ -18,7 +18,7 @@ from kvmha.operations.progress import say_nothing
 from kvmha.policy.backup_records import BackupRecord
 from kvmha.policy.pool_users import is_named
 from kvmha.policy.pools import DELETING, MADE, REPLICA_WORK
-from kvmha.policy.site import TAKEN, ReplicaDisk, list_disk_names
+from kvmha.policy.site import RETURNING, TAKEN, ReplicaDisk, list_disk_names
 from kvmha.policy.site_switch import STARTED
 from kvmha.pools import held_disks
 from kvmha.pools.live_pools import open_pools
@@ -47,7 +47,7 @@ if TYPE_CHECKING:
     from kvmha.tools.pacemaker.cib import Cib, Document, Element
     from kvmha.tools.restic import Restic
 
-NOTE = "site:returning"
+NOTE = kept_stopped.SITE + RETURNING
 """Why a guest is kept stopped after its last backup."""
 
 REPOSITORY_TIMEOUT_S = 30.0

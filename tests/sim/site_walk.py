@@ -251,6 +251,9 @@ class SiteWalk(BaseWalk):
         """Give a guest at home the name that the standby knows; another guest may have to make way."""
         self._number += 1
         for before, after in [(new, f"web{self._number}")] * (new in self.operator.name_guests(HOME)) + [(old, new)]:
+            # One that is kept stopped for the standby needs no stop, and would stay stopped on purpose after one.
+            if self.operator.type(HOME, f"guest rename {before} {after}").rc == 0:
+                continue
             self.operator.type(HOME, f"guest stop {before}")
             is_refused = self.operator.type(HOME, f"guest rename {before} {after}").rc
             self.operator.type(HOME, f"guest start {before if is_refused else after}")

@@ -261,11 +261,25 @@ def test_a_home_does_not_take_backups_under_another_name_for_none():
 def test_a_guest_that_was_taken_under_its_old_name_gets_that_back_and_no_other():
     world = taken_under_old_name()
     assert "run kvmha guest rename www web1;" in world.kvmha("b1", f"{BACK} --keep home", rc=2).err
+    for line in ("guest start www", "guest restart www"):
+        assert "kvmha site back web1 at the standby site" in world.kvmha("n1", line, rc=2).err
     expect(world, "n1", "guest rename www web1")
     assert "has left for another site" in world.kvmha("n1", "guest rename web1 www", rc=2).err
     expect(world, "b1", f"{BACK} --keep home")
     assert read_disks(world, HOME) == world.written
     check_protected(world)
+
+
+def test_a_guest_gets_its_old_name_back_after_a_way_back_that_was_killed_before_its_start():
+    world = taken_under_old_name()
+    world.cut_line()
+    with held(world, RECLAIM.replace("web1", "www"), "cibadmin --patch", "cibadmin --patch") as way_back:
+        way_back.command.end()
+    world.cut_line(False)
+    assert "(there, run kvmha guest rename www web1;" in world.kvmha("b1", f"{BACK} --keep home", rc=2).err
+    expect(world, "n1", "guest rename www web1")
+    expect(world, "b1", f"{BACK} --keep home")
+    assert (is_back(world), read_disks(world, HOME)) == (True, world.written)
 
 
 # ------------------------------------------------------------------ started by hand
