@@ -7,6 +7,7 @@ Here all of them become one record. A mark that cannot be read is left to the co
 from __future__ import annotations
 
 import contextlib
+import re
 import shlex
 
 from kvmha.errors import UserError
@@ -75,22 +76,27 @@ def _may_be_misnamed(live: Document, work: UnfinishedWork) -> bool:
     A way back that was interrupted after the end of the turn has left no name in the record.
     """
     is_at_home = work.kind == AWAY and work.order != RETURNING
-    absence = _find_absence(live, work.guest) if is_at_home else None
+    absence = _read_absences(live).get(work.guest) if is_at_home else None
     return absence is not None and (not absence.is_away or absence.guest not in ("", work.guest))
 
 
-def _find_absence(live: Document, guest: str) -> Absence | None:
-    with contextlib.suppress(ValueError, DefinitionsError):
-        stored = guest_definitions.read(live.root).get(guest)
-        for uuid, absence in absences.parse_all(own_properties.read(live.records, absences.BLOCK)).items():
-            if stored is not None and f"<uuid>{uuid}</uuid>" in stored.xml.lower():
-                return absence
-    return None
+def _read_absences(live: Document) -> dict[str, Absence]:
+    """Return the records of the guests' switches, by the names that the guests have here now."""
+    records = absences.parse_all(own_properties.read(live.records, absences.BLOCK))
+    found = {}
+    with contextlib.suppress(DefinitionsError):
+        for guest, stored in (guest_definitions.read(live.root) if records else {}).items():
+            for uuid in records.keys() & re.findall("<uuid>(.*?)</uuid>", stored.xml.lower()):
+                found[guest] = records[uuid]
+    return found
 
 
 def format_way_back(live: Document, guest: str) -> str:
     """Return how a guest that is away comes back; the standby knows it by the name under which it has taken it."""
-    absence = _find_absence(live, guest)
+    return _format_way_back(guest, _read_absences(live).get(guest))
+
+
+def _format_way_back(guest: str, absence: Absence | None) -> str:
     return f"kvmha site back {absence.guest if absence and absence.guest else guest} at the standby site returns it"
 
 
@@ -107,11 +113,13 @@ def list_left(found: Iterable[UnfinishedWork], held: Iterable[Claim]) -> tuple[U
 
 
 def _read_stops(live: Document) -> Iterator[UnfinishedWork]:
-    for guest, note in kept_stopped.read_stop_notes(live.root).items():
+    notes = kept_stopped.read_stop_notes(live.root)
+    switched = _read_absences(live) if notes else {}
+    for guest, note in notes.items():
         if note.startswith(kept_stopped.SITE):
             yield UnfinishedWork(
                 guest=guest, kind=AWAY, verb="site switch", said="is kept stopped, as it has left for another site",
-                remedy=format_way_back(live, guest), order=note.removeprefix(kept_stopped.SITE),
+                remedy=_format_way_back(guest, switched.get(guest)), order=note.removeprefix(kept_stopped.SITE),
             )  # fmt: skip
         elif note == kept_stopped.REMOVAL:
             yield UnfinishedWork(
