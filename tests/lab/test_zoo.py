@@ -1,4 +1,4 @@
-"""Each guest of the zoo through each operation, on a real cluster. One power cut is the failover of all."""
+"""Each guest of the zoo through each operation, on a real cluster. One power cut is the failover of a group."""
 
 from __future__ import annotations
 
@@ -16,7 +16,10 @@ from tests.zoo.animals import ANIMALS, FOLDER, OPERATIONS, POOLS
 from tests.zoo.keeper import Keeper, clear_away, furnish
 from tests.zoo.one_node import ADDRESS, loop_device
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(7200)]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(3600)]
+
+GROUP_SIZE = 3
+"""So many guests run at a time: all of them together keep two processors busy, and the commands starve."""
 
 
 class InLab:
@@ -81,16 +84,30 @@ class InLab:
         self.sh("crm_resource --wait --timeout 280s")
 
 
+def list_groups():
+    """KVMHA_ZOO="luks vnc" chooses some guests."""
+    names = os.environ.get("KVMHA_ZOO", "").split()
+    chosen = [animal for animal in ANIMALS if animal.name in names or not names]
+    return [chosen[at : at + GROUP_SIZE] for at in range(0, len(chosen), GROUP_SIZE)]
+
+
+@pytest.fixture(params=list_groups(), ids=lambda group: "+".join(animal.name for animal in group))
+def group(request):
+    return request.param
+
+
 @pytest.fixture
 def folder(cluster, tmp_path):
     if not all(map(cluster.host.which, ("ceph-osd", "glusterfs"))):
         pytest.skip("Ceph or GlusterFS is not installed")
     with gluster_folder(tmp_path) as folder:
         yield folder
+        for node in cluster.nodes:
+            cluster.run(node, "umount", "--lazy", FOLDER, ok=None)
 
 
 @pytest.fixture
-def place(cluster, folder, tmp_path):
+def place(cluster, folder, group, tmp_path):
     """The lab with the zoo's folder, a Ceph, a block device, a pool and backups; its own guests are stopped."""
     unpack_packages(cluster.lab, cluster.nodes, "openvswitch-switch", "qemu-block-extra")
     furnish(folder)
@@ -112,7 +129,7 @@ def place(cluster, folder, tmp_path):
                 lab.stop(guest)
             yield lab
         finally:
-            for animal in ANIMALS:
+            for animal in group:
                 clear_away(lab, animal)
             for node in cluster.nodes:
                 cluster.run(node, "sh", "-c", "[ ! -e /sys/bus/zoo ] || umount /sys/bus", ok=None)
@@ -122,10 +139,8 @@ def place(cluster, folder, tmp_path):
             cluster.restore()
 
 
-def test_every_guest_goes_through_every_operation(place):
-    """KVMHA_ZOO="luks vnc" chooses some guests."""
-    chosen = os.environ.get("KVMHA_ZOO", "").split()
-    keepers, failures = [Keeper(place, animal) for animal in ANIMALS if animal.name in chosen or not chosen], []
+def test_every_guest_goes_through_every_operation(place, group):
+    keepers, failures = [Keeper(place, animal) for animal in group], []
     for operation in OPERATIONS:
         for keeper in list(keepers):
             try:
