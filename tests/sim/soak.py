@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import itertools
 import random
+import signal
 import sys
 import time
 import traceback
@@ -16,6 +17,19 @@ from tests.sim.walk import Walk
 
 
 def soak(minutes, first_seed):
+    """Return the exit code. Ctrl-C takes effect after a walk, as a simulated command would take it for its own."""
+    interrupts = []
+    before = signal.signal(signal.SIGINT, lambda number, _frame: interrupts.append(number))
+    try:
+        ends = count_ends(minutes, first_seed, interrupts)
+    finally:
+        signal.signal(signal.SIGINT, before)
+    for end, count in ends.most_common():
+        print(f"{count} walks {end}")
+    return 1 if ends["failed"] else 130 if interrupts else 0
+
+
+def count_ends(minutes, first_seed, interrupts):
     walks = (kind(seed) for seed in itertools.count(first_seed) for kind in (Walk, SiteWalk))
     until, ends = time.monotonic() + 60 * minutes, Counter()
     while not ends or time.monotonic() < until:
@@ -24,15 +38,17 @@ def soak(minutes, first_seed):
             violation = walk.run()
         except (NotPlayed, Exception):
             violation = f"the simulation has failed: {traceback.format_exc(limit=-3)}"
+        if interrupts:
+            # The terminal has also sent the signal to the walk's real programs, such as crm_simulate.
+            print(f"interrupted: the last walk, of seed {walk.seed}, is not counted")
+            break
         known = violation and walk.find_known(violation)
         if violation and not known:
             print(walk.story(violation), end="\n\n", flush=True)
         ends[
             f"met a known fault (issue {known.issue}: {known.what})" if known else "failed" if violation else "passed"
         ] += 1
-    for end, count in ends.most_common():
-        print(f"{count} walks {end}")
-    return 1 if ends["failed"] else 0
+    return ends
 
 
 if __name__ == "__main__":

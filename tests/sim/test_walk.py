@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import signal
+
 import pytest
 
 from tests.sim.plugin import judge
 from tests.sim.site_walk import SiteWalk
+from tests.sim.soak import soak
 from tests.sim.walk import Walk
 
 SEEDS = range(1, 21)
@@ -35,6 +38,21 @@ def test_walk(seed):
 
 def test_walk_on_two_sites(seed):
     try_walk(SiteWalk(seed))
+
+
+def test_ctrl_c_ends_the_soak_and_not_a_simulated_command(monkeypatch, capsys):
+    codes = []
+
+    def press_ctrl_c(walk):
+        command = walk.world.nodes["n1"].spawn(["kvmha"], play=lambda _process: signal.raise_signal(signal.SIGINT))
+        codes.append(walk.world.finish(command).rc)
+        walk.world.close()
+
+    monkeypatch.setattr(Walk, "run", press_ctrl_c)
+    before = signal.getsignal(signal.SIGINT)
+    assert (soak(0, 1), codes) == (130, [0])
+    assert capsys.readouterr().out == "interrupted: the last walk, of seed 1, is not counted\n"
+    assert signal.getsignal(signal.SIGINT) is before
 
 
 def try_walk(walk):
