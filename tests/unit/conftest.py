@@ -4,12 +4,28 @@ from __future__ import annotations
 
 import importlib.machinery
 import importlib.util
+import pkgutil
 
 import pytest
 
+import kvmha
 from kvmha import decision_journal
 from tests.fake_psutil import use_fake_psutil
 from tests.fakes import FakeHost
+
+PROGRAMS = ("kvmha.__main__", "kvmha.repositories.piece_file_system")
+"""These modules run in processes of their own, and the second needs pyfuse3."""
+
+
+@pytest.fixture(scope="session", autouse=True)
+def all_modules():
+    """Import all of kvmha before a test puts a fake in place.
+
+    kvmha imports late. A module that is first imported during a test would keep that test's fakes for all later tests.
+    """
+    for module in pkgutil.walk_packages(kvmha.__path__, "kvmha."):
+        if module.name not in PROGRAMS:
+            importlib.import_module(module.name)
 
 
 @pytest.fixture(scope="session")

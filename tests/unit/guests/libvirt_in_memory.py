@@ -20,7 +20,6 @@ from kvmha.tools.libvirt import (
     device_changes,
     resize,
 )
-from kvmha.tools.libvirt import backup as _backup  # noqa: F401 (its class derives from the real Libvirt)
 from kvmha.tools.libvirt.start_objects import Verdict
 
 

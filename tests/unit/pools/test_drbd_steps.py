@@ -7,7 +7,6 @@ from pathlib import Path
 
 import pytest
 
-import kvmha.cli.disk  # noqa: F401 (before a fake takes the place of a class that it extends)
 from kvmha.cli.main import main
 from kvmha.description import primary_role, render, stored_description
 from kvmha.description.resource_ids import drbd_device_id
