@@ -53,6 +53,20 @@ for line in subprocess.Popen(argv, stdout=subprocess.PIPE).stdout:
     print(json.dumps(values), flush=True)
 """.replace("AWKWARD", repr(AWKWARD))
 
+COMMAND_LOG = "/run/page-commands"
+
+RECORDER = f"""\
+#!/bin/sh
+# The real kvmha, with a line for each command of the page, which sets SUDO_USER.
+[ -z "$SUDO_USER" ] || echo "$*" >>{COMMAND_LOG}
+exec /usr/bin/kvmha "$@"
+"""
+
+PAGE_PROCESSES = {
+    "Cockpit and its ended commands": "[c]ockpit-(bridge|ws|tls)", "kvmha status": "[k]vmha status",
+    "kvmha guest": "[k]vmha guest", "Pacemaker and libvirt": "[p]acemaker-based|[l]ibvirtd",
+}  # fmt: skip
+
 SEARCH = """\
 const [text, done] = arguments, field = document.querySelector("[type=search]"), began = performance.now();
 field.value = text;
@@ -66,6 +80,15 @@ def count_cpu_s(cluster, node, pattern):
     script = 'for pid in $(pgrep --full "$0"); do cat /proc/$pid/stat; done'
     lines = cluster.run(node, "sh", "-c", script, pattern, ok=None).out.splitlines()
     return sum(sum(map(int, line.rpartition(")")[2].split()[11:15])) for line in lines) / os.sysconf("SC_CLK_TCK")
+
+
+@pytest.fixture
+def list_commands(cluster):
+    """Returns the arguments of each kvmha that the page has started so far."""
+    cluster.lab.write_file("n1", COMMAND_LOG, "", mode=0o666)
+    cluster.lab.write_file("n1", "/usr/local/bin/kvmha", RECORDER, mode=0o755)
+    yield lambda: cluster.run("n1", "cat", COMMAND_LOG).out.splitlines()
+    cluster.run("n1", "rm", "/usr/local/bin/kvmha", COMMAND_LOG)
 
 
 def test_without_administrative_access_nothing_can_be_changed_until_it_is_turned_on(visitor):
@@ -155,26 +178,32 @@ def test_300_guests_are_searched(cluster, visitor):
         cluster.run("n1", "rm", "/usr/local/bin/kvmha")
 
 
-def test_an_open_page_costs_little_and_a_hidden_one_runs_nothing(cluster, page):
-    pattern = "[c]ockpit-(bridge|ws|tls)|[k]vmha (status|guest)|[p]acemaker-based|[l]ibvirtd"
-
-    def measure(what):
-        before, began = count_cpu_s(cluster, "n1", pattern), time.monotonic()
+def test_an_open_page_costs_little_and_a_hidden_one_runs_nothing(cluster, list_commands, page):
+    def watch(what, promised_share):
+        """Return the commands that the page starts in a minute, and note the processor time."""
+        known = len(list_commands())
+        before = {name: count_cpu_s(cluster, "n1", pattern) for name, pattern in PAGE_PROCESSES.items()}
+        began = time.monotonic()
         time.sleep(62)
-        share = (count_cpu_s(cluster, "n1", pattern) - before) / (time.monotonic() - began)
-        print(f"{what}: {100 * share:.1f} % of a processor")
-        return share
+        used = {name: count_cpu_s(cluster, "n1", pattern) - before[name] for name, pattern in PAGE_PROCESSES.items()}
+        span_s = time.monotonic() - began
+        parts = ", ".join(f"{name} {seconds:.2f}" for name, seconds in used.items())
+        note_time(f"{what}, processor time in {span_s:.0f} s ({parts})", sum(used.values()), promised_share * span_s)
+        return list_commands()[known:]
 
     page.find(".box.lost")
-    page.wait("all is read", lambda: not page.has(".busy"))
-    assert measure("the view Cluster") < 0.04
+    page.wait_until_read()
+    assert "status --watch --json" in list_commands()
+    assert watch("the view Cluster", 0.04) == []
     page.open_guest("web1")
-    page.wait("all is read", lambda: not page.has(".busy") and page.has("figure"))
-    assert measure("the view of a guest") < 0.05
+    page.find("figure")
+    page.wait_until_read()
+    # The guest's addresses are read again each minute.
+    assert watch("the view of a guest", 0.05) in ([], ["guest show web1 --json"])
     first = page.driver.current_window_handle
     page.driver.switch_to.new_window("tab")
     page.wait("nothing runs", lambda: not list_processes(cluster, "n1", "[k]vmha (status|guest)|[v]irsh.*console"))
-    assert measure("hidden") < 0.005
+    assert watch("hidden", 0.005) == []
     page.driver.switch_to.window(first)
     page.enter_frame()
     page.find(".connection", "Not connected")
