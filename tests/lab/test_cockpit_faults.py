@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import time
+from collections import Counter
 
 import pytest
 
@@ -76,10 +77,11 @@ requestAnimationFrame(() => setTimeout(() => done((performance.now() - began) / 
 
 
 def count_cpu_s(cluster, node, pattern):
-    """Return the processor time of some processes, and of their children that have ended."""
+    """Return the processor time of some processes by their id, each with its children that have ended."""
     script = 'for pid in $(pgrep --full "$0"); do cat /proc/$pid/stat; done'
     lines = cluster.run(node, "sh", "-c", script, pattern, ok=None).out.splitlines()
-    return sum(sum(map(int, line.rpartition(")")[2].split()[11:15])) for line in lines) / os.sysconf("SC_CLK_TCK")
+    ticks = {line.split()[0]: sum(map(int, line.rpartition(")")[2].split()[11:15])) for line in lines}
+    return Counter({pid: count / os.sysconf("SC_CLK_TCK") for pid, count in ticks.items()})
 
 
 @pytest.fixture
@@ -185,7 +187,11 @@ def test_an_open_page_costs_little_and_a_hidden_one_runs_nothing(cluster, list_c
         before = {name: count_cpu_s(cluster, "n1", pattern) for name, pattern in PAGE_PROCESSES.items()}
         began = time.monotonic()
         time.sleep(62)
-        used = {name: count_cpu_s(cluster, "n1", pattern) - before[name] for name, pattern in PAGE_PROCESSES.items()}
+        # By process, so that one which has ended meanwhile is not taken off the others' time.
+        used = {
+            name: sum((count_cpu_s(cluster, "n1", pattern) - before[name]).values())
+            for name, pattern in PAGE_PROCESSES.items()
+        }
         span_s = time.monotonic() - began
         parts = ", ".join(f"{name} {seconds:.2f}" for name, seconds in used.items())
         note_time(f"{what}, processor time in {span_s:.0f} s ({parts})", sum(used.values()), promised_share * span_s)
