@@ -14,7 +14,7 @@ BESIDE = 3
 def weigh_all(checkout):
     """Return, in the order of --all, the seconds that each file adds to it. One without a line has those of its folder.
 
-    The files that need no lab are spread evenly among those beside which they run.
+    The files that need no lab are spread evenly among those beside which they run, and none follows the last of those.
     """
     table = read_table()
     files = [plans.GUARDS, *plans.list_test_files(checkout)]
@@ -28,9 +28,9 @@ def weigh_all(checkout):
 
 
 def _spread(files, seconds):
-    """Return where the middle of each file lies in the time of all, from 0 to 1."""
+    """Return where each file ends in the time of all, from 0 to 1."""
     ends = list(accumulate(map(seconds.get, files)))
-    return {file: (end - seconds[file] / 2) / ends[-1] for file, end in zip(files, ends)}
+    return {file: end / ends[-1] for file, end in zip(files, ends)}
 
 
 def split(seconds, count):

@@ -79,8 +79,9 @@ def test_tests_without_a_lab_run_beside_a_patient_one_only():
     ]
 
 
-def test_each_part_with_tests_without_a_lab_has_a_lab_to_run_them_beside(checkout):
-    groups = [plans.group_files(part) for part in parts.split(parts.weigh_all(checkout), 8)]
+@pytest.mark.parametrize("count", [8, 24])
+def test_each_part_with_tests_without_a_lab_has_a_lab_to_run_them_beside(checkout, count):
+    groups = [plans.group_files(part) for part in parts.split(parts.weigh_all(checkout), count)]
     assert sum(bool(labless) for labless, _patient, _alone in groups) >= 3
     assert all(patient for labless, patient, _alone in groups if labless)
 
