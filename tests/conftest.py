@@ -37,6 +37,10 @@ if importlib.util.find_spec("hypothesis"):
     settings.load_profile("kvmha")
 
 
+def pytest_addoption(parser):
+    parser.addoption("--points", type=int, help="how many crash points of each case tests/sim/test_verbs.py tries")
+
+
 @pytest.fixture(scope="session")
 def checkout() -> Path:
     """Return the folder that holds kvmha, agents and setup.cfg."""

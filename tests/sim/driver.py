@@ -11,6 +11,7 @@ from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
+from tests.seed import SEED
 from tests.sim import clusters, faults, invariants
 from tests.sim.faults import CUT, ERROR, KILL, LINE, POWER, QUORUM
 from tests.sim.tools.corosync import Corosync
@@ -21,6 +22,9 @@ COMMAND = "command"
 
 REPEATS = 2
 """How many equal steps in a row count, as in a loop that waits."""
+
+FEW_POINTS = 5
+"""Of one case, when it has its turn. They reach four fifths of the branches that all of its points add."""
 
 MOST_POINTS = 600
 """Of one case, in the soak. An update has over 2,000, and each takes a second."""
@@ -72,7 +76,7 @@ class Case:
     spared: str = ""
     """A pattern of the points that are not tried, as the manual promises another outcome for them."""
     points: int = 60
-    """How many crash points the default run tries."""
+    """A third of the crash points that ./dev test --all tries."""
     known: tuple = ()
 
     def __str__(self):
@@ -260,14 +264,16 @@ def find_points(case):
     return [point for point in points if not (case.spared and re.search(case.spared, str(point)))]
 
 
-def choose_points(case, count=None):
-    """Return points, by default those of the default run: as many of each fault, most of them after a change."""
-    points, chance, rank = find_points(case), random.Random(str(case)), {}
+def choose_points(case, count=FEW_POINTS):
+    """Return the points that the seed chooses: as many of each fault, most of them after a change."""
+    points = find_points(case)
+    chance = random.Random(f"{case} {SEED}")
+    rank = {}
     for kind in dict.fromkeys(point.kind for point in points):
         same = [point for point in points if point.kind == kind]
         same.sort(key=lambda point: chance.random() * (1 if point.step.is_new else 3))
-        rank |= {point: index for index, point in enumerate(same)}
-    return sorted(sorted(points, key=rank.get)[: count or case.points], key=lambda point: point.number)
+        rank |= {point: index + chance.random() for index, point in enumerate(same)}
+    return sorted(sorted(points, key=rank.get)[:count], key=lambda point: point.number)
 
 
 def find_meetings(case, other):

@@ -54,5 +54,5 @@ def test_each_verb_is_in_the_driver_or_has_a_reason():
     assert all(any(begins(verb, words) for verb in verbs) for words in listed)
 
 
-def test_the_default_run_has_two_thousand_crash_points():
-    assert sum(case.points for case in find_cases()) >= 2000
+def test_the_run_of_all_tests_has_six_thousand_crash_points():
+    assert sum(3 * case.points for case in find_cases()) >= 6000

@@ -8,6 +8,7 @@ import random
 
 import pytest
 
+from tests.seed import SEED
 from tests.sim import clusters, driver, invariants, meetings
 from tests.sim.driver import Case
 from tests.sim.guests import DROP, END, REWIND, STOP
@@ -107,7 +108,7 @@ def find_unrefused(case):
 
 @pytest.mark.parametrize("case", [case for case in FIRST if str(case) in SAMPLE], ids=str)
 def test_some_meetings(case):
-    points = random.Random(str(case)).sample(find_unrefused(case), SAMPLE[str(case)])
+    points = random.Random(f"{case} {SEED}").sample(find_unrefused(case), SAMPLE[str(case)])
     judge(*driver.try_points(case, points))
 
 

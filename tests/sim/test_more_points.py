@@ -1,4 +1,4 @@
-"""The crash points that the default run does not choose: twice as many more with --all, and the rest in the soak."""
+"""The crash points that test_verbs.py does not choose: many more with --all, and the rest in the soak."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from tests.sim import driver
 from tests.sim.plugin import judge
 from tests.sim.verbs import find_cases
 
-pytestmark = [pytest.mark.slow(rare="the points that the default run does not choose"), pytest.mark.timeout(3600)]
+pytestmark = [pytest.mark.slow(rare="the points that the seed does not choose"), pytest.mark.timeout(3600)]
 
 
 def try_next_points(case, tried_count, count):
@@ -18,7 +18,7 @@ def try_next_points(case, tried_count, count):
 
 @pytest.mark.parametrize("case", find_cases(), ids=str)
 def test_more_crash_points(case):
-    try_next_points(case, case.points, 3 * case.points)
+    try_next_points(case, driver.FEW_POINTS, 3 * case.points)
 
 
 @pytest.mark.soak

@@ -1,4 +1,4 @@
-"""Each verb that changes something, with faults at chosen steps."""
+"""Each verb that changes something, without a fault and with faults at chosen steps."""
 
 from __future__ import annotations
 
@@ -10,5 +10,11 @@ from tests.sim.verbs import find_cases
 
 
 @pytest.mark.parametrize("case", find_cases(), ids=str)
-def test_chosen_crash_points(case):
-    judge(*driver.try_points(case, driver.choose_points(case)))
+def test_without_a_fault(case):
+    assert driver.find_steps(case)
+
+
+@pytest.mark.parametrize("case", find_cases(), ids=str)
+def test_chosen_crash_points(case, pytestconfig):
+    count = pytestconfig.getoption("--points") or driver.FEW_POINTS
+    judge(*driver.try_points(case, driver.choose_points(case, count)))
