@@ -110,7 +110,10 @@ def _add_lab_verbs(verbs: Subparsers) -> None:
     power = _add_verb(verbs, "power", _power, "switch a node's power, without a shutdown")
     power.add_argument("node", metavar="NODE")
     power.add_argument(
-        "state", choices=("off", "on", "cycle", "dead"), help="dead: off, and the cluster cannot switch it on again"
+        "state",
+        choices=("off", "on", "cycle", "dead", "unplug"),
+        help="dead: off, and the cluster cannot switch it on again; unplug: its management controller is off too, so "
+        "that it cannot fence the node; on ends both",
     )
     cut = _add_verb(verbs, "cut", _cut, "cut a node's links; its management controller stays reachable")
     cut.add_argument("node", metavar="NODE")

@@ -234,8 +234,6 @@ class Lab:
                 raise LabError(reason)
             vagrant.start_quorum_device(self.host, self.plan)
         progress("nodes", "booting " + ", ".join(node.name for node in self.plan.machines))
-        for node in self.plan.nodes:
-            bmc.start(self.host, self.plan, node)
         for node in self.plan.machines:
             self.power(node.name, "on")
         for node in self.plan.machines:
@@ -324,12 +322,19 @@ class Lab:
     def power(self, name: str, state: str) -> None:
         """Bring a node to "off" or "on", or through "cycle", as a finger on the switch would.
 
-        A node that is "dead" is off, and its BMC cannot switch it on until it is given power here.
+        A node that is "dead" is off, and its BMC cannot switch it on until it is given power here. With "unplug" the
+        BMC goes too, as when a host loses its mains. Every other state but "off" brings that BMC back.
         """
         node = self.plan.node(name)
+        stays_off = state in ("dead", "unplug")
         if state != "off":
-            power.set_dead(self.host, node, is_dead=state == "dead")
-        power.switch_power(self.host, self.plan, node, "off" if state == "dead" else state)
+            power.set_dead(self.host, node, is_dead=stays_off)
+        if state == "unplug":
+            # First, or it could still confirm a fencing.
+            bmc.stop(self.host, self.plan, node)
+        power.switch_power(self.host, self.plan, node, "off" if stays_off else state)
+        if state not in ("off", "unplug") and node in self.plan.nodes:
+            bmc.start(self.host, self.plan, node)
 
     def wait_booted(self, name: str) -> None:
         """Wait until a node that was given power has started all that it starts at boot. Raises CommandError."""

@@ -24,3 +24,23 @@ def test_a_lab_that_is_being_made_is_not_called_interrupted(tmp_path, monkeypatc
         find_lab(host, "a")
     with pytest.raises(LabError, match=r"^lab a: incomplete, because an earlier run was interrupted"):
         find_lab(host, "a")
+
+
+@pytest.mark.parametrize(
+    ("name", "state", "steps"),
+    [
+        ("n1", "unplug", ["BMC off", "off"]),
+        ("n1", "off", ["off"]),
+        ("n1", "dead", ["off", "BMC on"]),
+        ("n1", "on", ["on", "BMC on"]),
+        ("n1", "cycle", ["cycle", "BMC on"]),
+        ("nfs", "on", ["on"]),
+    ],
+)
+def test_a_bmc_goes_before_its_unplugged_node_and_returns_with_the_mains(tmp_path, monkeypatch, name, state, steps):
+    done = []
+    monkeypatch.setattr(lab_module.bmc, "stop", lambda *_: done.append("BMC off"))
+    monkeypatch.setattr(lab_module.bmc, "start", lambda *_: done.append("BMC on"))
+    monkeypatch.setattr(lab_module.power, "switch_power", lambda *words: done.append(words[-1]))
+    Lab(Host(), make_plan("a", kernel="uml", nfs=True, state=str(tmp_path))).power(name, state)
+    assert done == steps
