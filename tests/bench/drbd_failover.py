@@ -23,7 +23,7 @@ from tests.lab.drbd import earlier_pair
 from tests.lab.drbd.pool_pair import kvmha
 from tests.lab.drbd.recorder import RECORDER, fail_over
 from tests.lab.earlier_release import build_release
-from tests.lab.quiet_lab import QuietLab
+from tests.lab.story_lab import StoryLab
 
 
 def main(words: list[str]) -> int:
@@ -34,7 +34,7 @@ def main(words: list[str]) -> int:
 
 
 def _run(args: argparse.Namespace, host: Host) -> int:
-    lab, results = QuietLab(host, make_plan("bench", nodes=2, kernel=UML)), {}
+    lab, results = StoryLab(host, make_plan("bench", nodes=2, kernel=UML)), {}
     try:
         with tempfile.TemporaryDirectory() as folder:
             pair = earlier_pair.set_up(lab, build_release(CHECKOUT, earlier_pair.EARLIER, Path(folder)))

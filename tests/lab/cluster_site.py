@@ -17,9 +17,9 @@ from tests.lab import small_guests
 from tests.lab.cluster_backups import KEY
 from tests.lab.conftest import Cluster
 from tests.lab.machine_site import RECORDER, SECTOR, parse_records
-from tests.lab.quiet_lab import SITE_WATCH, QuietLab
 from tests.lab.shared_folder import share
 from tests.lab.site_line import site_line
+from tests.lab.story_lab import StoryLab
 
 NAMES = {"a": "paris", "b": "lyon"}
 SHARED, YAML = "/srv/shared", "/root/cluster.yaml"
@@ -151,10 +151,7 @@ class ClusterSites:
 @contextlib.contextmanager
 def two_clusters(folder, package, *, suite="bookworm"):
     """Bring both up, with logins that are restricted as the manual says, and remove them."""
-    labs = [
-        QuietLab(Host(), make_plan(f"{name}-{os.getpid()}", nodes=2, suite=suite), keeps=SITE_WATCH)
-        for name in NAMES.values()
-    ]
+    labs = [StoryLab(Host(), make_plan(f"{name}-{os.getpid()}", nodes=2, suite=suite)) for name in NAMES.values()]
     with contextlib.ExitStack() as stack:
         for lab in labs:
             stack.callback(lab.down)

@@ -18,7 +18,7 @@ from kvmha.policy import disk_places
 from kvmha.tools.pacemaker import cib, crm_mon
 from tests.lab import lab_state, stories
 from tests.lab.guest_migration import census, unmanaged
-from tests.lab.quiet_lab import LONG_TOKEN_MS, PATIENCE, QuietLab, query_at_rest
+from tests.lab.story_lab import LONG_TOKEN_MS, PATIENCE, StoryLab, query_at_rest
 
 __all__ = ["census", "unmanaged"]
 
@@ -57,7 +57,7 @@ def pytest_runtest_makereport(item):
 def pytest_runtest_call(item):
     """Fail a test that has not typed the verbs whose story it is said to be."""
     result = yield
-    if untyped := stories.find_untyped(item.nodeid, QuietLab.commands):
+    if untyped := stories.find_untyped(item.nodeid, StoryLab.commands):
         pytest.fail(f"not typed: {', '.join(untyped)} (tests/lab/stories.py says so)", pytrace=False)
     return result
 
@@ -265,7 +265,7 @@ def compare_and_put_back(request, lab, first):
 
 def pytest_runtest_setup(item):
     """Tell the fixtures of a module, which do not know their test, whether it is slow."""
-    QuietLab.commands.clear()
+    StoryLab.commands.clear()
     item.session.stash[IS_SLOW] = item.get_closest_marker("slow") is not None
 
 
@@ -276,7 +276,7 @@ def session_lab(request):
         pytest.skip("a lab needs root")
     host, name = Host(), os.environ.get("KVMHA_TEST_LAB")
     plan = make_plan(f"test-{os.getpid()}", suite=os.environ.get("KVMHA_TEST_SUITE", "bookworm"))
-    lab = QuietLab.find(host, name) if name else QuietLab(host, plan.replace(token_ms=LONG_TOKEN_MS))
+    lab = StoryLab.find(host, name) if name else StoryLab(host, plan.replace(token_ms=LONG_TOKEN_MS))
     request.session.stash[LAB] = lab
     try:
         if not name:

@@ -13,7 +13,7 @@ from kvmha.lab import cluster_setup
 from kvmha.lab.plan import HACLUSTER_PASSWORD, make_plan
 from kvmha.tools.pacemaker import cib
 from tests.lab.conftest import LAB, Cluster
-from tests.lab.quiet_lab import LONG_TOKEN_MS, QuietLab
+from tests.lab.story_lab import LONG_TOKEN_MS, StoryLab
 
 YAML = "/root/cluster.yaml"
 
@@ -107,7 +107,7 @@ def bare_nodes(request, name):
         pytest.skip("a lab needs root")
     host = Host()
     suite = os.environ.get("KVMHA_TEST_SUITE", "bookworm")
-    lab = QuietLab(host, make_plan(f"{name}-{os.getpid()}", nodes=2, suite=suite).replace(token_ms=LONG_TOKEN_MS))
+    lab = StoryLab(host, make_plan(f"{name}-{os.getpid()}", nodes=2, suite=suite).replace(token_ms=LONG_TOKEN_MS))
     # In the place of the session's lab, so that a test that fails leaves the logs of these nodes.
     before = request.session.stash.get(LAB, None)
     request.session.stash[LAB] = lab

@@ -14,9 +14,9 @@ from kvmha.tools.pacemaker import absences
 from tests.lab import small_guests
 from tests.lab.cluster_backups import KEY, STORE
 from tests.lab.fresh_cluster import newest
-from tests.lab.quiet_lab import QuietLab
 from tests.lab.shared_folder import share
 from tests.lab.site_line import site_line
+from tests.lab.story_lab import StoryLab
 
 GUEST, STANDBY, SECTOR = "rec1", "lyon", 512
 SHARED, COPY, REPLICAS, HOOK, HOOK_LOG = "/srv/home", "/srv/copy", "/srv/replicas", "/etc/kvmha/hook", "/run/hook.log"
@@ -53,7 +53,7 @@ umount --lazy {SHARED} && rmdir {SHARED}
 def line_to_machine(lab, checkout):
     """Bring up a node that has kvmha and no cluster; give the line to it, on which all logins are restricted."""
     plan = make_plan(f"site-{os.getpid()}", nodes=2, suite=lab.plan.suite)
-    other = QuietLab(lab.host, plan.replace(nodes=plan.nodes[:1]))
+    other = StoryLab(lab.host, plan.replace(nodes=plan.nodes[:1]))
     with contextlib.ExitStack() as stack:
         stack.callback(other.down)
         other.up(lambda _phase, _text: None, package=newest(checkout), bare=True)

@@ -15,7 +15,7 @@ from kvmha.tools.network.service_clients import TIMEOUT_S
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import editor
 from tests.lab.conftest import Cluster
-from tests.lab.quiet_lab import note_time
+from tests.lab.story_lab import note_time
 
 SHELL = {"VirtualDomain": ("heartbeat", "VirtualDomain"), "FloatingIP": ("heartbeat", "IPaddr2")}
 OURS = {"VirtualDomain": "VirtualDomain", "IPaddr2": "FloatingIP"}

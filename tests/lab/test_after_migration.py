@@ -7,7 +7,7 @@ import json
 import pytest
 
 from tests.lab.guest_migration import GUEST, NODE, TARGET
-from tests.lab.quiet_lab import note_time
+from tests.lab.story_lab import note_time
 
 pytestmark = pytest.mark.slow
 

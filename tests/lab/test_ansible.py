@@ -15,7 +15,7 @@ from kvmha.lab.plan import HACLUSTER_PASSWORD, make_plan
 from tests.lab import package_archive, typed_page
 from tests.lab.conftest import LAB, Cluster
 from tests.lab.fresh_cluster import newest
-from tests.lab.quiet_lab import QuietLab
+from tests.lab.story_lab import StoryLab
 
 pytestmark = [
     pytest.mark.slow,
@@ -54,7 +54,7 @@ def controller(request, tmp_path_factory):
     if os.geteuid() != 0:
         pytest.skip("a lab needs root")
     host, folder = Host(), tmp_path_factory.mktemp("ansible")
-    lab = QuietLab(host, make_plan(f"ansible-{os.getpid()}", nodes=2))
+    lab = StoryLab(host, make_plan(f"ansible-{os.getpid()}", nodes=2))
     before = request.session.stash.get(LAB, None)
     request.session.stash[LAB] = lab
     try:

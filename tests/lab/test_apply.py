@@ -12,7 +12,7 @@ from kvmha.description import cluster_yaml
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import difference
 from tests.lab.fresh_cluster import HELD, YAML, assert_never_unfenced, bare_nodes
-from tests.lab.quiet_lab import LONG_TOKEN_MS
+from tests.lab.story_lab import LONG_TOKEN_MS
 
 TRIAL = "-kvmha-trial"
 

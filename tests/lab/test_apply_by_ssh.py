@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.lab.fresh_cluster import assert_never_unfenced, bare_nodes
-from tests.lab.quiet_lab import LONG_TOKEN_MS
+from tests.lab.story_lab import LONG_TOKEN_MS
 
 pytestmark = pytest.mark.slow
 

@@ -12,8 +12,8 @@ from kvmha.lab.guest import domain_xml
 from kvmha.lab.guest_service import RECORD, record
 from kvmha.tools.qemu import qemu_process
 from tests.lab.guest_migration import GUEST, NODE, TARGET, begin_move, call, status
-from tests.lab.quiet_lab import note_time
 from tests.lab.shared_folder import share
+from tests.lab.story_lab import note_time
 
 STORAGE = "/srv/shared"
 CONFIG, DISK = f"{STORAGE}/{GUEST}.xml", f"{STORAGE}/{GUEST}.qcow2"

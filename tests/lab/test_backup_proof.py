@@ -13,7 +13,7 @@ from kvmha.host import Host
 from tests.contract.test_backup_proof import WRITER
 from tests.lab.cluster_backups import backups_of, restart_guest
 from tests.lab.conftest import Cluster
-from tests.lab.quiet_lab import note_time
+from tests.lab.story_lab import note_time
 
 GUEST, NODE, OTHER = "web3", "n3", "n1"
 FILE = f"/etc/kvmha/guests/{GUEST}.xml"

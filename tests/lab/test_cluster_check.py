@@ -8,7 +8,7 @@ import re
 from kvmha import check as lint
 from kvmha.check.rule import NODES
 from kvmha.lab.cluster_setup import NODE_FOLDER
-from tests.lab.quiet_lab import LONG_TOKEN_MS
+from tests.lab.story_lab import LONG_TOKEN_MS
 
 STOP_TIMEOUT = """
 id=$(cibadmin --query --xpath "//primitive[@id='web1']//op[@name='stop']" | sed -n 's/.* id="\\([^"]*\\)".*/\\1/p')

@@ -97,19 +97,18 @@ def test_a_guest_leaves_a_bridge_without_a_carrier(cluster, undo):
         "ip link set eth9 master br9 up; ip link set switch9 up",
     )
     add(cluster, with_devices("<interface type='bridge'><source bridge='br9'/><model type='virtio'/></interface>"))
-    with cluster.lab.unmasked(TIMER):
-        for node in ("n2", "n1"):
-            cluster.run(node, "ip", "link", "set", "switch9", "down")
-        cluster.wait("the guest has left", lambda: cluster.guest_nodes().get(NAME) == ("n3",))
-        cluster.wait("the move is over", lambda: "kvmha-move" not in cluster.run("n1", "cibadmin", "--query").out)
-        assert "migrated" in cluster.run("n3", "virsh", "domstate", "--reason", NAME).out
-        assert "no working uplink on br9: eth9 has no carrier" in find_bad(cluster)
-        assert "could not be reached there" in kvmha(cluster, "n1", "migrate", NAME, "n2", code=2).err
-        on_all(cluster, "ip link set switch9 up")
-        cluster.wait("all is forgotten", lambda: "network" not in list_marks(cluster))
-        for node in cluster.nodes:
-            is_idle = ("/usr/lib/kvmha/has-work", "watch")
-            cluster.wait("no Python is started", lambda node=node, argv=is_idle: cluster.run(node, *argv, ok=None).rc)
+    for node in ("n2", "n1"):
+        cluster.run(node, "ip", "link", "set", "switch9", "down")
+    cluster.wait("the guest has left", lambda: cluster.guest_nodes().get(NAME) == ("n3",))
+    cluster.wait("the move is over", lambda: "kvmha-move" not in cluster.run("n1", "cibadmin", "--query").out)
+    assert "migrated" in cluster.run("n3", "virsh", "domstate", "--reason", NAME).out
+    assert "no working uplink on br9: eth9 has no carrier" in find_bad(cluster)
+    assert "could not be reached there" in kvmha(cluster, "n1", "migrate", NAME, "n2", code=2).err
+    on_all(cluster, "ip link set switch9 up")
+    cluster.wait("all is forgotten", lambda: "network" not in list_marks(cluster))
+    for node in cluster.nodes:
+        is_idle = ("/usr/lib/kvmha/has-work", "watch")
+        cluster.wait("no Python is started", lambda node=node, argv=is_idle: cluster.run(node, *argv, ok=None).rc)
     assert cluster.settled()[NAME] == ("n3",)
 
 

@@ -12,7 +12,7 @@ import pytest
 from tests.lab.cockpit_page import card
 from tests.lab.cockpit_server import PASSWORD, READER, STRANGER
 from tests.lab.new_guests import kvmha
-from tests.lab.quiet_lab import note_time
+from tests.lab.story_lab import note_time
 from tests.lab.test_cockpit import (  # noqa: F401
     TYPIST,
     address,

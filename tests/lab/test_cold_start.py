@@ -21,7 +21,7 @@ from kvmha.policy.blackout import find_problems
 from kvmha.policy.cold_start import WAIT_S
 from kvmha.policy.guest_state import WAIT_META
 from tests.lab.conftest import Cluster
-from tests.lab.quiet_lab import LONG_TOKEN_MS, QuietLab, note_time
+from tests.lab.story_lab import LONG_TOKEN_MS, StoryLab, note_time
 from tests.lab.test_shutdown import begin, ignore_power_button
 
 RUNS = int(os.environ.get("KVMHA_TEST_BLACKOUTS", "20"))
@@ -275,15 +275,8 @@ def test_nodes_are_switched_on_whose_services_are_not_enabled_and_failed_starts_
         cluster.restore()
 
 
-@pytest.fixture
-def alerts_timer(cluster):
-    with cluster.lab.unmasked("kvmha-alerts.timer"):
-        yield
-
-
 @pytest.mark.slow
 @pytest.mark.timeout(900)
-@pytest.mark.usefixtures("alerts_timer")
 def test_the_hold_of_a_shutdown_that_was_ended_is_removed(cluster):
     # A guest that does not shut down keeps all nodes waiting.
     ignore_power_button(cluster, "web3", "n3")
@@ -309,7 +302,7 @@ def pair_lab():
     if os.geteuid() != 0:
         pytest.skip("a lab needs root")
     plan = make_plan(f"cold-{os.getpid()}", nodes=2, suite=os.environ.get("KVMHA_TEST_SUITE", "bookworm"))
-    lab = QuietLab(Host(), plan.replace(token_ms=LONG_TOKEN_MS))
+    lab = StoryLab(Host(), plan.replace(token_ms=LONG_TOKEN_MS))
     try:
         lab.up(lambda _phase, _text: None)
         yield lab

@@ -13,8 +13,8 @@ from kvmha.lab.plan import make_plan
 from tests.foreign_guests import CONF, qemu_img, write_raw
 from tests.lab.conftest import Cluster
 from tests.lab.new_guests import FOLDER, QUICK, kvmha, pool  # noqa: F401
-from tests.lab.quiet_lab import QuietLab
 from tests.lab.small_guests import BOOT_SECTOR
+from tests.lab.story_lab import StoryLab
 from tests.lab.test_contract_in_node import NEEDED, PYTEST_ARGV, TIMEOUT_S, copy_into, skipped
 from tests.lab.test_guest_import import FROM_PROXMOX, configure, old_host  # noqa: F401
 from tests.lab.test_health import assert_remark_reaches_people
@@ -26,7 +26,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(TIMEOUT_S + 900)]
 @pytest.fixture(scope="module")
 def trixie():
     """A lab of Debian 13, with short host names; the logs of its nodes are collected under build/lab/ at the end."""
-    lab = QuietLab(Host(), make_plan(f"trixie-{os.getpid()}", suite="trixie", short_names=True).with_cores(CORES))
+    lab = StoryLab(Host(), make_plan(f"trixie-{os.getpid()}", suite="trixie", short_names=True).with_cores(CORES))
     try:
         lab.up(lambda _phase, _text: None)
         yield lab

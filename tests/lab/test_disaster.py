@@ -15,8 +15,8 @@ from kvmha.host import Host
 from kvmha.lab.plan import make_plan
 from tests.lab import new_hosts, small_guests, typed_page
 from tests.lab.fresh_cluster import newest
-from tests.lab.quiet_lab import QuietLab
 from tests.lab.shared_folder import share
+from tests.lab.story_lab import StoryLab
 from tests.lab.test_getting_started import read_description, read_section, run
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(5400)]
@@ -36,7 +36,7 @@ VARIABLE_AT = 0x40100
 @contextlib.contextmanager
 def hosts(request, folder, name, log):
     """Give two new hosts with the package and root's keys, an empty folder for a pool, and the repository's folder."""
-    checkout, lab = request.config.rootpath, QuietLab(Host(), make_plan(f"{name}-{os.getpid()}", nodes=2))
+    checkout, lab = request.config.rootpath, StoryLab(Host(), make_plan(f"{name}-{os.getpid()}", nodes=2))
     with new_hosts.brought_up(request, lab, newest(checkout)):
         for own, path in ((folder / name, POOL), (folder / "nas", NAS)):
             own.mkdir(exist_ok=True)

@@ -16,7 +16,7 @@ from kvmha.outages import drill_store, outage_history
 from kvmha.outages.drill_records import GUEST, NODE
 from kvmha.record import plain
 from tests import browser
-from tests.lab.quiet_lab import note_time
+from tests.lab.story_lab import note_time
 
 RUNNER, TARGET = "n1", "n2"
 LIMIT = 400

@@ -10,7 +10,7 @@ from kvmha.host import Host
 from kvmha.lab import kvmha_package
 from kvmha.lab.plan import make_plan
 from tests.bench import address_cases
-from tests.lab.quiet_lab import QuietLab
+from tests.lab.story_lab import StoryLab
 
 # What each agent's calls answer; tests/lab/floating_ip_cases.py says how the cases go.
 WANTED = {
@@ -23,7 +23,7 @@ WANTED = {
 def uml_lab():
     if os.geteuid() != 0:
         pytest.skip("a lab needs root")
-    lab = QuietLab(Host(), make_plan(f"links-{os.getpid()}", nodes=2, kernel="uml"))
+    lab = StoryLab(Host(), make_plan(f"links-{os.getpid()}", nodes=2, kernel="uml"))
     try:
         lab.up(lambda _phase, _text: None, package=kvmha_package.find_package(None), bare=True)
         yield lab

@@ -17,7 +17,7 @@ from kvmha.lab.plan import make_plan
 from tests.lab import new_hosts, package_archive, typed_page
 from tests.lab.fresh_cluster import newest
 from tests.lab.new_hosts import open_log, type_in
-from tests.lab.quiet_lab import QuietLab
+from tests.lab.story_lab import StoryLab
 
 DISK = "/dev/san1"
 
@@ -61,7 +61,7 @@ def bare(request, tmp_path_factory):
     """What the page asks for: hosts with a shared disk, the package, and an image."""
     host = Host()
     adds_node = any(item.name == test_a_node_is_added.__name__ for item in request.session.items)
-    lab = QuietLab(host, make_plan(f"started-{os.getpid()}", nodes=3 if adds_node else 2))
+    lab = StoryLab(host, make_plan(f"started-{os.getpid()}", nodes=3 if adds_node else 2))
     device = ""
     try:
         with new_hosts.brought_up(request, lab):

@@ -9,7 +9,7 @@ import pytest
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import node_status
 from tests.lab import small_guests
-from tests.lab.quiet_lab import note_time
+from tests.lab.story_lab import note_time
 from tests.lab.test_guest_commands import NEW, kvmha, new_definition, pids
 
 DB, APP, RENAMED = "base1", "app1", "base2"

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests import silent_file_system
-from tests.lab.quiet_lab import note_time
+from tests.lab.story_lab import note_time
 
 OF_THE_MACHINE = {"stalls", "steal"}
 """Rules about what all nodes share with the machine that the lab is on; it may well be busy."""

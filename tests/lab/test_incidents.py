@@ -8,7 +8,7 @@ import pytest
 
 from kvmha.tools.systemd import cluster_log
 from tests import browser
-from tests.lab.quiet_lab import note_time
+from tests.lab.story_lab import note_time
 from tests.lab.test_whatif import first, kill
 
 REPORT_LIMIT = 190.0
@@ -22,17 +22,11 @@ writer.DELAY_S = writer.REPEAT_S = 0.0
 writer._is_coordinator = lambda host, status: True
 sys.exit(main(["incidents", "--write"]))
 """
-"""Reports what earlier tests have left in a node's journal while the unit was masked: it would join our report."""
+"""Reports what earlier tests have left in a node's journal, and is not due yet: it would join our report."""
 
 
 def read_incidents(cluster, node):
     return json.loads(cluster.run(node, "kvmha", "incidents", "--json", timeout=60).out)
-
-
-@pytest.fixture
-def cluster(cluster):
-    with cluster.lab.unmasked("kvmha-incidents.path"):
-        yield cluster
 
 
 @pytest.mark.slow

@@ -15,8 +15,8 @@ from kvmha.host import Host
 from kvmha.lab.plan import UML, make_plan
 from tests.conftest import CHECKOUT
 from tests.lab import package_archive, typed_page
-from tests.lab.quiet_lab import QuietLab
 from tests.lab.site_line import site_line
+from tests.lab.story_lab import StoryLab
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]
 
@@ -45,7 +45,7 @@ LIMIT = 600
 @contextlib.contextmanager
 def bare_lab(name, count):
     plan = make_plan(f"{name}-{os.getpid()}", nodes=2, kernel=UML)
-    lab = QuietLab(Host(), plan.replace(nodes=plan.nodes[:count]))
+    lab = StoryLab(Host(), plan.replace(nodes=plan.nodes[:count]))
     try:
         lab.up(lambda _phase, _text: None, bare=True)
         yield lab

@@ -11,7 +11,7 @@ import pytest
 from kvmha.metrics.shared_answer import FRESH_S
 from kvmha.metrics.table import COLLECTORS
 from tests.lab import monitoring
-from tests.lab.quiet_lab import note_time
+from tests.lab.story_lab import note_time
 
 FETCH = """\
 import sys, time, urllib.request

@@ -11,7 +11,7 @@ from kvmha.lab import image, kvmha_package
 from kvmha.lab.plan import make_plan
 from tests.lab import modular_libvirt
 from tests.lab.conftest import Cluster
-from tests.lab.quiet_lab import LONG_TOKEN_MS, QuietLab
+from tests.lab.story_lab import LONG_TOKEN_MS, StoryLab
 from tests.lab.test_node_shutdown import check_reboot
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(modular_libvirt.BUILD_LIMIT + 900)]
@@ -29,7 +29,7 @@ def modular():
         folder = modular_libvirt.ensure(host, image.ensure_image(host, SUITE, quiet).root)
     except modular_libvirt.NotFetched as error:
         pytest.skip(f"Debian's source of libvirt, or what compiles it, could not be fetched: {error}")
-    lab = QuietLab(host, make_plan(f"modular-{os.getpid()}", suite=SUITE).replace(token_ms=LONG_TOKEN_MS))
+    lab = StoryLab(host, make_plan(f"modular-{os.getpid()}", suite=SUITE).replace(token_ms=LONG_TOKEN_MS))
     try:
         lab.up(quiet, package=kvmha_package.find_package(None), bare=True)
         for node in lab.plan.nodes:

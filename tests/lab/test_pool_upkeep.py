@@ -16,7 +16,7 @@ from kvmha.pools.stored_samples import LATEST
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import pool_disks
 from tests.lab import shared_folder, small_guests
-from tests.lab.quiet_lab import note_time
+from tests.lab.story_lab import note_time
 
 FOLDER, DESCRIPTION = "/srv/upkeep", "/etc/kvmha/cluster.yaml"
 

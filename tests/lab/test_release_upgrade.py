@@ -13,7 +13,7 @@ from kvmha.tools.systemd.systemctl import BOOT_MARK
 from tests.lab import next_release, typed_page
 from tests.lab.conftest import LAB, Cluster
 from tests.lab.new_hosts import open_log
-from tests.lab.quiet_lab import LONG_TOKEN_MS, QuietLab
+from tests.lab.story_lab import LONG_TOKEN_MS, StoryLab
 
 pytestmark = [pytest.mark.slow(rare="a new release of Debian"), pytest.mark.timeout(3600)]
 
@@ -28,7 +28,7 @@ def pair(request):
         pytest.skip("a lab needs root")
     plan = make_plan(f"release-{os.getpid()}", nodes=2, suite=next_release.OLD)
     guests = tuple(guest.replace(cores=2) if guest.name == TWO_CORES else guest for guest in plan.guests)
-    lab = QuietLab(Host(), plan.replace(guests=guests, token_ms=LONG_TOKEN_MS))
+    lab = StoryLab(Host(), plan.replace(guests=guests, token_ms=LONG_TOKEN_MS))
     next_release.ensure_archive(lab.host)
     before, request.session.stash[LAB] = request.session.stash.get(LAB, None), lab
     try:

@@ -13,9 +13,9 @@ from kvmha.host import Host
 from kvmha.lab.plan import make_plan
 from tests.lab import counting_guest, new_hosts
 from tests.lab.fresh_cluster import newest
-from tests.lab.quiet_lab import SITE_WATCH, QuietLab
 from tests.lab.shared_folder import share
 from tests.lab.site_line import address, site_line
+from tests.lab.story_lab import StoryLab
 from tests.lab.test_getting_started import read_description, read_section
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(5400)]
@@ -119,10 +119,7 @@ class Reader:
 @pytest.fixture
 def reader(request, checkout, tmp_path):
     """Give two clusters that know nothing of each other, with web1 and its backup at the first."""
-    labs = {
-        site: QuietLab(Host(), make_plan(f"{name}-{os.getpid()}", nodes=3), keeps=SITE_WATCH)
-        for site, name in NAMES.items()
-    }
+    labs = {site: StoryLab(Host(), make_plan(f"{name}-{os.getpid()}", nodes=3)) for site, name in NAMES.items()}
     with contextlib.ExitStack() as stack:
         reader = Reader(labs, checkout, stack.enter_context(new_hosts.open_log(request.config, "second-site")))
         for site, lab in labs.items():

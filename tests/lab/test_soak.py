@@ -10,7 +10,7 @@ import pytest
 from kvmha.host import Host
 from kvmha.lab.plan import make_plan
 from tests.lab.conftest import Cluster
-from tests.lab.quiet_lab import QuietLab
+from tests.lab.story_lab import StoryLab
 
 MINUTES = float(os.environ.get("KVMHA_SOAK_MINUTES", "30"))
 
@@ -68,7 +68,7 @@ def cluster():
     """A lab of its own: that of the session has a longer token than the templates."""
     if os.geteuid() != 0:
         pytest.skip("a lab needs root")
-    lab = QuietLab(Host(), make_plan(f"soak-{os.getpid()}", suite=os.environ.get("KVMHA_TEST_SUITE", "bookworm")))
+    lab = StoryLab(Host(), make_plan(f"soak-{os.getpid()}", suite=os.environ.get("KVMHA_TEST_SUITE", "bookworm")))
     try:
         lab.up(lambda _phase, _text: None)
         yield Cluster(lab, lab.host)

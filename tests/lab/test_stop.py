@@ -7,7 +7,7 @@ import random
 
 import pytest
 
-from tests.lab.quiet_lab import note_time
+from tests.lab.story_lab import note_time
 
 GUEST, NODE, OTHER = "web3", "n3", "n2"
 PATH = f"/etc/kvmha/guests/{GUEST}.xml"

@@ -11,7 +11,7 @@ from kvmha.host import Host
 from kvmha.lab.plan import make_plan
 from kvmha.lab.process_watch import ProcessWatch
 from tests.lab.conftest import LAB, Cluster
-from tests.lab.quiet_lab import QuietLab
+from tests.lab.story_lab import StoryLab
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 
@@ -24,7 +24,7 @@ def made(request):
     if os.geteuid() != 0:
         pytest.skip("a lab needs root")
     suite = os.environ.get("KVMHA_TEST_SUITE", "bookworm")
-    lab = QuietLab(Host(), make_plan(f"pair-{os.getpid()}", nodes=2, suite=suite))
+    lab = StoryLab(Host(), make_plan(f"pair-{os.getpid()}", nodes=2, suite=suite))
     before = request.session.stash.get(LAB, None)
     request.session.stash[LAB] = lab
     try:

@@ -10,7 +10,7 @@ import pytest
 from kvmha.lab.failover_observer import FailoverObserver
 from kvmha.policy.failover_timeline import longest_gap
 from tests.lab.package_archive import Archive, served
-from tests.lab.quiet_lab import note_time
+from tests.lab.story_lab import note_time
 
 RUNNER, FIRST, LAST_WORDS = "n1", "n2", "--override=room"
 """The nodes are updated in the order n2, n3, n1. Nobody knows how much memory a container has."""

@@ -16,7 +16,7 @@ from kvmha.host import Host
 from kvmha.lab import image, uml
 from kvmha.lab.plan import DISK, DISKLESS, UML, VAGRANT, make_plan
 from tests.lab.drbd.pair import GUEST, NFS_GUEST, Pair
-from tests.lab.quiet_lab import QuietLab
+from tests.lab.story_lab import StoryLab
 
 KERNEL = os.environ.get("KVMHA_TEST_KERNEL", "uml")
 SBD = os.environ.get("KVMHA_TEST_SBD", DISK) if KERNEL == VAGRANT else ""
@@ -41,7 +41,7 @@ def new_lab(host):
         name, nodes=NODES, suite=SUITE, kernel=KERNEL, sbd=SBD, quorum_device=has_device,
         nfs=KERNEL == UML and NODES == 2, drbd_modules=MODULES,
     )  # fmt: skip
-    return QuietLab(host, plan)
+    return StoryLab(host, plan)
 
 
 def pytest_collection_modifyitems(items):
@@ -103,7 +103,7 @@ def uml_lab(request):
         pytest.skip("a lab needs root")
     host = Host()
     if name := os.environ.get("KVMHA_TEST_LAB"):
-        request.session.stash[LAB] = QuietLab.find(host, name)
+        request.session.stash[LAB] = StoryLab.find(host, name)
         yield request.session.stash[LAB]
         return
     if KERNEL == UML and (reason := uml.uml_error(host, image.ensure_image(host, SUITE, lambda _phase, _text: None))):

@@ -14,7 +14,7 @@ from kvmha.lab.plan import VAGRANT, LabError
 from kvmha.tools import drbd
 from kvmha.tools.pacemaker import cib, crm_mon
 from kvmha.tools.pacemaker.cib import editor
-from tests.lab.quiet_lab import PATIENCE, query_at_rest
+from tests.lab.story_lab import PATIENCE, query_at_rest
 
 RESOURCE, PRIMARY, CLONE, GUEST = "web1", "primary-web1", "drbd-web1", "web1"
 NFS_GUEST = "web2"

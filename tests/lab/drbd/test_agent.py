@@ -12,7 +12,7 @@ import shlex
 import pytest
 
 from kvmha.host import Host
-from tests.lab.quiet_lab import note_time
+from tests.lab.story_lab import note_time
 
 AGENT = "/usr/lib/ocf/resource.d/kvmha/DRBD"
 NAME = "tested"

@@ -21,7 +21,7 @@ from tests.lab.drbd.pair import Pair
 from tests.lab.drbd.test_commands import AS_EXPORTER
 from tests.lab.fresh_cluster import newest
 from tests.lab.new_hosts import open_log, type_in
-from tests.lab.quiet_lab import QuietLab
+from tests.lab.story_lab import StoryLab
 
 SLOW_HOSTS = """\
 timing: {token: 5000, patience: 3}
@@ -59,7 +59,7 @@ def bare(request):
         pytest.skip("a lab needs root")
     if reason := uml.uml_error(host, image.ensure_image(host, "bookworm", lambda _phase, _text: None)):
         pytest.skip(reason)
-    lab = QuietLab(host, make_plan(f"first-{os.getpid()}", nodes=2, kernel=UML))
+    lab = StoryLab(host, make_plan(f"first-{os.getpid()}", nodes=2, kernel=UML))
     with new_hosts.brought_up(request, lab, newest(request.config.rootpath)):
         for node in ("n1", "n2"):
             lab.run(node, "sh", "-c", AS_A_REAL_HOST, timeout=300)

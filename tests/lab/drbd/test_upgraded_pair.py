@@ -15,14 +15,14 @@ from tests.lab.drbd.pool_pair import DESCRIPTION, kvmha
 from tests.lab.drbd.recorder import RECORDER, fail_over, find_qemus, wait_for_records
 from tests.lab.drbd.test_failed_migrations import assert_well
 from tests.lab.earlier_release import build_release
-from tests.lab.quiet_lab import QuietLab
+from tests.lab.story_lab import StoryLab
 
 
 @pytest.fixture
 def earlier(request, checkout, tmp_path):
     if os.geteuid() != 0:
         pytest.skip("a lab needs root")
-    lab = request.session.stash[LAB] = QuietLab(Host(), make_plan(f"earlier-{os.getpid()}", nodes=2, kernel=UML))
+    lab = request.session.stash[LAB] = StoryLab(Host(), make_plan(f"earlier-{os.getpid()}", nodes=2, kernel=UML))
     try:
         yield earlier_pair.set_up(lab, build_release(checkout, earlier_pair.EARLIER, tmp_path))
     finally:

@@ -1,4 +1,4 @@
-"""A lab in which only the test makes something happen, and which is patient with a busy machine."""
+"""A lab as it ships, which is patient with a busy machine."""
 
 from __future__ import annotations
 
@@ -15,65 +15,46 @@ PATIENCE = float(os.environ.get("KVMHA_TEST_PATIENCE", "2"))
 LONG_TOKEN_MS = 5000
 """Corosync's token where failover is not the subject: with the templates' own, a busy machine gets nodes fenced."""
 
-TIMERS = (
-    "kvmha-alerts.timer", "kvmha-backup.timer", "kvmha-fence-prove.timer", "kvmha-incidents.path",
-    "kvmha-site-pull.timer", "kvmha-site-watch.timer", "kvmha-snapshot.timer", "kvmha-start-files.timer",
-    "kvmha-power.timer", "kvmha-watch.timer",
-)  # fmt: skip
-"""What the package enables to start work by itself: its timers, and the unit that follows each transition."""
-
-SITE_WATCH = ("kvmha-site-watch.timer",)
-"""Between two clusters, that a home notices its loss by itself belongs to what is tested."""
-
-# Without sync a node with a kernel of its own loses the links with its power.
-MASK = 'systemctl --quiet mask --now "$@" && { systemctl reset-failed "$@"; sync --file-system /etc; }'
-MASK_STEP_S = 120.0
+# Without sync a node with a kernel of its own loses the link with its power.
+SWITCH_TIMER = 'systemctl --quiet "$1" --now "$2" && sync --file-system /etc'
 
 SETTLE_STEP_S = 10
 
 
-class QuietLab(Lab):
-    """A lab whose timers are masked, but for those in ``keeps``; a test starts the service that it wants."""
+class StoryLab(Lab):
+    """A lab for tests. The package's timers run in it."""
 
     commands: ClassVar[list[str]] = []
     """All that this test has run in the nodes of any lab, a line each."""
 
-    def __init__(self, host, plan, keeps=()):
+    def __init__(self, host, plan):
         super().__init__(host, plan)
-        self._masked = [unit for unit in TIMERS if unit not in keeps]
+        self._stopped_timer = ""
 
     @classmethod
     def find(cls, host, name):
         """Return a lab that is up already."""
-        lab = cls(host, find_lab(host, name).plan)
-        lab.mask(*lab._masked)
-        return lab
-
-    def up(self, progress, *, package=None, bare=False):
-        super().up(progress, package=package, bare=bare)
-        self.mask(*self._masked)
+        return cls(host, find_lab(host, name).plan)
 
     def run(self, name, *argv, timeout, **how):
         self.commands.append(" ".join(argv))
         return super().run(name, *argv, timeout=timeout * PATIENCE, **how)
 
-    def mask(self, *units):
-        """Stop units on all nodes that have power, and keep them from starting."""
-        self._run_on_all(MASK, *units)
-
     @contextlib.contextmanager
-    def unmasked(self, *units):
-        """Have timers run on all nodes, for a test of the timers themselves."""
-        self._run_on_all('systemctl --quiet unmask "$@" && systemctl start "$@"', *units)
+    def without_timer(self, unit):
+        """Stop one timer on all nodes, for a test that does its work by hand. All nodes need power at both ends."""
+        assert not self._stopped_timer, f"{unit}: a test may stop only one timer ({self._stopped_timer} is stopped)"
+        self._stopped_timer = unit
         try:
+            self._switch_timer("disable", unit)
             yield
         finally:
-            self.mask(*units)
+            self._stopped_timer = ""
+            self._switch_timer("enable", unit)
 
-    def _run_on_all(self, script, *words):
+    def _switch_timer(self, verb, unit):
         for node in self.plan.nodes:
-            if self.leader(node.name):
-                self.run(node.name, "sh", "-c", script, "sh", *words, timeout=MASK_STEP_S)
+            self.run(node.name, "sh", "-c", SWITCH_TIMER, "sh", verb, unit, timeout=120)
 
 
 def query_at_rest(lab, node):

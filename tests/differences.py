@@ -1,0 +1,55 @@
+"""What the labs and the simulation have otherwise than users, and why. All else is as it ships.
+
+Each table maps a difference to its reason. A key that begins with ``cluster.yaml:`` names a field, and one that begins
+with a path names a setting in that file. tests/unit/lab/test_differences.py holds those of the labs to the code.
+"""
+
+from __future__ import annotations
+
+ALL_LABS = {
+    "cluster.yaml: nodes.fencing.options.power_wait": "a simulated controller answers only when it has switched",
+    "cluster.yaml: timing.token": (
+        "5 s, because a busy machine gets nodes fenced with the default. Containers have the default in kvmha lab up, "
+        "and in the tests of Debian 13, the survivor, the sites and getting started"
+    ),
+    "Debian's own timers, cron, logins on a terminal, and the services of LVM and NFS 3 are off": (
+        "they would work on the machine below, or disturb a measurement (MASKED of kvmha/lab/image_packages.py)"
+    ),
+    "the journal is written each second, without a rate limit": "a node's last lines must outlive its power cut",
+    "pcsd has a lower priority": "the nodes share processors, and its start would delay the guests of the others",
+    "kvmha lab up runs the rendered scripts": "it needs no ssh; the tests of getting started type kvmha cluster setup",
+    "a test may stop one timer (StoryLab.without_timer)": "it does that timer's work itself, at a moment of its choice",
+}
+
+CONTAINERS = {
+    "/etc/libvirt/qemu.conf: security_driver": "AppArmor's profiles belong to the machine below",
+    "/etc/libvirt/qemu.conf: cgroup_controllers": "the controllers of cgroups belong to the machine below",
+    "/etc/libvirt/qemu.conf: remember_owner": "libvirt's notes on owners would outlive a node's power cut",
+    "/etc/libvirt/qemu.conf: namespaces": "a guest would see another root if the machine is a chroot",
+    "/etc/libvirt/libvirtd.conf: host_uuid_source": "libvirt refuses to migrate between hosts with one UUID",
+    "/etc/default/libvirtd: LIBVIRTD_ARGS": "an idle libvirtd would end, and its start would distort measurements",
+    "a power cut loses no written data": "the page cache is that of the machine below",
+    "the lab's own guests have no disk": "containers have neither DRBD nor NFS; tests of disks share a folder",
+}
+
+OWN_KERNELS = {
+    "cluster.yaml: timing.patience": "these nodes start programs about ten times slower than hosts do",
+    "cluster.yaml: migration.bandwidth": "their network is slow, and the timeouts of a migration follow from this",
+    "cluster.yaml: replication.ping_timeout": "a node answers late while the machine has other work",
+}
+"""Both User Mode Linux and Vagrant. Their libvirt has its default settings."""
+
+USER_MODE_LINUX = {
+    "cluster.yaml: hosts.firewall": "Debian's User Mode Linux has no nftables of the family inet",
+}
+
+SLOW_FENCE_AGENT = "without KVM, a fence agent's Python alone takes ten seconds to start"
+
+VAGRANT = {
+    "cluster.yaml: migration.transport": "tcp, because Vagrant's provisioning hands out no certificates",
+    "cluster.yaml: nodes.fencing.options.pcmk_monitor_timeout": SLOW_FENCE_AGENT,
+    "cluster.yaml: nodes.fencing.options.pcmk_off_timeout": SLOW_FENCE_AGENT,
+    "cluster.yaml: nodes.fencing.options.pcmk_reboot_timeout": SLOW_FENCE_AGENT,
+    "cluster.yaml: nodes.fencing.options.pcmk_status_timeout": SLOW_FENCE_AGENT,
+    "cluster.yaml: sbd.watchdog_timeout": "an emulated processor can be late for a shorter watchdog",
+}
