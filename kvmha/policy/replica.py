@@ -125,6 +125,11 @@ class Replica(Record):
         return self.role == PRIMARY
 
     @property
+    def waits_for_fencing(self) -> bool:
+        """Tell whether it is promoted, and holds all I/O until a lost peer is fenced."""
+        return self.is_promoted and "fencing" in self.suspended
+
+    @property
     def is_up_to_date(self) -> bool:
         """Tell whether all data are current, and on this node's own disks."""
         return bool(self.volumes) and all(volume.disk == UP_TO_DATE for volume in self.volumes)
@@ -146,6 +151,8 @@ class Health(Record):
 def judge_health(replica: Replica, *, suspended_for: float, patience: float, split: tuple[str, ...] = ()) -> Health:
     """Judge a replica; ``suspended_for`` seconds its I/O has been suspended, of which ``patience`` are let pass;
     ``split`` are the peers that DRBD has found to have been written apart from it.
+
+    I/O that waits for a fencing is no failure, however long it waits.
     """
     failed = _failures(replica, suspended_for, patience) if replica.is_promoted else []
     if failed:
@@ -159,6 +166,8 @@ def judge_health(replica: Replica, *, suspended_for: float, patience: float, spl
 def _failures(replica: Replica, suspended_for: float, patience: float) -> list[str]:
     if replica.fails_io:
         return ["all I/O fails since it was demoted by force"]
+    if replica.waits_for_fencing:
+        return []
     if replica.suspended != "no":
         # What is suspended waits for something, such as a peer with the data, and does not fail.
         sentence = f"its I/O has been suspended for {suspended_for:.0f} s ({replica.suspended})"

@@ -65,7 +65,7 @@ WANT = {
     "split-brain-primary": ("Primary UpToDate", CUT_OFF, REDUCED, 10000),
     "standalone-primary": ("Primary UpToDate", CUT_OFF, REDUCED, 10000),
     "standalone-secondary": ("Secondary UpToDate", CUT_OFF, REDUCED, None),
-    "suspended-fencing-primary": ("Primary UpToDate", AWAY, FAILED, 10000),
+    "suspended-fencing-primary": ("Primary UpToDate", AWAY, REDUCED, 10000),
     "suspended-no-data-primary": ("Primary Diskless", AWAY, FAILED, None),
     "suspended-user-primary": ("Primary UpToDate", IN_STEP, FAILED, 10000),
     "syncsource-primary": ("Primary UpToDate", "Connected Secondary SyncSource Inconsistent", REDUCED, 10000),

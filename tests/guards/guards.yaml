@@ -134,6 +134,37 @@ service-storage-stall:
   tests:
     - unit/resources/virtual_domain/test_service_check.py::test_nothing_is_restarted_while_the_storage_stands_still
 
+fencing-wait-replica:
+  harm: a late fencing has the survivor's guests stopped, and the survivor fenced
+  file: policy/replica.py
+  text: 'if replica.waits_for_fencing:'
+  instead: 'if False:'
+  tests:
+    - unit/policy/test_replica.py::test_io_that_waits_for_a_fencing_never_fails
+
+fencing-wait-no-answer:
+  harm: the survivor's guests are stopped because drbdsetup is slow while their I/O waits for a fencing
+  file: resources/drbd/__init__.py
+  text: 'if stored_values.get("fencing"):'
+  instead: 'if False:'
+  tests:
+    - unit/resources/drbd/test_monitor.py::test_no_answer_during_that_wait_is_no_failure
+
+fencing-wait-guest:
+  harm: a guest is restarted for its silence while its I/O waits for a fencing
+  file: resources/virtual_domain/__init__.py
+  text: 'self.find_fencing_wait() or '
+  tests:
+    - unit/resources/virtual_domain/test_fencing_wait.py
+
+fencing-wait-catch-up:
+  harm: a guest is restarted for its silence just after its I/O has gone on
+  file: resources/drbd/fencing_wait.py
+  text: ' < CATCH_UP_S'
+  instead: ' < 0'
+  tests:
+    - unit/resources/virtual_domain/test_fencing_wait.py
+
 service-not-asked:
   harm: guests are restarted because their node has no route or no name server
   file: resources/virtual_domain/service_probes.py

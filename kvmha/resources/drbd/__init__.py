@@ -148,12 +148,14 @@ class DRBD(Agent):
             from kvmha.resources.drbd import peer_notice
 
             state = peer_notice.update_notice(self, resource, state)
-        suspended_since = state.words.get("suspended", "")
-        if (state.replica.suspended != "no") != bool(suspended_since) or state.words.get("blind"):
-            suspended = (suspended_since or str(int(self.host.now()))) if state.replica.suspended != "no" else ""
-            changes = {"suspended": suspended, "blind": ""}
-            replica_state.update_words(self, resource, changes)
-            state = state.replace(words={**state.words, **changes})
+        state = state.replace(words=replica_state.record_suspension(self, state.replica, state.words))
+        if state.replica.waits_for_fencing:
+            from kvmha.resources.drbd import fencing_wait
+
+            fencing_wait.note(self.host)
+            # In a plain clone, whatever holds the Primary role does that.
+            if not self.env.is_plain_clone and not self.env.is_probe:
+                fencing_wait.resume_io(self, state.replica)
         return state
 
     def _reconnect(self, resource: str, state: ReplicaState) -> ReplicaState:
@@ -191,7 +193,10 @@ class DRBD(Agent):
         return state.replace(trouble=state.trouble or trouble)
 
     def _judge_unanswered(self, resource: str, error: CommandTimeout) -> int:
-        """Return the exit code if drbdsetup does not answer: degraded for suspended_grace, as slow is not dead."""
+        """Return the exit code if drbdsetup does not answer: degraded for suspended_grace, as slow is not dead.
+
+        There is no limit if its last answer was that the I/O waits for a fencing.
+        """
         stored_values = state_file.read(self.host, replica_state.STATE_FILE, resource)
         if self.env.is_probe or "life" not in stored_values:
             raise error
@@ -199,7 +204,11 @@ class DRBD(Agent):
         if not unanswered_since:
             unanswered_since = str(int(self.host.now()))
             replica_state.update_words(self, resource, {"blind": unanswered_since})
-        if self.host.now() - float(unanswered_since) >= float(self.param("suspended_grace")):
+        if stored_values.get("fencing"):
+            from kvmha.resources.drbd import fencing_wait
+
+            fencing_wait.note(self.host)
+        elif self.host.now() - float(unanswered_since) >= float(self.param("suspended_grace")):
             raise error
         self.report.exit_reason(f"{resource}: no answer about its state: {error}")
         was_promoted = peer_data_store.read(self.host, resource).role == replica.PRIMARY

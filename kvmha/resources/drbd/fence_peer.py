@@ -60,6 +60,9 @@ ANSWER_LIMIT = 10.0
 RESUME_LIMIT = 10.0
 """Seconds for the single check of a monitor that finds the I/O suspended."""
 
+RESUME_RESERVE = 2.0
+"""Seconds of that monitor which the check leaves: its commands may each take a second more."""
+
 POLL = 0.5
 """Seconds between two checks of the cluster."""
 
@@ -258,7 +261,10 @@ def resume(agent: Agent, replica: Replica) -> None:
         env = OcfEnv(
             action="monitor", instance=agent.env.instance, params={**params, "peer": name}, timeout=RESUME_LIMIT
         )
-        if fence(HandlerCall(env, agent.host), name, may_wait=False) not in (OUTDATED, FENCED):
+        call = HandlerCall(env, agent.host)
+        # A monitor that Pacemaker has to end counts as failed.
+        call.deadline = min(call.deadline, agent.deadline - RESUME_RESERVE)
+        if call.time_left() <= 0 or fence(call, name, may_wait=False) not in (OUTDATED, FENCED):
             return
     for argv in commands.resume_argvs(replica):
         agent.host.run(*argv, timeout=min(QUERY_LIMIT, max(agent.time_left(), 1.0)))

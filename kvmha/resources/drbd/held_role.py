@@ -22,6 +22,7 @@ from kvmha.resources.drbd import (
     cluster_nodes,
     demote,
     dual_primary,
+    fencing_wait,
     held_mark,
     openers,
     peer_data_store,
@@ -209,7 +210,7 @@ class HeldRole(DRBDPrimary):
     def watch(self, replica: Replica) -> str:
         """Do a monitor's work for a marked replica that is not simply in use; return what is wrong with it."""
         if "fencing" in replica.suspended and not self.env.is_probe:
-            self.resume_io(replica)
+            fencing_wait.resume_io(self, replica)
         side = dual_primary.migration_side(self.host, self.resource)
         try:
             if side == SOURCE:

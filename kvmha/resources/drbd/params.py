@@ -48,9 +48,10 @@ PARAMS = (
     Param(
         name="suspended_grace", kind="integer", default="60", minimum=0, maximum=86_400,
         shortdesc="How long the I/O of a promoted device may be suspended, s",
-        longdesc="""How many seconds the I/O of a promoted device may be suspended, as DRBD does until a peer has
-        been fenced. Until then the monitor reports degraded (191); after that it reports failed (9), and the
-        cluster recovers the device. drbdsetup may leave the monitor without an answer for the same time.""",
+        longdesc="""How many seconds the I/O of a promoted device may be suspended by hand, or for lack of data or
+        quorum. Until then the monitor reports degraded (191); after that it reports failed (9), and the cluster
+        recovers the device. drbdsetup may leave the monitor without an answer for the same time. I/O that waits for
+        the fencing of a peer has no limit.""",
     ),
     Param(
         name="wfc_timeout", kind="integer", default="5", minimum=0, maximum=600,

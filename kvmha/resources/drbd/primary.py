@@ -11,7 +11,8 @@ finds the permission left behind.
 
 from __future__ import annotations
 
-from kvmha.ocf import codes
+from kvmha.host import CommandError, CommandTimeout
+from kvmha.ocf import codes, state_file
 from kvmha.ocf.agent import Agent, OcfError
 from kvmha.ocf.spec import Action
 from kvmha.policy.replica import dual_primary_mark
@@ -21,9 +22,6 @@ from kvmha.resources.drbd.params import PARAMS
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.policy.replica import Replica
-
-HANDLER_LIMIT = 20.0
-"""Seconds for DRBD's own handler to fence a lost peer, before the monitor does it."""
 
 SHARED_PARAMETERS = ("drbd_resource", "drbdconf", "node_map", "stale_data_guard", "force_demote")
 """The parameters that this agent shares with ocf:kvmha:DRBD."""
@@ -64,13 +62,20 @@ class DRBDPrimary(Agent):
             from kvmha.resources.drbd import dual_primary
 
             dual_primary.close(self)
-        replica = self.read_replica()
+        try:
+            replica = self.read_replica()
+        except CommandTimeout as error:
+            if not state_file.read(self.host, replica_state.STATE_FILE, self.resource).get("fencing"):
+                raise
+            return self.degraded(f"{self.resource}: no answer since its I/O began to wait for a fencing: {error}")
         if replica is None or not replica.is_promoted:
             return codes.NOT_RUNNING
         if self.env.is_probe:
             self._end_hold()
-        elif "fencing" in replica.suspended:
-            self.resume_io(replica)
+        elif replica.waits_for_fencing:
+            from kvmha.resources.drbd import fencing_wait
+
+            fencing_wait.resume_io(self, replica)
         if replica.fails_io:
             raise OcfError(codes.ERR_GENERIC, f"{self.resource}: all I/O fails since it was demoted by force")
         return codes.SUCCESS
@@ -86,7 +91,6 @@ class DRBDPrimary(Agent):
 
     def _end_hold(self) -> None:
         """Take the role over from a guest or a command that holds it, whose end would demote the replica."""
-        from kvmha.host import CommandError
         from kvmha.resources.drbd import held_mark
 
         if not held_mark.is_marked(self.host, self.resource):
@@ -115,7 +119,6 @@ class DRBDPrimary(Agent):
 
     def _is_replaced(self, replica: Replica) -> bool:
         """Tell whether this resource has left the configuration, and the role stays with whatever has it open."""
-        from kvmha.host import CommandError
         from kvmha.resources.drbd import held_mark, openers
         from kvmha.tools.pacemaker import promotion_constraints
 
@@ -165,25 +168,6 @@ class DRBDPrimary(Agent):
             if self.host.which(program) is None:
                 raise OcfError(codes.ERR_INSTALLED, f"{program} is not installed (install drbd-utils)")
         return codes.SUCCESS
-
-    def resume_io(self, replica: Replica) -> None:
-        """Resume suspended I/O if the lost peer is fenced or excluded from promotion by now."""
-        from kvmha.host import CommandError
-        from kvmha.ocf import state_file
-        from kvmha.resources.drbd import fence_peer
-
-        stored_values = state_file.read(self.host, replica_state.STATE_FILE, self.resource)
-        if not stored_values.get("suspended"):
-            # The clone's monitor writes that too, if Pacemaker runs it: 2.1.5 was seen not to, after a maintenance
-            # mode.
-            stored_values = {**stored_values, "suspended": str(int(self.host.now()))}
-            replica_state.update_words(self, self.resource, {"suspended": stored_values["suspended"]})
-        if self.host.now() - float(stored_values["suspended"]) < HANDLER_LIMIT:
-            return
-        try:
-            fence_peer.resume(self, replica_state.with_peer_names(replica, stored_values))
-        except (CommandError, OSError) as error:
-            self.report.log(f"{self.resource}: I/O stays suspended: {error}", warning=True)
 
     def read_replica(self) -> Replica | None:
         """Return this node's replica, None if the resource is down. Raises CommandError if neither is known."""

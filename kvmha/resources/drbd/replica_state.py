@@ -180,6 +180,21 @@ def update_words(agent: Agent, resource: str, changes: dict[str, str]) -> None:
         agent.host.unlock(lock)
 
 
+def record_suspension(agent: Agent, replica: Replica, words: dict[str, str]) -> dict[str, str]:
+    """Record since when the I/O is ``suspended``, and whether for a ``fencing``; return the state file's values."""
+    # A suspension that outlasts the wait for a fencing has its own time.
+    is_new = not words.get("suspended") or (words.get("fencing") and not replica.waits_for_fencing)
+    since = str(int(agent.host.now())) if is_new else words["suspended"]
+    changes = {
+        "suspended": since if replica.suspended != "no" else "",
+        "fencing": "yes" if replica.waits_for_fencing else "",
+        "blind": "",
+    }
+    if any(words.get(name, "") != value for name, value in changes.items()):
+        update_words(agent, replica.resource, changes)
+    return {**words, **changes}
+
+
 def take_lock(agent: Agent, resource: str, subject: str) -> int | None:
     """Return a lock on something that both agents write: Pacemaker runs their actions at the same time.
 

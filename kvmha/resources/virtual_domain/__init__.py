@@ -137,7 +137,13 @@ class VirtualDomain(Agent):
 
         status_xml = qemu_process.read_status_xml(self.host, guest)
         disks = qemu_process.parse_disks(status_xml)
-        return storage_watch.find_stall(self, status_xml, disks) if disks else ""
+        return self.find_fencing_wait() or (storage_watch.find_stall(self, status_xml, disks) if disks else "")
+
+    def find_fencing_wait(self) -> str:
+        """Return that I/O waits for a fencing, or did so a moment ago; or nothing."""
+        from kvmha.resources.virtual_domain import drbd_disks
+
+        return drbd_disks.find_fencing_wait(self)
 
     def find_shared_fault(self, guest: GuestIdentity) -> str:
         """Return such a fault that takes commands to find, right before a restart: a storage that is full, or lost."""

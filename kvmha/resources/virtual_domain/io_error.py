@@ -121,6 +121,8 @@ class IoErrorMonitor:
         if state is not None and state.state in guest_state.AWAKE:
             return self._report_resumed("somebody has asked for it")
         agent, record = self._agent, self._record
+        if agent.env.interval and (fault := agent.find_fencing_wait()):
+            return agent.degraded(f"{self._paused}, and {fault}")
         # Several monitors may meet one pause, and a probe is followed by one of them.
         if agent.env.interval and record.get("failed_at") != self._read_status_time():
             count = restart_count.read(

@@ -98,10 +98,15 @@ def test_a_promoted_device_that_reads_from_its_peer_is_reduced():
 
 
 def test_suspended_io_is_let_pass_for_a_while():
-    seen = replica(role="Primary", suspended="fencing", **AWAY)
+    seen = replica(role="Primary", suspended="user", **AWAY)
     assert judged(seen, suspended_for=59.0).level == REDUCED
     found = judged(seen, suspended_for=61.0)
-    assert (found.level, found.reasons) == (FAILED, ("its I/O has been suspended for 61 s (fencing)",))
+    assert (found.level, found.reasons) == (FAILED, ("its I/O has been suspended for 61 s (user)",))
+
+
+@pytest.mark.parametrize("suspended", ["fencing", "user,fencing", "fencing,quorum"])
+def test_io_that_waits_for_a_fencing_never_fails(suspended):
+    assert judged(replica(role="Primary", suspended=suspended, **AWAY), suspended_for=1e6).level == REDUCED
 
 
 def test_suspended_io_without_quorum_is_suspended_and_does_not_fail():

@@ -435,6 +435,27 @@ def test_the_monitor_needs_nobody_else_to_have_seen_that_the_io_is_frozen(host, 
     assert RESUME in host.ran
 
 
+def test_no_answer_of_drbd_fails_the_monitor_unless_the_io_waits_for_a_fencing(host, cluster):
+    env = OcfEnv(action="monitor", instance="primary-r1", params={"drbd_resource": "r1"}, interval=10.0, timeout=20.0)
+    for answer, code in ((CommandTimeout, 1), (cluster.events, 0), (CommandTimeout, codes.DEGRADED)):
+        host.commands[drbd.events_argv("r1")] = answer
+        assert run_action(DRBDPrimary, env, host) == code
+
+
+def test_a_slow_node_and_a_silent_cluster_do_not_make_the_monitor_time_out(host, cluster):
+    delays = [12.0]
+
+    def answer_slowly():
+        host.sleep(delays.pop() if delays else 0.0)
+        return cluster.events
+
+    host.commands[drbd.events_argv("r1")] = answer_slowly
+    host.commands[promotion_constraints.query_argv()] = CommandTimeout
+    began = host.now()
+    assert monitor(host, suspended_at=900) == codes.SUCCESS
+    assert host.now() - began < 20
+
+
 def test_the_handler_itself_is_given_time_first(host, cluster):
     assert monitor(host, suspended_at=995) == codes.SUCCESS
     assert promotion_constraints.query_argv() not in host.ran

@@ -6,6 +6,8 @@ import pytest
 
 from kvmha import FENCE_MARKS
 from kvmha.host import CommandMissing, CommandTimeout
+from kvmha.ocf import state_file
+from kvmha.resources.drbd import fence_peer, fencing_wait
 
 
 def test_a_replica_in_step_is_running(act, reasons):
@@ -103,17 +105,52 @@ def test_a_shortfall_is_only_running_where_that_is_wanted(act, drbd, reasons):
 
 
 def test_io_that_stays_suspended_is_a_failure_after_its_time(act, drbd, host, reasons):
-    drbd.role, drbd.suspended = "Primary", "fencing"
+    drbd.role, drbd.suspended = "Primary", "user"
     assert act("monitor") == 191
     host.sleep(59)
     assert act("monitor") == 191
     host.sleep(2)
     assert act("monitor") == 9
-    assert "has been suspended for 61 s (fencing)" in reasons[-1]
+    assert "has been suspended for 61 s (user)" in reasons[-1]
     drbd.suspended = "no"
     assert act("monitor") == 8
-    drbd.suspended = "fencing"
+    drbd.suspended = "user"
     assert act("monitor") == 191, "a new suspension has its own time"
+
+
+@pytest.fixture
+def resumed(drbd, monkeypatch):
+    """Let the I/O wait for a fencing; return the replicas for which a monitor has tried to end that."""
+    replicas = []
+    drbd.role = "Primary"
+    drbd.suspended = "fencing"
+    monkeypatch.setattr(fence_peer, "resume", lambda _agent, replica: replicas.append(replica.resource))
+    return replicas
+
+
+def test_io_waits_for_a_fencing_without_a_limit_and_is_resumed_in_a_promotable_clone(act, host, resumed):
+    assert act("monitor", suspended_grace="0") == 191
+    host.sleep(7 * 86400)
+    assert act("monitor", suspended_grace="0") == 191
+    assert resumed == ["r0"]
+    assert state_file.read(host, *fencing_wait.STATE_FILE) == {"seen": f"{host.now():.1f}"}
+
+
+def test_no_answer_during_that_wait_is_no_failure(act, drbd, host, resumed, monkeypatch):
+    assert act("monitor") == 191
+    monkeypatch.setattr(drbd, "_drbdsetup", lambda argv: CommandTimeout)
+    for _ in range(3):
+        assert act("monitor") == 191
+        host.sleep(600)
+
+
+def test_a_suspension_that_outlasts_that_wait_has_its_own_time(act, drbd, host, resumed):
+    assert act("monitor") == 191
+    host.sleep(600)
+    drbd.suspended = "user"
+    assert act("monitor") == 191
+    host.sleep(61)
+    assert act("monitor") == 9
 
 
 def test_in_a_plain_clone_the_role_is_not_shown(act, drbd):
