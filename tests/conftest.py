@@ -1,4 +1,4 @@
-"""What all tests share: where the checkout is, and where a test may leave something for people to read."""
+"""What all tests share: their marks, what plain pytest runs, and the checkout's folders."""
 
 from __future__ import annotations
 
@@ -8,7 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.runner.plans import IN_A_NODE, SYSTEM_FOLDERS
+from tests.runner import tiers
+from tests.runner.plans import IN_A_NODE, ORDINARY, SYSTEM_FOLDERS
 
 pytest.register_assert_rewrite(
     "tests.zoo.keeper", "tests.zoo.copies", "tests.zoo.devices", "tests.zoo.restores", "tests.zoo.one_node"
@@ -26,6 +27,9 @@ SYSTEM_FILES = {
 }  # fmt: skip
 """The files of tests/contract that need root, daemons or a lab's image. So does the fixture of backups, workplace."""
 
+# ./dev test installs Debian's, which fits Debian's browser. A file that is named is collected all the same.
+collect_ignore_glob = [] if importlib.util.find_spec("selenium") else ["lab/test_cockpit*.py"]
+
 # A node that runs contract tests has no Hypothesis.
 if importlib.util.find_spec("hypothesis"):
     from hypothesis import HealthCheck, settings
@@ -39,6 +43,27 @@ if importlib.util.find_spec("hypothesis"):
 
 def pytest_addoption(parser):
     parser.addoption("--points", type=int, help="how many crash points of each case tests/sim/test_verbs.py tries")
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_cmdline_main(config):
+    """Without paths and marks, run the quick tests on all processors. Of named paths, run all that is not slow."""
+    option = config.option
+    named = {Path(config.invocation_params.dir, path).resolve() for path in option.file_or_dir or ()}
+    if named - {CHECKOUT, CHECKOUT / "tests"}:
+        option.markexpr = option.markexpr or ORDINARY
+    elif not option.markexpr:
+        option.markexpr = "quick"
+        if getattr(option, "numprocesses", 0) is None and not hasattr(config, "workerinput"):
+            option.numprocesses = "auto"
+            option.dist = "worksteal"
+    return (yield)
+
+
+def pytest_ignore_collect(collection_path, config):
+    """Spare the quick run the folders without quick tests."""
+    folders = [CHECKOUT / folder for folder in ("tests/lab", *SYSTEM_FOLDERS)]
+    return True if config.option.markexpr == "quick" and collection_path in folders else None
 
 
 @pytest.fixture(scope="session")
@@ -63,7 +88,7 @@ def no_terminal_width(monkeypatch):
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(items):
-    """Give the mark ``system`` to the tests that ./dev test --quick leaves out, and ``in_node`` to those of pcs."""
+    """Give the marks ``in_node``, ``system`` and ``quick``."""
     for item in items:
         if "warm_pcs" in item.fixturenames:
             item.add_marker(pytest.mark.in_node)
@@ -72,6 +97,8 @@ def pytest_collection_modifyitems(items):
         is_listed = item.path.parent.name == "contract" and item.path.stem.removeprefix("test_") in SYSTEM_FILES
         if is_listed or item.nodeid.startswith(SYSTEM_FOLDERS) or "workplace" in item.fixturenames:
             item.add_marker(pytest.mark.system)
+        if tiers.is_quick(item.nodeid, {mark.name for mark in item.iter_markers()}):
+            item.add_marker(pytest.mark.quick)
 
 
 def pytest_collection_finish():

@@ -1,6 +1,6 @@
-"""Which test of the default run tells the story of each verb, on a lab or on a private libvirt.
+"""Which test tells the story of each verb, on a lab or on a private libvirt.
 
-test_stories.py holds this to the parser and to the marks, and a story on a lab fails unless it has typed its verbs.
+A unit test holds this to the parser and to the marks, and a story on a lab fails unless it has typed its verbs.
 """
 
 from __future__ import annotations

@@ -9,37 +9,85 @@ import sys
 import time
 from pathlib import Path
 
-from tests.runner import changes, parts, plans
+from tests.runner import changes, parts, plans, release
 from tests.runner.seconds import MEASURED, format_measured
 from tests.runner.stages import Result, Run, Stage, format_summary
+from tests.seed import SEED
 
 CHECKOUT = Path(__file__).resolve().parents[2]
 
+PASSED = 0
+FAILED = 1
+INTERRUPTED = 130
+VERDICTS = {PASSED: "passed", FAILED: "failed", INTERRUPTED: "interrupted"}
 
-def choose_plan(options):
-    """Return the name of a run and its plan. Raises ValueError for a wrong part or revision."""
+
+def choose_plans(options):
+    """Return the plans to run, by name. Raises ValueError for a wrong part or revision."""
     files = plans.list_test_files(CHECKOUT)
+    if options.release:
+        return {part: release.plan_part(part, files) for part in choose_release_parts(options.part, files)}
     if options.all:
         part = re.fullmatch(r"(\d+)/(\d+)", options.part or "1/1")
         if not part or not 1 <= int(part[1]) <= int(part[2]):
             raise ValueError(f"no such part: {options.part} (N/M, such as 2/8)")
         chosen = parts.split(parts.weigh_all(CHECKOUT), int(part[2]))[int(part[1]) - 1]
-        return f"all-{part[1]}-of-{part[2]}", plans.plan_all(chosen)
+        return {f"all-{part[1]}-of-{part[2]}": plans.plan_all(chosen)}
     if options.part:
-        raise ValueError("--part needs --all")
+        raise ValueError("--part needs --all or --release")
     if options.changed:
         touched = changes.select_files(changes.list_changes(CHECKOUT, options.changed), files)
-        return "changed", plans.plan_changed(files, touched)
-    return "default", plans.plan_default(files)
+        return {"changed": plans.plan_changed(files, touched)}
+    if options.ci:
+        return {f"ci-seed-{SEED}": plans.plan_ci(files)}
+    return {"default": plans.plan_default(files)}
 
 
-def name_commit():
-    """Return the commit that is tested; with +changes if the files differ from it."""
+def choose_release_parts(named, files):
+    """Return the named part, or else those whose result does not stand, and print why."""
+    if named in release.PARTS:
+        return [named]
+    if named:
+        raise ValueError(f"no such part: {named} (parts: {', '.join(release.PARTS)})")
+    reasons = {part: release.find_reason_to_run(CHECKOUT, part, files) for part in release.PARTS}
+    for part, reason in reasons.items():
+        print(f"dev: {part}: {reason or 'its result stands'}")
+    return [part for part, reason in reasons.items() if reason]
+
+
+def find_commit():
+    """Return the commit that is tested; None if the files differ from it, or there is none."""
     try:
-        is_changed = bool(changes.run_git(CHECKOUT, "status", "--porcelain"))
-        return changes.run_git(CHECKOUT, "rev-parse", "--short=12", "HEAD") + "+changes" * is_changed
+        if changes.run_git(CHECKOUT, "status", "--porcelain", "--", f":(exclude){release.PASSED}"):
+            return None
+        return changes.run_git(CHECKOUT, "rev-parse", "--short=12", "HEAD")
     except (ValueError, OSError):
-        return "no-commit"
+        return None
+
+
+def run_plan(name, plan, commit, begun):
+    """Run a plan, print its summary, and return the exit code."""
+    logs = CHECKOUT / "build/tests" / name
+    logs.mkdir(parents=True, exist_ok=True)
+    run = Run(CHECKOUT, logs)
+    run.results.append(Result(Stage("installation", ()), 0, time.time() - begun))
+    for number in (signal.SIGHUP, signal.SIGINT, signal.SIGTERM):
+        signal.signal(number, run.interrupt)
+    for step in plan:
+        run.run_side_by_side(step)
+
+    seconds = time.time() - begun
+    if run.is_interrupted:
+        code = INTERRUPTED
+    else:
+        code = PASSED if all(result.has_passed for result in run.results) else FAILED
+        with MEASURED.open("a") as file:
+            file.write(format_measured(result.output for result in run.results))
+    line = f"{commit or 'uncommitted'} {name} {VERDICTS[code]} in {seconds / 60:.1f} min"
+    with (CHECKOUT / "build/tests/results.txt").open("a") as file:
+        print(time.strftime("%Y-%m-%dT%H:%MZ", time.gmtime()), line, file=file)
+    print(f"\ndev: {line} (build/tests/results.txt)\n{format_summary(run.results, seconds)}")
+    return code
 
 
 def main():
@@ -47,38 +95,36 @@ def main():
     which = parser.add_mutually_exclusive_group()
     which.add_argument("--all", action="store_true")
     which.add_argument("--changed", nargs="?", const="HEAD", metavar="REV")
-    parser.add_argument("--part", metavar="N/M")
+    which.add_argument("--ci", action="store_true")
+    which.add_argument("--release", action="store_true")
+    parser.add_argument("--part", help="N/M of --all, or the name of a part of --release")
     parser.add_argument("--list", action="store_true", help="print the stages and their files, and run nothing")
     parser.add_argument("--begun", type=float, default=time.time(), help=argparse.SUPPRESS)
     options = parser.parse_args()
     try:
-        name, plan = choose_plan(options)
+        chosen = choose_plans(options)
     except ValueError as error:
         parser.error(str(error))
     if options.list:
-        for stage in (stage for step in plan for queue in step for stage in queue):
-            print(stage.name, *(word for word in stage.argv if word.startswith("tests/")), sep="\n    ")
-        return 0
+        for name, plan in chosen.items():
+            for stage in plans.list_stages(plan):
+                print(f"{name}: {stage.name}", *plans.list_paths(stage), sep="\n    ")
+        return PASSED
 
-    commit, logs = name_commit(), CHECKOUT / "build/tests" / name
-    logs.mkdir(parents=True, exist_ok=True)
-    run = Run(CHECKOUT, logs)
-    run.results.append(Result(Stage("installation", ()), 0, time.time() - options.begun))
-    for number in (signal.SIGHUP, signal.SIGINT, signal.SIGTERM):
-        signal.signal(number, run.interrupt)
-    for step in plan:
-        run.run_side_by_side(step)
-
-    seconds, has_passed = time.time() - options.begun, all(result.has_passed for result in run.results)
-    verdict = "interrupted" if run.is_interrupted else "passed" if has_passed else "failed"
-    line = f"{commit} {name} {verdict} in {seconds / 60:.1f} min"
-    with (CHECKOUT / "build/tests/results.txt").open("a") as file:
-        print(time.strftime("%Y-%m-%dT%H:%MZ", time.gmtime()), line, file=file)
-    if options.all and not run.is_interrupted:
-        with MEASURED.open("a") as file:
-            file.write(format_measured(result.output for result in run.results))
-    print(f"\ndev: {line} (build/tests/results.txt)\n{format_summary(run.results, seconds)}")
-    return {"passed": 0, "failed": 1, "interrupted": 130}[verdict]
+    worst = PASSED
+    begun = options.begun
+    for name, plan in chosen.items():
+        commit = find_commit()
+        if options.release and not commit:
+            print(f"dev: {name}: the result will not count for a release (commit your changes first)")
+        code = run_plan(name, plan, commit, begun)
+        if code == INTERRUPTED:
+            return code
+        if options.release and commit:
+            release.record(CHECKOUT, name, commit if code == PASSED else None)
+        worst = max(worst, code)
+        begun = time.time()
+    return worst
 
 
 if __name__ == "__main__":

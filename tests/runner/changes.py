@@ -1,4 +1,4 @@
-"""The real tests that a change touches, for ./dev test --changed."""
+"""The real tests that a change touches, for ./dev test --changed and --release."""
 
 from __future__ import annotations
 

@@ -5,21 +5,20 @@ from __future__ import annotations
 from itertools import accumulate
 
 from tests.runner import plans
-from tests.runner.seconds import read_table
+from tests.runner.seconds import find_seconds, read_table
 
 BESIDE = 3
-"""So many seconds of tests without a lab delay the lab beside them by one, as in the default run."""
+"""So many seconds of tests without a lab delay the lab beside them by one."""
 
 
 def weigh_all(checkout):
-    """Return, in the order of --all, the seconds that each file adds to it. One without a line has those of its folder.
+    """Return, in the order of --all, the seconds that each file adds to it.
 
     The files that need no lab are spread evenly among those beside which they run, and none follows the last of those.
     """
     table = read_table()
     files = [plans.GUARDS, *plans.list_test_files(checkout)]
-    folders = sorted((path for path in table if path.endswith("/")), key=len, reverse=True)
-    seconds = {file: table[file if file in table else next(filter(file.startswith, folders))] for file in files}
+    seconds = {file: find_seconds(table, file) for file in files}
     labless, patient, alone = plans.group_files(files)
     seconds |= {file: -(-seconds[file] // BESIDE) for file in labless}
     places = {**_spread(labless, seconds), **_spread(patient, seconds)}

@@ -3,14 +3,19 @@
 from __future__ import annotations
 
 import sys
+from dataclasses import replace
 
 from kvmha.lab.image import locate_image
 from tests.lab.stories import STORIES
 from tests.runner.stages import Stage
 
 ALL = "not soak and not vagrant"
-DEFAULT = f"not slow and {ALL}"
+ORDINARY = f"not slow and {ALL}"
 SLOW = f"slow and {ALL}"
+IN_TURNS = f"not quick and {ALL}"
+
+MAIN_STORY = "tests/lab/test_main_story.py"
+"""The real cluster of every run."""
 
 GUARDS = "tests/guards"
 """Stands for ./dev guards among the files of --all."""
@@ -21,8 +26,11 @@ DEBIAN_13 = "tests/lab/stories.py"
 WITH_RESTIC = ("tests/backups", "tests/site", "tests/unit/backup/test_store.py")
 WITH_RESTIC_SLOW = "tests/backups/test_refusing_servers.py"
 
-QUICK, SYSTEM, CONTAINERS, DRBD = KINDS = ("quick", "system", "containers", "drbd")
+ROOTLESS, SYSTEM, CONTAINERS, DRBD = KINDS = ("rootless", "system", "containers", "drbd")
 SYSTEM_FOLDERS = ("tests/backups/", "tests/disks/", "tests/site/", "tests/zoo/", "tests/lab/scheduler/")
+
+SHARES = {ROOTLESS: "80+2", SYSTEM: "20+1", CONTAINERS: "3+1"}
+"""How many ordinary and slow tests of each kind have their turn in a run of CI."""
 
 IN_A_NODE = (
     "tests/contract/test_aborted_migrations.py",
@@ -70,18 +78,18 @@ LOWER_PRIORITY = ("nice", "-n", "5")
 
 LINT = Stage("lint", (*LOWER_PRIORITY, "./dev", "lint"))
 PACKAGE = Stage("package", ("./dev", "deb"))
-# Whichever test needs it first waits for it. The few slow tests that need Debian 13's build that one.
+# Whichever test needs it first waits for it.
 IMAGE = Stage("image", (sys.executable, "-m", "kvmha", "lab", "image", "--suite", "bookworm"))
 IMAGE_13 = Stage("debian-13-image", (*IMAGE.argv[:-1], "trixie"))
 
 
 def kind_of(file):
-    """Return the stage of a file. A quick file may also have tests with the mark ``system``."""
+    """Return the stage of a file. A rootless file may also have tests with the mark ``system``."""
     if file.startswith(SYSTEM_FOLDERS):
         return SYSTEM
     if file.startswith("tests/lab/"):
         return DRBD if file.startswith("tests/lab/drbd/") else CONTAINERS
-    return QUICK
+    return ROOTLESS
 
 
 def list_test_files(checkout):
@@ -92,7 +100,7 @@ def list_test_files(checkout):
 
 def group_files(files):
     """Return those that need no lab, those of labs that bear them at their side, and those that need the machine."""
-    labless = [file for file in files if kind_of(file) in (QUICK, SYSTEM)]
+    labless = [file for file in files if kind_of(file) in (ROOTLESS, SYSTEM)]
     alone = [file for file in files if file in ALONE or kind_of(file) == DRBD]
     return labless, [file for file in files if kind_of(file) == CONTAINERS and file not in ALONE], alone
 
@@ -100,34 +108,77 @@ def group_files(files):
 def make_stages(files, marks, *, prefix="", may_be_empty=True, options=()):
     """Return, by kind, the stages that run each test of these files with these marks once."""
     by_kind = {kind: [file for file in files if kind_of(file) == kind] for kind in KINDS}
-    by_kind[SYSTEM] += by_kind[QUICK]
+    by_kind[SYSTEM] += by_kind[ROOTLESS]
     pytest = (sys.executable, "-m", "pytest", *options)
     commands = {
-        QUICK: (*LOWER_PRIORITY, "./dev", "test", "--quick", *options, "-m", f"{marks} and not in_node and not system"),
+        ROOTLESS: (
+            *LOWER_PRIORITY,
+            "./dev",
+            "test",
+            "--quick",
+            *options,
+            "-m",
+            f"{marks} and not in_node and not system",
+        ),
         SYSTEM: (*LOWER_PRIORITY, *OWN_PROCESSES, *pytest, "-m", f"{marks} and not in_node and system"),
         CONTAINERS: (*pytest, "-m", marks),
         DRBD: (*pytest, "-m", marks),
     }
     return {
-        kind: Stage(prefix + kind, (*argv, "--strict-skips", *by_kind[kind]), kind == QUICK, may_be_empty)
+        kind: Stage(prefix + kind, (*argv, "--strict-skips", *by_kind[kind]), kind == ROOTLESS, may_be_empty)
         for kind, argv in commands.items()
         if by_kind[kind]
     }
 
 
-def plan_default(files):
-    """Return the default run.
+def list_stages(plan):
+    """Return the stages of a plan."""
+    return [stage for step in plan for queue in step for stage in queue]
 
-    Tests on containers wait most of the time, and others compute. Nodes with kernels of their own come afterwards:
-    beside the rest they get so little of two processors that they may fence each other.
+
+def list_paths(stage):
+    """Return the folders, files and tests that a stage names."""
+    return [word for word in stage.argv if word.startswith("tests/")]
+
+
+def plan_default(files):
+    """Return the run of ./dev test. Its lab waits most of the time, while the other stages compute."""
+    quick = make_stages(files, "quick", may_be_empty=False)[ROOTLESS]
+    story = make_stages([MAIN_STORY], ORDINARY, may_be_empty=False)[CONTAINERS]
+    return [[[IMAGE], [PACKAGE, replace(story, name="main-story"), LINT], [replace(quick, name="quick")]]]
+
+
+def plan_ci(files):
+    """Return the default run, the share of the tests that take turns, and the pair on DRBD.
+
+    The pair runs alone: beside the rest its nodes get so little of two processors that they may fence each other.
     """
-    stages = make_stages(files, DEFAULT, may_be_empty=False)
-    return [[[IMAGE], [LINT], [PACKAGE, stages[CONTAINERS]], [stages[SYSTEM]], [stages[QUICK]]], [[stages[DRBD]]]]
+    in_turns = [file for file in files if file not in (MAIN_STORY, *ALONE)]
+    shares = {}
+    for kind, counts in SHARES.items():
+        options = ("-p", "tests.runner.share", f"--share={counts}", "--verbose")
+        shares[kind] = make_stages(in_turns, IN_TURNS, prefix="share-", may_be_empty=False, options=options)[kind]
+    return [
+        *plan_default(files),
+        [[shares[CONTAINERS]], [shares[ROOTLESS]], [shares[SYSTEM], IMAGE_13]],
+        [[make_stages(files, ORDINARY, may_be_empty=False)[DRBD]]],
+    ]
+
+
+def plan_ordinary(files):
+    """Return the run of all tests that are not slow, but for those on DRBD."""
+    stages = make_stages(files, ORDINARY, may_be_empty=False)
+    return [[[IMAGE], [PACKAGE, stages[CONTAINERS]], [stages[SYSTEM]], [stages[ROOTLESS]]]]
 
 
 def plan_changed(files, touched):
-    """Return the default run, and then the slow tests of the touched files."""
-    return [*plan_default(files), *_arrange(touched, SLOW, "slow-")]
+    """Return the default run; after a change also the simulated stories, and all other tests of the touched files."""
+    if not touched:
+        return plan_default(files)
+    others = [file for file in files if file not in touched]
+    stories = make_stages(others, f"not quick and {ORDINARY}", prefix="other-")[ROOTLESS]
+    touched = [file for file in touched if file != MAIN_STORY]
+    return [*plan_default(files), [[stories]], *_arrange(touched, IN_TURNS, "changed-")]
 
 
 def plan_all(files):
@@ -149,8 +200,8 @@ def _plan_debian_13():
         f"{locate_image('trixie').root}/usr/bin/restic",
     )
     with_restic = (*LOWER_PRIORITY, *OWN_PROCESSES, *mount, *pytest)
-    on_nodes = Stage("debian-13-stories", ("env", "KVMHA_TEST_SUITE=trixie", *pytest, DEFAULT, *chosen))
-    backups = Stage("debian-13-restic", (*with_restic, DEFAULT, *WITH_RESTIC))
+    on_nodes = Stage("debian-13-stories", ("env", "KVMHA_TEST_SUITE=trixie", *pytest, ORDINARY, *chosen))
+    backups = Stage("debian-13-restic", (*with_restic, ORDINARY, *WITH_RESTIC))
     return [[[IMAGE_13]], [[on_nodes], [backups, Stage("debian-13-refusals", (*with_restic, SLOW, WITH_RESTIC_SLOW))]]]
 
 

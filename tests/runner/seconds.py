@@ -34,6 +34,12 @@ def read_table():
     return {path: int(seconds.lstrip("~")) for path, seconds in parse(TABLE.read_text()).items()}
 
 
+def find_seconds(table, file):
+    """Return the seconds of a file. One without a line has those of its folder."""
+    folders = [path for path in table if path.endswith("/") and file.startswith(path)]
+    return table[file if file in table else max(folders, key=len)]
+
+
 def format_measured(outputs):
     """Return lines for the table from the outputs of a run's stages, of which two may have tests of one file."""
     seconds = Counter()
@@ -50,7 +56,7 @@ def renew(table, measured):
 
 
 class Stopwatch:
-    """Prints the seconds of each file in which nothing has failed."""
+    """Prints the seconds of each file that has run whole, and in which nothing has failed."""
 
     def __init__(self):
         self.seconds, self.failed, self.shared_s = Counter(), set(), 0.0
@@ -73,8 +79,9 @@ class Stopwatch:
 
     def pytest_terminal_summary(self, terminalreporter, config):
         workers = getattr(config.option, "numprocesses", None) or 1
+        in_part = {word.partition("::")[0] for word in config.args if "::" in word}
         for path, seconds in self.seconds.items():
-            if path not in self.failed and seconds / workers >= LEAST_S:
+            if path not in self.failed | in_part and seconds / workers >= LEAST_S:
                 terminalreporter.write_line(f"took {seconds / workers:.0f} s: {path}")
 
 

@@ -37,6 +37,12 @@ def list_verbs(parser, words=()):
         yield from list_verbs(child, (*words, name))
 
 
+def list_all_verbs():
+    parser = main.Parser()
+    main.add_verbs(parser.add_subparsers(), main.VERBS)
+    return set(list_verbs(parser))
+
+
 def begins(line, words):
     # These verbs stand behind the guest.
     line = re.sub(r"^guest nic \S+ (?=\S)", "guest nic ", line)
@@ -44,9 +50,8 @@ def begins(line, words):
 
 
 def test_each_verb_is_in_the_driver_or_has_a_reason():
-    parser = main.Parser()
-    main.add_verbs(parser.add_subparsers(), main.VERBS)
-    verbs, listed = set(list_verbs(parser)), CHANGE_NO_CLUSTER | STEPS_OF_OTHERS | FAULTS
+    verbs = list_all_verbs()
+    listed = CHANGE_NO_CLUSTER | STEPS_OF_OTHERS | FAULTS
     driven = {verb for verb in verbs for case in find_cases() if begins(case.line, verb)}
     excused = {verb for verb in verbs for words in listed if begins(verb, words)}
     assert not verbs - driven - excused, "add a Case to tests/sim/verbs"

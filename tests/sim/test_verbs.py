@@ -6,10 +6,17 @@ import pytest
 
 from tests.sim import driver
 from tests.sim.plugin import judge
+from tests.sim.test_every_verb import begins, list_all_verbs
 from tests.sim.verbs import find_cases
 
 
-@pytest.mark.parametrize("case", find_cases(), ids=str)
+def mark_first_cases(cases):
+    """Return the cases as parameters, of which the first of each verb is quick."""
+    first = {next((case for case in cases if begins(case.line, verb)), None) for verb in list_all_verbs()}
+    return [pytest.param(case, marks=pytest.mark.quick if case in first else ()) for case in cases]
+
+
+@pytest.mark.parametrize("case", mark_first_cases(find_cases()), ids=str)
 def test_without_a_fault(case):
     assert driver.find_steps(case)
 

@@ -1,4 +1,4 @@
-"""Which tests a run of ./dev test has: the default one, the parts of --all, and --changed."""
+"""Which tests a run of ./dev test has: the default one, that of CI, the parts of --all, and --changed."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def files(checkout):
 def list_work(plan):
     """Count what a plan runs: each file with its marks, and each other command."""
     work = Counter()
-    for stage in (stage for step in plan for queue in step for stage in queue):
+    for stage in plans.list_stages(plan):
         if stage.name.startswith("debian-13"):
             work["debian-13", stage.name] += 1
         elif "--strict-skips" in stage.argv:
@@ -57,13 +57,21 @@ def test_one_part_has_the_stories_on_debian_13_and_the_backups_with_its_restic(c
     assert [path for path in paths if not (checkout / path).exists()] == []
 
 
-def test_the_default_run_has_each_file(files):
-    assert {file for file, _marks in list_work(plans.plan_default(files))} == {*files, "lint"}
+def test_the_default_run_has_the_quick_tests_lint_and_one_lab(files):
+    rootless = [file for file in files if plans.kind_of(file) == plans.ROOTLESS]
+    assert {file for file, _marks in list_work(plans.plan_default(files))} == {*rootless, plans.MAIN_STORY, "lint"}
 
 
-def test_a_quick_file_runs_without_root_but_for_its_system_tests():
+def test_ci_begins_with_the_default_run_and_draws_from_each_file_that_bears_others_beside_it(files):
+    first, shares, pair = plans.plan_ci(files)
+    assert [first] == plans.plan_default(files)
+    assert set(files) - {file for file, _marks in list_work([first, shares, pair])} == set(plans.ALONE)
+    assert ("tests/lab/drbd/test_getting_started_pair.py", plans.ORDINARY) in list_work([pair])
+
+
+def test_a_file_of_unit_tests_runs_without_root_but_for_its_system_tests():
     stages = plans.make_stages(["tests/unit/test_a.py", "tests/zoo/test_b.py"], "M")
-    assert {kind: stage.is_unprivileged for kind, stage in stages.items()} == {"quick": True, "system": False}
+    assert {kind: stage.is_unprivileged for kind, stage in stages.items()} == {"rootless": True, "system": False}
     assert set(list_work([[stages.values()]])) == {
         ("tests/unit/test_a.py", "M and not in_node and not system"),
         ("tests/unit/test_a.py", "M and not in_node and system"),
@@ -74,7 +82,7 @@ def test_a_quick_file_runs_without_root_but_for_its_system_tests():
 def test_tests_without_a_lab_run_beside_a_patient_one_only():
     files = ["tests/unit/test_a.py", "tests/lab/test_stop.py", "tests/lab/test_booth.py", "tests/lab/drbd/test_b.py"]
     assert [[[stage.name for stage in queue] for queue in step] for step in plans.plan_all(files)[1:]] == [
-        [["containers"], ["quick", "system"]],
+        [["containers"], ["rootless", "system"]],
         [["alone-containers", "alone-drbd"]],
     ]
 
@@ -106,7 +114,7 @@ def test_every_package_is_in_the_table_of_changes(checkout):
 
 def test_every_file_of_real_or_slow_tests_is_in_the_table_of_changes(checkout, files):
     unlisted = set(files) - set(changes.select_files(list(changes.TESTS), files))
-    real = [file for file in unlisted if plans.kind_of(file) != plans.QUICK or has_slow_tests(checkout / file)]
+    real = [file for file in unlisted if plans.kind_of(file) != plans.ROOTLESS or has_slow_tests(checkout / file)]
     assert real == [], "add them to tests/runner/changes.py"
 
 
@@ -118,7 +126,10 @@ def test_every_pattern_of_the_table_of_changes_has_a_file(files):
 def test_a_change_brings_the_tests_of_its_innermost_folder_and_itself(files):
     changed = ["kvmha/adopt/new.py", "tests/site/test_pull.py", "README.md"]
     assert changes.select_files(changed, files) == ["tests/site/test_pull.py", "tests/lab/test_adopt.py"]
-    assert plans.plan_changed(files, []) == [*plans.plan_default(files), [[], []], [[]]]
+    assert plans.plan_changed(files, []) == plans.plan_default(files)
+    work = list_work(plans.plan_changed(files, ["tests/lab/test_adopt.py"])[1:])
+    assert ("tests/lab/test_adopt.py", plans.IN_TURNS) in work
+    assert "tests/sim/test_adopt.py" in {file for file, _marks in work}
 
 
 def test_changes_are_those_committed_since_the_revision_and_those_not_committed(tmp_path):

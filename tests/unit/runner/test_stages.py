@@ -55,10 +55,8 @@ def test_the_last_lines_have_the_minutes_the_failures_and_the_sum():
     ]
 
 
-def test_a_stage_of_the_default_run_fails_without_tests(checkout):
-    stages = [
-        stage for step in plans.plan_default(plans.list_test_files(checkout)) for queue in step for stage in queue
-    ]
+def test_a_stage_of_ci_fails_without_tests(checkout):
+    stages = plans.list_stages(plans.plan_ci(plans.list_test_files(checkout)))
     assert not any(Result(stage, 5, 0).has_passed for stage in stages)
 
 

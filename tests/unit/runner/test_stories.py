@@ -1,4 +1,4 @@
-"""Every verb has a real story in the default run."""
+"""Every verb has a real story."""
 
 from __future__ import annotations
 

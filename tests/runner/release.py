@@ -1,0 +1,77 @@
+"""The parts of ./dev test --release, and whether the result of a part still stands."""
+
+from __future__ import annotations
+
+from tests.runner import changes, plans
+
+PASSED = "tests/runner/passed.txt"
+"""The commit on which each part has last passed. It is committed, so that another checkout can go on."""
+
+VERBS = "verbs"
+"""The part with all tests that are not slow, but for the pair's. Each verb has its real story there."""
+
+ZOO_GROUP = "tests/lab/test_zoo.py::test_every_guest_goes_through_every_operation[plain+uefi+luks]"
+
+STORIES = {
+    "pair": (
+        "tests/lab/drbd/test_agent.py",
+        "tests/lab/drbd/test_getting_started_pair.py",
+        "tests/lab/drbd/test_played_tools.py",
+        "tests/lab/drbd/test_stock_hosts.py",
+        "tests/lab/drbd/test_upgraded_pair.py",
+    ),
+    "pair-faults": (
+        "tests/lab/drbd/test_faults.py",
+        "tests/lab/drbd/test_week.py",
+    ),
+    "upgrade-and-sites": (
+        "tests/lab/test_disaster.py",
+        "tests/lab/test_release_upgrade.py",
+        "tests/lab/test_site_clusters.py",
+    ),
+    "guests": (
+        plans.GUARDS,
+        "tests/contract/test_packages.py",
+        "tests/lab/test_cockpit.py",
+        ZOO_GROUP,
+    ),
+    "debian-13": (plans.DEBIAN_13,),
+}
+"""The other parts, which run the slow tests of their files too."""
+
+PARTS = (VERBS, *STORIES)
+
+
+def plan_part(part, files):
+    """Return the plan of a part."""
+    return plans.plan_ordinary(files) if part == VERBS else plans.plan_all(STORIES[part])
+
+
+def find_reason_to_run(checkout, part, files):
+    """Return why a part has to run, or nothing if its result stands."""
+    commit = read_passed(checkout).get(part)
+    if commit is None:
+        return "it has not passed yet"
+    try:
+        changes.run_git(checkout, "merge-base", "--is-ancestor", commit, "HEAD")
+    except ValueError:
+        return f"it has passed on {commit}, which is not in this history"
+    stages = plans.list_stages(plan_part(part, files))
+    paths = tuple(path.partition("::")[0] for stage in stages for path in plans.list_paths(stage))
+    tested = [file for file in files if file.startswith(paths)]
+    for path in changes.list_changes(checkout, commit):
+        if changes.select_files([path], tested):
+            return f"{path} has changed since {commit}"
+    return ""
+
+
+def read_passed(checkout):
+    """Return the commits by part."""
+    path = checkout / PASSED
+    return dict(line.split() for line in path.read_text().splitlines()) if path.exists() else {}
+
+
+def record(checkout, part, commit):
+    """Store the commit on which a part has passed; with None, that it has failed."""
+    passed = read_passed(checkout) | {part: commit}
+    (checkout / PASSED).write_text("".join(f"{name} {passed[name]}\n" for name in PARTS if passed.get(name)))

@@ -1,0 +1,36 @@
+"""Which tests are quick: those that plain pytest runs, in ten minutes on two processors and without root."""
+
+from __future__ import annotations
+
+import functools
+
+FOLDERS = ("tests/unit/", "tests/contract/", "tests/sim/contract/")
+
+NEVER = {"slow", "soak", "system", "lab", "vagrant", "in_node"}
+"""A test with one of these marks is not quick."""
+
+SIMULATED = (
+    "tests/sim/test_every_verb.py",
+    "tests/sim/test_invariants.py",
+)
+"""The quick tests of the simulation, beside the guards' stories and the first case of each verb."""
+
+PUSHED_DOWN = ()
+"""Unit and contract tests that take turns, as the ten minutes have no room for them."""
+
+
+def is_quick(test, marks):
+    """Tell whether the test with this id and these marks is quick."""
+    if marks & NEVER:
+        return False
+    names = {test, test.partition("[")[0], test.partition("::")[0]}
+    if test.startswith(FOLDERS) and names.isdisjoint(PUSHED_DOWN):
+        return True
+    return not names.isdisjoint(_list_named())
+
+
+@functools.cache
+def _list_named():
+    from tests.guards.catalogue import read_guards
+
+    return {*SIMULATED, *(test for guard in read_guards() for test in guard.test_ids)}

@@ -1,0 +1,62 @@
+"""The parts of a release's run, and how long their results stand."""
+
+from __future__ import annotations
+
+import subprocess
+
+import pytest
+
+from tests.runner import changes, parts, plans, release
+from tests.zoo.animals import ANIMALS
+
+HOUR_S = 3600
+
+
+@pytest.fixture
+def tested(tmp_path):
+    """A checkout on whose commit all parts have passed."""
+    script = """git init -q; git config user.name a; git config user.email a@example.org; git config commit.gpgsign no
+    mkdir -p tests/runner; git commit -qm first --allow-empty"""
+    subprocess.run(["sh", "-ec", script], cwd=tmp_path, check=True)
+    for part in release.PARTS:
+        release.record(tmp_path, part, changes.run_git(tmp_path, "rev-parse", "HEAD"))
+    return tmp_path
+
+
+def list_due(tested, checkout):
+    files = plans.list_test_files(checkout)
+    return [part for part in release.PARTS if release.find_reason_to_run(tested, part, files)]
+
+
+@pytest.mark.parametrize(
+    ("path", "due"),
+    [
+        ("docs/drbd.md", []),
+        ("cockpit/main.js", ["verbs", "guests"]),
+        ("kvmha/resources/drbd/stop.py", ["verbs", "pair", "pair-faults"]),
+        ("tests/lab/drbd/test_week.py", ["pair-faults"]),
+    ],
+)
+def test_a_result_stands_until_something_changes_that_is_mapped_to_its_part(tested, checkout, path, due):
+    (tested / path).parent.mkdir(parents=True)
+    (tested / path).touch()
+    assert list_due(tested, checkout) == due
+
+
+@pytest.mark.parametrize("commit", [None, "0123456789ab"])
+def test_no_result_stands_after_a_failure_or_from_another_history(tested, checkout, commit):
+    release.record(tested, "pair", commit)
+    assert list_due(tested, checkout) == ["pair"]
+
+
+def test_by_the_table_each_part_fits_an_hour_and_all_fit_four(checkout):
+    seconds = parts.weigh_all(checkout)
+    seconds[release.ZOO_GROUP] = seconds["tests/lab/test_zoo.py"] * 3 / len(ANIMALS)
+    sums = [sum(seconds[file] for file in files) for files in release.STORIES.values()]
+    assert max(sums) < HOUR_S
+    # The table has no times for the part "verbs", which gets three quarters of an hour.
+    assert sum(sums) < 3.25 * HOUR_S
+
+
+def test_the_group_of_the_zoo_exists():
+    assert release.ZOO_GROUP.endswith(f"[{'+'.join(animal.name for animal in ANIMALS[:3])}]")
