@@ -37,10 +37,16 @@ OWN_KERNELS = {
     "cluster.yaml: migration.bandwidth": "their network is slow, and the timeouts of a migration follow from this",
     "cluster.yaml: replication.ping_timeout": "a node answers late while the machine has other work",
 }
-"""Both User Mode Linux and Vagrant. Their libvirt has its default settings."""
+"""Both User Mode Linux and Vagrant. Their libvirt confines guests as on any host."""
 
 USER_MODE_LINUX = {
     "cluster.yaml: hosts.firewall": "Debian's User Mode Linux has no nftables of the family inet",
+    "/etc/libvirt/qemu.conf: capability_filters": "libvirt's questions to each new QEMU would take most of a minute",
+    "pcsd, logind and four services of the boot are off": "each takes seconds to start (MASKED of kvmha/lab/uml.py)",
+    "a unit activates the volumes, and dmeventd does not watch them": "the nodes have neither udev nor LVM's services",
+    "guests are emulated, and have less than 256 MiB": "no KVM, and each page counts against vm.max_map_count below",
+    "the package is installed before the first boot": "apt would take half an hour; containers type that step",
+    "the image of getting started is a boot sector that counts": "a cloud image needs more memory, and minutes to boot",
 }
 
 SLOW_FENCE_AGENT = "without KVM, a fence agent's Python alone takes ten seconds to start"

@@ -53,6 +53,9 @@ def make_overlay(host: Host, plan: LabPlan, image: Image, kit: GuestFiles, packa
     os.makedirs(f"{upper}{FOLDER}", exist_ok=True)
     for name in ("vmlinuz", "initrd"):
         shutil.copyfile(f"{kit.folder}/{name}", f"{upper}{FOLDER}/{name}")
+    if plan.kernel == UML:
+        for path, text in uml.FILES.items():
+            host.write(f"{upper}{path}", text)
     if plan.has_kernels:
         uml.install_shell_service(host, upper, "eth2" if plan.kernel == UML else vagrant.MANAGEMENT)
         if plan.drbd_modules:

@@ -63,6 +63,11 @@ MASKED = ("pcsd.service", "pcsd-ruby.service", "systemd-logind.service",
           "ldconfig.service", "systemd-hwdb-update.service")  # fmt: skip
 """What takes seconds to start on such a kernel and serves nobody here."""
 
+FILES = {"/etc/libvirt/qemu.conf": 'capability_filters = ["cpu-unavailable-features"]\n'}
+"""Has libvirt ask a new QEMU for the features of its processor all at once. Otherwise it sends a command for each one,
+some 460. QEMU reads them byte by byte, on Debian 13 with over 20 system calls for each byte; most of those read the
+clock, which hosts do without their kernel. Here that takes most of a minute at each start and each migration."""
+
 MODULES = ("overlay", "bridge", "tun", "softdog")
 """Loaded before the system starts; drbd is loaded by drbdadm(8), as on any host."""
 

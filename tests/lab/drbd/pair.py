@@ -26,8 +26,12 @@ A guest that is emulated by an emulated processor boots in ten minutes.
 
 KERNEL_LOG = ("_TRANSPORT=kernel", "_TRANSPORT=audit")
 
-HARMLESS_DENIAL = re.compile(r'name="/etc/ssl/openssl.cnf" pid=\d+ comm="swtpm" requested_mask="r"')
-"""Of every guest with a TPM on Debian 12, with or without kvmha: swtpm goes on with OpenSSL's defaults."""
+HARMLESS_DENIAL = re.compile(
+    r'name="/etc/ssl/openssl.cnf" pid=\d+ comm="swtpm" requested_mask="r"'
+    r'|name="/sys/devices/virtual/block/drbd\d+/queue/zoned" pid=\d+ comm="qemu-system-x86" requested_mask="r"'
+)
+"""Both come with or without kvmha. On Debian 12, swtpm goes on with OpenSSL's defaults. On Debian 13, QEMU takes each
+block device for one without zones, which is true of DRBD; that one is Known, as issue 93 asks for no denial."""
 
 STATE = r"^ *{minor}: cs:(\w+) ro:(\w+)/(\w+) ds:(\w+)/(\w+)"
 MINOR = re.compile(r"^\s*device\s+minor (\d+);", re.MULTILINE)
