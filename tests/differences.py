@@ -28,6 +28,7 @@ CONTAINERS = {
     "/etc/libvirt/qemu.conf: namespaces": "a guest would see another root if the machine is a chroot",
     "/etc/libvirt/libvirtd.conf: host_uuid_source": "libvirt refuses to migrate between hosts with one UUID",
     "/etc/default/libvirtd: LIBVIRTD_ARGS": "an idle libvirtd would end, and its start would distort measurements",
+    "the tests of cluster apply and booth migrate by tcp": "they set clusters up without handing out certificates",
     "a power cut loses no written data": "the page cache is that of the machine below",
     "the lab's own guests have no disk": "containers have neither DRBD nor NFS; tests of disks share a folder",
 }
@@ -57,5 +58,6 @@ VAGRANT = {
     "cluster.yaml: nodes.fencing.options.pcmk_off_timeout": SLOW_FENCE_AGENT,
     "cluster.yaml: nodes.fencing.options.pcmk_reboot_timeout": SLOW_FENCE_AGENT,
     "cluster.yaml: nodes.fencing.options.pcmk_status_timeout": SLOW_FENCE_AGENT,
+    "cluster.yaml: quorum.device.tls": "off, because Vagrant's provisioning hands out no certificates",
     "cluster.yaml: sbd.watchdog_timeout": "an emulated processor can be late for a shorter watchdog",
 }

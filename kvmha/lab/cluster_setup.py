@@ -12,7 +12,7 @@ from kvmha.description.resource_ids import fence_device_id
 from kvmha.host import CommandTimeout
 from kvmha.lab import bmc, command_output, nfs, root_ssh, uml, uml_cluster_setup, vagrant
 from kvmha.lab.guest import CONFIG_FOLDER
-from kvmha.lab.plan import DISK, HACLUSTER_PASSWORD, QUORUM_NUMBER, UML, VAGRANT, LabError
+from kvmha.lab.plan import DISK, HACLUSTER_PASSWORD, QUORUM_NUMBER, SIZES, UML, VAGRANT, LabError
 from kvmha.tools.pacemaker import crm_mon
 
 TYPE_CHECKING = False
@@ -36,6 +36,9 @@ cd "$1"
 sh ./node.sh
 sh ./libvirt/setup.sh
 """
+
+# As kvmha cluster setup does on a pair. Without sync a node with a kernel of its own loses the link with its power.
+ENABLE_SURVIVOR = "systemctl --quiet enable --now kvmha-survivor.timer && sync --file-system /etc"
 
 CERTIFICATES_SCRIPT = "libvirt/certificates.sh"
 
@@ -73,14 +76,10 @@ def describe_cluster(plan: LabPlan, *, has_bmc: bool = True, is_emulated: bool =
             out += ["    fencing:", "      agent: fence_ipmilan", f"      options: {{ip: {node.bmc}, {options}}}"]
     if plan.quorum_device:
         out.append(f"quorum: {{device: {{host: {quorum_address()}, tls: 'off'}}}}")
-    # Nobody has a cluster that lives for an hour forget a move that was given up.
     patience = EMULATED_FACTOR if is_emulated else OWN_KERNEL_FACTOR if plan.kernel == UML else 1
-    out += (
-        _describe_replication(plan, patience)
-        if plan.has_kernels
-        else ["migration: {transport: tcp, given_up: restart}"]
-    )
-    if plan.token_ms and not plan.has_kernels:
+    if plan.has_kernels:
+        out += _describe_replication(plan, patience)
+    elif plan.token_ms:
         out.append(f"timing: {{token: {plan.token_ms}}}")
     out.append("guests:")
     for guest in plan.guests:
@@ -88,7 +87,6 @@ def describe_cluster(plan: LabPlan, *, has_bmc: bool = True, is_emulated: bool =
             f"  - name: {guest.name}",
             f"    config: {CONFIG_FOLDER}/{guest.name}.xml",
             f"    prefers: {guest.prefers}",
-            *([] if plan.kernel == UML else ["    options: {migration_transport: tcp}"]),
         ]
         if guest.image:
             out.append(f"    memory: {uml.guest_memory_mib(guest)}")
@@ -117,7 +115,7 @@ def _describe_replication(plan: LabPlan, time_factor: int) -> list[str]:
         *(["hosts: {firewall: false}"] if plan.kernel == UML else []),
         f"timing: {{token: 5000, patience: {time_factor}}}",
         # So slow a network makes the timeouts of a move long; nothing is held back by it.
-        f"migration: {{transport: {'tls' if plan.kernel == UML else 'tcp'}, bandwidth: 1}}",
+        "migration: {bandwidth: 1}" if plan.kernel == UML else "migration: {transport: tcp, bandwidth: 1}",
         # A node answers a ping late where the machine has other work, and is not lost yet.
         f"replication: {{version: '{9 if plan.drbd_modules else 8.4}', link: 1, ping_timeout: 30}}",
         "drbd:",
@@ -150,6 +148,15 @@ def _replicated_nodes(plan: LabPlan) -> str:
 
 def form_cluster(host: Host, lab: Lab, progress: Progress) -> None:
     """Make the cluster and wait until all nodes are online and all resources run. Raises LabError."""
+    nodes = lab.plan.nodes
+    _configure_cluster(host, lab, progress)
+    _wait_started(host, lab, nodes[0].name, progress)
+    if len(nodes) == min(SIZES) and not lab.plan.quorum_device:
+        for node in nodes:
+            lab.run(node.name, "sh", "-c", ENABLE_SURVIVOR, timeout=PREPARE_TIMEOUT_S)
+
+
+def _configure_cluster(host: Host, lab: Lab, progress: Progress) -> None:
     plan = lab.plan
     first = plan.nodes[0].name
     text = describe_cluster(plan)
@@ -158,7 +165,6 @@ def form_cluster(host: Host, lab: Lab, progress: Progress) -> None:
         vagrant.run_vagrant(
             host, plan, "provision", first, "--provision-with", "cluster", phase="cluster", progress=progress
         )
-        _wait_started(host, lab, first, progress)
         return
     wanted = cluster_yaml.parse(text, "the lab's cluster.yaml")
     files = render.render(wanted)
@@ -167,7 +173,6 @@ def form_cluster(host: Host, lab: Lab, progress: Progress) -> None:
     if plan.kernel == UML:
         nfs.make_images(lab)
         uml_cluster_setup.form_cluster(lab, wanted, files, progress)
-        _wait_started(host, lab, first, progress)
         return
     root_ssh.allow_root_ssh(lab, progress)
     # pcs.sh says its steps on standard output, and what pcs says goes to standard error.
@@ -191,7 +196,6 @@ def form_cluster(host: Host, lab: Lab, progress: Progress) -> None:
     if code != 0:
         error = lab.run(first, "tail", "-n", "3", f"{NODE_FOLDER}/pcs.log", timeout=20.0, ok=None).out
         raise LabError(f"the nodes are up, but pcs failed: {' '.join(error.split())} ({_next_steps(plan)})")
-    _wait_started(host, lab, first, progress)
 
 
 def prepare_nodes(lab: Lab, files: dict[str, str]) -> None:

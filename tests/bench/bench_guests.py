@@ -35,7 +35,7 @@ FOLDER = "/srv/bench"
 BOOT_LIMIT = 90.0
 
 UNITS = (
-    "libvirtd.service", "libvirtd.socket", "libvirtd-ro.socket", "libvirtd-admin.socket", "libvirtd-tcp.socket",
+    "libvirtd.service", "libvirtd.socket", "libvirtd-ro.socket", "libvirtd-admin.socket", "libvirtd-tls.socket",
 )  # fmt: skip
 
 WIPE = """\
@@ -257,7 +257,7 @@ class BenchGuests:
         instance: str = "", how: str = "timed", **params: str,
     ) -> Ran:  # fmt: skip
         """Call an agent for a guest as the executor of a node does, killed when its time is up."""
-        given = {"config": guest.config, "migration_transport": "tcp"}
+        given = {"config": guest.config, "migration_transport": "tls"}
         call = Call(
             action=action,
             instance=instance or self.instance(side),

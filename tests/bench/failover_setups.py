@@ -148,7 +148,7 @@ def pcs_commands(plan: LabPlan) -> list[tuple[str, ...]]:
             for node in plan.nodes
         ),
         ("resource", "create", GUEST, "ocf:heartbeat:VirtualDomain", f"config={CONFIG_FOLDER}/{GUEST}.xml",
-         "migration_transport=tcp", "meta", "allow-migrate=true"),
+         "migration_transport=tls", "meta", "allow-migrate=true"),
         ("resource", "create", ADDRESS, "ocf:heartbeat:IPaddr2", f"ip={plan.floating_ip}", "cidr_netmask=24",
          "nic=br0"),
         ("constraint", "colocation", "add", ADDRESS, "with", GUEST),

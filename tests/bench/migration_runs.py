@@ -100,7 +100,7 @@ class Migrator:
             self._run("pcs", "resource", "delete", way.guest, timeout=120)
             self._run(
                 "pcs", "resource", "create", way.guest, way.agent, f"config={CONFIG_FOLDER}/{way.guest}.xml",
-                "migration_transport=tcp", *way.params, "op", "migrate_to", f"timeout={TIMEOUT_S}s",
+                "migration_transport=tls", *way.params, "op", "migrate_to", f"timeout={TIMEOUT_S}s",
                 "op", "migrate_from", "timeout=60s", "op", "start", "timeout=90s", "op", "stop", "timeout=90s",
                 "op", "monitor", "interval=10s", "timeout=30s", "meta", "allow-migrate=true", "--force", timeout=120,
             )  # fmt: skip
@@ -177,7 +177,7 @@ class Migrator:
         self._run(*hands_off, "--parameter-value", "true")
         try:
             begun = self._host.now()
-            order = ("virsh", "migrate", "--live", "--bandwidth", str(PATH_MIB_S), guest, f"qemu+tcp://{target}/system")
+            order = ("virsh", "migrate", "--live", "--bandwidth", str(PATH_MIB_S), guest, f"qemu+tls://{target}/system")
             self._run(*order, at=source, timeout=TIMEOUT_S)
             return self._host.now() - begun
         finally:

@@ -192,7 +192,7 @@ class Measurement:
         return Call(
             action=action,
             instance=instance or self._stage.instance(side),
-            params={"config": guest.config, "migration_transport": "tcp", **params},
+            params={"config": guest.config, "migration_transport": "tls", **params},
             timeout=timeout,
             interval=interval,
         )

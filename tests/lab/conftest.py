@@ -1,7 +1,8 @@
 """One real cluster for all lab tests: three nodes, fencing, three guests and a floating IP.
 
 It is made once per session, and removed at the end. After each test it is compared with its first state and put back
-into it. A test that fails leaves the logs of all nodes under build/lab/.
+into it. Each test, also one with a lab of its own, is held to invariants.py.
+A test that fails leaves the logs of all nodes under build/lab/.
 """
 
 from __future__ import annotations
@@ -18,9 +19,13 @@ from kvmha.policy import disk_places
 from kvmha.tools.pacemaker import cib, crm_mon
 from tests.lab import lab_state, stories
 from tests.lab.guest_migration import census, unmanaged
+from tests.lab.judge import Judge
 from tests.lab.story_lab import LONG_TOKEN_MS, PATIENCE, StoryLab, query_at_rest
 
 __all__ = ["census", "unmanaged"]
+
+JUDGE = Judge()
+StoryLab.before_down.append(JUDGE.end_lab)
 
 BACK_LIMIT = 240.0
 """Seconds until a cluster that was hurt has all its nodes and resources back; far above what it takes."""
@@ -46,6 +51,7 @@ def pytest_runtest_makereport(item):
     """Collect the nodes' logs at once after a failure."""
     result = yield
     report = result.get_result()
+    JUDGE.has_failed |= not report.passed
     lab = item.session.stash.get(LAB, None)
     if report.failed and lab is not None:
         folder = f"{item.config.rootpath}/build/lab/{re.sub(r'[^A-Za-z0-9._-]+', '-', item.name)}"
@@ -56,9 +62,25 @@ def pytest_runtest_makereport(item):
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_call(item):
     """Fail a test that has not typed the verbs whose story it is said to be."""
-    result = yield
+    with JUDGE.watch_bystanders():
+        result = yield
     if untyped := stories.find_untyped(item.nodeid, StoryLab.commands):
         pytest.fail(f"not typed: {', '.join(untyped)} (tests/lab/stories.py says so)", pytrace=False)
+    return result
+
+
+@pytest.fixture(autouse=True)
+def at_rest(request):
+    """Check Recovery and Silence when all other fixtures of a test have ended."""
+    yield
+    JUDGE.end_fixtures(request.node)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_teardown(item):
+    """Fail a test that has violated an invariant."""
+    result = yield
+    JUDGE.report(item)
     return result
 
 
@@ -266,6 +288,7 @@ def compare_and_put_back(request, lab, first):
 def pytest_runtest_setup(item):
     """Tell the fixtures of a module, which do not know their test, whether it is slow."""
     StoryLab.commands.clear()
+    JUDGE.forget()
     item.session.stash[IS_SLOW] = item.get_closest_marker("slow") is not None
 
 
@@ -309,3 +332,10 @@ def cluster(request, lab):
     yield cluster
     if not lab_state.find_differences(request.session.stash[FIRST_STATE], before):
         compare_and_put_back(request, lab, before)
+
+
+@pytest.fixture
+def without_watch(cluster):
+    """Stop the timer of kvmha cluster watch, for a test that runs the watch itself."""
+    with cluster.lab.without_timer("kvmha-watch.timer"):
+        yield

@@ -61,7 +61,9 @@ class FreshCluster(Cluster):
 
     def __init__(self, lab, host):
         super().__init__(lab, host)
-        self.text = self.first = cluster_setup.describe_cluster(lab.plan)
+        # cluster apply hands out no certificates.
+        self.first = "migration: {transport: tcp}\n" + cluster_setup.describe_cluster(lab.plan)
+        self.text = self.first
 
     def describe(self, old="", new=""):
         assert old in self.text

@@ -39,7 +39,7 @@ def census(cluster):
 
 def call(cluster, action, node=NODE, timeout=30, **params):
     meta = (("timeout", timeout * 1000), *MOVE)
-    params = {"config": CONFIG, "migration_transport": "tcp", **params}
+    params = {"config": CONFIG, "migration_transport": "tls", **params}
     return cluster.agent(node, "VirtualDomain", action, instance=GUEST, meta=meta, timeout=timeout + 20, **params)
 
 
@@ -49,7 +49,7 @@ def signal_daemon(cluster, node, signal):
 
 def begin_move(cluster, timeout=60, **params):
     """Start migrate_to without waiting for it, and return its process id in the node."""
-    words = {"config": CONFIG, "migration_transport": "tcp", **params}
+    words = {"config": CONFIG, "migration_transport": "tls", **params}
     environment = [f"OCF_RESKEY_{key}={value}" for key, value in words.items()]
     environment += [f"OCF_RESKEY_CRM_meta_{key}={value}" for key, value in (*MOVE, ("timeout", timeout * 1000))]
     script = 'rm -f /run/moved; setsid env "$@" >/run/moved.log 2>&1 </dev/null & echo $!'

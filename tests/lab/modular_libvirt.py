@@ -83,19 +83,19 @@ strip /kept/sbin/*
 
 # What a container's settings for libvirtd say, said to the daemons that have its parts; see kvmha/lab/container.py.
 SWITCH = f"""\
-systemctl disable --now libvirtd.service libvirtd.socket libvirtd-ro.socket libvirtd-admin.socket libvirtd-tcp.socket
+systemctl disable --now libvirtd.service libvirtd.socket libvirtd-ro.socket libvirtd-admin.socket libvirtd-tls.socket
 systemctl mask libvirtd.service
 cp -a /run/modular-libvirt/sbin/. /usr/sbin/
 cp -a /run/modular-libvirt/units/. /etc/systemd/system/
 rm -r /run/modular-libvirt
 printf 'host_uuid_source = "machine-id"\\nlog_outputs = "3:journald"\\n' > /etc/libvirt/virtqemud.conf
-printf 'auth_tcp = "none"\\nlog_outputs = "3:journald"\\n' > /etc/libvirt/virtproxyd.conf
+printf 'log_outputs = "3:journald"\\n' > /etc/libvirt/virtproxyd.conf
 systemctl daemon-reload
 systemctl enable --quiet virtqemud.service
 for daemon in {" ".join(DAEMONS)}; do
     systemctl enable --quiet --now "$daemon.socket" "$daemon-ro.socket" "$daemon-admin.socket"
 done
-systemctl enable --quiet --now virtproxyd-tcp.socket
+systemctl enable --quiet --now virtproxyd-tls.socket
 systemctl start virtqemud.service
 """
 

@@ -31,7 +31,7 @@ STORIES = {
     ),
     "lab/test_lab.py::test_status_shows": "lab",
     "lab/test_log_and_page.py::test_a_move_is_told": "log",
-    "lab/test_migrate_and_drain.py::test_a_guest_arrives": "migrate",
+    "lab/test_main_story.py::test_a_guest_migrates": "migrate",
     "lab/test_migrate_and_drain.py::test_a_node_is_drained": "drain, undrain",
     "lab/test_migrate_and_drain.py::test_what_was_decided": "preflight, decisions, replay",
     "lab/test_pool_upkeep.py::test_a_pool_that_fills_up": "pool list, metrics",

@@ -8,6 +8,8 @@ from typing import ClassVar
 
 from kvmha.lab.lab import Lab, find_lab
 from kvmha.tools.pacemaker import crm_mon, crm_resource
+from tests.lab import node_views
+from tests.lab.story import NEW_GUEST, Story
 
 PATIENCE = float(os.environ.get("KVMHA_TEST_PATIENCE", "2"))
 """The factor on every limit of a lab test: of a command in a node, of a wait, and of the test itself."""
@@ -22,27 +24,113 @@ SETTLE_STEP_S = 10
 
 
 class StoryLab(Lab):
-    """A lab for tests. The package's timers run in it."""
+    """A lab for tests. The package's timers run in it, and it notes in ``story`` what a test does to it."""
 
     commands: ClassVar[list[str]] = []
     """All that this test has run in the nodes of any lab, a line each."""
 
+    running: ClassVar[list[StoryLab]] = []
+    """The labs that are up."""
+
+    before_down: ClassVar[list] = []
+    """What is called with a lab that is about to be removed."""
+
     def __init__(self, host, plan):
         super().__init__(host, plan)
+        self.story = Story(node.name for node in plan.nodes)
+        self.is_used = False
+        """Whether this test has done anything in it."""
+        self.has_idled = False
+        """Whether Silence has had its long look."""
+        self._switched_off = set()
+        self._cut = set()
         self._stopped_timer = ""
 
     @classmethod
     def find(cls, host, name):
         """Return a lab that is up already."""
-        return cls(host, find_lab(host, name).plan)
+        lab = cls(host, find_lab(host, name).plan)
+        cls.running.append(lab)
+        return lab
+
+    def up(self, progress, *, package=None, bare=False):
+        super().up(progress, package=package, bare=bare)
+        if self not in self.running:
+            self.running.append(self)
+            self.begin_story()
+
+    def down(self):
+        try:
+            if self in self.running:
+                self.running.remove(self)
+                for call in self.before_down:
+                    call(self)
+        finally:
+            super().down()
+
+    def begin_story(self):
+        """Make bystanders of all hosts and guests that no lasting fault hits, and return the views of the nodes."""
+        views = node_views.gather_views(self)
+        story = Story(self.story.nodes)
+        story.boots = {node: view.boot for node, view in views.items()}
+        story.note_guests(views)
+        for node in self._cut:
+            story.note_cut(node)
+        self.story = story
+        return views
 
     def run(self, name, *argv, timeout, **how):
-        self.commands.append(" ".join(argv))
-        return super().run(name, *argv, timeout=timeout * PATIENCE, **how)
+        done = super().run(name, *argv, timeout=timeout * PATIENCE, **how)
+        if NEW_GUEST.search(" ".join(argv)):
+            self.story.note_guests(node_views.gather_views(self))
+        return done
+
+    def enter_argv(self, name, *argv):
+        line = " ".join(argv)
+        self.is_used = True
+        self.commands.append(line)
+        self.story.note_command(name, line)
+        return super().enter_argv(name, *argv)
+
+    def observe(self, name, *argv, timeout):
+        """Run a command that is no part of the story."""
+        return self.host.run(*super().enter_argv(name, *argv), timeout=timeout * PATIENCE)
+
+    def power(self, name, state):
+        self.is_used = True
+        if state != "on":
+            self.story.touch(name)
+        if state in ("on", "cycle"):
+            self._switched_off.discard(name)
+        else:
+            self._switched_off.add(name)
+        super().power(name, state)
+
+    def cut(self, name, link=None):
+        self.is_used = True
+        self.story.note_cut(name)
+        self._cut.add(name)
+        super().cut(name, link)
+
+    def heal(self, name):
+        self._cut.discard(name)
+        super().heal(name)
+
+    def has_faults(self):
+        """Tell whether a link is still cut, or a node that a test has switched off is still off."""
+        return bool(self._cut) or not all(map(self.leader, self._switched_off))
+
+    def end_faults(self):
+        """Give back the links and the power that tests have taken. A fenced node is the cluster's to switch on."""
+        switched_off = sorted(self._switched_off)
+        for name in sorted(self._cut):
+            self.heal(name)
+        for name in switched_off:
+            self.power(name, "on")
 
     @contextlib.contextmanager
     def without_timer(self, unit):
-        """Stop one timer on all nodes, for a test that does its work by hand. All nodes need power at both ends."""
+        """Stop one timer on all nodes, for a test that does its work by hand. Nodes get their power for that."""
         assert not self._stopped_timer, f"{unit}: a test may stop only one timer ({self._stopped_timer} is stopped)"
         self._stopped_timer = unit
         try:
@@ -54,6 +142,8 @@ class StoryLab(Lab):
 
     def _switch_timer(self, verb, unit):
         for node in self.plan.nodes:
+            self.power(node.name, "on")
+            self.wait_booted(node.name)
             self.run(node.name, "sh", "-c", SWITCH_TIMER, "sh", verb, unit, timeout=120)
 
 

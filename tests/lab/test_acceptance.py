@@ -23,7 +23,7 @@ def unmanaged(cluster):
 def call(cluster, action, *, timeout=30, meta=(), env=(), **params):
     return cluster.agent(
         NODE, "VirtualDomain", action, instance=GUEST, meta=(("timeout", timeout * 1000), *meta), env=env,
-        timeout=timeout + 20, config=CONFIG, migration_transport="tcp", **params,
+        timeout=timeout + 20, config=CONFIG, migration_transport="tls", **params,
     )  # fmt: skip
 
 

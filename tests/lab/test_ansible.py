@@ -85,7 +85,7 @@ def prepare(lab, folder, checkout):
     for name, content in typed_page.files(page).items():
         (folder / name).write_text(content)
     (folder / "passwords.yaml").write_text(f"hacluster_password: {HACLUSTER_PASSWORD}\nipmi_password: kvmha\n")
-    text = cluster_setup.describe_cluster(lab.plan).replace("transport: tcp", "transport: tls")
+    text = cluster_setup.describe_cluster(lab.plan)
     (folder / "cluster.yaml").write_text(text.replace("password: kvmha", 'password: "{{ ipmi_password }}"'))
     shutil.copytree(checkout / "packaging/ansible/kvmha", folder / "roles/kvmha")
     shutil.copy(newest(checkout), folder)

@@ -164,7 +164,7 @@ def test_a_node_that_is_down_gets_the_change_when_it_joins(cluster):
             cluster.move(guest, "n1")
     cluster.run("n1", "pcs", "cluster", "stop", "n2", timeout=200)
     try:
-        cluster.describe("{migration_transport: tcp}", "{migration_transport: tcp, migration_speed: 66}")
+        cluster.describe("prefers: n1", "prefers: n1\n    options: {migration_speed: 66}")
         done = cluster.kvmha("apply")
         assert "n2: offline, gets the configuration when it joins" in done.out
     finally:
@@ -182,7 +182,7 @@ def test_a_node_that_dies_in_the_middle_is_fenced_and_the_change_is_finished(clu
         cluster.move("web1", "n1")
         home, other = "n1", "n2"
     cluster.run("n1", "rm", "-f", "/run/held", "/run/let-go")
-    cluster.describe("{migration_transport: tcp}", "{migration_transport: tcp, migration_speed: 88}")
+    cluster.describe("prefers: n1", "prefers: n1\n    options: {migration_speed: 88}")
     try:
         with ThreadPoolExecutor(1) as pool:
             doing = pool.submit(cluster.kvmha, "apply", ok=None, program=("python3", "-c", HELD))
@@ -228,7 +228,7 @@ def test_changes_need_neither_pcs_nor_crmsh(cluster, away):
     for program in away:
         cluster.run("n1", "mv", f"/usr/sbin/{program}", f"/usr/sbin/{program}.away")
     try:
-        cluster.describe("{migration_transport: tcp}", "{migration_transport: tcp, migration_speed: 55}")
+        cluster.describe("prefers: n1", "prefers: n1\n    options: {migration_speed: 55}")
         shown = cluster.kvmha("diff", ok=(1,)).out
         assert ("crm resource param web1 set" in shown) is (away == ("pcs",))
         assert ("pcs resource update web1" in shown) is (away != ("pcs",))

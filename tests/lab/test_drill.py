@@ -203,7 +203,7 @@ def gates(drill, *words):
 @pytest.mark.slow
 def test_a_move_past_the_cluster_closes_a_gate(drill):
     cluster, guest = drill.cluster, drill.guest
-    order = f"virsh -q migrate --live --bandwidth 1 {guest} qemu+tcp://n3/system >/tmp/move.log 2>&1 &"
+    order = f"virsh -q migrate --live --bandwidth 1 {guest} qemu+tls://n3/system >/tmp/move.log 2>&1 &"
     busy = lambda: cluster.run(TARGET, "kvmha", "drill", "at-node", "hello").out  # noqa: E731
     assert "migration" not in gates(drill)
     cluster.run(TARGET, "sh", "-c", order)

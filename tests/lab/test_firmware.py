@@ -111,7 +111,7 @@ def test_a_node_that_can_get_no_copy_makes_no_tpm(cluster, define):
     set_role(cluster, "Stopped")
     cluster.run("n3", "rm", "-r", copies.FOLDER)
     done = cluster.agent(
-        "n3", "VirtualDomain", "start", instance=GUEST, config=CONFIG, remoteuri="qemu+tcp://%n:1/system"
+        "n3", "VirtualDomain", "start", instance=GUEST, config=CONFIG, remoteuri="qemu+tls://%n:1/system"
     )
     assert (done.rc, "no copy of its UEFI variables and TPM on this node (start n1, n2)" in done.err) == (1, True)
     assert cluster.run("n3", "find", paths.TPM_FOLDER, "-type", "f", ok=None).out == ""

@@ -179,7 +179,7 @@ def test_what_libvirt_would_do_by_itself_is_refused_with_advice(bench):
 @pytest.mark.slow(rare="a libvirt that restarts during a start")
 def test_a_start_waits_for_a_libvirt_that_restarts(bench):
     path = bench.machine(15)
-    units = ("libvirtd.socket", "libvirtd-ro.socket", "libvirtd-admin.socket", "libvirtd-tcp.socket")
+    units = ("libvirtd.socket", "libvirtd-ro.socket", "libvirtd-admin.socket", "libvirtd-tls.socket")
     bench.run("systemctl", "stop", "libvirtd.service", *units, ok=None)
     bench.run("sh", "-c", f"(sleep 3; systemctl start {' '.join(units)} libvirtd.service) > /dev/null 2>&1 &")
     assert bench.call("start", 15, config=path, peer_check="false").rc == 0

@@ -27,10 +27,9 @@ def change(cluster, *words):
     cluster.settled(NODE)
 
 
-def set_timeout(cluster, timeout, on_fail=""):
-    word = f' on-fail="{on_fail}"' if on_fail else ""
-    op = f'<op id="{GUEST}-migrate_to-interval-0s" name="migrate_to" interval="0s" timeout="{timeout}"{word}/>'
-    cluster.run(NODE, "cibadmin", "--replace", "--xml-text", op)
+def set_timeout(cluster, timeout):
+    op = f'<op id="{GUEST}-migrate_to-interval-0s" timeout="{timeout}"/>'
+    cluster.run(NODE, "cibadmin", "--modify", "--scope", "resources", "--xml-text", op)
 
 
 def kvmha(cluster, *words, node=NODE, timeout=240, ok=(0,)):
@@ -40,20 +39,7 @@ def kvmha(cluster, *words, node=NODE, timeout=240, ok=(0,)):
 def remains(cluster):
     """Return what a move has left in the configuration."""
     text = cluster.run(NODE, "cibadmin", "--query", "--scope", "configuration").out
-    return [word for word in ("kvmha-move", "on-fail") if word in text]
-
-
-def test_a_guest_arrives_with_its_memory_and_nothing_is_left_in_the_configuration(cluster):
-    before = cluster.wait("the guest answers", lambda: cluster.boot_id(GUEST))
-    found = json.loads(kvmha(cluster, "migrate", GUEST, TARGET, "--json").out)
-    assert (found["result"], found["source"], found["target"]) == ("moved", NODE, TARGET)
-    assert found["downtime_ms"] is not None
-    assert all(each["is_well"] for each in found["check"] if each["code"] != "performance")
-    assert "performance" in [each["code"] for each in found["check"]]
-    assert (cluster.boot_id(GUEST), cluster.settled()[GUEST]) == (before, (TARGET,))
-    assert remains(cluster) == []
-    past = json.loads(cluster.run(NODE, "cat", f"/var/lib/kvmha/migrations/{GUEST}.json").out)[-1]
-    assert (past["result"], past["target"], past["forecast_s"] > 0) == ("moved", TARGET, True)
+    return [word for word in ("kvmha-move", "-in-move-of-") if word in text]
 
 
 @pytest.mark.slow(rare="a move that runs out of time")
@@ -69,9 +55,8 @@ def test_a_guest_whose_move_is_given_up_keeps_its_process(slow):
 
 
 @pytest.mark.slow
-def test_a_guest_stays_in_standby_too_where_the_configuration_says_so_until_the_failure_is_forgotten(slow):
+def test_a_guest_stays_in_standby_too_until_the_failure_is_forgotten(slow):
     before = slow.qemu_pids(NODE, GUEST)
-    set_timeout(slow, "40s", on_fail="block")
     slow.run(NODE, "pcs", "node", "standby", NODE, timeout=30)
     try:
         slow.wait("the move is given up", lambda: slow.status().resource(GUEST).is_failed, limit=120)
@@ -135,12 +120,13 @@ def test_an_interrupted_command_has_a_guest_that_is_shut_down_started_where_it_w
 
 
 @pytest.mark.slow(rare="the target is lost in the hand-over")
+@pytest.mark.usefixtures("without_watch")
 def test_a_guest_that_stays_paused_and_blocked_is_restarted_after_the_watch(slow):
     def run_watch():
         slow.run(NODE, "systemctl", "start", "kvmha-watch.service", timeout=180, ok=None)
 
     before = slow.wait("the guest answers", lambda: slow.boot_id(GUEST))
-    set_timeout(slow, "60s", on_fail="block")
+    set_timeout(slow, "60s")
     change(slow, "--set-parameter", "migration_bandwidth", "--parameter-value", "15")
     slow.run(NODE, "crm_resource", "--move", "--resource", GUEST, "--node", TARGET)
     when_it_is_handed_over(slow)

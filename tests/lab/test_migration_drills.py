@@ -29,7 +29,7 @@ from tests.lab.root_qemu import set_qemu_as_root
 SLOW = {"migration_bandwidth": "15"}
 """MiB/s: the memory of the lab's guest takes some seconds."""
 
-ORDERS, MEMORY = "16509", "49152-49215"
+ORDERS, MEMORY = "16514", "49152-49215"
 """The ports over which the two libvirts speak, and over which QEMU sends the guest."""
 
 CUT = """\
@@ -43,7 +43,7 @@ add rule inet cut in tcp sport {{ {ports} }} drop
 CUT_PORTS = """\
 add table inet cut
 add chain inet cut out {{ type filter hook output priority 0; }}
-add rule inet cut out tcp sport {{ {ports} }} tcp dport 16509 drop
+add rule inet cut out tcp sport {{ {ports} }} tcp dport 16514 drop
 """
 
 pytestmark = pytest.mark.slow(rare="a target, its libvirt or the path fails during a move, or the move needs post-copy")
@@ -233,7 +233,7 @@ def give_up_over_a_cut_path(cluster, path):
 
 def held_back(cluster):
     """Return the ports of connections to the target's libvirt whose words no process holds and nobody has heard."""
-    lines = cluster.run(NODE, *ss.orphaned_connections_argv(TARGET, 16509)).out.splitlines()
+    lines = cluster.run(NODE, *ss.orphaned_connections_argv(TARGET, 16514)).out.splitlines()
     return sorted(line.split()[2].rpartition(":")[2] for line in lines)
 
 

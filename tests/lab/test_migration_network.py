@@ -18,22 +18,7 @@ nodes:
 migration: {{transport: tls}}
 """
 
-PLAIN_IS_SHUT = """\
-add table inet shut
-add chain inet shut out { type filter hook output priority 0; }
-add rule inet shut out tcp dport 16509 reject
-"""
-
-# libvirtd takes its sockets from systemd when it starts.
-LISTEN = "systemctl stop libvirtd.service && systemctl start libvirtd-tls.socket && systemctl start libvirtd.service"
-SILENT = (
-    "systemctl stop libvirtd.service libvirtd-tls.socket; systemctl reset-failed 'libvirtd*'; "
-    "systemctl start libvirtd.socket libvirtd-ro.socket libvirtd-admin.socket libvirtd-tcp.socket libvirtd.service"
-)
-
 KEYS_TO_QEMU = "chgrp libvirt-qemu /etc/pki/qemu/*-key.pem"
-
-OWN_FILES = ("/etc/pki/CA", "/etc/pki/libvirt", "/etc/pki/qemu")
 
 PUBLIC = "link0"
 """The bridge on which the guests are."""
@@ -57,22 +42,10 @@ while time.monotonic() < until:
 
 @pytest.fixture
 def certificates(unmanaged, tmp_path):
-    """The files that the rendered script makes, by node; the nodes have theirs, and their libvirts listen for TLS."""
-    for node in (NODE, TARGET):
-        if unmanaged.run(node, "sh", "-c", "ls -d /etc/pki/qemu /etc/pki/libvirt", ok=None).out:
-            pytest.fail(f"{node} has certificates already")
-    folder = make(unmanaged, tmp_path / "first")
-    try:
-        for node in (NODE, TARGET):
-            put(unmanaged, node, folder / node)
-            unmanaged.run(node, "sh", "-c", LISTEN)
-        unmanaged.run(NODE, "nft", "-f", "-", given=PLAIN_IS_SHUT)
-        yield tmp_path
-    finally:
-        unmanaged.run(NODE, "nft", "delete", "table", "inet", "shut", ok=None)
-        for node in (NODE, TARGET):
-            unmanaged.run(node, "rm", "-rf", *OWN_FILES)
-            unmanaged.run(node, "sh", "-c", SILENT)
+    """A folder for other certificates; the target's QEMU gets its own back afterwards."""
+    unmanaged.run(TARGET, "cp", "-a", "/etc/pki/qemu", "/etc/pki/qemu.kept")
+    yield tmp_path
+    unmanaged.run(TARGET, "sh", "-c", "rm -r /etc/pki/qemu && mv /etc/pki/qemu.kept /etc/pki/qemu")
 
 
 def make(cluster, folder):
@@ -91,18 +64,10 @@ def make(cluster, folder):
     return folder
 
 
-def put(cluster, node, folder):
-    """Copy them as the script says that it is done, and give QEMU its keys as setup.sh does."""
-    copy = 'tar -C "$1" -c etc | { shift; exec "$@"; }'
-    unpack = cluster.lab.enter_argv(node, "tar", "-C", "/", "-x", "--no-same-owner", "--no-overwrite-dir")
-    cluster.host.run("sh", "-c", copy, "copy", str(folder), *unpack, timeout=30)
-    cluster.run(node, "sh", "-c", KEYS_TO_QEMU)
-
-
-@pytest.mark.slow(rare="a cluster that changes from tcp to TLS; the pair of getting started migrates by TLS")
-def test_a_guest_moves_over_tls_alone_with_the_certificates_of_the_templates(certificates, unmanaged, census):
+@pytest.mark.slow(rare="a migration by tcp in a cluster that has only TLS")
+def test_a_guest_moves_over_tls_alone_with_the_certificates_of_the_templates(unmanaged, census):
     before = hear(unmanaged)
-    refused = call(unmanaged, "migrate_to")
+    refused = call(unmanaged, "migrate_to", migration_transport="tcp")
     assert refused.rc == 1, "plain TCP would have served"
     done = call(unmanaged, "migrate_to", timeout=60, migration_transport="tls", migration_tls="true")
     assert done.rc == 0, done.err

@@ -56,7 +56,7 @@ def test_a_change_of_the_description_is_shown_and_applied_and_restarts_nothing(c
     before = list_pids()
     cluster.lab.write_file("n1", YAML, described)
     kvmha(cluster, "n1", "cluster", "apply", YAML)
-    changed = described.replace("{migration_transport: tcp}", "{migration_transport: tcp, migration_speed: 77}", 1)
+    changed = described.replace("prefers: n1", "prefers: n1\n    options: {migration_speed: 77}", 1)
     cluster.lab.write_file("n1", YAML, changed)
     assert [each["id"] for each in ask(cluster, f"cluster diff {YAML}", code=1)["to_do"]] == ["web1"]
 

@@ -14,7 +14,7 @@ GUEST, HOME, ELSEWHERE = "web3", "n3", "n1"
 def call(cluster, action, node=HOME, *, instance=GUEST, config=f"/etc/kvmha/guests/{GUEST}.xml", **rest):
     meta = (("timeout", 30000), ("on_node", node))
     return cluster.agent(
-        node, "VirtualDomain", action, instance=instance, config=config, meta=meta, migration_transport="tcp", **rest
+        node, "VirtualDomain", action, instance=instance, config=config, meta=meta, migration_transport="tls", **rest
     )
 
 
@@ -22,7 +22,7 @@ def call(cluster, action, node=HOME, *, instance=GUEST, config=f"/etc/kvmha/gues
 def test_a_guest_that_was_moved_behind_the_clusters_back_is_taken_over_and_never_started_twice(cluster):
     before = cluster.wait("the guest answers", lambda: cluster.boot_id(GUEST))
     with ProcessWatch(cluster.host, {node.name: f"/run/netns/{node.netns}" for node in cluster.plan.nodes}) as census:
-        cluster.run(HOME, "virsh", "migrate", "--live", "--p2p", GUEST, f"qemu+tcp://{ELSEWHERE}/system", timeout=120)
+        cluster.run(HOME, "virsh", "migrate", "--live", "--p2p", GUEST, f"qemu+tls://{ELSEWHERE}/system", timeout=120)
         cluster.wait("the cluster has found it", lambda: cluster.guest_nodes().get(GUEST) == (ELSEWHERE,))
     try:
         assert census.double_runs == []
@@ -52,7 +52,7 @@ def test_a_peer_whose_libvirt_is_stuck_delays_a_start_and_does_not_prevent_it(un
         unmanaged.run(ELSEWHERE, "kill", "-CONT", stuck)
     assert done.rc == 0, done.err
     said = unmanaged.run(HOME, "journalctl", "--boot", "--output=cat", f"--identifier=VirtualDomain({GUEST})").out
-    assert f"as the libvirt of {ELSEWHERE} at qemu+tcp://{ELSEWHERE}/system did not answer" in said
+    assert f"as the libvirt of {ELSEWHERE} at qemu+tls://{ELSEWHERE}/system did not answer" in said
 
 
 def test_a_start_without_its_disks_and_memory_is_refused_with_all_that_it_lacks(cluster):

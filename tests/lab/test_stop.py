@@ -41,7 +41,7 @@ def unmanaged(cluster):
 def call(cluster, action, node=NODE, *, config=PATH, timeout_ms=60000, meta=(), **params):
     meta = (("timeout", timeout_ms), ("on_node", node), *meta)
     return cluster.agent(
-        node, "VirtualDomain", action, instance=GUEST, config=config, meta=meta, migration_transport="tcp", **params
+        node, "VirtualDomain", action, instance=GUEST, config=config, meta=meta, migration_transport="tls", **params
     )
 
 
@@ -112,7 +112,7 @@ def test_a_copy_that_waits_for_its_memory_is_stopped_and_the_guest_runs_on(unman
 
 def begin_move(cluster):
     """Have libvirt move the guest so slowly that it is under way, and return when its copy is there."""
-    order = f"virsh migrate --live --p2p --bandwidth 1 {GUEST} qemu+tcp://{OTHER}/system"
+    order = f"virsh migrate --live --p2p --bandwidth 1 {GUEST} qemu+tls://{OTHER}/system"
     cluster.run(NODE, "sh", "-c", f"{order} > /dev/null 2>&1 &")
     cluster.wait("the copy is there", lambda: places(cluster)[OTHER] == "paused", limit=30)
 
@@ -178,7 +178,7 @@ def bring_to(cluster, place):
 def die(cluster, action, node, moment, story):
     """Kill an action at a moment."""
     env = [
-        f"OCF_RESKEY_config={PATH}", "OCF_RESKEY_migration_transport=tcp", "OCF_RESKEY_CRM_meta_timeout=60000",
+        f"OCF_RESKEY_config={PATH}", "OCF_RESKEY_migration_transport=tls", "OCF_RESKEY_CRM_meta_timeout=60000",
         f"OCF_RESKEY_CRM_meta_on_node={node}", f"OCF_RESKEY_CRM_meta_migrate_source={NODE}",
         f"OCF_RESKEY_CRM_meta_migrate_target={OTHER}", f"OCF_RESOURCE_INSTANCE={GUEST}", "OCF_ROOT=/usr/lib/ocf",
     ]  # fmt: skip

@@ -32,9 +32,9 @@ def stop_daemon(cluster):
 @pytest.mark.slow(rare="a libvirt that is stopped")
 def test_monitor_needs_no_libvirt(unmanaged):
     unmanaged.run(NODE, "systemctl", "stop", "libvirtd.service", "libvirtd.socket", "libvirtd-ro.socket",
-                  "libvirtd-admin.socket", "libvirtd-tcp.socket", ok=None)  # fmt: skip
+                  "libvirtd-admin.socket", "libvirtd-tls.socket", ok=None)  # fmt: skip
     assert call(unmanaged, "monitor").rc == 0
-    unmanaged.run(NODE, "systemctl", "start", "libvirtd-tcp.socket", "libvirtd.socket", "libvirtd-ro.socket",
+    unmanaged.run(NODE, "systemctl", "start", "libvirtd-tls.socket", "libvirtd.socket", "libvirtd-ro.socket",
                   "libvirtd-admin.socket", ok=None)  # fmt: skip
 
 
@@ -106,7 +106,7 @@ def test_probes_say_not_running_where_the_guest_is_not(cluster):
 def test_a_migration_to_a_host_that_does_not_answer_leaves_the_guest_running(unmanaged):
     done = call(
         unmanaged, "migrate_to", meta=(("timeout", 30000), ("migrate_source", NODE), ("migrate_target", "n1.invalid")),
-        migration_transport="tcp",
+        migration_transport="tls",
     )  # fmt: skip
     assert done.rc == 1
     assert "n1.invalid" in done.err

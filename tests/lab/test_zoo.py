@@ -41,7 +41,7 @@ class InLab:
 
     def fields(self, animal):
         home = self.doomed if "migrate" in animal.refused else self.nodes[0]
-        return f"prefers={home}", "options.migration_transport=tcp"
+        return f"prefers={home}", "options.migration_transport=tls"
 
     def sh(self, script, node=None):
         return self.cluster.run(node or self.nodes[0], "sh", "-ec", f"cd {FOLDER}\n{script}", timeout=300).out

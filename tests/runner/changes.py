@@ -28,7 +28,7 @@ TESTS = {
     "kvmha/images/": "zoo/installation lab/guest_create",
     "kvmha/imports/": "contract/import_* lab/guest_import zoo/under_kvm",
     "kvmha/incidents/": "lab/incidents",
-    "kvmha/lab/": "lab/lab lab/debian_13 lab/failover",
+    "kvmha/lab/": "lab/lab lab/debian_13 lab/failover lab/invariants lab/main_story",
     "kvmha/metrics/": "lab/metrics lab/monitoring",
     "kvmha/migration/": "lab/*migrat* lab/balance zoo/unequal_hosts",
     "kvmha/nodes/": "lab/apply_by_ssh lab/log_and_page lab/logins",

@@ -1,0 +1,49 @@
+"""Each invariant sees its harm on a real cluster. tests/unit/lab/test_lab_invariants.py has the single rules."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.lab import invariants
+
+DROP_IN = "/run/systemd/system/kvmha-power.service.d/noise.conf"
+
+NOISE = """\
+[Service]
+ExecCondition=
+ExecStart=
+ExecStart=/bin/sh -c 'attrd_updater --name noise --update "$(mktemp --tmpdir=/run/kvmha noise.XXXXXX)"'
+ExecStart=/usr/sbin/cibadmin --replace --scope nodes --xml-file /run/kvmha/noise.xml
+"""
+"""Has a timer write an attribute, leave a file and cause an election."""
+
+
+def test_a_guest_that_ends_behind_the_storys_back_is_missed(cluster):
+    node, pid = cluster.lab.story.processes["web2"]
+    cluster.lab.observe(node, "kill", "-KILL", pid, timeout=30)
+    cluster.wait("it has ended", lambda: pid not in cluster.qemu_pids(node, "web2"))
+    with pytest.raises(invariants.Violation, match=f"^Bystanders: web2: lost its process {pid} on n2[^\n]*$"):
+        invariants.check_bystanders(cluster.lab)
+
+
+def test_a_node_that_stays_away_is_no_recovery(cluster):
+    lab = cluster.lab
+    node = lab.plan.node("n3")
+    ask = ("fence_ipmilan", "--ip", node.bmc, "-l", "kvmha", "-p", "kvmha", "--lanplus", "--cipher=3", "-o", "status")
+    cluster.run("n1", *ask)
+    lab.power("n3", "unplug")
+    assert cluster.run("n1", *ask, ok=None).rc == 1, "its controller answers"
+    with pytest.raises(invariants.Violation, match=r"(?s)n3: not online.*web3: .* on no node"):
+        invariants.check_recovery(lab, limit_s=1)
+
+
+def test_a_timer_that_never_rests_is_heard(cluster):
+    cluster.run("n1", "sh", "-c", "cibadmin --query --scope nodes > /run/kvmha/noise.xml")
+    cluster.lab.write_file("n1", DROP_IN, NOISE)
+    try:
+        cluster.run("n1", "systemctl", "daemon-reload")
+        with pytest.raises(invariants.Violation, match=r"(?s)was written .*noise.*S_ELECTION.*n1: /run/kvmha grows"):
+            invariants.check_silence(cluster.lab)
+    finally:
+        cluster.run("n1", "sh", "-c", f"rm {DROP_IN} /run/kvmha/noise.* && systemctl daemon-reload")
+        cluster.run("n1", "attrd_updater", "--name", "noise", "--delete")
