@@ -16,7 +16,7 @@ from kvmha.migration.context import PRIMARY_AGENT, MigrationContext
 from kvmha.migration.pacemaker_move import PacemakerMove
 from kvmha.migration.prediction import predict_for_guest
 from kvmha.migration.preflight import gather_preflight
-from kvmha.migration.supervision import abort_moves, clean_up, wait_for_moves
+from kvmha.migration.supervision import abort_moves, clean_up, forget_migrations, wait_for_moves
 from kvmha.operations.frame import operate
 from kvmha.operations.progress import say_nothing
 from kvmha.policy import drain_plan, migration_devices
@@ -303,6 +303,7 @@ class Drain:
                 # A constraint that went before the standby would let a guest return that likes its old node better.
                 for move in [*self._with_constraint, *self._running]:
                     clean_up(move, self.reporter)
+            forget_migrations(self.context)
         stayed = [move.guest.name for move in self.moves if not move.has_left]
         remaining = tuple(self.remaining_resources() or stayed)
         return DrainResult(seconds=self.host.now() - started_at, remaining=remaining)

@@ -418,11 +418,7 @@ class PacemakerMove:
         if self.reason and self.is_over:
             cib.apply_edit(self.host, lambda root: move_constraint.zero_scores(root, self.guest.name))
             self._clear_failure()
-        cib.apply_edit(self.host, self._remove_traces)
-
-    def _remove_traces(self, root: Element) -> None:
-        move_constraint.remove(root, self.guest.name)
-        stale_history.remove_all(root)
+        cib.apply_edit(self.host, lambda root: move_constraint.remove(root, self.guest.name))
 
     def _clear_failure(self) -> None:
         runs_on = self.target if self.has_left else self.source

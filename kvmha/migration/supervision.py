@@ -11,6 +11,7 @@ import math
 
 from kvmha.host import CommandError
 from kvmha.interruption import Interruptible, Undisturbed
+from kvmha.tools.pacemaker import ended_migrations
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -103,7 +104,14 @@ def run_move(context: MigrationContext, move: PacemakerMove, reporter: Reporter)
             return True
         finally:
             clean_up(move, reporter)
+        forget_migrations(context)
     return False
+
+
+def forget_migrations(context: MigrationContext) -> None:
+    """Have Pacemaker forget the migrations that have ended. What cannot be done now is left to kvmha cluster watch."""
+    with contextlib.suppress(CommandError):
+        ended_migrations.forget(context.host, lambda _entry: True)
 
 
 def abort_moves(context: MigrationContext, moves: Sequence[PacemakerMove], reporter: Reporter) -> None:

@@ -16,7 +16,7 @@ from kvmha.policy.claims import CONTROL
 from kvmha.tools.domain import addresses, parse_identity
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import definition_changes
-from kvmha.watch.quiet_edit import apply_when_quiet
+from kvmha.tools.pacemaker.quiet_edit import apply_when_quiet
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

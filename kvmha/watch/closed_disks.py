@@ -8,7 +8,7 @@ from kvmha.changes import change, open_disks, resource_change
 from kvmha.changes.guest_store import read_description
 from kvmha.description import primary_role
 from kvmha.tools.pacemaker import cib
-from kvmha.watch.quiet_edit import apply_when_quiet
+from kvmha.tools.pacemaker.quiet_edit import apply_when_quiet
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

@@ -10,7 +10,7 @@ import functools
 from kvmha.migration.disk_copy import recover_disk_copy
 from kvmha.tools.pacemaker.cib import move_constraint
 from kvmha.tools.pacemaker.orphaned_moves import remove_orphaned_moves
-from kvmha.watch.quiet_edit import apply_when_quiet, is_quiet
+from kvmha.tools.pacemaker.quiet_edit import apply_when_quiet, is_quiet
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

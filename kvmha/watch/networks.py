@@ -21,7 +21,7 @@ from kvmha.tools.libvirt import network_bridges
 from kvmha.tools.network import guest_networks, rtnetlink
 from kvmha.tools.pacemaker.cib import editor, network_constraint, node_status
 from kvmha.tools.pacemaker.crm_attribute import Attribute
-from kvmha.watch.quiet_edit import apply_when_quiet, is_quiet
+from kvmha.tools.pacemaker.quiet_edit import apply_when_quiet, is_quiet
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

@@ -13,9 +13,9 @@ from kvmha.resources.virtual_domain import started_domains
 from kvmha.tools.pacemaker import crm_resource
 from kvmha.tools.pacemaker.cib import move_constraint
 from kvmha.tools.pacemaker.orphaned_moves import CLEANUP_TIMEOUT_S
+from kvmha.tools.pacemaker.quiet_edit import is_quiet
 from kvmha.tools.qemu import qemu_process
 from kvmha.watch.blocked_guests import has_copy_on
-from kvmha.watch.quiet_edit import is_quiet
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

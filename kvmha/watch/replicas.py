@@ -9,7 +9,7 @@ from kvmha.pools import lone_replica, replica_bans
 from kvmha.pools.live_pools import open_pools
 from kvmha.pools.repair import repair_node
 from kvmha.tools.pacemaker.cib import pool_disks
-from kvmha.watch.quiet_edit import is_quiet
+from kvmha.tools.pacemaker.quiet_edit import is_quiet
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

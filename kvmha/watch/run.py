@@ -1,7 +1,7 @@
 """One run of kvmha cluster watch on this node.
 
 handlers/has-work writes what it sees of the configuration, standbys, carriers, devices, shares, images, paused guests,
-cancelled monitors and DRBD peers to SEEN, and no Python is started while that is the same as DONE. A run that is
+stale history and DRBD peers to SEEN, and no Python is started while that is the same as DONE. A run that is
 unfinished, fails or is killed leaves none.
 """
 
@@ -20,11 +20,10 @@ from kvmha.images import catch_up
 from kvmha.migration.context import MigrationContext
 from kvmha.policy import disk_places
 from kvmha.policy.disk_places import DiskRecord
-from kvmha.tools.pacemaker.cib import disk_records, node_status, stale_history
-from kvmha.watch import addresses, blocked_guests, closed_disks, dead_moves, full_pools, networks, replicas
-from kvmha.watch.cancelled_monitors import remove_cancelled_remarks
+from kvmha.tools.pacemaker.cib import disk_records, node_status
+from kvmha.tools.pacemaker.quiet_edit import apply_when_quiet, is_quiet
+from kvmha.watch import addresses, blocked_guests, closed_disks, dead_moves, full_pools, history, networks, replicas
 from kvmha.watch.paused_sources import unblock_paused_sources
-from kvmha.watch.quiet_edit import apply_when_quiet, is_quiet
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -40,9 +39,18 @@ HISTORY_WAIT_S, HISTORY_INTERVAL_S = 6.0, 3.0
 
 
 def remove_history_soon(host: Host) -> None:
-    """Remove the stale entries of the history, or leave that to the timer if more migrates. Raises CommandError."""
-    host.remove(DONE)
-    any(apply_when_quiet(host, stale_history.remove_all) for _ in host.poll(HISTORY_WAIT_S, HISTORY_INTERVAL_S))
+    """Have ended migrations forgotten, or leave that to the timer if more migrates. Raises CommandError."""
+    lock = host.lock(LOCK, timeout=HISTORY_WAIT_S)
+    if lock is None:
+        return
+    try:
+        host.remove(DONE)
+        context = MigrationContext(host)
+        for _ in host.poll(HISTORY_WAIT_S, HISTORY_INTERVAL_S):
+            if not context.status.has_majority or history.forget_migrations(host, context.here):
+                return
+    finally:
+        host.unlock(lock)
 
 
 def run_watch(host: Host, say: Callable[[str], None]) -> list[str]:
@@ -70,7 +78,7 @@ def _run_steps(host: Host, say: Callable[[str], None]) -> list[str]:
         functools.partial(replicas.outdate_absent_peers, context, say),
         functools.partial(replicas.remove_snapshots, context, say),
         functools.partial(replicas.catch_up, context, say),
-        functools.partial(apply_when_quiet, host, functools.partial(_tidy_up, context, facts)),
+        functools.partial(apply_when_quiet, host, functools.partial(_record_disks, context, facts)),
         functools.partial(networks.publish_and_rank, context, facts, say),
         functools.partial(_publish_files, context, facts),
         functools.partial(catch_up.start_if_due, host, context.document, context.here),
@@ -80,8 +88,12 @@ def _run_steps(host: Host, say: Callable[[str], None]) -> list[str]:
         functools.partial(blocked_guests.resume_blocked_guests, context, say),
         functools.partial(networks.move_guest_away, context, facts, say),
         functools.partial(addresses.record_addresses, context, say),
+        functools.partial(history.forget_migrations, host, context.here),
+        functools.partial(history.clear_last_failures, host, context.here),
     )
-    errors, is_done = [], not _is_under_way(context)
+    errors = []
+    # After an action there may be more to do.
+    is_done = not node_status.has_pending_action(context.document.root)
     for step in steps:
         try:
             is_done = step() and is_done
@@ -91,12 +103,6 @@ def _run_steps(host: Host, say: Callable[[str], None]) -> list[str]:
         with contextlib.suppress(FileNotFoundError):
             host.rename(SEEN, DONE)
     return errors
-
-
-def _is_under_way(context: MigrationContext) -> bool:
-    """Tell whether an action runs, after which there may be more to do."""
-    results = node_status.operation_results(context.document.root)
-    return any(each.rc == node_status.PENDING and not each.interval_ms for each in results)
 
 
 def _note_standby(context: MigrationContext) -> bool:
@@ -111,16 +117,11 @@ def _publish_files(context: MigrationContext, facts: Facts) -> bool:
     return True
 
 
-def _tidy_up(context: MigrationContext, facts: Facts, root: Element) -> None:
-    stale_history.remove_all(root)
-    remove_cancelled_remarks(context.host, root)
-    # What was read of the guests may not fit another configuration; the change of that starts the next run.
-    if root.get("epoch") == context.document.root.get("epoch"):
-        _record_disks(context, facts, root)
-
-
 def _record_disks(context: MigrationContext, facts: Facts, root: Element) -> None:
     """Record the disks of the guests that run here. A recorded place stays: the share may have been unmounted since."""
+    # What was read of the guests may not fit another configuration; the change of that starts the next run.
+    if root.get("epoch") != context.document.root.get("epoch"):
+        return
     for guest in facts.guests:
         seen, own = context.status.resource(guest.id), facts.definitions_of(guest.resource).get(context.here)
         if own is None or own.missing or seen is None or seen.nodes != (context.here,) or seen.pending:

@@ -1836,8 +1836,9 @@ secret-differs:
 
 history-after-migration:
   harm: Pacemaker restarts a migrated guest when its node writes its history anew
-  file: tools/pacemaker/cib/stale_history.py
-  text: '*_find_ended_migrations(root), '
+  file: migration/supervision.py
+  text: 'ended_migrations.forget(context.host, lambda _entry: True)'
+  instead: 'pass'
   tests:
     - sim/test_stale_history.py::test_a_guest_of_kvmha_migrate_outlives_a_new_history_of_its_node
 
@@ -1874,7 +1875,7 @@ split-drill-needs-a-primary:
 
 watch-waits-for-migration:
   harm: the watch aborts a transition in which a guest on DRBD is half moved, which restarts it
-  file: watch/quiet_edit.py
+  file: tools/pacemaker/quiet_edit.py
   text: 'and not is_quiet(host, cib.load(before))'
   instead: 'and False'
   tests:

@@ -78,13 +78,14 @@ def lists_only_monitors(text: str) -> bool:
     return all(re.search(r"_monitor_[1-9]\d*(\s|$)", line) for line in text.splitlines() if "Action " in line)
 
 
-def refresh(host: Host, resource: str, *, timeout: float, node: str = "") -> None:
+def refresh(host: Host, resource: str, *, timeout: float, node: str = "", is_alone: bool = False) -> None:
     """Have the cluster forget what it knows of a resource, and ask its agent on every node, or on one.
 
-    Raises CommandError.
+    That holds for its whole group, unless it ``is_alone``. Raises CommandError.
     """
     where = ("--node", node) if node else ()
-    host.run(PROGRAM, "--refresh", "--resource", resource, *where, timeout=timeout)
+    alone = ("--force",) if is_alone else ()
+    host.run(PROGRAM, "--refresh", "--resource", resource, *where, *alone, timeout=timeout)
 
 
 def force_argv(resource: str, action: str, node: str, timeout: float) -> tuple[str, ...]:

@@ -97,12 +97,19 @@ def parse_absent_nodes(xml: str, resource: str) -> tuple[str, ...]:
     absent = []
     for state in ElementTree.fromstring(xml).iter("node_state"):
         history = (entry for entry in state.iter("lrm_resource") if entry.get("id") == resource)
-        last = [op for op in map(_last_operation, history) if op is not None]
-        is_stopped = all((op.get("operation"), op.get("rc-code")) in STOPPED_OPERATIONS for op in last)
+        is_stopped = all(map(_is_stopped, history))
         # The state of a remote node says nothing of what is expected of it.
         if is_stopped and (state.get("expected") == "down" or state.get("remote_node") == "true"):
             absent.append(state.get("uname", ""))
     return tuple(absent)
+
+
+def _is_stopped(history: Element) -> bool:
+    last = _last_operation(history)
+    if last is None:
+        # Of a resource that a probe has found running, an election may leave only the recurring monitor.
+        return history.find("lrm_rsc_op[@operation='monitor']") is None
+    return (last.get("operation"), last.get("rc-code")) in STOPPED_OPERATIONS
 
 
 def parse_probe_reasons(xml: str, resource: str) -> dict[str, str]:

@@ -33,9 +33,7 @@ def wait_briefly(host: Host) -> cib.Document | None:
 
 def is_at_rest(host: Host, document: cib.Document) -> bool:
     """Tell whether no action has begun in a CIB, and the scheduler plans none. Raises CommandError, UserError."""
-    # The record of a begun monitor stays if its first result is not 0.
-    results = node_status.operation_results(document.root)
-    if any(result.rc == node_status.PENDING and not result.interval_ms for result in results):
+    if node_status.has_pending_action(document.root):
         return False
     with crm_simulate.temporary_folder() as folder:
         graph = crm_simulate.transition(host, document.text, folder=folder).graph

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 import os
 import re
 import sys
@@ -12,7 +13,7 @@ from kvmha.tools.pacemaker import cib as product_cib
 from kvmha.tools.pacemaker.cib.node_status import PROBE_ANSWERS
 from tests.sim.programs import Exit, NotPlayed, program
 from tests.sim.system_calls import CHECKOUT, outside
-from tests.sim.tools import real_pacemaker
+from tests.sim.tools import elections, real_pacemaker
 from tests.sim.tools.cib import format_element, parse, without_version
 from tests.sim.tools.controller import format_time, time_options
 from tests.sim.tools.corosync import Corosync
@@ -58,7 +59,9 @@ def _run_on_configuration(process):
     if real_pacemaker.CIB in answer[3]:
         root, changed = partition.cib.root, parse(answer[3][real_pacemaker.CIB]).find("configuration")
         if format_element(changed) != format_element(root.find("configuration")):
+            before = copy.deepcopy(root)
             root.replace(root.find("configuration"), changed)
+            elections.answer_change(process, partition, before)
             partition.cib.touch(configuration=True)
             partition.configuration_changed()
     return _pass_on(answer)
@@ -114,7 +117,9 @@ def _patch(process):
     root = product_cib.parse_tree(text)
     if not real_pacemaker.is_valid(root):
         raise Exit(INVALID, "Call cib_apply_diff failed (-203): Update does not conform to the configured schema")
+    before = partition.cib.root
     partition.cib.replace(root)
+    elections.answer_change(process, partition, before)
     partition.configuration_changed()
 
 

@@ -17,7 +17,7 @@ from lxml import etree
 from kvmha import running_command
 from kvmha.errors import UserError
 from kvmha.host import CommandError, CommandFailed
-from kvmha.tools.pacemaker.cib import editor, escaping, move_constraint, node_status
+from kvmha.tools.pacemaker.cib import editor, escaping, move_constraint, node_status, stale_history
 from kvmha.tools.pacemaker.cib.reader import Reader
 from kvmha.tools.pacemaker.cib.records import (  # fmt: skip
     STONITH,
@@ -195,6 +195,8 @@ def apply_edit(host: Host, edit: Callable[[Element], object], *, timeout: float 
         if format_tree(root) == format_tree(before.root):
             return
         _refuse_truncated_text(root)
+        if _clear_probe_copies(host, before, root):
+            continue
         # A patch leads from one version to a later one; the manager of the CIB takes no other.
         root.set("epoch", str(int(version["epoch"] or 0) + 1))
         root.set("num_updates", "0")
@@ -211,6 +213,17 @@ def apply_edit(host: Host, edit: Callable[[Element], object], *, timeout: float 
             # The cluster may have taken it.
             running_command.note_change()
             raise
+
+
+def _clear_probe_copies(host: Host, before: Document, root: Element) -> bool:
+    """Have Pacemaker itself remove what an edit has taken out of the history; tell whether the CIB is another now."""
+    kept = stale_history.list_probe_copies(root)
+    removed = [entry for entry in stale_history.list_probe_copies(before.root) if entry not in kept]
+    if not removed:
+        return False
+    from kvmha.tools.pacemaker.last_failures import LastFailures
+
+    return LastFailures(host, query_document, apply_edit).clear_before_change(before, removed)
 
 
 def query_joined(host: Host, *, timeout: float) -> str:

@@ -86,6 +86,11 @@ def _operation_result(node: str, resource: str, agent: str, op: Element) -> Oper
     )
 
 
+def has_pending_action(root: Element) -> bool:
+    """Tell whether an action runs. The record of a begun monitor stays if its first result is not 0."""
+    return any(result.rc == PENDING and not result.interval_ms for result in operation_results(root))
+
+
 def joining_nodes(root: Element) -> dict[str, bool]:
     """Return the nodes whose Pacemaker runs and has not joined the cluster, and whether each was a member until now."""
     return {

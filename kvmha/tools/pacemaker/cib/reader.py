@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from kvmha.policy.cluster_snapshot import parse_score
 from kvmha.policy.guest_state import WAIT_META
+from kvmha.tools.pacemaker.cib import history_marks
 from kvmha.tools.pacemaker.cib.editor import find_configuration, read_attributes
 from kvmha.tools.pacemaker.cib.fence_delay import BLOCK_SUFFIX
 from kvmha.tools.pacemaker.cib.properties import effective_properties
@@ -224,7 +225,8 @@ class Reader:
         if element.get("description") == WAIT_META:
             options["description"] = WAIT_META
         for block in self.children(element, ("instance_attributes", "meta_attributes")):
-            options.update(self._option_set(block).values)
+            if not block.get("id", "").startswith(history_marks.PREFIX):
+                options.update(self._option_set(block).values)
         # Operations once kept their fields among their meta attributes as well, where the attributes win.
         fields = {name: element.get(name) or options.pop(name, "") for name in OPERATION_FIELDS}
         return Operation(

@@ -67,6 +67,20 @@ def set_transient_attribute(root: Element, node: str, name: str, value: str) -> 
     block.append(pair)
 
 
+def clear_fail_counts(root: Element, node: str, resource: str) -> None:
+    """Have a node count no failure of a resource."""
+    for pair in _find_or_add_state(root, node).iterfind("transient_attributes/instance_attributes/nvpair"):
+        if pair.get("name", "").startswith(f"fail-count-{resource}#"):
+            pair.set("value", "0")
+
+
+def forget_history(root: Element, node: str, resource: str) -> None:
+    """Have a node know nothing of a resource, as between a refresh and its probe."""
+    for histories in _find_or_add_state(root, node).iterfind("lrm/lrm_resources"):
+        for history in histories.findall(f"lrm_resource[@id='{resource}']"):
+            histories.remove(history)
+
+
 def prefer_node(root: Element, resource: str, node: str) -> None:
     """Send a resource to a node, as crm_resource --move does."""
     constraint = root.makeelement("rsc_location", {"id": unused_id(root, f"whatif-{resource}")})

@@ -94,6 +94,14 @@ def simulate(host: Host, cib: str, *, timeout: float = 60.0) -> Transition:
     return transition
 
 
+def adds_disruptions(host: Host, cib: str, planned: Transition) -> bool:
+    """Tell whether a transition disrupts something that the one of this CIB does not. Raises CommandError."""
+    changes = {(change.action, change.subject) for change in planned.disruptions()}
+    if changes:
+        changes -= {(change.action, change.subject) for change in simulate(host, cib).disruptions()}
+    return bool(changes)
+
+
 def query_state(host: Host, cib: str, *, folder: str = "", timeout: float = 60.0) -> str:
     """Return, as XML, how the scheduler reads the status section of a CIB, in its part cluster_status.
 
