@@ -16,8 +16,10 @@ ALL_LABS = {
         "they would work on the machine below, or disturb a measurement (MASKED of kvmha/lab/image_packages.py)"
     ),
     "the journal is written each second, without a rate limit": "a node's last lines must outlive its power cut",
+    "Recovery has two minutes times KVMHA_TEST_PATIENCE, and thrice that with own kernels": "the machine may be busy",
     "pcsd has a lower priority": "the nodes share processors, and its start would delay the guests of the others",
     "kvmha lab up runs the rendered scripts": "it needs no ssh; the tests of getting started type kvmha cluster setup",
+    "the window of backups is closed in tests of snapshots and sites": "they compare data with backups of their own",
     "a test may stop one timer (StoryLab.without_timer)": "it does that timer's work itself, at a moment of its choice",
 }
 

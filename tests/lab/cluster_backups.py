@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import time
 
 KEY = "/etc/kvmha/backup.key"
 
@@ -33,11 +34,17 @@ cib.apply_edit(Host(), edit)
 """
 
 
+def closed_window():
+    """Return a window for backups that opens in twelve hours, for a test that has stopped another timer than theirs."""
+    hour = time.gmtime().tm_hour + 12
+    return f"'{hour % 24:02}:00-{(hour + 1) % 24:02}:00'"
+
+
 @contextlib.contextmanager
 def backups_of(cluster, guest, node, *, snapshots="", probe="", more="", **settings):
     """Have one guest of the cluster backed up, as the section backup of cluster.yaml says; change it on that node.
 
-    Nothing is made by the clock: the timers are off. ``more`` has further sections of cluster.yaml.
+    The test makes the backups and ``snapshots`` itself. ``more`` has further sections of cluster.yaml.
     """
     others = [other.name for other in cluster.plan.guests if other.name != guest]
     nodes = [
@@ -50,19 +57,22 @@ def backups_of(cluster, guest, node, *, snapshots="", probe="", more="", **setti
         guests.append(
             f"  - {{{{name: {guest}, config: /etc/kvmha/guests/{guest}.xml, service: {{{{probe: '{probe}'}}}}}}}}"
         )
+    if snapshots:
+        settings["window"] = closed_window()
     fields = ", ".join(f"{name}: {value}" for name, value in settings.items())
     for name in cluster.nodes:
         cluster.run(name, "install", "-m", "600", "/dev/stdin", KEY, given="password\n")
     text = DESCRIPTION.format(nodes="\n".join(nodes), guests="\n".join(guests) or "  []", settings=fields)
     text += f"snapshots: {{{{{snapshots}}}}}\n" if snapshots else ""
     text += more.replace("{", "{{").replace("}", "}}")
-    cluster.run(node, "/usr/bin/python3", "-c", STORE, cluster.plan.name, given=text)
-    try:
-        yield
-    finally:
-        cluster.run(node, "/usr/bin/python3", "-c", STORE)
-        for name in cluster.nodes:
-            cluster.run(name, "rm", "-f", KEY)
+    with cluster.lab.without_timer("kvmha-snapshot.timer" if snapshots else "kvmha-backup.timer"):
+        cluster.run(node, "/usr/bin/python3", "-c", STORE, cluster.plan.name, given=text)
+        try:
+            yield
+        finally:
+            cluster.run(node, "/usr/bin/python3", "-c", STORE)
+            for name in cluster.nodes:
+                cluster.run(name, "rm", "-f", KEY)
 
 
 def restart_guest(cluster, guest, node):

@@ -14,7 +14,7 @@ from kvmha.host import Host
 from kvmha.lab import cluster_setup, root_ssh
 from kvmha.lab.plan import make_plan
 from tests.lab import small_guests
-from tests.lab.cluster_backups import KEY
+from tests.lab.cluster_backups import KEY, closed_window
 from tests.lab.conftest import Cluster
 from tests.lab.machine_site import RECORDER, SECTOR, parse_records
 from tests.lab.shared_folder import share
@@ -30,7 +30,7 @@ SECTIONS = {
     "a": f"site: {{standby: lyon, hosts: [b1, b2], repository: 'sftp:reader@b1:{REPOSITORY}'}}\n",
     "b": f"site: {{of: paris, hosts: [a1, a2], repository: 'sftp:reader@a1:{REPOSITORY}'}}\n",
 }
-COMMON = f"backup: {{repository: {REPOSITORY}}}\npools: [{{name: nas, folder: {SHARED}}}]\n"
+COMMON = f"backup: {{repository: {REPOSITORY}, window: {closed_window()}}}\npools: [{{name: nas, folder: {SHARED}}}]\n"
 
 # The tests say when backups are made and pulled. The home's watch runs as it does everywhere.
 PREPARE = f"install -D -m 600 /dev/stdin {KEY}"
@@ -156,6 +156,7 @@ def two_clusters(folder, package, *, suite="bookworm"):
         for lab in labs:
             stack.callback(lab.down)
             lab.up(lambda _phase, _text: None, package=package, bare=True)
+            stack.enter_context(lab.without_timer("kvmha-site-pull.timer"))
         line = stack.enter_context(site_line(*labs))
         sites = ClusterSites(line, folder)
         with ThreadPoolExecutor() as threads:

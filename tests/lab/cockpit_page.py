@@ -60,7 +60,8 @@ LOGGED_BY_NOVNC = ("Failed when connecting: Connection closed", "A VideoFrame wa
 class Page:
     """Every step waits for what it needs; while a dialog is open, only that is looked at."""
 
-    def __init__(self, driver, address, artefacts):
+    def __init__(self, lab, driver, address, artefacts):
+        self.lab = lab
         self.driver, self.address, self.artefacts = driver, address, artefacts
 
     def wait(self, what, condition, limit=LIMIT_S):
@@ -132,6 +133,7 @@ class Page:
         assert self.find(".command").text == command
         answer = self.find(".answer .notice").text
         assert answer.startswith("Dry run"), answer
+        self.lab.note_command("n1", command)
         self.wait("it starts", lambda: not self.find("footer [type=submit]:enabled").click())
         self.find("footer", "Close")
         return answer
@@ -195,6 +197,6 @@ def opened_browser(lab, address, folder, artefacts):
     artefacts.mkdir(parents=True, exist_ok=True)
     driver = webdriver.Chrome(service=Service("/usr/bin/chromedriver"), options=options)
     try:
-        yield Page(driver, address, artefacts)
+        yield Page(lab, driver, address, artefacts)
     finally:
         driver.quit()

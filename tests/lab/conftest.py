@@ -17,14 +17,13 @@ from kvmha.lab.lab import Lab
 from kvmha.lab.plan import make_plan
 from kvmha.policy import disk_places
 from kvmha.tools.pacemaker import cib, crm_mon
-from tests.lab import lab_state, stories
+from tests.lab import invariants, lab_state, stories
 from tests.lab.guest_migration import census, unmanaged
-from tests.lab.judge import Judge
+from tests.lab.judge import JUDGE
 from tests.lab.story_lab import LONG_TOKEN_MS, PATIENCE, StoryLab, query_at_rest
 
 __all__ = ["census", "unmanaged"]
 
-JUDGE = Judge()
 StoryLab.before_down.append(JUDGE.end_lab)
 
 BACK_LIMIT = 240.0
@@ -226,6 +225,7 @@ class Cluster:
         node = self.nodes[0]
         self.bring_nodes_back()
         self.clear_moves()
+        JUDGE.before_repair(self.lab)
         # While a node that has just joined is probed, crm_resource 2.1.5 may wait for a reply that never comes.
         cleanup = ("timeout", "20", "crm_resource", "--cleanup")
         self.wait("the cleanup ends", lambda: self.run(node, *cleanup, ok=None).rc != 124)
@@ -249,8 +249,9 @@ class Cluster:
         return cib.parse(self.run(self.nodes[0], "cibadmin", "--query").out).attributes["epoch"]
 
     def settle_epoch(self):
-        """Return that version after the removal of stale history, which raises it some seconds after a migration."""
-        self.run(self.nodes[0], "kvmha", "cluster", "watch", "--history", timeout=60)
+        """Return that version when the timers have nothing left to write of earlier migrations and fencings."""
+        self.run(self.nodes[0], "kvmha", "fence", "prove", "--here", "--count", "1", timeout=120)
+        invariants.check_silence(self.lab)
         return self.read_epoch()
 
     def _all_online(self):

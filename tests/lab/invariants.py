@@ -35,7 +35,7 @@ DECISIONS = {
 }
 """What Recovery does not wait for. A test that ends so sets ``lab.story.decision``."""
 
-MEASUREMENTS = re.compile(r"kvmha-(node-facts|start-files|lock-times|fence-proof)")
+MEASUREMENTS = re.compile(r"kvmha-(node-facts|start-files|lock-times|fence-proof|fenced)")
 """The attributes that a node may publish when their value has changed."""
 
 ALARM = re.compile(r"S_ELECTION|\b(error|crit):|\(with errors\)")
@@ -51,7 +51,23 @@ class Known(Record):
     pattern: str
 
 
-KNOWN = ()
+KNOWN = (
+    Known(
+        issue=93,
+        what="a replication link that is lost during a migration costs the target its power",
+        pattern=r"test_a_migration_whose_replication_link_is_cut => Bystanders: n\d: went off",
+    ),
+    Known(
+        issue=94,
+        what="a guest stays blocked after a failed migration that Pacemaker has begun",
+        pattern=r"test_a_guest_stays_in_standby_too\w* => Recovery: web3: blocked",
+    ),
+    Known(
+        issue=94,
+        what="a node on which a guest's start has failed is not tried again",
+        pattern=r"(was_moved_behind|an_older_agent_keeps)\w* => Recovery: n\d: shut by fail-count-\w+#start",
+    ),
+)
 
 
 class Violation(AssertionError):

@@ -42,6 +42,12 @@ class Judge:
         for lab in StoryLab.running:
             self._check_bystanders(lab)
 
+    def before_repair(self, lab):
+        """Check Recovery in a test whose faults have ended, before it clears failures by a command."""
+        if self._is_in_test and sys.exc_info()[0] is None:
+            with self._noting():
+                invariants.check_recovery(lab)
+
     def end_fixtures(self, item):
         """Check Recovery and Silence, now that the fixtures of the test have ended their faults."""
         shared = [item.funcargs.get(name) for name in SHARED_LABS]
@@ -70,10 +76,8 @@ class Judge:
 
     def _check_bystanders(self, lab):
         decision = lab.story.decision
-        try:
+        with self._noting():
             invariants.check_bystanders(lab)
-        except invariants.Violation as violation:
-            self._lines += violation.lines
         lab.story.decision = decision
 
     def _check_rest(self, lab, idle_s):
@@ -82,10 +86,17 @@ class Judge:
         views = node_views.gather_views(lab)
         if views and not any(view.is_member for view in views.values()):
             return
-        try:
+        lab.is_used = False
+        with self._noting():
             invariants.check_recovery(lab)
             invariants.check_silence(lab, idle_s)
+
+    @contextlib.contextmanager
+    def _noting(self):
+        try:
+            yield
         except invariants.Violation as violation:
             self._lines += violation.lines
-            self.has_failed = True
-        lab.is_used = False
+
+
+JUDGE = Judge()

@@ -12,7 +12,7 @@ from kvmha.lab.plan import make_plan
 from kvmha.policy.site_switch import WATCH
 from kvmha.tools.pacemaker import absences
 from tests.lab import small_guests
-from tests.lab.cluster_backups import KEY, STORE
+from tests.lab.cluster_backups import KEY, STORE, closed_window
 from tests.lab.fresh_cluster import newest
 from tests.lab.shared_folder import share
 from tests.lab.site_line import site_line
@@ -29,7 +29,7 @@ RECORDER = bytes.fromhex(
 the processor's cycle counter, so that no two runs write the same. It polls ACPI's power button, and switches off."""
 
 HOME_YAML = f"""\
-backup: {{repository: {SHARED}/guests}}
+backup: {{repository: {SHARED}/guests, window: {closed_window()}}}
 site: {{standby: {STANDBY}, hosts: [STANDBY_HOST], repository: 'sftp:reader@STANDBY_HOST:{COPY}', hook: {HOOK}}}
 """
 SITE_YAML = f"""\
@@ -57,6 +57,7 @@ def line_to_machine(lab, checkout):
     with contextlib.ExitStack() as stack:
         stack.callback(other.down)
         other.up(lambda _phase, _text: None, package=newest(checkout), bare=True)
+        stack.enter_context(other.without_timer("kvmha-site-pull.timer"))
         line = stack.enter_context(site_line(lab, other))
         for site in "ab":
             stack.enter_context(line.reader_login(at=site))
@@ -128,6 +129,7 @@ def two_sites(cluster, line, folder):
     sites, name = Sites(cluster, line, folder), cluster.plan.name
     runs = [*(lambda *argv, node=node, **how: cluster.run(node, *argv, **how) for node in cluster.nodes)]
     with contextlib.ExitStack() as stack:
+        stack.enter_context(cluster.lab.without_timer("kvmha-site-watch.timer"))
         for run in (*runs, sites.run_at_standby):
             stack.callback(run, "sh", "-c", CLEAN, ok=None)
             run("sh", "-c", PREPARE, given="password\n")

@@ -16,7 +16,7 @@ echo "boot $boot"
 [ ! -e /etc/corosync/authkey ] || echo member
 pgrep --list-full qemu-system
 grep -s '<primitive .*type="VirtualDomain"' /var/lib/pacemaker/cib/cib.xml
-[ ! -e /proc/drbd ] || drbdsetup events2 --now
+[ ! -e /proc/drbd ] || timeout 30 drbdsetup events2 --now || echo "exists connection connection:unknown"
 true
 """
 

@@ -11,20 +11,26 @@ QUESTION = re.compile(
 )
 """A command that is no reason for a guest's process to end, whatever it names."""
 
-NEW_GUEST = re.compile(r"\bguest (add|create)\b")
+CLIENT_OF_DRILL = re.compile(r"--(watch|writes)[= ]\S+")
+
+NEW_GUEST = re.compile(r"\bguest (add|create)\b(?!.* iso=)")
+"""Its guest is a bystander from then on. One that is installed still has a restart to come."""
+
+SITE_ORDER = re.compile(r"\bsite (switch|back)\b")
 
 HITS_OWN_HOST = re.compile(
-    r"\bsystemctl (--\S+ )*(reboot|poweroff)\b|sysrq-trigger|/dev/watchdog|\bdmsetup load\b"
+    r"(\bsystemctl (--\S+ )*|^|[;{] )(reboot|poweroff)\b|sysrq-trigger|/dev/watchdog|\bdmsetup load\b"
     r"|\bdrbd(adm|setup) (disconnect|down)\b"
 )
-HITS_NAMED_HOSTS = re.compile(r"\bdrill run\b|\bstonith fence\b|\bstonith_admin --(fence|reboot)\b|\bnode replace\b")
-HITS_ALL_HOSTS = re.compile(r"\b(cluster shutdown|update run|drill run (rolling-reboot|partition))\b")
+HITS_NAMED_HOSTS = re.compile(r"\b((drill|update) run|stonith fence|stonith_admin --(fence|reboot))\b|--power-cycle")
+HITS_ALL_HOSTS = re.compile(r"\b(cluster shutdown|update run(?!.* --node)|drill run (rolling-reboot|partition))\b")
 
 EMPTIES_HOSTS = re.compile(r"\b(drain|node standby|crm_standby|pcs cluster stop|systemctl stop pacemaker)\b")
 """It names the guests of the hosts in it, or else those of the host on which it is typed."""
 
 NAMES_ALL_GUESTS = re.compile(
-    r"\b(balance|undrain|site (switch|back)|drill run migrate-all)\b|--allow-restart|--replace --scope configuration"
+    r"\b(balance|drill run migrate-all|(pcs cluster stop|site switch|site back) --all|stop-all-resources)\b"
+    r"|--allow-restart"
 )
 
 
@@ -39,7 +45,7 @@ class Story:
         """The host and the process id of each guest, when it was first seen."""
         self.hit = set()
         self.splits = 0
-        """How often a pair has lost a link. Either host may be fenced for that."""
+        """How often a pair has lost all its links. Either host may be fenced for that."""
         self.decision = ""
         """A key of invariants.DECISIONS, if the story ends with one that a person has not made yet."""
         self._words = set()
@@ -59,12 +65,13 @@ class Story:
         """Note what a command in a node names and hits."""
         if QUESTION.match(line) or "--dry-run" in line:
             return
-        words = set(re.findall(r"[\w-]+", line))
+        words = set(re.findall(r"[\w-]+", CLIENT_OF_DRILL.sub("", line)))
         named_hosts = words & self.nodes
-        if not NEW_GUEST.search(line):
-            self._words |= words
+        self._words |= words & self.processes.keys() if NEW_GUEST.search(line) else words
         if "kill" in words:
             self._killed |= {(node, word) for word in words}
+        if "agent-killed-stop" in words:
+            self.touch(*(host for guest, (host, _) in self.processes.items() if guest in words))
         if HITS_OWN_HOST.search(line):
             self.touch(node)
         if HITS_NAMED_HOSTS.search(line):
@@ -77,7 +84,7 @@ class Story:
             self.empty(*self.nodes)
 
     def note_cut(self, node):
-        """Note that a node has lost a link."""
+        """Note that a node has lost all its links. The loss of one is no reason to harm a host or a guest."""
         if len(self.nodes) == 2 and node in self.nodes:
             self.splits += 1
         else:

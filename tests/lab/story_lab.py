@@ -7,9 +7,10 @@ import os
 from typing import ClassVar
 
 from kvmha.lab.lab import Lab, find_lab
+from kvmha.lab.plan import LINKS
 from kvmha.tools.pacemaker import crm_mon, crm_resource
 from tests.lab import node_views
-from tests.lab.story import NEW_GUEST, Story
+from tests.lab.story import NEW_GUEST, SITE_ORDER, Story
 
 PATIENCE = float(os.environ.get("KVMHA_TEST_PATIENCE", "2"))
 """The factor on every limit of a lab test: of a command in a node, of a wait, and of the test itself."""
@@ -43,7 +44,7 @@ class StoryLab(Lab):
         self.has_idled = False
         """Whether Silence has had its long look."""
         self._switched_off = set()
-        self._cut = set()
+        self._cut = {}
         self._stopped_timer = ""
 
     @classmethod
@@ -74,8 +75,9 @@ class StoryLab(Lab):
         story = Story(self.story.nodes)
         story.boots = {node: view.boot for node, view in views.items()}
         story.note_guests(views)
-        for node in self._cut:
-            story.note_cut(node)
+        for node, links in self._cut.items():
+            if links == set(LINKS):
+                story.note_cut(node)
         self.story = story
         return views
 
@@ -86,11 +88,16 @@ class StoryLab(Lab):
         return done
 
     def enter_argv(self, name, *argv):
-        line = " ".join(argv)
+        self.note_command(name, " ".join(argv))
+        return super().enter_argv(name, *argv)
+
+    def note_command(self, name, line):
+        """Note a command that is typed on a node; a test calls this for one that a browser or Ansible types."""
         self.is_used = True
         self.commands.append(line)
-        self.story.note_command(name, line)
-        return super().enter_argv(name, *argv)
+        # An order at one site names guests of the other too.
+        for lab in self.running if SITE_ORDER.search(line) else [self]:
+            lab.story.note_command(name, line)
 
     def observe(self, name, *argv, timeout):
         """Run a command that is no part of the story."""
@@ -108,12 +115,14 @@ class StoryLab(Lab):
 
     def cut(self, name, link=None):
         self.is_used = True
-        self.story.note_cut(name)
-        self._cut.add(name)
+        links = self._cut.setdefault(name, set())
+        links.update(LINKS if link is None else [link])
+        if links == set(LINKS):
+            self.story.note_cut(name)
         super().cut(name, link)
 
     def heal(self, name):
-        self._cut.discard(name)
+        self._cut.pop(name, None)
         super().heal(name)
 
     def has_faults(self):

@@ -49,6 +49,9 @@ def asked(cluster):
 def lines(cluster, event, since):
     """Return what a check or an alert on the guest's source has written since then."""
     argv = ("journalctl", "--output=json", f"--since=@{since:.0f}", f"KVMHA_EVENT={event}")
+    if event == "alert":
+        # The report on an earlier test's fencing may be sent at any time.
+        argv += (f"KVMHA_ALERT_SUBJECT={GUEST}",)
     return [json.loads(line) for line in cluster.run(NODE, *argv, ok=(0, 1)).out.splitlines() if line.startswith("{")]
 
 

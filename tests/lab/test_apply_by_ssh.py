@@ -94,6 +94,7 @@ def test_corosync_takes_over_new_times_while_it_runs(applied):
 
 
 def test_a_node_of_another_cluster_is_left_alone(applied):
+    applied.lab.story.decision = "start the cluster"
     applied.run("n2", "systemctl", "stop", "pacemaker", "corosync", timeout=200)
     applied.run("n1", "systemctl", "stop", "pacemaker", "corosync", timeout=200)
     applied.run("n1", "rm", "/etc/corosync/corosync.conf")

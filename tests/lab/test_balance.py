@@ -70,6 +70,7 @@ def test_guests_go_home_live_and_once_a_day(cluster):
     for guest in away:
         cluster.move(guest, "n2")
     expected = [("web1", "n2", "n1"), ("web3", "n2", "n3")]
+    cluster.settle_epoch()
     before = configuration(cluster)
     assert ways(balance(cluster, "--dry-run")["moves"]) == expected
     assert configuration(cluster) == before

@@ -84,6 +84,7 @@ class Sites:
 
     def assert_handed_over(self, first, then):
         """Wait for the guests at a site, and see that they ran nowhere in between."""
+        self.clusters[first].lab.story.touch(*GUESTS)
         self.wait_for_guests(then)
         assert self.places == {guest: [first, "", then] for guest in GUESTS}
         self.places = {guest: [then] for guest in GUESTS}
@@ -155,6 +156,9 @@ def sites(both):
         sites.line.heal()
         ended.set()
         watch.join()
+    for site, cluster in sites.clusters.items():
+        if not sites.processes(site):
+            cluster.lab.story.decision = "grant the ticket"
 
 
 def test_a_ticket_is_moved_as_the_manual_says_and_nobody_is_fenced(sites):
@@ -193,6 +197,7 @@ def test_a_site_without_booth_stops_its_guests_before_the_other_starts_them(site
 
 def test_a_site_that_is_cut_off_stops_its_guests_before_the_other_starts_them(sites):
     cluster = sites.clusters["a"]
+    cluster.lab.story.touch(*cluster.nodes)
     sites.line.cut("a")
     sites.assert_handed_over("a", "b")
     sites.line.heal()

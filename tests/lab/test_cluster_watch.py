@@ -14,8 +14,6 @@ from tests.lab.new_guests import QUICK, kvmha, remove_guests
 NAME, FILE = "new1", "/root/new1.xml"
 DISK = "/var/lib/libvirt/images/new1.qcow2"
 
-TIMER = "kvmha-watch.timer"
-
 
 @pytest.fixture
 def undo(cluster):
@@ -78,6 +76,7 @@ def test_a_migrated_guest_outlives_the_executor_of_its_new_node(cluster, mover):
 
 
 @pytest.mark.slow(guards=("history-before-change",))
+@pytest.mark.usefixtures("without_watch")
 def test_a_guest_that_a_probe_has_found_running_is_reloaded(cluster, undo):
     add(cluster, with_devices(""))
     pids = find_pids(cluster, "n2")

@@ -267,6 +267,7 @@ def test_a_node_without_quorum_says_so_and_shows_no_guests(cluster, page):
     page.click("Guests", "nav")
     wait_for_row(page, "web2", "running")
     page.script(NOTE_WHEN, "n1 has no quorum")
+    cluster.lab.story.empty("n1")
     try:
         for node in ("n2", "n3"):
             cluster.lab.power(node, "dead")

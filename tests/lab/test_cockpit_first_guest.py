@@ -51,6 +51,7 @@ def empty_cluster(cluster, tmp_path):
     # This machine's kernel may lack the module 8021q, which a VLAN on a Linux bridge needs.
     unpack_packages(cluster.lab, cluster.nodes, "openvswitch-switch")
     with contextlib.ExitStack() as stack:
+        stack.enter_context(cluster.lab.without_timer("kvmha-backup.timer"))
         folder = stack.enter_context(gluster_folder(tmp_path))
         stack.callback(cluster.restore)
         stack.callback(lambda: lab_state.put_back(cluster.lab, before, lab_state.read_state(cluster.lab)))
@@ -68,7 +69,7 @@ def empty_cluster(cluster, tmp_path):
         for section in ("constraints", "resources"):
             cluster.run("n1", "cibadmin", "--delete-all", "--force", "--xpath", f"//{section}/*[{is_named}]")
         kvmha(cluster, "n1", "cluster", "apply", DESCRIPTION)
-        # What the masked timer does each minute.
+        # What the timer does each minute.
         cluster.run("n1", "kvmha", "pool", "list")
         yield cluster
 

@@ -40,6 +40,7 @@ LATE_MOUNT = "overlay /srv/late overlay lowerdir=/late/a:/late/b,_netdev,nofail 
 
 def run_blackout(cluster, *options):
     """Run the drill as a user does, and return what it has seen."""
+    cluster.lab.story.touch(*cluster.nodes)
     command = (sys.executable, "-m", "kvmha", "lab", "blackout", "--name", cluster.plan.name, "--json", *options)
     checkout = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
     env = {name: value for name, value in os.environ.items() if name.startswith("KVMHA_LAB_")}

@@ -37,7 +37,7 @@ VARIABLE_AT = 0x40100
 def hosts(request, folder, name, log):
     """Give two new hosts with the package and root's keys, an empty folder for a pool, and the repository's folder."""
     checkout, lab = request.config.rootpath, StoryLab(Host(), make_plan(f"{name}-{os.getpid()}", nodes=2))
-    with new_hosts.brought_up(request, lab, newest(checkout)):
+    with new_hosts.brought_up(request, lab, newest(checkout)), lab.without_timer("kvmha-backup.timer"):
         for own, path in ((folder / name, POOL), (folder / "nas", NAS)):
             own.mkdir(exist_ok=True)
             for node in ("n1", "n2"):

@@ -129,7 +129,9 @@ def test_a_power_cut_is_fenced_measured_and_reported(drill, build):
     assert TARGET not in fencing.partition("never switched off ")[2].partition(" in a test")[0], "it counts as proven"
 
     coordinator = next(node.name for node in cluster.status().nodes if node.is_dc)
-    cluster.run(coordinator, "python3", "-c", AT_ONCE, "incidents", "--write", timeout=200)
+    with cluster.lab.without_timer("kvmha-incidents.path"):
+        cluster.run(coordinator, "systemctl", "stop", "kvmha-incidents.service")
+        cluster.run(coordinator, "python3", "-c", AT_ONCE, "incidents", "--write", timeout=200)
     reports = json.loads(cluster.run("n3", "kvmha", "incidents", "--json").out)
     assert [each["title"] for each in reports if each["title"].startswith(f"{TARGET} was fenced; ")], reports
 

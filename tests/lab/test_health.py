@@ -112,6 +112,7 @@ def test_a_remark_after_a_good_monitor_reaches_people_until_it_is_over(cluster):
 
 
 @pytest.mark.slow(rare="a guest in maintenance whose monitor once had a remark")
+@pytest.mark.usefixtures("without_watch")
 def test_an_old_remark_of_a_guest_in_maintenance_holds_up_no_drain(cluster):
     assert_remark_reaches_people(cluster)
     cluster.pause_management(GUEST, NODE)
@@ -127,6 +128,7 @@ def test_an_old_remark_of_a_guest_in_maintenance_holds_up_no_drain(cluster):
 
 @pytest.mark.slow(rare="a guest in maintenance whose monitor once had a remark")
 @pytest.mark.parametrize("is_first_result", [False, True], ids=["after a good result", "as the first result"])
+@pytest.mark.usefixtures("without_watch")
 def test_a_monitor_with_a_remark_runs_again_after_maintenance(cluster, is_first_result):
     def change(*words):
         cluster.run(NODE, "crm_resource", "--resource", GUEST, *words)

@@ -7,6 +7,7 @@ import json
 import pytest
 
 from tests.lab.guest_migration import when_it_is_handed_over
+from tests.lab.judge import JUDGE
 from tests.lab.node_packages import unpack_packages
 
 GUEST, NODE, TARGET = "web3", "n3", "n2"
@@ -63,6 +64,7 @@ def test_a_guest_stays_in_standby_too_until_the_failure_is_forgotten(slow):
         assert (slow.qemu_pids(NODE, GUEST), slow.qemu_pids(TARGET, GUEST)) == (before, [])
     finally:
         slow.run(NODE, "pcs", "node", "unstandby", NODE, timeout=30)
+    JUDGE.before_repair(slow.lab)
     others = [name for name in slow.nodes if name != NODE]
     for node in (*others, NODE):
         slow.run(NODE, "crm_resource", "--refresh", "--resource", GUEST, "--node", node)

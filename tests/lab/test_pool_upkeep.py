@@ -42,6 +42,7 @@ def folder(cluster, tmp_path):
     """The pool nas of 64 MiB, as this machine sees it."""
     text = cluster.run("n1", "cat", "/root/kvmha-cluster/cluster.yaml").out
     with contextlib.ExitStack() as stack:
+        stack.enter_context(cluster.lab.without_timer("kvmha-snapshot.timer"))
         subprocess.run(["mount", "-t", "tmpfs", "-o", "size=64m", "tmpfs", tmp_path], check=True)
         stack.callback(subprocess.run, ["umount", "--lazy", tmp_path], check=True)
         for node in cluster.nodes:

@@ -124,6 +124,7 @@ def reader(request, checkout, tmp_path):
         reader = Reader(labs, checkout, stack.enter_context(new_hosts.open_log(request.config, "second-site")))
         for site, lab in labs.items():
             stack.enter_context(new_hosts.brought_up(request, lab, newest(checkout)))
+            stack.enter_context(lab.without_timer("kvmha-backup.timer" if site == "a" else "kvmha-site-pull.timer"))
             (tmp_path / site).mkdir()
             for node in HOSTS:
                 share(tmp_path / site, lab.leader(node), POOL)

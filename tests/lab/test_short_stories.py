@@ -103,6 +103,13 @@ def test_a_guest_that_runs_twice_is_found_and_the_alert_is_sent(cluster):
     assert "twin" in cluster.run("n1", "journalctl", "--output=cat", "KVMHA_ALERT_KIND=double-run").out
 
 
+@pytest.fixture
+def without_summaries(cluster):
+    with cluster.lab.without_timer("kvmha-alerts.timer"):
+        yield
+
+
+@pytest.mark.usefixtures("without_summaries")
 def test_an_alert_that_is_held_back_is_listed_and_sent_with_the_summary(cluster):
     alert = (
         "env",

@@ -51,6 +51,8 @@ rm -f /etc/systemd/system/multi-user.target.wants/nut-monitor.service /etc/nut/u
 
 def set_ups(cluster, ups, status, runtime_s):
     # The status last: the driver takes the lines one by one.
+    if status.startswith("OB"):
+        cluster.lab.story.touch(*(cluster.nodes if ups == "a" else ["n3"]))
     text = f"battery.charge: 80\nbattery.runtime: {runtime_s}\nups.status: {status}\n"
     cluster.lab.write_file("n1", f"/etc/nut/{ups}.dev", text)
 

@@ -81,7 +81,7 @@ def migrate(sites, qemus, target):
 
 
 def list_problems(sites):
-    """Return the points of both sites' status that are not well, after the work of the timers that a lab masks."""
+    """Return the points of both sites' status that are not well, after the work of the slower timers."""
     problems = []
     for site, cluster in sites.clusters.items():
         for node in cluster.nodes:

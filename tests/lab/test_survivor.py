@@ -29,7 +29,8 @@ def made(request):
     request.session.stash[LAB] = lab
     try:
         lab.up(lambda _phase, _text: None)
-        yield lab
+        with lab.without_timer("kvmha-survivor.timer"):
+            yield lab
     finally:
         lab.down()
         if before is None:

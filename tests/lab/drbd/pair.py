@@ -14,6 +14,7 @@ from kvmha.lab.plan import VAGRANT, LabError
 from kvmha.tools import drbd
 from kvmha.tools.pacemaker import cib, crm_mon
 from kvmha.tools.pacemaker.cib import editor
+from tests.lab.judge import JUDGE
 from tests.lab.story_lab import PATIENCE, query_at_rest
 
 RESOURCE, PRIMARY, CLONE, GUEST = "web1", "primary-web1", "drbd-web1", "web1"
@@ -190,6 +191,7 @@ class Pair:
             self.ask(node, "sh", "-c", WHOLE_DISK)
         for resource in (PRIMARY, GUEST):
             self.ask(self.nodes[0], "crm_resource", "--clear", "--resource", resource)
+        JUDGE.before_repair(self.lab)
         self.ask(self.nodes[0], "crm_resource", "--cleanup")
         self.wait("the pair is well again", self.is_well)
 

@@ -183,6 +183,7 @@ def test_the_source_of_a_full_resync_loses_its_power(written):
 def test_a_device_that_is_held_open_cannot_be_demoted_and_the_opener_is_named(written):
     pair, here, there, writer = written
     writer.stop()
+    pair.lab.story.touch(here)
     hold = f"exec -a {HOLDER} sleep 3000 3<>/dev/drbd0"
     pair.run(here, "setsid", "--fork", "bash", "-c", f"{hold} >/dev/null 2>&1 </dev/null &")
     pair.run(here, "crm_resource", "--move", "--resource", PRIMARY, "--node", there)

@@ -33,7 +33,7 @@ if [ $left -ge 0 ]; then $write; else systemd-run --quiet --collect $write; fi
 
 @pytest.fixture(scope="module")
 def recording(uml_lab):
-    with with_pools(Pair(uml_lab, Host())) as pair:
+    with with_pools(Pair(uml_lab, Host())) as pair, uml_lab.without_timer("kvmha-watch.timer"):
         add_recorder(pair)
         yield pair
         on_all(pair, f"lvremove --yes @filler; echo {thin_pools.DEFAULT_TIMEOUT} > {thin_pools.NO_SPACE_TIMEOUT}")

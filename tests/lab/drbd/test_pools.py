@@ -236,10 +236,11 @@ def test_two_guests_are_made_at_once_and_a_host_that_lost_its_disks_gets_them_ba
     pooled.run(first, "crm_standby", "--node", second, "--update", "on")
     pooled.wait("its replica is down", lambda: "two-vda" not in pooled.ask(second, "drbdsetup", "events2", "--now"))
     lose = "lvremove --yes pools/two-vda pools/two-vda.meta; rm /etc/drbd.d/two-vda.res /var/lib/kvmha/drbd/two-vda"
-    pooled.run(second, "sh", "-c", lose)
-    pooled.run(first, "crm_standby", "--node", second, "--delete")
-    assert f"kvmha pool repair {second}" in kvmha(pooled, first, "pool", "list", ok=(0, 1)).out
-    kvmha(pooled, first, "pool", "repair", second)
+    with pooled.lab.without_timer("kvmha-watch.timer"):
+        pooled.run(second, "sh", "-c", lose)
+        pooled.run(first, "crm_standby", "--node", second, "--delete")
+        assert f"kvmha pool repair {second}" in kvmha(pooled, first, "pool", "list", ok=(0, 1)).out
+        kvmha(pooled, first, "pool", "repair", second)
     pooled.wait("the replicas are in step", lambda: _is_in_step(pooled, "two-vda"))
     assert sums(pooled, "two-vda", 64) == before
     assert list_volumes(pooled)[1]["two-vda"] < 10

@@ -8,7 +8,7 @@ import pytest
 
 from kvmha.host import Host
 from tests.lab import machine_site
-from tests.lab.cluster_backups import KEY
+from tests.lab.cluster_backups import KEY, closed_window
 from tests.lab.drbd.pair import Pair
 from tests.lab.drbd.pool_pair import DESCRIPTION, age_unused_disks, list_disks, on_all, sums, with_pools
 from tests.lab.machine_site import COPY, GUEST, RECORDER, REPLICAS, SECTOR, STANDBY, Sites, parse_records
@@ -16,7 +16,7 @@ from tests.lab.machine_site import COPY, GUEST, RECORDER, REPLICAS, SECTOR, STAN
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(3600)]
 
 REPOSITORY = "/srv/guests"
-BACKUP = f"backup: {{repository: 'sftp:root@n1:{REPOSITORY}'}}\nsnapshots: {{every: 24h}}\n"
+BACKUP = f"backup: {{repository: 'sftp:root@n1:{REPOSITORY}', window: {closed_window()}}}\nsnapshots: {{every: 24h}}\n"
 OTHER = f"hosts: [b1], repository: 'sftp:reader@b1:{COPY}'"
 
 PREPARE = f"""\
@@ -109,6 +109,7 @@ def stand_by(sites):
 
 def test_a_guest_on_drbd_leaves_and_returns_and_a_replica_on_drbd_is_started(uml_lab, request):
     with (
+        uml_lab.without_timer("kvmha-site-pull.timer"),
         with_pools(Pair(uml_lab, Host())) as pair,
         machine_site.line_to_machine(uml_lab, request.config.rootpath) as line,
     ):

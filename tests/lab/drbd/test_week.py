@@ -48,7 +48,7 @@ def test_one_host_is_enough_for_a_week(guests_pair, nfs_pair):
     pair.guest("Stopped", NFS_GUEST)
     (old,) = pair.places(GUEST)
     new = next(node for node in pair.nodes if node != old)
-    with root_logins(pair.lab, pair.members):
+    with root_logins(pair.lab, pair.members), pair.lab.without_timer("kvmha-watch.timer"):
         make_pools(pair)
         pair.run(old, "python3", "-c", WRITE_IMAGE)
         kvmha(pair, old, "guest", "create", "base", *FIELDS, "--stopped")

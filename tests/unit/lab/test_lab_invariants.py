@@ -59,7 +59,7 @@ def lab(monkeypatch):
         ("n1", "kvmha guest restart web1 --dry-run", False),
         ("n1", "kvmha guest create web1", False),
         ("n1", "virsh domstate web1", False),
-        ("n1", "kvmha drill run power-cut --node n2", False),
+        ("n1", "kvmha drill run power-cut --node n2 --watch=web1=tcp://web1:22", False),
     ],
 )
 def test_only_a_guest_that_was_named_may_lose_its_process(lab, node, line, is_named):
