@@ -57,7 +57,6 @@ def lab(monkeypatch):
         ("n1", "kvmha migrate web2 n1", False),
         ("n1", "kvmha guest restart web10", False),
         ("n1", "kvmha guest restart web1 --dry-run", False),
-        ("n1", "kvmha guest create web1", False),
         ("n1", "virsh domstate web1", False),
         ("n1", "kvmha drill run power-cut --node n2 --watch=web1=tcp://web1:22", False),
     ],
@@ -157,3 +156,9 @@ def test_a_test_may_stop_only_one_timer(lab, monkeypatch):
     monkeypatch.setattr(lab, "_switch_timer", lambda *_: None)
     with lab.without_timer("a.timer"), pytest.raises(AssertionError, match="only one"), lab.without_timer("b.timer"):
         pass
+
+
+def test_a_guest_is_a_bystander_once_it_is_created(lab):
+    lab.story.note_command("n1", "kvmha guest create new1 image=base.raw")
+    lab.story.note_guests({"n1": N1.replace(processes={"new1": "33"})})
+    assert bystander_errors(lab.story, VIEWS) == ["new1: lost its process 33 on n1, though no command named it"]
