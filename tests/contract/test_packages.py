@@ -109,7 +109,7 @@ def test_the_rpm_has_what_the_debian_package_has(checkout, tmp_path):
     assert page == rpm_files(checkout / f"dist/cockpit-kvmha-{version}-1.el9.noarch.rpm")
     assert "/usr/share/cockpit/kvmha/main.js" in page
     assert "LIBRARY/kvmha/cli/main.py" in rhel
-    hook = hashlib.sha256((checkout / "packaging/libvirt/kvmha").read_bytes()).hexdigest()
+    hook = hashlib.sha256((checkout / "packaging/libvirt-hook/kvmha").read_bytes()).hexdigest()
     assert debian["/etc/libvirt/hooks/qemu.d/kvmha"] == (True, hook)
     assert unexplained(set(debian) - set(rhel), ONLY_DEBIAN) == []
     assert unexplained(set(rhel) - set(debian), ONLY_RPM) == []

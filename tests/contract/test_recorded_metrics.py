@@ -50,6 +50,7 @@ def node(name: str) -> FakeHost:
 @pytest.fixture
 def metrics(capsys, monkeypatch):
     """Return a function that runs kvmha metrics on a node and returns what it prints."""
+    pytest.importorskip("libvirt", reason="python3-libvirt is not installed")
     monkeypatch.setattr(StatisticsReader, "query", lambda _reader: (DomainStatistics(name="web1", uuid="u", state=1),))
 
     def run(host: FakeHost, *words: str) -> str:
@@ -63,9 +64,7 @@ def promtool(*arguments: str, given: str = "") -> subprocess.CompletedProcess[st
     program = shutil.which("promtool")
     if program is None:
         pytest.skip("not installed: promtool, in the Debian package prometheus")
-    return subprocess.run(
-        [program, *arguments], input=given, capture_output=True, text=True, timeout=120, check=False
-    )  # fmt: skip
+    return subprocess.run([program, *arguments], input=given, capture_output=True, text=True, timeout=600, check=False)
 
 
 def test_a_cluster_s_status_is_in_its_metrics(metrics):

@@ -136,7 +136,7 @@ INTERFACE = "<interface type='bridge'><source bridge='br0.v20'/><model type='vir
 def test_the_hook_makes_the_bridge_for_a_start_and_a_migration_or_keeps_the_guest_away(tmp_path):
     if reason := private_libvirt.missing():
         pytest.skip(reason)
-    text = (CHECKOUT / "packaging/libvirt/kvmha").read_text()
+    text = (CHECKOUT / "packaging/libvirt-hook/kvmha").read_text()
     assert hook.VLAN_MARK in text
     text = text.replace("/usr/lib/kvmha/libvirt-hook", f"{CHECKOUT}/handlers/libvirt-hook")
     (tmp_path / "hook").write_text(text.replace("/usr/bin/python3", sys.executable))

@@ -66,7 +66,7 @@ TESTS = {
     "kvmha/tools/network/": "contract/vlan_bridges zoo/* lab/contract_in_node lab/debian_13",
     "packaging/": "contract/packages lab/upgrade lab/release_upgrade lab/site_upgrade",
     "packaging/ansible/": "lab/ansible",
-    "packaging/prometheus/": "lab/monitoring",
+    "packaging/prometheus/": "contract/recorded_metrics lab/monitoring",
     "tests/sim/tools/": "sim/* lab/*played_*",
 }
 

@@ -15,7 +15,7 @@ SIMULATED = (
 )
 """The quick tests of the simulation, beside the guards' stories and the first case of each verb."""
 
-PUSHED_DOWN = ()
+PUSHED_DOWN = ("tests/contract/test_recorded_metrics.py::test_the_alert_rules_fire_when_they_should",)
 """Unit and contract tests that take turns, as the ten minutes have no room for them."""
 
 

@@ -41,7 +41,7 @@ def test_every_agent_and_handler_and_the_library_are_linked(tmp_path: Path, chec
     wanted = {f"usr/lib/ocf/resource.d/kvmha/{agent.name}": str(agent) for agent in (checkout / "agents").iterdir()}
     wanted.update({f"usr/lib/kvmha/{handler.name}": str(handler) for handler in (checkout / "handlers").iterdir()})
     wanted["usr/lib/ocf/lib/kvmha/kvmha"] = str(checkout / "kvmha")
-    wanted[HOOK] = (checkout / "packaging/libvirt/kvmha").read_text()
+    wanted[HOOK] = (checkout / "packaging/libvirt-hook/kvmha").read_text()
     assert tree(tmp_path) == wanted
 
 

@@ -1,4 +1,4 @@
-"""The played calls of kvmha's hook beside those of libvirt 9.0, through the real packaging/libvirt/kvmha.
+"""The played calls of kvmha's hook beside those of libvirt 9.0, through the real packaging/libvirt-hook/kvmha.
 
 A recorder stands in for the handler. Where it is to refuse it runs the real one, which finds no cluster.
 """
@@ -110,7 +110,7 @@ def run_played_hook(folder, monkeypatch):
 def test_libvirt_calls_the_hook_as_the_played_one_does(tmp_path_factory, monkeypatch):
     if reason := private_libvirt.missing():
         pytest.skip(reason)
-    folder, hook = str(tmp_path_factory.mktemp("images")), Path(CHECKOUT, "packaging/libvirt/kvmha").read_text()
+    folder, hook = str(tmp_path_factory.mktemp("images")), Path(CHECKOUT, "packaging/libvirt-hook/kvmha").read_text()
     played, daemons = run_played_hook(folder, monkeypatch), []
     try:
         for number in (1, 2):

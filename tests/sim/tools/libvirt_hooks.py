@@ -1,4 +1,4 @@
-"""libvirt's calls of kvmha's hook, as far as packaging/libvirt/kvmha passes them on to the handler."""
+"""libvirt's calls of kvmha's hook, as far as packaging/libvirt-hook/kvmha passes them on to the handler."""
 
 from __future__ import annotations
 

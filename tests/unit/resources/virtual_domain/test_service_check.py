@@ -113,6 +113,7 @@ def test_a_name_that_this_node_cannot_look_up_never_fails(service, monkeypatch, 
 
 
 def test_a_cluster_that_does_not_answer_decides_nothing(service, host):
+    pytest.importorskip("libvirt", reason="python3-libvirt is not installed")
     host.commands[cib.query_argv()] = CommandTimeout
     assert service.monitor(3) == [DEGRADED] * 3
 
