@@ -95,7 +95,7 @@ def run_action(cls: type[Agent], env: OcfEnv, host: Host) -> int:
     if env.action == "meta-data":
         from kvmha.ocf.metadata import render_metadata
 
-        sys.stdout.write(render_metadata(cls))
+        sys.stdout.write(render_metadata(cls, has_doctype=not env.is_from_pacemaker))
         sys.stdout.flush()
         return codes.SUCCESS
     if env.action not in {action.name for action in cls.actions}:

@@ -32,6 +32,8 @@ class OcfEnv(Record):
     meta: dict[str, str] = {}  # noqa: RUF012 (as above)
     """All that Pacemaker tells of the call beside the instance attributes, by name: of a clone, of a notification."""
     exit_reason_prefix: str = "ocf-exit-reason:"
+    is_from_pacemaker: bool = False
+    """Its daemons and tools name their version of OCF, also for meta-data. ocf-tester does not."""
 
     @property
     def is_probe(self) -> bool:
@@ -78,6 +80,7 @@ class OcfEnv(Record):
             migrate_target=environ.get(f"{_META}migrate_target", ""),
             meta=meta,
             exit_reason_prefix=environ.get("OCF_EXIT_REASON_PREFIX", "ocf-exit-reason:"),
+            is_from_pacemaker="OCF_RA_VERSION_MAJOR" in environ,
         )
 
 

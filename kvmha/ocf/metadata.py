@@ -2,7 +2,7 @@
 
 One document must please four readers that disagree: Pacemaker's and pcs's RNG for OCF 1.1, the DTD of ocf-tester,
 which is older than ``unique-group``, ``reloadable`` and ``reload-agent``, and crmsh. The internal subset below adds
-those to the DTD without touching what the other readers see.
+those to the DTD. Pacemaker does not get it: 3.0.0 logs a "fatal assertion" for each attribute that it declares.
 """
 
 from __future__ import annotations
@@ -14,18 +14,19 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.ocf.agent import Agent
 
-_HEAD = """<?xml version="1.0"?>
+_DOCTYPE = """\
 <!DOCTYPE resource-agent SYSTEM "ra-api-1.dtd" [
   <!ATTLIST parameter unique-group CDATA #IMPLIED reloadable (0|1) #IMPLIED>
   <!ATTLIST action name CDATA #REQUIRED>
-]>
-"""
+]>"""
 
 
-def render_metadata(agent: type[Agent]) -> str:
+def render_metadata(agent: type[Agent], *, has_doctype: bool = True) -> str:
     """Return an agent's metadata document."""
     lines = [
-        f"{_HEAD}<resource-agent name={_quote(agent.name)} version={_quote(__version__)}>",
+        '<?xml version="1.0"?>',
+        *([_DOCTYPE] if has_doctype else []),
+        f"<resource-agent name={_quote(agent.name)} version={_quote(__version__)}>",
         "  <version>1.1</version>",
         f'  <longdesc lang="en">{_join_paragraphs(agent.longdesc)}</longdesc>',
         f'  <shortdesc lang="en">{_escape(agent.shortdesc)}</shortdesc>',

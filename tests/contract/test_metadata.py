@@ -86,6 +86,15 @@ def test_it_is_the_same_whatever_the_path_and_the_caller(agent, document):
 
 
 @needs_python
+def test_pacemaker_gets_the_same_without_the_declarations_for_which_it_logs_errors(agent, document):
+    file = Path(__file__).resolve().parents[2] / "agents" / agent
+    argv = [PYTHON, "-B", "-IS", str(file), "meta-data"]
+    done = subprocess.run(argv, env={"OCF_RA_VERSION_MAJOR": "1"}, capture_output=True, timeout=60, check=True)
+    assert b"<!ATTLIST" not in done.stdout
+    assert ElementTree.canonicalize(done.stdout) == ElementTree.canonicalize(document)
+
+
+@needs_python
 def test_it_is_ascii_and_well_formed(agent, document):
     assert ElementTree.fromstring(document.decode("ascii")).get("name") == agent
 

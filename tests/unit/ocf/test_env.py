@@ -36,6 +36,7 @@ def test_a_monitor_of_pacemaker_is_read_whole():
         timeout=30.0,
         node="n1",
         meta={"interval": "10000", "timeout": "30000", "on_node": "n1", "name": "monitor"},
+        is_from_pacemaker=True,
     )
     assert not env.is_probe
 
