@@ -54,8 +54,7 @@ def make_overlay(host: Host, plan: LabPlan, image: Image, kit: GuestFiles, packa
     for name in ("vmlinuz", "initrd"):
         shutil.copyfile(f"{kit.folder}/{name}", f"{upper}{FOLDER}/{name}")
     if plan.kernel == UML:
-        for path, text in uml.FILES.items():
-            host.write(f"{upper}{path}", text)
+        uml.install_settings(host, image, upper)
     if plan.has_kernels:
         uml.install_shell_service(host, upper, "eth2" if plan.kernel == UML else vagrant.MANAGEMENT)
         if plan.drbd_modules:

@@ -12,6 +12,8 @@ from __future__ import annotations
 
 import glob
 import os
+import re
+import stat
 import sys
 import zlib
 
@@ -60,13 +62,16 @@ TasksMax=infinity
 
 MASKED = ("pcsd.service", "pcsd-ruby.service", "systemd-logind.service",
           "systemd-update-utmp-runlevel.service", "systemd-binfmt.service",
-          "ldconfig.service", "systemd-hwdb-update.service")  # fmt: skip
+          "ldconfig.service", "systemd-hwdb-update.service", "systemd-journal-catalog-update.service")  # fmt: skip
 """What takes seconds to start on such a kernel and serves nobody here."""
 
 FILES = {"/etc/libvirt/qemu.conf": 'capability_filters = ["cpu-unavailable-features"]\n'}
 """Has libvirt ask a new QEMU for the features of its processor all at once. Otherwise it sends a command for each one,
 some 460. QEMU reads them byte by byte, on Debian 13 with over 20 system calls for each byte; most of those read the
 clock, which hosts do without their kernel. Here that takes most of a minute at each start and each migration."""
+
+PROFILES = "/etc/apparmor.d"
+CONFINES_NOTHING = re.compile(rb"flags=\([^)]*\b(unconfined|complain)\b")
 
 MODULES = ("overlay", "bridge", "tun", "softdog")
 """Loaded before the system starts; drbd is loaded by drbdadm(8), as on any host."""
@@ -206,6 +211,8 @@ def kernel_arguments(node: NodePlan) -> tuple[str, ...]:
         ),
         # Debian builds this kernel with SELinux as its default, and all others with AppArmor.
         "security=apparmor",
+        # udev would work through 512 terminals at each boot, and LVM waits for udev.
+        "pty.legacy_count=0",
         "systemd.show_status=auto", *(f"systemd.mask={unit}" for unit in MASKED),
     )
     # fmt: on
@@ -221,6 +228,21 @@ def uml_error(host: Host, image: Image) -> str | None:
 def root_layers(image: Image) -> tuple[str, ...]:
     """Return the folders of an image of which the root of a node is made: the modules and the image."""
     return f"{image.uml}/layer", image.root
+
+
+def install_settings(host: Host, image: Image, layer: str) -> None:
+    """Put FILES into the layer of a lab, and hide those of AppArmor's profiles that confine nothing.
+
+    Debian 13 has over 90 of them, mostly for programs of a desktop. To compile them takes a large part of a first boot.
+    """
+    for path, text in FILES.items():
+        host.write(f"{layer}{path}", text)
+    os.makedirs(f"{layer}{PROFILES}", exist_ok=True)
+    for name in host.list_names(f"{image.root}{PROFILES}"):
+        path = f"{image.root}{PROFILES}/{name}"
+        if os.path.isfile(path) and CONFINES_NOTHING.search(_read(path)):
+            # To overlayfs, the character device 0:0 is a deleted file.
+            os.mknod(f"{layer}{PROFILES}/{name}", stat.S_IFCHR)
 
 
 def install_drbd_modules(image: Image, source: str, layer: str) -> None:
