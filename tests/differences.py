@@ -45,8 +45,11 @@ OWN_KERNELS = {
 USER_MODE_LINUX = {
     "cluster.yaml: hosts.firewall": "Debian's User Mode Linux has no nftables of the family inet",
     "/etc/libvirt/qemu.conf: capability_filters": "libvirt's questions to each new QEMU would take most of a minute",
-    "pcsd, logind and four services of the boot are off": "each takes seconds to start (MASKED of kvmha/lab/uml.py)",
-    "a unit activates the volumes, and dmeventd does not watch them": "the nodes have neither udev nor LVM's services",
+    "pcsd, logind and some services of the boot are off": "each takes seconds to start (MASKED of kvmha/lab/uml.py)",
+    "a unit activates the volumes, and dmeventd does not watch them": "LVM's own services are off in the image",
+    "no legacy terminals, and none of AppArmor's profiles that confine nothing": "they take much of a boot's time",
+    "the drill of getting started has --limit 900": "as timing.patience; a node alone needs over a minute to boot",
+    "libvirt is asked for QEMU's capabilities ahead": "its first answer takes longer than kvmha migrate waits",
     "guests are emulated, and have less than 256 MiB": "no KVM, and each page counts against vm.max_map_count below",
     "the package is installed before the first boot": "apt would take half an hour; containers type that step",
     "the image of getting started is a boot sector that counts": "a cloud image needs more memory, and minutes to boot",

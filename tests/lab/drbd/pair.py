@@ -32,7 +32,7 @@ HARMLESS_DENIAL = re.compile(
     r'|name="/sys/devices/virtual/block/drbd\d+/queue/zoned" pid=\d+ comm="qemu-system-x86" requested_mask="r"'
 )
 """Both come with or without kvmha. On Debian 12, swtpm goes on with OpenSSL's defaults. On Debian 13, QEMU takes each
-block device for one without zones, which is true of DRBD; that one is Known, as issue 93 asks for no denial."""
+block device for one without zones, which is true of DRBD; issue 93 has that one."""
 
 STATE = r"^ *{minor}: cs:(\w+) ro:(\w+)/(\w+) ds:(\w+)/(\w+)"
 MINOR = re.compile(r"^\s*device\s+minor (\d+);", re.MULTILINE)

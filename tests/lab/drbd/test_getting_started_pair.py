@@ -1,4 +1,4 @@
-"""The main way of getting started, typed into two bare nodes with kernels of their own: a guest on DRBD.
+"""The main way of getting started, typed into two bare nodes of Debian 13 with their own kernels: a guest on each.
 
 The package is installed before they boot, as apt would take half an hour there; ../test_getting_started.py types that.
 """
@@ -16,21 +16,26 @@ from kvmha.lab import image, uml
 from kvmha.lab.plan import UML, make_plan
 from kvmha.lab.uml_cluster_setup import PROBE_QEMU
 from kvmha.tools.drbd import events_argv, statistics
-from tests.lab import new_hosts, typed_page
+from tests.lab import invariants, new_hosts, typed_page
+from tests.lab.drbd.counting_image import read_count, wait_for_writes, write_image
 from tests.lab.drbd.pair import Pair
+from tests.lab.drbd.recorder import find_qemus
 from tests.lab.drbd.test_commands import AS_EXPORTER
 from tests.lab.fresh_cluster import newest
 from tests.lab.new_hosts import open_log, type_in
 from tests.lab.story_lab import StoryLab
 
+SUITE = "trixie"
+
+ADMINISTRATOR_S = 300
+"""From the loss of a host until a person confirms that it is off."""
+
 SLOW_HOSTS = """\
 timing: {token: 5000, patience: 3}
 migration: {bandwidth: 1}
 hosts: {firewall: false}
-properties: {stonith-timeout: 180s}
 """
-"""What the lab says of such nodes elsewhere too (kvmha.lab.cluster_setup), and time for a fence agent whose every
-question takes seconds: else status has a line for the rule fencing-timeout."""
+"""tests/differences.py has the reasons."""
 
 # What udev and dmeventd do on a real host.
 AS_A_REAL_HOST = """\
@@ -57,66 +62,132 @@ def bare(request):
     host = Host()
     if os.geteuid() != 0:
         pytest.skip("a lab needs root")
-    if reason := uml.uml_error(host, image.ensure_image(host, "bookworm", lambda _phase, _text: None)):
+    if reason := uml.uml_error(host, image.ensure_image(host, SUITE, lambda _phase, _text: None)):
         pytest.skip(reason)
-    lab = StoryLab(host, make_plan(f"first-{os.getpid()}", nodes=2, kernel=UML))
+    lab = StoryLab(host, make_plan(f"first-{os.getpid()}", nodes=2, suite=SUITE, kernel=UML))
     with new_hosts.brought_up(request, lab, newest(request.config.rootpath)):
         for node in ("n1", "n2"):
             lab.run(node, "sh", "-c", AS_A_REAL_HOST, timeout=300)
             lab.run(node, *PROBE_QEMU, timeout=60)
+        write_image(lab, "n1", has_first_boot=True)
+        write_image(lab, "n2", has_first_boot=False)
         yield lab
 
 
-def test_getting_started_leads_to_a_guest_on_drbd_that_grows_survives_a_power_cut_and_migrates(bare, checkout, request):
-    page = (checkout / "docs/getting-started.md").read_text()
-    page = re.sub(r"/dev/disk/by-id/[\w-]+", "/dev/ubdb", page)
+@pytest.fixture(scope="module")
+def page(pytestconfig):
+    text = (pytestconfig.rootpath / "docs/getting-started.md").read_text()
+    text = re.sub(r"/dev/disk/by-id/[\w-]+", "/dev/ubdb", text)
     # The lab's image has no placeholder.
-    page = re.sub(r"    remove the cluster of one host.*\n", "", page)
-    # A migration reads all memory, and here each page of a process counts against the machine's vm.max_map_count.
-    page = page.replace("memory=512M", "memory=64M")
+    text = re.sub(r"    remove the cluster of one host.*\n", "", text)
+    text = text.replace("drill run power-cut", "drill run power-cut --limit 900")
+    return text.replace("memory=512M", "memory=64M")
+
+
+@pytest.fixture(scope="module")
+def type_text(bare, pytestconfig):
+    """A function that types the commands of a text, and asserts that they print what it says."""
+    with open_log(pytestconfig, "getting-started-pair") as log:
+
+        def type_text(text):
+            wrong = type_in(bare, text, log)
+            assert not wrong, "\n".join(wrong)
+
+        yield type_text
+
+
+@pytest.fixture(scope="module")
+def started(bare, page, type_text):
+    """The pair after step 5, with web1 on n1, and web2 on n2."""
     files = typed_page.files(page)
     files["cluster.yaml"] = files["cluster.yaml"].replace("link: 1}", "link: 1, ping_timeout: 30}") + SLOW_HOSTS
     for name, content in files.items():
         bare.write_file("n1", f"/root/{name}", content)
+    type_text(typed_page.section(page, "3. Prepare the hosts"))
+    type_text(typed_page.section(page, "4. Set up the cluster"))
+    type_text(typed_page.section(page, "5. Create a guest"))
+    type_text("    n2# kvmha guest create web2 memory=64M vcpu=1 disk=64M network=br0 image=debian-12.raw prefers=n2")
+    return Pair(bare, bare.host)
 
-    pair = Pair(bare, bare.host)
-    with open_log(request.config, "getting-started-pair") as log:
 
-        def type_section(title):
-            assert type_in(bare, typed_page.section(page, title), log) == []
+def test_getting_started_leads_to_a_guest_on_drbd_that_grows_survives_a_power_cut_and_migrates(
+    started, page, type_text
+):
+    pair = started
+    assert pair.run("n1", "sh", "-c", "cat /proc/$(pgrep -o qemu-system)/attr/current").out.endswith("(enforce)\n")
+    columns = ("--noheadings", "--options", "chunk_size,zero,lv_profile,vg_tags", "vg0/pool")
+    assert pair.run("n2", "lvs", *columns).out.split() == ["64.00k", "zero", "kvmha"]
+    type_text("    n2# kvmha disk grow web1 vda +8M")
+    pair.wait("the timer has chosen who survives a split", lambda: pair.run("n2", "kvmha", "survivor", ok=None).rc == 0)
+    invariants.check_silence(pair.lab)
+    wait_for_writes(pair, "n1", "web2")
+    before = wait_for_writes(pair, "n1", "web1")
+    invariants.check_bystanders(pair.lab)
+    assert pair.lab.story.processes.keys() == {"web1", "web2"}
 
-        def type_line(line):
-            assert type_in(bare, f"    {line}", log) == []
+    type_text(typed_page.section(page, "6. Cut the power"))
+    invariants.check_recovery(pair.lab)
+    assert_went_on(pair, "n2", "web1", before)
+    assert_grown(pair, "n2")
+    invariants.check_bystanders(pair.lab)
 
-        type_section("3. Prepare the hosts")
-        type_section("4. Set up the cluster")
-        columns = ("--noheadings", "--options", "chunk_size,zero,lv_profile,vg_tags", "vg0/pool")
-        assert pair.run("n2", "lvs", *columns).out.split() == ["64.00k", "zero", "kvmha"]
-        type_line("every# systemctl is-active kvmha-survivor.timer && systemctl stop kvmha-survivor.timer")
-        type_section("5. Create a guest")
-        type_line("n2# kvmha disk grow web1 vda +8M")
-        # As the timer would, and as the status then asks.
-        type_line("n1# kvmha survivor --apply")
-        type_section("6. Cut the power")
-        assert pair.settled()["web1"] == ("n2",)
-        assert_disk(pair, "n2")
-
-        type_line("n1# kvmha drbd sync web1-vda")
-        (resource,) = json.loads(pair.run("n1", "kvmha", "drbd", "status", "--json").out)["resources"]
-        assert (resource["level"], resource["side"]["role"]) == ("well", "Secondary")
-        volumes, peers = statistics.parse(pair.run("n1", *AS_EXPORTER, *events_argv(statistics=True)).out)
-        assert [volume.resource for volume in volumes] == [peer.resource for peer in peers] == ["web1-vda"]
-        moved = json.loads(pair.run("n2", "kvmha", "migrate", "web1", "n1", "--json", timeout=900).out)
-        assert (moved["result"], moved["is_cold"], pair.settled()["web1"]) == ("moved", False, ("n1",))
-        assert_disk(pair, "n1")
-        assert pair.run("n2", "drbdadm", "role", "web1-vda").out == "Secondary/Primary\n"
+    type_text("    n1# kvmha drbd sync web1-vda")
+    resources = json.loads(pair.run("n1", "kvmha", "drbd", "status", "--json").out)["resources"]
+    assert [(each["level"], each["side"]["role"]) for each in resources] == [("well", "Secondary")] * 2
+    for listed in statistics.parse(pair.run("n1", *AS_EXPORTER, *events_argv(statistics=True)).out):
+        assert sorted(each.resource for each in listed) == ["web1-vda", "web2-vda"]
+    pair.settled()
+    pair.run("n1", "virsh", "domcapabilities")
+    moved = json.loads(pair.run("n2", "kvmha", "migrate", "web1", "n1", "--json", timeout=900).out)
+    assert (moved["result"], moved["is_cold"], pair.settled()["web1"]) == ("moved", False, ("n1",))
+    assert_went_on(pair, "n1", "web1", before)
+    assert_grown(pair, "n1")
+    assert pair.run("n2", "drbdadm", "role", "web1-vda").out == "Secondary/Primary\n"
+    assert wait_for_writes(pair, "n1", "web2").boots == 1
     assert pair.new_denials() == []
 
 
-def assert_disk(pair, node):
-    """Assert that the guest's disk on a node has what was written at its first boot, and the size it has grown to."""
+@pytest.mark.slow(rare="a host that loses its mains, and an administrator who comes five minutes later")
+def test_a_host_dies_with_its_controller_and_the_guest_of_the_other_waits_for_the_administrator(started, type_text):
+    pair = started
+    process = find_qemus(pair, "web2")
+    assert list(process) == ["n2"]
+    assert list(find_qemus(pair, "web1")) == ["n1"]
+    before = wait_for_writes(pair, "n1", "web1")
+
+    pair.lab.power("n1", "unplug")
+    pair.wait("DRBD has lost its peer", lambda: pair.replica("n2", "web2-vda").connection == "WFConnection")
+    frozen = read_count(pair, "n2", "web2")
+    pair.host.sleep(ADMINISTRATOR_S)
+    # For all that n2 knows, n1 may still run.
+    assert read_count(pair, "n2", "web2") == frozen
+    assert find_qemus(pair, "web1") == {}
+    assert "kvmha cluster start --without n1" in pair.run("n2", "kvmha", "status", "--json", ok=None, timeout=300).out
+
+    # As docs/troubleshooting.md has it; --confirm answers the question.
+    type_text("    n2# kvmha cluster start --without n1 --confirm n1")
+    assert wait_for_writes(pair, "n2", "web2").boots == frozen.boots
+    assert find_qemus(pair, "web2") == process
+    assert_went_on(pair, "n2", "web1", before)
+
+    pair.back("n1")
+    # Known, issue 94: without this step of the manual, the fence device is tried again only after ten minutes.
+    type_text("    n2# crm_resource --cleanup --resource fence-n1 --node n2")
+    invariants.check_recovery(pair.lab)
+    for guest in ("web1", "web2"):
+        wait_for_writes(pair, "n1", guest)
+    assert pair.new_denials() == []
+
+
+def assert_went_on(pair, node, guest, before):
+    """Assert that a guest writes on this node alone, and has booted once since a count, with all that it had then."""
+    assert list(find_qemus(pair, guest)) == [node]
+    count = wait_for_writes(pair, node, guest)
+    assert count.boots == before.boots + 1
+    # The last write may not have been acknowledged.
+    assert count.at_boot >= before.now - 1
+
+
+def assert_grown(pair, node):
     (device,) = re.findall(r"/dev/drbd\d+", pair.run(node, "virsh", "--quiet", "domblklist", "web1").out)
-    # Without this byte the guest switches itself off.
-    byte = pair.run(node, "sh", "-c", 'dd if="$0" bs=4096 count=1 iflag=direct | od -An -j496 -N1 -tu1', device)
-    assert byte.out.split() == ["1"]
     assert pair.run(node, "blockdev", "--getsize64", device).out == f"{(8 << 30) + (8 << 20)}\n"
