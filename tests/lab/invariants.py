@@ -39,7 +39,7 @@ MEASUREMENTS = re.compile(r"kvmha-(node-facts|start-files|lock-times|fence-proof
 """The attributes that a node may publish when their value has changed."""
 
 ALARM = re.compile(r"S_ELECTION|\b(error|crit):|\(with errors\)")
-PASSING_CONSTRAINTS = ("kvmha-move-", "kvmha-shutdown-", "drbd-fence")
+PASSING_IDS = ("kvmha-history-", "kvmha-move-", "kvmha-shutdown-", "drbd-fence")
 UNWELL_REPLICA = re.compile(r"connection:(?!Connected)|[ -]disk:(?!UpToDate|Diskless (peer-)?client:yes)")
 
 
@@ -147,8 +147,8 @@ def recovery_errors(status, cib, views):
     for state in cib.iterfind("status/node_state"):
         counts = (pair.get("name") for pair in state.iterfind(".//nvpair[@value='INFINITY']"))
         errors += [f"{state.get('uname')}: shut by {name}" for name in counts if name.startswith("fail-count-")]
-    constraints = (each.get("id") for each in cib.iterfind("configuration/constraints/*"))
-    errors += [f"the constraint {name} is left" for name in constraints if name.startswith(PASSING_CONSTRAINTS)]
+    ids = (each.get("id", "") for each in cib.iter() if each.tag == "rsc_location" or each.tag.endswith("_attributes"))
+    errors += [f"{name} is left" for name in ids if name.startswith(PASSING_IDS)]
     for node, view in views.items():
         errors += [f"{node}: DRBD: {line}" for line in view.replicas if UNWELL_REPLICA.search(line)]
     return errors

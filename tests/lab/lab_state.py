@@ -8,6 +8,7 @@ from pathlib import Path
 from xml.etree import ElementTree
 
 from kvmha.record import Record
+from kvmha.tools.pacemaker.cib import history_marks
 
 FOLDERS = ("/etc/kvmha", "/etc/systemd/system")
 
@@ -72,6 +73,9 @@ def parse_settings(configuration):
     settings = {}
 
     def visit(element, path):
+        # The watch has these for seconds, and Recovery sees that they go.
+        if element.get("id", "").startswith(history_marks.PREFIX):
+            return
         if element.tag == "nvpair":
             name, value = element.get("name"), element.get("value")
             if not RECORDS.fullmatch(name) and (name, value) not in DEFAULTS:

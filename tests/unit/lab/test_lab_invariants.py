@@ -96,7 +96,7 @@ def find_unrecovered(old="", new="", views=VIEWS):
         ('failed="false"', 'failed="true" blocked="true" managed="false"', ["web1: blocked"]),
         ('<node name="n1"/>', '<node name="n2"/>', ["web1: started on n2, but its process is on n1"]),
         ('value="1"', 'value="INFINITY"', ["n1: shut by fail-count-web1"]),
-        ("prefers", "drbd-fence-web1", ["the constraint drbd-fence-web1 is left"]),
+        ("prefers", "drbd-fence-web1", ["drbd-fence-web1 is left"]),
     ],
 )
 def test_what_keeps_a_guest_down_or_unprotected(old, new, errors):
