@@ -66,3 +66,23 @@ VAGRANT = {
     "cluster.yaml: quorum.device.tls": "off, because Vagrant's provisioning hands out no certificates",
     "cluster.yaml: sbd.watchdog_timeout": "an emulated processor can be late for a shorter watchdog",
 }
+
+SIMULATION = {
+    "a test may stop one timer or path unit (timers.stop)": "it does that work itself; the unit runs at its end",
+    "kvmha-backup.timer is off on NFS, until a story has made backups and calls timers.start_all": (
+        "the first backups of its guests would treble the time of each story, and the tests of backups count theirs"
+    ),
+    "kvmha-snapshot.timer is off too in the worlds of verbs/backups.py": "their tests type the commands of both timers",
+    "kvmha-site-pull.timer and kvmha-site-watch.timer are off too on two sites, but for test_timers.py": (
+        "the order of backups, pulls and questions is what those stories and their walk choose"
+    ),
+    "while nothing changes, monitors and timers run ever more rarely; after skip_time each runs once": (
+        "days must pass in seconds; test_timers.py has every turn"
+    ),
+    "no crash point lies in a service that a timer has started": "the commands of the timers have cases of their own",
+    "kvmha-after-fencing.service starts at the end of a fencing, and not at its decision": "until then it only waits",
+    "Pacemaker has no log: kvmha-incidents.service finds no trouble, and Silence asks crm_verify for errors": (
+        "its daemons are played"
+    ),
+    "kvmha cluster setup gets migration.transport: tcp and hosts.firewall: no": "certificates are not played",
+}

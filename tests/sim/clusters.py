@@ -4,14 +4,18 @@ from __future__ import annotations
 
 import functools
 
+from kvmha.apply.cluster_setup import SURVIVOR_TIMER
 from kvmha.description import cluster_yaml, render
-from tests.sim import invariants
+from tests.sim import invariants, silence, stories
 from tests.sim.files import Folder
-from tests.sim.tools import images
+from tests.sim.tools import images, timers
 from tests.sim.tools.cib import FOLDER as CIB_FOLDER
 from tests.sim.world import World
 
 SHARED = "/srv/shared"
+
+AFTER_BOOT_S = 660.0
+"""By then kvmha-start-files.timer has fired."""
 
 NODE = """\
   - name: {name}
@@ -41,8 +45,22 @@ DISK = """<disk type='file' device='disk'><driver name='qemu' type='{image_forma
 
 def stored(build):
     """Have a function that builds a world at rest run once for equal arguments; each call returns a copy."""
-    store = functools.cache(lambda *arguments: build(*arguments).store())
-    return functools.wraps(build)(lambda *arguments: World.load(store(*arguments)))
+
+    @functools.cache
+    def store(*arguments):
+        world = build(*arguments)
+        stories.begun.pop(world, None)
+        world.wait_for_background()
+        return world.store()
+
+    return functools.wraps(build)(lambda *arguments: stories.begin(World.load(store(*arguments))))
+
+
+def age(world):
+    """Let the timers do what is due after a boot and for new guests, so that not each story begins with that."""
+    world.skip_time(AFTER_BOOT_S)
+    silence.check(world)
+    world.settle()
 
 
 def add_hosts(world, names, network=0):
@@ -78,6 +96,8 @@ def start_cluster(world, text):
         node.power_on()
     world.settle()
     world.kvmha(nodes[0].name, "cluster apply /root/cluster.yaml", rc=0)
+    for node in nodes if len(nodes) == 2 else ():
+        assert world.run(node.name, "systemctl", "enable", "--now", SURVIVOR_TIMER).rc == 0
     # Without this proof status never says well.
     for index, node in enumerate(nodes):
         assert world.run(nodes[index - 1].name, "stonith_admin", "--reboot", node.name, "--timeout", "60").rc == 0
@@ -104,6 +124,7 @@ def empty_nodes(count=3):
     world, names = World(), [f"n{number + 1}" for number in range(count)]
     nodes = add_hosts(world, names)
     share_folder(world, names)
+    timers.leave_out(world, "kvmha-backup.timer")
     start_cluster(world, f"cluster: demo\n{nodes}{SHARED_STORAGE}")
     world.settle()
     return world
@@ -116,5 +137,6 @@ def three_nodes():
     invariants.watch(world)
     add_guest(world, "n1", "web1", "qcow2", "raw", fields="prefers=n1")
     add_guest(world, "n1", "db1", "qcow2", fields="prefers=n2")
+    age(world)
     invariants.write_records(world, 8)
     return world

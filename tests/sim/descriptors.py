@@ -75,13 +75,17 @@ class OpenFile:
             return False
         if (self, is_shared) not in locks:
             self.entry.lock = (*others, (self, is_shared))
-            self.node.world.changed()
+            self._note_lock()
         return True
 
     def closed(self):
         locks = self.entry.lock or ()
         if any(file is self for file, _shares in locks):
             self.entry.lock = tuple(lock for lock in locks if lock[0] is not self) or None
+            self._note_lock()
+
+    def _note_lock(self):
+        if not self.node.world.is_in_background:
             self.node.world.changed()
 
 

@@ -12,8 +12,10 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from tests.seed import SEED
-from tests.sim import clusters, faults, invariants
+from tests.sim import clusters, faults, invariants, recovery, silence, stories
 from tests.sim.faults import CUT, ERROR, KILL, LINE, POWER, QUORUM
+from tests.sim.known import Known as Known
+from tests.sim.tools import timers
 from tests.sim.tools.corosync import Corosync
 from tests.sim.violation import Violation
 
@@ -34,15 +36,6 @@ PATIENCE_S = 900.0
 
 tried = Counter()
 """The crash points that this process has tried, by fault."""
-
-
-@dataclass(frozen=True)
-class Known:
-    """A fault of the product that an open issue has. ``pattern`` is sought in "POINT => VIOLATION"."""
-
-    issue: int
-    what: str
-    pattern: str
 
 
 @dataclass(frozen=True, eq=False)
@@ -126,28 +119,25 @@ def finish(world, command):
 def _wait_for_round_time(world):
     """Let time pass until a full minute: runs that differ only in their times then ask Pacemaker the same."""
     world.sleep(math.ceil((world.clock + 1) / 60) * 60 - world.clock)
-
-
-def run_watch(world):
-    """Do once on each node of a cluster what kvmha-watch.timer does; no timer of the calendar fires here."""
-    for member in [member for partition in invariants.find_partitions(world) for member in partition.members]:
-        if member.is_running:
-            world.kvmha(member.node.name, "cluster watch", rc=0)
-            world.settle()
+    world.wait_for_background()
 
 
 def check_end(world, leaves=()):
     """Check what must hold when all faults have ended."""
+    timers.resume(world)
+    recovery.check(world)
     try:
         invariants.check_guests_run(world)
         invariants.check_nothing_left(world, leaves)
     except Violation:
-        world.sleep(PATIENCE_S)
-        world.settle()
-        run_watch(world)
+        world.skip_time(PATIENCE_S)
+        timers.wait_for_watch(world)
         invariants.check_guests_run(world)
         invariants.check_nothing_left(world, leaves)
+    silence.check(world)
+    world.settle()
     invariants.check_status(world)
+    stories.begun[world] = world.changes
 
 
 class Run:
@@ -210,6 +200,7 @@ class Run:
         if case.last_words and case.last_words in done.out and case.is_done(world):
             done = done.replace(rc=0)
         if done.rc or (point and not case.is_done(world) and (world.guests.failed_nodes or case.is_detached)):
+            recovery.check(world)
             _wait_for_round_time(world)
             done = case.again(world, done) if case.again else finish(world, start(world, case))
             world.settle()
@@ -223,7 +214,7 @@ class Run:
         """Check that the guests do not wait for the lost node."""
         if any(not each.is_executing for each in invariants.find_qemus(self.world)):
             # A paused guest starts the timer's service.
-            run_watch(self.world)
+            timers.wait_for_watch(self.world)
         invariants.check_guests_run(self.world)
         invariants.check_status(self.world)
 

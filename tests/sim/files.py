@@ -107,6 +107,8 @@ class Files:
 
     def __init__(self, world, volume):
         self.world, self.root = world, Folder(volume)
+        self.on_change = None
+        """Called with each path that changes."""
 
     def _walk(self, path, follow=True):
         """Return the folder of a path, its last name, its entry or None, and its real path. Raises OSError."""
@@ -201,7 +203,15 @@ class Files:
         self.remove(path)
         self.add(new, entry)
 
+    def tell_watches(self, path):
+        if self.on_change:
+            self.on_change(path)
+
     def note_change(self, path):
+        self.tell_watches(path)
+        # The notes of a timer wake neither the monitors nor the other timers.
+        if self.world.is_in_background and path.startswith(("/run/kvmha", "/var/lib/kvmha/pools")):
+            return
         # A node that waits for quorum writes that again and again, and the others may come to rest meanwhile.
         if not is_scratch(path) and path != "/run/kvmha/cold-start":
             self.world.changed()

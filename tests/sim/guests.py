@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from tests.sim.bystanders import Bystanders
 from tests.sim.violation import Violation
 
 MIB, SLOTS, MARK = 1 << 20, 8, b"record "
@@ -105,9 +106,8 @@ class Guests:
         self.world.note(f"{qemu.name}: ends on {qemu.node.name} ({reason})")
         self.find(qemu.uuid, qemu.name)
         is_excused = qemu.node.name in self.failed_nodes or any(self.is_allowed(qemu.uuid, way) for way in (END, STOP))
-        if self.is_watched and not is_excused:
-            message = f"{qemu.name} ends on {qemu.node.name} ({reason})"
-            self.world.fail(Violation("no restart without an order", message))
+        if not is_excused:
+            self.world.part(Bystanders).check_end(qemu, reason)
 
 
 def _format(records):

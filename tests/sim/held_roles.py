@@ -15,10 +15,11 @@ from dataclasses import dataclass
 from kvmha import DUAL_PRIMARY_MARKS, HELD_ROLE_PREFIX
 from kvmha.policy.dual_primary_rules import PROMOTION_WAIT_S
 from kvmha.resources.drbd import held_mark
-from tests.sim import clusters, driver, faults, invariants
+from tests.seed import SEED
+from tests.sim import clusters, driver, faults, invariants, recovery, silence
 from tests.sim.guests import END, STOP, own_records
-from tests.sim.pair import NODES, pair, replica
-from tests.sim.tools import libvirt_hooks, qemu
+from tests.sim.pair import IMAGE, NODES, pair, replica
+from tests.sim.tools import libvirt_hooks
 from tests.sim.tools.drbd_metadata import SPLIT_BRAIN
 from tests.sim.tools.drbd_replica import PRIMARY, UP_TO_DATE
 from tests.sim.tools.pacemaker import Pacemaker
@@ -65,9 +66,13 @@ def find_primaries(world):
     }
 
 
+def find_web1(world):
+    return [each for each in invariants.find_qemus(world) if each.name == "web1"]
+
+
 def check_rest(world):
     """Check that the disks are in step, and promoted just where the guest runs; and that no more is allowed."""
-    places = [each.node.name for each in invariants.find_qemus(world)]
+    places = [each.node.name for each in find_web1(world)]
     if any(SPLIT_BRAIN in text for _time, text in world.events):
         raise Violation("no split brain", "DRBD has met one")
     if len(places) > 1 or any(nodes != places for nodes in find_primaries(world).values()):
@@ -108,8 +113,22 @@ def running():
 
 
 @clusters.stored
-def stopped():
+def with_bystanders():
+    """Return that pair with one more guest on each host."""
     world = running()
+    for name, node in (("db1", "n1"), ("mail", "n2")):
+        world.kvmha(
+            "n1", f"guest create {name} memory=512M vcpu=1 disk=8M network=none image={IMAGE} prefers={node}", rc=0
+        )
+    clusters.age(world)
+    assert invariants.find_places(world) == {"web1": "n1", "db1": "n1", "mail": "n2"}
+    world.events.clear()
+    return world
+
+
+@clusters.stored
+def stopped(build=running):
+    world = build()
     world.guests.allow("web1", END, STOP)
     world.kvmha("n1", "guest stop web1", rc=0)
     world.settle()
@@ -129,10 +148,10 @@ class Scene:
 
 
 SCENES = {
-    "start": Scene("guest start web1", stopped, "n1"),
-    "stop": Scene("guest stop web1", running, "", orders=(END, STOP)),
-    "migration": Scene("migrate web1 n2", running, "n2"),
-    "failure": Scene("migrate web1 n2", running, "n1", fails_at="memory 2 of 2"),
+    "start": Scene("guest start web1", functools.partial(stopped, with_bystanders), "n1"),
+    "stop": Scene("guest stop web1", with_bystanders, "", orders=(END, STOP)),
+    "migration": Scene("migrate web1 n2", with_bystanders, "n2"),
+    "failure": Scene("migrate web1 n2", with_bystanders, "n1", fails_at="memory 2 of 2"),
 }
 
 
@@ -175,7 +194,7 @@ class Run:
     def _excuse(self, process):
         """Allow a restart after a failed action, but for a migration whose guest has not been handed over."""
         action, guests = getattr(process.origin, "action", None), self.world.guests
-        source = qemu.running(self.world.nodes["n1"]) if self.world.nodes["n1"].is_up else ()
+        source = [each for each in find_web1(self.world) if each.node.name == "n1"]
         is_before_hand_over = any(each.is_executing for each in source) and not any(
             step.name.endswith("memory 2 of 2") for step in self.steps[: None if self.fault in CUTS else -1]
         )
@@ -183,7 +202,9 @@ class Run:
         is_unharmed = self.fault in CUTS and (action is None or action.task != "migrate_to")
         if not (stays or is_unharmed):
             guests.allow("web1", END)
-        guests.failed_nodes |= {"n2"} if stays and self.fault in CUTS else set()
+        if self.fault in (KILL, ERROR) and action is not None and action.task == "stop":
+            # Only a fencing ends a stop that has failed.
+            invariants.excuse(self.world, process.node)
 
     def run(self):
         """Raise Violation, with the story of the run, if an invariant does not hold."""
@@ -208,8 +229,10 @@ class Run:
         if world.cut_paths:
             world.cut_path("drbd", False)
         faults.end_all(world)
+        recovery.check(world)
         come_to_rest(world)
         invariants.check_guests_run(world)
+        silence.check(world)
         if not self.fault and invariants.find_places(world).get("web1", "") != scene.place:
             raise Violation("the command works", f"{invariants.find_places(world)}")
 
@@ -233,7 +256,7 @@ def find_points(name):
 def choose_points(name, count):
     """Return as many points of each fault."""
     points = find_points(name)
-    shuffled = random.Random(name).sample(points, len(points))
+    shuffled = random.Random(f"{name} {SEED}").sample(points, len(points))
     same = ([point for point in shuffled if point[1] == kind] for kind in (KILL, ERROR, *CUTS, *OF_NODES))
     return sorted(point for each in same for point in each[:count])
 

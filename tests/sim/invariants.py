@@ -175,6 +175,7 @@ def check_status(world):
 
     A configuration with its places, failures and files is tried once.
     """
+    world.wait_for_background()
     # A world in which a service waits for quorum cannot be copied.
     for partition in () if world.threads else find_partitions(world):
         node, places = partition.members[0].node.name, find_places(world)
@@ -208,14 +209,21 @@ def _check_recovery(world, lost, places):
 
 
 def excuse(world, node):
-    """Allow what a fault of a node may cost: its guests, and those that migrate to it."""
+    """Allow what a fault of a node may cost: its guests, and those in the midst of a hand-over from it or to it."""
     world.guests.failed_nodes.add(node.name)
-    for each in qemu.running(node) if node.is_up else ():
-        world.guests.allow(each.name, END)
+    names = {each.name for each in qemu.running(node)} if node.is_up else set()
+    places = find_places(world)
     for partition in find_partitions(world):
         for synapse in (*partition.controller.running.values(), *partition.controller.waiting):
             if synapse.task == "migrate_from" and node.name in (synapse.node, synapse.action.meta["migrate_source"]):
-                world.guests.allow(synapse.action.resource, END)
+                name = synapse.action.resource
+                if node.name == synapse.node and places.get(name) == synapse.action.meta["migrate_source"]:
+                    # It still works on its source, which is healthy.
+                    names.discard(name)
+                else:
+                    names.add(name)
+    for name in names:
+        world.guests.allow(name, END)
 
 
 def cut_power(world, node):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 
 from tests.sim import programs
+from tests.sim.bystanders import Bystanders
 from tests.sim.descriptors import OpenFile, PipeEnd, input_of
 from tests.sim.files import File, Files, Folder, Link, Null, Volume
 from tests.sim.host import NodeHost
@@ -25,9 +26,9 @@ class Parts:
             self.parts[kind] = kind(self)
         return self.parts[kind]
 
-    def tell_parts(self, event):
+    def tell_parts(self, event, *arguments):
         for part in list(self.parts.values()):
-            getattr(part, event, lambda: None)()
+            getattr(part, event, lambda *_: None)(*arguments)
 
 
 class Node(Parts):
@@ -96,6 +97,7 @@ class Node(Parts):
             return
         self.has_power = self.is_up = False
         self.world.note(f"{self.name}: power off")
+        self.world.part(Bystanders).check_power_off(self)
         self.tell_parts("power_off")
         for process in list(self.processes.values()):
             process.end()
@@ -184,6 +186,9 @@ class ProcessTable(Folder):
             f"{20 + index} 20 0:{self.node.files.get(path).volume.number} / {path} rw - {kind} {source} {options}\n"
             for index, (path, kind, source, options) in enumerate(self.node.mounts)
         )
+
+    def _format_mounts(self):
+        return "".join(f"{source} {path} {kind} {options} 0 0\n" for path, kind, source, options in self.node.mounts)
 
     def _format_uptime(self):
         return f"{self.node.world.clock - self.node.booted_at:.2f} 0.00\n"

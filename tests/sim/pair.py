@@ -106,6 +106,6 @@ def pair(form=""):
     fields = f"memory=512M vcpu=1 disk=16M network=none image={IMAGE} prefers=n1"
     world.kvmha("n1", f"guest create web1 {fields}", rc=0)
     world.kvmha("n1", "disk add web1 8M pool=slow", rc=0)
-    world.settle()
+    clusters.age(world)
     invariants.write_records(world, 8)
     return world

@@ -1,4 +1,4 @@
-"""What the simulation adds to pytest: --seed, the skip without Pacemaker's tools, and the count of crash points."""
+"""What the simulation adds to pytest: its options, the invariants at the end of each story, and its summary."""
 
 from __future__ import annotations
 
@@ -8,20 +8,29 @@ from collections import Counter
 
 import pytest
 
+from tests.sim import known
+
 
 def judge(met, stories):
     """End a test: it fails for the stories of violations, and is an expected failure for known faults."""
     if stories:
         pytest.fail("\n\n".join(stories), pytrace=False)
     if met:
-        pytest.xfail("; ".join(f"issue {known.issue}: {known.what}" for known in met))
+        pytest.xfail("; ".join(f"issue {each.issue}: {each.what}" for each in met))
 
 
 def pytest_addoption(parser):
     parser.addoption("--seed", type=int, help="run the random walk of the simulation with this seed only")
 
 
+def pytest_configure(config):
+    config.addinivalue_line("markers", "lasting_fault(what): the story ends before its fault does, so without Recovery")
+
+
 def pytest_runtest_setup(item):
+    known.met.clear()
+    if stories := sys.modules.get("tests.sim.stories"):
+        stories.close_all()
     if item.nodeid.startswith("tests/sim/") and not shutil.which("crm_simulate", path="/usr/sbin:/usr/bin"):
         pytest.skip("needs pacemaker-cli-utils")
 
@@ -31,16 +40,31 @@ def pytest_runtest_call(item):
     tried = getattr(sys.modules.get("tests.sim.driver"), "tried", Counter())
     tried.clear()
     try:
-        return (yield)
+        result = yield
+        end_stories(item)
+        return result
     finally:
+        item.user_properties += [("known", f"issue {each.issue}: {each.what}") for each in known.met]
         item.user_properties += [("crash points", dict(tried))] if tried else []
 
 
+def end_stories(item):
+    stories = sys.modules.get("tests.sim.stories")
+    # The tests of contract/ tell no story: they put the played tools into states of their choice.
+    if stories and item.nodeid.startswith("tests/sim/test_"):
+        for world in list(stories.begun):
+            stories.end(world, has_lasting_fault=bool(item.get_closest_marker("lasting_fault")))
+
+
 def pytest_terminal_summary(terminalreporter):
+    met = Counter()
     total = Counter()
     for outcome in ("passed", "failed", "xfailed"):
         for report in terminalreporter.stats.get(outcome, ()):
             total.update(dict(report.user_properties).get("crash points", {}))
+            met.update(value for name, value in report.user_properties if name == "known")
+    for words, count in sorted(met.items()):
+        terminalreporter.write_line(f"Known, in {count} tests: {words}")
     if total:
         kinds = ", ".join(f"{kind} {count}" for kind, count in total.most_common())
         terminalreporter.write_line(f"the simulation tried {sum(total.values())} crash points: {kinds}")

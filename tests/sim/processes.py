@@ -25,6 +25,9 @@ class Killed(BaseException):
 class Process:
     """A process of a node. One without threads, such as a QEMU, is only an entry in the table."""
 
+    is_background = False
+    """Whether a timer or a path unit has started it."""
+
     def __init__(self, node, argv, *, env=None, parent=None, streams=(), on_signal=None):
         self.node, self.world, self.argv, self.parent = node, node.world, tuple(argv), parent
         self.pid = node.next_pid()

@@ -22,7 +22,7 @@ from tests.sim import clusters, invariants
 from tests.sim.guests import own_records
 from tests.sim.programs import replace
 from tests.sim.system_calls import current
-from tests.sim.tools import images
+from tests.sim.tools import images, timers
 from tests.sim.violation import Violation
 from tests.sim.world import World
 
@@ -65,6 +65,7 @@ replace(pull, "_last_pulled", LastPulled())
 def empty_sites():
     """Return both clusters without a guest. All invariants are watched."""
     world = World()
+    timers.leave_out(world, "kvmha-backup.timer", "kvmha-site-pull.timer", "kvmha-site-watch.timer")
     for network, (site, names) in enumerate(NODES.items()):
         nodes = clusters.add_hosts(world, names, network)
         world.add_node(SERVERS[site]).power_on()

@@ -10,7 +10,7 @@ from kvmha.tools.pacemaker.cib import guest_definitions
 from tests.sim import clusters, invariants
 from tests.sim.guests import DROP, END
 from tests.sim.moments import held
-from tests.sim.tools import images
+from tests.sim.tools import images, timers
 
 CARD = """<interface type='bridge'><mac address='52:54:00:00:00:0{}'/><source bridge='br0'/><model type='virtio'/>
 </interface>"""
@@ -82,6 +82,7 @@ def added():
 def of_older_release(*lines):
     """Return a cluster whose cluster.yaml brings gw, as the release that kept no addresses has left it."""
     world = with_files()
+    timers.stop(world)
     files = world.nodes["n1"].files
     files.put("/root/cluster.yaml", files.read("/root/cluster.yaml").decode() + GUESTS)
     with pytest.MonkeyPatch.context() as patch:

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from tests.sim import clusters, driver, invariants
+from tests.sim import clusters, invariants
+from tests.sim.tools import timers
 
 MAINTENANCES = {
     "node": ("crm_attribute", "--type", "nodes", "--node", "n2", "--name", "maintenance", "--update"),
@@ -26,9 +27,9 @@ def test_a_guest_that_crashes_after_maintenance_is_restarted(scope, is_watched_m
     run(world, "kvmha", "guest", "resume", "db1")
     run(world, *MAINTENANCES[scope], "true")
     if is_watched_meanwhile:
-        driver.run_watch(world)
+        timers.wait_for_watch(world)
     run(world, *MAINTENANCES[scope], "false")
-    driver.run_watch(world)
+    timers.wait_for_watch(world)
     invariants.excuse(world, world.nodes["n2"])
     next(each for each in invariants.find_qemus(world) if each.name == "db1").process.end()
     world.sleep(60.0)
@@ -44,5 +45,5 @@ def test_the_remark_of_a_monitor_that_runs_is_kept():
     for argv in (("true",), ("crm_resource", "--refresh", "--resource", "db1")):
         run(world, *argv)
         before = partition.cib.root.xpath(call)
-        driver.run_watch(world)
+        timers.wait_for_watch(world)
         assert partition.cib.root.xpath(call) == before != []

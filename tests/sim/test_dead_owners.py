@@ -10,6 +10,7 @@ from kvmha.tools.pacemaker.cib import shutdown_hold, ups_drain
 from tests.sim import clusters, invariants, pair
 from tests.sim.guests import END
 from tests.sim.test_shutdown import allow_stops
+from tests.sim.tools import timers
 from tests.sim.tools.nut import Ups, UpsServers
 from tests.sim.tools.pacemaker import Pacemaker
 from tests.sim.tools.qemu import Habits
@@ -30,6 +31,7 @@ def lose(world, name):
 def dead_in_drain():
     """Return the nodes after n2 has lost its battery while it shut db1 down."""
     world = power.low_battery("db1")()
+    timers.stop(world, "kvmha-power.timer")
     world.part(Habits).ignore_power_button.add("db1")
     world.guests.allow("db1", END)
     world.kvmha("n2", "cluster shutdown --ups", rc=0)
@@ -65,6 +67,7 @@ def test_a_drained_node_that_has_lost_its_mark_ends_its_standby_by_the_timer():
 
 def test_a_guest_that_is_on_its_drained_node_again_does_not_move_cold_for_ever():
     world = clusters.three_nodes()
+    timers.stop(world, "kvmha-power.timer")
     root = cib.parse_tree(read_cib(world).text)
     ups_drain.move_cold(root, ["db1"], "n2", now=world.wall_clock())
     guest = cib.format_tree(root.find(".//primitive[@id='db1']"))
@@ -184,6 +187,7 @@ def test_the_hold_does_not_wait_for_other_work_so_the_guests_of_a_node_that_dies
 
 def held_by_all():
     world = allow_stops(clusters.three_nodes())
+    timers.stop(world, "kvmha-power.timer")
     world.part(Habits).ignore_power_button.add("db1")
     world.kvmha("n1", power.SHUT_DOWN, rc=0)
     world.sleep(10)
@@ -267,6 +271,7 @@ def test_a_node_in_standby_comes_back_from_a_reboot_that_somebody_has_asked_for(
 
 def test_a_fenced_node_whose_alert_agents_have_died_is_switched_on_by_the_timer():
     world = clusters.three_nodes()
+    timers.stop(world, "kvmha-power.timer")
     invariants.cut_power(world, world.nodes["n3"])
     assert world.wait_until(lambda: world.nodes["n2"].files.find(f"{power_on.NOTES_FOLDER}/n3"), 60)
     for node in world.nodes.values():

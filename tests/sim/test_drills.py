@@ -12,6 +12,7 @@ from kvmha.outages import drill_store
 from kvmha.outages.drill_records import ABORTED, ERROR, PASSED
 from tests.sim import driver, faults, invariants
 from tests.sim.guests import END
+from tests.sim.tools import timers
 from tests.sim.tools.corosync import Corosync
 from tests.sim.tools.qemu import Habits
 from tests.sim.verbs import drills
@@ -108,6 +109,7 @@ def test_when_the_runner_dies_the_next_command_reverts_it(name, is_moment):
 
 def test_when_the_runner_dies_and_nobody_comes_the_nodes_revert_it_themselves():
     world, runner = start("partition")
+    timers.stop(world, "kvmha-lost-drill.path")
     assert world.wait_until(lambda: is_cut_off(world), 300)
     runner.end()
     check_nodes_are_well(world)

@@ -9,6 +9,7 @@ from tests.sim import clusters, invariants
 from tests.sim.guests import DROP
 from tests.sim.moments import held
 from tests.sim.pair import NODES, fill_pool, pair
+from tests.sim.tools import timers
 from tests.sim.tools.lvm import CHUNK, Lvm
 
 UNUSED = "web1-vdb"
@@ -19,7 +20,7 @@ def load_module(world, timeout="60"):
     """Give the nodes the parameter of dm-thin-pool, without which the watch looks at no pool."""
     for node in world.nodes.values():
         node.files.put(NO_SPACE_TIMEOUT, f"{timeout}\n")
-    return world
+    return timers.stop(world)
 
 
 def write_chunks(world, count):
@@ -101,6 +102,7 @@ def test_a_paused_guest_that_is_moved_goes_on_where_there_is_room():
     assert "resumed" not in world.kvmha("n2", "cluster watch", rc=0).out
 
 
+@pytest.mark.lasting_fault("a migration has left two copies")
 def test_a_paused_guest_that_a_migration_has_left_on_two_nodes_is_resumed_on_neither():
     world = paused_pair()
     world.on_step = lambda _process, name: "migrate web1: confirm" in name

@@ -51,6 +51,7 @@ def test_the_invariants_see_a_promotion_over_newer_data():
     replica(world, "n1", VDA).is_suspended, replica(world, "n2", VDA).role = True, "Primary"
     with pytest.raises(Violation, match="no promotion over newer data"):
         held_roles.check_roles(world)
+    world.close()
 
 
 def at_step(world, words, act):
@@ -253,6 +254,7 @@ def test_a_source_that_died_with_the_permission_connects_again_although_nothing_
     assert "do not connect" not in world.story(100)
 
 
+@pytest.mark.lasting_fault("a replica is disconnected by hand")
 def test_replicas_connect_again_if_only_one_has_heard_of_the_permission():
     world = running()
     world.cut_path("drbd")
@@ -272,6 +274,7 @@ def test_a_short_cut_between_two_primaries_is_not_taken_for_a_split_brain():
     assert "their settings differ" in held_roles.Run("migration", number, held_roles.SHORT_CUT).run().world.story(200)
 
 
+@pytest.mark.lasting_fault("a disk has failed")
 def test_a_guest_whose_second_disk_fails_migrates():
     world = running()
     world.run("n1", "drbdadm", "detach", VDB)

@@ -15,6 +15,9 @@ from tests.sim.walk import Walk
 RAW = f"{clusters.SHARED}/web1-vdb.raw"
 
 
+pytestmark = pytest.mark.lasting_fault("the harm that an invariant has to notice")
+
+
 @pytest.fixture
 def world():
     world = clusters.three_nodes()
@@ -103,7 +106,7 @@ def test_a_guest_that_does_not_come_back(world):
     invariants.cut_power(world, world.nodes["n1"])
     world.settle()
     with violates("guests that should run do"):
-        driver.check_end(world)
+        invariants.check_guests_run(world)
 
 
 def test_a_status_that_says_well_wrongly(world, monkeypatch):

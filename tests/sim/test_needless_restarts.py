@@ -16,7 +16,7 @@ from kvmha.ocf import state_file
 from kvmha.resources.virtual_domain import io_error
 from tests.sim import clusters, invariants, pair
 from tests.sim.guests import END, STOP
-from tests.sim.tools import images, libvirt_xml
+from tests.sim.tools import images, libvirt_xml, timers
 from tests.sim.tools.libvirtd import Libvirtd
 from tests.sim.tools.links import Links
 from tests.sim.tools.services import Services
@@ -293,8 +293,10 @@ def test_a_drain_sets_no_standby_beside_such_a_guest_on_drbd():
 
 
 @pytest.mark.parametrize("has_copy", [False, True])
+@pytest.mark.lasting_fault("a second copy")
 def test_a_guest_that_a_standby_has_blocked_goes_on_when_there_is_room(has_copy):
     world = served()
+    timers.stop(world)
     guest, volume = pause_by(world, errno.ENOSPC)
     assert world.run("n1", "crm_attribute", "--node", "n1", "--name", "standby", "--update", "on").rc == 0
     pass_time(world, 20)

@@ -6,6 +6,7 @@ import pytest
 
 from tests.sim import clusters, driver, faults, invariants
 from tests.sim.guests import END
+from tests.sim.tools import timers
 
 MOVE = "<rsc_location id='cli-prefer-db1' rsc='db1' node='n3' score='INFINITY'/>"
 
@@ -23,7 +24,7 @@ def lose_target(order, *, is_resumed=False):
 
     With ``is_resumed`` the call to the target fails at once. libvirt then resumes the guest, and the agent pauses it.
     """
-    world = clusters.three_nodes()
+    world = timers.stop(clusters.three_nodes())
     world.guests.allow("db1", END)
     world.events.clear()
 
@@ -54,8 +55,10 @@ def test_the_watch_has_the_guest_restarted_once(order, is_resumed):
     assert "db1" not in world.kvmha("n2", "cluster watch", rc=0).out
 
 
+@pytest.mark.lasting_fault("another node has a copy")
 def test_but_not_while_another_node_has_a_copy(mocker):
     world, _command = lose_target("by Pacemaker")
     mocker.patch("kvmha.watch.paused_sources.has_copy_on", return_value=True)
-    driver.run_watch(world)
+    timers.resume(world)
+    timers.wait_for_watch(world)
     assert "db1 is paused" in invariants.find_leftovers(world)

@@ -11,9 +11,8 @@ import pytest
 
 from kvmha.policy import disk_places
 from tests.sim import clusters, invariants
-from tests.sim.driver import run_watch
 from tests.sim.files import Folder
-from tests.sim.tools import images
+from tests.sim.tools import images, timers
 from tests.sim.tools.links import Links
 
 LOCAL, UUID = "/var/lib/libvirt/images/ledger.raw", "00000000-0000-4000-8000-0000000000cc"
@@ -126,7 +125,7 @@ def test_a_share_that_is_not_mounted_is_no_shared_disk():
     images.create(world.nodes["n2"], path, "raw", 8 << 20)
     assert "n2 has it on storage of n2 alone" in world.kvmha("n1", "guest add /root/ledger.xml", rc=2).err
     world.kvmha("n1", "guest add /root/ledger.xml prefers=n1 --override", rc=0)
-    run_watch(world)
+    timers.wait_for_watch(world)
     assert "[local-disk]" in find_bad(world, "n2")
     world.kvmha("n1", "drain n3", rc=0)
     lose(world, "n1")
@@ -155,7 +154,7 @@ def test_a_file_system_that_the_cluster_mounts_moves_with_its_guest(folder):
     if is_linked:
         order = "<rsc_order id='images-first' first='images' then='ledger' kind='Optional'/>"
         assert world.run("n1", "cibadmin", "--create", "--scope", "constraints", "--xml-text", order).rc == 0
-    run_watch(world)
+    timers.wait_for_watch(world)
     assert "local-disk" not in find_rules(world)
     lose(world, "n2")
     assert "ledger" in invariants.find_places(world)
@@ -174,17 +173,17 @@ def bridged():
         node.part(Links).add_bridge("br2", has_uplink=False)
     for name, bridge in (("shop", "br1"), ("inner", "br2")):
         clusters.add_guest(world, "n1", name, "raw", fields="prefers=n2", devices=CARD.format(bridge))
-    run_watch(world)
+    timers.wait_for_watch(world)
     return world
 
 
 def set_carrier(world, *nodes, is_on=False, wait_s=30):
     for name in nodes:
         world.nodes[name].part(Links).carriers["br1"] = is_on
-    run_watch(world)
+    timers.wait_for_watch(world)
     if wait_s:
         world.sleep(wait_s)
-        run_watch(world)
+        timers.wait_for_watch(world)
 
 
 def test_a_guest_leaves_a_bridge_without_a_carrier_live_and_is_not_sent_back():

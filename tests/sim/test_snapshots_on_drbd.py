@@ -9,7 +9,7 @@ import pytest
 from tests.sim import clusters, invariants
 from tests.sim.guests import DROP, END, STOP
 from tests.sim.pair import NODES, apply, describe_state, fill_pool, replica, retag, snapshots
-from tests.sim.tools import images
+from tests.sim.tools import images, timers
 from tests.sim.tools.lvm import Lvm
 from tests.sim.verbs.pair import LATER, VDA, find_snapshot, list_snapshots, with_snapshot
 
@@ -67,6 +67,7 @@ def test_the_node_of_the_guest_makes_the_snapshot(world):
 
 
 def test_the_timer_makes_one_and_removes_the_one_that_is_too_many(world):
+    timers.stop(world, "kvmha-snapshot.timer")
     old = json.loads(world.kvmha("n1", "snapshot create web1 --json", rc=0).out)["created"][0]["id"]
     retag(world, old, kind="timer", at=int(world.wall_clock()) - 7200)
     apply(world, "snapshots: {every: 1h, keep: 1}\n")
@@ -77,6 +78,7 @@ def test_the_timer_makes_one_and_removes_the_one_that_is_too_many(world):
 
 
 def test_the_timer_empties_a_pool_that_is_nearly_full_but_keeps_a_clone_and_sends_an_alert(world):
+    timers.stop(world, "kvmha-snapshot.timer")
     clone = ("lvcreate", "--snapshot", "--setactivationskip", "n", "--addtag=kvmha-disk=0123456789ab")
     assert world.run("n1", *clone, "--name", "web2-vda", f"vg0/{VDA}").rc == 0
     assert [row["id"] for row in list_snapshots(world)] == [find_snapshot()]

@@ -8,8 +8,9 @@ from __future__ import annotations
 import pytest
 
 from tests.sim import clusters, invariants
-from tests.sim.driver import PATIENCE_S, run_watch
+from tests.sim.driver import PATIENCE_S
 from tests.sim.moments import held
+from tests.sim.tools import timers
 from tests.sim.verbs.guests import find_root
 from tests.sim.verbs.pair import pair
 
@@ -77,7 +78,7 @@ def test_a_guest_that_a_probe_has_found_running_is_reloaded():
 def test_also_for_a_change_by_hand_after_the_watch():
     world = clusters.three_nodes()
     probe_again(world, "db1", "n2")
-    run_watch(world)
+    timers.wait_for_watch(world)
     pair = "<nvpair id='db1-by-hand' name='migration_downtime' value='500'/>"
     block = find_root(world).find(".//primitive[@id='db1']/instance_attributes").get("id")
     change = f"<instance_attributes id='{block}'>{pair}</instance_attributes>"
@@ -114,9 +115,9 @@ def test_the_constraint_of_a_dead_move_goes_after_its_end_with_all_its_settings(
     world.guests.allow("db1", *[invariants.END] * ("cold" in line))
     with held(world, line, "cibadmin --patch", "crm_mon") as command:
         command.command.end()
-    run_watch(world)
+    timers.wait_for_watch(world)
     assert invariants.find_leftovers(world) == ["kvmha-move-db1"]
     world.skip_time(PATIENCE_S)
-    run_watch(world)
+    timers.wait_for_watch(world)
     assert invariants.find_leftovers(world) == []
     assert [dict(each.attrib) for each in find_root(world).find(".//primitive[@id='db1']").iter()] == settings

@@ -12,6 +12,7 @@ from kvmha.tools.pacemaker.cib import move_constraint, shutdown_hold
 from tests.sim import clusters, invariants, pair
 from tests.sim.guests import END, STOP
 from tests.sim.moments import held
+from tests.sim.tools import timers
 from tests.sim.tools.libvirtd import Libvirtd
 from tests.sim.verbs.guests import find_defined, find_root
 
@@ -162,6 +163,7 @@ def test_a_file_that_is_written_on_all_nodes_does_not_differ_while_they_report_o
     assert Status(world).values["failed_rules"] == ["conf-differs"]
 
 
+@pytest.mark.lasting_fault("a second copy")
 def test_a_second_copy_is_a_double_run_and_the_guest_is_left_alone():
     world = clusters.three_nodes()
     process = find_process(world, "web1")
@@ -175,6 +177,7 @@ def test_a_second_copy_is_a_double_run_and_the_guest_is_left_alone():
     assert process.is_alive
 
 
+@pytest.mark.lasting_fault("a second copy")
 def test_a_second_copy_is_seen_on_a_node_whose_cluster_is_stopped():
     world = clusters.three_nodes()
     for unit in ("pacemaker", "corosync"):
@@ -195,6 +198,7 @@ def test_a_node_that_is_off_is_hardly_waited_for_and_its_silence_does_not_count(
     assert world.clock - began < 2
 
 
+@pytest.mark.lasting_fault("a second copy")
 def test_a_user_without_a_way_to_other_nodes_sees_the_second_copy_on_its_own(monkeypatch):
     """So does the exporter."""
     world = clusters.three_nodes()
@@ -221,6 +225,7 @@ def test_a_guest_that_has_died_is_gone_before_its_monitor_says_so():
     assert (status.guests["db1"]["run_state"], ("libvirt", "bad") in status.levels) == ("gone", True)
 
 
+@pytest.mark.lasting_fault("a second copy")
 def test_a_guest_that_moves_between_the_cluster_s_answer_and_libvirt_s_is_no_double_run():
     world = clusters.three_nodes()
     with held(world, "status --json", "libvirt on n3: open", node="n2") as command:
@@ -279,6 +284,7 @@ def test_the_libvirt_of_a_node_in_standby_is_not_needed():
     assert "libvirt" not in {name for name, _ in Status(world).levels}
 
 
+@pytest.mark.lasting_fault("a frozen QEMU")
 def test_a_frozen_qemu_is_not_running():
     world = clusters.three_nodes()
     find_process(world, "db1").state = "T"
@@ -308,8 +314,10 @@ def test_a_guest_that_a_failed_migration_has_blocked_runs_once_and_the_remedy_fr
     assert (Status(world).guests["web1"]["run_state"], process.is_alive) == ("running", True)
 
 
+@pytest.mark.lasting_fault("holds without their commands")
 def test_own_constraints_are_named_and_not_ignored():
     world = clusters.three_nodes()
+    timers.stop(world, "kvmha-power.timer")
     world.guests.allow("db1", STOP)
 
     def edit(root):
@@ -364,6 +372,8 @@ def test_a_guest_that_is_a_node_of_the_cluster_is_not_paused():
     run(world, "n1", "crm_attribute", "--type", "crm_config", "--name", "maintenance-mode", "--update", "true")
     run(world, "n1", "cibadmin", "--modify", "--xml-text", block)
     assert "is the guest node inside" in world.kvmha("n1", "guest pause db1", rc=2).err
+    # Guest nodes are not played.
+    world.close()
 
 
 def test_a_guest_is_not_resumed_beside_a_second_copy():

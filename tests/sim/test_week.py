@@ -11,11 +11,11 @@ from kvmha.policy.units import MIB
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import pool_disks
 from tests.sim import clusters, invariants
-from tests.sim.driver import check_end, run_watch
+from tests.sim.driver import check_end
 from tests.sim.guests import DROP, END, STOP
 from tests.sim.moments import held
 from tests.sim.pair import edit_cib, empty_pair, pair, replica, snapshots
-from tests.sim.tools import images
+from tests.sim.tools import images, timers
 from tests.sim.tools.drbd_replica import UP_TO_DATE
 from tests.sim.tools.lvm import CHUNK, Lvm, ThinVolume
 from tests.sim.verbs.cluster import DESCRIPTION
@@ -47,7 +47,7 @@ def test_one_host_is_enough_for_a_week(form):
     run(world, f"guest create web1 {FIELDS} prefers=n2", "disk add web1 8M pool=slow", "backup run web1")
     run(world, f"guest create base {FIELDS} --stopped")
     lose(world, "n2")
-    run_watch(world)
+    timers.wait_for_watch(world)
     lose(world, "n1")
     world.nodes["n1"].is_broken = False
     world.nodes["n1"].power_on()
@@ -83,12 +83,12 @@ def test_one_host_is_enough_for_a_week(form):
     run(world, "guest start old1", node="n2")
     assert invariants.find_places(world) == dict.fromkeys(("web1", "web2", "db1", "old1"), "n2")
     assert b"imported" in replica(world, "n2", "old1-vda").records.values()
-    world.close()
 
 
 @pytest.mark.parametrize("form", [pytest.param("guest", marks=RARE), "resource"])
 def test_a_drained_host_catches_up_when_it_is_undrained(form):
     world = pair(form)
+    timers.stop(world)
     run(world, "drain n2")
     assert "run the command on n1" in world.kvmha("n2", "disk add web1 8M", rc=2).err
     run(world, "disk add web1 8M", "disk grow web1 vda 24M", "snapshot create web1", "cluster apply /root/cluster.yaml")
@@ -151,7 +151,7 @@ def test_a_deleted_disk_stays_on_the_returning_host_if_that_has_a_guest_with_it(
     disk = f"<disk type='block' device='disk'><source dev='{source}'/><target dev='vda'/></disk>"
     world.nodes["n2"].files.put(path, clusters.DOMAIN.format(name="own", uuid="0" * 32, disks=disk))
     bring_back(world, "n2")
-    run_watch(world)
+    timers.wait_for_watch(world)
     assert "web1-vdb" in list_volumes(world, "n2")
     world.nodes["n2"].files.remove(path)
     run(world, "pool repair n2")
@@ -160,6 +160,7 @@ def test_a_deleted_disk_stays_on_the_returning_host_if_that_has_a_guest_with_it(
 
 def test_a_snapshot_that_was_removed_without_a_host_does_not_come_back_with_it():
     world = pair()
+    timers.stop(world)
     name = json.loads(world.kvmha("n1", "snapshot create web1 --json", rc=0).out)["created"][0]["id"]
     lose(world, "n2")
     run(world, f"snapshot remove web1 {name}")
@@ -167,7 +168,8 @@ def test_a_snapshot_that_was_removed_without_a_host_does_not_come_back_with_it()
     bring_back(world, "n2")
     assert snapshots(world, "n2")
     assert name not in world.kvmha("n2", "snapshot list web1").out
-    run_watch(world)
+    timers.resume(world)
+    timers.wait_for_watch(world)
     assert not snapshots(world, "n2")
 
 
@@ -198,6 +200,7 @@ def test_a_guest_has_its_first_boot_on_the_last_host():
 
 def test_a_repair_says_that_the_only_replica_is_on_a_host_that_is_off():
     world = without_n2()
+    timers.stop(world)
     world.guests.allow("web1", STOP, END)
     run(world, "disk add web1 4M", "guest stop web1")
     bring_back(world, "n2")
@@ -206,8 +209,10 @@ def test_a_repair_says_that_the_only_replica_is_on_a_host_that_is_off():
     assert ("online has current data of web1-vdc" in done.err, done.out) == (True, "")
 
 
+@pytest.mark.lasting_fault("a foreign volume has the name of a replica")
 def test_a_replica_that_cannot_be_made_holds_up_no_other():
     world = without_n2()
+    timers.stop(world)
     lvm = world.nodes["n2"].part(Lvm)
     foreign = lvm.volumes["vg0/web1-vdc"] = ThinVolume("vg0/web1-vdc", lvm.pools["vg0/pool"], 8 * MIB, ())
     run(world, "disk add web1 8M", "disk grow web1 vdb 12M")
@@ -276,7 +281,7 @@ def test_a_host_with_too_small_a_pool_gets_what_fits_by_priority():
     refused = world.kvmha("n1", "pool repair n2", rc=1).err
     assert "n2 has no free space for base-vda, c1-vda, c2-vda" in refused
     world.settle()
-    run_watch(world)
+    timers.wait_for_watch(world)
     assert [bool(replica(world, "n2", f"{name}-vda")) for name in ("web1", "idle", "base")] == [True, True, False]
     assert not list_failures(world)
     resize_pool(world, "n2", 1000)

@@ -6,9 +6,8 @@ import json
 
 from kvmha.policy.units import MIB
 from tests.sim import clusters, invariants
-from tests.sim.driver import run_watch
 from tests.sim.pair import BOOT_SECTOR, IMAGE, NODES, POOLS, add_pools, pair, replica
-from tests.sim.tools import images
+from tests.sim.tools import images, timers
 from tests.sim.tools.drbd_replica import UP_TO_DATE
 from tests.sim.tools.lvm import Lvm
 from tests.sim.verbs import cluster
@@ -61,9 +60,10 @@ def has_caught_up(world):
 
 def catch_up(world):
     """Let the timers run until the clones have followed their origins."""
+    timers.resume(world)
     for _ in range(4):
         if not has_caught_up(world):
-            run_watch(world)
+            timers.wait_for_watch(world)
     assert has_caught_up(world), world.story()
 
 

@@ -16,6 +16,7 @@ import greenlet
 
 from kvmha.host import Completed
 from tests.sim import programs, system_calls
+from tests.sim.bystanders import Bystanders
 from tests.sim.files import Volume
 from tests.sim.guests import Guests
 from tests.sim.node import Node, Parts
@@ -34,7 +35,7 @@ gc.set_threshold(50_000, 20, 20)
 
 
 class World(Parts):
-    """All that is simulated. Its parts may have ``network_changed``, and ``is_busy``, for which ``settle`` waits."""
+    """All that is simulated. Its parts may have ``network_changed``, ``command_started`` and ``is_busy``."""
 
     def __init__(self):
         programs.load()
@@ -44,7 +45,8 @@ class World(Parts):
         self.events = []
         """The time and the words of all that is worth telling."""
         self.on_step = None
-        """Called with the process and the name of each step before it is made; if it returns True, the step fails."""
+        """Called with the process and the name of each step before it is made; if it returns True, the step fails.
+        It does not hear of the services of timers and path units."""
         self.watchers = []
         """Each is called with the world between two steps, if something has changed."""
         self.is_line_cut = False
@@ -53,6 +55,11 @@ class World(Parts):
         """The programs, drbd or libvirt, that reach no other node while the cluster's own links are whole."""
         self._timers, self._counter, self._volumes, self._commands, self._watched = [], 0, 0, 0, -1
         self.threads, self.scheduler, self.thread, self._failure = [], None, None, None
+        self.runs_until = math.inf
+        """The end of the test's present wait."""
+        self.is_over = False
+        """Whether the story has ended, by ``close`` or by a violation."""
+        self.part(Bystanders)
 
     def add_node(self, name, addresses=()):
         """Return a new node, which is off."""
@@ -109,6 +116,7 @@ class World(Parts):
     def _run(self, predicate, until):
         assert self.scheduler is None, "a timer or a watcher waits"
         self.scheduler = greenlet.getcurrent()
+        self.runs_until = until
         own = (sys.stdin, sys.stdout, sys.stderr, sys.argv, os.environ)
         try:
             with system_calls.installed():
@@ -127,6 +135,9 @@ class World(Parts):
                     if self._timers and self._timers[0][0] <= self.clock:
                         _time, _count, function, arguments = heapq.heappop(self._timers)
                         function(*arguments)
+        except Violation:
+            self.is_over = True
+            raise
         finally:
             self.scheduler = None
 
@@ -175,8 +186,13 @@ class World(Parts):
         if not self.wait_until(lambda: not any(find_working()) and not find_busy(), timeout):
             raise Violation("the cluster comes to rest", f"after {timeout:.0f} s still busy: {find_busy()}")
 
+    def wait_for_background(self):
+        """Let the services of timers and path units end, unless they wait for long."""
+        self.wait_until(lambda: not any(thread.process.is_background for thread in self.threads), 60.0)
+
     def close(self):
         """End all processes, so that their greenlets are freed."""
+        self.is_over = True
         self.watchers, self.on_step, self._timers = [], None, []
         for thread in self.threads:
             thread.process.on_end = []
@@ -190,6 +206,11 @@ class World(Parts):
     def process(self):
         """The process that runs just now; None in a timer or a test."""
         return self.thread and self.thread.process
+
+    @property
+    def is_in_background(self):
+        """Whether a timer or a path unit has started what runs just now."""
+        return bool(self.thread) and self.thread.process.origin.is_background
 
     def check_alive(self):
         if self.thread and not self.thread.process.is_alive:
@@ -212,7 +233,7 @@ class World(Parts):
             # Not through the product, whose handlers would take it for an error of their own.
             self.fail(failure)
             self.scheduler.switch()
-        fails = bool(self.on_step and self.on_step(self.process, name))
+        fails = bool(self.on_step and not self.is_in_background and self.on_step(self.process, name))
         self._handle_signals()
         return fails
 
@@ -281,6 +302,7 @@ class World(Parts):
         """Start a program as an administrator does, and return its process."""
         process = self.nodes[node].spawn(argv, given=given, env=env)
         self._commands = process.number = self._commands + 1
+        self.tell_parts("command_started", process)
         return process
 
     def finish(self, process, timeout=6 * 3600.0):

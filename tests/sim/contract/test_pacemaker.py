@@ -78,7 +78,15 @@ def ask_real(world, *argv, given=""):
 
 @pytest.mark.parametrize(
     "options",
-    ["", "--no-children", "--scope status", "--scope constraints", "--xpath //primitive[@id='db1']", "--xpath //none"],
+    [
+        "",
+        "--no-children",
+        "--scope status",
+        "--scope constraints",
+        "--xpath //primitive[@id='db1']",
+        "--xpath //none",
+        "--xpath //node",
+    ],
 )
 def test_cibadmin_answers_a_query(options):
     world, argv = clusters.three_nodes(), ("cibadmin", "--query", *options.split())

@@ -47,6 +47,9 @@ cmp --silent --bytes=2 /dev/zero etc/hosts; echo $?
 grep -qs n1 missing; echo $?; grep -E '^10|none' etc/hosts
 grep -qrE --exclude=hosts n1 etc; echo $?; grep -l 'n[0-9]' etc/*; grep -hs '^127[[:space:].]' etc/*
 grep -qF '(' etc/hosts
+grep -c n1 etc/hosts; grep -c none etc/hosts; grep -o 'n[0-9]*' etc/hosts; grep -El -e '^(a|no)' -e first etc/*
+a=7; echo $((a * 100)) $((3 - a)); echo 'p: 1/2 3 4' | { IFS=' /' read -r a b c _; echo "$a|$b|$c"; }
+cksum etc/hosts; cksum missing; touch etc/.dot; ls -A etc; head -n 1 missing etc/*
 sed 's/#.*//; s/[[:space:]]\{1,\}/ /g' etc/hosts; sed -n 's/^10\(.\)/&\1/p' etc/hosts; sed -i '/^127.*t$/d' etc/hosts
 chown --reference=etc/hosts etc/other; echo $?; chown --reference=missing etc/other; echo $?
 du --total --apparent-size --block-size=1M etc/*
@@ -90,7 +93,7 @@ def test_a_script_does_what_it_does_in_the_real_shell(tmp_path, script):
     assert list_files(played) == list_files(real)
 
 
-@pytest.mark.parametrize("script", ["echo $((1 + 1))", "sleep 1 &", "cat <<END\nEND", "if true; then :"])
+@pytest.mark.parametrize("script", ["echo $((1 + 1 + 1))", "sleep 1 &", "cat <<END\nEND", "if true; then :"])
 def test_what_the_shell_does_not_have_is_refused(script):
     with pytest.raises(NotPlayed):
         parse(script)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import dataclasses
 import fcntl
 import os
+import re
 import signal
 import time
 
@@ -90,10 +91,13 @@ def trap(shell, call):
 @builtin("read")
 def read_line(shell, call):
     options, names = call.parse_options("r")
-    if not options or call.env.get("IFS"):
-        raise NotPlayed("read: without -r, or with separators")
+    if not options:
+        raise NotPlayed("read: without -r")
     line = call.input.readline()
-    values = [line.removesuffix("\n")] if "IFS" in call.env else line.strip().split(None, len(names) - 1)
+    if separators := call.env.get("IFS", " \t"):
+        values = re.split(f"[{re.escape(separators)}]+", line.strip(), maxsplit=len(names) - 1 or -1)
+    else:
+        values = [line.removesuffix("\n")]
     shell.variables.update(dict.fromkeys(names, ""), **dict(zip(names, values)))
     return int(not line.endswith("\n"))
 

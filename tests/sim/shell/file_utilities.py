@@ -51,7 +51,7 @@ def _is_true(call, words):
 
 
 def run_ls(call):
-    options, names = call.parse_options("d 1")
+    options, names = call.parse_options("d 1 A")
     status = 0
     for name in sorted(names):
         if not os.path.lexists(call.path(name)):
@@ -60,7 +60,8 @@ def run_ls(call):
         elif "d" in options or not os.path.isdir(call.path(name)):
             call.output.write(f"{name}\n")
         else:
-            call.output.write("".join(f"{each}\n" for each in sorted(os.listdir(call.path(name))) if each[0] != "."))
+            shown = (each for each in sorted(os.listdir(call.path(name))) if each[0] != "." or "A" in options)
+            call.output.write("".join(f"{each}\n" for each in shown))
     return status
 
 

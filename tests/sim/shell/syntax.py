@@ -18,6 +18,7 @@ FUNCTION = re.compile(r"(\w+) *\(\)")
 ASSIGNMENT = re.compile(r"([A-Za-z_]\w*)=")
 PARAMETER = re.compile(r"[A-Za-z_]\w*|[\d@*#?$]")
 MODIFIER = re.compile(r":?[-+]|##?|%%?|(?=})")
+ARITHMETIC = re.compile(r"\((\w+) ([-+*]) (\w+)\)\)")
 
 WORD_ENDS = " \t\n;&|()<>"
 LIST_ENDS = ("then", "elif", "else", "fi", "do", "done", "esac", "}", ")", ";;")
@@ -211,7 +212,8 @@ class Parser:
             return name and ("parameter", is_quoted, name[0], "", ())
         self.at += 1
         if self.text[self.at] == "(":
-            self.fail("no arithmetic")
+            found = self.match(ARITHMETIC) or self.fail("one operation on two numbers")
+            return ("arithmetic", is_quoted, *found.groups())
         if opening == "(":
             return ("output", is_quoted, self.read_list(")"))
         name, modifier = self.match(PARAMETER), self.match(MODIFIER)

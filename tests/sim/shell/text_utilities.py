@@ -9,9 +9,12 @@ import os
 import re
 import signal
 import time
+import zlib
 
 from tests.sim.programs import NotPlayed
 from tests.sim.shell.streams import decode, encode, write_text
+
+MIRRORED_BYTES = bytes(int(f"{byte:08b}"[::-1], 2) for byte in range(256))
 
 SED_COMMAND = re.compile(r"\s*(?:s(.)((?:\\.|(?!\1).)*)\1((?:\\.|(?!\1).)*)\1([gp]*)|/((?:\\.|[^/])*)/d)\s*;?")
 
@@ -81,8 +84,21 @@ def run_cat(call):
 
 def run_head(call):
     options, names = call.parse_options("n,lines= c=")
-    text = call.read(*names)
-    return text[: int(options["c"])] if "c" in options else "".join(text.splitlines(True)[: int(options.get("n", 10))])
+    status = 0
+    gap = ""
+    for name in names or ["-"]:
+        try:
+            text = call.read(name)
+        except OSError as error:
+            call.errors.write(f"head: cannot open '{name}' for reading: {error.strerror}\n")
+            status = 1
+            continue
+        if names[1:]:
+            call.output.write(f"{gap}==> {name} <==\n")
+            gap = "\n"
+        lines = text.splitlines(True)[: int(options.get("n", 10))]
+        call.output.write(text[: int(options["c"])] if "c" in options else "".join(lines))
+    return status
 
 
 def run_tail(call):
@@ -121,6 +137,15 @@ def run_sha256sum(call):
     return f"{hashlib.sha256(encode(call.read(name))).hexdigest()}  {name}\n"
 
 
+def run_cksum(call):
+    """Print the CRC of POSIX, which is zlib's with the bits in the other order, over the content and its length."""
+    (name,) = call.parse_options()[1]
+    content = encode(call.read(name))
+    summed = content + len(content).to_bytes(8, "little").rstrip(b"\0")
+    mirrored = zlib.crc32(summed.translate(MIRRORED_BYTES), 0xFFFFFFFF)
+    return f"{int(f'{mirrored:032b}'[::-1], 2)} {len(content)} {name}\n"
+
+
 def run_base64(call):
     options, names = call.parse_options("decode,d wrap=")
     content = encode(call.read(*names))
@@ -138,8 +163,11 @@ def translate_pattern(pattern, *, is_extended=False):
 
 
 def run_grep(call):
-    options, (pattern, *names) = call.parse_options("q s h l x z r E F exclude=")
-    pattern = re.escape(pattern) if "F" in options else translate_pattern(pattern, is_extended="E" in options)
+    options, names = call.parse_options("q s h l x z r c o E F e= exclude=")
+    given = [word for before, word in zip(call.argv, call.argv[1:]) if before == "-e"] or [names.pop(0)]
+    pattern = "|".join(
+        re.escape(each) if "F" in options else translate_pattern(each, is_extended="E" in options) for each in given
+    )
     matches = getattr(re.compile(pattern), "fullmatch" if "x" in options else "search")
     shows_names = bool(names[1:]) or "r" in options
     names, status, has_failed = names or ["-"], 1, False
@@ -158,6 +186,10 @@ def run_grep(call):
         if lines and "q" in options:
             return 0
         status = status and int(not lines)
+        if "c" in options:
+            lines = [str(len(lines))]
+        elif "o" in options:
+            lines = [found[0] for line in lines for found in re.finditer(pattern, line)]
         prefix = f"{name}:" if shows_names and "h" not in options else ""
         shown = [name] * bool(lines) if "l" in options else [prefix + line for line in lines]
         call.output.write("".join(f"{line}\n" for line in shown))

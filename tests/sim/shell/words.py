@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import fnmatch
 import glob
+import operator
 import os
 import re
 
@@ -64,6 +65,8 @@ def _expand(shell, word, *, splits):
             continue
         if kind == "output":
             value = shell.capture(details[0]).rstrip("\n")
+        elif kind == "arithmetic":
+            value = str(_calculate(shell, *details))
         elif details[0] == "@" and is_quoted:
             yield from [piece for argument in shell.arguments for piece in (BREAK, (argument, True))][1:]
             continue
@@ -85,6 +88,11 @@ def _expand(shell, word, *, splits):
         else:
             for text in re.findall(r"\s+|\S+", value or ""):
                 yield BREAK if text.isspace() else (text, False)
+
+
+def _calculate(shell, left, sign, right):
+    numbers = (int(word if word.isdecimal() else shell.read_parameter(word) or 0) for word in (left, right))
+    return {"+": operator.add, "-": operator.sub, "*": operator.mul}[sign](*numbers)
 
 
 def _trim(value, modifier, pattern):

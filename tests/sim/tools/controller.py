@@ -73,6 +73,7 @@ class Controller:
             return
         text = self.partition.cib.text_to_read
         self.settings, synapses = plan(text, time_options(text, self.world))
+        self.partition.members[0].node.files.tell_watches("/var/lib/pacemaker/pengine/pe-input.last")
         self.waiting, self.confirmed = list(synapses), set()
         interval = parse_interval_ms(self.partition.cib.find_property("cluster-recheck-interval", "15min")) / 1000
         by_rule = int(self.settings.get("recheck-by", 0)) - self.world.wall_clock()

@@ -124,7 +124,8 @@ def quorumtool(process):
         for peer in daemon.peers():
             peer.expected = int(process.argv[2])
         return daemon.count_votes()
-    if process.argv[1:] != ("-s",):
+    # The table of members, which -l prints alone, ends the status.
+    if process.argv[1:] not in (("-s",), ("-l",)):
         raise NotPlayed(process.argv)
     flags = {"2Node": daemon.is_pair, "Quorate": daemon.is_quorate, "WaitForAll": daemon.has_wait_for_all}
     own, count = daemon.node.name, len(daemon.members)

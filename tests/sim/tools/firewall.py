@@ -39,13 +39,6 @@ def nft(process):
     return firewall.delete()
 
 
-@program("date")
-def date(process):
-    if process.argv[1:] != ("+%s.%N",):
-        raise NotPlayed(" ".join(process.argv))
-    return f"{process.world.wall_clock():.9f}\n"
-
-
 @program("awk")
 def awk(process):
     """Print the seconds until a moment."""

@@ -19,7 +19,7 @@ def write_entry(node, identifier, text, **fields):
 
 
 class JournalStream:
-    """The output of a service. Its lines are part of the world's story too."""
+    """The output of a service. Its lines are part of the world's story too, but for those that a timer repeats."""
 
     def __init__(self, node, unit, identifier):
         self.node, self.unit, self.identifier, self.rest, self.holders = node, unit, identifier, b"", 0
@@ -27,7 +27,10 @@ class JournalStream:
     def write(self, data):
         *lines, self.rest = (self.rest + data).split(b"\n")
         for line in (line.decode("utf-8", "replace") for line in lines if line):
+            is_repeated = self.node.world.is_in_background and any(entry[2] == line for entry in self.node.log[-20:])
             write_entry(self.node, self.identifier, line, _SYSTEMD_UNIT=self.unit)
+            if is_repeated:
+                continue
             self.node.world.note(f"{self.node.name}: {self.unit.removesuffix('.service') or self.identifier}: {line}")
 
     def closed(self):

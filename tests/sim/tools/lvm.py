@@ -192,6 +192,8 @@ def _describe(lvm, name):
 
 @program("lvs")
 def lvs(process):
+    if "--noheadings" in process.argv:
+        return _list_for_script(process)
     lvm, options, groups = _parse(process, ("--nosuffix", "--binary"), ("--reportformat", "--units", "--options"))
     if (options.get("--reportformat"), options.get("--units")) != (["json"], ["b"]) or "--nosuffix" not in options:
         raise NotPlayed(process.argv)
@@ -201,6 +203,17 @@ def lvs(process):
     columns = options["--options"][0].split(",")
     rows = [{column: str(row[column]) for column in columns} for row in (_describe(lvm, name) for name in names)]
     return json.dumps({"report": [{"lv": rows}]})
+
+
+def _list_for_script(process):
+    """Return rows with a separator. Of lv_attr only the first letter, the type, is played."""
+    lvm, options, _groups = _parse(process, ("--noheadings",), ("--separator", "--options"))
+    text = ""
+    for name in sorted({*lvm.pools, *lvm.volumes}):
+        row = _describe(lvm, name) | {"lv_attr": "t" if name in lvm.pools else "V"}
+        values = (row[column] for column in options["--options"][0].split(","))
+        text += f"  {options['--separator'][0].join(values)}\n"
+    return text
 
 
 @program("vgs")

@@ -86,7 +86,7 @@ def cibadmin(process):
         return cib.text.partition(">")[0] + "/>\n"
     found = cib.root.xpath(option(process, "--xpath") or f"//{option(process, '--scope')}")
     if len(found) > 1:
-        raise NotPlayed(f"several matches for {process.argv}")
+        return f"<xpath-query>\n{''.join(map(format_element, found))}</xpath-query>\n"
     if not found:
         raise Exit(NO_SUCH, "Call cib_query failed (-6): No such device or address")
     return format_element(found[0])
@@ -272,3 +272,11 @@ def fence_ipmilan(process):
 def cpgtool(process):
     peers = process.node.part(Corosync).peers()
     return "crmd\n" if any(peer.node.part(Pacemaker).is_running for peer in peers) else ""
+
+
+@program("crm_node")
+def crm_node(process):
+    if process.argv[1:] != ("--name",):
+        raise NotPlayed(process.argv)
+    connect(process)
+    return f"{process.node.name}\n"

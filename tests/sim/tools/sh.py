@@ -7,6 +7,7 @@ import os
 import re
 import signal
 import sys
+from datetime import datetime, timezone
 
 from tests.sim import programs
 from tests.sim.descriptors import OpenFile, PipeEnd, input_of
@@ -138,6 +139,15 @@ def sleep(process):
     process.world.sleep(float(process.argv[1]))
 
 
+@program("date")
+def date(process):
+    now = process.world.wall_clock()
+    answers = {("+%s.%N",): f"{now:.9f}", ("+%s",): int(now), ("+%z",): "+0000"}
+    if process.argv[1:] not in answers:
+        raise NotPlayed(" ".join(process.argv))
+    return f"{answers[process.argv[1:]]}\n"
+
+
 @program("timeout")
 def timeout(process):
     _, seconds, *argv = process.argv
@@ -204,8 +214,12 @@ FILE_SYSTEMS = {"ext4": "ext2/ext3", "nfs4": "nfs"}
 
 @program("stat")
 def stat(process):
-    options, (path,) = parse_options(process, "dereference,L file-system format,c=")
-    node = process.node
+    options, paths = parse_options(process, "dereference,L file-system format,c=")
+    for path in paths:
+        sys.stdout.write(_format_status(process.node, path, options))
+
+
+def _format_status(node, path, options):
     if node.files.find(path) is None:
         verb = "read file system information for" if "file-system" in options else "statx"
         raise Exit(1, f"stat: cannot {verb} '{path}': No such file or directory")
@@ -218,6 +232,7 @@ def stat(process):
         values = {
             "s": status.st_size, "b": status.st_blocks, "B": 512, "a": f"{status.st_mode & 0o7777:o}", "n": path,
             "u": status.st_uid, "g": status.st_gid, "Y": int(status.st_mtime),
+            "y": f"{datetime.fromtimestamp(status.st_mtime, timezone.utc):%F %T.%f000 %z}",
             "t": f"{os.major(status.st_rdev):x}", "T": f"{os.minor(status.st_rdev):x}",
         }  # fmt: skip
     return re.sub("%(.)", lambda found: str(values[found[1]]), options.get("format", "  File: %n")) + "\n"

@@ -1,18 +1,18 @@
 """systemd: it starts and stops a node's units in their order, and takes the node down.
 
-Each job is a short process, so that a node at rest has none. Timers of the calendar and paths never fire: a test starts
-the service that it wants.
+Each job is a short process, so that a node at rest has none.
 """
 
 from __future__ import annotations
 
+import functools
 import shlex
 import signal
 
 from kvmha.tools.corosync import corosync_conf
-from tests.sim.descriptors import input_of
+from tests.sim.descriptors import PipeEnd, input_of
 from tests.sim.programs import NotPlayed, installed
-from tests.sim.tools import units
+from tests.sim.tools import timers, units
 from tests.sim.tools.corosync import Corosync
 from tests.sim.tools.journal import JournalStream, write_entry
 from tests.sim.tools.pacemaker import Pacemaker
@@ -30,6 +30,8 @@ DEFAULT_TIMEOUT = "90"
 FAILED = "Job for {} failed because the control process exited with error code."
 
 WAIT_FOR_QUORUM = {"kvmha-after-fencing.service", "kvmha-cold-start.service", "kvmha-shutdown-boot.service"}
+
+INCIDENTS = "kvmha-incidents.service"
 
 SWITCH_ON_S = 30.0
 
@@ -49,10 +51,24 @@ class Systemd:
 
     def __init__(self, node):
         self.node, self.world, self.enabled = node, node.world, list(units.read_installed()[1])
+        self.stamps = {}
+        """When each timer has fired last, for Persistent=."""
+        node.files.on_change = self._path_changed
         self.power_off()
 
     def power_off(self):
         self.units, self.masked, self.ending = {}, [], ""
+        self.triggers = {}
+
+    def check_paths(self):
+        """Have the path units look for files that exist already."""
+        for trigger in self.triggers.values():
+            for path in trigger.unit.get_all("PathExists"):
+                trigger.path_changed(path)
+
+    def _path_changed(self, path):
+        for trigger in self.triggers.values():
+            trigger.path_changed(path)
 
     def boot(self):
         self.node.files.make_folders("/run/systemd/system")
@@ -96,18 +112,21 @@ class Systemd:
             if not timer.is_on:
                 self.units.pop(unit.name, None)
                 self.units.pop(timer.name, None)
-        self.world.changed()
+        if not unit.is_background:
+            self.world.changed()
 
     # -------------------------------------------------------------------- jobs
 
-    def start(self, name):
+    def start(self, name, *, is_background=False):
         """Have a unit started with all that it needs and wants, and return the job."""
         unit = self.find(name)
         if unit.job and unit.job.kind == START:
             return unit.job
+        unit.is_background = is_background
         job, wanted = self._add_job(unit, START), self._list_wanted(unit)
         needed = [self.start(other) for other in unit.get_all("Requires")]
-        jobs = [self.start(other) for other in wanted if self.find(other) and other not in self.masked]
+        wanted = [other for other in wanted if self.find(other) and other not in self.masked]
+        jobs = [self.start(other, is_background=is_background) for other in wanted]
         # A target is reached when all that it wants is there.
         self._run_job(unit, job, self._start, needed, jobs if name.endswith(".target") else [])
         return job
@@ -144,18 +163,25 @@ class Systemd:
                 unit.job, job.error = None, error or ""
                 self.set_state(unit, unit.state)
 
-        self._spawn(("systemd", job.kind, unit.name), play=run)
+        self._spawn(unit, ("systemd", job.kind, unit.name), play=run)
 
-    def _spawn(self, argv, **how):
+    def _spawn(self, unit, argv, **how):
         process = self.node.spawn(argv, **how)
-        process.is_patient = self._is_waiting_for_quorum
+        process.is_background = unit.is_background
+        process.is_patient = functools.partial(self._is_patient, unit)
         return process
+
+    def _is_patient(self, unit):
+        if unit.name == INCIDENTS:
+            # It waits for the end of a fencing, however late that is.
+            return True
+        return self._is_waiting_for_quorum()
 
     def _is_waiting_for_quorum(self):
         """Tell whether all that runs here waits for other nodes, and has had the time to switch them on."""
         if self.node.part(Corosync).is_quorate or self.ending or self.world.clock < self.node.booted_at + SWITCH_ON_S:
             return False
-        running = {unit.name for unit in self.units.values() if unit.main}
+        running = {unit.name for unit in self.units.values() if unit.main} - {INCIDENTS}
         return bool(running) and running <= WAIT_FOR_QUORUM
 
     def _has_turn(self, unit):
@@ -183,11 +209,17 @@ class Systemd:
             self.node.part(DAEMONS[unit.name]).start()
         elif unit.get("OnActiveSec"):
             self.world.after(parse_span(unit.get("OnActiveSec")), self._elapse, unit)
+        elif unit.name.endswith(".timer"):
+            self.triggers[unit.name] = timers.Timer(self, unit)
+        elif unit.name.endswith(".path"):
+            self.triggers[unit.name] = timers.PathWatch(self, unit)
+            self.check_paths()
         elif unit.get("ExecStart"):
             return self._start_service(unit, job)
         return self.set_state(unit, "active")
 
     def _stop(self, unit, _job):
+        self.triggers.pop(unit.name, None)
         if unit.is_on:
             self.set_state(unit, "deactivating")
             if unit.name in DAEMONS:
@@ -238,7 +270,7 @@ class Systemd:
     def _start_service(self, unit, job):
         self.set_state(unit, "activating")
         if unit.main is None:
-            unit.main = self._spawn(("systemd", "watch", unit.name), play=lambda _process: self._supervise(unit))
+            unit.main = self._spawn(unit, ("systemd", "watch", unit.name), play=lambda _process: self._supervise(unit))
         self.world.wait_until(lambda: unit.state != "activating" or job.error)
         return FAILED.format(unit.name) if unit.state == "failed" else ""
 
@@ -271,7 +303,8 @@ class Systemd:
     def _run_commands(self, unit):
         """Return the exit code of the service; None if its condition skips it."""
         is_oneshot = unit.get("Type") == "oneshot"
-        if any(self._execute(unit, line, None) for line in unit.get_all("ExecCondition")):
+        unit.was_skipped = any(self._execute(unit, line, None) for line in unit.get_all("ExecCondition"))
+        if unit.was_skipped:
             return None
         for line in unit.get_all("ExecStartPre"):
             if code := self._execute(unit, line, None):
@@ -281,7 +314,7 @@ class Systemd:
         if not is_oneshot:
             self.set_state(unit, "active")
         limit = parse_span(unit.get("TimeoutStartSec" if is_oneshot else "RuntimeMaxSec", "infinity"))
-        code = self._execute(unit, unit.get("ExecStart"), limit)
+        code = self._execute(unit, unit.split_start()[1], limit)
         if not code and unit.get("RemainAfterExit") == "yes":
             raise NotPlayed(f"{unit.name}: RemainAfterExit")
         return code
@@ -290,7 +323,8 @@ class Systemd:
         """Run a command of a service, and return its exit code."""
         argv = shlex.split(line.removeprefix("-"))
         output = JournalStream(self.node, unit.name, argv[0].rpartition("/")[2])
-        process = self._spawn(argv, streams=(input_of(self.world, ""), output, output))
+        printed = PipeEnd(self.world) if unit.get("StandardOutput") == "null" else output
+        process = self._spawn(unit, argv, streams=(input_of(self.world, ""), printed, output))
         process.unit, process.origin = unit, unit.origin or process
         if not self.world.wait_until(lambda: not process.is_alive, limit):
             self._end_processes(unit)

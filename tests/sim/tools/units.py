@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+import re
 from pathlib import Path
 
 from kvmha.tools.systemd import systemctl
@@ -74,6 +75,10 @@ class Unit:
         self.name, self.transient = name, transient
         """The settings of a unit that has no file of the package."""
         self.state, self.job, self.main, self.origin = "inactive", None, None, None
+        self.is_background = False
+        """Whether a timer or a path unit has started it last."""
+        self.was_skipped = False
+        """Whether its ExecCondition= has ended its last run."""
 
     def __repr__(self):
         return f"<{self.name}: {self.state}>"
@@ -83,6 +88,14 @@ class Unit:
 
     def get(self, key, default=""):
         return (default, *self.get_all(key))[-1]
+
+    def split_start(self):
+        """Return the seconds of a sleep with which ExecStart= begins, and the command after it.
+
+        The path unit waits in the place of that sleep: a world in which a process runs cannot be copied.
+        """
+        found = re.fullmatch(r"/bin/sh -c 'sleep (\d+) && exec (.*)'", self.get("ExecStart"))
+        return (float(found[1]), found[2]) if found and self.transient is None else (0.0, self.get("ExecStart"))
 
     def is_after(self, other):
         return other.name in self.get_all("After") or self.name in other.get_all("Before")

@@ -14,7 +14,7 @@ from kvmha.tools.pacemaker.cib import own_properties
 from tests.sim import clusters, invariants, pair
 from tests.sim.driver import Case
 from tests.sim.guests import END, MIB, REWIND, STOP, own_records
-from tests.sim.tools import images, qemu
+from tests.sim.tools import images, qemu, timers
 from tests.sim.verbs.disks import DAY_S, find_disks
 from tests.sim.violation import Violation
 
@@ -169,6 +169,7 @@ def run(world, *lines, node="n1"):
 
 
 def apply_settings(world):
+    timers.leave_out(world, "kvmha-snapshot.timer")
     files = world.nodes["n1"].files
     files.put("/root/cluster.yaml", files.read("/root/cluster.yaml").decode().partition("backup:")[0] + SETTINGS)
     return run(world, "cluster apply /root/cluster.yaml")
@@ -181,6 +182,7 @@ def without_backup():
     invariants.watch(world)
     clusters.add_guest(world, "n1", "web1", "qcow2", "raw", fields="prefers=n1", devices=AGENT)
     clusters.add_guest(world, "n2", "db1", "qcow2", "qcow2", fields="prefers=n2", devices=AGENT)
+    clusters.age(world)
     invariants.write_records(world, 8)
     write_mark(world, EARLY)
     return world

@@ -6,6 +6,7 @@ from kvmha.apply.host_survey import JOIN_MARK
 from tests.sim import clusters, invariants
 from tests.sim.driver import Case
 from tests.sim.guests import STOP
+from tests.sim.tools import timers
 from tests.sim.violation import Violation
 from tests.sim.world import World
 
@@ -121,7 +122,7 @@ def new_host():
 @clusters.stored
 def wrong_survivor():
     """Return that pair, with the more important guest on n2, and no delay of fencing for it."""
-    world = pair()
+    world = timers.stop(pair(), "kvmha-survivor.timer")
     clusters.add_guest(world, "n1", "db1", "raw", fields="prefers=n2 priority=10")
     assert world.run("n1", "crm_attribute", "--name", "priority-fencing-delay", "--update", "0").rc == 0
     world.settle()
@@ -130,13 +131,21 @@ def wrong_survivor():
 
 @clusters.stored
 def old_proofs():
-    world = clusters.three_nodes()
+    world = timers.stop(clusters.three_nodes(), "kvmha-fence-prove.timer")
     world.skip_time(3 * 86_400)
     return world
 
 
 def exits_with_0(line):
     return lambda world: world.run("n1", "kvmha", *line.split()).rc == 0
+
+
+@clusters.stored
+def nothing_published():
+    world = timers.stop(clusters.three_nodes(), "kvmha-start-files.timer")
+    invariants.find_partitions(world)[0].set_attribute("n1", "kvmha-start-files", None)
+    world.settle()
+    return world
 
 
 def has_published(world):
@@ -156,5 +165,5 @@ CASES = [
     ),
     Case("survivor --apply", exits_with_0("survivor"), wrong_survivor, points=8),
     Case("fence prove", exits_with_0("fence prove --show"), old_proofs, points=5),
-    Case("cluster facts --publish", has_published, points=5),
+    Case("cluster facts --publish", has_published, nothing_published, points=5),
 ]

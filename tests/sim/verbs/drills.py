@@ -9,11 +9,10 @@ from kvmha.outages.drill_records import PASSED
 from tests.sim import clusters
 from tests.sim.driver import Case
 from tests.sim.guests import END
+from tests.sim.tools import timers
 from tests.sim.verbs.backups import with_backup
 from tests.sim.verbs.migration import is_drained, is_in_standby
 from tests.sim.violation import Violation
-
-GUARD = "kvmha-lost-drill.service"
 
 
 def read_records(world):
@@ -32,10 +31,9 @@ def has_passed(world):
 
 
 def check_reverted(world):
-    """Do what kvmha-lost-drill.path does, as no path fires here; then nothing of the drill may be left."""
-    if world.nodes["n1"].files.find(drill_store.UNFINISHED_MARKER):
-        world.run("n1", "systemctl", "start", GUARD)
-        world.settle()
+    """Check that the runner or kvmha-lost-drill.service has left nothing of the drill."""
+    timers.resume(world)
+    world.settle()
     off = [f"{name} is off" for name, node in world.nodes.items() if not node.is_up]
     left = [*off, *["n2 is in standby"] * is_in_standby(world, "n2"), *["its record"] * (not is_reverted(world))]
     if left:
@@ -55,7 +53,7 @@ def make_case(words, **fields):
 @clusters.stored
 def with_dead_runner():
     """The runner of a drill was killed when n2 was drained."""
-    world = with_backup()
+    world = timers.stop(with_backup(), "kvmha-lost-drill.path")
     runner = world.start("n1", "kvmha", "drill", "run", "drain", "--node", "n2")
     assert world.wait_until(lambda: is_drained(world), 300)
     runner.end()

@@ -8,7 +8,7 @@ from kvmha.tools.pacemaker import cib
 from kvmha.update.node_packages import INSTALL_UNIT
 from tests.sim import clusters, invariants
 from tests.sim.driver import Case
-from tests.sim.tools import qemu
+from tests.sim.tools import qemu, timers
 from tests.sim.tools.pacemaker import Pacemaker
 from tests.sim.tools.packages import KERNEL, Archive, Packages
 from tests.sim.tools.systemd import Systemd
@@ -29,6 +29,7 @@ def outdated(*names):
     world = clusters.three_nodes()
     world.kvmha("n1", "backup run --all", rc=0)
     world.settle()
+    timers.start_all(world)
     versions = world.part(Archive).versions
     versions.update({name: f"{versions[name]}-1" for name in names})
     world.watchers.append(check_empty_nodes)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from tests.sim import clusters, invariants
 from tests.sim.driver import Case
+from tests.sim.tools import timers
 from tests.sim.verbs.pair import read_disks
 from tests.sim.week import FIELDS, bring_back, catch_up, has_caught_up, without_n2
 
@@ -31,6 +32,7 @@ def returned():
     world = without_n2()
     world.kvmha("n1", "disk add web1 12M", rc=0)
     world.kvmha("n1", "disk grow web1 vda 24M", rc=0)
+    timers.stop(world)
     bring_back(world, "n2")
     return world
 

@@ -1,0 +1,42 @@
+"""The faults of the product that open issues have, and that Bystanders, Silence and Recovery meet in many stories."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass
+
+
+@dataclass(frozen=True)
+class Known:
+    """A fault of the product that an open issue has. ``pattern`` is sought in "POINT => VIOLATION"."""
+
+    issue: int
+    what: str
+    pattern: str
+
+
+EVERYWHERE = (
+    Known(
+        93,
+        "a replication link that fails during a migration switches a healthy host off",
+        r"the path of drbd is cut.*=> Bystanders: \S+ is switched off in a migration on DRBD",
+    ),
+    Known(94, "a guest stays blocked after a failed migration", r"=> Recovery: \S+ is blocked by a failed migrate_to"),
+    Known(
+        94,
+        "a start that has failed is not tried again when its cause is over",
+        r"=> Recovery: \S+ (does not run|has no other host), after a failed start$",
+    ),
+)
+"""Here the events of the story stand for POINT. The story goes on after such a fault, so that it hides no other."""
+
+met = set()
+"""Those that the present test has met."""
+
+
+def is_known(world, violation):
+    """Tell whether a violation is one of those faults, and count it."""
+    text = f"{world.story(300)} => {violation}"
+    matches = {known for known in EVERYWHERE if re.search(known.pattern, text, re.DOTALL)}
+    met.update(matches)
+    return bool(matches)
