@@ -165,3 +165,5 @@ def two_clusters(folder, package, *, suite="bookworm"):
             stack.enter_context(line.reader_login(at=site))
             stack.enter_context(line.root_login(at=site, command="kvmha site answer"))
         yield sites
+        for lab in labs:
+            lab.finish()

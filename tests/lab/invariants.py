@@ -24,7 +24,7 @@ RESYNC_LIMIT_S = 1200.0
 IDLE_S = 65.0
 """Each of the frequent timers fires in this time."""
 
-TIMER_ROUNDS = 4
+TIMER_ROUNDS = 10
 """The timers may have work left from a story, and each change that they make gives them one more run."""
 
 DECISIONS = {
@@ -37,6 +37,9 @@ DECISIONS = {
 
 MEASUREMENTS = re.compile(r"kvmha-(node-facts|start-files|lock-times|fence-proof|fenced)")
 """The attributes that a node may publish when their value has changed."""
+
+LIMITED_FOLDERS = ("/pacemaker/cib", "/pacemaker/pengine")
+"""Pacemaker reuses its names there, but for the inputs of transitions "with errors", which ALARM finds."""
 
 ALARM = re.compile(r"S_ELECTION|\b(error|crit):|\(with errors\)")
 PASSING_IDS = ("kvmha-history-", "kvmha-move-", "kvmha-shutdown-", "drbd-fence")
@@ -195,7 +198,8 @@ def check_silence(lab, idle_s=0.0):
         is_at_rest = query_at_rest(lab, node) is not None
         last = _take_sample(lab, node, before)
         errors = silence_errors([before, last]) + ([] if is_at_rest else ["the cluster is still at work"])
-        if not errors:
+        # A watch that has found the cluster busy writes nothing now, and does its work later.
+        if not errors and (not idle_s or node_views.is_watch_done(lab)):
             break
     if idle_s and not errors:
         samples = [last]
@@ -231,8 +235,7 @@ def silence_errors(samples):
     for before, after in steps:
         errors += _write_errors(ElementTree.fromstring(before.cib), ElementTree.fromstring(after.cib))
         errors += filter(ALARM.search, after.log)
-    # Each transition leaves a file there, and Pacemaker limits all but those "with errors".
-    folders = (folder for folder in samples[-1].entries if not folder.endswith("/pacemaker/pengine"))
+    folders = (folder for folder in samples[-1].entries if not folder.endswith(LIMITED_FOLDERS))
     growing = (folder for folder in folders if all(new.entries[folder] > old.entries[folder] for old, new in steps))
     return errors + [f"{folder} grows" for folder in growing]
 

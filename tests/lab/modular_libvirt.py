@@ -95,7 +95,6 @@ systemctl enable --quiet virtqemud.service
 for daemon in {" ".join(DAEMONS)}; do
     systemctl enable --quiet --now "$daemon.socket" "$daemon-ro.socket" "$daemon-admin.socket"
 done
-systemctl enable --quiet --now virtproxyd-tls.socket
 systemctl start virtqemud.service
 """
 

@@ -1,4 +1,4 @@
-"""What the invariants see of the nodes. It comes from the kernel and from Pacemaker, never from kvmha."""
+"""What the invariants see of the nodes. They judge by the kernel and by Pacemaker, never by kvmha status."""
 
 from __future__ import annotations
 
@@ -68,6 +68,11 @@ def parse_view(text):
 def run_timers(lab):
     """Do now, on all nodes, what the frequent timers would do next. One that is stopped does nothing."""
     ask_all(lab, RUN_TIMERS, *FREQUENT_TIMERS, timeout=300)
+
+
+def is_watch_done(lab):
+    """Tell whether the watch of no node has work left."""
+    return not any(ask_all(lab, "[ ! -e /run/kvmha/watch.seen ] || [ -e /run/kvmha/watch.done ] || echo work").values())
 
 
 def ask_all(lab, script, *words, timeout=60):

@@ -62,12 +62,16 @@ class StoryLab(Lab):
 
     def down(self):
         try:
-            if self in self.running:
-                self.running.remove(self)
-                for call in self.before_down:
-                    call(self)
+            self.finish()
         finally:
             super().down()
+
+    def finish(self):
+        """Have the last checks made. A fixture calls this itself if it takes something from the lab before ``down``."""
+        if self in self.running:
+            self.running.remove(self)
+            for call in self.before_down:
+                call(self)
 
     def begin_story(self):
         """Make bystanders of all hosts and guests that no lasting fault hits, and return the views of the nodes."""

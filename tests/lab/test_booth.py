@@ -135,6 +135,8 @@ def both(request, tmp_path_factory):
             list(pool.map(lambda site: set_up(site, clusters[site], key), NAMES))
         stack.enter_context(arbitrator(clusters["a"], line, tmp_path_factory.mktemp("arbitrator")))
         yield clusters, line
+        for cluster in clusters.values():
+            cluster.lab.finish()
 
 
 @pytest.fixture

@@ -44,6 +44,7 @@ def hosts(request, folder, name, log):
                 share(own, lab.leader(node), path)
         assert new_hosts.type_in(lab, read_section(checkout, "getting-started", "Root's ssh"), log) == []
         yield lab
+        lab.finish()
 
 
 def run_old_cluster(lab, checkout):

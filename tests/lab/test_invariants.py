@@ -8,14 +8,13 @@ from tests.lab import invariants
 
 DROP_IN = "/run/systemd/system/kvmha-power.service.d/noise.conf"
 
+SERVICE = "[Service]\nExecCondition=\nExecStart=\nExecStart=/bin/sh /run/kvmha/noise.sh\n"
+
 NOISE = """\
-[Service]
-ExecCondition=
-ExecStart=
-ExecStart=/bin/sh -c 'attrd_updater --name noise --update "$(mktemp --tmpdir=/run/kvmha noise.XXXXXX)"'
-ExecStart=/usr/sbin/cibadmin --replace --scope nodes --xml-file /run/kvmha/noise.xml
+file=$(mktemp /run/kvmha/noise.XXXXXX)
+sed "s,<node ,&description='$file' ," /run/kvmha/noise.xml | cibadmin --replace --scope nodes --xml-pipe
 """
-"""Has a timer write an attribute, leave a file and cause an election."""
+"""Leaves a file, and writes to the CIB in a way that causes an election."""
 
 
 def test_a_guest_that_ends_behind_the_storys_back_is_missed(cluster):
@@ -37,13 +36,18 @@ def test_a_node_that_stays_away_is_no_recovery(cluster):
         invariants.check_recovery(lab, limit_s=1)
 
 
-def test_a_timer_that_never_rests_is_heard(cluster):
+def test_a_timer_that_never_rests_is_heard(cluster, monkeypatch):
+    monkeypatch.setattr(invariants, "TIMER_ROUNDS", 2)
     cluster.run("n1", "sh", "-c", "cibadmin --query --scope nodes > /run/kvmha/noise.xml")
-    cluster.lab.write_file("n1", DROP_IN, NOISE)
+    cluster.lab.write_file("n1", "/run/kvmha/noise.sh", NOISE)
+    cluster.lab.write_file("n1", DROP_IN, SERVICE)
     try:
         cluster.run("n1", "systemctl", "daemon-reload")
-        with pytest.raises(invariants.Violation, match=r"(?s)was written .*noise.*S_ELECTION.*n1: /run/kvmha grows"):
+        with pytest.raises(invariants.Violation, match=r"(?s)was written .*S_ELECTION.*n1: /run/kvmha grows"):
             invariants.check_silence(cluster.lab)
     finally:
-        cluster.run("n1", "sh", "-c", f"rm {DROP_IN} /run/kvmha/noise.* && systemctl daemon-reload")
-        cluster.run("n1", "attrd_updater", "--name", "noise", "--delete")
+        monkeypatch.undo()
+        cluster.run("n1", "sh", "-c", f"rm {DROP_IN} && systemctl daemon-reload")
+        cluster.run("n1", "systemctl", "stop", "kvmha-power.service")
+        cluster.run("n1", "cibadmin", "--replace", "--scope", "nodes", "--xml-file", "/run/kvmha/noise.xml")
+        cluster.run("n1", "sh", "-c", "rm /run/kvmha/noise.*")

@@ -143,6 +143,8 @@ def reader(request, checkout, tmp_path):
         labs["a"].write_file("n1", "/root/web1.xml", counting_guest.DOMAIN.replace("FOLDER", POOL))
         reader.run("a", "n1", f"kvmha guest add web1.xml prefers=n2 service.probe=http://{counting_guest.ADDRESS}/")
         yield reader
+        for lab in labs.values():
+            lab.finish()
 
 
 def test_variables_tpm_and_encrypted_disk_arrive_by_plan_after_a_loss_and_on_each_way_back(reader, tmp_path):

@@ -162,3 +162,21 @@ def test_a_guest_is_a_bystander_once_it_is_created(lab):
     lab.story.note_command("n1", "kvmha guest create new1 image=base.raw")
     lab.story.note_guests({"n1": N1.replace(processes={"new1": "33"})})
     assert bystander_errors(lab.story, VIEWS) == ["new1: lost its process 33 on n1, though no command named it"]
+
+
+@pytest.mark.parametrize(("check", "line"), [("check_recovery", "X: ()"), ("check_silence", "X: (0.0,)\nX: (65.0,)")])
+def test_a_lab_is_judged_after_a_test_and_for_longer_at_its_end(lab, monkeypatch, check, line):
+    def violate(_lab, *more):
+        raise invariants.Violation("X", [more])
+
+    judge = Judge()
+    item = SimpleNamespace(nodeid="test_a", funcargs={})
+    monkeypatch.setattr(invariants, "check_recovery", lambda _lab: None)
+    monkeypatch.setattr(invariants, check, violate)
+    monkeypatch.setattr(StoryLab, "before_down", [judge.end_lab])
+    lab.note_command("n1", "kvmha status")
+    judge.end_fixtures(item)
+    lab.finish()
+    with pytest.raises(pytest.fail.Exception) as raised:
+        judge.report(item)
+    assert str(raised.value) == line
