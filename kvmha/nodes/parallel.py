@@ -20,10 +20,10 @@ def run_parallel(*functions: Callable[[], Any]) -> list[Any]:
     """
     calls = [_Call(function) for function in functions]
     for call in calls:
-        call.start()
+        call.thread.start()
     try:
         for call in calls:
-            call.join()
+            call.thread.join()
     except BaseException:
         for call in calls:
             call.end_command()
@@ -34,26 +34,26 @@ def run_parallel(*functions: Callable[[], Any]) -> list[Any]:
     return [call.result for call in calls]
 
 
-class _Call(threading.Thread):
+class _Call:
     """A function in a thread of its own, with what came of it."""
 
     def __init__(self, function: Callable[[], Any]) -> None:
-        super().__init__(daemon=True)
-        self.function, self._context = function, contextvars.copy_context()
+        self.function = function
+        self.thread = threading.Thread(target=contextvars.copy_context().run, args=(self.run,), daemon=True)
         self.result: Any = None
         self.error: BaseException | None = None
 
     def run(self) -> None:
         """Call the function, and keep what it returns or raises."""
         try:
-            self.result = self._context.run(self.function)
+            self.result = self.function()
         except BaseException as error:
             self.error = error
 
     def end_command(self) -> None:
         """Kill the command that the function waits for; each runs in a process group of its own."""
         try:
-            with open(f"/proc/self/task/{self.native_id}/children", encoding="ascii") as file:
+            with open(f"/proc/self/task/{self.thread.native_id}/children", encoding="ascii") as file:
                 pids = file.read().split()
         except OSError:
             return

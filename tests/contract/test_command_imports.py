@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import subprocess
 import sys
 
@@ -33,7 +34,9 @@ def modules_of(checkout, *words):
 
 
 def ours(modules):
-    return {name for name in modules if name.partition(".")[0] == "kvmha"}
+    """Return kvmha's, without the one that stands in where Python was built without pidfd_open."""
+    stand_in = set() if hasattr(os, "pidfd_open") else {"kvmha.system_calls"}
+    return {name for name in modules if name.partition(".")[0] == "kvmha"} - stand_in
 
 
 @pytest.mark.parametrize("word", ["--version", "--help"])

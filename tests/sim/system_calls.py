@@ -189,7 +189,10 @@ def _scandir(process, path):
     def describe(name):
         kind = _entry(process, f"{path}/{name}", follow=False).kind
         return SimpleNamespace(
-            name=name, is_dir=lambda **_how: kind == Folder.kind, is_symlink=lambda: kind == Link.kind
+            name=name,
+            path=os.path.join(path, name),
+            is_dir=lambda **_how: kind == Folder.kind,
+            is_symlink=lambda: kind == Link.kind,
         )
 
     class Listing(map):
@@ -375,5 +378,8 @@ class Lock:
 
     def release(self, *_error):
         self._is_held = False
+
+    def locked(self):
+        return self._is_held
 
     __enter__, __exit__ = acquire, release

@@ -7,7 +7,8 @@ import sys
 
 PROGRAM = """\
 import _signal, posix
-del posix.pidfd_open, posix.memfd_create, _signal.pidfd_send_signal
+for module, name in ((posix, "pidfd_open"), (posix, "memfd_create"), (_signal, "pidfd_send_signal")):
+    vars(module).pop(name, None)
 from kvmha.host import Host
 host = Host()
 pid = host.start("sleep", "60", log="/dev/null")

@@ -86,7 +86,7 @@ def test_what_cloud_init_reads_reaches_it_as_it_was_written(text):
     ("content", "message"),
     [
         ("#cloud-config\npassword: Grün\n".encode("latin-1"), "/root/file:2: not UTF-8"),
-        ("#cloud-config\nusers:\n- expiredate: 2027-02-30\n", "/root/file:3: 2027-02-30: day is out of range"),
+        ("#cloud-config\nusers:\n- expiredate: 2027-02-30\n", "/root/file:3: 2027-02-30: day .* range"),
     ],
 )
 def test_what_would_reach_it_as_something_else_is_refused(content, message):
