@@ -18,6 +18,8 @@ PACKAGE = "kvmha.policy."
 
 # Old module = today's module, and below it old name=today's name, or =module:name where it is in another one.
 TABLE = """\
+backup_plan = backup_plan
+    DURATION=old_definitions:DURATION UNITS_S=old_definitions:UNITS_S
 convergence = migration_convergence
     INTERVAL=LOOK_INTERVAL_S Limits=MigrationLimits PROGRESS=PROGRESS_SHARE Sample=MigrationSample Step=MigrationStep
     begin=start_course check_invariants=invariants:check_migration_convergence heard=note_answer observe=add_sample
@@ -158,7 +160,8 @@ promotion = promotion
 protection = protection
     GuestRecovery=GuestProtection Point=ProtectionPoint Snapshot=cluster_snapshot:ClusterSnapshot
     GUEST=cluster_snapshot:GUEST Status=ProtectionStatus Trouble=failover:FailureEvent judge=judge_protection
-    FENCING=cluster_snapshot:FENCING
+    FENCING=cluster_snapshot:FENCING CLUSTER_SWITCHES=protection.node_points:CLUSTER_SWITCHES
+    find_double_runs=old_definitions:find_double_runs
 quorum = quorum
     Device=VotingDevice Judgement=SplitJudgement Rules=QuorumRules Settings=QuorumSettings Verdict=PartVerdict
     after=recalculate_quorum booted=part_after_boot check_invariants=invariants:check_split
@@ -182,6 +185,8 @@ safety = scheduler_model.transition_safety
     Snapshot=cluster_snapshot:ClusterSnapshot
 secret_names = secret_names
     PARTS=SECRET_PARTS
+site_switch = site_switch
+    list_taken=old_definitions:list_taken
 snapshot = cluster_snapshot
     Device=NodeFenceDevice Failure=FailedOperation Pairing=ColocationScore Preference=LocationScore Replica=ReplicaScore
     Snapshot=ClusterSnapshot score_of=parse_score
@@ -194,6 +199,8 @@ start = start_checks
     BASE_KIB=QEMU_BASE_KIB Disk=DiskCheck MIB=KIB_PER_MIB Memory=MemoryNeed Peer=PeerNode overhead=qemu_overhead_kib
     untouched=untouched_kib why_not=start_errors why_not_beside=peer_error why_not_from=disk_error
     why_not_within=memory_error
+start_checks = start_checks
+    MIB=KIB_PER_MIB
 stopped = stopped_resources
     FATAL=FATAL_OPERATIONS HARD=HARD_EXIT_CODES Stopped=StoppedResource against=start_obstacles find=find_stopped
     is_held_up=is_start_delayed is_there=is_running_on why=why_not_started withheld=find_kept_stopped

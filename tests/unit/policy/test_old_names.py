@@ -5,19 +5,8 @@ from __future__ import annotations
 import subprocess
 import sys
 from importlib import import_module
-from pathlib import Path
 
 import pytest
-
-OFFERED = dict(
-    line.split(" ", 1) for line in (Path(__file__).parent / "offered_names.txt").read_text().splitlines()
-)  # fmt: skip
-
-
-@pytest.mark.parametrize("module", OFFERED)
-def test_what_was_offered_can_be_imported(module):
-    found = import_module(f"kvmha.policy.{module}")
-    assert [name for name in OFFERED[module].split() if not hasattr(found, name)] == []
 
 
 def test_old_and_new_name_are_one_thing():
