@@ -2,7 +2,7 @@
 
 Invariant: the records of its disks are all that the command needs to continue, so it continues on any node. A disk
 that may be half written is made again, as only a new disk is known to be zeros. They also keep the order, so
-that a guest from last week's source is not taken for the one that is asked for today.
+that an import of last week's source is not taken for the one that is asked for today.
 """
 
 from __future__ import annotations
@@ -28,6 +28,7 @@ from kvmha.tools.pacemaker import cib
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
+    from typing import NoReturn
 
     from kvmha.changes.change import GuestChange
     from kvmha.changes.guest_store import GuestStore
@@ -54,10 +55,14 @@ class DiskOrder(Record):
 def refuse_known_guest(host: Host, live: cib.Document, name: str) -> None:
     """Raise UserError if the cluster, or this node's libvirt, has something of that name."""
     if live.records.resource(name) is not None or name in change.read_definitions(live.root):
-        raise UserError(f"{name}: the cluster has it already (choose a new name, or run kvmha guest remove {name})")
+        raise UserError(f"{name}: the cluster has it already (choose a new name; {_advise_removal(name)})")
     if libvirt_access.domains_at(host).kept_domain(name) is not None:
         remedy = f"choose a new name; if the cluster is to take over that domain, run kvmha guest add {name}"
         raise UserError(f"{name}: libvirt on {host.name()} has a domain of that name ({remedy})")
+
+
+def _advise_removal(name: str) -> str:
+    return f"to replace it and lose all that it has written, run kvmha guest remove {name} first"
 
 
 def _digest(words: Iterable[str]) -> str:
@@ -112,39 +117,64 @@ class PoolGuest:
         self._source = source
         self._order = f"{_digest((*self._arguments, *sorted(options)))}:{_digest([stamp]) if stamp else ''}"
 
+    def _find_ordered_disk(self) -> PoolDisk | None:
+        """Return a disk that keeps the order of the existing guest; those of an older kvmha keep none."""
+        live = self.store.live
+        domain = change.find_guest(live.records, self.name).params.get("domain", "")
+        kept = change.read_definitions(live.root).get(domain)
+        disks = (disk for disk in self.pools.disks.values() if disk.order and kept and is_named(disk, kept.xml))
+        return next(disks, None)
+
+    def _has_other_arguments(self, disk: PoolDisk | None) -> bool:
+        return disk is not None and disk.order.partition(":")[0] != self._order.partition(":")[0]
+
+    def _describe_source_change(self, disk: PoolDisk | None) -> str:
+        """Return that the source has changed since the disk was made, or may have; nothing if it is the same."""
+        stamp = disk.order.partition(":")[2] if disk else ""
+        now = self._order.partition(":")[2]
+        if not (stamp and now):
+            return f"{self._source} may have changed since"
+        return f"{self._source} has changed since" if stamp != now else ""
+
+    def _refuse_existing(self, disk: PoolDisk | None, problem: str) -> NoReturn:
+        since = time.strftime(" since %Y-%m-%d %H:%M", time.localtime(disk.made_at)) if disk else ""
+        raise UserError(f"{self.name}: exists already{since}, and {problem} ({_advise_removal(self.name)})")
+
     def refuse_other_order(self, *, trusts_unknown: bool = False, other: str = "with other arguments") -> None:
         """Refuse a guest that is there already, unless the same order has made it from the source as it is now.
 
         With ``trusts_unknown`` it may be on disks that do not tell, as an older kvmha has made them.
         """
-        live, name = self.store.live, self.name
-        kept = change.read_definitions(live.root).get(change.find_guest(live.records, name).params.get("domain", ""))
-        disk = next(
-            (each for each in self.pools.disks.values() if each.order and kept and is_named(each, kept.xml)), None
-        )
-        (words, _, stamp), (now_words, _, now) = (
-            text.partition(":") for text in (disk.order if disk else "", self._order)
-        )
-        if disk is not None and words != now_words:
-            problem = f"was made {other}"
-        elif not (stamp and now):
-            problem = "" if disk is None and trusts_unknown else f"{self._source} may have changed since"
-        else:
-            problem = f"{self._source} has changed since" if stamp != now else ""
-        if problem:
-            since = time.strftime(" since %Y-%m-%d %H:%M", time.localtime(disk.made_at)) if disk else ""
-            raise UserError(f"{name}: exists already{since}, and {problem} (run kvmha guest remove {name} first)")
+        disk = self._find_ordered_disk()
+        if disk is None and trusts_unknown:
+            return
+        if self._has_other_arguments(disk):
+            self._refuse_existing(disk, f"was made {other}")
+        if problem := self._describe_source_change(disk):
+            self._refuse_existing(disk, problem)
 
-    def find_added(self, *, trusts_unknown: bool = False) -> Addition | None:
-        """Return the guest if the same command has added it already. Raises UserError if its name is taken."""
+    def find_added(self, *, has_seed_as_options: bool = False) -> Addition | None:
+        """Return the guest if the same command has added it already. Raises UserError if its name is taken.
+
+        A changed source is only reported: the guest has data of its own by now. ``has_seed_as_options`` says that the
+        options of ``set_source`` are the texts for cloud-init, which count as a source then.
+        """
         kept = change.read_definitions(self.store.live.root).get(self.name)
         own = [self._uuid(disk) for disk in self.pools.disks.values() if disk.guest == self.name]
         is_known = kept is not None and definition.parse(kept.xml, self.name).uuid in own
         if not is_known or self.store.live.records.resource(self.name) is None:
             refuse_known_guest(self.host, self.store.live, self.name)
             return None
-        self.refuse_other_order(trusts_unknown=trusts_unknown)
+        disk = self._find_ordered_disk()
+        if not self._has_other_arguments(disk):
+            source_change = self._describe_source_change(disk) if disk else ""
+        elif has_seed_as_options:
+            source_change = "a file for cloud-init has changed since"
+        else:
+            self._refuse_existing(disk, "was made with other arguments")
         self.options.report(f"{self.name}: exists already, made by the same command")
+        if source_change:
+            self.options.report(f"{self.name}: {source_change}; the guest stays as it is")
         return self.wait_for_added()
 
     def wait_for_added(self) -> Addition:

@@ -94,7 +94,7 @@ def clone_guest(host: Host, order: CloneOrder, options: ChangeOptions) -> Clone:
         guest.hold_disks()
         wishes = (*seed.values(), *["--keep-identity"] * order.keeps_identity)
         guest.set_source(order.origin, query_stamp(store, order.origin), wishes)
-        added = guest.find_added()
+        added = guest.find_added(has_seed_as_options=bool(seed))
         return Clone(addition=added) if added else _Cloning(guest, order, values, fields, seed).run(origin.close)
 
 

@@ -153,7 +153,7 @@ class _Creation:
         guest.hold_disks()
         password = ", its password" * ("password-file" in new.login)
         guest.set_source(f"its image{password} or a file for cloud-init", self._query_stamp())
-        if added := guest.find_added(trusts_unknown=True):
+        if added := guest.find_added():
             self.is_installing = boot_order.has_installer(change.read_kept_text(store.live, new.name))
             if self.is_installing and self._operation.proceed(by_transaction=True):
                 self._listen(effective_params(store.live.records, new.name), ())

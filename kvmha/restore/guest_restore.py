@@ -140,7 +140,7 @@ class _NewGuest(PoolGuest):
         live, name = self.store.live, self.name
         resource = live.records.resource(name)
         if self.is_copy or resource is None:
-            added = self.find_added(trusts_unknown=True)
+            added = self.find_added()
             own = next((each for each in self.pools.storage().described.guests if each.name == name), None)
             if added is None and own is not None and (own.config or own.definition or own.disks):
                 raise UserError(

@@ -1706,7 +1706,7 @@ import-source-changed:
     - sim/test_guards_of_guests.py::test_a_source_that_is_written_during_its_import_is_not_added
 
 repeated-source-changed:
-  harm: a second import, create or clone ends well, and the guest has the data of the first
+  harm: a second import ends well, and the guest has the data of the first
   file: changes/pool_guest.py
   text: 'if stamp != now else ""'
   instead: 'if False else ""'
@@ -1716,18 +1716,18 @@ repeated-source-changed:
 repeated-other-arguments:
   harm: an import or a restore with other arguments ends well, and has ignored them
   file: changes/pool_guest.py
-  text: 'if disk is not None and words != now_words:'
+  text: 'if self._has_other_arguments(disk):'
   instead: 'if False:'
   tests:
     - sim/test_repeated_commands.py::test_an_import_is_repeated_only_with_its_arguments_and_its_source
 
 repeated-clone-of-running:
-  harm: a second clone of a running guest ends well, and has the data of the first
+  harm: a second clone of a running guest does not say that it has the data of the first
   file: guests/clone.py
-  text: 'guest.find_added()'
-  instead: 'guest.set_source("", "same") or guest.find_added()'
+  text: 'guest.find_added('
+  instead: 'guest.set_source("", "same") or guest.find_added('
   tests:
-    - sim/test_repeated_commands.py::test_a_clone_is_repeated_only_while_its_origin_has_not_run
+    - sim/test_repeated_commands.py::test_a_clone_is_unchanged_whatever_its_origin_has_done
 
 repeated-rename:
   harm: guest rename ends well, and has only finished the renaming of a guest that is gone

@@ -57,14 +57,14 @@ def test_the_service_check_restarts_no_installer():
     assert world.wait_until(lambda: not installer.process.is_alive, 600)
 
 
-def test_another_password_is_another_order():
+def test_another_password_is_reported_and_not_set():
     world, line = with_files(), f"{CREATE} image={IMAGE} password-file=/root/password"
     world.guests.allow("new1", END)
     world.nodes["n1"].files.put("/root/password", "first\n")
     type_lines(world, line)
     assert "new1: unchanged" in type_lines(world, line)
     world.nodes["n1"].files.put("/root/password", "other\n")
-    assert "its password or a file for cloud-init has changed since" in type_lines(world, line, rc=2)
+    assert "its password or a file for cloud-init has changed since" in type_lines(world, line)
 
 
 def test_a_boot_from_a_drive_is_not_asked_for_again():

@@ -217,4 +217,4 @@ def test_a_login_reaches_the_seed_and_its_password_nothing():
     texts = (own, done.out, done.err, tasks, cib.format_tree(find_root(world)), repr((steps, world.nodes["n1"].log)))
     assert not [text for text in texts if "secret7" in text]
     again = world.run("n1", "kvmha", *words, given="secret8\n")
-    assert (again.rc, "its password or a file for cloud-init may have changed since" in again.err) == (2, True)
+    assert (again.rc, "its password or a file for cloud-init may have changed since" in again.out) == (0, True)

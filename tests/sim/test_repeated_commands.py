@@ -1,11 +1,13 @@
-"""A command that makes a guest is a repetition only if it is the same order, on the same source."""
+"""A command that makes a guest is a repetition if it is the same order; an import also needs the same source."""
 
 from __future__ import annotations
 
 import pytest
 
+from kvmha.changes.pool_guest import PoolGuest
 from kvmha.tools.pacemaker.cib import own_properties
 from tests.sim import clusters, pair
+from tests.sim.described import unchanged
 from tests.sim.guests import END, REWIND, STOP
 from tests.sim.tools import images
 from tests.sim.verbs import backups
@@ -30,6 +32,14 @@ def touch(world, path):
     world.nodes["n1"].files.find(path).changed_at = world.wall_clock()
 
 
+def repeat(world, line):
+    """Type a finished command again, check that it changes nothing, and return what it prints."""
+    out = unchanged(world, line, rc=0)
+    assert "new1: unchanged" in out
+    assert "guest remove" not in out
+    return out
+
+
 def test_an_import_is_repeated_only_with_its_arguments_and_its_source():
     world = to_import()
     world.kvmha("n1", IMPORT, rc=0)
@@ -37,38 +47,67 @@ def test_an_import_is_repeated_only_with_its_arguments_and_its_source():
     assert "was made with other arguments" in world.kvmha("n1", f"{IMPORT} priority=5", rc=2).err
     assert "has not passed --try" in world.kvmha("n1", f"{IMPORT} --try", rc=2).err
     touch(world, SOURCE)
-    assert "its source has changed since" in world.kvmha("n1", IMPORT, rc=2).err
+    assert "its source has changed since (to replace it and lose all that it has" in world.kvmha("n1", IMPORT, rc=2).err
     world.kvmha("n1", "guest remove old1", rc=0)
     world.kvmha("n1", IMPORT, rc=0)
     assert "exists already, made by" in world.kvmha("n1", IMPORT, rc=0).out
 
 
-def test_a_guest_of_last_weeks_image_is_not_the_one_that_is_asked_for():
+def test_a_guest_of_last_weeks_image_is_unchanged():
     world, line = created(), f"guest create new1 {NEW} disk=16M pool=one image={IMAGE}"
-    assert "new1: unchanged" in world.kvmha("n1", line, rc=0).out
+    assert "changed since" not in repeat(world, line)
     world.sleep(60)
     images.create(world.nodes["n1"], IMAGE, "qcow2", 8 << 20).write(0, b"a newer system")
-    assert "cloud-init has changed since" in world.kvmha("n1", line, rc=2).err
+    assert "cloud-init has changed since" in repeat(world, line)
 
 
-def test_nor_is_one_of_other_user_data():
+def test_so_is_one_of_other_user_data():
     world, line = with_files(), f"guest create new1 {NEW} disk=16M pool=one image={IMAGE} user-data=/root/user-data"
     world.guests.allow("new1", END)
     for _ in range(2):
         world.kvmha("n1", line, rc=0)
     world.nodes["n1"].files.put("/root/user-data", "#cloud-config\nhostname: other\n")
-    assert "cloud-init has changed since" in world.kvmha("n1", line, rc=2).err
+    assert "cloud-init has changed since" in repeat(world, line)
 
 
-def test_a_clone_is_repeated_only_while_its_origin_has_not_run():
+def test_a_clone_is_unchanged_whatever_its_origin_has_done():
     world, line = stopped_db1(), "guest clone db1 new1 --stopped"
     world.kvmha("n1", line, rc=0)
-    assert "new1: unchanged" in world.kvmha("n1", line, rc=0).out
+    assert "changed since" not in repeat(world, line)
     assert "with other arguments" in world.kvmha("n1", f"{line} --keep-identity", rc=2).err
     world.kvmha("n1", "guest start db1", rc=0)
-    assert "db1 may have changed since" in world.kvmha("n1", line, rc=2).err
+    assert "db1 may have changed since" in repeat(world, line)
     world.kvmha("n1", "guest stop db1", rc=0)
-    assert "db1 has changed since" in world.kvmha("n1", line, rc=2).err
+    assert "db1 has changed since" in repeat(world, line)
+
+
+def test_a_guest_is_unchanged_after_the_clusters_image_was_replaced():
+    world = with_files()
+    line = f"guest create new1 {NEW} disk=16M pool=one image=debian"
+    add = "image add /root/debian.raw --name debian"
+    world.nodes["n1"].files.put("/root/debian.raw", pair.BOOT_SECTOR)
+    backups.run(world, add, line)
+    world.nodes["n1"].files.put("/root/debian.raw", pair.BOOT_SECTOR * 2)
+    backups.run(world, "image remove debian", add)
+    assert "has changed since" in repeat(world, line)
+
+
+def test_a_clone_is_unchanged_after_an_edit_of_its_user_data():
+    world = with_files()
+    line = "guest clone web1 new1 user-data=/root/user-data"
+    world.guests.allow("new1", END)
+    world.kvmha("n1", line, rc=0)
+    world.nodes["n1"].files.put("/root/user-data", "#cloud-config\nhostname: other\n")
+    assert "cloud-init has changed since" in repeat(world, line)
+
+
+def test_so_is_one_whose_disks_keep_no_order_as_in_earlier_releases(monkeypatch):
+    world = stopped_db1()
+    line = "guest clone db1 new1 --stopped"
+    with monkeypatch.context() as earlier:
+        earlier.setattr(PoolGuest, "set_source", lambda *_arguments: None)
+        world.kvmha("n1", line, rc=0)
+    assert "changed since" not in repeat(world, line)
 
 
 def test_on_devices_the_clusters_history_tells_whether_the_origin_has_run():
@@ -76,7 +115,7 @@ def test_on_devices_the_clusters_history_tells_whether_the_origin_has_run():
     world.guests.allow("web1", STOP)
     for each in ("guest stop web1", line, line, "guest start web1", "guest stop web1"):
         world.kvmha("n1", each, rc=0)
-    assert "web1 has changed since" in world.kvmha("n1", line, rc=2).err
+    assert "web1 has changed since" in repeat(world, line)
 
 
 def test_a_guest_that_was_added_from_one_backup_is_not_taken_for_that_of_another():

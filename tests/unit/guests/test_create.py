@@ -100,7 +100,7 @@ def refused(cluster, capsys, argv, message):
 
 def test_a_known_name_is_refused(cluster, capsys):
     argv = ("create", "db1", *FROM_IMAGE[2:])
-    refused(cluster, capsys, argv, "db1: the cluster has it already (choose a new name, or run ")
+    refused(cluster, capsys, argv, "db1: the cluster has it already (choose a new name; to replace it and lose ")
 
 
 def test_a_disk_with_something_on_it_is_refused(cluster, capsys):
