@@ -7,7 +7,7 @@ import functools
 from kvmha.apply import conversion, corosync_items, drbd_ties
 from kvmha.apply.backup_difference import find_difference
 from kvmha.apply.parameter_meaning import is_same_parameter
-from kvmha.description import node_files, primary_role, render
+from kvmha.description import primary_role, render
 from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.record import Record
@@ -135,17 +135,6 @@ def refuse_foreign(host: Host, wanted: WantedCluster) -> None:
     if name and name != wanted.description.cluster:
         problem = f"this node is in another cluster: {name} (described: {wanted.description.cluster})"
         raise UserError(f"{problem}; {corosync_conf.foreign_cluster_remedy(text, name)}")
-
-
-def differing_files(host: Host, wanted: WantedCluster) -> tuple[str, ...]:
-    """Return the files that resources need and that are missing or different on this node."""
-    rendered = render.render(wanted.description)
-    return tuple(
-        file.path
-        for file in node_files.list_node_files(wanted.description)
-        if file.source.startswith(node_files.NAMED_BY_RESOURCES)
-        and not (host.exists(file.path) and node_files.is_installed(host.read(file.path), rendered[file.source]))
-    )
 
 
 def compare(host: Host, wanted: WantedCluster, live: cib.Cib, overwrite: Collection[str]) -> Comparison:

@@ -46,7 +46,7 @@ rm -f {corosync_conf.PATH}
 """
 
 # The lock keeps a second run from the files of one that goes on after its command was killed. The scripts'
-# own warnings begin with a file's name; the others are systemd's.
+# own warnings begin with a file's name or with sbd; the others are systemd's.
 RUN_SCRIPTS = """\
 set -e
 mkdir -p /run/kvmha
@@ -59,7 +59,7 @@ cd /run/kvmha/rendered
 base64 --decode | tar -xz --touch
 run() {
     sh "$@" 9>&- 2>said || { cat said >&2; exit 1; }
-    grep '^/etc/' said || :
+    grep -E '^(/etc/|sbd )' said || :
 }
 run node.sh "$@"
 [ $# = 1 ] || run libvirt/setup.sh

@@ -7,7 +7,7 @@ import json
 import shlex
 import sys
 
-from kvmha.apply import apply_plan, apply_steps, difference_commands, new_cluster
+from kvmha.apply import apply_plan, apply_steps, difference_commands, host_files, new_cluster
 from kvmha.apply.apply_description import Applied, ApplyOptions, carry_out, find_refusal, plan_description
 from kvmha.cli.output import ChangeReport, start_report
 from kvmha.errors import UserError
@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
     from kvmha.apply.apply_plan import ApplyPlan, WantedCluster
+    from kvmha.apply.host_files import HostFiles
     from kvmha.host import Host
     from kvmha.tools.pacemaker.cib.difference import Difference, FieldChange
 
@@ -34,10 +35,11 @@ DIFFERENT, FAILED = 1, 1
 def print_differences(args: argparse.Namespace, host: Host) -> int:
     """Print how the running cluster differs from its description."""
     wanted, plan = plan_description(host, args.description, args.overwrite)
+    files = host_files.compare_files(host, wanted.description)
     if args.json:
-        print(json.dumps(_plan_as_json(host, wanted, plan, args.flavour)))
+        print(json.dumps(_plan_as_json(host, wanted, plan, args.flavour) | _files_as_json(args, files)))
     else:
-        _print_plan(args, host, wanted, plan)
+        _print_plan(args, host, wanted, plan, files)
     return DIFFERENT if plan.to_do() else 0
 
 
@@ -60,10 +62,11 @@ def _apply(args: argparse.Namespace, host: Host) -> int:
     report = start_report(args)
     options = chosen_options(args, report)
     wanted, plan = plan_description(host, args.description, args.overwrite)
+    files = host_files.compare_files(host, wanted.description)
     if not args.json:
-        _print_plan(args, host, wanted, plan)
+        _print_plan(args, host, wanted, plan, files)
     elif args.dry_run:
-        report.finish(**_plan_as_json(host, wanted, plan, args.flavour))
+        report.finish(**_plan_as_json(host, wanted, plan, args.flavour), **_files_as_json(args, files))
     reason = find_refusal(host, wanted, plan, options)
     if args.dry_run:
         if reason:
@@ -78,17 +81,21 @@ def _apply(args: argparse.Namespace, host: Host) -> int:
     except apply_steps.ApplyError as error:
         print(f"kvmha: {error}", file=sys.stderr)
         return FAILED
-    return print_applied(plan, applied, report)
+    return print_applied(plan, applied, report, _install_command(args, files), **_files_as_json(args, files))
 
 
-def print_applied(plan: ApplyPlan, applied: Applied, report: ChangeReport, **more: object) -> int:
+def print_applied(
+    plan: ApplyPlan, applied: Applied, report: ChangeReport, install_command: str = "", **more: object
+) -> int:
     """Print what is left, and return the exit code; ``more`` are further keys of the JSON."""
     done = [difference.item.id for difference in plan.to_do()]
     kept = [difference.item.id for difference in plan.comparison.by_hand()]
     if not report.is_json:
         for line in applied.manual_steps:
             print(f"left to do: {line}")
-        is_whole = not applied.manual_steps and not kept
+        if install_command:
+            print(f"left to do: install the host files that differ: {install_command}")
+        is_whole = not applied.manual_steps and not kept and not install_command
         print("the cluster matches its description" if is_whole else "all else matches the description")
     report.finish(applied=done, kept=kept, left=applied.manual_steps, down=applied.stopped, **more)
     for resource in applied.stopped:
@@ -104,8 +111,8 @@ def _list_commands(host: Host, wanted: WantedCluster, plan: ApplyPlan, flavour: 
     return lines if plan.is_there else _setup_commands(wanted, flavour) + lines
 
 
-def _print_plan(args: argparse.Namespace, host: Host, wanted: WantedCluster, plan: ApplyPlan) -> None:
-    lines, files = _list_commands(host, wanted, plan, args.flavour), apply_plan.differing_files(host, wanted)
+def _print_plan(args: argparse.Namespace, host: Host, wanted: WantedCluster, plan: ApplyPlan, files: HostFiles) -> None:
+    lines = _list_commands(host, wanted, plan, args.flavour)
     if not plan.is_there and apply_plan.read_live_corosync(host) is None:
         print("no cluster on this node: it would be set up")
     elif not plan.is_there:
@@ -133,8 +140,8 @@ def _print_plan(args: argparse.Namespace, host: Host, wanted: WantedCluster, pla
         print("nothing was applied here before: every difference counts as made by hand (--overwrite all replaces it)")
     for place in plan.comparison.unread:
         print(f"not compared: {place}")
-    if files:
-        print(f"files that differ on this node: {', '.join(files)} (kvmha cluster setup installs them on all nodes)")
+    for line in _file_lines(args, files):
+        print(line)
     for action in plan.disturbed:
         print(f"this causes: {action.action} {action.subject} ({action.reason})")
     # Not for apply itself, which runs other commands.
@@ -142,8 +149,35 @@ def _print_plan(args: argparse.Namespace, host: Host, wanted: WantedCluster, pla
         print("as commands:")
     for line in lines if args.dry_run else ():
         print(f"    {line}")
-    if not plan.to_do() and not plan.comparison.by_hand():
+    if not plan.to_do() and not plan.comparison.by_hand() and not files.differing:
         print("no differences")
+
+
+def _file_lines(args: argparse.Namespace, files: HostFiles) -> Iterator[str]:
+    """Yield each host file that differs with its nodes, the command that installs them, and what is not known."""
+    for path in sorted({path for paths in files.differing.values() for path in paths}):
+        nodes = ", ".join(node for node, paths in files.differing.items() if path in paths)
+        yield f"host file differs on {nodes}: {path}"
+    if files.differing:
+        yield f"apply installs no host files; this command does: {_install_command(args, files)}"
+    for node, reason in files.unknown.items():
+        yield f"not compared: host files of {node}: {reason} (run kvmha cluster diff there, as root)"
+
+
+def _install_command(args: argparse.Namespace, files: HostFiles) -> str:
+    """Return the command that installs the host files; nothing if none differs."""
+    return shlex.join(("kvmha", "cluster", "setup", args.description)) if files.differing else ""
+
+
+def _files_as_json(args: argparse.Namespace, files: HostFiles) -> dict[str, object]:
+    return {
+        "files": files.differing.get(files.here, ()),
+        "host_files": {
+            "differing": files.differing,
+            "not_compared": files.unknown,
+            "command": _install_command(args, files),
+        },
+    }
 
 
 def _setup_commands(wanted: WantedCluster, flavour: str) -> list[str]:
@@ -222,7 +256,6 @@ def _plan_as_json(host: Host, wanted: WantedCluster, plan: ApplyPlan, flavour: s
         "refused": list(plan.refused),
         "stranded": dict(plan.stranded),
         "commands": _list_commands(host, wanted, plan, flavour),
-        "files": apply_plan.differing_files(host, wanted),
     }
 
 

@@ -6,7 +6,6 @@ node.sh is generated from this table.
 from __future__ import annotations
 
 import math
-import re
 
 from kvmha.description.configuration.settings import sbd_delay_start_s
 from kvmha.description.host_network import is_ups_server
@@ -19,9 +18,6 @@ if TYPE_CHECKING:
     from typing import Any
 
     from kvmha.description.fields import ClusterDescription, DrbdResource
-
-NAMED_BY_RESOURCES = ("drbd/", "booth/")
-"""Folders of files that resources need to start."""
 
 SYSTEMD = "/etc/systemd"
 RELOAD_UNITS = ("systemctl", "daemon-reload")
@@ -60,9 +56,13 @@ def list_node_files(description: ClusterDescription) -> tuple[NodeFile, ...]:
     )
 
 
-def is_installed(installed: str, rendered: str) -> bool:
-    """Tell whether a node's file is the rendered one, but for the host's name that node.sh adds to a DRBD resource."""
-    return re.sub(r"(?m)^(    on \S+) \S+ \{$", r"\1 {", installed) == rendered
+def adapt_to_host(file: NodeFile, rendered: str, node: str, host_name: str) -> str:
+    """Return a file as node.sh installs it: DRBD and sbd are told if uname -n is not the node's name."""
+    if file.template == "drbd/resource.res":
+        return with_host_name(rendered, node, host_name)
+    if file.template == "sbd/sbd" and node != host_name:
+        return rendered.replace("\nSBD_OPTS=\n", f'\nSBD_OPTS="-n {node}"\n')
+    return rendered
 
 
 def with_host_name(rendered: str, node: str, host_name: str) -> str:

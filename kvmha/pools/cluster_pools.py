@@ -64,7 +64,9 @@ class ClusterPools:
     def storage(self, name: str = "") -> PoolStorage:
         """Return the pool of that name, by default the first."""
         if self.described is None or not self.names:
-            raise UserError("the cluster has no pool (add pools to cluster.yaml, and run kvmha cluster apply)")
+            raise UserError(
+                "the cluster has no pool (add pools to cluster.yaml, and run kvmha cluster setup cluster.yaml)"
+            )
         name = name or self.names[0]
         if name not in self.names:
             raise no_such("pool", name, self.names)

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from kvmha.apply import host_files
 from kvmha.description import cluster_yaml, node_files, output_folder, render
 from kvmha.host import Completed, Host
 from kvmha.tools.fencing import sbd
@@ -372,13 +373,18 @@ def test_a_fresh_host_gets_the_listener_of_its_own_libvirt_or_the_script_fails(h
         assert {"systemctl start virtqemud.socket", "systemctl enable --now virtproxyd-tcp.socket"} <= {*calls}
 
 
-def run_node_sh(tmp_path, more, files, programs, host_name="n1"):
-    """Run the node.sh of a description with more lines on a host with these files below /etc and these programs."""
+def run_node_sh(tmp_path, more, files, programs, host_name="n1", instead=None):
+    """Run the node.sh of a description with more lines on a host with these files below /etc and these programs.
+
+    ``instead`` is another script for that host.
+    """
     need("unshare", "mount", "hostname")
     need_root()
     text = SMALL + more
     shutil.rmtree(tmp_path / "out", ignore_errors=True)
     output_folder.write(HOST, f"{tmp_path}/out", render.render(cluster_yaml.parse(text, "")), render.file_mode)
+    if instead:
+        (tmp_path / "out/node.sh").write_text(instead)
     scripts = {name: CALLED + programs.get(name, "") for name in ("systemctl", "sysctl", "nft", "drbdadm", "modinfo")}
     for folder, contents in (("etc", {"hosts": "", **files}), ("bin", scripts), ("log", {})):
         (tmp_path / folder).mkdir(exist_ok=True)
@@ -391,6 +397,35 @@ def run_node_sh(tmp_path, more, files, programs, host_name="n1"):
     )
     argv = ("unshare", "--mount", "--uts", "sh", "-c", script, "sh", str(tmp_path), host_name)
     return HOST.run(*argv, timeout=60, ok=None, env={"CALLS": f"{tmp_path}/calls"})
+
+
+@pytest.mark.parametrize("host_name", ["n1", "n2.example.org"])
+def test_diff_names_the_files_that_node_sh_writes(tmp_path, host_name):
+    more = "sbd: {devices: [/dev/vdc]}\npower: {ups: rack@n1}\n"
+    more += "drbd: [{name: r0, minor: 0, disk: /dev/vg0/r0, port: 7788}]\n"
+    description = cluster_yaml.parse(SMALL + more, "")
+    for folder in ("default", "nut"):
+        (tmp_path / "etc" / folder).mkdir(parents=True)
+
+    def run(instead=None):
+        path = tmp_path / "etc/hosts"
+        hosts = path.read_text() if path.exists() else "127.0.0.1 localhost # n1 n2\n"
+        done = run_node_sh(tmp_path, more, {"hosts": hosts}, {}, host_name, instead)
+        assert done.rc == 0, done.err
+        return done.out
+
+    def list_differing():
+        answer = run(host_files.make_script(description))
+        verdicts = host_files.judge_files(description, render.render(description), answer)
+        return {path for path, is_same in verdicts if not is_same}
+
+    named = list_differing()
+    assert named == set(re.findall(r"/etc/[^\s:]+", run()))
+    assert named > {"/etc/hosts", "/etc/default/sbd", "/etc/drbd.d/r0.res", "/etc/nut/upsmon.conf"}
+    assert list_differing() == set()
+    # As earlier releases wrote it, without the node's name.
+    shutil.copy(tmp_path / "out/sbd/sbd", tmp_path / "etc/default/sbd")
+    assert list_differing() == (set() if host_name == "n1" else {"/etc/default/sbd"})
 
 
 def test_node_sh_makes_the_chrony_of_rhel_read_its_file_and_corosync_find_its_log(tmp_path):

@@ -21,6 +21,7 @@ YAML = "/root/cluster.yaml"
 # commands that are not counted come second.
 MORTAL = """\
 import os, sys
+from kvmha.apply.host_files import MARK
 from kvmha.cli.main import main
 from kvmha.host import Host
 
@@ -29,6 +30,9 @@ class Mortal(Host):
 
     def run(self, *argv, **words):
         done = super().run(*argv, **words)
+        # Each run compares the hosts' files, and ends that connection.
+        if MARK in argv[-1] or "-O" in argv:
+            return done
         if ("--patch" in argv or argv[0] in ("pcs", "ssh")) and not {*sys.argv[2].split(",")} & {*argv}:
             self.left -= 1
             if not self.left:

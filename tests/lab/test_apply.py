@@ -57,7 +57,8 @@ def test_it_was_killed_after_every_step_and_is_what_the_description_says(cluster
     assert set(cluster.settled()) == {"fence-n1", "fence-n2", *cluster.guests, "vip"}
     pids = cluster.pids()
     before = cluster.settle_epoch()
-    assert "the cluster matches its description" in cluster.kvmha("apply").out
+    # Nobody has installed the files of these hosts.
+    assert "all else matches the description" in cluster.kvmha("apply").out
     assert (cluster.configuration().attributes["epoch"], cluster.pids()) == (before, pids)
 
 

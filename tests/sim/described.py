@@ -48,6 +48,8 @@ def described_hosts():
 def applied():
     world = described_hosts()
     world.kvmha("n1", APPLY, rc=0)
+    # For the hosts' files.
+    world.kvmha("n1", f"cluster setup {DESCRIPTION}", rc=0)
     world.settle()
     return world
 

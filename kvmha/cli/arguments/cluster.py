@@ -180,7 +180,8 @@ def _add_apply(verbs: Any) -> None:
         "diff",
         help="show how the running cluster differs from its description",
         description="Show what kvmha cluster apply would change on the cluster of this node, also as commands, and "
-        "the changes made there by hand, which it would keep. Exit code 0: nothing would change; 1: "
+        "the changes made there by hand, which it would keep. Host files that differ are named too: kvmha cluster "
+        "setup installs them, and they do not change the exit code. Exit code 0: nothing would change; 1: "
         "something would; 2: bad input.",
     )
     _add_arguments(diff)
@@ -196,7 +197,8 @@ def _add_apply(verbs: Any) -> None:
         help="set the cluster up, or change it to match its description",
         description="Set the cluster up, or change the running one to match cluster.yaml. Fencing comes before "
         "guests; changes made by hand are kept; nothing restarts without --allow-restart. An interrupted run "
-        "continues when it is started again. Run it as root on a node; set HACLUSTER_PASSWORD the first time. Exit "
+        "continues when it is started again. Host files that differ are only named: kvmha cluster setup installs them. "
+        "Run it as root on a node; set HACLUSTER_PASSWORD the first time. Exit "
         "code 0: done; 1: it failed, or a resource does not run; 2: bad input, or refused.",
     )
     _add_arguments(verb)

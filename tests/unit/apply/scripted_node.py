@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
-from kvmha.apply import apply_plan
+from kvmha.apply import apply_plan, host_files
 from kvmha.cli.main import main
 from kvmha.description import cluster_yaml, stored_description
 from kvmha.host import HOSTNAME
+from kvmha.tools import ssh
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.pacemaker import cib, crm_simulate, crm_verify
 from tests.fakes import FakeHost
 from tests.unit.tools.pacemaker.cib.test_difference import YAML
 
 PATH = "/root/cluster.yaml"
+
+HOST_FILES = f"{host_files.MARK} name n1\n{host_files.MARK} hosts 10.0.0.1 n1 n2 n3\n"
 
 NOTHING = "<pacemaker-result><actions/><transition/></pacemaker-result>"
 RESTART = """<pacemaker-result><actions><rsc_action action="restart" resource="web1" node="n1"
@@ -25,6 +28,9 @@ def render_wanted(text=YAML):
 def node_without_cluster(text=YAML):
     host = FakeHost()
     host.files.update({HOSTNAME: b"n1\n", PATH: text.encode()})
+    host.commands[host_files.ARGV] = HOST_FILES
+    for node in ("n2", "n3"):
+        host.commands[ssh.argv(node, *host_files.ARGV)] = HOST_FILES
     return host
 
 

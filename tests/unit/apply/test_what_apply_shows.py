@@ -6,9 +6,11 @@ import json
 
 import pytest
 
+from kvmha.apply import host_files
 from kvmha.cli.main import main
-from kvmha.description import cluster_yaml, description_text, node_files, render, stored_description
+from kvmha.description import cluster_yaml, description_text, render, stored_description
 from kvmha.errors import UserError
+from kvmha.tools import ssh
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import editor
 from tests.unit.apply.scripted_node import PATH, node_after, node_without_cluster, run_verb
@@ -42,19 +44,17 @@ def test_without_a_cluster_it_says_what_would_make_one(capsys):
     assert "pcs cluster setup demo n1 addr=10.0.0.1 n2 addr=10.0.0.2 transport knet" in out
 
 
-def test_files_that_resources_need_are_named_where_the_node_has_others(capsys):
-    text = YAML.replace("prefers: n2", 'prefers: n2, service: {probe: "tcp://10.0.0.8:80"}')
-    assert read_diff(node_after(described=text), capsys)["files"] == []
-    text += "drbd:\n  - {name: d1, disk: /dev/vg0/d1, minor: 1, port: 7789}\n"
-    host = node_after(described=text)
-    paths = read_diff(host, capsys)["files"]
-    assert "/etc/drbd.d/d1.res" in paths
-    assert run_verb(host, "diff") == 1
-    assert f"files that differ on this node: {', '.join(paths)} (kvmha cluster setup" in capsys.readouterr().out
-    description = cluster_yaml.parse(text, "")
-    files = render.render(description)
-    host.files.update({each.path: files[each.source].encode() for each in node_files.list_drbd_files(description)})
-    assert read_diff(host, capsys)["files"] == []
+def test_a_missing_host_file_differs_and_an_unreadable_one_is_not_compared(capsys):
+    host = node_after(described=YAML + "drbd:\n  - {name: d1, disk: /dev/vg0/d1, minor: 1, port: 7789}\n")
+    host.commands[host_files.ARGV] += f"{host_files.MARK} /etc/drbd.d/d1.res missing\n"
+    host.commands[host_files.ARGV] += f"{host_files.MARK} /etc/drbd.d/global_common.conf \n"
+    host.commands[ssh.argv("n2", *host_files.ARGV)] = "Please log in as another user.\n"
+    answer = read_diff(host, capsys)
+    assert answer["files"] == ["/etc/drbd.d/d1.res"]
+    assert answer["host_files"]["not_compared"] == {
+        "n1": "cannot read /etc/drbd.d/global_common.conf",
+        "n2": "root's login runs no commands",
+    }
 
 
 def test_differences_as_json_without_passwords(capsys):
