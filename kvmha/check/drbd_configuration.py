@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from kvmha.check.remedies import SETUP
 from kvmha.check.rule import CIB, ERROR, NODES, NOTE, WARNING, Problem, Rule, Unknown, nodes_with
 from kvmha.facts.records import DRBD_AGENTS
 from kvmha.policy.peer_data import is_same_node
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterable, Iterator
 
     from kvmha.check.rule import RuleResult
     from kvmha.facts import Facts
@@ -24,6 +25,9 @@ FENCE, UNFENCE = "fence-peer", "unfence-peer"
 
 ALSO_UNFENCES = "after-resync-target"
 """The handler that DRBD 8.4 calls on the replica that was behind."""
+
+SCREEN_PORTS = range(5900, 6000)
+"""libvirt gives each guest's screen the first free port from 5900 on (qemu.conf: remote_display_port_min)."""
 
 SAFE_AFTER_SPLIT = ("disconnect", "consensus", "discard-zero-changes", "call-pri-lost-after-sb")
 
@@ -119,7 +123,7 @@ def _check_drbd_handlers(facts: Facts) -> Iterator[RuleResult]:
                 if FENCE in lacking
                 else "no unfence-peer handler: an outdated replica stays outdated, and the next failover has no target",
                 chain=f"fencing {policy}; no handler {' and '.join(lacking)}",
-                yaml="the templates name the handlers; render and apply them",
+                yaml=f"the templates name the handlers; {SETUP}",
                 by_hand=_handler_steps(resource),
             )
 
@@ -141,7 +145,7 @@ def _check_drbd_client_fencing(facts: Facts) -> Iterator[RuleResult]:
                     subject=f"DRBD {resource.name}",
                     message=f"if the diskless node {client} is lost, all writes stop until {client} is fenced",
                     chain=f"fencing resource-and-stonith towards {client}, disk none; expected dont-care",
-                    yaml="the templates set dont-care; render and apply them",
+                    yaml=f"the templates set dont-care; {SETUP}",
                     by_hand=(_connection_steps(resource),),
                 )
 
@@ -261,7 +265,7 @@ def _check_drbd_quorum(facts: Facts) -> Iterator[RuleResult]:
                 subject=f"DRBD {resource.name}",
                 message="no quorum: a replica that is cut off may go on alone",
                 chain=f"{len(resource.hosts)} hosts, quorum off",
-                yaml="the templates set quorum majority for DRBD on three nodes; render and apply them",
+                yaml=f"the templates set quorum majority for DRBD on three nodes; {SETUP}",
                 by_hand=("options { quorum majority; on-no-quorum suspend-io; }   # then drbdadm adjust",),
             )
 
@@ -278,6 +282,29 @@ def _check_drbd_verify(facts: Facts) -> Iterator[RuleResult]:
                 yaml="replication: {verify_algorithm: sha256}",
                 by_hand=("net { verify-alg sha256; }   # in the resource, then drbdadm adjust",),
             )
+
+
+def _check_drbd_screen_port(facts: Facts) -> Iterator[RuleResult]:
+    for name, ports in facts.pool_ports.items():
+        yield from _find_screen_port(f"pool {name}", ports, "pools: ports")
+    for resource, unknown in _used_resources(facts):
+        if unknown:
+            yield unknown
+        if resource:
+            numbers = (int(port) for port in resource.ports if port.isdecimal())
+            own = [port for port in numbers if not any(port in ports for ports in facts.pool_ports.values())]
+            yield from _find_screen_port(f"DRBD {resource.name}", own, "drbd: port")
+
+
+def _find_screen_port(subject: str, ports: Iterable[int], field: str) -> Iterator[Problem]:
+    if port := next((port for port in ports if port in SCREEN_PORTS), None):
+        yield Problem(
+            subject=subject,
+            message="a guest's screen can take the port while DRBD does not listen, and the replicas cannot connect",
+            chain=f"port {port}; libvirt gives a screen with autoport the first free port from {SCREEN_PORTS[0]} on",
+            yaml=f"{field}: none from {SCREEN_PORTS[0]} to {SCREEN_PORTS[-1]} for new disks",
+            by_hand=("remote_display_port_min above DRBD's ports   # in /etc/libvirt/qemu.conf, for disks in use",),
+        )
 
 
 def _check_drbd_max_peers(facts: Facts) -> Iterator[RuleResult]:
@@ -343,6 +370,9 @@ RULES = (
     Rule(id="drbd-max-peers", severity=ERROR, area=AREA, needs=(CIB, NODES), find=_check_drbd_max_peers,
          looks_at="How many peers the metadata of each replica of DRBD 9 have space for.",
          why="With space for one peer, a replica that was promoted may lack extents in its activity log."),
+    Rule(id="drbd-screen-port", severity=WARNING, area=AREA, needs=(CIB,), find=_check_drbd_screen_port,
+         looks_at="The ports of DRBD resources and pools: none from 5900 to 5999.",
+         why="libvirt gives these ports to VNC and SPICE. Guests whose screens have no port are no risk."),
     Rule(id="drbd-verify", severity=NOTE, area=AREA, needs=(CIB,), find=_check_drbd_verify,
          looks_at="verify-alg.",
          why="Online verification needs a digest algorithm."),

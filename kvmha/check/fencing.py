@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.check.remedies import set_operation, set_property
+from kvmha.check.remedies import APPLY, set_operation, set_property
 from kvmha.check.rule import CIB, ERROR, NOTE, WARNING, Problem, Rule
 from kvmha.description.configuration.fence_devices import WATCHDOG
 from kvmha.facts.fence_times import fence_action, fence_time_of_prompt_power, fence_timeout, fence_times
@@ -182,7 +182,7 @@ def _check_fencing_serial(facts: Facts) -> Iterator[RuleResult]:
             message="nodes are fenced one after another: if two nodes fail together, the second fencing waits until "
             "the first has ended",
             chain=f"concurrent-fencing={value}" if value else f"not set, and off by default in Pacemaker {version}",
-            yaml="the templates set this option; render and apply them",
+            yaml=f"the templates set this option; {APPLY}",
             commands=(set_property(facts, "concurrent-fencing", "true"),),
         )
 
@@ -196,7 +196,7 @@ def _check_fencing_outlet(facts: Facts) -> Iterator[RuleResult]:
                 subject=device.id,
                 message="Pacemaker passes plug=NODE beside this port, and the agent may switch another outlet",
                 chain=f"port={outlet}, pcmk_host_argument not set, Pacemaker {'.'.join(map(str, version))}",
-                yaml="the templates set this option; render and apply them",
+                yaml=f"the templates set this option; {APPLY}",
                 commands=(f"pcs stonith update {device.id} pcmk_host_argument=none",),
             )
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from kvmha.check.remedies import APPLY
 from kvmha.check.rule import CIB, ERROR, RING, WARNING, Problem, Rule
 from kvmha.facts.records import ADDRESS_AGENTS
 from kvmha.policy.network_links import normalize_address
@@ -62,7 +63,7 @@ def _check_address_order(facts: Facts) -> Iterator[RuleResult]:
                     subject=resource.id,
                     message=f"no order after {guest}: clients connect before the guest runs",
                     chain=f"{colocation.id}, but no order {guest} then {resource.id}",
-                    yaml="floating_ips: follows sets the colocation and the order; render and apply",
+                    yaml=f"floating_ips: follows sets the colocation and the order; {APPLY}",
                     commands=(f"pcs constraint order start {guest} then start {resource.id}",),
                 )
 

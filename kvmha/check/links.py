@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ipaddress
 
+from kvmha.check.remedies import ONLY_NEW
 from kvmha.check.rule import ERROR, NODES, NOTE, RING, WARNING, Problem, Rule, Unknown, nodes_with, required_ring
 
 TYPE_CHECKING = False
@@ -193,7 +194,7 @@ def _check_transport_old(facts: Facts) -> Iterator[RuleResult]:
         yield Problem(
             subject="corosync",
             message=f"the transport {ring.transport} has one link, no encryption, and no adjustable MTU",
-            yaml="the templates use knet; render and apply them",
+            yaml=f"the templates use knet; {ONLY_NEW}",
             by_hand=("set transport: knet in corosync.conf on every node, with the cluster stopped",),
         )
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.check.remedies import set_totem
+from kvmha.check.remedies import APPLY, set_totem
 from kvmha.check.rule import CIB, ERROR, NODES, NOTE, RING, WARNING, Problem, Rule, nodes_with, required_ring
 from kvmha.policy.peer_data import is_same_node
 from kvmha.policy.timing import HOLD_MS
@@ -56,7 +56,7 @@ def _check_token_coefficient(facts: Facts) -> Iterator[RuleResult]:
             subject="corosync",
             message=f"the token is {totem.token} ms, not the {totem.configured} ms that corosync.conf sets",
             chain=totem.token_chain,
-            yaml="the templates set token_coefficient: 0; render and apply them",
+            yaml=f"the templates set token_coefficient: 0; {APPLY}",
             commands=set_totem(token_coefficient=0),
         )
 
@@ -119,7 +119,7 @@ def _check_token_rests(facts: Facts) -> Iterator[RuleResult]:
             message="some recoveries start a second late",
             chain=f"hold {hold} ms >= transition-delay {delay:g} ms: Pacemaker may call the scheduler before the loss "
             "of a node is recorded, and then sleeps",
-            yaml="the templates set this option; render and apply them",
+            yaml=f"the templates set this option; {APPLY}",
             commands=set_totem(hold=HOLD_MS),
         )
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from kvmha.check.remedies import SETUP
 from kvmha.check.rule import ERROR, NODES, NOTE, WARNING, Problem, Rule, nodes_with
 from kvmha.facts.records import DRBD_AGENTS, PRIMARY_AGENT
 
@@ -74,7 +75,7 @@ def _check_libvirt_guests(facts: Facts) -> Iterator[RuleResult]:
                 message="libvirt-guests.service suspends or stops guests at shutdown and starts them at boot, without "
                 "the cluster",
                 chain="libvirt-guests.service is enabled",
-                yaml="the templates disable the service; render and apply them",
+                yaml=f"the templates disable the service; {SETUP}",
                 by_hand=("systemctl disable libvirt-guests.service",),
             )
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.check.remedies import set_meta, set_property
+from kvmha.check.remedies import APPLY, set_meta, set_property
 from kvmha.check.rule import CIB, ERROR, NODES, NOTE, RING, WARNING, Problem, Rule, Unknown, nodes_with
 from kvmha.policy import timing
 from kvmha.policy.cluster_snapshot import INFINITY, parse_score
@@ -101,7 +101,7 @@ def _check_start_fatal(facts: Facts) -> Iterator[RuleResult]:
             message="one failed start, such as during a restart of libvirtd, bans a guest from a node until an "
             "administrator cleans up",
             chain="start-failure-is-fatal=true (the default)",
-            yaml="the templates set this option; render and apply them",
+            yaml=f"the templates set this option; {APPLY}",
             commands=(*dict.fromkeys(limits), set_property(facts, "start-failure-is-fatal", "false")),
         )
 
@@ -193,7 +193,7 @@ def _check_load_threshold(facts: Facts) -> Iterator[RuleResult]:
             message="on busy hosts, recovery runs one action at a time",
             chain=f"load-threshold {text} %; a load of {2 * int(text) / 100:g} per processor leaves one action per "
             "node",
-            yaml="the templates set this option; render and apply them",
+            yaml=f"the templates set this option; {APPLY}",
             commands=(set_property(facts, "load-threshold", "1000%"),),
         )
 
@@ -207,7 +207,7 @@ def _check_transition_delay(facts: Facts) -> Iterator[RuleResult]:
             message=late if delay < SCHEDULER_PAUSE_S else "every recovery starts later than necessary",
             chain=f"transition-delay {format_exact_seconds(delay)}; Pacemaker sleeps for "
             f"{format_exact_seconds(SCHEDULER_PAUSE_S)} if it decides while the loss of a node is still being recorded",
-            yaml="the templates set this option; render and apply them",
+            yaml=f"the templates set this option; {APPLY}",
             commands=(set_property(facts, "transition-delay", f"{timing.TRANSITION_DELAY_MS}ms", force=True),),
         )
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.check.remedies import set_property
+from kvmha.check.remedies import ONLY_NEW, set_property
 from kvmha.check.rule import CIB, ERROR, NODES, NOTE, RING, WARNING, Problem, Rule, nodes_with, required_ring
 from kvmha.policy.formats import format_count
 from kvmha.policy.quorum.votes import keeps_tie_breaker
@@ -55,7 +55,7 @@ def _check_two_node_missing(facts: Facts) -> Iterator[RuleResult]:
             message="two_node not set: if one of the two nodes is lost, the other has no quorum, and no guest is "
             "recovered",
             chain="2 votes expected, quorum 2; 1 node left has 1",
-            yaml="two nodes without quorum.device are rendered with two_node; render and apply",
+            yaml=f"two nodes without quorum.device are rendered with two_node; {ONLY_NEW}",
             by_hand=("write two_node: 1 into quorum in corosync.conf on every node   # with the cluster stopped",),
         )
 
@@ -235,7 +235,7 @@ def _check_device_votes(facts: Facts) -> Iterator[RuleResult]:
             message=f"with {device.algorithm} and {len(ring.nodes)} nodes the device must have "
             f"{format_count(wanted, 'vote')}",
             chain=f"algorithm {device.algorithm}, votes {device.votes if has_votes else 'not set'}",
-            yaml="the templates set the votes; render and apply them",
+            yaml=f"the templates set the votes; {ONLY_NEW}",
             by_hand=(f"set votes: {wanted} in quorum.device of corosync.conf on every node",),
         )
 

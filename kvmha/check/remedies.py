@@ -17,6 +17,15 @@ if TYPE_CHECKING:
     from kvmha.facts import Facts
     from kvmha.tools.pacemaker.cib import Operation, Resource
 
+APPLY = "run kvmha cluster apply cluster.yaml, with --overwrite ID for a change by hand"
+"""For a remedy in cluster.yaml that changes the CIB, or a value that corosync reloads."""
+
+SETUP = "run kvmha cluster setup cluster.yaml"
+"""For one that changes a host's files or services, which apply never does."""
+
+ONLY_NEW = "a cluster in use needs the step by hand"
+"""For a part of corosync.conf that neither of them changes."""
+
 
 def set_property(facts: Facts, name: str, value: str, *, force: bool = False) -> str:
     """Return the command that sets a property, under the name that this cluster uses; an empty value removes it."""

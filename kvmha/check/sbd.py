@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.check.remedies import set_property
+from kvmha.check.remedies import SETUP, set_property
 from kvmha.check.rule import CIB, ERROR, NODES, NOTE, RING, WARNING, Problem, Rule, Unknown, nodes_with
 from kvmha.description.configuration.fence_devices import WATCHDOG
 from kvmha.facts.fence_times import fence_timeout
@@ -253,7 +253,7 @@ def _check_sbd_start_limit(facts: Facts) -> Iterator[RuleResult]:
                     message="the start of sbd times out during SBD_DELAY_START, and systemd starts neither corosync "
                     "nor Pacemaker",
                     chain=f"TimeoutStartSec {limit:g} s <= SBD_DELAY_START {sbd.delay_start_s:g} s",
-                    yaml="the templates write the drop-in; render and apply them",
+                    yaml=f"the templates write the drop-in; {SETUP}",
                     by_hand=(f"systemctl edit sbd.service   # TimeoutStartSec={_round_up(1.2 * sbd.delay_start_s)}",),
                 )
 
@@ -306,7 +306,7 @@ def _check_sbd_differs(facts: Facts) -> Iterator[RuleResult]:
                 f"{name}: {len(sbd.devices)} disks, watchdog {sbd.watchdog_s:g} s, msgwait {sbd.msgwait_s:g} s"
                 for name, sbd in sorted(by_node.items())
             ),
-            yaml="the section sbd sets disks and times for all nodes; render and apply",
+            yaml=f"the section sbd sets disks and times for all nodes; {SETUP}",
             by_hand=("pcs stonith sbd config   # shows what each node has",),
         )
 
@@ -330,7 +330,7 @@ def _check_sbd_node_name(facts: Facts) -> Iterator[RuleResult]:
                 subject=node.node,
                 message=f"sbd has another name for this node than the cluster: {result}",
                 chain=f"sbd: {name}; the cluster: {node.node}",
-                yaml="kvmha cluster apply writes the name; then drain and reboot one node after the other",
+                yaml=f"{SETUP}, which writes the name; then drain and reboot one node after the other",
                 by_hand=(f'SBD_OPTS="-n {node.node}"   # in {SETTINGS_FILES}; then drain and reboot {node.node}',),
             )
 

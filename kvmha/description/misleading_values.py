@@ -5,8 +5,6 @@ Earlier releases took them, so only a text that is yet to be applied is refused 
 
 from __future__ import annotations
 
-from kvmha.policy.pools import list_ports
-
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -14,13 +12,10 @@ if TYPE_CHECKING:
 
     Errors = Iterator[tuple[str, str]]
 
-SCREEN_PORTS = range(5900, 6000)
-"""libvirt gives each guest's screen the first free port from 5900 on (qemu.conf: remote_display_port_min)."""
-
 
 def find_errors(values: dict[str, Any]) -> Errors:
     """Yield place and message of each such value among those of the reader."""
-    for rule in (_room_errors, _port_errors, _user_errors, _site_host_errors):
+    for rule in (_room_errors, _user_errors, _site_host_errors):
         yield from rule(values)
 
 
@@ -34,16 +29,6 @@ def _room_errors(values: dict[str, Any]) -> Errors:
         room = node.get("room") or ""
         if (first := spelled.setdefault(room.lower(), room)) != room:
             yield f"{place}.room", f"{room} would be another server room than {first} (spell both alike)"
-
-
-def _port_errors(values: dict[str, Any]) -> Errors:
-    used = {f"{place}.port": [disk.get("port")] for place, disk in _list_groups(values, "drbd")}
-    for place, pool in _list_groups(values, "pools"):
-        used[f"{place}.ports"] = list(list_ports(pool["ports"])) if pool.get("ports") else []
-    for place, ports in used.items():
-        if port := next((port for port in ports if port in SCREEN_PORTS), None):
-            expected = f"none from {SCREEN_PORTS[0]} to {SCREEN_PORTS[-1]}"
-            yield place, f"port {port} is used by the guests' screens (expected {expected})"
 
 
 def _user_errors(values: dict[str, Any]) -> Errors:

@@ -7,6 +7,7 @@ from kvmha.description.node_offers import node_attributes
 from kvmha.facts.from_files import facts_from_files, sbd_facts
 from kvmha.facts.records import DESCRIPTION, Facts, GuestFacts, Sbd
 from kvmha.facts.servers import list_described_servers
+from kvmha.policy.pools import list_ports
 from kvmha.tools.drbd import drbd_conf
 from kvmha.tools.fencing import sbd
 from kvmha.tools.pacemaker import booth_conf
@@ -53,6 +54,7 @@ def add_description(facts: Facts, description: ClusterDescription) -> Facts:
         node_offers={node.name: node_attributes(node, description) for node in description.nodes},
         site_files=list_site_files(description),
         described_servers=list_described_servers(description),
+        pool_ports={pool.name: list_ports(pool.ports) for pool in description.pools if pool.ports},
         ups_warnings_s=dict.fromkeys(description.ups_by_node.values(), description.power.warning_time)
         if description.power
         else {},

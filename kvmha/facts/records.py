@@ -194,6 +194,8 @@ class Facts(Record):
     """The files with secrets that only the other site's repository needs."""
     described_servers: tuple[Server, ...] = ()
     """The hosts that only the description names."""
+    pool_ports: Mapping[str, range] = {}
+    """By described pool on DRBD, the ports that its disks may get."""
     ups_warnings_s: Mapping[str, float | None] = {}
     """By UPS, how long its battery lasts after its warning."""
 

@@ -497,6 +497,7 @@ BREAKS = {
         (),
     ),
     "drbd-max-peers": ("drbd", fields(drbd_max_peers={"drbd1": 1}), fields(drbd_max_peers={"drbd2": 1}), ()),
+    "drbd-screen-port": ("drbd", drbd(":7790", ":5900"), drbd(":7790", ":5899"), ()),
     "drbd-verify": ("drbd", drbd("        verify-alg sha256;\n", ""), drbd("sha256", "crc32c"), ()),
     # DRBD notices after 10.5 s, corosync after 6.6 s; the handler takes 10 s.
     "drbd-promote-time": ("drbd", promote_within(20), promote_within(21), ("drbd-convert",)),

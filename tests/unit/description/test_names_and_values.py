@@ -61,9 +61,6 @@ def test_a_key_is_checked_as_what_it_names(line, expected):
     ("text", "expected"),
     [
         (describe("aA"), "nodes[1].room: A would be another server room than a"),
-        (describe("--", THIN % "5800-5999"), "pools[0].ports: port 5900 is used by the guests' screens"),
-        (describe("--", "drbd: [{name: r0, minor: 0, disk: /dev/vg0/r0, port: 5901}]"),
-         "drbd[0].port: port 5901 is used by the guests' screens"),
         (describe("--", "pools: [{name: ceph, rbd: guests, user: client.kvmha}]"),
          "pools[0].user: Ceph would look for client.client.kvmha"),
         (with_domains(BACKUP, "site: {standby: lyon, hosts: [n1.lyon.example, N2]}"),
