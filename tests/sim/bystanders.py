@@ -30,6 +30,8 @@ class Bystanders:
         """False in a bare world, on which a test calls played tools."""
         self.words = set()
         self.ordered_off = set()
+        self.lost_boots = set()
+        """Host and time of each boot that a fault has ended. Until its next boot that host may still be fenced."""
 
     def begin_story(self):
         self.has_story = True
@@ -55,6 +57,8 @@ class Bystanders:
             moment = " in a migration on DRBD" if self._allows_two_primaries() else ""
             self._fail(f"{node.name} is switched off{moment}, and no fault has hit it")
             self.world.guests.failed_nodes.add(node.name)
+        if self._is_hit(node):
+            self.lost_boots.add((node.name, node.booted_at))
 
     def check_end(self, qemu, reason):
         """Judge the end of a guest that has neither an order nor an excuse."""
@@ -67,10 +71,13 @@ class Bystanders:
     def _allows_two_primaries(self):
         return any(any(node.files.walk(DUAL_PRIMARY_MARKS)) for node in self.world.nodes.values())
 
-    def _is_bystander(self, node):
+    def _is_hit(self, node):
         is_done_by_test = self.world.scheduler is None
-        is_hit = is_done_by_test or node.is_cut_off or node.name in self.world.guests.failed_nodes
-        return self.has_story and not is_hit and node.name not in self.ordered_off
+        is_lost = node.is_cut_off or (node.name, node.booted_at) in self.lost_boots
+        return is_done_by_test or is_lost or node.name in self.world.guests.failed_nodes
+
+    def _is_bystander(self, node):
+        return self.has_story and not self._is_hit(node) and node.name not in self.ordered_off
 
     def _fail(self, message):
         violation = Violation(INVARIANT, message)

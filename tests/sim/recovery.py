@@ -1,6 +1,7 @@
 """Recovery: once the faults have ended, each guest runs and is protected within two minutes plus the resync.
 
 No command is typed meanwhile. What kvmha status says does not count here: ``invariants.check_status`` judges that.
+The first two functions have all exceptions.
 """
 
 from __future__ import annotations
@@ -21,13 +22,18 @@ LOOK_S = 10.0
 
 
 def is_left_to_a_person(world, guest, status):
-    """Tell whether a guest waits for a decision of a person. These are all exceptions."""
+    """Tell whether a guest waits for a decision of a person."""
     is_told_to_stop = not guest.should_run or world.guests.is_allowed(guest.uuid, STOP)
     # Its disks are half replaced by an interrupted command, or the other site has taken it.
     has_doubtful_data = guest.is_kept_stopped
     is_in_maintenance = not status.is_managed and not status.is_failed
     is_paused_by_hand = guest.name in world.part(Countdown).paused
     return is_told_to_stop or has_doubtful_data or is_in_maintenance or is_paused_by_hand
+
+
+def has_host_out_of_service(cluster):
+    """Tell whether a person has drained a host: the guests then have to run, but may lack a second host."""
+    return any(node.is_standby for node in cluster.nodes)
 
 
 class Countdown:
@@ -106,23 +112,23 @@ def list_troubles(world):
             world.guests.find(guest.uuid, guest.name)
             status = cluster and cluster.resource(guest.name)
             if status and not is_left_to_a_person(world, guest, status):
-                trouble = _find_trouble(partition, guest, status, running.get(guest.uuid))
+                trouble = _find_trouble(partition, cluster, guest, running.get(guest.uuid))
                 troubles += [f"{guest.name} {trouble}"] if trouble else []
     return troubles
 
 
-def _find_trouble(partition, guest, status, qemu):
+def _find_trouble(partition, cluster, guest, qemu):
     failed = "[@op-status!=-1][@rc-code!=0][@operation!='monitor']"
     failures = partition.cib.root.xpath(f"status//lrm_resource[@id='{guest.name}']/*{failed}/@operation")
     cause = f"a failed {' and '.join(sorted(set(failures)))}" if failures else "no failed action"
     if qemu is None:
         return f"does not run, after {cause}"
-    if status.is_blocked:
+    if cluster.resource(guest.name).is_blocked:
         return f"is blocked by {cause}"
     member = partition.find_member(qemu.node.name)
     if not member or not any(call.action.resource == guest.name for call in member.executor.recurring):
         return "has no monitor"
-    if not is_whole(partition.world):
+    if not is_whole(partition.world) or has_host_out_of_service(cluster):
         return ""
     others = [each.node.name for each in partition.members if each is not member]
     counts = [partition.cib.attributes(name).get(f"fail-count-{guest.name}#start_0") for name in others]

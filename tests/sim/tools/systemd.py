@@ -33,6 +33,9 @@ WAIT_FOR_QUORUM = {"kvmha-after-fencing.service", "kvmha-cold-start.service", "k
 
 INCIDENTS = "kvmha-incidents.service"
 
+IMAGES = "kvmha-images.service"
+"""It tries every five minutes, for as long as no node with a copy is there."""
+
 SWITCH_ON_S = 30.0
 
 HALT_S = 2.0
@@ -175,7 +178,8 @@ class Systemd:
         if unit.name == INCIDENTS:
             # It waits for the end of a fencing, however late that is.
             return True
-        return self._is_waiting_for_quorum()
+        is_between_tries = unit.name == IMAGES and unit.state == "activating" and not unit.job
+        return is_between_tries or self._is_waiting_for_quorum()
 
     def _is_waiting_for_quorum(self):
         """Tell whether all that runs here waits for other nodes, and has had the time to switch them on."""
