@@ -6,6 +6,7 @@ from kvmha import HELD_MARKS
 from kvmha.host import CommandError, CommandFailed
 from kvmha.ocf import codes, state_file
 from kvmha.ocf.agent import OcfError
+from kvmha.policy.replica import PRIMARY
 from kvmha.resources.drbd import cluster_nodes, demote, openers, peer_notice, promotion_score, replica_state
 from kvmha.tools.drbd import commands
 
@@ -19,6 +20,9 @@ RETRY_INTERVAL = 0.5
 
 RESERVE = 3.0
 """Seconds kept at the end to find what holds the device open."""
+
+LEAVE_S = 15.0
+"""The last seconds of a stop, in which a peer that needs this replica is no longer waited for."""
 
 
 def stop_replica(agent: Agent) -> int:
@@ -37,6 +41,8 @@ def stop_replica(agent: Agent) -> int:
             break
         if not agent.time_left(RESERVE):
             raise OcfError(codes.ERR_GENERIC, _why_still_up(agent, resource, replica, trouble))
+        if not agent.time_left(LEAVE_S):
+            _leave_dependent_peer(agent, replica)
         agent.host.sleep(RETRY_INTERVAL)
     _clean_up(agent, resource, notice=notice)
     return codes.SUCCESS
@@ -57,6 +63,22 @@ def _take_down(agent: Agent, resource: str) -> str:
     except CommandFailed as error:
         return str(error)
     return ""
+
+
+def _leave_dependent_peer(agent: Agent, replica: Replica) -> None:
+    """Disconnect by force from a promoted peer that has no current data of its own, and so refuses to part.
+
+    It would lose them by the fencing after a failed stop too, which ends the guests of this node as well.
+    """
+    if not any(peer.role == PRIMARY and not peer.is_up_to_date for peer in replica.peers):
+        return
+    agent.report.log(f"{replica.resource}: stopping, although a promoted peer needs this node's data", warning=True)
+    configuration = str(agent.values.get("drbdconf") or commands.DEFAULT_CONFIGURATION)
+    argv = commands.disconnect_argv(replica.resource, configuration, force=True)
+    try:
+        agent.host.run(*argv, timeout=agent.time_left(RESERVE) + 0.1)
+    except CommandError as error:
+        agent.report.log(f"{replica.resource}: {error}", warning=True)
 
 
 def _why_still_up(agent: Agent, resource: str, replica: Replica, trouble: str) -> str:

@@ -104,9 +104,12 @@ def resume_argvs(replica: Replica) -> list[tuple[str, ...]]:
     return [("drbdsetup", "resume-io", str(minor)) for minor in replica.minors]
 
 
-def disconnect_argv(resource: str, configuration: str = DEFAULT_CONFIGURATION) -> tuple[str, ...]:
-    """Give up the connections, and do not try again."""
-    return (*drbdadm_argv(configuration), "disconnect", resource)
+def disconnect_argv(
+    resource: str, configuration: str = DEFAULT_CONFIGURATION, *, force: bool = False
+) -> tuple[str, ...]:
+    """Give up the connections, and do not try again; with ``force`` the peers are not asked."""
+    options = ("--force",) if force else ()
+    return (*drbdadm_argv(configuration), "disconnect", *options, resource)
 
 
 def verify_argv(resource: str, configuration: str = DEFAULT_CONFIGURATION) -> tuple[str, ...]:
