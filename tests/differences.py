@@ -68,6 +68,10 @@ VAGRANT = {
 }
 
 SIMULATION = {
+    "fencings, boots, shutdowns, migrations and resyncs take seconds, and programs no time (pace.py)": (
+        "each second costs processor time; test_real_time.py and the walks give them their real length"
+    ),
+    "libvirt and systemd still write to a full /var": "only kvmha and Pacemaker's saved CIB meet the error",
     "a test may stop one timer or path unit (timers.stop)": "it does that work itself; the unit runs at its end",
     "kvmha-backup.timer is off on NFS, until a story has made backups and calls timers.start_all": (
         "the first backups of its guests would treble the time of each story, and the tests of backups count theirs"

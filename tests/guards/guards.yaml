@@ -140,7 +140,15 @@ fencing-wait-replica:
   text: 'if replica.waits_for_fencing:'
   instead: 'if False:'
   tests:
-    - unit/policy/test_replica.py::test_io_that_waits_for_a_fencing_never_fails
+    - sim/test_walk.py::test_one_move_on_the_pair[29]
+
+stop-of-last-good-copy:
+  harm: a healthy node is fenced with its guests, as a promoted peer without data refuses to part
+  file: resources/drbd/stop.py
+  text: 'if not agent.time_left(LEAVE_S):'
+  instead: 'if False:'
+  tests:
+    - sim/test_real_time.py::test_the_host_with_the_last_good_copy_of_a_guest_is_put_in_standby
 
 fencing-wait-no-answer:
   harm: the survivor's guests are stopped because drbdsetup is slow while their I/O waits for a fencing

@@ -8,6 +8,8 @@ import os
 
 from tests.sim.files import Device, File, Folder, error, is_scratch
 
+BLOCK = 4096
+
 
 class OpenFile:
     """An open file with its position; it may be open in several processes."""
@@ -42,6 +44,8 @@ class OpenFile:
     def write(self, data):
         if self.flags & os.O_APPEND:
             self.position = self.entry.size
+        if not self.entry.volume.free and -(-self.entry.size // BLOCK) * BLOCK < self.position + len(data):
+            raise error(errno.ENOSPC, self.path)
         self.entry.write(self.position, data)
         self.entry.changed_at = self.node.world.wall_clock()
         self.node.files.note_change(self.path)
@@ -55,7 +59,7 @@ class OpenFile:
             self.position = offset + {os.SEEK_SET: 0, os.SEEK_CUR: self.position, os.SEEK_END: size}[whence]
         return self.position
 
-    def _find_data_or_hole(self, offset, whence, block=4096):
+    def _find_data_or_hole(self, offset, whence, block=BLOCK):
         size, content = self.entry.size, self.entry.content
         starts = range(0, size, block) if isinstance(content, bytes) else content.records
         filled = {start // block for start in starts}
@@ -85,8 +89,11 @@ class OpenFile:
             self._note_lock()
 
     def _note_lock(self):
-        if not self.node.world.is_in_background:
-            self.node.world.changed()
+        """What recurs must not keep itself awake by its own locks."""
+        world = self.node.world
+        action = getattr(world.process, "action", None)
+        if not world.is_in_background and not (action and action.interval_ms):
+            world.changed()
 
 
 class PipeEnd:

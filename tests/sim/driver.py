@@ -12,7 +12,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from tests.seed import SEED
-from tests.sim import clusters, faults, invariants, recovery, silence, stories
+from tests.sim import clusters, faults, invariants, known_endings, recovery, silence, stories
 from tests.sim.faults import CUT, ERROR, KILL, LINE, POWER, QUORUM
 from tests.sim.known import Known as Known
 from tests.sim.tools import timers
@@ -171,7 +171,8 @@ class Run:
             self._run()
         except Violation as violation:
             violation.story = self.world.story()
-            raise
+            if not (self.point and known_endings.is_met(self.world, violation)):
+                raise
         finally:
             self.world.close()
         return self

@@ -4,21 +4,34 @@ from __future__ import annotations
 
 from tests.sim import invariants
 from tests.sim.tools.corosync import Corosync
+from tests.sim.tools.links import Links
 
 KILL, ERROR, POWER, CUT, QUORUM = "kill", "error", "power cut", "links cut", "quorum lost"
 
 LINE = "line cut"
 """No node of one site reaches the other site. That excuses nothing."""
 
+MAINS = "mains lost"
+"""A host dies with its management controller, so that it cannot be fenced."""
 
-def inject(world, kind, node, command):
+UPLINK = "uplink lost"
+REPLICATION = "replication link cut"
+FULL_VAR = "/var full"
+"""These three excuse nothing either."""
+
+WEEK_S = 7 * 86_400
+
+
+def inject(world, kind, node, command=None):
     """Let a fault happen to a node or a command; return True if the step that is about to be made is to fail."""
     if kind == KILL:
         (command if command.is_alive else _find_service(world.process)).end()
-    elif kind == POWER:
+    elif kind in (POWER, MAINS):
         # It stays off until the faults end; a node whose links are cut is the one that is fenced and comes back.
         invariants.cut_power(world, node)
         node.is_broken = True
+        if kind == MAINS:
+            node.has_controller = False
     elif kind == CUT:
         # Either side of a pair may win.
         for hit in find_cluster(node) if node.part(Corosync).is_pair else [node]:
@@ -30,6 +43,13 @@ def inject(world, kind, node, command):
                 invariants.cut_power(world, other)
     elif kind == LINE:
         world.cut_line()
+    elif kind == UPLINK:
+        node.part(Links).set_uplink(False)
+    elif kind == REPLICATION:
+        world.cut_path("drbd")
+    elif kind == FULL_VAR:
+        world.note(f"{node.name}: /var is full")
+        node.files.fill("/var")
     return kind == ERROR
 
 
@@ -45,8 +65,21 @@ def find_cluster(node):
     return [node.world.nodes[name] for name in getattr(node.part(Corosync), "ids", [node.name])]
 
 
+def repair_hosts(world):
+    """Give all hosts their controllers, their uplinks and room in /var back."""
+    for node in world.nodes.values():
+        node.has_controller = True
+        if not node.has_uplink:
+            node.part(Links).set_uplink(True)
+        if not node.files.get("/var").volume.free:
+            world.note(f"{node.name}: /var has room")
+            node.files.fill("/var", False)
+            world.network_changed()
+
+
 def end_all(world):
     """Give the nodes that a fault has hit their links and their power back, and wait until the cluster is at rest."""
+    repair_hosts(world)
     if world.is_line_cut:
         world.cut_line(False)
     for name in sorted(world.guests.failed_nodes):

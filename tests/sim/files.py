@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 import errno
 import os
 import stat
@@ -186,6 +187,24 @@ class Files:
         self.make_folders(os.path.dirname(path))
         return self.add(path, entry)
 
+    def fill(self, path, is_full=True):
+        """Have a folder be a file system of its own without a free block, or with room again."""
+        top = self.get(path)
+        volume = copy.copy(top.volume)
+        volume.free = 0 if is_full else volume.size
+        for entry in (top, *dict(self.walk(path)).values()):
+            entry.volume = volume
+        self.world.changed()
+
+    def check_room(self, path, *, is_empty_file=False):
+        """Raise OSError if a file or folder needs a block of a full file system, for itself or a folder above it."""
+        above = os.path.dirname(path) or "/"
+        folder = self.find(above)
+        if folder is None:
+            self.check_room(above)
+        elif not folder.volume.free and not is_empty_file:
+            raise error(errno.ENOSPC, path)
+
     def make_folders(self, path):
         return self.find(path or "/") or self.put(path.rstrip("/"), Folder())
 
@@ -212,8 +231,8 @@ class Files:
         # The notes of a timer wake neither the monitors nor the other timers.
         if self.world.is_in_background and path.startswith(("/run/kvmha", "/var/lib/kvmha/pools")):
             return
-        # A node that waits for quorum writes that again and again, and the others may come to rest meanwhile.
-        if not is_scratch(path) and path != "/run/kvmha/cold-start":
+        # A node that waits for quorum or a fencing writes that again and again, and the world may rest meanwhile.
+        if not is_scratch(path) and path not in ("/run/kvmha/cold-start", "/run/kvmha/drbd-fencing-wait/node"):
             self.world.changed()
 
     def walk(self, path="/"):

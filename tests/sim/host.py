@@ -177,9 +177,12 @@ class NodeHost(Host):
 
     def write(self, path, text, mode=0o644):
         self.step("write", path)
+        self.files.check_room(path, is_empty_file=not text)
         self.files.put(path, text, mode)
 
     def make_private_folder(self, path):
+        if not self.exists(path):
+            self.files.check_room(path)
         self.files.make_folders(path).mode = 0o700
         return True
 
@@ -245,6 +248,7 @@ class NodeHost(Host):
         self.world.process.close(fd)
 
     def lock(self, path, *, timeout, is_shared=False):
+        self.files.check_room(path, is_empty_file=True)
         self.files.make_folders(os.path.dirname(path))
         opened = OpenFile(self.node, path, os.O_RDWR | os.O_CREAT, 0o600)
         fd = self.world.process.keep(opened)

@@ -9,6 +9,7 @@ from tests.sim.bystanders import Bystanders
 from tests.sim.descriptors import OpenFile, PipeEnd, input_of
 from tests.sim.files import File, Files, Folder, Link, Null, Volume
 from tests.sim.host import NodeHost
+from tests.sim.pace import Pace
 from tests.sim.processes import Process
 
 MEMORY_KIB = 64 << 20
@@ -39,6 +40,10 @@ class Node(Parts):
         self.has_power, self.is_up, self.is_cut_off, self.boots, self.booted_at = False, False, False, 0, 0.0
         self.is_broken = False
         """Whether its management controller cannot switch it on."""
+        self.has_controller = True
+        """Whether its management controller answers."""
+        self.has_uplink = True
+        """Whether the address behind its name can be reached. corosync and DRBD have a second link."""
         self.site = ""
         """Where it stands, in a world with two sites."""
         self.processes, self._last_pid, self.parts = {}, 100, {}
@@ -78,12 +83,12 @@ class Node(Parts):
 
     # ------------------------------------------------------------------ power
 
-    def power_on(self, seconds=20.0):
+    def power_on(self, seconds=None):
         """Switch the node on; it is up that much later."""
         if not self.has_power and not self.is_broken:
             self.has_power, self.boots = True, self.boots + 1
             self.world.note(f"{self.name}: power on")
-            self.world.after(seconds, self._boot, self.boots)
+            self.world.after(seconds or self.world.part(Pace).boot_s, self._boot, self.boots)
 
     def _boot(self, boot):
         if self.has_power and boot == self.boots:
@@ -125,13 +130,14 @@ class Node(Parts):
         assert self.is_up, f"{self.name} is off, and cannot run {argv}"
         if not (play or self.find_program(argv[0])) and self.files.find(f"{OWN_PROGRAMS}/{argv[0]}"):
             argv = (f"{OWN_PROGRAMS}/{argv[0]}", *argv[1:])
+        start_s = 0.0 if play else self.world.part(Pace).program_s
         play = play or self.find_program(argv[0])
         if play is None:
             raise programs.NotPlayed(f"no such program in the simulation: {argv}")
         streams = streams or (input_of(self.world, given), PipeEnd(self.world), PipeEnd(self.world))
         process = Process(self, argv, env=env, parent=parent, streams=streams)
         process.out, process.err = streams[1:]
-        process.execute(play)
+        process.execute(play, start_s)
         return process
 
 

@@ -8,6 +8,7 @@ from kvmha.tools.pacemaker import cib
 from tests.sim import clusters, invariants
 from tests.sim.tools import images
 from tests.sim.tools.drbd import Drbd
+from tests.sim.tools.links import HOST_BRIDGE, Links
 from tests.sim.tools.lvm import CHUNK, Lvm, ThinVolume
 from tests.sim.world import World
 
@@ -19,6 +20,8 @@ pools:
   - {name: fast, drbd: vg0/pool, ports: 7800-7899}
   - {name: slow, drbd: vg1/pool, ports: 7900-7999}
 """
+
+PLACES = {"web1": "n1", "db1": "n1", "mail": "n2", "shop": "n2"}
 
 IMAGE = "/root/debian-12.raw"
 
@@ -95,6 +98,22 @@ def empty_pair(form="", nodes=NODES):
     for name in NODES:
         world.kvmha(name, "pool list", rc=0)
     world.settle()
+    return world
+
+
+@clusters.stored
+def busy_pair():
+    """Return the pair with the guests of PLACES, which share a bridge with their hosts. All invariants are watched."""
+    world = empty_pair()
+    for node in world.nodes.values():
+        node.part(Links).add_bridge(HOST_BRIDGE)
+    for name, node in PLACES.items():
+        fields = f"memory=4G vcpu=1 disk=16M network={HOST_BRIDGE} image={IMAGE} prefers={node}"
+        world.kvmha(node, f"guest create {name} {fields}", rc=0)
+    invariants.watch(world)
+    clusters.age(world)
+    invariants.write_records(world, 8)
+    world.events.clear()
     return world
 
 

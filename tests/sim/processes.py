@@ -40,6 +40,8 @@ class Process:
         self.exe = self.argv[0]
         self.on_signal = on_signal
         """For a process without threads: called with the process and a signal other than SIGKILL."""
+        self.on_kill = None
+        """For one that may be waiting in the kernel: called at SIGKILL, in place of its end."""
         self.on_end = []
         """Each is called with the process when it has ended."""
         self.handlers = {}
@@ -83,13 +85,15 @@ class Process:
         """Return the standard input to its end, as text."""
         return b"".join(iter(lambda: self.fds[0].read(1 << 30), b"")).decode("utf-8", "replace")
 
-    def execute(self, play):
-        """Run ``play(process)`` as the main thread."""
+    def execute(self, play, start_s=0.0):
+        """Run ``play(process)`` as the main thread, after the time that the program takes to start."""
         self.streams = (io.TextIOWrapper(RawStream(self, 0, 0, closes=False)), TextOutput(self, 1), TextOutput(self, 2))
-        Thread(self, lambda: self.end(self._exit_code(play)))
+        Thread(self, lambda: self.end(self._exit_code(play, start_s)))
 
-    def _exit_code(self, play):
+    def _exit_code(self, play, start_s):
         try:
+            if start_s:
+                self.world.sleep(start_s)
             result = play(self)
         except Exit as ending:
             if ending.message:
@@ -108,6 +112,8 @@ class Process:
         handler = self.handlers.get(number)
         if number != signal.SIGKILL and self.on_signal:
             self.on_signal(self, number)
+        elif number == signal.SIGKILL and self.on_kill:
+            self.on_kill()
         elif callable(handler):
             self.threads[0].interrupt(lambda: handler(number, None))
         elif number == signal.SIGINT and handler != signal.SIG_IGN and self.threads:

@@ -130,6 +130,8 @@ def _find_trouble(partition, cluster, guest, qemu):
         return "has no monitor"
     if not is_whole(partition.world) or has_host_out_of_service(cluster):
         return ""
+    if qemu.is_held:
+        return "stands still on a frozen disk"
     others = [each.node.name for each in partition.members if each is not member]
     counts = [partition.cib.attributes(name).get(f"fail-count-{guest.name}#start_0") for name in others]
     if counts and all(count == "INFINITY" for count in counts):

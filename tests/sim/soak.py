@@ -13,7 +13,7 @@ from collections import Counter
 
 from tests.sim.programs import NotPlayed
 from tests.sim.site_walk import SiteWalk
-from tests.sim.walk import Walk
+from tests.sim.walk import PairWalk, Walk
 
 
 def soak(minutes, first_seed):
@@ -30,7 +30,7 @@ def soak(minutes, first_seed):
 
 
 def count_ends(minutes, first_seed, interrupts):
-    walks = (kind(seed) for seed in itertools.count(first_seed) for kind in (Walk, SiteWalk))
+    walks = (kind(seed) for seed in itertools.count(first_seed) for kind in (Walk, PairWalk, SiteWalk))
     until, ends = time.monotonic() + 60 * minutes, Counter()
     while not ends or time.monotonic() < until:
         walk = next(walks)

@@ -47,6 +47,7 @@ def _end_faults(world):
         if volume.refusal:
             volume.refusal = 0
             world.changed()
+    faults.repair_hosts(world)
     for path in sorted(world.cut_paths):
         world.cut_path(path, False)
     # A site that comes back is a story of its own, with decisions of its operator.

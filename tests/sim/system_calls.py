@@ -161,6 +161,7 @@ def _readlink(process, path):
 def _mkdir(process, path, mode=0o777):
     if process.node.files.find(path, follow=False):
         raise error(errno.EEXIST, path)
+    process.node.files.check_room(path)
     process.node.files.add(path, Folder()).mode = mode & 0o755
 
 

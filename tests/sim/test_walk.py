@@ -9,9 +9,14 @@ import pytest
 from tests.sim.plugin import judge
 from tests.sim.site_walk import SiteWalk
 from tests.sim.soak import soak
-from tests.sim.walk import Walk
+from tests.sim.walk import PairWalk, Walk
 
 SEEDS = range(1, 21)
+
+PAIR_SEEDS = [pytest.param(seed, marks=pytest.mark.slow(rare="long walks on the pair")) for seed in range(1, 5)]
+
+FIRST_MOVES = (5, 6, 7, 12, 21, 27, 29, 36, 37)
+"""Seeds of the pair whose first move draws a lasting fault."""
 
 QUICK_SITE_SEEDS = (1, 3)
 """For each invariant one of them notices the removal of a guard."""
@@ -28,12 +33,21 @@ SITE_SEEDS = [
 def pytest_generate_tests(metafunc):
     if "seed" in metafunc.fixturenames:
         chosen = metafunc.config.getoption("--seed")
-        fixed = SEEDS if metafunc.function is test_walk else SITE_SEEDS
+        seeds = {test_walk: SEEDS, test_walk_on_the_pair: PAIR_SEEDS, test_one_move_on_the_pair: FIRST_MOVES}
+        fixed = seeds.get(metafunc.function, SITE_SEEDS)
         metafunc.parametrize("seed", fixed if chosen is None else [chosen])
 
 
 def test_walk(seed):
     try_walk(Walk(seed))
+
+
+def test_walk_on_the_pair(seed):
+    try_walk(PairWalk(seed))
+
+
+def test_one_move_on_the_pair(seed):
+    try_walk(PairWalk(seed, 1))
 
 
 def test_walk_on_two_sites(seed):

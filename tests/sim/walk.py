@@ -7,8 +7,8 @@ import re
 import shlex
 
 from kvmha.tools.domain.disks import parse_lasting_disks
-from tests.sim import clusters, driver, faults, invariants
-from tests.sim.faults import CUT, ERROR, KILL, POWER, QUORUM
+from tests.sim import clusters, driver, faults, invariants, known_endings, pace, pair
+from tests.sim.faults import CUT, ERROR, FULL_VAR, KILL, MAINS, POWER, QUORUM, REPLICATION, UPLINK
 from tests.sim.guests import DROP, END, REWIND, STOP
 from tests.sim.violation import Violation
 
@@ -45,6 +45,14 @@ FOR_STOPPED = (
 )
 
 FAULTS = (None, None, None, KILL, KILL, ERROR, ERROR, POWER, POWER, CUT, QUORUM, driver.COMMAND)
+
+LASTING = (MAINS, UPLINK, FULL_VAR)
+"""Each ends after one of the times below, whatever the command does: it may be waiting for that."""
+
+LASTING_S = (25.0, 150.0, 400.0)
+
+SLOW_SHARE = 0.25
+"""The chance of each time in ``pace.REAL`` to hold until the next end of all faults, and of a week's absence."""
 
 
 @clusters.stored
@@ -87,11 +95,31 @@ class BaseWalk:
 
 
 class Walk(BaseWalk):
-    def __init__(self, seed, length=15):
+    """On three nodes with NFS."""
+
+    build = staticmethod(backed_up_guests)
+    pools = ("one", "two")
+    kinds = (*FAULTS, *LASTING)
+    lacks = ()
+    """The verbs for which the cluster is not set up."""
+
+    def __init__(self, seed, length=12):
         self.seed, self.length, self.chance = seed, length, random.Random(seed)
-        self.world, self.unfinished, self.lines, self._number = backed_up_guests(), [], [], 0
+        self.world, self.unfinished, self.lines, self._number = self.build(), [], [], 0
         self._guest = None
+        self._is_lasting = False
+        self._begin_round()
+
+    def find_known(self, violation):
+        return known_endings.find(self.world, violation)
+
+    def _begin_round(self):
+        """Draw what is slow. Earlier events are forgotten, so that they make no later violation a known one."""
         self.world.events.clear()
+        names = [name for name in pace.REAL if self.chance.random() < SLOW_SHARE]
+        pace.speed_up(self.world)
+        pace.slow_down(self.world, *names)
+        self.lines.append(f"slow: {', '.join(names) or 'nothing'}")
 
     def _is_end_due(self):
         return self.chance.random() < 0.4
@@ -105,13 +133,14 @@ class Walk(BaseWalk):
         guests = invariants.defined_guests(partitions[0]) if partitions else ()
         guest = self._guest = guest or (choose(guests) if guests else self._guest)
         is_for_running = (guest.name in invariants.find_places(self.world)) == (self.chance.random() < 0.9)
-        line, *orders = choose(FOR_RUNNING if is_for_running else FOR_STOPPED)
+        commands = FOR_RUNNING if is_for_running else FOR_STOPPED
+        line, *orders = choose([command for command in commands if not command[0].startswith(self.lacks)])
         self.world.guests.allow(guest.name, *orders)
         self._number += 1
         targets = sorted(parse_lasting_disks(guest.xml))
         return line.format(
             guest=guest.name, target=choose([*targets, targets[-1]]), new=f"vm{self._number}", number=self._number,
-            node=choose(sorted(self.world.nodes)), pool=choose(("one", "two")),
+            node=choose(sorted(self.world.nodes)), pool=choose(self.pools),
         )  # fmt: skip
 
     def _type(self, line, indent=""):
@@ -136,7 +165,7 @@ class Walk(BaseWalk):
         world = self.world
         if not any(node.is_up and not node.is_cut_off for node in world.nodes.values()):
             self._end_faults()
-        line, self._fault = self._choose_command(), self.chance.choice(FAULTS)
+        line, self._fault = self._choose_command(), self.chance.choice(self.kinds)
         self._countdown, self._has_struck = int(2 ** self.chance.uniform(1, 6.5)), False
         before, was_whole = invariants.describe_state(world), not world.guests.failed_nodes
         world.on_step, self._commands = self._on_step if self._fault else None, [self._type(line)]
@@ -149,18 +178,26 @@ class Walk(BaseWalk):
             self._finish(second)
         world.settle()
         world.on_step = None
+        if self._has_struck and self._fault in (*LASTING, REPLICATION):
+            world.wait_until(lambda: not self._is_lasting)
+            world.settle()
 
     def _on_step(self, process, name):
         world, kind, command = self.world, self._fault, self._commands[0]
-        hits_node = kind in (POWER, CUT, QUORUM)
+        hits_node = kind not in (KILL, ERROR, driver.COMMAND)
         self._countdown -= 1
         if self._countdown > 0 or not (hits_node or process.origin is command):
             return False
         world.on_step, self._has_struck = None, True
-        node = self._choose_node() if kind == POWER else command.node
+        node = self._choose_node() if kind in (POWER, *LASTING) else command.node
         self.lines.append(f"    at {process.node.name}: {name[:70]}: {kind}{f' of {node.name}' * hits_node}")
         world.note(f"FAULT {self.lines[-1].strip()}")
         driver.tried[kind] += 1
+        if kind in (*LASTING, REPLICATION):
+            seconds = self.chance.choice(LASTING_S)
+            self.lines[-1] += f", for {seconds:.0f} s"
+            self._is_lasting = True
+            world.after(seconds, self._end_lasting_fault, kind, node)
         if kind != driver.COMMAND:
             return faults.inject(world, kind, node, command)
         second = self._type(self._choose_command(self._guest), "    ")
@@ -168,10 +205,25 @@ class Walk(BaseWalk):
         world.wait_until(lambda: not second.is_alive, self.chance.choice((0.5, 60.0)))
         return False
 
+    def _end_lasting_fault(self, kind, node):
+        """A host without mains is confirmed to be off, or its controller answers again; it stays off."""
+        self._is_lasting = False
+        others = [each for each in self.world.nodes.values() if each is not node]
+        are_others_well = all(each.is_up and not each.is_cut_off for each in others)
+        if kind == REPLICATION:
+            self.world.cut_path("drbd", False)
+        elif kind == MAINS and are_others_well and self.chance.random() < 0.7:
+            self._type(f"cluster start --without {node.name} --confirm {node.name}", "    ")
+        else:
+            faults.repair_hosts(self.world)
+
     def _end_faults(self):
         """Bring the nodes back, type the interrupted commands again, and check what must hold then."""
         world = self.world
         if world.guests.failed_nodes:
+            if not world.threads and self.chance.random() < SLOW_SHARE:
+                self.lines.append("a week passes")
+                world.skip_time(faults.WEEK_S)
             self.lines.append(f"back: {', '.join(sorted(world.guests.failed_nodes))}")
         faults.end_all(world)
         if not all(node.has_power for node in world.nodes.values()):
@@ -189,3 +241,16 @@ class Walk(BaseWalk):
         targets = {guest.uuid: parse_lasting_disks(guest.xml).keys() for guest in guests}
         running = invariants.find_qemus(world)
         world.guests.end_orders([each for each in running if each.read_disks().keys() == targets.get(each.uuid)])
+        self._begin_round()
+
+
+class PairWalk(Walk):
+    """On the pair with DRBD, with two guests on each host."""
+
+    build = staticmethod(pair.busy_pair)
+    pools = ("fast", "slow")
+    kinds = (*(kind for kind in Walk.kinds if kind != QUORUM), MAINS, REPLICATION)
+    lacks = ("backup",)
+
+    def __init__(self, seed, length=6):
+        super().__init__(seed, length)

@@ -271,6 +271,8 @@ class World(Parts):
         """Tell whether two nodes are up, and have a link; with ``path`` one for that program."""
         if (self.is_line_cut and one.site != other.site) or (path in self.cut_paths and one is not other):
             return False
+        if path in ("libvirt", "ssh") and one is not other and not (one.has_uplink and other.has_uplink):
+            return False
         return one.is_up and other.is_up and (one is other or not (one.is_cut_off or other.is_cut_off))
 
     def cut_off(self, node, is_cut_off=True):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import functools
 import time
+from collections import Counter
 
 from kvmha.tools.pacemaker.cib.values import parse_interval_ms
 from tests.sim.programs import NotPlayed
@@ -13,7 +14,11 @@ from tests.sim.tools.executor import Action, Result, find_unreloadable
 
 INFINITY = 1_000_000
 DELAY_S = 0.25
+HELD_UP_S = 15.0
 DEGRADED = {190: 0, 191: 8}
+
+JOBS = 32
+"""Actions at a time on a node without load: two for each processor."""
 
 
 def format_time(seconds):
@@ -35,6 +40,12 @@ class Synapse:
         self.inputs = [trigger[0].get("id") for trigger in element.iterfind("inputs/trigger")]
         self.node, self.task = self.element.get("on_node"), self.element.get("operation")
         self.attributes = dict(self.element.find("attributes").attrib)
+        self.is_migration = self.task in ("migrate_to", "migrate_from")
+        self.busy_nodes = ()
+        """Those against whose limits it counts."""
+        if self.element.tag == "rsc_op":
+            ends = [self.attributes.get(f"CRM_meta_migrate_{end}") for end in ("source", "target")]
+            self.busy_nodes = ends if self.is_migration else [self.node]
         primitive = self.element.find("primitive")
         if primitive is not None:
             agent = {name: primitive.get(name) for name in ("class", "provider", "type") if primitive.get(name)}
@@ -58,6 +69,7 @@ class Controller:
         self.partition, self.world = partition, partition.world
         self.settings, self.waiting, self.running, self.confirmed = {}, [], {}, set()
         self.abort_priority, self.is_due, self._rechecks = 0, False, 0
+        self.failed_fencings = Counter()
 
     def is_busy(self):
         return self.is_due or bool(self.running or self.waiting or self.abort_priority)
@@ -77,6 +89,7 @@ class Controller:
         self.waiting, self.confirmed = list(synapses), set()
         interval = parse_interval_ms(self.partition.cib.find_property("cluster-recheck-interval", "15min")) / 1000
         by_rule = int(self.settings.get("recheck-by", 0)) - self.world.wall_clock()
+        self._job_limit = int(self.partition.cib.find_property("node-action-limit", "0")) or JOBS
         self._rechecks += 1
         self.world.after(min(interval, by_rule + 1) if by_rule > -1 else interval, self._recheck, self._rechecks)
         self._advance()
@@ -101,7 +114,17 @@ class Controller:
         inputs = [name for name in synapse.inputs if name not in self.confirmed]
         if synapse.priority == INFINITY:
             inputs = [name for name in inputs if f"failed {name}" not in self.confirmed]
-        return not inputs and (is_pseudo or synapse.priority >= self.abort_priority) and self.partition.can_act()
+        if inputs or not (is_pseudo or synapse.priority >= self.abort_priority) or not self.partition.can_act():
+            return False
+        return all(self._is_allowed_on(node, synapse) for node in synapse.busy_nodes)
+
+    def _is_allowed_on(self, node, synapse):
+        """Tell whether a node is below its limits of jobs and of migrations (allowed_on_node)."""
+        jobs = [each for each in self.running.values() if node in each.busy_nodes]
+        migrations = sum(job.is_migration for job in jobs)
+        if synapse.is_migration and 0 < int(self.settings.get("migration-limit", 0)) <= migrations:
+            return False
+        return len(jobs) < self._job_limit
 
     def confirm(self, synapse, *, has_failed=False):
         if self.running.get(synapse.id) is synapse:
@@ -116,6 +139,16 @@ class Controller:
         for synapse in list(self.running.values()):
             if synapse.node == node and synapse.task != "stonith":
                 self.confirm(synapse, has_failed=True)
+
+    def watch_actions(self, lost):
+        """Tell in the story which actions keep the cluster from deciding about a lost node."""
+        for synapse in self.running.values():
+            if synapse.busy_nodes:
+                self.world.after(HELD_UP_S, self._note_if_running, synapse, lost)
+
+    def _note_if_running(self, synapse, lost):
+        if self.running.get(synapse.id) is synapse:
+            self.world.note(f"the fencing of {lost} waits for {synapse.task} {synapse.action.resource}")
 
     def _fire(self, synapse):
         partition, task = self.partition, synapse.task
@@ -151,7 +184,18 @@ class Controller:
             raise NotPlayed(f"the action {task} of a transition")
 
     def _fenced(self, synapse, is_off):
+        """After too many failures only something else begins a new transition (abort_for_stonith_failure)."""
+        was_aborted = bool(self.abort_priority)
         self.confirm(synapse, has_failed=not is_off)
+        if is_off:
+            return
+        self.failed_fencings[synapse.node] += 1
+        attempts = self.partition.cib.find_property("stonith-max-attempts", "10").replace("INFINITY", str(INFINITY))
+        if self.failed_fencings[synapse.node] >= int(attempts):
+            self.world.note(f"the cluster gives up fencing {synapse.node}")
+            if not was_aborted:
+                self.waiting = []
+                self.abort_priority = 0
 
     def _execute(self, synapse, member):
         action = synapse.action

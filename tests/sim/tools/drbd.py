@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import functools
+
 from tests.sim.files import Device
 from tests.sim.programs import Exit, NotPlayed, installed, program
 from tests.sim.tools import drbd_configuration, drbd_connection
@@ -310,6 +312,7 @@ def drbdsetup(process):
 CHANGES = {
     ("detach",): _detach,
     ("disconnect",): _disconnect,
+    ("disconnect", "--force"): functools.partial(drbd_connection.lose, gives_up=True),
     ("invalidate",): _invalidate,
     ("new-current-uuid", "--clear-bitmap"): drbd_connection.declare_equal,
     ("resize", "--assume-clean"): _resize,

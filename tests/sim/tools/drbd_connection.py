@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from tests.sim.pace import Pace
 from tests.sim.programs import Exit, NotPlayed
 from tests.sim.tools.drbd_metadata import NEW, OLD_SPLIT_BRAIN, RESYNC_STEP, SPLIT_BRAIN, UNRELATED, Bitmap, compare
 from tests.sim.tools.drbd_replica import (
     CONSISTENT,
     DISKLESS,
     INCONSISTENT,
+    NO_DATA,
     OUTDATED,
     PRIMARY,
     UNKNOWN,
@@ -16,8 +18,8 @@ from tests.sim.tools.drbd_replica import (
 
 CONNECT_S = 0.5
 
-PARTS, PART_S = 4, 0.25
-"""In how many parts a disk is copied or verified, and the least time for one."""
+PARTS = 4
+"""In how many parts a disk is copied or verified."""
 
 UNITS = {"K": 1 << 10, "M": 1 << 20, "G": 1 << 30}
 
@@ -63,11 +65,14 @@ def disconnect(replica):
     """Give up the connection. Beside a primary with a fencing policy, the other side's data become outdated."""
     ping(replica)
     peer = replica.peer
+    needs_peer_outdated = replica.role == PRIMARY and replica.fencing != "dont-care"
     if peer is None:
         replica.change(net=None)
-    elif replica.role == peer.role == PRIMARY and replica.fencing != "dont-care":
+    elif replica.role == PRIMARY and replica.disk != UP_TO_DATE:
+        replica.refuse(NO_DATA, replica.name)
+    elif peer.role == PRIMARY and (peer.disk != UP_TO_DATE or needs_peer_outdated):
         replica.refuse("(-10) State change was refused by peer node", replica.name)
-    elif replica.role == PRIMARY and replica.fencing != "dont-care" and peer.disk > OUTDATED:
+    elif needs_peer_outdated and peer.disk > OUTDATED:
         peer.change(disk=OUTDATED)
         lose(replica, gives_up=True, peer_disk=OUTDATED)
     elif peer.role == PRIMARY and peer.fencing != "dont-care" and replica.disk > OUTDATED:
@@ -237,7 +242,7 @@ def _work_through(one, other, bitmap, goes_on):
     total, rate = bitmap.size, other.disk_options["resync-rate"]
     while bitmap.ranges:
         one.progress = other.progress = (bitmap.size, total)
-        one.world.sleep(max(total / PARTS / (int(rate[:-1]) * UNITS[rate[-1]]), PART_S))
+        one.world.sleep(max(total / (int(rate[:-1]) * UNITS[rate[-1]]), one.world.part(Pace).resync_s) / PARTS)
         if not goes_on():
             return
         yield bitmap.take(-(-total // PARTS))

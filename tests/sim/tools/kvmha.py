@@ -11,7 +11,7 @@ from pathlib import Path
 from kvmha.cli import main
 from kvmha.nodes.access import RemoteHost
 from kvmha.ocf import agent
-from kvmha.tools.pacemaker import crm_mon
+from kvmha.tools.pacemaker import crm_mon, promotion_constraints
 from tests.sim.programs import PROGRAMS, NotPlayed, installed, program, replace
 from tests.sim.system_calls import CHECKOUT, current, outside
 
@@ -32,6 +32,7 @@ replace(RemoteHost, "exists", lambda _remote, path: current.process.node.host.ex
 
 # Equal texts come again and again, and what is made of them is frozen.
 replace(crm_mon, "parse", functools.lru_cache(maxsize=500)(crm_mon.parse))
+replace(promotion_constraints, "parse", functools.lru_cache(maxsize=100)(promotion_constraints.parse))
 
 
 @program("kvmha")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import json
+import signal
 from types import SimpleNamespace
 
 from kvmha.tools.libvirt.states import JOBS, REASONS, STATES
@@ -14,8 +15,13 @@ from tests.sim.tools import libvirt_xml
 from tests.sim.tools.libvirt import VIR, answer, call, virConnect, virDomain
 from tests.sim.tools.libvirt_constants import libvirtError
 from tests.sim.tools.libvirtd import not_running
+from tests.sim.tools.qemu import DRAIN, OF_DISKS
 
 AGENT_SHUTDOWN_S = 60.0
+
+TERM_S = 10.0
+KILL_S = 30.0
+"""For how long a destroy waits after each of its two signals."""
 
 # ------------------------------------------------------- questions on a domain
 
@@ -41,12 +47,17 @@ answer(
     hasManagedSaveImage=lambda _domain, _flags: 0,
     snapshotNum=lambda _domain, _flags: 0,
     snapshotListNames=lambda _domain, _flags: [],
-    controlInfo=lambda domain: domain.running() and [0, 0, 0],
     diskErrors=lambda domain: {
         target: VIR.DOMAIN_DISK_ERROR_NO_SPACE if number == errno.ENOSPC else VIR.DOMAIN_DISK_ERROR_UNSPEC
-        for target, number in domain.running().failed_disks.items()
+        for target, number in domain.wait_for_monitor(OF_DISKS).failed_disks.items()
     },
 )
+
+
+@call(virDomain)
+def controlInfo(domain):
+    asked_at = domain.running().asked_at
+    return [VIR.DOMAIN_CONTROL_OCCUPIED, 0, int((domain.world.clock - asked_at) * 1000)] if asked_at else [0, 0, 0]
 
 
 @call(virDomain)
@@ -62,7 +73,7 @@ def XMLDesc(domain, flags=0):
 
 @call(virDomain)
 def jobStats(domain, flags=0):
-    job = domain.running().job
+    job = domain.running().job and domain.wait_for_monitor().job
     if flags & VIR.DOMAIN_JOB_STATS_COMPLETED:
         return domain.completed_job or {"type": 0}
     if job is None:
@@ -116,7 +127,7 @@ def metadata(domain, _kind, uri, _flags):
 
 @call(virDomain, step=True)
 def setMetadata(domain, _kind, xml, key, uri, _flags):
-    definition = domain.wait_for_job().definition
+    definition = domain.wait_for_job(asks_qemu=False).definition
     holder, old = libvirt_xml.ensure(definition, "metadata"), _find_metadata(definition, uri)
     if old is not None:
         holder.remove(old)
@@ -133,7 +144,8 @@ def setMetadata(domain, _kind, xml, key, uri, _flags):
 
 @call(virDomain, step=True)
 def setLifecycleAction(domain, event, action, _flags):
-    domain.wait_for_job().definition.find(list(libvirt_xml.EVENTS)[event]).text = ("destroy", "restart")[action]
+    definition = domain.wait_for_job(asks_qemu=False).definition
+    definition.find(list(libvirt_xml.EVENTS)[event]).text = ("destroy", "restart")[action]
     domain.write_status()
     return 0
 
@@ -142,7 +154,7 @@ def setLifecycleAction(domain, event, action, _flags):
 def suspend(domain):
     qemu = domain.wait_for_job(("backup", "migration out"))
     if domain.state != "paused":
-        qemu.pause()
+        domain.wait_for_monitor(DRAIN).pause()
         domain.set_state("paused", "migration" if qemu.job and qemu.job.operation == "migration out" else "user")
     return 0
 
@@ -189,13 +201,22 @@ def reboot(domain, flags):
 
 @call(virDomain, step=True)
 def destroy(domain):
-    domain.running().quit("destroyed")
+    """libvirt 9.0 forgets a QEMU that outlives its signals, unless a question to that still has the lock."""
+    qemu = domain.running()
+    qemu.quit("destroyed")
+    if qemu.process.is_alive:
+        domain.world.after(TERM_S, qemu.process.send_signal, signal.SIGKILL)
+    if not domain.world.wait_until(lambda: not qemu.process.is_alive, TERM_S + KILL_S):
+        domain.wait_for_lock()
+        domain.world.wait_until(lambda: not qemu.process.is_alive, TERM_S + KILL_S)
+        qemu.end_reason = "destroyed"
+        domain.qemu_ended(qemu)
     return 0
 
 
 @call(virDomain, step=True)
 def abortJob(domain):
-    job = domain.running().job
+    job = domain.running().job and domain.wait_for_monitor().job
     if job is None:
         raise libvirtError("OPERATION_INVALID", "no job is active on the domain")
     job.abort()
@@ -207,7 +228,7 @@ def abortJob(domain):
 
 @call(virDomain)
 def ask_monitor(domain, request):
-    return domain.running().ask_monitor(request)
+    return domain.wait_for_monitor().ask_monitor(request)
 
 
 @call(virDomain)

@@ -8,14 +8,18 @@ from __future__ import annotations
 import contextlib
 import copy
 
+from tests.sim.pace import Pace
 from tests.sim.programs import NotPlayed
 from tests.sim.tools import images, libvirt_hooks, libvirt_xml
 from tests.sim.tools.libvirt import VIR, call, virDomain
 from tests.sim.tools.libvirt_constants import libvirtError
 from tests.sim.tools.qemu import Habits
 
-PARTS, PART_S, SLOW_PART_S = 2, 0.7, 30.0
-"""The memory goes in so many parts, each of which takes that long."""
+PART_S = 2.0
+"""The memory goes in two parts or more, of about that long at most."""
+
+SLOW_PART_S = 30.0
+"""For each part of a guest that has the habit to migrate slowly."""
 
 DOWNTIME_MS = 20
 
@@ -43,6 +47,8 @@ class Outgoing:
         self.domain, self.qemu, self.world, self.flags = domain, domain.qemu, domain.world, flags
         self.copy, self.parts, self.began_at = None, None, self.world.clock
         self.is_aborted = self.was_running = self.is_handed_over = False
+        self.seconds = self.world.part(Pace).migration_s
+        self.part_count = max(round(self.seconds / PART_S), 2)
 
     def abort(self):
         self.is_aborted = self.parts is not None
@@ -51,9 +57,9 @@ class Outgoing:
         counted = {"time_elapsed": int((self.world.clock - self.began_at) * 1000), "memory_total": 0}
         if self.parts is not None:
             total = int(self.qemu.definition.findtext("memory")) * 1024
-            sent = total * self.parts // PARTS
+            sent = total * self.parts // self.part_count
             counted |= {"memory_total": total, "memory_processed": sent, "memory_remaining": total - sent}
-            counted |= {"memory_bps": int(total / PARTS / PART_S), "memory_iteration": 1, "memory_dirty_rate": 0}
+            counted |= {"memory_bps": int(total / self.seconds), "memory_iteration": 1, "memory_dirty_rate": 0}
             counted |= {"downtime": DOWNTIME_MS, "setup_time": 1}
         return counted
 
@@ -83,13 +89,17 @@ class Outgoing:
     def perform(self, source):
         """Send the memory, and pause the guest."""
         self.domain.log("initiating migration")
-        for self.parts in range(PARTS):
-            source.step(f"migrate {self.domain.name}: memory {self.parts + 1} of {PARTS}")
+        for part in range(self.part_count):
+            self.parts = part
+            source.step(f"migrate {self.domain.name}: memory {self.parts + 1} of {self.part_count}")
             is_slow = self.domain.name in self.world.part(Habits).migrate_slowly
-            self.world.wait_until(lambda: self.is_aborted, SLOW_PART_S if is_slow else PART_S)
+            self.world.wait_until(lambda: self.is_aborted, SLOW_PART_S if is_slow else self.seconds / self.part_count)
             self.world.wait_until(lambda: self.is_aborted or self._can_send())
             self._check_progress()
-        self.parts, self.was_running = PARTS, self.domain.state == "running"
+        # To pause, QEMU waits for the writes that are under way.
+        self.world.wait_until(lambda: not self.qemu.is_held)
+        self._check_progress()
+        self.parts, self.was_running = self.part_count, self.domain.state == "running"
         if self.was_running:
             self.qemu.pause("postmigrate")
             self.domain.set_state("paused", "migration")
@@ -218,4 +228,4 @@ virDomain.migrate3 = migrate3
 
 @call(virDomain)
 def migrateSetMaxDowntime(domain, _milliseconds, _flags):
-    return domain.running() and 0
+    return domain.wait_for_monitor() and 0

@@ -9,7 +9,7 @@ from tests.sim import programs
 from tests.sim.files import Link
 from tests.sim.tools import images, libvirt_hooks, libvirt_xml
 from tests.sim.tools.libvirt_constants import libvirtError, refused_by_qemu
-from tests.sim.tools.qemu import AGENT_CHANNEL, MonitorSocket, Qemu
+from tests.sim.tools.qemu import AGENT_CHANNEL, PLAIN, MonitorSocket, Qemu
 
 STATUS_FOLDER, DEFINITIONS_FOLDER, LOG_FOLDER = "/run/libvirt/qemu", "/etc/libvirt/qemu", "/var/log/libvirt/qemu"
 
@@ -54,15 +54,31 @@ class Domain:
             raise not_running()
         return self.qemu
 
-    def wait_for_job(self, allowed=("backup",)):
+    def wait_for_job(self, allowed=("backup",), *, asks_qemu=True):
         """Wait until no start and no long job but these is under way; return its QEMU. Raises libvirtError."""
 
         def is_free():
             return not self.is_starting and not (self.qemu and self.qemu.job and self.qemu.job.operation not in allowed)
 
-        if not self.world.wait_until(is_free, JOB_WAIT_S):
-            raise libvirtError("OPERATION_TIMEOUT", "cannot acquire state change lock", "DOMAIN")
+        self.wait_for_lock(is_free)
+        return self.wait_for_monitor() if asks_qemu else self.running()
+
+    def wait_for_monitor(self, question=PLAIN):
+        """Return its QEMU when that answers such a question. Raises libvirtError.
+
+        The first question waits for ever and keeps the lock, whatever becomes of its client.
+        """
+        self.wait_for_lock()
+        qemu = self.running()
+        if qemu.is_silent(question):
+            qemu.asked_at = self.world.clock
+            qemu.when_thawed(setattr, qemu, "asked_at", None)
+            self.world.wait_until(lambda: qemu.asked_at is None)
         return self.running()
+
+    def wait_for_lock(self, is_free=lambda: True):
+        if not self.world.wait_until(lambda: is_free() and not (self.qemu and self.qemu.asked_at), JOB_WAIT_S):
+            raise libvirtError("OPERATION_TIMEOUT", "cannot acquire state change lock", "NONE")
 
     # ------------------------------------------------------------------- files
 
@@ -188,7 +204,7 @@ class Domain:
             qemu.quit("shutdown")
 
     def qemu_ended(self, qemu):
-        if self.daemon.is_running:
+        if self.daemon.is_running and qemu is self.qemu:
             reason = {"terminated": "shutdown"}.get(qemu.end_reason, qemu.end_reason)
             self.log(f"shutting down, reason={reason}")
             self.clean_up(reason)

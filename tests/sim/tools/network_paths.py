@@ -19,7 +19,7 @@ def getent(process):
 def ping(process):
     """Packets of any size come through."""
     world, node = process.world, process.world.find_node(process.argv[-1])
-    if node is None or not world.can_reach(process.node, node):
+    if node is None or not world.can_reach(process.node, node, "ssh"):
         world.sleep(1.3)
         raise Exit(1)
     return "rtt min/avg/max/mdev = 0.200/0.200/0.200/0.000 ms\n"

@@ -5,13 +5,17 @@ from __future__ import annotations
 import copy
 
 from kvmha.tools.pacemaker.cib.values import parse_timeout_ms
+from tests.sim.pace import Pace
 from tests.sim.programs import installed
 from tests.sim.tools import controller
 from tests.sim.tools.cib import FEATURES, FOLDER, Cib, child, remove
 from tests.sim.tools.corosync import Corosync
 from tests.sim.tools.executor import Executor
 
-JOIN_S, FENCE_S = 2.0, 2.0
+JOIN_S = 2.0
+
+SILENCE_S = 20.0
+"""After which a fence agent gives up on a controller that does not answer (its power_timeout)."""
 
 EMPTY = """<cib validate-with="pacemaker-3.9" epoch="0" num_updates="0" admin_epoch="0"><configuration><crm_config/>
 <nodes/><resources/><constraints/></configuration><status/></cib>"""
@@ -35,6 +39,7 @@ class Pacemaker:
         stored = self.node.files.find(f"{FOLDER}/cib.xml")
         self.is_running, self.has_joined, self.wants_stop, self.last_cib = True, False, False, None
         self.executor, self.orders, self.private_attributes = Executor(self.node), {}, {}
+        self.saves_cib = True
         self.process = self.node.add_process(("/usr/sbin/pacemakerd",))
         Partition(self.world, Cib(stored.content if stored else EMPTY), [self])
         self.world.after(JOIN_S, self._join, self.process)
@@ -116,6 +121,11 @@ class Pacemaker:
     def store_configuration(self, text):
         files = self.node.files
         old = files.find(f"{FOLDER}/cib.xml")
+        if old and old.content != text.encode() and not old.volume.free:
+            # For as long as the daemon runs, also when there is room again (cib_diskwrite_complete).
+            self.saves_cib = False
+        if not self.saves_cib:
+            return
         if old and old.content != text.encode():
             last = files.find(f"{FOLDER}/cib.last")
             number = int(last.content) if last else 0
@@ -190,6 +200,8 @@ class Partition:
                 lost.last_cib = partition.cib.text
             if lost not in members or lost.node.name in states:
                 partition.controller.fail_actions_of(lost.node.name)
+            if lost not in members and not lost.wants_stop:
+                partition.controller.watch_actions(lost.node.name)
         partition.members, partition._membership = members, None
         for member in members:
             member.partition, member.last_cib = partition, None
@@ -231,12 +243,16 @@ class Partition:
             target, _, seconds = entry.rpartition(":")
             delay += parse_timeout_ms(seconds) / 1000 if target in ("", name) and action != "on" else 0
         does = options.get("pcmk_reboot_action", action) if action == "reboot" else action
-        self.world.after(FENCE_S + delay, self._switch, name, action, does if options else None, report, client)
+        delay += self.world.part(Pace).fencing_s
+        self.world.after(delay, self._switch, name, action, does if options else None, report, client)
 
     def _switch(self, name, action, does, report, client):
         alive = [each for each in self.members if each.is_running and each.partition is self and each.node.name != name]
         if alive and does:
             node = self.world.nodes[name]
+            if not node.has_controller:
+                self.world.after(SILENCE_S, self._fail_fencing, name, action, alive[0].node.name, client, report)
+                return
             if does != "on":
                 self.world.note(f"{alive[0].node.name}: fences {name}")
                 node.power_off()
@@ -245,16 +261,22 @@ class Partition:
             self.note_fencing(name, action, alive[0].node.name, client)
         report(bool(alive and does))
 
+    def _fail_fencing(self, name, action, delegate, client, report):
+        self.world.note(f"{delegate}: cannot fence {name}")
+        self.fencings.append((name, action, delegate, self.world.wall_clock(), client, "failed"))
+        report(False)
+
     def note_fencing(self, name, action, delegate, client):
-        self.fencings.append((name, action, delegate, self.world.wall_clock(), client))
+        self.fencings.append((name, action, delegate, self.world.wall_clock(), client, "success"))
         if action != "on":
             self.cib.set_membership(name, in_ccm="false", expected="down", **OFFLINE)
             remove(list(self.cib.node_state(name)))
             self.cib.touch()
             self.controller.fail_actions_of(name)
+            del self.controller.failed_fencings[name]
             self.members = [member for member in self.members if member.node.name != name]
             is_planned = any(each.task == "stonith" and each.node == name for each in self.controller.running.values())
-            self.world.changed() if is_planned else self.changed()
+            self.world.changed() if is_planned and client == CONTROLLER else self.changed()
             self._fire_path_unit()
         self._alert(name, f"Operation {action} of {name} by {delegate} for {client}@{delegate}: OK")
 

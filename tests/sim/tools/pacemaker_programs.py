@@ -18,7 +18,7 @@ from tests.sim.tools.cib import format_element, parse, without_version
 from tests.sim.tools.controller import format_time, time_options
 from tests.sim.tools.corosync import Corosync
 from tests.sim.tools.executor import Action
-from tests.sim.tools.pacemaker import ADMIN, Pacemaker
+from tests.sim.tools.pacemaker import ADMIN, SILENCE_S, Pacemaker
 
 NOT_CONNECTED, NO_SUCH, TIMED_OUT, INVALID, OLD = 102, 105, 124, 78, 103
 
@@ -129,8 +129,8 @@ def crm_mon(process):
     code, out, _errors, _files = real_pacemaker.ask(process.argv, partition.cib.text_to_read)
     events = "".join(
         f'<fence_event action="{action}" target="{target}" client="{client}" origin="{target}" '
-        f'status="success" delegate="{delegate}" completed="{format_time(at)}"/>'
-        for target, action, delegate, at, client in reversed(partition.fencings)
+        f'status="{status}" delegate="{delegate}" completed="{format_time(at)}"/>'
+        for target, action, delegate, at, client, status in reversed(partition.fencings)
     )
     sys.stdout.write(out.replace("  <status ", f"<fence_history>{events}</fence_history><status ") if events else out)
     return code
@@ -259,7 +259,10 @@ def fence_ipmilan(process):
         return read_fence_metadata()
     options = dict(line.split("=", 1) for line in process.read_input().splitlines())
     node, action = process.world.find_node(options["ip"]), options["action"]
-    if node is None:
+    is_silent = node is not None and not node.has_controller
+    if is_silent:
+        process.world.sleep(SILENCE_S)
+    if node is None or is_silent:
         raise Exit(1, "ERROR: Failed: Unable to obtain correct plug status or plug is not available")
     if action in ("status", "monitor"):
         print(f"Status: {'ON' if node.has_power else 'OFF'}")

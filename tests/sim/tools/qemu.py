@@ -9,12 +9,24 @@ import signal
 from xml.etree.ElementTree import SubElement
 
 from tests.sim.files import File, Folder
+from tests.sim.pace import Pace
 from tests.sim.programs import NotPlayed
 from tests.sim.tools import images, libvirt_xml, nbd
 from tests.sim.tools.libvirt_xml import find_path, find_target
 
-SHUTDOWN_S, FIRMWARE_S, FIRST_BOOT_S = 3.0, 1.0, 10.0
-"""What a system takes to shut down, to begin after a reset, and for the work of an installer or of cloud-init."""
+FIRMWARE_S = 1.0
+"""What a system takes to begin after a reset."""
+
+FIRST_BOOT_S = 10.0
+"""What the work of an installer or of cloud-init takes."""
+
+THAW_S = 0.5
+"""Between two looks at a frozen disk."""
+
+PLAIN = "needs the main thread"
+OF_DISKS = "needs the threads that submit writes too"
+DRAIN = "needs the end of all writes"
+"""The kinds of questions to a QEMU."""
 
 AGENT_CHANNEL = "devices/channel/target[@name='org.qemu.guest_agent.0']"
 
@@ -51,6 +63,13 @@ class QemuDisk:
         """Whether a write would wait, as on a device of DRBD that is frozen."""
         holders = (self, self.mirror) if self.mirror else (self,)
         return any(getattr(holder.image.entry.content, "is_waiting", False) for holder in holders)
+
+    def holds_up(self, question):
+        """Tell whether a write that waits on this disk keeps QEMU 7.2 from answering such a question."""
+        driver = self.element.find("driver")
+        if driver.get("io") != "native":
+            return question == DRAIN
+        return question != PLAIN or not driver.get("iothread")
 
 
 class Threads(Folder):
@@ -89,12 +108,15 @@ class Qemu:
         self._failed_write, self.booted_at = None, self.world.clock
         self._job, self._last_index, self._next = None, 0, None
         self.end_reason = ""
+        self.asked_at = None
+        """Since when libvirt waits for an answer of its monitor."""
         self.boot_indexes, self.first_boot_device = {}, ""
         """What qom-set has given to devices, by their aliases; and the one that had 0 at the last reset."""
         for number, interface in enumerate(definition.findall("devices/interface")):
             libvirt_xml.ensure(interface, "alias", name=f"net{number}")
         self.process = node.add_process(format_argv(definition), on_signal=self._on_signal)
         self.process.qemu = self
+        self.process.on_kill = self._kill
         self.process.proc_files["task"] = Threads(self)
         self.process.on_end.append(self._on_end)
 
@@ -108,7 +130,24 @@ class Qemu:
     @property
     def is_busy(self):
         """Whether its system is about to boot or to power off."""
-        return self._next is not None and self.is_executing
+        return self._next is not None and self.is_executing and not self.is_held
+
+    @property
+    def is_held(self):
+        """Whether a write of it waits in the kernel, so that it can neither pause nor end. A system always writes."""
+        has_written = self.run_state == "killed" or (self.run_state == "running" and self.is_live)
+        return has_written and self.process.is_alive and any(disk.is_waiting for disk in self.disks.values())
+
+    def is_silent(self, question=PLAIN):
+        """Tell whether that holds up a question to its monitor or its guest agent."""
+        return self.is_held and any(disk.is_waiting and disk.holds_up(question) for disk in self.disks.values())
+
+    def when_thawed(self, function, *arguments):
+        """Call a function as soon as no write waits: as a rule, at once."""
+        if self.is_held:
+            self.world.after(THAW_S, self.when_thawed, function, *arguments)
+        else:
+            function(*arguments)
 
     @property
     def job(self):
@@ -246,7 +285,7 @@ class Qemu:
     def _do_later(self, seconds, action):
         """Have the system do something after it has executed for so long."""
         self._next = plan = [seconds, action]
-        self.world.after(seconds, self._do, plan)
+        self.world.after(seconds, self.when_thawed, self._do, plan)
 
     def _do(self, plan):
         if self._next is plan and self.is_executing:
@@ -274,7 +313,7 @@ class Qemu:
 
     def shut_down(self):
         if self.is_live and not self.is_frozen and self._next is None:
-            self._do_later(SHUTDOWN_S, "_power_off")
+            self._do_later(self.world.part(Pace).shutdown_s, "_power_off")
 
     def _power_off(self):
         self.pause("shutdown")
@@ -304,6 +343,19 @@ class Qemu:
 
     def quit(self, reason):
         """End in good order, as at SIGTERM."""
+        self.when_thawed(self._quit, reason)
+
+    def _kill(self):
+        if self.is_held:
+            self.run_state = "killed"
+            self.process.state = "D"
+            self._end_system("killed on a frozen disk")
+            self.world.changed()
+        self.when_thawed(self.process.end)
+
+    def _quit(self, reason):
+        if not self.process.is_alive:
+            return
         self.end_reason = reason
         self._flush()
         for disk in self.disks.values():
@@ -344,6 +396,8 @@ class Qemu:
     def ask_agent(self, request):
         """Return the answer of the guest agent, as JSON; None where it gives none."""
         name = json.loads(request)["execute"]
+        if self.is_silent(DRAIN if name == "guest-fsfreeze-freeze" else PLAIN):
+            return None
         if name == "guest-shutdown":
             self.shut_down()
             return None

@@ -43,9 +43,12 @@ class Services:
 def _probe(service, address, timeout):
     services = current.process.world.part(Services)
     name = services.guests.get(address)
-    if name is None or services.find_qemu(name) is None:
+    guest = services.find_qemu(name)
+    if guest is None:
         services.world.sleep(min(timeout, ARP_S))
         raise error(errno.EHOSTUNREACH, None) if timeout > ARP_S else TimeoutError("timed out")
+    if not services.world.wait_until(lambda: not guest.is_held, timeout):
+        raise TimeoutError("timed out")
     if not services.is_listening(name):
         raise error(errno.ECONNREFUSED, None)
     is_whole = service.scheme == "tcp" or name not in services.needs or services.is_listening(services.needs[name])

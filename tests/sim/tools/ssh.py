@@ -46,12 +46,12 @@ def connect(process, there, name, options):
     world, here, path = process.world, process.node, options.get("ControlPath", "none").replace("%C", name)
     master = here.files.find(path) if path != "none" else None
     if master and world.clock < master.ends_at:
-        is_heard = world.wait_until(lambda: world.can_reach(here, there), find_silence_s(options))
+        is_heard = world.wait_until(lambda: world.can_reach(here, there, "ssh"), find_silence_s(options))
         if is_heard and master.boot == there.boots:
             return master
     if master:
         here.files.remove(path)
-    if not world.wait_until(lambda: world.can_reach(here, there), float(options.get("ConnectTimeout", 130))):
+    if not world.wait_until(lambda: world.can_reach(here, there, "ssh"), float(options.get("ConnectTimeout", 130))):
         raise Exit(255, f"ssh: connect to host {name} port 22: Connection timed out")
     # A node without that file lets all in; a key goes by its comment.
     if there.files.find(KEYS) and f"root@{here.name}".encode() not in there.files.read(KEYS).split():
@@ -87,7 +87,7 @@ def ssh(process):
         process.keep(PipeReader(remote.out))
 
     def is_connected():
-        return world.can_reach(here, there) and there.boots == boot
+        return world.can_reach(here, there, "ssh") and there.boots == boot
 
     while True:
         world.wait_until(lambda: remote.out.data or remote.err.data or not remote.is_alive or not is_connected())

@@ -1,0 +1,68 @@
+"""The faults of the product that open issues have, and after which a story or a walk cannot go on.
+
+Their patterns are sought in the events of the story, followed by "=> VIOLATION".
+"""
+
+from __future__ import annotations
+
+import contextlib
+import re
+
+import pytest
+
+from tests.sim.known import Known, met
+from tests.sim.plugin import judge
+from tests.sim.violation import Violation
+
+LOST_TIME = r".*=> (in time|Recovery|guests that should run do|the cluster comes to rest)"
+
+HELD_UP_FENCING = Known(93, "a migration holds up a fencing", r"the fencing of \S+ waits for migrate_to .*=> in time")
+FROZEN_STOP = Known(
+    93,
+    "a stop waits for the fencing that it holds up, and fails",
+    rf"  (\w+): stop \S+ 1 [^\n]*cannot be killed({LOST_TIME}|.*=> Bystanders: \1 is switched off)",
+)
+NO_ROOM_FOR_MARK = Known(
+    93,
+    "a full /var holds up DRBD's handler",
+    rf"  (\w+): /var is full((?!/var has room).)*\1: \S+ handler fence-peer exits with 1{LOST_TIME}",
+)
+UNDERSTATED_LOSS = Known(93, "a loss is counted from the boot", r"=> a quoted loss is true: seconds are quoted")
+SENT_TO_RESYNC = Known(
+    93, "a guest is sent to a replica that is catching up", r"migrate_to \S+ 1 [^\n]*not in sync with.*=> in time"
+)
+DEAD_WAY_OUT = Known(
+    93, "a migration does not use the other link", r"stays without its network[^\n]*did not answer.*=> in time"
+)
+GIVEN_UP_FENCING = Known(
+    94, "a fencing is not tried again when its device is back", r"gives up fencing (?!.* fences ).*=> in time"
+)
+
+ANYWHERE = (FROZEN_STOP, NO_ROOM_FOR_MARK)
+"""Those that a walk or a crash point may meet."""
+
+
+def find(world, violation, candidates=ANYWHERE):
+    """Return the known fault that has led to a violation, or None."""
+    text = f"{world.story(len(world.events))}\n=> {violation}"
+    return next((known for known in candidates if re.search(known.pattern, text, re.DOTALL)), None)
+
+
+def is_met(world, violation):
+    """Tell whether a crash point has ended by a known fault, and count that."""
+    known = find(world, violation)
+    if known:
+        met.add(known)
+    return bool(known)
+
+
+@contextlib.contextmanager
+def ends_by(world, known):
+    """End a test as an expected failure if the block meets this fault; it fails for another one, and for none."""
+    try:
+        yield
+    except Violation as violation:
+        judge([known], [] if find(world, violation, [known]) else [f"{violation}\n{world.story()}"])
+    finally:
+        world.close()
+    pytest.fail(f"issue {known.issue}: not met any more: {known.what} (remove its mark)")

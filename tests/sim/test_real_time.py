@@ -1,0 +1,239 @@
+"""Stories with the real world's time: late fencing, frozen disks, long migrations and resyncs, faults that last.
+
+Bystanders, Recovery and Silence judge them. Each host has two guests.
+"""
+
+from __future__ import annotations
+
+from tests.sim import clusters, faults, invariants, known_endings, pace, pair, recovery
+from tests.sim.guests import END, STOP
+from tests.sim.known_endings import ends_by
+from tests.sim.tools.services import Services
+from tests.sim.violation import Violation
+
+ALL_ON_N1 = dict.fromkeys(pair.PLACES, "n1")
+ALL_ON_N2 = dict.fromkeys(pair.PLACES, "n2")
+
+
+def hit(world, kind, name):
+    faults.inject(world, kind, world.nodes[name])
+
+
+def hit_in_migration(world, line, kind, name):
+    """Type a command, and let a fault happen when the memory has been on its way for some seconds."""
+    pace.slow_down(world, "migration_s")
+    world.start("n1", "kvmha", *line.split())
+    assert world.wait_until(lambda: list_migrating(world), 60)
+    world.sleep(5)
+    hit(world, kind, name)
+
+
+def list_migrating(world):
+    return [each.name for each in invariants.find_qemus(world) if each.job and each.job.operation == "migration out"]
+
+
+def expect_places(world, places, seconds=recovery.LIMIT_S):
+    """Check that the guests run there within that time, and can write."""
+
+    def find_writing():
+        return {
+            each.name: each.node.name for each in invariants.find_qemus(world) if each.is_executing and not each.is_held
+        }
+
+    if not world.wait_until(lambda: find_writing() == places, seconds):
+        late = sorted(name for name, _node in places.items() - find_writing().items())
+        raise Violation("in time", f"after {seconds:.0f} s not at work: {', '.join(late)}")
+
+
+def confirm_off(world):
+    world.kvmha("n1", "cluster start --without n2 --confirm n2", rc=0)
+
+
+# --------------------------------------------------------------------- fencing
+
+
+def test_a_host_dies_with_its_controller_and_is_confirmed_to_be_off_after_a_week():
+    world = pair.busy_pair()
+    hit(world, faults.MAINS, "n2")
+    world.sleep(300)
+    world.skip_time(faults.WEEK_S)
+    assert [each.is_held for each in invariants.find_qemus(world)] == [True, True]
+    world.kvmha("n1", "guest restart web1", rc=2)
+    confirm_off(world)
+    expect_places(world, ALL_ON_N1)
+
+
+def test_a_guest_with_a_drbd_primary_and_a_service_waits_for_that_too():
+    world = pair.pair("resource")
+    world.part(Services).guests["10.77.0.51"] = "web1"
+    world.kvmha("n1", "guest set web1 service.probe=tcp://10.77.0.51:80 service.interval=20", rc=0)
+    world.skip_time(400)
+    hit(world, faults.MAINS, "n2")
+    world.sleep(300)
+    assert "monitor web1: 190 web1: the guest agent does not answer" in world.story()
+    world.part(Services).down_until["web1"] = world.clock + 75
+    confirm_off(world)
+    expect_places(world, {"web1": "n1"})
+    world.sleep(90)
+
+
+def test_a_controller_answers_again_while_the_cluster_still_tries():
+    world = pair.busy_pair()
+    hit(world, faults.MAINS, "n2")
+    world.sleep(150)
+    faults.repair_hosts(world)
+    expect_places(world, ALL_ON_N1)
+
+
+def test_a_controller_answers_again_when_the_cluster_has_given_up():
+    world = pair.busy_pair()
+    hit(world, faults.MAINS, "n2")
+    world.sleep(300)
+    with ends_by(world, known_endings.GIVEN_UP_FENCING):
+        faults.repair_hosts(world)
+        expect_places(world, ALL_ON_N1)
+
+
+def test_the_mains_returns_and_nobody_has_confirmed_anything():
+    world = pace.slow_down(pair.busy_pair(), "boot_s")
+    hit(world, faults.MAINS, "n2")
+    world.sleep(300)
+    faults.end_all(world)
+
+
+def test_a_slow_device_decides_a_split():
+    world = pace.slow_down(pair.busy_pair(), "fencing_s")
+    hit(world, faults.CUT, "n2")
+    world.settle()
+    assert invariants.find_places(world) in (ALL_ON_N1, ALL_ON_N2)
+
+
+# ------------------------------------------------------------- long migrations
+
+
+def test_the_target_of_a_migration_dies():
+    world = pair.busy_pair()
+    with ends_by(world, known_endings.HELD_UP_FENCING):
+        hit_in_migration(world, "migrate web1 n2", faults.POWER, "n2")
+        expect_places(world, ALL_ON_N1)
+
+
+def test_a_third_node_dies_during_a_migration():
+    world = clusters.three_nodes()
+    with ends_by(world, known_endings.HELD_UP_FENCING):
+        hit_in_migration(world, "migrate web1 n3", faults.POWER, "n2")
+        if not world.wait_until(lambda: "db1" in invariants.find_places(world), 60):
+            raise Violation("in time", "after 60 s not at work: db1")
+
+
+def test_the_replication_link_fails_during_a_migration():
+    world = pair.busy_pair()
+    hit_in_migration(world, "migrate web1 n2", faults.REPLICATION, "n2")
+    world.sleep(25)
+
+
+def test_guests_queue_for_the_migration_limit():
+    world = pace.slow_down(pair.busy_pair(), "migration_s")
+    counts = set()
+    world.watchers.append(lambda _world: counts.add(len(list_migrating(world))))
+    assert world.run("n1", "crm_attribute", "--name", "migration-limit", "--update", "1").rc == 0
+    assert world.run("n1", "crm_attribute", "--node", "n1", "--name", "standby", "--update", "on").rc == 0
+    world.settle()
+    assert invariants.find_places(world) == ALL_ON_N2
+    assert counts == {0, 1}
+    pace.speed_up(world)
+    world.kvmha("n1", "undrain n1", rc=0)
+
+
+def test_a_failover_queues_for_the_job_limit_while_each_program_takes_time():
+    world = pace.slow_down(pair.busy_pair(), "program_s")
+    assert world.run("n1", "crm_attribute", "--name", "node-action-limit", "--update", "1").rc == 0
+    world.events.clear()
+    hit(world, faults.POWER, "n2")
+    expect_places(world, ALL_ON_N1)
+    first, second = (at for at, text in world.events if "boots on n1" in text)
+    assert second - first > 1
+
+
+# ------------------------------------------------------- long stops and resyncs
+
+
+def test_a_host_dies_while_a_guest_of_the_other_shuts_down():
+    world = pace.slow_down(pair.busy_pair(), "shutdown_s")
+    world.guests.allow("web1", STOP)
+    world.start("n1", "kvmha", "guest", "stop", "web1")
+    world.sleep(10)
+    with ends_by(world, known_endings.FROZEN_STOP):
+        hit(world, faults.POWER, "n2")
+        expect_places(world, {name: "n1" for name in pair.PLACES if name != "web1"})
+
+
+def test_a_host_is_back_after_a_week_of_changes_and_catches_up_for_minutes():
+    world = pace.slow_down(pair.busy_pair(), "resync_s")
+    hit(world, faults.POWER, "n2")
+    world.settle()
+    world.kvmha("n1", "disk add mail 8M pool=slow", rc=0)
+    world.skip_time(faults.WEEK_S)
+    faults.end_all(world)
+
+
+def test_the_host_that_was_away_for_a_week_is_the_first_after_a_blackout():
+    world = pair.busy_pair()
+    hit(world, faults.POWER, "n2")
+    world.settle()
+    world.skip_time(faults.WEEK_S)
+    hit(world, faults.POWER, "n1")
+    world.nodes["n2"].is_broken = False
+    world.nodes["n2"].power_on()
+    world.sleep(120)
+    with ends_by(world, known_endings.UNDERSTATED_LOSS):
+        done = world.kvmha("n2", "cluster start --without n1")
+        assert not invariants.find_places(world)
+        if " s may be lost" in done.out + done.err:
+            raise Violation("a quoted loss is true", "seconds are quoted, and a week would be lost")
+
+
+def test_a_host_is_rebooted_while_the_other_catches_up():
+    world = pace.slow_down(pair.busy_pair(), "resync_s")
+    world.run("n2", "systemctl", "reboot")
+    assert world.wait_until(lambda: pair.replica(world, "n1", "web1-vda").progress, 300)
+    world.sleep(20)
+    with ends_by(world, known_endings.SENT_TO_RESYNC):
+        world.run("n1", "systemctl", "reboot")
+        expect_places(world, ALL_ON_N2, pace.REAL["resync_s"] + recovery.LIMIT_S)
+
+
+def test_the_host_with_the_last_good_copy_of_a_guest_is_put_in_standby():
+    world = pair.pair()
+    world.guests.allow("web1", END)
+    assert world.run("n1", "drbdadm", "detach", "web1-vda").rc == 0
+    assert world.run("n1", "crm_attribute", "--node", "n2", "--name", "standby", "--update", "on").rc == 0
+    world.settle()
+    assert pair.replica(world, "n2", "web1-vda") is None
+    world.kvmha("n1", "undrain n2", rc=0)
+    assert world.run("n1", "drbdadm", "adjust", "web1-vda").rc == 0
+
+
+# ------------------------------------------------------------ faults that last
+
+
+def test_guests_leave_a_bridge_that_has_lost_the_traffic_of_its_host_too():
+    world = pair.busy_pair()
+    with ends_by(world, known_endings.DEAD_WAY_OUT):
+        hit(world, faults.UPLINK, "n1")
+        expect_places(world, ALL_ON_N2, 400)
+
+
+def test_a_full_var_disturbs_no_guest():
+    world = pair.busy_pair()
+    hit(world, faults.FULL_VAR, "n1")
+    world.skip_time(86_400)
+    world.kvmha("n2", "migrate web1 n2", rc=0)
+
+
+def test_a_host_dies_while_var_of_the_other_is_full():
+    world = pair.busy_pair()
+    hit(world, faults.FULL_VAR, "n1")
+    with ends_by(world, known_endings.NO_ROOM_FOR_MARK):
+        hit(world, faults.POWER, "n2")
+        expect_places(world, ALL_ON_N1, 20)
