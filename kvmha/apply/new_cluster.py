@@ -14,7 +14,7 @@ from kvmha.errors import UserError
 from kvmha.host import CommandError, CommandFailed
 from kvmha.nodes import own_name
 from kvmha.tools.corosync import corosync_conf
-from kvmha.tools.pacemaker import crm_mon, pcs
+from kvmha.tools.pacemaker import crm_mon, first_cib, pcs
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -81,6 +81,7 @@ def _set_up_with_pcs(host: Host, wanted: WantedCluster, progress: Callable[[str]
     if lacks_quorum_device(host, wanted):
         progress(f"add the quorum device {quorum_device_host(wanted.corosync)}")
         _run_pcs(host, quorum_device_argv(wanted))
+    first_cib.write(host)
     progress("start the cluster on all nodes, now and at boot")
     _run_pcs(host, pcs.enable_argv())
     _run_pcs(host, pcs.start_argv(JOIN_TIMEOUT_S))

@@ -19,6 +19,7 @@ from kvmha.nodes.access import NodeAccess
 from kvmha.record import Record
 from kvmha.tools import ssh
 from kvmha.tools.corosync import corosync_conf
+from kvmha.tools.pacemaker import first_cib
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -105,6 +106,7 @@ def set_up_cluster(host: Host, wanted: WantedCluster, progress: Callable[[str], 
             WRITE_FILES,
             given="".join(f"{_encode(content)}\n" for content in (wanted.corosync.encode(), key, other)),
         )
+    first_cib.write(host)
     start_nodes(host, wanted, names, progress)
 
 

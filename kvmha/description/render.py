@@ -23,6 +23,7 @@ from kvmha.description.validation import TEMPLATE_BY_SIZE
 from kvmha.errors import UserError
 from kvmha.policy.secret_names import is_secret
 from kvmha.policy.timing import HOLD_MS
+from kvmha.tools.pacemaker import first_cib
 from kvmha.tools.pacemaker.cib import Resource
 
 TYPE_CHECKING = False
@@ -174,6 +175,7 @@ def _template_variables(description: ClusterDescription) -> dict[str, object]:
     configured = configuration.build_configuration(description)
     resources = [part.primitive for part in configured.parts]
     return {
+        "placeholder": {"id": first_cib.ID, "resources": first_cib.RESOURCES, "constraints": first_cib.CONSTRAINTS},
         **{name: getattr(description, name) for name in description._fields},
         "configuration": configured,
         "passwords": [

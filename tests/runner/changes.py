@@ -57,7 +57,7 @@ TESTS = {
     "kvmha/tools/drbd/": "lab/drbd/agent lab/drbd/commands",
     "kvmha/tools/restic/": "backups/* unit/backup/store",
     "kvmha/update/": "unit/update/report_page lab/update",
-    "kvmha/watch/": "lab/cluster_watch lab/balance lab/drbd/full_pool",
+    "kvmha/watch/": "lab/cluster_watch lab/silence lab/balance lab/drbd/full_pool",
     "kvmha/whatif/": "lab/whatif lab/scheduler/*",
     "agents/": "lab/acceptance",
     "cluster-templates/": "contract/templates lab/contract_in_node lab/failover",

@@ -54,6 +54,8 @@ def properties(description: ClusterDescription) -> tuple[Setting, ...]:
                 "sleeps for a second: this moment's wait spares it"),
         Setting(name="migration-limit", value=str(description.migration.limit),
                 why="one guest's memory rarely fills a link alone, and many that share it converge late or not at all"),
+        Setting(name="pe-error-series-max", value="1000",
+                why="by default Pacemaker keeps the input of each decision with an error for ever, which fills /var"),
     ]  # fmt: skip
     if len(description.nodes) > 2:
         settings.append(

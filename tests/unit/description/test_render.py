@@ -12,6 +12,7 @@ import pytest
 from kvmha.cli.main import main
 from kvmha.description import cluster_yaml, output_folder, render
 from kvmha.host import CommandFailed, Completed, Host
+from kvmha.tools.pacemaker import first_cib
 
 # A NUL ends each argument and a record separator each call, for no argument holds these.
 PCS = """#!/bin/sh
@@ -24,6 +25,13 @@ case $1.$2 in
     cluster.setup) exit "${SETUP:-0}" ;;
 esac
 """
+
+FIRST_CIB = {
+    "ls": '#!/bin/sh\necho "${STORED:-}"\n',
+    "cibadmin": "#!/bin/sh\n[ $1 != --empty ] || echo '<resources/><constraints/>'\n",
+    "install": '#!/bin/sh\ncat >"$CALLS.installed"\n',
+}
+"""The programs by which a script would write a node's first CIB."""
 
 NASTY = 'it\'s "a" $(reboot) `reboot` $HOME; \\ * # & | é'
 
@@ -59,7 +67,7 @@ class Shell:
             (folder / name).parent.mkdir(exist_ok=True)
             (folder / name).write_text(text)
         (folder / "bin").mkdir()
-        for name, text in {"pcs": PCS, "id": "#!/bin/sh\necho ${AS:-0}\n"}.items():
+        for name, text in {**FIRST_CIB, "pcs": PCS, "id": "#!/bin/sh\necho ${AS:-0}\n"}.items():
             (folder / "bin" / name).write_text(text)
             (folder / "bin" / name).chmod(0o755)
 
@@ -102,6 +110,15 @@ def shell(tmp_path):
 def first(calls: list[list[str]], *words: str) -> list[str]:
     """Return the first call that begins with these words."""
     return next(call for call in calls if call[: len(words)] == list(words))
+
+
+def test_only_a_node_without_a_configuration_gets_the_placeholder_for_fencing(shell, example):
+    there = shell(example)
+    installed = there.folder / "calls.installed"
+    assert there.run("pcs.sh", HACLUSTER_PASSWORD="x", STORED="cib.xml").rc == 0
+    assert not installed.exists()
+    assert there.run("pcs.sh", HACLUSTER_PASSWORD="x").rc == 0
+    assert installed.read_text() == f"{first_cib.RESOURCES}{first_cib.CONSTRAINTS}\n"
 
 
 def test_pcs_is_called_in_the_order_that_makes_a_cluster(shell, example):
