@@ -1858,6 +1858,30 @@ history-before-change:
   tests:
     - sim/test_stale_history.py::test_a_guest_that_a_probe_has_found_running_is_reloaded
 
+history-cleared-by-pacemaker:
+  harm: a patch of the status starts an election, after which the change restarts the guest
+  file: tools/pacemaker/cib/__init__.py
+  text: 'if _clear_probe_copies(host, before, root):'
+  instead: 'if False:'
+  tests:
+    - sim/test_stale_history.py::test_a_guest_that_a_probe_has_found_running_is_reloaded
+
+refresh-disturbs-nothing:
+  harm: the refresh after a migration restarts a guest that has gone and come back
+  file: tools/pacemaker/ended_migrations.py
+  text: 'if not _would_disturb(host, live, root):'
+  instead: 'if True:'
+  tests:
+    - sim/test_elections.py::test_a_guest_that_has_gone_and_come_back_keeps_its_process
+
+monitor-alone-is-no-stop:
+  harm: a guest that a node has left running is started a second time
+  file: tools/pacemaker/promotion_constraints.py
+  text: 'return history.find("lrm_rsc_op[@operation=''monitor'']") is None'
+  instead: 'return True'
+  tests:
+    - sim/test_elections.py::test_an_election_brings_no_cleared_entry_back
+
 stop-after-migration-hidden:
   harm: a guest that has arrived is restarted if its source is lost in the stop there
   file: migration/pacemaker_move.py

@@ -170,7 +170,7 @@ def _add_check(verbs: Any) -> None:
         "that has them; record where the guests' disks are; remove what a killed migration has left, and entries of "
         "Pacemaker's history that would restart a guest. Exit code 0: done, or left for the next run; 1: it failed.",
     )
-    watch.add_argument("--history", action="store_true", help="only remove those entries, as after each migration")
+    watch.add_argument("--history", action="store_true", help="only remove the entries of migrations from this node")
     watch.set_defaults(handler=run_late("cluster_watch.handler"))
 
 

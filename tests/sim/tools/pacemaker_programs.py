@@ -70,6 +70,8 @@ def _run_on_configuration(process):
 @program("cibadmin")
 def cibadmin(process):
     words = process.argv[1:]
+    if words == ("--empty",):
+        return _pass_on(real_pacemaker.ask(process.argv, ""))
     if words == ("--patch", "--xml-pipe"):
         return _patch(process)
     if words[0] == "--modify" and words[-1].startswith("<cib "):
