@@ -8,7 +8,7 @@ from __future__ import annotations
 import functools
 
 from kvmha.ocf import state_file
-from kvmha.tools.pacemaker import cib, ended_migrations, last_failures
+from kvmha.tools.pacemaker import cib, ended_migrations, last_failures, rest
 from kvmha.tools.pacemaker.cib import history_marks, move_constraint, node_status, stale_history
 from kvmha.tools.pacemaker.quiet_edit import apply_when_quiet, is_quiet
 from kvmha.watch.cancelled_monitors import list_cancelled_remarks
@@ -44,7 +44,8 @@ def clear_last_failures(host: Host, here: str) -> bool:
     failures = last_failures.LastFailures(host, cib.query_document, apply_when_quiet)
     due = failures.select_clearable(live, [entry for entry in entries if attempts[entry.key] < ATTEMPTS])
     if not due:
-        return _remove_leftovers(host, live, here)
+        # Right after a probe the monitor has yet to begin, which starts no run.
+        return _remove_leftovers(host, live, here) and (not entries or rest.is_at_rest(host, live))
     if node_status.has_pending_action(live.root) or not is_quiet(host):
         return False
     for entry in due:

@@ -68,7 +68,7 @@ def test_an_election_brings_no_cleared_entry_back():
 
 def test_the_fail_count_moves_no_guest_with_a_threshold_of_one():
     world = probed()
-    run(world, "crm_attribute --type rsc_defaults --name migration-threshold --update 1")
+    run(world, "crm_attribute --type rsc_defaults --node n1 --name migration-threshold --update 1")
     watch(world, "n2")
     assert_clean(world)
     assert invariants.find_places(world)["db1"] == "n2"
@@ -93,7 +93,7 @@ def test_a_guest_that_has_gone_and_come_back_keeps_its_process(monkeypatch):
             location = f'<rsc_location id="by-hand" rsc="db1" node="{node}" score="INFINITY"/>'
             run(world, "cibadmin --modify --allow-create --scope constraints --xml-text", location)
     assert len(find_root(world).findall(".//lrm_rsc_op[@operation='migrate_to']")) == 2
-    watch(world, "n2", "n3", "n2")
+    watch(world, "n2", "n3", "n2", "n2")
     assert_clean(world)
     assert list_elections(world) == []
 

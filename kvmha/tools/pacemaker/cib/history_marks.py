@@ -40,7 +40,7 @@ def unmanage(root: Element, name: str, resources: Collection[str]) -> None:
         block = editor.unused_id(root, f"{name}{primitive.get('id')}")
         editor.add_block(root, primitive, "meta_attributes", block, "INFINITY", {"is-managed": "false"})
         rule = root.makeelement("rule", {"id": f"{block}-rule"})
-        # The older schemas require a score of each rule, and those of Pacemaker 3 need none.
+        # The older schemas require a score of each rule, and those of Pacemaker 3 allow none here.
         if root.get("validate-with", "").startswith(("pacemaker-1.", "pacemaker-2.", "pacemaker-3.")):
             rule.set("score", "0")
         editor.require_element(root, block).insert(0, rule)
