@@ -156,7 +156,7 @@ def test_a_monitor_with_a_remark_runs_again_after_maintenance(cluster, is_first_
         change("--meta", "--delete-parameter", "maintenance")
     if not is_first_result:
         assert not has_result(0), "Pacemaker starts the monitor again by itself"
-        run_watch()
+    run_watch()
     cluster.wait("the monitor runs again", lambda: has_result(0), limit=20)
     assert cluster.boot_id(GUEST) == boot
 
