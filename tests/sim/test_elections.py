@@ -138,3 +138,20 @@ def test_a_new_cluster_is_never_without_a_fence_device():
     for number in range(int(files.read(f"{FOLDER}/cib.last"))):
         assert b'class="stonith"' in files.read(f"{FOLDER}/cib-{number}.raw")
     assert first_cib.ID not in cib.format_tree(find_root(world))
+
+
+def test_a_monitor_whose_first_result_was_a_remark_runs_again_after_maintenance():
+    world = clusters.three_nodes()
+    run(world, "kvmha guest pause db1")
+    run(world, "crm_resource --refresh --resource db1")
+    (partition,) = invariants.find_partitions(world)
+    begun = partition.cib.find_history("n2", "db1").findall("lrm_rsc_op[@rc-code='193']")
+    assert begun
+    run(world, MAINTENANCE, "true")
+    # The real cancel leaves the record of a monitor that has had no good result (tests/lab/test_health.py).
+    partition.cib.find_history("n2", "db1").extend(begun)
+    partition.cib.touch()
+    watch(world, "n2")
+    run(world, MAINTENANCE, "false")
+    watch(world, "n2")
+    assert "db1" in [call.action.resource for call in partition.find_member("n2").executor.recurring]

@@ -60,7 +60,8 @@ def hide_pending_stops(root: Element, resource: str, along: Iterable[str]) -> No
     """Have the stops that end a live migration recorded only with their results, until ``remove``.
 
     If the source is lost while such a stop is recorded as pending, the scheduler takes the resource for active on both
-    nodes, and restarts it on the target (seen with Pacemaker 2.1.5). ``along`` are those that migrate with this one.
+    nodes, and restarts it on the target (Pacemaker 2.1.5 and 3.0.0). Pacemaker 3 warns that the option is deprecated,
+    and has no other for it. ``along`` are those that migrate with this one.
     """
     for name in (resource, *along):
         element, block_id = find_element(root, name), f"{name}{HIDDEN_STOP_MARK}{resource}"
