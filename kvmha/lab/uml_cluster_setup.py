@@ -9,6 +9,8 @@ import functools
 import os
 
 from kvmha.lab.plan import LabError
+from kvmha.tools.pacemaker import first_cib
+from kvmha.tools.pacemaker.cib_names import CIB_FILE
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -72,6 +74,9 @@ def form_cluster(lab: Lab, description: ClusterDescription, files: dict[str, str
     progress("cluster", f"configuring {', '.join(names)}")
     _call_on_each(lab, names, configure)
     _make_replicas(lab, description, progress)
+    empty = lab.run(names[0], *first_cib.EMPTY_ARGV, timeout=TIMEOUT_S).out
+    lab.write_file(names[0], CIB_FILE, first_cib.fill(empty), mode=0o600)
+    lab.run(names[0], "chown", "hacluster:haclient", CIB_FILE, timeout=TIMEOUT_S)
     progress("cluster", "starting corosync and pacemaker")
     _run_on_each(lab, names, "systemctl", "start", "--no-block", *SERVICES)
     _wait_online(lab, names)

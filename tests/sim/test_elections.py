@@ -14,6 +14,7 @@ from kvmha.tools.pacemaker.cib import history_marks, stale_history
 from kvmha.watch import history
 from tests.sim import clusters, invariants
 from tests.sim.moments import held
+from tests.sim.tools import timers
 from tests.sim.tools.cib import FOLDER, Cib
 from tests.sim.tools.elections import list_elections
 from tests.sim.verbs.cluster import DESCRIPTION, bare_hosts
@@ -37,7 +38,7 @@ def watch(world, *nodes):
 
 def probed():
     """Return a cluster where a probe has found db1 running on n2."""
-    world = clusters.three_nodes()
+    world = timers.stop(clusters.three_nodes())
     run(world, "crm_resource --refresh --resource db1")
     assert stale_history.list_probe_copies(find_root(world))
     return world
@@ -76,7 +77,7 @@ def test_the_fail_count_moves_no_guest_with_a_threshold_of_one():
 
 @pytest.mark.parametrize("form", ["guest", "resource"])
 def test_the_history_of_a_pair_on_drbd_is_forgotten(form):
-    world = pair(form)
+    world = timers.stop(pair(form))
     world.kvmha("n1", "migrate web1 n2", rc=0)
     assert_clean(world)
     run(world, "crm_resource --refresh --resource drbd-web1-vda --node n1")
@@ -86,7 +87,7 @@ def test_the_history_of_a_pair_on_drbd_is_forgotten(form):
 
 
 def test_a_guest_that_has_gone_and_come_back_keeps_its_process(monkeypatch):
-    world = clusters.three_nodes()
+    world = timers.stop(clusters.three_nodes())
     with monkeypatch.context() as unwatched:
         unwatched.setattr(history, "forget_migrations", lambda _host, _here: True)
         for node in ("n3", "n2"):
@@ -141,7 +142,7 @@ def test_a_new_cluster_is_never_without_a_fence_device():
 
 
 def test_a_monitor_whose_first_result_was_a_remark_runs_again_after_maintenance():
-    world = clusters.three_nodes()
+    world = timers.stop(clusters.three_nodes())
     run(world, "kvmha guest pause db1")
     run(world, "crm_resource --refresh --resource db1")
     (partition,) = invariants.find_partitions(world)

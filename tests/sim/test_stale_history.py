@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import pytest
 
+from kvmha.tools.pacemaker.cib import history_marks
 from tests.sim import clusters, invariants
 from tests.sim.driver import PATIENCE_S
 from tests.sim.moments import held
@@ -22,7 +23,7 @@ def probe_again(world, guest, node):
 
 
 def test_a_guest_of_kvmha_migrate_outlives_a_new_history_of_its_node():
-    world = clusters.three_nodes()
+    world = timers.stop(clusters.three_nodes())
     world.kvmha("n1", "migrate db1 n3", rc=0)
     probe_again(world, "db1", "n3")
     assert invariants.find_places(world)["db1"] == "n3"
@@ -44,7 +45,7 @@ def test_a_migration_that_is_under_way_keeps_its_entry():
     def run_at_arrival(process, _name):
         if process.argv[-1] == "migrate_from" and not seen:
             world.on_step = None
-            seen.append(world.run("n1", "kvmha", "cluster", "watch", "--history").rc)
+            seen.append(world.run("n2", "kvmha", "cluster", "watch", "--history").rc)
             seen.append(len(find_root(world).findall(".//lrm_rsc_op[@operation='migrate_to']")))
         return False
 
@@ -54,22 +55,29 @@ def test_a_migration_that_is_under_way_keeps_its_entry():
 
 
 def test_the_watch_changes_nothing_while_a_guest_is_half_moved():
-    world, codes = pair("resource"), []
+    world = timers.stop(pair("resource"))
+    codes = []
     probe_again(world, "drbd-web1-vda", "n2")
+    # The watch has two things to write: the probe's entry is stale, and a killed repair has left its mark.
+    (partition,) = invariants.find_partitions(world)
+    history_marks.change_monitors(partition.cib.root, history_marks.make_name(0, "n1"), ["web1"])
+    partition.cib.touch(configuration=True)
+    partition.configuration_changed()
+    world.settle()
 
     def run_in_between(process, _name):
         if process.argv[-1] == "migrate_from" and process.argv[0].endswith("DRBDPrimary"):
             world.on_step = None
-            codes.append(world.run("n2", "kvmha", "cluster", "watch", "--history").rc)
+            codes.extend(world.run(node, "kvmha", "cluster", "watch").rc for node in ("n1", "n2"))
         return False
 
     world.on_step = run_in_between
     world.kvmha("n1", "migrate web1 n2", rc=0)
-    assert codes == [0]
+    assert codes == [0, 0]
 
 
 def test_a_guest_that_a_probe_has_found_running_is_reloaded():
-    world = clusters.three_nodes()
+    world = timers.stop(clusters.three_nodes())
     probe_again(world, "db1", "n2")
     world.kvmha("n1", "guest set db1 downtime_limit=500", rc=0)
     world.settle()
