@@ -314,7 +314,7 @@ class Adoption:
         return proofs
 
     def _with_restarts(self, proof: Proof) -> Proof:
-        """Add the nodes where Pacemaker has no list of reloadable parameters: with 3.0 a probe's result has none."""
+        """Add the nodes where Pacemaker has no list of reloadable parameters (seen after probes with 3.0)."""
         if not proof.agent.startswith("ocf:kvmha:"):
             return proof
         results = node_status.operation_results(cib.query_document(self._host).root)

@@ -442,8 +442,8 @@ stale-memory-is-recorded:
 
 monitor-after-maintenance:
   harm: a guest that was once paused has no monitor after maintenance, and stays down after a crash
-  file: watch/run.py
-  text: 'remove_cancelled_remarks(context.host, root)'
+  file: watch/history.py
+  text: 'entries += list_cancelled_remarks(host, live, here)'
   instead: 'pass'
   tests:
     - sim/test_cancelled_monitors.py::test_a_guest_that_crashes_after_maintenance_is_restarted
