@@ -30,11 +30,12 @@ class Bystanders:
         """False in a bare world, on which a test calls played tools."""
         self.words = set()
         self.ordered_off = set()
-        self.lost_boots = set()
-        """Host and time of each boot that a fault has ended. Until its next boot that host may still be fenced."""
+        self.absent = set()
+        """The hosts that a fault has hit before the story began. They may not be fenced yet."""
 
     def begin_story(self):
         self.has_story = True
+        self.absent = {name for name, node in self.world.nodes.items() if not node.has_power} - self.ordered_off
         self.words.clear()
         self.ordered_off.clear()
 
@@ -57,8 +58,6 @@ class Bystanders:
             moment = " in a migration on DRBD" if self._allows_two_primaries() else ""
             self._fail(f"{node.name} is switched off{moment}, and no fault has hit it")
             self.world.guests.failed_nodes.add(node.name)
-        if self._is_hit(node):
-            self.lost_boots.add((node.name, node.booted_at))
 
     def check_end(self, qemu, reason):
         """Judge the end of a guest that has neither an order nor an excuse."""
@@ -73,7 +72,7 @@ class Bystanders:
 
     def _is_hit(self, node):
         is_done_by_test = self.world.scheduler is None
-        is_lost = node.is_cut_off or (node.name, node.booted_at) in self.lost_boots
+        is_lost = node.is_cut_off or node.name in self.absent
         return is_done_by_test or is_lost or node.name in self.world.guests.failed_nodes
 
     def _is_bystander(self, node):

@@ -163,9 +163,12 @@ def test_a_node_that_is_back_during_the_shutdown_leaves_the_hold_and_goes_off_ag
     world.sleep(1)
     invariants.cut_power(world, world.nodes["n3"])
     world.sleep(15)
+    # Else the others may tell it first.
+    world.on_step = lambda _process, name: name.startswith("ssh") and "n3" in name.split()[1]
     world.nodes["n3"].power_on()
     world.sleep(30)
-    assert "n3: kvmha-shutdown-boot: the cluster is still shutting down" in world.story()
+    world.on_step = None
+    assert "n3: kvmha-shutdown-boot: the cluster is still shutting down" in world.story(), world.story()
     assert shutdown_hold.read_end(world.nodes["n3"].part(Pacemaker).partition.cib.root) > world.wall_clock()
     world.settle()
     assert not power.list_powered(world)

@@ -376,6 +376,7 @@ def test_a_guest_that_is_a_node_of_the_cluster_is_not_paused():
     world.close()
 
 
+@pytest.mark.lasting_fault("a second copy")
 def test_a_guest_is_not_resumed_beside_a_second_copy():
     world = clusters.three_nodes()
     world.kvmha("n1", "guest pause db1", rc=0)

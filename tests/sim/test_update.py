@@ -11,6 +11,7 @@ from kvmha.update import plan as update_plan
 from kvmha.update import runner
 from tests.sim import invariants
 from tests.sim.moments import held
+from tests.sim.tools import timers
 from tests.sim.tools.pacemaker import Pacemaker
 from tests.sim.tools.packages import KERNEL, Archive, Packages
 from tests.sim.tools.qemu import Habits
@@ -172,6 +173,8 @@ def test_a_package_that_fails_leaves_its_node_in_standby_and_its_repair_is_insta
 
 def test_nothing_begins_while_a_gate_is_closed():
     world = outdated("tzdata")
+    timers.leave_out(world, "kvmha-backup.timer")
+    timers.stop(world, "kvmha-fence-prove.timer")
     world.skip_time(3 * 86_400)
     assert "update would stop: fencing: " in world.kvmha("n1", f"{N2} --dry-run", rc=2).err
     world.kvmha("n1", f"{N2} --dry-run --override fencing --override backup", rc=0)
