@@ -5,9 +5,9 @@ from __future__ import annotations
 import contextlib
 
 from kvmha import decision_journal
-from kvmha.admission import conflicts, definition, limits, node_objections, room_check, safety, same_things
+from kvmha.admission import conflicts, definition, limits, node_objections, other_nodes, room_check, safety, same_things
 from kvmha.changes import old_configurations
-from kvmha.changes.change import read_definitions
+from kvmha.changes.change import find_guest, read_definitions
 from kvmha.changes.old_configurations import History
 from kvmha.description import description_text
 from kvmha.errors import UserError
@@ -17,11 +17,13 @@ from kvmha.host import CommandError
 from kvmha.operations import guest_watch
 from kvmha.operations.frame import SAME_COMMAND, UNCHANGED, operate
 from kvmha.policy.claims import CHANGE
+from kvmha.policy.guest import GuestIdentity
 from kvmha.record import Record
 from kvmha.tools.domain.accelerator import DEVICE, EMULATED, is_emulated
 from kvmha.tools.pacemaker import cib, crm_resource
 from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
 from kvmha.tools.pacemaker.pacemaker_errors import no_answer_error
+from kvmha.tools.qemu import qemu_process
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -201,6 +203,16 @@ class GuestStore:
         if planned.resource.differences and not is_admitted:
             yield from self.find_lacks_of_room(planned, after, future_files)
         yield from safety.find_disturbed(self.host, name, before.text, after.text)
+
+    def list_running(self, planned: GuestChange) -> list[str]:
+        """Return the nodes that run a new guest already. The cluster probes all, also those that it may not use."""
+        here = safety.own_node(self.host, self.status)
+        asked = [node for node in safety.list_online(self.status) if node != here]
+        params = find_guest(self.live.edited(planned.apply).records, planned.name).params
+        new = planned.definition
+        others = other_nodes.query(self.host, asked, params, new.xml)
+        running = [here] if qemu_process.find_processes(self.host, GuestIdentity(name=new.name, uuid=new.uuid)) else []
+        return running + [node.node for node in others if node.domain is not None and node.domain.is_active]
 
     def find_node_objections(
         self, planned: GuestChange, after: Document, future_files: Collection[str] = ()

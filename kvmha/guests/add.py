@@ -16,7 +16,6 @@ from kvmha.guests import overview, takeover
 from kvmha.nodes import own_name
 from kvmha.operations.frame import UnfinishedError
 from kvmha.policy.claims import CONTROL
-from kvmha.policy.guest import GuestIdentity
 from kvmha.record import Record
 from kvmha.tools.domain import graphics_passwords
 from kvmha.tools.libvirt import libvirt_autostart
@@ -109,9 +108,9 @@ def _refuse_running(store: GuestStore, planned: GuestChange) -> None:
     resource, new = store.live.records.resource(planned.name), planned.definition
     if resource is not None:
         _refuse_wanted(store.live, resource)
-    elif qemu_process.find_processes(store.host, GuestIdentity(name=new.name, uuid=new.uuid)):
+    elif nodes := store.list_running(planned):
         remedy = f"leave --stopped out, then run kvmha guest stop {planned.name}"
-        raise UserError(f"--stopped: {new.name} runs on {own_name(store.host)} ({remedy})")
+        raise UserError(f"--stopped: {new.name} runs on {' and on '.join(nodes)} ({remedy})")
 
 
 def _take_over(operation: Operation, store: GuestStore, resource: Resource, planned: Takeover) -> Move:

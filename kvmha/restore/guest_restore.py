@@ -190,9 +190,15 @@ class _Restore:
         adapted = self._adapt(orders, others)
         self._machine = new_machine.as_clone(adapted.xml, guest.name) if guest.is_copy else adapted.xml
         guest.use_fields(self._choose_fields(adapted.fields, others))
-        guest.check(self._machine)
+        self._refuse_running(guest.check(self._machine))
         self._why_stopped = self._find_reason_to_stay_stopped()
         self._notes = (*adapted.notes, *self._describe_copy(), *filter(None, (self._why_stopped,)))
+
+    def _refuse_running(self, planned: change.GuestChange) -> None:
+        """The cluster would stop such a domain, or take it over and give it the restored disks at its next start."""
+        if not self._guest.is_copy and (nodes := self._guest.store.list_running(planned)):
+            remedy = f"shut it down; or, to keep it as it is, run kvmha guest add {planned.definition.name} there"
+            raise UserError(f"{planned.name}: runs on {nodes[0]}, but the cluster does not know that ({remedy})")
 
     def _refuse_replica(self) -> None:
         name = self._guest.name
