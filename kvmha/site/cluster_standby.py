@@ -179,9 +179,9 @@ class ClusterStandby(Standby):
 
     # ------------------------------------------------------------------ guests
 
-    def is_guest(self, replica: Replica) -> bool:
-        """Tell whether the cluster has a resource of that name with the replica's UUID."""
-        return bool(_find_definition(query_cluster(self.host), replica))
+    def read_definition(self, replica: Replica) -> str:
+        """Return that of the cluster's resource of that name, if it has the replica's UUID."""
+        return _find_definition(query_cluster(self.host), replica)
 
     def is_active(self, replica: Replica) -> bool:
         """Tell whether it is a guest without the stop of its last backup, which any start cancels."""

@@ -22,10 +22,11 @@ from kvmha.repositories.repository import open_repository, refuse_unwritable
 from kvmha.repositories.stored_guest import parse_stored_guest, read_guest_files
 from kvmha.site import pull, replica_checks, replica_files
 from kvmha.site.pull_disks import DiskUpdate
+from kvmha.tools.domain.disks import parse_hard_disks
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Sequence, Set
 
     from kvmha.policy.site import Replica
     from kvmha.policy.stored_backups import Backup
@@ -152,12 +153,27 @@ class EarlierPoints:
         if has_run and replica.stage not in GIVEN_UP and (not replica.point or standby.judge_disks(replica) == WRITTEN):
             remedy = f"first run kvmha site switch {guest}, which adds it again"
             raise UserError(f"{guest}: is no longer a guest here, so its newest data cannot be backed up ({remedy})")
+        if xml := standby.read_definition(replica):
+            self._refuse_left_out(replica, parse_hard_disks(xml).keys() - standby.backup.of_guest(guest).without)
         refuse_unwritable(self.own)
         for note in self.check_start(replica, backup):
             standby.report(f"{guest}: {note.removeprefix(f'{guest}: ')}")
         made_at = time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(backup.at))
         standby.report(f"{guest}: goes back to backup {backup.id} of {made_at}; its later data stay in backups")
         return self.read(backup)
+
+    def _refuse_left_out(self, replica: Replica, backed_up: Set[str]) -> None:
+        """Refuse to overwrite a disk that the guest's last backup lacks, or would lack."""
+        guest = replica.guest
+        for target in sorted(replica.disks.keys() - backed_up):
+            if target in self._standby.backup.of_guest(guest).without:
+                remedy = "remove it from backup.without"
+            else:
+                remedy = f"give the guest {replica.disks[target].name} as {target} again"
+            raise UserError(
+                f"{guest}: {target} would be overwritten, and is not in any backup here ({remedy}, and repeat the "
+                "command)"
+            )
 
     def record(self, replica: Replica) -> Replica:
         """Record the choice for a replica that the caller holds, or forget that of an earlier switch."""
@@ -208,11 +224,7 @@ class EarlierPoints:
         standby.report(f"{replica.guest}: stopping at {standby.name}, for a backup of its newest data")
         last = standby.back_up(replica.guest, is_last=True)
         disks = {target: disk.replace(size=last.disks.get(target, disk.size)) for target, disk in replica.disks.items()}
-        if lacking := sorted(disks.keys() - last.disks.keys()):
-            raise UserError(
-                f"{replica.guest}: {', '.join(lacking)} would be overwritten, and is not in any backup here (remove "
-                "it from backup.without, and repeat the command)"
-            )
+        self._refuse_left_out(replica, last.disks.keys())
         return replica_checks.record_disks(standby, standby.update(replica.guest, disks=disks, backup=last.id))
 
     def _set_later_aside(self, backup: Backup, backups: Sequence[Backup], held: str) -> None:

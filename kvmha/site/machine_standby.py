@@ -164,10 +164,10 @@ class MachineStandby(Standby):
         domains = filter(None, map(libvirt.kept_domain, libvirt.domain_names()))
         return next((domain for domain in domains if domain.identity.uuid == replica.uuid), None)
 
-    def is_guest(self, replica: Replica) -> bool:
-        """Tell whether libvirt has a domain with the replica's UUID."""
+    def read_definition(self, replica: Replica) -> str:
+        """Return that of libvirt's persistent domain with the replica's UUID."""
         domain = self._find_domain(replica)
-        return domain is not None and domain.is_persistent
+        return domain.xml if domain is not None and domain.is_persistent else ""
 
     def is_active(self, replica: Replica) -> bool:
         """Tell whether its domain runs."""

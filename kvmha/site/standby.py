@@ -166,9 +166,13 @@ class Standby(abc.ABC):
     def wait_for_start(self, guest: str) -> str:
         """Return the node that runs a guest, once one does. Raises CommandError with the reason if none will."""
 
-    @abc.abstractmethod
     def is_guest(self, replica: Replica) -> bool:
         """Tell whether ``start`` has made it a guest here, running or not. If not, its disks are as they were."""
+        return bool(self.read_definition(replica))
+
+    @abc.abstractmethod
+    def read_definition(self, replica: Replica) -> str:
+        """Return the definition by which it is a guest here; nothing if it is none."""
 
     @abc.abstractmethod
     def is_active(self, replica: Replica) -> bool:
