@@ -965,6 +965,14 @@ start-half-restored:
   tests:
     - unit/guests/test_power.py::test_a_half_restored_guest_is_not_started
 
+add-stopped-runs-elsewhere:
+  harm: guest add --stopped shuts down a guest that runs on another node
+  file: changes/guest_store.py
+  text: 'if node.domain is not None and node.domain.is_active]'
+  instead: 'if False]'
+  tests:
+    - sim/test_refusals_of_guests.py::test_a_guest_that_runs_is_not_added_as_stopped[elsewhere]
+
 # --------------------------------------------------------------------------------------------------------- disks
 
 move-pauses-for-switch:
@@ -1062,6 +1070,14 @@ remove-disk-still-open:
   instead: "if False:\n        remedy"
   tests:
     - sim/test_guards_of_disks.py::test_a_disk_that_the_guest_does_not_release_is_not_given_up
+
+grow-grown-meanwhile:
+  harm: disk grow shrinks a disk that has grown further meanwhile
+  file: guests/disks/grow.py
+  text: 'if guest.libvirt.query_size(guest.identity, target) > size:'
+  instead: 'if False:'
+  tests:
+    - sim/test_refusals_of_disks.py::test_a_disk_that_has_grown_further_meanwhile_does_not_shrink
 
 # -------------------------------------------------------------------------------------------------------- claims
 
@@ -1214,6 +1230,14 @@ pool-folder-not-shared:
   tests:
     - sim/test_guards_of_disks.py::test_no_disk_is_made_in_a_folder_that_another_node_has_not_mounted
 
+rbd-open-image:
+  harm: an image on Ceph is deleted while something has it open
+  file: pools/rbd_storage.py
+  text: 'self._wait_until_closed(disk.source)'
+  instead: 'pass'
+  tests:
+    - unit/pools/test_rbd_refusals.py::test_an_image_is_deleted_only_once_it_is_closed
+
 # ------------------------------------------------------------------------------------------ backups and restores
 
 backup-guest-started:
@@ -1327,6 +1351,22 @@ boot-once-repeated:
   instead: 'pass'
   tests:
     - sim/test_guest_devices.py::test_a_guest_without_a_drive_gets_one_and_boots_from_it_once
+
+restore-namesake:
+  harm: a restore takes another guest of that name for the one that it has restored
+  file: restore/guest_restore.py
+  text: ' or (kept and definition.parse(kept.xml, name).uuid != uuid):'
+  instead: ':'
+  tests:
+    - sim/test_refusals_of_restores.py::test_a_repeated_restore_does_not_take_another_guest_of_that_name_for_its_own
+
+restore-runs-elsewhere:
+  harm: a restore adds a guest that runs outside of the cluster, which then loses its newer data
+  file: restore/guest_restore.py
+  text: 'self._refuse_running(guest.check(self._machine))'
+  instead: 'guest.check(self._machine)'
+  tests:
+    - sim/test_refusals_of_restores.py::test_a_guest_that_runs_outside_of_the_cluster_on_another_node_is_not_added_from_its_backup[started]
 
 # --------------------------------------------------------------------------------------------------------- sites
 
@@ -1463,6 +1503,38 @@ replica-disk-of-guest:
   instead: 'if False:'
   tests:
     - sim/test_guards_of_sites.py::test_a_pull_does_not_write_to_a_disk_of_a_replica_that_a_guest_was_given
+
+back-shared-disk:
+  harm: the way back overwrites a disk that other guests write to at home
+  file: site/home_disks.py
+  text: 'if disks[target].is_shareable:'
+  instead: 'if False:'
+  tests:
+    - sim/test_refusals_of_sites.py::test_the_way_back_does_not_overwrite_a_disk_that_is_shared_at_home
+
+earlier-point-namesake:
+  harm: a guest goes back to the backup of an earlier guest of its name
+  file: site/earlier_point.py
+  text: 'if not is_same_guest(backup.uuid, replica.uuid):'
+  instead: 'if False:'
+  tests:
+    - sim/test_refusals_of_sites.py::test_a_guest_does_not_go_back_to_a_backup_of_an_earlier_guest_of_its_name
+
+switch-pulls-namesake:
+  harm: a switch overwrites its site replica with another guest of that name
+  file: site/pull.py
+  text: 'if replica.state != REPLICA and uuid not in ("", replica.uuid):'
+  instead: 'if False:'
+  tests:
+    - sim/test_refusals_of_sites.py::test_a_switch_that_has_begun_does_not_pull_a_later_guest_of_that_name
+
+earlier-point-left-out-disk:
+  harm: a guest is shut down to go back to an earlier point, which is then refused
+  file: site/earlier_point.py
+  text: 'if xml := standby.read_definition(replica):'
+  instead: 'if False:'
+  tests:
+    - sim/test_refusals_of_sites.py::test_no_guest_is_stopped_to_go_back_with_a_disk_that_its_backup_would_lack[left-out]
 
 # --------------------------------------------------------------------------------------------------------- power
 

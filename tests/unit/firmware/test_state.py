@@ -231,3 +231,33 @@ def test_whatever_nodes_and_clocks_do_a_start_has_the_last_copied_state_or_says_
 )
 def test_the_files_are_where_libvirt_has_them(more, expected):
     assert paths.parse_paths(f"<domain><name>a</name><uuid>{UUID}</uuid>{more}</domain>") == expected
+
+
+def test_a_state_that_lacks_a_file_does_not_replace_the_whole_copy(cluster):
+    cluster.run("n1", "first")
+    cluster.change("n1", "second")
+    del cluster.hosts["n1"].files[PATHS[TPM]]
+    with pytest.raises(FirmwareError, match="no such file"):
+        cluster.firmware("n1").copy_own(is_trusted=True)
+    assert cluster.start("n2") == ("first", False)
+
+
+def test_no_state_is_put_in_place_while_another_process_copies_it(cluster, monkeypatch):
+    cluster.run("n1", "first")
+    host = cluster.hosts["n2"]
+    before = dict(host.files)
+    monkeypatch.setattr(host, "lock", lambda _path, timeout: None)
+    with pytest.raises(FirmwareError, match="another process is copying"):
+        cluster.start("n2")
+    assert host.files == before
+
+
+def test_copies_that_arrive_incomplete_do_not_push_out_the_whole_one(cluster, monkeypatch):
+    cluster.run("n1", "first")
+    monkeypatch.setattr(
+        Files, "write_secret_file", lambda files, path, content, limit: files.host.write(path, content[:9])
+    )
+    for number in range(copies.KEPT + 1):
+        assert "has arrived incomplete" in cluster.run("n1", f"later{number}")["n2"]
+    cluster.offline.add("n1")
+    assert cluster.start("n2") == ("first", True)

@@ -175,6 +175,7 @@ def test_an_appliance_gets_its_default_configuration():
         ("vmx", "tools.syncTime", "encryption.keySafe", "encrypted"),
         ("vmx", "tools.syncTime", "checkpoint.vmState", "suspended"),
         ("vmx", "tools.syncTime", "scsi0.sharedBus", "shared with other guests"),
+        ("vmx", "tools.syncTime", "scsi0:0.sharing", "shared with other guests"),
         ("vmx", "tools.syncTime", "MEMSIZE", "given twice"),
         ("ovf", "<r:ResourceType>23", "<r:ResourceSubType>vmware.vtpm</r:ResourceSubType><r:ResourceType>1", "vTPM"),
         ("ovf", "<Envelope ", "<!DOCTYPE Envelope>\n<Envelope ", "DOCTYPE"),

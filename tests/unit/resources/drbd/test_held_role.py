@@ -181,3 +181,10 @@ def test_a_mark_that_was_copied_from_another_guest_does_not_count(host, drbd):
 def test_other_errors_of_a_migration_stay_as_they_are():
     error = "libvirt says: Could not open '/srv/web1.raw': Read-only file system"
     assert drbd_disks.explain_failure(error, "n2") == error
+
+
+def test_a_replica_is_not_promoted_during_its_demotion(host, drbd, told, monkeypatch):
+    monkeypatch.setattr(host, "lock", lambda *_path, **_options: None)
+    with pytest.raises(OcfError, match="its demotion has not ended"), held_role.hold(host, "r0"):
+        pass
+    assert not is_held(host, drbd, told)

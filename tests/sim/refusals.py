@@ -1,0 +1,112 @@
+"""Type a command that has to be refused, and check that it has harmed nothing."""
+
+from __future__ import annotations
+
+import difflib
+import re
+
+from kvmha.tools.pacemaker.cib import editor, guest_definitions
+from tests.sim import invariants, pair
+from tests.sim.guest_stories import edit_cib
+from tests.sim.guests import STOP
+from tests.sim.moments import held
+from tests.sim.tools import images
+
+MEASUREMENT = re.compile(r'\s*<nvpair [^>]*name="kvmha-(places-|fence-proof)[^>]*>')
+"""What timers publish in the configuration, also while a command runs."""
+
+
+def describe(world):
+    """Return configurations, files and volumes, the guests' processes, and the data of images that no guest has open.
+
+    The invariants judge the disks that are open: their guests write all the time.
+    """
+    state = {name: MEASUREMENT.sub("", str(value)) for name, value in pair.describe_state(world).items()}
+    qemus = invariants.find_qemus(world)
+    for qemu in qemus:
+        state[f"{qemu.name} on {qemu.node.name}"] = (qemu.process.pid, qemu.process.started_at, qemu.is_executing)
+    opened = {disk.image.path for qemu in qemus for disk in qemu.disks.values()}
+    for node in world.nodes.values():
+        for path, entry in node.files.walk("/srv"):
+            content = getattr(entry, "content", None)
+            if path not in opened and hasattr(content, "records"):
+                state[f"the data of {path} on {node.name}"] = dict(content.records)
+    return state
+
+
+def assert_refused(world, line, message, *, node="n1", rc=2):
+    before = describe(world)
+    done = world.kvmha(node, line, rc=rc)
+    world.settle()
+    assert message in done.out + done.err, done.out + done.err
+    after = describe(world)
+    changed = [name for name in before | after if before.get(name) != after.get(name)]
+    differences = "\n".join(text for name in changed for text in _compare(name, before.get(name), after.get(name)))
+    assert not changed, f"kvmha {line} has changed:\n{differences}"
+
+
+def _compare(name, before, after):
+    return difflib.unified_diff(str(before).splitlines(), str(after).splitlines(), str(name), n=0, lineterm="")
+
+
+def replace_by_namesake(world, name):
+    """Remove a guest of ``clusters.add_guest``, and add one with its name and disks, and another UUID."""
+    files = world.nodes["n1"].files
+    path = f"/root/{name}.xml"
+    world.guests.allow(name, STOP)
+    world.kvmha("n1", f"guest remove {name}", rc=0)
+    files.put(path, files.read(path).decode().replace("1</uuid>", "2</uuid>"))
+    world.kvmha("n1", f"guest add {path}", rc=0)
+    world.settle()
+    world.guests.end_orders(invariants.find_qemus(world))
+
+
+def edit_definition(world, name, old, new):
+    """Replace a text in a guest's definition at n1's site; a guest that runs keeps what it has."""
+    xml = world.kvmha("n1", f"guest show {name} --xml", rc=0).out
+    assert old in xml, xml
+    world.nodes["n1"].files.put("/root/edited.xml", xml.replace(old, new))
+    world.kvmha("n1", f"guest edit {name} /root/edited.xml --override", rc=0)
+    world.settle()
+
+
+def edit_description(world, node, old, new):
+    files = world.nodes[node].files
+    text = files.read("/root/cluster.yaml").decode()
+    assert old in text
+    files.put("/root/cluster.yaml", text.replace(old, new))
+    world.kvmha(node, "cluster apply /root/cluster.yaml", rc=0)
+    world.settle()
+
+
+def set_by_hand(world, name, attribute, value, block="meta_attributes"):
+    edit_cib(world, lambda root: editor.set_value(root, editor.find_element(root, name), block, attribute, value))
+    world.settle()
+
+
+def kill_before(world, line, *steps, node="n1"):
+    with held(world, line, *steps, node=node) as command:
+        command.command.end()
+
+
+def open_by_hand(world, node, path, image_format="qcow2"):
+    """Have a program that the cluster does not know open an image for writing."""
+    return images.open_image(world.nodes[node].add_process(["qemu-nbd", path]), path, image_format)
+
+
+def change_backup(world, node, repository, backup_id, change):
+    """Damage a backup: ``change`` gets its files by path, and the path of a piece of vda."""
+    files = world.nodes[node].files.get(f"{repository}/config").find(backup_id).files
+    change(files, min(name for name in files if name.startswith("/vda/")))
+
+
+def edit_stored(world, name, old, new):
+    """Replace a text in a guest's definition without any check, as a node does that knows of no claim."""
+
+    def edit(root):
+        stored = guest_definitions.read(root)
+        assert old in stored[name].xml
+        changed = stored[name].replace(xml=stored[name].xml.replace(old, new))
+        guest_definitions.write(root, {**stored, name: changed})
+
+    edit_cib(world, edit)
