@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from collections import Counter
 
+from kvmha.operations import tasks
 from tests.sim import invariants, known
 from tests.sim.tools import elections, real_pacemaker
 from tests.sim.tools.cib import without_version
@@ -22,6 +23,9 @@ PATIENCE_S = 300.0
 
 GROWING = ("/etc", "/run", "/tmp", "/var/lib", "/var/log", "/var/tmp", "/var/cache")
 
+LIMITS = {f"{tasks.FOLDER}/timers": tasks.MOST_TASKS}
+"""The folders that grow up to a number of files, as while a timer fails again and again."""
+
 
 def take_counts(world):
     """Return all that must not rise, by the words for its rise."""
@@ -30,7 +34,11 @@ def take_counts(world):
         counts[f"the CIB of {partition.members[0].node.name} is written"] = partition.cib.version
     for node in world.nodes.values():
         folders = Counter(os.path.dirname(path) for top in GROWING for path, _entry in node.files.walk(top))
-        counts |= {f"{node.name}:{folder} grows": (count,) for folder, count in folders.items()}
+        counts |= {
+            f"{node.name}:{folder} grows": (count,)
+            for folder, count in folders.items()
+            if count > LIMITS.get(folder, 0)
+        }
     return counts
 
 
