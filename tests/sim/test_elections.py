@@ -11,8 +11,10 @@ import pytest
 
 from kvmha.tools.pacemaker import cib, first_cib, last_failures, promotion_constraints
 from kvmha.tools.pacemaker.cib import history_marks, stale_history
+from kvmha.tools.pacemaker.last_failures import LastFailures
 from kvmha.watch import history
 from tests.sim import clusters, invariants
+from tests.sim.guests import END
 from tests.sim.moments import held
 from tests.sim.tools import timers
 from tests.sim.tools.cib import FOLDER, Cib
@@ -99,16 +101,27 @@ def test_a_guest_that_has_gone_and_come_back_keeps_its_process(monkeypatch):
     assert list_elections(world) == []
 
 
-def test_in_maintenance_the_watch_waits_and_a_change_is_refused_before_it_is_made():
+def test_in_maintenance_the_watch_waits_and_a_change_warns_of_the_restart_that_follows():
     world = probed()
+    (process,) = (each for each in invariants.find_qemus(world) if each.name == "db1")
     run(world, "crm_attribute --type crm_config --name dc-version --update 3.0.0")
     run(world, MAINTENANCE, "true")
     watch(world, "n2")
-    assert "would restart it" in world.kvmha("n1", "guest set db1 downtime_limit=500", rc=2).err
-    run(world, MAINTENANCE, "false")
-    world.kvmha("n1", "guest set db1 downtime_limit=500", rc=0)
+    assert "will restart it" in world.kvmha("n1", "guest set db1 downtime_limit=500", rc=0).err
     world.settle()
+    assert process in invariants.find_qemus(world)
+    world.guests.allow("db1", END)
+    run(world, MAINTENANCE, "false")
+    assert process not in invariants.find_qemus(world)
     assert list_elections(world) == []
+
+
+def test_a_change_that_would_restart_a_managed_guest_is_refused(monkeypatch):
+    world = probed()
+    run(world, "crm_attribute --type crm_config --name dc-version --update 3.0.0")
+    with monkeypatch.context() as patch:
+        patch.setattr(LastFailures, "select_clearable", lambda *_arguments: [])
+        assert "would restart it" in world.kvmha("n1", "guest set db1 downtime_limit=500", rc=2).err
 
 
 def test_a_repair_that_does_not_help_is_given_up(monkeypatch):

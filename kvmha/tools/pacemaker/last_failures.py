@@ -10,11 +10,12 @@ Invariant: nothing is written unless the scheduler has said that it would clear 
 from __future__ import annotations
 
 import functools
+import sys
 
 from kvmha import running_command
 from kvmha.errors import UserError
 from kvmha.policy.program_version import parse_version
-from kvmha.tools.pacemaker import crm_simulate
+from kvmha.tools.pacemaker import crm_mon, crm_simulate
 from kvmha.tools.pacemaker.cib import history_marks, node_status, simulated_events, stale_history
 from kvmha.tools.pacemaker.crm_attribute import Attribute
 
@@ -51,10 +52,11 @@ class LastFailures:
         self._query = query
         self._write = write
 
-    def clear_before_change(self, live: Document, entries: Collection[Entry]) -> bool:
-        """Have the entries cleared that would turn a reload into a restart; False if the change may patch them away.
+    def clear_before_change(self, live: Document, changed: Element, entries: Collection[Entry]) -> bool:
+        """Have the entries cleared that would turn a reload into a restart; False if ``changed`` is to be written.
 
-        Raises UserError if neither works, and CommandError.
+        Where they cannot be removed, ``changed`` gets them back. Raises UserError if the restart would come at once,
+        and CommandError.
         """
         self.clear(live, self.select_clearable(live, entries))
         left = self._find_left(entries)
@@ -63,9 +65,22 @@ class LastFailures:
         version = parse_version(live.records.properties.get("dc-version", ""))
         if version < ELECTS_SINCE and running_command.operation.get() is not None:
             return False
-        problem = f"Pacemaker would restart it for this change, because a probe has found it running on {left[0].node}"
-        remedy = "try again when it is managed and monitored, and the cluster is idle; or migrate or stop it first"
-        raise UserError(f"{left[0].resource}: {problem} ({remedy})")
+        self._announce_restarts(left)
+        changed.replace(changed.findall("status")[0], live.copy_tree().findall("status")[0])
+        return False
+
+    def _announce_restarts(self, entries: Collection[Entry]) -> None:
+        """Warn of restarts that wait for the end of a maintenance. Raises UserError for one that would not."""
+        status = crm_mon.query_again(self._host, timeout=TIMEOUT_S)
+        for entry in entries:
+            reason = f"because a probe has found it running on {entry.node}"
+            resource = status.resource(entry.resource)
+            if resource is None or resource.is_managed:
+                remedy = "try again when it is monitored and the cluster is idle; or migrate or stop it first"
+                raise UserError(f"{entry.resource}: Pacemaker would restart it for this change, {reason} ({remedy})")
+            problem = f"Pacemaker will restart it for this change once it is managed again, {reason}"
+            remedy = "end the maintenance at a time when it may restart"
+            print(f"kvmha: warning: {entry.resource}: {problem} ({remedy})", file=sys.stderr, flush=True)
 
     def select_clearable(self, live: Document, entries: Collection[Entry]) -> list[Entry]:
         """Return the entries that ``clear`` would remove: not those in maintenance. Raises CommandError."""

@@ -49,6 +49,8 @@ MAY_USE_HOST_NAME = {
     "site/machine_standby.py",
     "site/rehearsal_page.py",
     "tools/pacemaker/cib/__init__.py",
+    "tools/pacemaker/ended_migrations.py",
+    "tools/pacemaker/last_failures.py",
 }
 
 

@@ -223,7 +223,7 @@ def _clear_probe_copies(host: Host, before: Document, root: Element) -> bool:
         return False
     from kvmha.tools.pacemaker.last_failures import LastFailures
 
-    return LastFailures(host, query_document, apply_edit).clear_before_change(before, removed)
+    return LastFailures(host, query_document, apply_edit).clear_before_change(before, root, removed)
 
 
 def query_joined(host: Host, *, timeout: float) -> str:
