@@ -15,7 +15,9 @@ from tests.boot_disks import BIOS_BOOT, LINUX, bios_code, bios_disk, data_disk, 
 from tests.foreign_guests import CONF, OVF, VIRTUALBOX, to_vmdk
 from tests.zoo.conftest import node  # noqa: F401
 
-slow = pytest.mark.slow(rare="tests/unit/imports/test_boot.py has the choice; the default run boots each firmware once")
+slow = pytest.mark.slow(
+    rare="tests/unit/imports/test_boot.py has the choice; an ordinary test boots each firmware once"
+)
 
 LIMIT_S = 180
 

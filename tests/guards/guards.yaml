@@ -1999,7 +1999,7 @@ drill-standby-needs-quorum:
   text: 'if status is not None and not status.has_majority:'
   instead: 'if False:'
   tests:
-    - sim/test_drills.py
+    - sim/test_drills.py::test_a_node_that_is_cut_off_does_not_take_a_drain_for_reverted
 
 stopped-replica-is-not-promoted:
   harm: after a standby under a command's hold, the peer takes its replica for old, and the guest is stopped

@@ -9,13 +9,15 @@ FOLDERS = ("tests/unit/", "tests/contract/", "tests/sim/contract/")
 NEVER = {"slow", "soak", "system", "lab", "vagrant", "in_node"}
 """A test with one of these marks is not quick."""
 
-SIMULATED = (
-    "tests/sim/test_every_verb.py",
-    "tests/sim/test_invariants.py",
-)
+SIMULATED = ("tests/sim/test_every_verb.py",)
 """The quick tests of the simulation, beside the guards' stories and the first case of each verb."""
 
-PUSHED_DOWN = ("tests/contract/test_recorded_metrics.py::test_the_alert_rules_fire_when_they_should",)
+PUSHED_DOWN = (
+    "tests/contract/test_earlier_releases.py::test_unusual_values_restart_nothing",
+    "tests/contract/test_recorded_metrics.py::test_the_alert_rules_fire_when_they_should",
+    "tests/contract/test_status_stopped.py::test_what_the_configuration_keeps_stopped_is_told_from_what_it_cannot_start",
+    "tests/unit/cli/test_guest_set.py::test_a_change_changes_what_was_asked_and_nothing_else",
+)
 """Unit and contract tests that take turns, as the ten minutes have no room for them."""
 
 

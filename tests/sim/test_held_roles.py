@@ -27,7 +27,7 @@ VDA, VDB = held_roles.DISKS.values()
 ON_N1, NOWHERE = {VDA: ["n1"], VDB: ["n1"]}, {VDA: [], VDB: []}
 
 SAMPLE = 2
-"""Points of each fault in each scene, in the default run."""
+"""Points of each fault in each scene, in the ordinary test."""
 
 
 @pytest.mark.parametrize("scene", SCENES)
@@ -35,7 +35,7 @@ def test_chosen_crash_points(scene):
     judge({}, held_roles.try_points(scene, held_roles.choose_points(scene, SAMPLE)))
 
 
-@pytest.mark.slow(rare="the points that the default run does not choose")
+@pytest.mark.slow(rare="the points that the ordinary tests leave out")
 @pytest.mark.timeout(3600)
 @pytest.mark.parametrize("scene", SCENES)
 def test_all_other_crash_points(scene):

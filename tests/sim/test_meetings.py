@@ -112,7 +112,7 @@ def test_some_meetings(case):
     judge(*driver.try_points(case, points))
 
 
-@pytest.mark.slow(rare="the meetings that the default run does not choose")
+@pytest.mark.slow(rare="the meetings that the ordinary tests leave out")
 @pytest.mark.timeout(1800)
 @pytest.mark.parametrize("case", FIRST, ids=str)
 def test_all_meetings(case):

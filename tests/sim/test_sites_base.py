@@ -23,7 +23,7 @@ from tests.sim.verbs.backups import AGENT
 from tests.sim.verbs.disks import DAY_S
 from tests.sim.verbs.sites import BACK, GUEST, LOST, SWITCH, is_back, is_switched, list_aside, replicated, switched
 
-RARE = pytest.mark.slow(rare="more kinds of what the default run tries one of")
+RARE = pytest.mark.slow(rare="more kinds of what an ordinary test tries one of")
 
 VDA, VDB, DEVICE = f"{clusters.SHARED}/web1-vda.qcow2", f"{clusters.SHARED}/web1-vdb.raw", "/dev/sdw"
 

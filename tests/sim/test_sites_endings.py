@@ -27,7 +27,7 @@ from tests.sim.verbs.sites import (
     switched,
 )
 
-RARE = pytest.mark.slow(rare="more kinds of what the default run tries one of")
+RARE = pytest.mark.slow(rare="more kinds of what an ordinary test tries one of")
 
 NAS_B = f"--repository sftp:reader@nas-b:{sites.FOLDERS[STANDBY]}/repository"
 

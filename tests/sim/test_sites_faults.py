@@ -166,7 +166,7 @@ def keep_aside(world, _line):
 
 
 STORIES = [
-    # Where it begins, the command, the way on, and the states that it leaves; the default run tries those of the last.
+    # Where it begins, the command, the way on, and the states that it leaves; an ordinary test tries those of the last.
     (replicated, SWITCH, take_back, 10, {3: ERROR, 4: KILL}),
     (switched, BACK, call_off, 12, {6: KILL, 8: ERROR}),
     (replicated, SWITCH, lose_home, 10, {7: KILL}),
@@ -178,7 +178,7 @@ STORIES = [
     (switched, BACK, go, 12, {}),
 ]
 
-RARE = pytest.mark.slow(rare="the states and faults that the default run does not choose")
+RARE = pytest.mark.slow(rare="the states and faults that the ordinary tests leave out")
 
 
 @pytest.mark.parametrize(

@@ -13,7 +13,7 @@ from tests.sim.site_operator import BURNT_HOME, LOST_STANDBY, Operator, Way, rea
 from tests.sim.sites import HOME, NODES, STANDBY
 from tests.sim.tools import images, ssh
 
-RARE = pytest.mark.slow(rare="the rows of which other tests of the default run type the main command")
+RARE = pytest.mark.slow(rare="the rows of which other tests type the main command")
 
 AWAY, MOVED = {"web1": STANDBY}, "moved"
 

@@ -22,7 +22,7 @@ from tests.sim.verbs.cluster import DESCRIPTION
 from tests.sim.verbs.pair import list_volumes, read_disks
 from tests.sim.week import FIELDS, bring_back, catch_up, describe_pools, lose, set_up_pair, wipe, without_n2
 
-RARE = pytest.mark.slow(rare="the default run has the same story in the other form")
+RARE = pytest.mark.slow(rare="an ordinary test has the same story in the other form")
 
 
 def run(world, *lines, node="n1"):
