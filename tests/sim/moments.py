@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import re
 import shlex
+from unittest import mock
 
 from kvmha.operations import frame, tasks
 from tests.sim import driver
@@ -44,3 +45,16 @@ def held(world, line, *steps, node="n1"):
     command.is_released = True
     command.done = driver.finish(world, command.command)
     world.settle()
+
+
+@contextlib.contextmanager
+def held_at_call(world, line, owner, name, *, node="n1"):
+    """Hold kvmha before its first call of a function of a module or class, for a moment that no step tells apart."""
+    function = getattr(owner, name)
+
+    def announce(*arguments, **options):
+        world.step(f"call of {name}")
+        return function(*arguments, **options)
+
+    with mock.patch.object(owner, name, announce), held(world, line, f"^call of {name}$", node=node) as command:
+        yield command

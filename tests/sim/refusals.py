@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import contextlib
 import difflib
 import re
 
+from kvmha.errors import UserError
 from kvmha.tools.pacemaker.cib import editor, guest_definitions
 from tests.sim import invariants, pair
 from tests.sim.guest_stories import edit_cib
@@ -34,15 +36,43 @@ def describe(world):
     return state
 
 
-def assert_refused(world, line, message, *, node="n1", rc=2):
+@contextlib.contextmanager
+def unharmed(world, what):
     before = describe(world)
-    done = world.kvmha(node, line, rc=rc)
+    yield
     world.settle()
-    assert message in done.out + done.err, done.out + done.err
     after = describe(world)
     changed = [name for name in before | after if before.get(name) != after.get(name)]
     differences = "\n".join(text for name in changed for text in _compare(name, before.get(name), after.get(name)))
-    assert not changed, f"kvmha {line} has changed:\n{differences}"
+    assert not changed, f"{what} has changed:\n{differences}"
+
+
+def assert_refused(world, line, message, *, node="n1", rc=2):
+    with unharmed(world, f"kvmha {line}"):
+        done = world.kvmha(node, line, rc=rc)
+        assert message in done.out + done.err, done.out + done.err
+
+
+def call_for_error(world, call, *, node="n1", error=UserError):
+    """Call a function with a node's host, and return the text of the error that it has to raise."""
+    errors = []
+
+    def play(process):
+        try:
+            call(process.node.host)
+        except error as raised:
+            errors.append(str(raised))
+
+    done = world.finish(world.nodes[node].spawn(["kvmha"], play=play))
+    assert errors, f"not refused: {done.err}"
+    return errors[0]
+
+
+def assert_call_refused(world, call, message, **options):
+    """For a guard that lies behind other checks of its command."""
+    with unharmed(world, "the call"):
+        said = call_for_error(world, call, **options)
+        assert message in said, said
 
 
 def _compare(name, before, after):

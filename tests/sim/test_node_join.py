@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import json
 
+import pytest
+
 from kvmha.tools.pacemaker.cib import editor
 from tests.sim import faults, invariants
 from tests.sim.clusters import SHARED
@@ -120,3 +122,26 @@ def test_node_add_waits_until_the_pacemaker_of_the_new_node_has_joined():
     world = cluster.third_host()
     world.kvmha("n1", f"node add n3 {DESCRIPTION}", rc=0)
     assert cluster.is_set_up(world)
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "message"),
+    [
+        ("nodeid: 2", "nodeid: 3", "its id 3 is taken"),
+        ("nodeid: 1", "nodeid: 1\nring5_addr: 10.77.5.11", "has other links than the cluster"),
+        (
+            "quorum {",
+            "quorum {\ndevice {\nmodel: net\nnet {\nhost: 10.77.0.99\n}\n}",
+            "the cluster has a quorum device",
+        ),
+    ],
+    ids=["id", "links", "quorum device"],
+)
+def test_a_third_node_has_to_fit_what_was_written_into_corosync_conf_by_hand(old, new, message):
+    world = cluster.third_host()
+    path = "/etc/corosync/corosync.conf"
+    files = world.nodes["n1"].files
+    text = files.read(path).decode()
+    files.put(path, text.replace(old, new))
+    assert message in refusal(world, "add n3")
+    files.put(path, text)

@@ -2,19 +2,34 @@
 
 from __future__ import annotations
 
+import re
+
+from kvmha.backup import last_backup, machine_backup, peer_backup
+from kvmha.errors import UserError
+from kvmha.guest_data import stopped_disks
 from kvmha.policy.guest import GuestIdentity
+from kvmha.repositories import cluster_records
 from kvmha.tools.libvirt.backup import BackupOrder, GuestBackup
 from tests.sim import clusters
+from tests.sim.guest_stories import virsh
 from tests.sim.guests import STOP
+from tests.sim.moments import held_at_call
+from tests.sim.pair import fill_pool
 from tests.sim.refusals import (
+    assert_call_refused,
     assert_refused,
+    call_for_error,
     change_backup,
     edit_stored,
+    kill_before,
 )
 from tests.sim.verbs.backups import (
     REPOSITORY,
+    is_backed_up,
     list_snapshots,
+    pair_with_backup,
     read_backups,
+    removed_with_backup,
     run,
     with_backup,
 )
@@ -96,3 +111,89 @@ def test_no_snapshot_is_made_on_storage_that_is_nearly_full():
     before = list_snapshots(world, "db1")
     assert "is 100 % full" in world.kvmha("n2", "snapshot create db1", rc=1).err
     assert list_snapshots(world, "db1") == before
+
+
+def test_the_disks_of_a_guest_that_has_started_are_not_read_as_if_it_were_stopped():
+    def read(host):
+        with stopped_disks.open_stopped_view(host, "web1", host.read("/root/web1.xml")):
+            pass
+
+    assert_call_refused(with_backup(), read, "cannot be backed up here", error=stopped_disks.ViewInterruptedError)
+
+
+def test_a_backup_does_not_end_another_job_of_libvirt(monkeypatch):
+    world = with_backup()
+    begin_foreign_backup(world, "web1")
+    with monkeypatch.context() as patch:
+        patch.setattr(GuestBackup, "job", lambda *_arguments: "dump")
+        assert_not_backed_up(world, "during another job of libvirt (dump)")
+
+
+def test_no_snapshot_is_made_while_a_disk_is_copied():
+    world = with_backup()
+    kill_before(world, "disk move db1 vda one --override", "blockCopy", "blockJobSetSpeed")
+    before = list_snapshots(world, "db1")
+    assert "a disk is being copied" in world.kvmha("n2", "snapshot create db1").err
+    assert list_snapshots(world, "db1") == before
+
+
+def test_a_peer_whose_thin_pool_fills_up_leaves_the_backup_to_the_guests_node(monkeypatch):
+    world = pair_with_backup()
+    monkeypatch.setattr(peer_backup, "POOL_INTERVAL_S", 0.0)
+    monkeypatch.setattr(peer_backup, "WATCH_INTERVAL_S", 0.0)
+    with held_at_call(world, "backup run web1", peer_backup, "_choose_reader"):
+        fill_pool(world, "n2", 97)
+    said = " ".join(text for _at, _identifier, text, _fields in world.nodes["n1"].log[-3:])
+    assert re.search(r"thin pool vg0/pool is \d+ % full", said), said
+    assert is_backed_up("web1")(world)
+
+
+def test_a_peer_does_not_back_up_disks_of_different_moments(monkeypatch):
+    def create_during_writes(*arguments, create=peer_backup.SnapshotMaker.create):
+        return create(*arguments).replace(is_identical=False)
+
+    world = pair_with_backup()
+    monkeypatch.setattr(peer_backup.SnapshotMaker, "create", create_during_writes)
+    monkeypatch.setattr(peer_backup, "has_agent", lambda *_arguments: False)
+    run(world, "backup run web1")
+    assert "would be backed up at different moments" in str(world.nodes["n1"].log)
+    assert is_backed_up("web1")(world)
+
+
+def test_no_second_final_backup_begins_during_the_first(monkeypatch):
+    def hold_twice(host):
+        with last_backup._hold(host, "web1"), last_backup._hold(host, "web1"):
+            pass
+
+    world = with_backup()
+    monkeypatch.setattr(last_backup, "WAIT_LIMIT_S", 1.0)
+    assert_call_refused(world, hold_twice, "is still being made")
+
+
+def assert_domain_not_backed_up(world, message, error):
+    def back_up(host):
+        machine_backup.back_up_domain(host, cluster_records.read_known(host).settings, "web1", is_last=True, say=print)
+
+    virsh(world, "n1", "define", "/root/web1.xml")
+    before = read_backups(world, "web1")
+    assert message in call_for_error(world, back_up, error=error)
+    assert read_backups(world, "web1") == before
+
+
+def test_a_domain_with_saved_memory_gets_no_final_backup(monkeypatch):
+    def find_saved(backup, find=machine_backup._DomainBackup._find_domain):
+        return find(backup).replace(is_saved=True)
+
+    world = removed_with_backup()
+    monkeypatch.setattr(machine_backup._DomainBackup, "_find_domain", find_saved)
+    assert_domain_not_backed_up(world, "its memory is saved", UserError)
+
+
+def test_the_backup_of_a_domain_that_is_started_meanwhile_does_not_count(monkeypatch):
+    def start_and_store(*arguments, store=machine_backup.store_view, **options):
+        monkeypatch.setattr(machine_backup._DomainBackup, "_is_active", lambda _backup: True)
+        return store(*arguments, **options)
+
+    world = removed_with_backup()
+    monkeypatch.setattr(machine_backup, "store_view", start_and_store)
+    assert_domain_not_backed_up(world, "the guest was started", machine_backup.ViewInterruptedError)

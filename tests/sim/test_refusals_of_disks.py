@@ -2,16 +2,23 @@
 
 from __future__ import annotations
 
+from unittest import mock
+
 import pytest
 
+from kvmha.guests.disks import mirror
+from kvmha.guests.disks import move as disk_move
 from kvmha.policy.pools import DELETING
+from kvmha.storage import disk_switch
+from kvmha.tools.libvirt.disk_changes import DiskChanges
+from kvmha.tools.pacemaker import crm_mon
 from kvmha.tools.pacemaker.cib import kept_stopped
 from kvmha.tools.pacemaker.cib import pool_disks as disk_records
 from tests.sim import clusters, invariants
 from tests.sim.files import Folder
 from tests.sim.guest_stories import edit_cib
 from tests.sim.guests import DROP, STOP
-from tests.sim.moments import held
+from tests.sim.moments import held, held_at_call
 from tests.sim.refusals import (
     assert_refused,
     edit_definition,
@@ -251,3 +258,59 @@ def test_a_guest_whose_switch_to_the_copy_fails_stays_on_its_disk():
         qemu.disks["vda"].mirror.cancel()
     assert "cannot switch to its copy, and stays on its old disk" in move.done.err
     assert_on_old_disk(world)
+
+
+def test_a_guest_that_has_stopped_after_its_copy_stays_on_its_disk():
+    world = clusters.three_nodes()
+    world.guests.allow("db1", STOP)
+    with held_at_call(world, MOVE, disk_move, "_plan_switch") as move:
+        move.unrefused("n3", "guest stop db1")
+    assert "was stopped or migrated during the copy" in move.done.err
+    assert find_disks(world, "db1")["vda"].path == DISK_OF_DB1
+
+
+def test_a_guest_is_not_resumed_while_libvirt_neither_switches_to_its_copy_nor_ends_it(monkeypatch):
+    world = clusters.three_nodes()
+    qemu = find_qemu(world, "db1")
+    with monkeypatch.context() as patch:
+        for name in ("pivot", "cancel_copy"):
+            patch.setattr(DiskChanges, name, lambda *_arguments: None)
+        assert "does not end the copy of vda" in world.kvmha("n1", MOVE, rc=1).err
+        assert not qemu.is_executing
+    run(world, MOVE)
+    assert find_qemu(world, "db1") is qemu
+
+
+def test_a_guest_is_not_resumed_on_its_copy_without_a_majority(monkeypatch):
+    def wait_in_minority(host, name, _timeout, wait=disk_switch._wait_for_majority):
+        with mock.patch.object(crm_mon.ClusterStatus, "has_majority", False):
+            wait(host, name, 1.0)
+
+    world = clusters.three_nodes()
+    qemu = find_qemu(world, "db1")
+    with monkeypatch.context() as patch:
+        patch.setattr(disk_switch, "_wait_for_majority", wait_in_minority)
+        assert "stays paused until this node has quorum" in world.kvmha("n1", MOVE, rc=1).err
+        assert not qemu.is_executing
+    run(world, MOVE)
+    assert find_qemu(world, "db1") is qemu
+
+
+def test_an_old_disk_that_the_guest_still_has_open_is_not_given_up(monkeypatch):
+    world = pool_disks()
+    line = "disk move db1 vdb two"
+    with monkeypatch.context() as patch:
+        patch.setattr(mirror, "end", lambda _guest: "")
+        assert "db1: still has " in world.kvmha("n1", line, rc=1).err
+    assert not any(disk.unused_since for disk in read_records(world))
+    run(world, line)
+
+
+def test_a_command_does_not_change_the_record_of_a_later_disk_of_that_name():
+    world = pool_disks()
+    (old,) = read_records(world)
+    later = old.replace(id="0123456789ab")
+    with held(world, "disk grow db1 vdb 32M", "blockResize") as grow:
+        edit_cib(world, lambda root: disk_records.write(root, later))
+    assert f"no longer has the disk {old.name}" in grow.done.err
+    assert list(read_records(world)) == [later]

@@ -4,16 +4,23 @@ from __future__ import annotations
 
 import pytest
 
+from kvmha.guests import first_boot, pause, power
+from kvmha.images import own_copies
+from kvmha.imports import imported_disks
+from kvmha.tools.pacemaker.cib import editor
 from tests.sim import clusters
-from tests.sim.guest_stories import FILE, rewrite, virsh
-from tests.sim.guests import DROP, STOP
-from tests.sim.moments import held
+from tests.sim.guest_stories import FILE, edit_cib, read_stored, rewrite, virsh
+from tests.sim.guests import DROP, END, STOP
+from tests.sim.moments import held, held_at_call
 from tests.sim.refusals import (
+    assert_call_refused,
     assert_refused,
     edit_stored,
+    kill_before,
     set_by_hand,
 )
 from tests.sim.tools import images
+from tests.sim.tools.qemu import Habits
 from tests.sim.verbs.backups import (
     run,
     stopped_with_backup,
@@ -21,9 +28,10 @@ from tests.sim.verbs.backups import (
 )
 from tests.sim.verbs.disks import (
     MIB,
+    read_records,
     stopped_guest,
 )
-from tests.sim.verbs.guests import IMPORT, NEW, find_defined, find_qemu, to_import, with_files
+from tests.sim.verbs.guests import IMPORT, NEW, find_defined, find_qemu, paused_db1, to_import, with_files
 
 CLONE = "guest clone web1 web2 pool=one --keep-identity"
 
@@ -153,3 +161,100 @@ def test_a_guest_with_snapshots_is_not_imported_without_them_unasked():
     path = "/root/backup/qemu-server.conf"
     files.put(path, files.read(path) + b"\n[before]\nmemory: 256\n")
     assert_refused(world, IMPORT, "has snapshots: before")
+
+
+def test_a_guest_with_a_shared_disk_is_not_cloned():
+    world = stopped_guest()
+    edit_stored(world, "web1", "<target dev='vdb'", "<shareable/><target dev='vdb'")
+    assert_refused(world, CLONE, "vdb: cannot be cloned: other guests share it")
+
+
+def set_role(world, name, role):
+    edit_cib(
+        world,
+        lambda root: editor.set_value(root, editor.find_element(root, name), "meta_attributes", "target-role", role),
+    )
+
+
+def test_a_guest_that_is_stopping_is_not_cloned():
+    world = clusters.three_nodes()
+    world.guests.allow("web1", STOP, END)
+    world.part(Habits).ignore_power_button.add("web1")
+    set_role(world, "web1", "Stopped")
+    world.sleep(5)
+    assert "is starting, stopping or migrating" in world.kvmha("n1", CLONE, rc=2).err
+    assert not read_records(world)
+    world.settle()
+
+
+def test_a_guest_whose_stop_is_taken_back_is_not_said_to_be_stopped():
+    world = clusters.three_nodes()
+    world.guests.allow("db1", STOP, END)
+    with held_at_call(world, "guest stop db1", power.rest, "wait_briefly") as stop:
+        set_role(world, "db1", "Started")
+        world.sleep(30)
+    assert stop.done.rc == 1
+    assert "the cluster has not stopped it" in stop.done.err
+    assert find_qemu(world, "db1")
+
+
+def test_a_first_boot_does_not_take_the_memory_of_running_guests(monkeypatch):
+    world = clusters.three_nodes()
+    monkeypatch.setattr(first_boot.capacity, "available_kib", lambda: 100 * 1024)
+    assert_call_refused(world, lambda host: first_boot.refuse_no_memory(host, "new1", 101), "its first boot needs 101")
+
+
+def test_a_repeated_clone_does_not_overwrite_a_disk_that_another_guest_has_got():
+    world = stopped_guest()
+    kill_before(world, CLONE, "qemu-img convert")
+    left = min(disk.source for disk in read_records(world))
+    disk = clusters.DISK.format(image_format="qcow2", path=left, target="vdb")
+    edit_stored(world, "db1", "</devices>", f"{disk}</devices>")
+    assert_refused(world, CLONE, "is a disk of db1 now")
+
+
+def test_an_import_stops_before_it_fills_the_pool_of_other_guests(monkeypatch):
+    world = to_import()
+    guests = read_stored(world)
+    monkeypatch.setattr(imported_disks, "FIRST_RECORD_S", 0.0)
+    with held(world, IMPORT, "qemu-img convert") as imported:
+        volume = world.nodes["n1"].files.get(clusters.SHARED).volume
+        volume.free = volume.size // 50
+    assert "98 % full, so the copy has stopped" in imported.done.err
+    assert read_stored(world) == guests
+
+
+def test_an_image_of_unknown_size_does_not_fill_the_disk_of_its_host():
+    world = clusters.three_nodes()
+    files = world.nodes["n1"].files
+    files.make_folders(own_copies.FOLDER)
+    files.get(own_copies.FOLDER).volume.free = 10 * MIB
+    assert_call_refused(world, lambda host: own_copies.write_draft(host, "debian", [b"data"], print), "the image needs")
+    assert not any(entry.size for _path, entry in files.walk(own_copies.FOLDER))
+
+
+def test_a_guest_that_libvirt_has_paused_for_a_migration_is_not_resumed(monkeypatch):
+    def find_handed_over(*arguments, find=pause._ActiveGuest):
+        guest = find(*arguments)
+        guest.seen = guest.seen.replace(reason="migration")
+        return guest
+
+    world = paused_db1()
+    monkeypatch.setattr(pause, "_ActiveGuest", find_handed_over)
+    assert_refused(world, "guest resume db1", "db1: cannot be resumed")
+    monkeypatch.undo()
+    run(world, "guest resume db1")
+
+
+def test_a_guest_whose_stop_takes_too_long_is_not_said_to_be_stopped(monkeypatch):
+    def wait_briefly(guest, wait=power.GuestPower._wait_while_stopping):
+        guest._timeout_s = 2.0
+        wait(guest)
+
+    world = clusters.three_nodes()
+    world.guests.allow("db1", STOP, END)
+    world.part(Habits).ignore_power_button.add("db1")
+    monkeypatch.setattr(power.GuestPower, "_wait_while_stopping", wait_briefly)
+    assert "the cluster has not stopped it" in world.kvmha("n1", "guest stop db1", rc=1).err
+    assert find_qemu(world, "db1")
+    world.settle()

@@ -16,6 +16,7 @@ from tests.sim.refusals import (
     assert_refused,
     change_backup,
     edit_definition,
+    edit_stored,
     kill_before,
     open_by_hand,
     replace_by_namesake,
@@ -186,3 +187,19 @@ def test_no_disk_is_overwritten_from_a_backup_that_was_never_confirmed():
     kill_before(world, "backup run web1", "restic: save snapshot", "restic: save snapshot")
     (unconfirmed,) = repository.snapshots.keys() - before
     assert_refused(world, f"{IN_PLACE} --id {unconfirmed[:8]}", UNCONFIRMED)
+
+
+def test_no_disk_is_overwritten_if_one_is_missing_on_the_storage():
+    world = stopped_with_backup()
+    world.watchers.remove(invariants.check_disks)
+    files = world.nodes["n1"].files
+    files.rename(RAW_DISK, f"{RAW_DISK}.away")
+    assert_refused(world, IN_PLACE, f"cannot write {RAW_DISK} on this node: No such file")
+    files.rename(f"{RAW_DISK}.away", RAW_DISK)
+
+
+def test_no_disk_is_overwritten_if_one_has_another_format_than_its_definition_says():
+    world = stopped_with_backup()
+    world.watchers.remove(invariants.check_disks)
+    edit_stored(world, "web1", "type='raw'", "type='qcow2'")
+    assert_refused(world, IN_PLACE, f"cannot write {RAW_DISK} on this node")

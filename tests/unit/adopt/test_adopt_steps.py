@@ -130,3 +130,25 @@ def test_names_or_all(words, capsys):
 def test_without_a_cluster_there_is_a_sentence(capsys):
     assert main(["adopt", "--all"], ScriptedNode((102, "", ""))) == 2
     assert "cannot reach the cluster" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "message"),
+    [
+        ('with_quorum="true"', 'with_quorum="false"', "no quorum"),
+        ('"n2" online="true"', '"n2" online="false" unclean="true"', "n2: waiting to be fenced"),
+        ('failed="false"', 'failed="true"', "r0: failed"),
+    ],
+)
+def test_nothing_is_adopted_in_a_cluster_that_has_become_unhealthy(old, new, message):
+    host = ScriptedNode(REPLICATED)
+    host.commands[crm_mon.ARGV] = format_status("n1").replace(old, new)
+    with pytest.raises(adopt_steps.AdoptError, match=message):
+        adopt_steps.Adoption(host, make(REPLICATED, ("r0",)), print)._record_initial_state()
+
+
+def test_an_agent_that_has_not_probed_is_not_taken_for_proven(monkeypatch):
+    monkeypatch.setattr(crm_resource, "refresh", lambda *_arguments, **_options: None)
+    adoption = adopt_steps.Adoption(ScriptedNode(REPLICATED), make(REPLICATED, ("r0",)), print)
+    with pytest.raises(adopt_steps.AdoptError, match=r"not probed within \d+ s: r0 on n1, r0 on n2"):
+        adoption._probe_again({"r0": "ocf:kvmha:DRBD"})

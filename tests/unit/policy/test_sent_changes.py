@@ -79,3 +79,8 @@ def test_data_that_are_longer_than_their_parts_or_damaged_are_refused(text):
 def test_a_line_that_is_none_is_refused(text):
     with pytest.raises(ValueError, match="cannot be read"):
         parse_line(sent_changes.PREFIX + text)
+
+
+def test_no_part_is_written_of_a_piece_whose_data_are_too_short():
+    with pytest.raises(ValueError, match="the received data are damaged"):
+        next(sent_changes.unpack_parts(PIECE.replace(data=pack(bytes(511)))))

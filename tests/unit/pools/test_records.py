@@ -7,9 +7,11 @@ import re
 import pytest
 
 from kvmha.errors import UserError
+from kvmha.host import CommandTimeout
 from kvmha.policy import pools
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import own_properties, pool_disks
+from tests.fakes import FakeHost
 from tests.unit.description.test_pools import DISK
 
 EMPTY = "<cib><configuration><crm_config/><nodes/><resources/><constraints/></configuration><status/></cib>"
@@ -65,3 +67,11 @@ def test_an_unused_disk_is_kept_for_seven_days_and_a_used_one_for_ever():
     unused = DISK.replace(unused_since=1000.0)
     assert [pools.is_expired(unused, 1000 + days * 86_400) for days in (-1, 6.99, 7)] == [False, False, True]
     assert not pools.is_expired(DISK, 1e12)
+
+
+@pytest.mark.parametrize("answer", [CommandTimeout, (pool_disks.TIMED_OUT, "", "")])
+def test_a_cluster_that_does_not_answer_is_not_taken_for_one_without_disks(answer):
+    host = FakeHost()
+    host.commands[cib.query_argv()] = answer
+    with pytest.raises(UserError, match="cannot read which disks"):
+        pool_disks.query(host, "demo")

@@ -354,3 +354,10 @@ def test_only_what_the_drill_has_detached_is_attached_and_no_connection_is_chang
     faults.revert_fault(node)
     assert ("sh", "-c", storage.ATTACH, "attach", *volumes) in node.ran
     assert ("sh", "-c", storage.ADJUST) not in node.ran
+
+
+def test_no_load_is_written_to_storage_that_other_hosts_share(node):
+    node.files["/proc/self/mounts"] = b"nas:/srv /var/tmp nfs4 rw 0 0\n"
+    with pytest.raises(UserError, match=r"\(nfs4\) is shared with other hosts"):
+        faults.inject_fault(node, "n2", fault("io-load", path="/var/tmp", target="n2"))
+    assert not any(argv[0] == "systemd-run" for argv in node.ran)
