@@ -1939,7 +1939,7 @@ history-cleared-by-pacemaker:
     - sim/test_stale_history.py::test_a_guest_that_a_probe_has_found_running_is_reloaded
 
 refresh-disturbs-nothing:
-  harm: the refresh after a migration restarts a guest that has gone and come back
+  harm: after a refresh the scheduler plans to stop or start a running guest that has gone and come back
   file: tools/pacemaker/ended_migrations.py
   text: 'if not _would_disturb(host, live, root):'
   instead: 'if True:'

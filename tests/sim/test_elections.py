@@ -96,7 +96,15 @@ def test_a_guest_that_has_gone_and_come_back_keeps_its_process(monkeypatch):
             location = f'<rsc_location id="by-hand" rsc="db1" node="{node}" score="INFINITY"/>'
             run(world, "cibadmin --modify --allow-create --scope constraints --xml-text", location)
     assert len(find_root(world).findall(".//lrm_rsc_op[@operation='migrate_to']")) == 2
+    processes = invariants.find_qemus(world)
+    (partition,) = invariants.find_partitions(world)
+    planned = set()
+    world.on_step = lambda *_step: planned.update(synapse.task for synapse in partition.controller.waiting)
     watch(world, "n2", "n3", "n2", "n2")
+    world.on_step = None
+    # Nothing relies on a probe whose result aborts the transition.
+    assert planned.isdisjoint({"start", "stop"})
+    assert invariants.find_qemus(world) == processes
     assert_clean(world)
     assert list_elections(world) == []
 
