@@ -180,6 +180,8 @@ class Run:
     def _run(self):
         world, case, point = self.world, self.case, self.point
         before = invariants.describe_state(world)
+        # Such as a split brain, or a loss to accept: only this command can end them.
+        awaiting_decision = recovery.list_troubles(world)
         world.on_step, self.command = self._on_step, start(world, case)
         done = finish(world, self.command)
         if done.rc == 2 and not (self.second or case.fails_with_two):
@@ -201,7 +203,8 @@ class Run:
         if case.last_words and case.last_words in done.out and case.is_done(world):
             done = done.replace(rc=0)
         if done.rc or (point and not case.is_done(world) and (world.guests.failed_nodes or case.is_detached)):
-            recovery.check(world)
+            if not awaiting_decision:
+                recovery.check(world)
             _wait_for_round_time(world)
             done = case.again(world, done) if case.again else finish(world, start(world, case))
             world.settle()

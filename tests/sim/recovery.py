@@ -1,7 +1,7 @@
 """Recovery: once the faults have ended, each guest runs and is protected within two minutes plus the resync.
 
 No command is typed meanwhile. What kvmha status says does not count here: ``invariants.check_status`` judges that.
-The first two functions have all exceptions.
+The first two functions have the exceptions. The driver adds one: a trouble that its case is there to end.
 """
 
 from __future__ import annotations

@@ -16,7 +16,7 @@ from kvmha.watch import history
 from tests.sim import clusters, invariants
 from tests.sim.guests import END
 from tests.sim.moments import held
-from tests.sim.tools import timers
+from tests.sim.tools import controller, timers
 from tests.sim.tools.cib import FOLDER, Cib
 from tests.sim.tools.elections import list_elections
 from tests.sim.verbs.cluster import DESCRIPTION, bare_hosts
@@ -88,7 +88,7 @@ def test_the_history_of_a_pair_on_drbd_is_forgotten(form):
     assert list_elections(world) == []
 
 
-def test_a_guest_that_has_gone_and_come_back_keeps_its_process(monkeypatch):
+def test_a_guest_that_has_gone_and_come_back_keeps_its_process(monkeypatch, mocker):
     world = timers.stop(clusters.three_nodes())
     with monkeypatch.context() as unwatched:
         unwatched.setattr(history, "forget_migrations", lambda _host, _here: True)
@@ -97,11 +97,10 @@ def test_a_guest_that_has_gone_and_come_back_keeps_its_process(monkeypatch):
             run(world, "cibadmin --modify --allow-create --scope constraints --xml-text", location)
     assert len(find_root(world).findall(".//lrm_rsc_op[@operation='migrate_to']")) == 2
     processes = invariants.find_qemus(world)
-    (partition,) = invariants.find_partitions(world)
-    planned = set()
-    world.on_step = lambda *_step: planned.update(synapse.task for synapse in partition.controller.waiting)
+    plan = mocker.spy(controller, "plan")
     watch(world, "n2", "n3", "n2", "n2")
-    world.on_step = None
+    planned = {synapse.task for _settings, synapses in plan.spy_return_list for synapse in synapses}
+    assert "monitor" in planned
     # Nothing relies on a probe whose result aborts the transition.
     assert planned.isdisjoint({"start", "stop"})
     assert invariants.find_qemus(world) == processes
