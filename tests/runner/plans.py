@@ -137,7 +137,7 @@ def list_stages(plan):
 
 
 def list_paths(stage):
-    """Return the folders, files and tests that a stage names."""
+    """Return the folders and files that a stage names."""
     return [word for word in stage.argv if word.startswith("tests/")]
 
 

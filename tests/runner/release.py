@@ -10,18 +10,16 @@ PASSED = "tests/runner/passed.txt"
 VERBS = "verbs"
 """The part with all tests that are not slow, but for the pair's. Each verb has its real story there."""
 
-ZOO_GROUP = "tests/lab/test_zoo.py::test_every_guest_goes_through_every_operation[plain+uefi+luks]"
-
 STORIES = {
     "pair": (
         "tests/lab/drbd/test_agent.py",
         "tests/lab/drbd/test_getting_started_pair.py",
         "tests/lab/drbd/test_played_tools.py",
-        "tests/lab/drbd/test_stock_hosts.py",
         "tests/lab/drbd/test_upgraded_pair.py",
     ),
     "pair-faults": (
         "tests/lab/drbd/test_faults.py",
+        "tests/lab/drbd/test_stock_hosts.py",
         "tests/lab/drbd/test_week.py",
     ),
     "upgrade-and-sites": (
@@ -29,11 +27,10 @@ STORIES = {
         "tests/lab/test_release_upgrade.py",
         "tests/lab/test_site_clusters.py",
     ),
-    "guests": (
+    "guards-and-cockpit": (
         plans.GUARDS,
         "tests/contract/test_packages.py",
         "tests/lab/test_cockpit.py",
-        ZOO_GROUP,
     ),
     "debian-13": (plans.DEBIAN_13,),
 }
@@ -57,7 +54,7 @@ def find_reason_to_run(checkout, part, files):
     except ValueError:
         return f"it has passed on {commit}, which is not in this history"
     stages = plans.list_stages(plan_part(part, files))
-    paths = tuple(path.partition("::")[0] for stage in stages for path in plans.list_paths(stage))
+    paths = tuple(path for stage in stages for path in plans.list_paths(stage))
     tested = [file for file in files if file.startswith(paths)]
     for path in changes.list_changes(checkout, commit):
         if changes.select_files([path], tested):

@@ -56,7 +56,7 @@ def renew(table, measured):
 
 
 class Stopwatch:
-    """Prints the seconds of each file that has run whole, and in which nothing has failed."""
+    """Prints the seconds of each file in which nothing has failed."""
 
     def __init__(self):
         self.seconds, self.failed, self.shared_s = Counter(), set(), 0.0
@@ -79,9 +79,8 @@ class Stopwatch:
 
     def pytest_terminal_summary(self, terminalreporter, config):
         workers = getattr(config.option, "numprocesses", None) or 1
-        in_part = {word.partition("::")[0] for word in config.args if "::" in word}
         for path, seconds in self.seconds.items():
-            if path not in self.failed | in_part and seconds / workers >= LEAST_S:
+            if path not in self.failed and seconds / workers >= LEAST_S:
                 terminalreporter.write_line(f"took {seconds / workers:.0f} s: {path}")
 
 

@@ -7,7 +7,6 @@ import subprocess
 import pytest
 
 from tests.runner import changes, parts, plans, release
-from tests.zoo.animals import ANIMALS
 
 HOUR_S = 3600
 
@@ -32,7 +31,7 @@ def list_due(tested, checkout):
     ("path", "due"),
     [
         ("docs/drbd.md", []),
-        ("cockpit/main.js", ["verbs", "guests"]),
+        ("cockpit/main.js", ["verbs", "guards-and-cockpit"]),
         ("kvmha/resources/drbd/stop.py", ["verbs", "pair", "pair-faults"]),
         ("tests/lab/drbd/test_week.py", ["pair-faults"]),
     ],
@@ -51,12 +50,7 @@ def test_no_result_stands_after_a_failure_or_from_another_history(tested, checko
 
 def test_by_the_table_each_part_fits_an_hour_and_all_fit_four(checkout):
     seconds = parts.weigh_all(checkout)
-    seconds[release.ZOO_GROUP] = seconds["tests/lab/test_zoo.py"] * 3 / len(ANIMALS)
     sums = [sum(seconds[file] for file in files) for files in release.STORIES.values()]
     assert max(sums) < HOUR_S
     # The table has no times for the part "verbs", which gets three quarters of an hour.
     assert sum(sums) < 3.25 * HOUR_S
-
-
-def test_the_group_of_the_zoo_exists():
-    assert release.ZOO_GROUP.endswith(f"[{'+'.join(animal.name for animal in ANIMALS[:3])}]")

@@ -12,7 +12,7 @@ def test_a_file_has_its_seconds_without_the_shared_lab_and_none_after_a_failure(
     watch.shared_s = 100.0
     for name, duration, failed in (("a", 104.0, False), ("a", 6.0, False), ("b", 50.0, True), ("c", 1.0, False)):
         watch.pytest_runtest_logreport(SimpleNamespace(nodeid=f"tests/{name}.py::t", duration=duration, failed=failed))
-    watch.pytest_terminal_summary(SimpleNamespace(write_line=lines.append), SimpleNamespace(option=None, args=[]))
+    watch.pytest_terminal_summary(SimpleNamespace(write_line=lines.append), SimpleNamespace(option=None))
     assert seconds.format_measured([*lines, "3 passed\ntook 5 s: tests/a.py\n"]) == "15 tests/a.py\n"
 
 
