@@ -35,6 +35,7 @@ HOSTNAME = "/proc/sys/kernel/hostname"
 
 # The module signal loads enum, so the numbers stand here; signal(7) has them, the same on every Linux we support.
 SIGKILL, SIGPIPE, SIGTERM, SIGCONT = 9, 13, 15, 18
+SIGSTOP = 19
 
 
 class Completed(Record):
@@ -462,6 +463,20 @@ class Host:
             posix.fsync(folder)
         finally:
             posix.close(folder)
+
+    def overwrite(self, path: str, text: str) -> None:
+        """Write a few lines durably over a file that is there, which most file systems allow when they are full.
+
+        Empty lines take the place of a longer rest. Raises OSError.
+        """
+        fd = posix.open(path, posix.O_WRONLY | posix.O_NOFOLLOW | posix.O_CLOEXEC)
+        try:
+            rest = text.encode().ljust(posix.fstat(fd).st_size, b"\n")
+            while rest:
+                rest = rest[posix.write(fd, rest) :]
+            posix.fsync(fd)
+        finally:
+            posix.close(fd)
 
     def make_private_folder(self, path: str) -> bool:
         """Make a folder that only this user can enter, and tell whether there is one now that can be written."""

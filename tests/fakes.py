@@ -10,6 +10,7 @@ from typing import Any, TypeVar
 from kvmha.host import (
     SIGCONT,
     SIGKILL,
+    SIGSTOP,
     SIGTERM,
     CommandFailed,
     CommandMissing,
@@ -285,6 +286,9 @@ class FakeHost(Host):
         self.files[path] = text.encode() if isinstance(text, str) else text
         self.permissions[path] = mode
 
+    def overwrite(self, path: str, text: str) -> None:
+        self.write(path, text.ljust(len(self.read(path)), "\n"), self.permissions.get(path, 0o644))
+
     def remove(self, path: str) -> None:
         self.files.pop(path, None)
 
@@ -346,6 +350,8 @@ class FakeHost(Host):
             # It is pending until the process goes on.
             self._pending.setdefault(pid, []).append(signal)
             self.sleep(wait)
+        elif signal == SIGSTOP:
+            self.states[pid] = self.process(pid).replace(state="T")
         elif signal == SIGCONT:
             self.states.pop(pid, None)
             for waiting in self._pending.pop(pid, []):

@@ -180,6 +180,13 @@ class NodeHost(Host):
         self.files.check_room(path, is_empty_file=not text)
         self.files.put(path, text, mode)
 
+    def overwrite(self, path, text):
+        entry = self.files.get(path)
+        self.step("write", path)
+        if not entry.size:
+            self.files.check_room(path, is_empty_file=not text)
+        self.files.put(path, text.ljust(entry.size, "\n"), entry.mode)
+
     def make_private_folder(self, path):
         if not self.exists(path):
             self.files.check_room(path)
