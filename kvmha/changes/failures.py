@@ -31,7 +31,7 @@ def list_failed(live: Document, status: ClusterStatus, name: str) -> tuple[str, 
         attribute.removeprefix("fail-count-").partition("#")[0]
         for attributes in node_status.transient_attributes(live.root).values()
         for attribute, count in attributes.items()
-        if attribute.startswith("fail-count-") and count != "0"
+        if attribute.startswith("fail-count-") and (parse_score(count) or 0) > 0
     )
     names = (*(other.name for other in required if not other.nodes), name)
     # A migration that blocks its guest leaves neither a last failure nor a count (seen with Pacemaker 2.1.5).

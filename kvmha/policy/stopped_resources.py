@@ -9,7 +9,7 @@ from __future__ import annotations
 from itertools import islice
 
 from kvmha.policy import placement
-from kvmha.policy.cluster_snapshot import FENCING, GUEST, REDUCED, add_scores
+from kvmha.policy.cluster_snapshot import FENCING, GUEST, REDUCED, add_scores, parse_score
 from kvmha.policy.own_constraints import EXCLUSION
 from kvmha.policy.placement.host_fit import CPUS, HUGE_PAGES, MEMORY, UTILIZATION
 from kvmha.policy.placement.hosts_and_guests import MEMORY_UNKNOWN
@@ -228,7 +228,7 @@ def _judge_nodes(snapshot: ClusterSnapshot, name: str) -> Iterator[tuple[str, bo
         reasons += [
             (f"{node.name}: its fail count there is {count}", False)
             for attribute, count in node.attributes.items()
-            if attribute.startswith(f"fail-count-{name}#") and count != "0"
+            if attribute.startswith(f"fail-count-{name}#") and (parse_score(count) or 0) > 0
         ]
         yield from reasons[:1]
 

@@ -6,6 +6,7 @@ The invariants fail a test as soon as a guest's QEMU ends without an order.
 from __future__ import annotations
 
 import copy
+import json
 
 import pytest
 
@@ -75,6 +76,13 @@ def test_the_fail_count_moves_no_guest_with_a_threshold_of_one():
     watch(world, "n2")
     assert_clean(world)
     assert invariants.find_places(world)["db1"] == "n2"
+
+
+def test_the_fail_count_is_no_failure_for_a_command():
+    world = timers.stop(clusters.three_nodes())
+    name = f"fail-count-db1{last_failures.COUNT_SUFFIX}"
+    run(world, f"crm_attribute --node n2 --name {name} --lifetime reboot --update={last_failures.COUNT}")
+    assert json.loads(world.kvmha("n1", "guest start db1 --json", rc=0).out)["result"] == "unchanged"
 
 
 @pytest.mark.parametrize("form", ["guest", "resource"])
