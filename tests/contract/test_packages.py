@@ -21,6 +21,7 @@ pytestmark = pytest.mark.slow
 TIMEOUT_S = 600.0
 
 ONLY_DEBIAN = {
+    r"/etc/apparmor\.d/.*": "a rule that the profiles of Debian 13 lack",
     r"/usr/share/doc/kvmha/(changelog\.gz|copyright)": "Debian's policy asks for them",
     r"/usr/share/lintian/overrides/kvmha": "what Debian's checker is to pass, and why",
     r"/usr/lib/ocf/resource\.d/kvmha/\w+": "links in the RPM, which an upgrade changes last; dpkg diverts them instead",

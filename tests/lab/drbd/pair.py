@@ -27,12 +27,8 @@ A guest that is emulated by an emulated processor boots in ten minutes.
 
 KERNEL_LOG = ("_TRANSPORT=kernel", "_TRANSPORT=audit")
 
-HARMLESS_DENIAL = re.compile(
-    r'name="/etc/ssl/openssl.cnf" pid=\d+ comm="swtpm" requested_mask="r"'
-    r'|name="/sys/devices/virtual/block/drbd\d+/queue/zoned" pid=\d+ comm="qemu-system-x86" requested_mask="r"'
-)
-"""Both come with or without kvmha. On Debian 12, swtpm goes on with OpenSSL's defaults. On Debian 13, QEMU takes each
-block device for one without zones, which is true of DRBD; issue 93 has that one."""
+HARMLESS_DENIAL = re.compile(r'name="/etc/ssl/openssl.cnf" pid=\d+ comm="swtpm" requested_mask="r"')
+"""It comes with or without kvmha. On Debian 12, swtpm goes on with OpenSSL's defaults."""
 
 STATE = r"^ *{minor}: cs:(\w+) ro:(\w+)/(\w+) ds:(\w+)/(\w+)"
 MINOR = re.compile(r"^\s*device\s+minor (\d+);", re.MULTILINE)
