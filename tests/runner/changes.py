@@ -39,13 +39,13 @@ TESTS = {
     "kvmha/partitions/": "contract/quorum lab/survivor",
     "kvmha/policy/": "contract/quorum contract/status_generated lab/scheduler/* sim/*",
     "kvmha/pools/": "disks/* backups/ceph_pool lab/pool_upkeep lab/drbd/*pool* lab/drbd/week",
-    "kvmha/power/": "lab/*shutdown lab/background_work lab/cold_start lab/drbd/blackout",
+    "kvmha/power/": "lab/*shutdown lab/background_work lab/cold_start lab/drbd/blackout lab/drbd/pair_data",
     "kvmha/restore/": "backups/* zoo/* lab/backup lab/disaster",
     "kvmha/replication/": "lab/drbd/commands lab/drbd/losses lab/drbd/written_apart",
     "kvmha/repositories/": "backups/* site/* zoo/* contract/backup_* unit/backup/store lab/*backup* lab/disaster",
     "kvmha/resources/": "lab/acceptance lab/failover",
     "kvmha/resources/drbd/": "lab/drbd/agent lab/drbd/faults lab/drbd/power_cuts lab/drbd/story lab/drbd/tie_breaker "
-    "lab/drbd/failed_migrations sim/held_roles",
+    "lab/drbd/failed_migrations lab/drbd/pair_migrations lab/drbd/pair_resyncs sim/held_roles",
     "kvmha/resources/floating_ip/": "contract/floating_ip_drills lab/floating_ip*",
     "kvmha/resources/virtual_domain/": "zoo/* contract/stalled_ceph lab/virtual_domain lab/stop lab/start_checks "
     "lab/identity lab/health lab/needless_restarts lab/migration* lab/modular_libvirt lab/zoo lab/drbd/stock_*",

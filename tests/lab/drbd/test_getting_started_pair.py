@@ -6,69 +6,26 @@ The package is installed before they boot, as apt would take half an hour there;
 from __future__ import annotations
 
 import json
-import os
 import re
 
 import pytest
 
-from kvmha.host import Host
-from kvmha.lab import image, uml
-from kvmha.lab.plan import UML, make_plan
-from kvmha.lab.uml_cluster_setup import PROBE_QEMU
 from kvmha.tools.drbd import events_argv, statistics
-from tests.lab import invariants, new_hosts, typed_page
+from tests.lab import invariants, typed_page
+from tests.lab.drbd import getting_started
 from tests.lab.drbd.counting_image import read_count, wait_for_writes, write_image
 from tests.lab.drbd.pair import Pair
 from tests.lab.drbd.recorder import find_qemus
 from tests.lab.drbd.test_commands import AS_EXPORTER
-from tests.lab.fresh_cluster import newest
 from tests.lab.new_hosts import open_log, type_in
-from tests.lab.story_lab import StoryLab
-
-SUITE = "trixie"
 
 ADMINISTRATOR_S = 300
 """From the loss of a host until a person confirms that it is off."""
 
-SLOW_HOSTS = """\
-timing: {token: 5000, patience: 3}
-migration: {bandwidth: 1}
-hosts: {firewall: false}
-"""
-"""tests/differences.py has the reasons."""
-
-# What udev and dmeventd do on a real host.
-AS_A_REAL_HOST = """\
-set -e
-cat >/etc/systemd/system/lab-volumes.service <<END
-[Unit]
-Before=pacemaker.service
-[Service]
-Type=oneshot
-ExecStart=modprobe dm-thin-pool
-ExecStart=vgchange --activate y
-[Install]
-WantedBy=multi-user.target
-END
-ln -s ../lab-volumes.service /etc/systemd/system/multi-user.target.wants/
-modprobe dm-thin-pool
-echo 'activation { monitoring = 0 }' >/etc/lvm/lvmlocal.conf
-"""
-
 
 @pytest.fixture(scope="module")
 def bare(request):
-    """Two nodes with the package, an empty disk, and no cluster."""
-    host = Host()
-    if os.geteuid() != 0:
-        pytest.skip("a lab needs root")
-    if reason := uml.uml_error(host, image.ensure_image(host, SUITE, lambda _phase, _text: None)):
-        pytest.skip(reason)
-    lab = StoryLab(host, make_plan(f"first-{os.getpid()}", nodes=2, suite=SUITE, kernel=UML))
-    with new_hosts.brought_up(request, lab, newest(request.config.rootpath)):
-        for node in ("n1", "n2"):
-            lab.run(node, "sh", "-c", AS_A_REAL_HOST, timeout=300)
-            lab.run(node, *PROBE_QEMU, timeout=60)
+    with getting_started.bare_hosts(request) as lab:
         write_image(lab, "n1", has_first_boot=True)
         write_image(lab, "n2", has_first_boot=False)
         yield lab
@@ -76,12 +33,7 @@ def bare(request):
 
 @pytest.fixture(scope="module")
 def page(pytestconfig):
-    text = (pytestconfig.rootpath / "docs/getting-started.md").read_text()
-    text = re.sub(r"/dev/disk/by-id/[\w-]+", "/dev/ubdb", text)
-    # The lab's image has no placeholder.
-    text = re.sub(r"    remove the cluster of one host.*\n", "", text)
-    text = text.replace("drill run power-cut", "drill run power-cut --limit 900")
-    return text.replace("memory=512M", "memory=64M")
+    return getting_started.read_page(pytestconfig.rootpath)
 
 
 @pytest.fixture(scope="module")
@@ -99,10 +51,7 @@ def type_text(bare, pytestconfig):
 @pytest.fixture(scope="module")
 def started(bare, page, type_text):
     """The pair after step 5, with web1 on n1, and web2 on n2."""
-    files = typed_page.files(page)
-    files["cluster.yaml"] = files["cluster.yaml"].replace("link: 1}", "link: 1, ping_timeout: 30}") + SLOW_HOSTS
-    for name, content in files.items():
-        bare.write_file("n1", f"/root/{name}", content)
+    getting_started.write_files(bare, page)
     type_text(typed_page.section(page, "3. Prepare the hosts"))
     type_text(typed_page.section(page, "4. Set up the cluster"))
     type_text(typed_page.section(page, "5. Create a guest"))

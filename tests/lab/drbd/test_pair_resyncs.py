@@ -1,0 +1,76 @@
+"""One host of the pair of getting started crashes, and the other one is rebooted while the replicas catch up."""
+
+from __future__ import annotations
+
+import contextlib
+
+import pytest
+
+from tests.lab import invariants
+from tests.lab.drbd.writing_pair import GUESTS, WAKE_LIBVIRT, writing, writing_lab
+
+__all__ = ["writing", "writing_lab"]
+
+pytestmark = pytest.mark.slow(rare="a reboot during a resynchronisation")
+
+COMMON = "/etc/drbd.d/global_common.conf"
+
+# At this rate, the 16 MiB of a disk take a minute.
+SLOW_DOWN = f"sed --in-place=.fast -E 's/(-rate) [0-9]+M;/\\1 250k;/' {COMMON} && sync"
+SPEED_UP = f"[ ! -e {COMMON}.fast ] || {{ mv {COMMON}.fast {COMMON} && drbdadm disk-options all; }}"
+
+FILL = 'dd if=/dev/urandom of="$(drbdadm sh-dev {disk})" bs=1M count=16 iflag=fullblock oflag=direct status=none'
+
+
+@contextlib.contextmanager
+def slow_resyncs(pair, node):
+    """Have a node receive slowly from its next boot on."""
+    pair.type(node, SLOW_DOWN)
+    try:
+        yield
+    finally:
+        pair.back(node)
+        pair.type(node, SPEED_UP)
+
+
+def test_a_host_is_rebooted_while_the_other_catches_up_and_its_guests_migrate(writing):
+    """With six disks: their monitors take much of such a node's processor."""
+    pair = writing
+    pair.place(web1="n1", db1="n1", web2="n2")
+    for guest in GUESTS:
+        pair.type(pair.host_of(guest), f"kvmha disk add {guest} 16M")
+    invariants.check_bystanders(pair.lab)
+    before = pair.look()
+
+    with slow_resyncs(pair, "n2"):
+        pair.lab.power("n2", "dead")
+        alone = pair.assert_went_on(before, restarted=("web2",))
+        for guest in GUESTS:
+            pair.type("n1", FILL.format(disk=f"{guest}-vdb"))
+        pair.back("n2")
+        pair.wait("one disk catches up, and others wait", lambda: is_in_order(pair.ask("n2", "cat", "/proc/drbd")))
+        invariants.check_bystanders(pair.lab)
+
+        boot = read_boot(pair, "n1")
+        pair.run("n1", "systemctl", "--no-block", "reboot")
+        stop = ("journalctl", "--quiet", "--boot", "--grep=the stop waits")
+        pair.wait("n1 waits for the replicas", lambda: pair.ask("n1", *stop))
+        pair.type("n2", "grep cs:SyncTarget /proc/drbd")
+        pair.assert_went_on(alone)
+        pair.run("n2", *WAKE_LIBVIRT)
+
+    leader = pair.lab.leader("n1")
+    pair.wait("n1 boots again", lambda: read_boot(pair, "n1") not in ("", boot))
+    assert pair.lab.leader("n1") == leader, "n1 was fenced"
+    pair.back("n1")
+    pair.assert_well()
+    after = pair.assert_went_on(alone, migrated=GUESTS)
+    assert {guest.node for guest in after.values()} == {"n2"}
+
+
+def is_in_order(states):
+    return states.count("cs:SyncTarget") == 1 and "cs:PausedSyncT" in states
+
+
+def read_boot(pair, node):
+    return pair.ask(node, "cat", "/proc/sys/kernel/random/boot_id")
