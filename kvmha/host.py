@@ -310,6 +310,15 @@ class Host:
         # A copy, because what was given up may still end.
         return list(results)
 
+    def call_aside(self, call: Callable[[], object]) -> None:
+        """Make a call in a thread that nobody waits for; not at all if the machine has no thread to spare."""
+        import _thread
+
+        try:
+            _thread.start_new_thread(call, ())
+        except RuntimeError:
+            pass
+
     def call_watched(
         self, call: Callable[[], T], watch: Callable[[], object], *, interval: float, what: str, timeout: float
     ) -> T:

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 FIELDS = {
     "EVENT": "the action of an agent (`start`, `stop`, `migrate_to`), or `after-migration`, `decision`, `override`, "
-    "`alert`, `backup`, `snapshot`, `site`, `drill`",
+    "`request-fencing`, `alert`, `backup`, `snapshot`, `site`, `drill`",
     "NODE": "the node that wrote the line",
     "AGENT": "the agent that wrote it: `VirtualDomain`, `FloatingIP`, `DRBD`, `DRBDPrimary`, or a handler of DRBD",
     "RESOURCE": "the resource, by its name in the cluster",

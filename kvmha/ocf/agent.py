@@ -12,6 +12,7 @@ from kvmha.ocf.spec import Action, Param, parse_params
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from collections.abc import Callable
     from typing import Any, NoReturn
 
     from kvmha.ocf.report import Report
@@ -171,14 +172,18 @@ def _read_environment() -> dict[str, str]:
     }
 
 
-def main(cls: type[Agent]) -> NoReturn:
-    """Run the agent's process, and exit.
+def main(cls: type[Agent], *, beside: Callable[[Host], None] | None = None) -> NoReturn:
+    """Run the agent's process, and exit; ``beside`` runs in a thread during an action that may hold up the cluster.
 
     It leaves by _exit, because a thread that waits in a hung library must not keep the process alive.
     """
     try:
         env = OcfEnv.from_environ(sys.argv[1:], _read_environment())
-        code = run_action(cls, env, Host())
+        host = Host()
+        is_plain_monitor = env.interval and not env.check_level
+        if beside is not None and env.node and not is_plain_monitor:
+            host.call_aside(lambda: beside(host))
+        code = run_action(cls, env, host)
     except Exception:
         from kvmha.ocf.report import Report
 

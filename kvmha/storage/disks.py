@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from xml.etree import ElementTree
 
+from kvmha import DRBD_MAJOR
 from kvmha.record import Record
 from kvmha.tools.domain.disks import Disk, Image, parse_disks
 from kvmha.tools.linux import mountinfo
@@ -47,6 +48,18 @@ def find_written_disks(host: Host, xml: str) -> tuple[WrittenDisk, ...]:
         for disk in find_disks(host, xml)
         if disk.is_written and not disk.is_shareable and disk.target and disk.image.label
     )
+
+
+def find_drbd_minor(host: Host, disk: Disk) -> int | None:
+    """Return the minor number of a disk that is a device of DRBD; None for any other."""
+    # A file's server may hang.
+    if not disk.path.startswith("/dev/"):
+        return None
+    try:
+        major, minor = host.device_number(disk.path)
+    except OSError:
+        return None
+    return minor if major == DRBD_MAJOR else None
 
 
 def find_disks(host: Host, xml: str) -> tuple[Disk, ...]:

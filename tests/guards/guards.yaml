@@ -400,6 +400,54 @@ promote-is-checked:
   tests:
     - unit/resources/drbd/test_roles.py::TestPromote::test_after_a_crash_of_both_it_is_refused_and_the_score_is_away
 
+requested-fencing-needs-quorum:
+  harm: a minority switches off the nodes of the majority
+  file: nodes/fencing_request.py
+  text: 'not votes.is_quorate'
+  instead: 'False'
+  tests:
+    - unit/nodes/test_fencing_request.py::test_not_if_only_the_cib_still_has_quorum
+
+requested-fencing-spares-members:
+  harm: a node is fenced by a quorum that has its own vote
+  file: nodes/fencing_request.py
+  text: 'fencing.node_id not in members'
+  instead: 'True'
+  tests:
+    - unit/nodes/test_fencing_request.py::test_not_if_the_quorum_of_corosync_counts_that_node
+
+requested-fencing-keeps-the-delay:
+  harm: both sides of a split switch each other off
+  file: tools/pacemaker/planned_fencings.py
+  text: 'str(self.delay_s)'
+  instead: '"0"'
+  tests:
+    - unit/nodes/test_fencing_request.py::test_a_lost_node_is_fenced_with_the_delay_of_the_scheduler
+
+frozen-stop-needs-a-kill:
+  harm: a guest counts as stopped, and runs on after the fencing
+  file: resources/virtual_domain/stop.py
+  text: 'self._is_killed()'
+  instead: 'True'
+  tests:
+    - unit/resources/virtual_domain/test_frozen_stop.py::test_only_a_killed_one_that_waits_for_a_fencing_is_stopped
+
+frozen-stop-only-on-drbd:
+  harm: a guest counts as stopped while its writes to shared storage are under way
+  file: resources/virtual_domain/drbd_disks.py
+  text: 'None in minors'
+  instead: 'False'
+  tests:
+    - unit/resources/virtual_domain/test_frozen_stop.py::test_only_a_killed_one_that_waits_for_a_fencing_is_stopped
+
+migration-gives-way-only-if-blocked:
+  harm: a healthy guest is restarted for another one's failover
+  file: resources/virtual_domain/migration_control.py
+  text: 'self.agent.env.meta.get("on_fail") != "block"'
+  instead: 'False'
+  tests:
+    - sim/test_long_actions.py::test_a_migration_goes_on_if_its_failure_would_restart_the_guest
+
 score-rises-after-migration:
   harm: a guest is restarted because its failed disk returns while it migrates away
   file: resources/drbd/promotion_score.py

@@ -247,4 +247,4 @@ class Files:
 
 def is_scratch(path):
     """Tell whether a path is one that no other command looks at, so that writing it is no step."""
-    return path.startswith(("/tmp/", "/dev/null", "/run/kvmha/cib-"))
+    return path.startswith(("/tmp/", "/dev/shm/", "/dev/null", "/run/kvmha/cib-"))

@@ -133,6 +133,9 @@ class NodeHost(Host):
         self.world.wait_until(lambda: not child.is_alive)
         return child.rc
 
+    def call_aside(self, call):
+        Thread(self.world.process, call)
+
     def _call_aside(self, call, results, index):
         def body():
             try:

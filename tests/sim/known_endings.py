@@ -16,12 +16,6 @@ from tests.sim.violation import Violation
 
 LOST_TIME = r".*=> (in time|Recovery|guests that should run do|the cluster comes to rest)"
 
-HELD_UP_FENCING = Known(93, "a migration holds up a fencing", r"the fencing of \S+ waits for migrate_to .*=> in time")
-FROZEN_STOP = Known(
-    93,
-    "a stop waits for the fencing that it holds up, and fails",
-    rf"  (\w+): stop \S+ 1 [^\n]*cannot be killed({LOST_TIME}|.*=> Bystanders: \1 is switched off)",
-)
 NO_ROOM_FOR_MARK = Known(
     93,
     "a full /var holds up DRBD's handler",
@@ -38,7 +32,7 @@ GIVEN_UP_FENCING = Known(
     94, "a fencing is not tried again when its device is back", r"gives up fencing (?!.* fences ).*=> in time"
 )
 
-ANYWHERE = (FROZEN_STOP, NO_ROOM_FOR_MARK)
+ANYWHERE = (NO_ROOM_FOR_MARK,)
 """Those that a walk or a crash point may meet."""
 
 

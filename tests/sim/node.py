@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 
+from kvmha.host import SIGKILL
 from tests.sim import programs
 from tests.sim.bystanders import Bystanders
 from tests.sim.descriptors import OpenFile, PipeEnd, input_of
@@ -73,7 +74,7 @@ class Node(Parts):
         return self._last_pid
 
     def _clear_memory(self):
-        for path in ("/run", "/tmp"):
+        for path in ("/run", "/tmp", "/dev/shm"):
             self.files.put(path, Folder(self.world.new_volume()))
 
     def mount(self, path, folder, kind, source, options="rw"):
@@ -172,6 +173,7 @@ class ProcessTable(Folder):
         parent = process.parent.pid if process.parent and process.parent.node is self.node else 1
         fields = [process.state, parent, *[0] * 48]
         fields[17], fields[19] = threads, int((process.started_at - self.node.booted_at) * 100)
+        fields[28] = 1 << SIGKILL - 1 if getattr(process, "is_killed", False) else 0
         opened = {fd: (file.path, file.flags) for fd, file in process.fds.items() if isinstance(file, OpenFile)}
         opened |= dict(enumerate(process.open_files, 10))
         return {

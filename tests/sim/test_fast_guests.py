@@ -8,9 +8,8 @@ from xml.etree import ElementTree
 import pytest
 
 from kvmha.guests import installer
-from kvmha.tools.domain import disk_elements, hyperv, sizes
+from kvmha.tools.domain import hyperv, sizes
 from kvmha.tools.libvirt.capabilities import Capabilities, Offer
-from tests.sim import invariants, pair
 from tests.sim.tools import virsh
 from tests.sim.verbs.guests import IMAGE, IMPORT, NEW, find_defined, to_import, with_files
 
@@ -62,13 +61,6 @@ def test_the_room_of_a_large_guest_is_what_its_oldest_node_addresses(monkeypatch
     world = with_files()
     world.kvmha("n1", f"guest create new1 memory=16G vcpu=1 network=none disk=16M image={IMAGE} --stopped", rc=0)
     assert sizes.parse_room(find_defined(world, "new1").xml).most_memory_mib == most_gib * 1024
-
-
-def test_disks_on_drbd_have_native_io():
-    (partition,) = invariants.find_partitions(pair.pair())
-    (guest,) = invariants.defined_guests(partition)
-    drivers = [disk_elements.find_element(guest.xml, target).find("driver") for target in ("vda", "vdb")]
-    assert [(each.get("cache"), each.get("io")) for each in drivers] == [("none", "native")] * 2
 
 
 @pytest.mark.parametrize(

@@ -5,8 +5,8 @@ Bystanders, Recovery and Silence judge them. Each host has two guests.
 
 from __future__ import annotations
 
-from tests.sim import clusters, faults, invariants, known_endings, pace, pair, recovery
-from tests.sim.guests import END, STOP
+from tests.sim import faults, invariants, known_endings, pace, pair, recovery
+from tests.sim.guests import END
 from tests.sim.known_endings import ends_by
 from tests.sim.tools.services import Services
 from tests.sim.violation import Violation
@@ -111,21 +111,6 @@ def test_a_slow_device_decides_a_split():
 # ------------------------------------------------------------- long migrations
 
 
-def test_the_target_of_a_migration_dies():
-    world = pair.busy_pair()
-    with ends_by(world, known_endings.HELD_UP_FENCING):
-        hit_in_migration(world, "migrate web1 n2", faults.POWER, "n2")
-        expect_places(world, ALL_ON_N1)
-
-
-def test_a_third_node_dies_during_a_migration():
-    world = clusters.three_nodes()
-    with ends_by(world, known_endings.HELD_UP_FENCING):
-        hit_in_migration(world, "migrate web1 n3", faults.POWER, "n2")
-        if not world.wait_until(lambda: "db1" in invariants.find_places(world), 60):
-            raise Violation("in time", "after 60 s not at work: db1")
-
-
 def test_the_replication_link_fails_during_a_migration():
     world = pair.busy_pair()
     hit_in_migration(world, "migrate web1 n2", faults.REPLICATION, "n2")
@@ -156,16 +141,6 @@ def test_a_failover_queues_for_the_job_limit_while_each_program_takes_time():
 
 
 # ------------------------------------------------------- long stops and resyncs
-
-
-def test_a_host_dies_while_a_guest_of_the_other_shuts_down():
-    world = pace.slow_down(pair.busy_pair(), "shutdown_s")
-    world.guests.allow("web1", STOP)
-    world.start("n1", "kvmha", "guest", "stop", "web1")
-    world.sleep(10)
-    with ends_by(world, known_endings.FROZEN_STOP):
-        hit(world, faults.POWER, "n2")
-        expect_places(world, {name: "n1" for name in pair.PLACES if name != "web1"})
 
 
 def test_a_host_is_back_after_a_week_of_changes_and_catches_up_for_minutes():

@@ -116,6 +116,22 @@ class DrbdDisks:
             if replica.resource in known and any(openers.is_open_in(self._host, pid, replica) for pid in pids)
         ]
 
+    def is_waiting_for_fencing(self, guest: GuestIdentity) -> bool:
+        """Tell whether a guest writes to devices of DRBD only, and one of them holds its I/O until a fencing."""
+        from kvmha.storage.disks import find_disks, find_drbd_minor
+        from kvmha.tools import drbd
+        from kvmha.tools.domain import DomainXmlError
+
+        try:
+            disks = find_disks(self._host, qemu_process.read_status_xml(self._host, guest))
+            minors = {find_drbd_minor(self._host, disk) for disk in disks if disk.is_written}
+            if not minors or None in minors:
+                return False
+            replicas = drbd.replicas(self._host, timeout=max(self._agent.time_left(), 0.1))
+        except (CommandError, DomainXmlError):
+            return False
+        return any(replica.waits_for_fencing and minors.intersection(replica.minors) for replica in replicas)
+
     @contextlib.contextmanager
     def released_after_stop(self, guest: GuestIdentity | None) -> Iterator[None]:
         """Demote the disks once the guest has stopped."""

@@ -1,13 +1,14 @@
 """Control a live migration: check it twice a second, and push, switch to post-copy or abort it by its schedule.
 
 policy/convergence decides the steps; here they are carried out, and what libvirt refuses is retried at the next check.
-A call that waits for a target which cannot answer any more is abandoned.
+A call that waits for a target which cannot answer any more is abandoned. A migration gives way to a failover.
 """
 
 from __future__ import annotations
 
 from kvmha.policy import migration_convergence
 from kvmha.resources.virtual_domain import migration_parameters
+from kvmha.resources.virtual_domain.waiting_resources import WaitingResources
 from kvmha.tools.libvirt import LibvirtError, LibvirtSilent
 
 TYPE_CHECKING = False
@@ -59,6 +60,7 @@ class MigrationControl:
         self.abort_reason = ""
         self.is_given_up = False
         """The call that migrates was abandoned. Its job stays with the guest until this process has ended."""
+        self._waiting = WaitingResources(agent)
         self._aborted_at = 0.0
         self._progress_at = 0.0
         self._is_error_logged = False
@@ -87,6 +89,8 @@ class MigrationControl:
 
     def _check_progress(self) -> bool:
         """Do the next step; tell whether the target is lost."""
+        # First, as it takes time, in which the hand-over may begin.
+        failover = self._find_waiting_failover()
         progress = self.libvirt.progress(self.guest)
         if progress is not None:
             self.progress = progress
@@ -102,12 +106,27 @@ class MigrationControl:
         if progress is not None and progress.is_handed_over:
             # The target has been, or is about to be, told to run it: the migration is neither pushed nor aborted now.
             return False
+        if failover:
+            self._abort(failover, at)
+            return False
         if self.course.last is None and at - self.course.heard_at >= ANSWER_INTERVAL and self.target.answers():
             self.course = migration_convergence.note_answer(self.course, at=at)
         step = migration_convergence.next_step(self.course, self.schedule, self.limits, at=at)
         if progress is not None or step.act == migration_convergence.ABORT:
             self._apply_step(step, at)
         return False
+
+    def _find_waiting_failover(self) -> str:
+        """Return which failover waits for this migration, if the guest would survive an abort; or nothing."""
+        # With any other on-fail Pacemaker restarts the guest of a failed migration.
+        if self.is_post_copy or self.agent.env.meta.get("on_fail") != "block":
+            return ""
+        return self._waiting.describe(self.target.first_status)
+
+    def _abort(self, reason: str, at: float) -> None:
+        self.libvirt.abort_job(self.guest)
+        self.abort_reason = reason
+        self._aborted_at = at
 
     def _is_over(self) -> bool:
         """Tell whether an aborted migration waits only for the target to confirm that it has removed its copy."""
@@ -130,8 +149,7 @@ class MigrationControl:
             self.libvirt.start_post_copy(self.guest)
             self._log_step("post-copy begins", step)
         elif step.act == migration_convergence.ABORT:
-            self.libvirt.abort_job(self.guest)
-            self.abort_reason, self._aborted_at = step.reason, at
+            self._abort(step.reason, at)
         self.course = migration_convergence.note_step(self.course, step)
         if step.act in (migration_convergence.POST_COPY, migration_convergence.ABORT):
             self._record_step(course, at, step)

@@ -13,6 +13,7 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.resources.virtual_domain import VirtualDomain
     from kvmha.tools.libvirt import Libvirt
+    from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 
 INTERVAL = 2.0
 """Seconds between two questions to the cluster."""
@@ -31,27 +32,34 @@ class MigrationTarget:
         self.name = name
         self.libvirt = libvirt
         self._agent = agent
-        self._earlier_fencings: set[str] | None = None
+        self.first_status: ClusterStatus | None = None
+        """The cluster at the beginning of the migration."""
         self._asked_at = 0.0
         self._was_fenced = False
 
     def record_fencings(self) -> None:
         """Record the fencings of the node until now, once: later ones belong to the migration."""
-        if self._earlier_fencings is None and self._is_due():
-            self._earlier_fencings = self._query_fencings()
+        if self.first_status is not None or not self._is_due():
+            return
+        self.first_status = status = self._query_cluster()
+        if status is not None and status.losses_of_power(self.name) and (node := status.node(self.name)):
+            # It may have been fenced while the migration was prepared.
+            self._was_fenced = not node.is_online and not node.is_unclean
 
     def was_fenced(self, *, now: bool = False) -> bool | None:
         """Tell whether the node was fenced since ``record_fencings``, as of some seconds ago at most.
 
         None if the cluster, which answered before, does not answer ``now``.
         """
-        if self._was_fenced or self._earlier_fencings is None or not self._is_due(now=now):
+        if self._was_fenced or self.first_status is None or not self._is_due(now=now):
             return self._was_fenced
-        fencings = self._query_fencings()
-        if fencings is None:
+        status = self._query_cluster()
+        if status is None:
             return None
         # Compared as text, not by a clock: the clocks of two nodes may differ.
-        self._was_fenced = bool(fencings - self._earlier_fencings)
+        self._was_fenced = not set(status.losses_of_power(self.name)) <= set(
+            self.first_status.losses_of_power(self.name)
+        )
         return self._was_fenced
 
     def answers(self) -> bool:
@@ -84,10 +92,8 @@ class MigrationTarget:
         self._asked_at = at
         return True
 
-    def _query_fencings(self) -> set[str] | None:
-        """Return the times of the node's successful fencings; None if no cluster answers."""
+    def _query_cluster(self) -> ClusterStatus | None:
         try:
-            status = crm_mon.query(self._agent.host, timeout=min(LIMIT, self._agent.time_left()))
+            return crm_mon.query(self._agent.host, timeout=min(LIMIT, self._agent.time_left()))
         except CommandError:
             return None
-        return None if status is None else set(status.losses_of_power(self.name))

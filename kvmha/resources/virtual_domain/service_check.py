@@ -34,6 +34,9 @@ RESERVE_S = 6.0
 CONFIRM_S, RETRY_S = 30.0, 1.0
 """For how long at most, and how often, the monitor that decides repeats the probes."""
 
+BOOT_ANSWER_S = 5.0
+"""Seconds for the probes while their failure counts for nothing."""
+
 MOST_REBOOTS = 5
 """Changes of the status file that begin the time to boot again, in one run of failures."""
 
@@ -56,8 +59,9 @@ class ServiceCheck:
 
     def run(self) -> Finding:
         """Ask the service, and return what follows for the guest."""
-        finding = self._probe()
-        if finding.code == codes.ERR_GENERIC and self._is_starting():
+        is_starting = self._is_starting()
+        finding = self._probe_briefly() if is_starting else self._probe()
+        if finding.code == codes.ERR_GENERIC and is_starting:
             return Finding()
         if finding.code == codes.ERR_GENERIC:
             return self._judge_failure(finding)
@@ -66,6 +70,11 @@ class ServiceCheck:
         if self._stored:
             self._store(is_over=finding.code == codes.SUCCESS)
         return finding
+
+    def _probe_briefly(self) -> Finding:
+        """Make the probes of a guest that boots. Pacemaker starts no failover until the first monitor has ended."""
+        left = self._agent.time_left()
+        return service_probes.run_probes(self._agent, self._guest.label, max(left - BOOT_ANSWER_S, left * 0.1))
 
     def _probe(self) -> Finding:
         """Make the probes; before a decision again and again, as two monitors may have met two short outages."""

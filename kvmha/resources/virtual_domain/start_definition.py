@@ -1,4 +1,5 @@
-"""What a start adds to a guest's definition, for this run only: the images below an overlay, and lasting owners.
+"""What a start adds to a guest's definition, for this run only: the images below an overlay, lasting owners, and
+I/O by threads on DRBD.
 
 AppArmor's helper may read images only in some folders or with some endings, and allows QEMU no more than it has found;
 so the chain is written out. So is its end where a server refuses an image to root: the helper would try as another
@@ -14,7 +15,7 @@ from __future__ import annotations
 import functools
 
 from kvmha.storage import guest_user
-from kvmha.storage.disks import find_written_disks
+from kvmha.storage.disks import find_disks, find_drbd_minor, find_written_disks
 from kvmha.tools.libvirt import qemu_conf
 from kvmha.tools.qemu import qemu_img
 
@@ -32,6 +33,7 @@ LIMIT = 20.0
 
 def complete(agent: VirtualDomain, xml: str) -> str:
     """Return the definition to start from; what cannot be found out is left to libvirt."""
+    xml = _avoid_native_io(agent, xml)
     disks = [
         each
         for each in find_written_disks(agent.host, xml)
@@ -52,6 +54,15 @@ def complete(agent: VirtualDomain, xml: str) -> str:
             chains[disk.target] = answer[0]
         owned += [disk.target] if answer[1] else []
     return disk_sources.complete_disks(xml, chains, owned)
+
+
+def _avoid_native_io(agent: VirtualDomain, xml: str) -> str:
+    if "native" not in xml:
+        return xml
+    from kvmha.tools.domain import disk_elements
+
+    on_drbd = [disk.target for disk in find_disks(agent.host, xml) if find_drbd_minor(agent.host, disk) is not None]
+    return disk_elements.replace_native_io(xml, on_drbd)
 
 
 def _prepare(agent: VirtualDomain, written: WrittenDisk) -> tuple[Chain | None, bool]:

@@ -7,6 +7,10 @@ libvirt answers, that it agrees.
 After the first call that libvirt leaves without an answer it is asked for that proof only. If its daemon has gone,
 QEMU's own monitor is free, and the guest's power button is pressed there; a daemon that is stopped or stuck still
 holds the monitor, and the guest then ends by signals alone.
+
+One process counts as stopped before it has gone: a QEMU that is killed, and whose last writes DRBD holds until the peer
+is fenced. It executes nothing any more. While it has the devices open they stay promoted, so that no other node starts
+the guest, and a start here refuses too. A failed stop would have the only node fenced that is left.
 """
 
 from __future__ import annotations
@@ -43,6 +47,9 @@ NOTICE_LIMIT = 5.0
 
 SETTLE_LIMIT = 4.0
 """Seconds after which a start that libvirt accepted shows: it reads the definition before it lists the guest."""
+
+DRBD_LIMIT = 3.0
+"""Seconds at the end in which DRBD is asked about a process that does not go."""
 
 POLL = 0.25
 """Seconds between two checks while waiting."""
@@ -126,7 +133,11 @@ class GuestStop:
             if self._is_libvirt_away and not self.is_forced:
                 self._press_power_button()
         self._power_off()
-        reason = self._wait_until_absent(self.agent.time_left())
+        reason = self._wait_until_absent(self.agent.time_left(DRBD_LIMIT))
+        if reason and self._is_killed() and self.agent.drbd_disks().is_waiting_for_fencing(self.guest):
+            self._warn("its QEMU is killed, and goes when DRBD's peer is fenced")
+            return
+        reason = reason and self._wait_until_absent(self.agent.time_left())
         if reason:
             raise OcfError(codes.ERR_GENERIC, reason)
         self.agent.report.log(f"stopped {self.guest.label}")
@@ -372,6 +383,10 @@ class GuestStop:
         if self.agent.is_start_pending() and self.host.now() < self._settled_at:
             return f"{name}: its start here may still be under way: libvirt was just asked to start it"
         return None
+
+    def _is_killed(self) -> bool:
+        processes = [self.host.process(pid) for pid in self._pids()]
+        return bool(processes) and all(process is not None and process.is_ending for process in processes)
 
     def _why_unkillable(self, pid: int) -> str:
         process = self.host.process(pid)

@@ -8,6 +8,7 @@ from __future__ import annotations
 import re
 
 from kvmha.tools.domain import find_attribute, parse_number, parse_tree
+from kvmha.tools.domain.disk_elements import NATIVE, THREADS
 from kvmha.tools.domain.disks import read_disk
 from kvmha.tools.domain.memory import parse_memory
 from kvmha.tools.domain.needs import find_host_devices
@@ -115,6 +116,7 @@ def _compare(name: str, before: Parts, after: Parts) -> dict[str, tuple[str | No
 def _read_parts(xml: str) -> Parts:
     domain, memory = parse_tree(xml), parse_memory(xml)
     forget_plugging(domain)
+    forget_io_on_drbd(domain)
     _respell_host_devices(domain)
     parts = {"memory": {"": f"{memory.mib} MiB"}, "memory with its balloon": {"": f"{-(-memory.most_kib // 1024)} MiB"}}
     if parts["memory"] == parts["memory with its balloon"]:
@@ -127,6 +129,14 @@ def _read_parts(xml: str) -> Parts:
             name = f"{first} {sum(other.startswith(first) for other in parts) + 1}"
         parts[name] = {place: value for place, value in _read_values(element) if not OWN_PLACES.fullmatch(place)}
     return parts
+
+
+def forget_io_on_drbd(domain: Element) -> None:
+    """Drop the kinds of I/O that come to the same on DRBD: a start replaces the native one."""
+    for disk in domain.findall("devices/disk"):
+        for driver in disk.findall("driver"):
+            if driver.get("io") in (NATIVE, THREADS) and find_attribute(disk, "source", "dev").startswith("/dev/drbd"):
+                del driver.attrib["io"]
 
 
 def _respell_host_devices(domain: Element) -> None:

@@ -31,7 +31,11 @@ STORAGE_SETTINGS = ("cache", "discard")
 """The attributes of ``<driver>`` that belong to the storage, and not to the guest's device."""
 
 NATIVE = "native"
-"""The kernel's own asynchronous I/O. It suits devices; QEMU would stand still whenever a file has to grow."""
+"""The kernel's own asynchronous I/O. It suits no pool: QEMU would also stand still whenever a file has to grow."""
+
+THREADS = "threads"
+"""QEMU's default, and the I/O for DRBD. A suspended device holds the thread that submits a write: with NATIVE one that
+QEMU's monitor needs, also where the disk has an I/O thread (seen with QEMU 7.2)."""
 
 
 class Mirror(Record):
@@ -44,12 +48,20 @@ class Mirror(Record):
     """All is copied, and what the guest writes goes to both."""
 
 
-def make_driver(disk_type: str, image_format: str) -> Element:
-    """Return the ``<driver>`` of a new disk: past the host's cache, with discards, and on a device with NATIVE I/O."""
-    driver = ElementTree.Element("driver", name="qemu", type=image_format, cache="none", discard="unmap")
-    if disk_type == "block":
-        driver.set("io", NATIVE)
-    return driver
+def make_driver(image_format: str) -> Element:
+    """Return the ``<driver>`` of a new disk: past the host's cache, and with discards."""
+    return ElementTree.Element("driver", name="qemu", type=image_format, cache="none", discard="unmap")
+
+
+def replace_native_io(xml: str, targets: Collection[str]) -> str:
+    """Return a definition in which those of these disks that have NATIVE I/O have THREADS."""
+    text = DomainText(xml)
+    for disk in text.find("devices/disk"):
+        children = {child.path[-1]: child for child in text.children(disk)}
+        is_native = "driver" in children and children["driver"].attributes.get("io") == NATIVE
+        if is_native and "target" in children and children["target"].attributes.get("dev") in targets:
+            text.set_attribute(children["driver"], "io", THREADS)
+    return text.text
 
 
 def name_source(disk: Disk) -> str:

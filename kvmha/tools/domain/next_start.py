@@ -48,6 +48,7 @@ def describe_waiting(running: str, xml: str, *, is_edited: bool = True) -> list[
     trees = parse_tree(running), parse_tree(xml)
     for tree in trees:
         forget_plugging(tree)
+        differences.forget_io_on_drbd(tree)
     _align_processors(*trees, is_resized=bool({"memory", "vcpu"} & named))
     texts = (ElementTree.tostring(_without_running_state(tree), encoding="unicode") for tree in trees)
     # Those who may only watch read these lines too.

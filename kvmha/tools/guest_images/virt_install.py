@@ -62,7 +62,7 @@ def make_definition(host: Host, argv: tuple[str, ...], disk: str, *, disk_format
     assert device is not None, "the command names a disk"
     device.set("type", "file" if is_file else "block")
     source = ElementTree.Element("source", {"file" if is_file else "dev": disk})
-    for new in (make_driver(device.get("type", ""), disk_format), source):
+    for new in (make_driver(disk_format), source):
         for element in device.findall(new.tag):
             device.remove(element)
         device.insert(0, new)

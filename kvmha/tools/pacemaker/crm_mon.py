@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from kvmha.record import Record
+from kvmha.tools.pacemaker.stonith_admin import LOST_NODE_TAG
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -16,6 +17,9 @@ ARGV = ("crm_mon", "--one-shot", "--inactive", "--output-as=xml")
 PENDING_ROLES = ("Starting", "Stopping", "Migrating", "Promoting", "Demoting")
 """What crm_mon writes in place of a role while such an action runs; as pending it knows monitors alone
 (native_pending_state and native_pending_task in Pacemaker's lib/pengine/native.c)."""
+
+CLUSTER_CLIENTS = ("pacemaker-controld", f"stonith_admin.{LOST_NODE_TAG}")
+"""How the names of those begin who request the fencings that the scheduler wants."""
 
 NO_CLUSTER = "no cluster answers on this node"
 
@@ -212,7 +216,7 @@ def _status(root: Element, *, is_quorate: bool) -> ClusterStatus | None:
                 status=event.get("status", ""),
                 completed=event.get("completed", ""),
                 is_confirmed_by_hand=event.get("delegate") == "a human",
-                is_by_cluster=event.get("client", "").startswith("pacemaker-controld"),
+                is_by_cluster=event.get("client", "").startswith(CLUSTER_CLIENTS),
             )
             for event in root.iterfind("fence_history/fence_event")
         ),

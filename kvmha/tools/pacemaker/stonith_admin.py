@@ -13,6 +13,9 @@ REBOOT_LIMIT = 60
 ON_LIMIT = 100
 """Seconds that switching a node on may take; nobody waits for it."""
 
+LOST_NODE_TAG = "kvmha-lost-node"
+"""In the name of the client that has requested a fencing in the controller's place."""
+
 
 def reboot_argv(node: str, *, limit: int = REBOOT_LIMIT) -> tuple[str, ...]:
     """Return the command that has the cluster fence a node, and ends when that is done (stonith_admin(8))."""

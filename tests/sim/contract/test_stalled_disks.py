@@ -98,15 +98,18 @@ def monitor(bench):
 
 
 def end(bench):
-    for is_asked in (False, True):
-        domain = start_writer(bench, "io='native'")
+    for options, is_asked in (("io='native'", False), ("io='native'", True), ("", False)):
+        domain = start_writer(bench, options)
         pid = qemu_process.read_status(bench.host, WEB1).pid
         with bench.frozen(domain):
             if is_asked:
                 yield "the first question", is_answered(bench, domain.diskErrors)
                 yield "the second one", bench.ask(domain.diskErrors)[:2]
             yield "destroy", re.sub(r" \(held by .*?\)", "", str(bench.ask(domain.destroy)))
-            yield "killed", bench.host.process(pid).state, bench.find_state(bench.connection)
+            process = bench.host.process(pid)
+            # With I/O by threads the first thread is a zombie, and another one waits.
+            yield "killed", process.state in "DZ", process.is_ending, bench.find_state(bench.connection)
+            yield "found", qemu_process.find_processes(bench.host, WEB1) == [pid]
         bench.wait(lambda: not bench.find_state(bench.connection) and not qemu_process.find_processes(bench.host, WEB1))
 
 

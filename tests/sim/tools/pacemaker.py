@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import copy
+import functools
 
 from kvmha.tools.pacemaker.cib.values import parse_timeout_ms
 from tests.sim.pace import Pace
@@ -140,6 +141,8 @@ class Partition:
     def __init__(self, world, cib, members):
         self.world, self.cib, self.members = world, cib, members
         self.controller, self.fencings, self._membership = controller.Controller(self), [], None
+        self.requests = {}
+        """By node and action, who waits for the fencing that is under way."""
         for member in members:
             member.partition = self
 
@@ -236,7 +239,15 @@ class Partition:
     # ----------------------------------------------------------------- fencing
 
     def fence(self, name, action, report, *, delay=0, client=CONTROLLER):
-        """Switch a node by its device; ``report`` is told whether that has worked."""
+        """Switch a node by its device; ``report`` is told whether that has worked.
+
+        A second request joins one that is under way (merge_duplicates).
+        """
+        reports = self.requests.setdefault((name, action), [])
+        reports.append(report)
+        if len(reports) > 1:
+            return
+        report = functools.partial(self._report_to_all, name, action)
         path = f"//primitive[@class='stonith'][.//nvpair[@name='pcmk_host_list'][@value='{name}']]//nvpair"
         options = {pair.get("name"): pair.get("value") for pair in self.cib.root.xpath(path)}
         for entry in options.get("pcmk_delay_base", "").replace(";", " ").split():
@@ -245,6 +256,10 @@ class Partition:
         does = options.get("pcmk_reboot_action", action) if action == "reboot" else action
         delay += self.world.part(Pace).fencing_s
         self.world.after(delay, self._switch, name, action, does if options else None, report, client)
+
+    def _report_to_all(self, name, action, has_worked):
+        for report in self.requests.pop((name, action)):
+            report(has_worked)
 
     def _switch(self, name, action, does, report, client):
         alive = [each for each in self.members if each.is_running and each.partition is self and each.node.name != name]

@@ -349,6 +349,7 @@ class Qemu:
         if self.is_held:
             self.run_state = "killed"
             self.process.state = "D"
+            self.process.is_killed = True
             self._end_system("killed on a frozen disk")
             self.world.changed()
         self.when_thawed(self.process.end)

@@ -90,6 +90,13 @@ def test_an_answer_ends_the_run_and_a_healthy_monitor_writes_nothing(service, ho
     assert service.monitor() == [DEGRADED]
 
 
+def test_a_guest_that_boots_holds_up_the_cluster_for_seconds_only(service, host, mocker):
+    mocker.patch("kvmha.tools.qemu.qemu_memory.process_age_s", return_value=1.0)
+    query = mocker.spy(service_probe, "query")
+    assert service.monitor() == [0]
+    assert query.call_args.args[2] == pytest.approx(5.0)
+
+
 def test_two_short_outages_are_no_run_of_failures(service, host):
     assert service.monitor() == [DEGRADED]
     host.after(15.0, lambda: setattr(service, "error", 0))

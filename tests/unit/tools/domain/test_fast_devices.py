@@ -32,9 +32,9 @@ def test_windows_gets_no_feature_that_qemu_would_refuse(offered, features, timer
 @pytest.mark.parametrize("is_moved", [True, False], ids=["moved", "copied"])
 @pytest.mark.parametrize(
     ("before", "kind", "after"),
-    [("", "block", "native"), ("io='native'", "file", None), ("io='io_uring'", "file", "io_uring")],
+    [("io='native'", "block", None), ("io='native'", "file", None), ("io='io_uring'", "file", "io_uring")],
 )
-def test_native_io_belongs_to_devices(is_moved, before, kind, after):
+def test_native_io_does_not_follow_a_disk_into_a_pool(is_moved, before, kind, after):
     xml = f"""<domain><name>a</name><devices><disk type='file'><driver name='qemu' cache='none' {before}/>
     <source file='/a'/><target dev='vda'/></disk></devices></domain>"""
     new = make_disk_element(kind, "raw", **{"dev" if kind == "block" else "file": "/b"})
