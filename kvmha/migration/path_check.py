@@ -8,6 +8,7 @@ from kvmha.policy import migration_prediction
 from kvmha.policy.migration_path import MigrationPath
 from kvmha.resources.virtual_domain import migration_history, migration_parameters
 from kvmha.tools import openssl
+from kvmha.tools.corosync import detour
 from kvmha.tools.libvirt import LibvirtError
 from kvmha.tools.network import cards, network_path
 
@@ -29,7 +30,7 @@ def gather_path(
     """Return what is known of the path; ``is_reachable`` says that the target's libvirt has just answered this node."""
     is_source = guest.nodes == (here,)
     name = migration_parameters.memory_host(guest, target) if is_source else ""
-    address = _resolve_address(host, name)
+    address = _resolve_address(host, detour.find_address(host, name) or name)
     # Where no parameter names it, the move finds another way to a host that this node does not know.
     is_unknown_host = address is None and bool(migration_parameters.configured_memory_uri(guest, target))
     device = _find_device(host, address)

@@ -13,6 +13,7 @@ import os
 from kvmha.host import CommandError, CommandFailed, CommandMissing, Host
 from kvmha.nodes import own_name
 from kvmha.tools import ssh
+from kvmha.tools.corosync import detour
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -56,19 +57,30 @@ class NodeAccess:
 
     def argv(self, node: str, *words: str) -> tuple[str, ...]:
         """Return the command line that runs a command on a node, by a connection of its own."""
-        return words if node == self.here else ssh.argv(node, *words)
+        if node == self.here:
+            return words
+        argv = ssh.argv(node, *words)
+        if not detour.find_address(self.host, node):
+            return argv
+        # ssh's own configuration may lead to the node by a way that works.
+        usual = ssh.resolve_address(self.host, node)
+        address = detour.find_address(self.host, usual)
+        return ssh.with_address(argv, address, usual) if address else argv
 
     def shared_argv(self, node: str, *words: str) -> tuple[str, ...]:
         """Return the same by the shared connection, if there can be one; the command must end before this process."""
-        argv = self.argv(node, *words)
+        return self._share(node, self.argv(node, *words))
+
+    def _share(self, node: str, argv: tuple[str, ...]) -> tuple[str, ...]:
         if node == self.here or not self._is_shared or not self.host.make_private_folder(SOCKETS):
             return argv
         return ssh.with_master(argv, f"{SOCKETS}/{os.getpid()}-")
 
     def run(self, node: str, *words: str, timeout: float, ok: tuple[int, ...] | None = (0,), **more: Any) -> Completed:
         """Run a command on a node; ``more`` is for ``Host.run``. Raises CommandError."""
-        argv = self.shared_argv(node, *words)
-        if argv == self.argv(node, *words):
+        unshared = self.argv(node, *words)
+        argv = self._share(node, unshared)
+        if argv == unshared:
             return self.host.run(*argv, timeout=timeout, ok=ok, **more)
         done = self.host.run(*argv, timeout=timeout, ok=None, **more)
         if done.rc == UNREACHED and not done.err:

@@ -43,6 +43,11 @@ def with_master(command: tuple[str, ...], prefix: str) -> tuple[str, ...]:
     return ("ssh", *options, *command[1:])
 
 
+def with_address(command: tuple[str, ...], address: str, known_as: str) -> tuple[str, ...]:
+    """Return a command line of ``argv`` that connects to another address, and expects the key of the usual one."""
+    return ("ssh", "-o", f"HostName={address}", "-o", f"HostKeyAlias={known_as}", *command[1:])
+
+
 def end_master_argv(socket: str) -> tuple[str, ...]:
     """Return the command that ends a master, without a word to its node."""
     return ("ssh", "-O", "exit", "-S", socket, "master")

@@ -25,9 +25,6 @@ UNDERSTATED_LOSS = Known(93, "a loss is counted from the boot", r"=> a quoted lo
 SENT_TO_RESYNC = Known(
     93, "a guest is sent to a replica that is catching up", r"migrate_to \S+ 1 [^\n]*not in sync with.*=> in time"
 )
-DEAD_WAY_OUT = Known(
-    93, "a migration does not use the other link", r"stays without its network[^\n]*did not answer.*=> in time"
-)
 GIVEN_UP_FENCING = Known(
     94, "a fencing is not tried again when its device is back", r"gives up fencing (?!.* fences ).*=> in time"
 )

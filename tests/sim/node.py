@@ -43,6 +43,8 @@ class Node(Parts):
         """Whether its management controller cannot switch it on."""
         self.has_controller = True
         """Whether its management controller answers."""
+        self.second_link = ()
+        """Its address and its name on the cable of DRBD, where the cluster knows that as a link."""
         self.has_uplink = True
         """Whether the address behind its name can be reached. corosync and DRBD have a second link."""
         self.site = ""
@@ -72,6 +74,10 @@ class Node(Parts):
     def next_pid(self):
         self._last_pid += 1
         return self._last_pid
+
+    def path_by(self, name, program):
+        """Return the path of a program that calls this node by a name or address, for ``World.can_reach``."""
+        return "drbd" if name in self.second_link else program
 
     def _clear_memory(self):
         for path in ("/run", "/tmp", "/dev/shm"):

@@ -88,6 +88,11 @@ def empty_pair(form="", nodes=NODES):
     pools = POOLS.replace('"8.4"', f'"8.4", primary: {form}') if form else POOLS
     pools = pools if nodes == NODES else pools.replace("99}", "99, nodes: [n1, n2]}")
     text = f"cluster: demo\n{clusters.add_hosts(world, nodes)}{pools}"
+    return set_up(world, text)
+
+
+def set_up(world, text):
+    """Make a cluster with thin pools of the hosts of a cluster.yaml, and return the world."""
     common = render.render(cluster_yaml.parse(text, "cluster.yaml"))["drbd/global_common.conf"]
     for node in world.nodes.values():
         add_pools(node)

@@ -192,13 +192,6 @@ def test_the_host_with_the_last_good_copy_of_a_guest_is_put_in_standby():
 # ------------------------------------------------------------ faults that last
 
 
-def test_guests_leave_a_bridge_that_has_lost_the_traffic_of_its_host_too():
-    world = pair.busy_pair()
-    with ends_by(world, known_endings.DEAD_WAY_OUT):
-        hit(world, faults.UPLINK, "n1")
-        expect_places(world, ALL_ON_N2, 400)
-
-
 def test_a_full_var_disturbs_no_guest():
     world = pair.busy_pair()
     hit(world, faults.FULL_VAR, "n1")

@@ -65,6 +65,8 @@ STRANGERS = ("tools", "resources")
 SHARED = ("kvmha.tools.domain", "kvmha.tools.qemu.qemu_block", "kvmha.tools.pacemaker.guest_definitions")
 # The protocol that several programs speak, and the way to the bindings of the operating system.
 SHARED += ("kvmha.tools.nbd.nbd_export", "kvmha.tools.packages.system_modules")
+# The way to a node, which libvirt takes too.
+SHARED += ("kvmha.tools.corosync.detour", "kvmha.tools.network.network_path")
 
 # Loaded by every monitor, many times a second.
 HOT = {

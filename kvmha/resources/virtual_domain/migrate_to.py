@@ -20,12 +20,18 @@ import contextlib
 from kvmha.ocf import codes, state_file
 from kvmha.ocf.agent import OcfError
 from kvmha.policy import guest_state
-from kvmha.resources.virtual_domain import definition, firmware_watch, migration_parameters, orphaned_connections
+from kvmha.resources.virtual_domain import (
+    definition,
+    firmware_watch,
+    migration_address,
+    migration_parameters,
+    orphaned_connections,
+)
 from kvmha.resources.virtual_domain.libvirt_retry import retry_of_action
 from kvmha.resources.virtual_domain.migration_control import MigrationControl
 from kvmha.resources.virtual_domain.migration_target import MigrationTarget
 from kvmha.tools import libvirt
-from kvmha.tools.libvirt import LibvirtError, LibvirtSilent, MigrationRefused, is_waiting_for_memory
+from kvmha.tools.libvirt import LibvirtError, LibvirtSilent, MigrationRefused, is_waiting_for_memory, migration_uri
 from kvmha.tools.qemu import qemu_process
 
 TYPE_CHECKING = False
@@ -93,13 +99,7 @@ class GuestMigration:
             raise
 
     def _run(self) -> None:
-        from kvmha.resources.virtual_domain import (
-            after_migration,
-            domain_jobs,
-            migration_address,
-            migration_history,
-            site_departure,
-        )  # fmt: skip
+        from kvmha.resources.virtual_domain import after_migration, domain_jobs, migration_history, site_departure
 
         state_file.remove(self.host, guest_state.STAYED_FILE, self.agent.env.instance)
         if self._note_io_error():
@@ -141,6 +141,8 @@ class GuestMigration:
         order = migration_parameters.build_migration(
             self.agent, self.target, downtime_ms=downtime_ms, is_persistent=is_persistent, memory_uri=memory_uri
         )
+        order = migration_address.avoid_dead_link(self.agent, order, self.peer)
+        control.address = migration_uri.host_of(order.migrate_uri or order.target_uri)
         if not may_post_copy:
             order = order.replace(flags=tuple(flag for flag in order.flags if flag != "POSTCOPY"))
         try:

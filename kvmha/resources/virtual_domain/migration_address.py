@@ -9,12 +9,13 @@ from __future__ import annotations
 from kvmha.host import CommandError
 from kvmha.resources.virtual_domain import migration_parameters
 from kvmha.tools.libvirt import LibvirtError, migration_uri, qemu_conf
+from kvmha.tools.libvirt.connection import with_detour
 from kvmha.tools.network import network_path
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.resources.virtual_domain import VirtualDomain
-    from kvmha.tools.libvirt import Libvirt
+    from kvmha.tools.libvirt import Libvirt, Migration
 
 LIMIT = 3.0
 """Seconds for each question that this takes."""
@@ -36,6 +37,22 @@ def choose_memory_uri(agent: VirtualDomain, target: str, peer: Libvirt) -> str:
         # QEMU's certificate vouches for that name, and perhaps for no other.
         return ""
     return migration_uri.migrate_uri(host, agent.param("migrateport"))
+
+
+def avoid_dead_link(agent: VirtualDomain, order: Migration, peer: Libvirt) -> Migration:
+    """Return a migration that takes another link where the usual one is dead. Raises LibvirtError."""
+    target_uri = with_detour(agent.host, order.target_uri)
+    usual = order.migrate_uri
+    if target_uri != order.target_uri and not usual and not migration_parameters.is_tunnelled(agent):
+        usual = migration_uri.migrate_uri(_configured_address(peer) or peer.hostname(), None)
+    memory_uri = with_detour(agent.host, usual)
+    if memory_uri == usual:
+        return order.replace(target_uri=target_uri)
+    name = migration_uri.host_of(usual)
+    agent.report.log(f"migrating to {memory_uri}, as the link to {name} is dead", warning=True)
+    # QEMU checks the certificate for the same name as always.
+    checked = {"tls.destination": name} if migration_parameters.is_encrypted(agent) else {}
+    return order.replace(target_uri=target_uri, migrate_uri=memory_uri, parameters={**checked, **order.parameters})
 
 
 def _configured_address(peer: Libvirt) -> str:

@@ -9,6 +9,7 @@ from __future__ import annotations
 from kvmha.policy import migration_convergence
 from kvmha.resources.virtual_domain import migration_parameters
 from kvmha.resources.virtual_domain.waiting_resources import WaitingResources
+from kvmha.tools.corosync import detour
 from kvmha.tools.libvirt import LibvirtError, LibvirtSilent
 
 TYPE_CHECKING = False
@@ -21,6 +22,9 @@ if TYPE_CHECKING:
 
 SILENCE_LIMIT = 5.0
 """Seconds without progress after which the cluster is asked whether the target was fenced."""
+
+DEAD_LINK_LIMIT = 15.0
+"""Seconds without progress after which a migration ends whose link is dead, while another one works."""
 
 ANSWER_INTERVAL = 5.0
 """Seconds between two questions to a target that takes no memory yet: to prepare for a large guest takes minutes.
@@ -57,6 +61,8 @@ class MigrationControl:
         """The highest rate at which the guest wrote to its memory while it was not throttled."""
         self.throttled_s = 0.0
         """Seconds that auto-converge has taken from each of the guest's processors."""
+        self.address = ""
+        """The host name or address to which the memory goes."""
         self.abort_reason = ""
         self.is_given_up = False
         """The call that migrates was abandoned. Its job stays with the guest until this process has ended."""
@@ -90,7 +96,7 @@ class MigrationControl:
     def _check_progress(self) -> bool:
         """Do the next step; tell whether the target is lost."""
         # First, as it takes time, in which the hand-over may begin.
-        failover = self._find_waiting_failover()
+        reason = self._find_reason_to_give_up()
         progress = self.libvirt.progress(self.guest)
         if progress is not None:
             self.progress = progress
@@ -106,8 +112,8 @@ class MigrationControl:
         if progress is not None and progress.is_handed_over:
             # The target has been, or is about to be, told to run it: the migration is neither pushed nor aborted now.
             return False
-        if failover:
-            self._abort(failover, at)
+        if reason:
+            self._abort(reason, at)
             return False
         if self.course.last is None and at - self.course.heard_at >= ANSWER_INTERVAL and self.target.answers():
             self.course = migration_convergence.note_answer(self.course, at=at)
@@ -116,11 +122,16 @@ class MigrationControl:
             self._apply_step(step, at)
         return False
 
-    def _find_waiting_failover(self) -> str:
-        """Return which failover waits for this migration, if the guest would survive an abort; or nothing."""
+    def _find_reason_to_give_up(self) -> str:
+        """Return a dead link, or a failover that waits, if the guest would survive an abort; or nothing."""
         # With any other on-fail Pacemaker restarts the guest of a failed migration.
         if self.is_post_copy or self.agent.env.meta.get("on_fail") != "block":
             return ""
+        is_silent = self.elapsed - self.course.heard_at >= DEAD_LINK_LIMIT
+        # Until it takes memory the target counts as heard if it answers, which it does by the detour.
+        is_unbegun = self.course.last is None and self.elapsed >= DEAD_LINK_LIMIT
+        if (is_silent or is_unbegun) and detour.find_address(self.agent.host, self.address):
+            return f"the link to {self.address} is dead"
         return self._waiting.describe(self.target.first_status)
 
     def _abort(self, reason: str, at: float) -> None:

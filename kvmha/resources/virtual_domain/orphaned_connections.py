@@ -11,6 +11,7 @@ from __future__ import annotations
 from kvmha.host import CommandError
 from kvmha.ocf import codes
 from kvmha.ocf.agent import OcfError
+from kvmha.tools.corosync import detour
 from kvmha.tools.libvirt import migration_uri
 from kvmha.tools.network import ss
 
@@ -33,6 +34,12 @@ def end_orphaned_connections(agent: VirtualDomain, guest: str, target: str, uri:
     if daemon is None:
         return
     deadline = agent.host.now() + min(LIMIT, agent.time_left() / 3)
+    name, port = daemon
+    for address in (name, *detour.list_addresses(agent.host, target)):
+        _end_connections(agent, guest, target, (address, port), deadline)
+
+
+def _end_connections(agent: VirtualDomain, guest: str, target: str, daemon: tuple[str, int], deadline: float) -> None:
     try:
         while _run_ss(agent, ss.orphaned_connections_argv(*daemon)):
             if agent.host.now() + INTERVAL > deadline:

@@ -40,3 +40,21 @@ def parse(text: str) -> tuple[LinkStatus, ...]:
 def query(host: Host, *, timeout: float) -> tuple[LinkStatus, ...]:
     """Return this node's links. Raises CommandError where corosync does not run."""
     return parse(host.run(*ARGV, timeout=timeout).out)
+
+
+def parse_connections(text: str) -> dict[tuple[str, str], bool]:
+    """Return by link and node id whether that other node is reached; corosync 2 does not say."""
+    connections = {}
+    link = ""
+    for line in text.splitlines():
+        words = line.replace(":", " ").split()
+        if words[:2] == ["LINK", "ID"] and words[2:]:
+            link = words[2]
+        elif words[:1] == ["nodeid"] and "connected" in line:
+            connections[link, words[1]] = not any(fault in line for fault in FAULTS)
+    return connections
+
+
+def query_connections(host: Host, *, timeout: float) -> dict[tuple[str, str], bool]:
+    """Return the same for this node; nothing where corosync does not run. Raises CommandError."""
+    return parse_connections(host.run(*ARGV, timeout=timeout, ok=None).out)

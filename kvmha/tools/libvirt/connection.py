@@ -88,7 +88,7 @@ class Connection:
             try:
                 if self._connection is None:
                     open_connection = libvirt.openReadOnly if self.is_read_only else libvirt.open
-                    self._connection = open_connection(self._uri)
+                    self._connection = open_connection(with_detour(self._host, self._uri))
                 return act(libvirt, self._connection)
             except libvirt.libvirtError as error:
                 raise _translate_error(libvirt, error, self._connection) from None
@@ -104,6 +104,20 @@ class Connection:
         except LibvirtUnreachable:
             self._connection = None
             raise
+
+
+def with_detour(host: Host, uri: str) -> str:
+    """Return a URI as it is, or with its node's address on another link if the usual one is dead.
+
+    TLS then checks that address against the certificate; those that kvmha makes name all addresses of their node.
+    """
+    if not uri or ":///" in uri:
+        return uri
+    from kvmha.tools.corosync import detour
+    from kvmha.tools.libvirt import migration_uri
+
+    address = detour.find_address(host, migration_uri.host_of(uri))
+    return migration_uri.with_host(uri, address) if address else uri
 
 
 def import_binding() -> None:

@@ -59,6 +59,14 @@ def host_of(uri: str) -> str:
     return place[1:].partition("]")[0] if place.startswith("[") else place.partition(":")[0]
 
 
+def with_host(uri: str, address: str) -> str:
+    """Return a URI with another host, and the same user and port."""
+    import re
+
+    place = f"[{address}]" if ":" in address else address
+    return re.sub(r"^([^:]+:(?://)?(?:[^/@]*@)?)(\[[^]]*\]|[^:/?]*)", lambda found: found[1] + place, uri)
+
+
 def transport_of(uri: str) -> str:
     """Return how a URI of libvirt leads to another machine; where it does not say, that is by TLS."""
     return uri.partition("://")[0].partition("+")[2] or "tls"

@@ -164,7 +164,16 @@ def cfgtool(process):
         return process.world.network_changed()
     if process.argv[1:] != ("-s",):
         raise NotPlayed(process.argv)
-    states = {name: "connected" if name in daemon.members else "disconnected" for name in daemon.ids}
+    node = daemon.node
+    if not node.second_link:
+        return _format_link(daemon, 0, node.addresses[0], "")
+    return _format_link(daemon, 0, node.addresses[0], "ssh") + _format_link(daemon, 1, node.second_link[0], "drbd")
+
+
+def _format_link(daemon, number, address, path):
+    world = daemon.node.world
+    reached = [name for name in daemon.members if world.can_reach(daemon.node, world.nodes[name], path)]
+    states = {name: "connected" if name in reached else "disconnected" for name in daemon.ids}
     states[daemon.node.name] = "localhost"
     rows = "".join(f"\t\tnodeid: {daemon.ids[name]:>10}:\t{state}\n" for name, state in states.items())
-    return f"LINK ID 0 udp\n\taddr\t= {daemon.node.addresses[0]}\n\tstatus:\n{rows}"
+    return f"LINK ID {number} udp\n\taddr\t= {address}\n\tstatus:\n{rows}"

@@ -72,7 +72,8 @@ class virConnect(Handle):
     closes_aside = True
     """It has no end that could hang, so the product has nothing to wrap."""
 
-    def __init__(self, node, *, is_read_only=False):
+    def __init__(self, node, *, is_read_only=False, path="libvirt"):
+        self.path = path
         self.node, self.world, self.daemon = node, node.world, node.part(Libvirtd)
         self.process, self.is_read_only = node.world.process, is_read_only
         self._start, self._is_closed = self.daemon.starts, False
@@ -96,7 +97,9 @@ class virConnect(Handle):
 
     def reach(self):
         """Wait until the daemon is heard; without a keepalive that may be for ever. Raises libvirtError."""
-        self.world.wait_until(lambda: self._is_closed or (self.daemon.hears(self.process) and not self.daemon.is_stuck))
+        self.world.wait_until(
+            lambda: self._is_closed or (self.daemon.hears(self.process, self.path) and not self.daemon.is_stuck)
+        )
         if self._is_closed or not self.daemon.is_running or self.daemon.starts != self._start:
             self._is_closed = True
             raise libvirtError("SYSTEM_ERROR", "End of file while reading data: Input/output error", "RPC")
@@ -111,11 +114,12 @@ def open(uri, *, is_read_only=False):
     if node is None:
         raise libvirtError("SYSTEM_ERROR", f"Unable to resolve address '{name}': Name or service not known", "RPC")
     fails = world.step(f"libvirt on {node.name}: open")
-    if not world.wait_until(lambda: world.can_reach(here, node, "libvirt"), CONNECT_S):
+    path = node.path_by(name, "libvirt")
+    if not world.wait_until(lambda: world.can_reach(here, node, path), CONNECT_S):
         raise libvirtError("SYSTEM_ERROR", f"unable to connect to server at '{name}': Connection timed out", "RPC")
     if fails or not node.part(Libvirtd).is_running:
         raise libvirtError("SYSTEM_ERROR", f"Failed to connect socket to '{SOCKET}': Connection refused", "RPC")
-    connection = virConnect(node, is_read_only=is_read_only)
+    connection = virConnect(node, is_read_only=is_read_only, path=path)
     connection.reach()
     return connection
 

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import contextlib
 import copy
+from urllib.parse import urlsplit
 
 from tests.sim.pace import Pace
 from tests.sim.programs import NotPlayed
@@ -43,7 +44,8 @@ class Outgoing:
 
     operation = "migration out"
 
-    def __init__(self, domain, flags):
+    def __init__(self, domain, flags, path):
+        self.path = path
         self.domain, self.qemu, self.world, self.flags = domain, domain.qemu, domain.world, flags
         self.copy, self.parts, self.began_at = None, None, self.world.clock
         self.is_aborted = self.was_running = self.is_handed_over = False
@@ -81,10 +83,10 @@ class Outgoing:
         finally:
             libvirt_hooks.wait(target.node, self.domain.name)
         self.copy.job = Incoming()
-        self.arriving.bind_to_client(self.world.process, ends_with_client=True)
+        self.arriving.bind_to_client(self.world.process, ends_with_client=True, path=target.path)
 
     def _can_send(self):
-        return self.world.can_reach(self.qemu.node, self.copy.node, "libvirt")
+        return self.world.can_reach(self.qemu.node, self.copy.node, self.path)
 
     def perform(self, source):
         """Send the memory, and pause the guest."""
@@ -194,7 +196,7 @@ def _refuse_to_begin(domain, target, flags):
             raise libvirtError("MIGRATE_UNSAFE", "Migration without shared storage is unsafe")
 
 
-def migrate3(handle, target, _parameters, flags):
+def migrate3(handle, target, parameters, flags):
     if flags & UNPLAYED:
         raise NotPlayed(f"a migration with the flags {flags:#x}")
     source = handle.connection
@@ -202,7 +204,8 @@ def migrate3(handle, target, _parameters, flags):
     source.reach()
     domain = handle.resolve()
     _refuse_to_begin(domain, target, flags)
-    migration = domain.qemu.job = Outgoing(domain, flags)
+    path = target.node.path_by(urlsplit(parameters.get("migrate_uri", "")).hostname, "libvirt")
+    migration = domain.qemu.job = Outgoing(domain, flags, path)
     domain.bind_to_client(source.process, ends_with_client=False)
     try:
         target.step(f"migrate {handle.label}: prepare")

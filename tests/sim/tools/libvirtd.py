@@ -180,7 +180,8 @@ class Domain:
             raise refused_by_qemu("cont", error) from None
         self.set_state("running", reason)
 
-    def bind_to_client(self, process, *, ends_with_client):
+    def bind_to_client(self, process, *, ends_with_client, path="libvirt"):
+        self.client_path = path
         self.client, self.ends_with_client = process, ends_with_client
         process.on_end.append(self.daemon.notice_lost_clients)
 
@@ -294,14 +295,14 @@ class Libvirtd:
         is_starting = self.is_running and (self.requests or any(domain.is_starting for domain in guests))
         return bool(is_starting) or any(domain.qemu.is_busy for domain in guests)
 
-    def hears(self, client):
-        return self.world.can_reach(client.node, self.node, "libvirt")
+    def hears(self, client, path="libvirt"):
+        return self.world.can_reach(client.node, self.node, path)
 
     def notice_lost_clients(self, _process=None):
         """Do what is due at the end of a connection. Over a dead link no end is seen: the client has no keepalive."""
         for domain in list(self.domains.values()):
             client = domain.client
-            if client and not client.is_alive and self.is_running and self.hears(client):
+            if client and not client.is_alive and self.is_running and self.hears(client, domain.client_path):
                 domain.client = None
                 if domain.ends_with_client:
                     domain.qemu.quit("destroyed")

@@ -12,14 +12,15 @@ def getent(process):
     node = process.world.find_node(process.argv[2])
     if node is None or not node.addresses:
         raise Exit(2)
-    return f"{node.addresses[0]:15} STREAM {process.argv[2]}\n"
+    address = node.second_link[0] if process.argv[2] in node.second_link else node.addresses[0]
+    return f"{address:15} STREAM {process.argv[2]}\n"
 
 
 @program("ping")
 def ping(process):
     """Packets of any size come through."""
     world, node = process.world, process.world.find_node(process.argv[-1])
-    if node is None or not world.can_reach(process.node, node, "ssh"):
+    if node is None or not world.can_reach(process.node, node, node.path_by(process.argv[-1], "ssh")):
         world.sleep(1.3)
         raise Exit(1)
     return "rtt min/avg/max/mdev = 0.200/0.200/0.200/0.000 ms\n"

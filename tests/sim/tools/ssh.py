@@ -44,14 +44,15 @@ class Master(File):
 def connect(process, there, name, options):
     """Log in, unless a master has; return the master of the connection, if it is shared."""
     world, here, path = process.world, process.node, options.get("ControlPath", "none").replace("%C", name)
+    way = there.path_by(name, "ssh")
     master = here.files.find(path) if path != "none" else None
     if master and world.clock < master.ends_at:
-        is_heard = world.wait_until(lambda: world.can_reach(here, there, "ssh"), find_silence_s(options))
+        is_heard = world.wait_until(lambda: world.can_reach(here, there, way), find_silence_s(options))
         if is_heard and master.boot == there.boots:
             return master
     if master:
         here.files.remove(path)
-    if not world.wait_until(lambda: world.can_reach(here, there, "ssh"), float(options.get("ConnectTimeout", 130))):
+    if not world.wait_until(lambda: world.can_reach(here, there, way), float(options.get("ConnectTimeout", 130))):
         raise Exit(255, f"ssh: connect to host {name} port 22: Connection timed out")
     # A node without that file lets all in; a key goes by its comment.
     if there.files.find(KEYS) and f"root@{here.name}".encode() not in there.files.read(KEYS).split():
@@ -71,9 +72,14 @@ def ssh(process):
         return f"hostname {name}\n"
     if options.get("-O") == "exit":
         return process.node.files.remove(options["-S"])
+    if "HostName" in options:
+        if options.get("HostKeyAlias") != name:
+            raise Exit(255, "Host key verification failed.")
+        name = options["HostName"]
     world, here, there = process.world, process.node, process.world.find_node(name)
     if there is None:
         raise Exit(255, f"ssh: Could not resolve hostname {name}: Name or service not known")
+    way = there.path_by(name, "ssh")
     master = connect(process, there, name, options)
     words = shlex.split(command)
     # Without a terminal the command goes on when the connection ends.
@@ -87,7 +93,7 @@ def ssh(process):
         process.keep(PipeReader(remote.out))
 
     def is_connected():
-        return world.can_reach(here, there, "ssh") and there.boots == boot
+        return world.can_reach(here, there, way) and there.boots == boot
 
     while True:
         world.wait_until(lambda: remote.out.data or remote.err.data or not remote.is_alive or not is_connected())
