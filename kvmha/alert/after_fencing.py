@@ -1,19 +1,14 @@
 """After a fencing, make the configuration of the nodes that go on the newest one (kvmha-after-fencing.service).
 
-When a node joins, Pacemaker takes the configuration with the highest version. A node that was cut off has made its
-last changes in its own part, and may return with a higher one: with it come definitions that name old disks, holds
-and DRBD's constraints, under guests that have run without them. So the others raise ``admin_epoch``, which counts
-before all changes. It becomes the minutes since 1970: of two parts that have never met, the later one wins.
-
-A change of the root's attributes alone does not abort a transition, and reaches the disk with the next change or
-join (te_update_diff_v2 and cib_process_command in Pacemaker 2.1.5).
+A node that was cut off has made its last changes in its own part, and may return with a higher version: with it come
+definitions that name old disks, holds and DRBD's constraints, under guests that have run without them.
 """
 
 from __future__ import annotations
 
-import re
 import sys
 
+from kvmha.alert import configuration_version
 from kvmha.host import CommandError, Host
 from kvmha.tools.pacemaker import crm_mon
 
@@ -32,11 +27,10 @@ FIRST_POLL_S, LAST_POLL_S = 0.5, 5.0
 def run(host: Host) -> None:
     """Wait until all lost nodes are fenced, then raise the version. Raises CommandError."""
     status = _wait_for_fencing(host)
-    # A host that was installed anew must not replace the cluster's configuration by its empty one.
-    if status is None or not status.resources:
+    if status is None or not configuration_version.may_win(status):
         return
     if any(status.losses_of_power(node.name) and not node.is_online for node in status.nodes):
-        _raise_version(host)
+        configuration_version.raise_version(host)
 
 
 def _wait_for_fencing(host: Host) -> ClusterStatus | None:
@@ -49,13 +43,6 @@ def _wait_for_fencing(host: Host) -> ClusterStatus | None:
             return status
         host.sleep(pause)
         pause = min(pause * 1.1, LAST_POLL_S)
-
-
-def _raise_version(host: Host) -> None:
-    root = host.run("cibadmin", "--query", "--no-children", timeout=TIMEOUT_S).out
-    found = re.search(r'\sadmin_epoch="(\d+)"', root)
-    version = max(int(found[1]) + 1 if found else 0, int(host.wall_clock() / 60))
-    host.run("cibadmin", "--modify", "--xml-text", f'<cib admin_epoch="{version}"/>', timeout=TIMEOUT_S)
 
 
 def main() -> NoReturn:

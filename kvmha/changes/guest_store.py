@@ -19,6 +19,7 @@ from kvmha.operations.frame import SAME_COMMAND, UNCHANGED, operate
 from kvmha.policy.claims import CHANGE
 from kvmha.policy.guest import GuestIdentity
 from kvmha.record import Record
+from kvmha.storage import left_disks
 from kvmha.tools.domain.accelerator import DEVICE, EMULATED, is_emulated
 from kvmha.tools.pacemaker import cib, crm_resource
 from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
@@ -188,6 +189,10 @@ class GuestStore:
     ) -> Iterator[str]:
         """Yield what speaks against a change and can be overridden. Raises UserError for anything else."""
         name, before, options = planned.name, self.live, self.options
+        if planned.previous is not None:
+            # A new revision would let the guest start from them.
+            marks = left_disks.select(left_disks.find_newer(self.host, planned.previous), planned.stored.xml)
+            yield from (mark.describe(name) for mark in marks)
         # A move names a new copy, whose device may have the number of a disk that was left and deleted.
         if planned.previous is not None and not options.author.name.endswith(old_configurations.MOVED):
             yield from (

@@ -38,6 +38,10 @@ def print_facts(args: argparse.Namespace, host: Host) -> int:
 
         print(same_things.format_answer(host, definition.parse(sys.stdin.read(), "standard input").xml))
     elif args.publish:
+        from kvmha.replication import last_equal
+
+        if not args.dry_run:
+            last_equal.note(host)
         own_facts.publish(host, args.node, is_dry_run=args.dry_run)
     elif args.about_host:
         print(json.dumps(own_facts.report_host(host, args.node, version=args.format, measures=args.measure)))

@@ -47,11 +47,11 @@ def run(args: argparse.Namespace, host: Host) -> int:
     with record_task(host, "cluster start", details=details, is_dry_run=args.dry_run) as operation:
         start = ColdStart(host, timeout=args.wait, is_dry_run=args.dry_run, report=report.step)
         result = (
-            start.start_without(named, confirm=confirm_off, accepts_loss=args.accept_loss)
+            start.start_without(named, confirm=confirm_off, accepts_loss=args.accept_loss, is_partial=args.partial)
             if named
             else start.start_all()
         )
-        is_complete = not result.missing and not result.stopped
+        is_complete = not (result.missing or result.stopped or result.refused)
         operation.end(0 if is_complete else INCOMPLETE)
     for line in result.stopped:
         report.step(line)
@@ -70,6 +70,8 @@ def _check_options(args: argparse.Namespace) -> None:
         raise UserError("--due: cannot be used with --boot, --without, --dry-run or --json")
     if args.accept_loss and not args.without:
         raise UserError("--accept-loss: needs --without")
+    if args.partial and (args.accept_loss or not args.without):
+        raise UserError("--partial: needs --without, and cannot be used with --accept-loss")
     if args.wait <= 0:
         raise UserError(f"--wait: invalid number: {args.wait} (expected seconds above 0)")
     for node in args.confirm:

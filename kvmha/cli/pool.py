@@ -36,6 +36,9 @@ def print_pools(args: argparse.Namespace, host: Host) -> int:
     from kvmha.pools.live_pools import open_pools
 
     if args.due:
+        from kvmha.replication import last_equal
+
+        last_equal.note(host)
         measurement.watch_pools(host, _warn)
         return 0
     pools = open_pools(host, _warn)

@@ -9,8 +9,8 @@ from __future__ import annotations
 import contextlib
 
 from kvmha.admission import room_check, safety
-from kvmha.changes import failures
-from kvmha.changes.change import find_guest
+from kvmha.changes import failures, lost_configurations
+from kvmha.changes.change import find_guest, read_definitions
 from kvmha.changes.guest_store import START_TIMEOUT_S, claim_guests, query_cluster
 from kvmha.errors import UserError
 from kvmha.facts.records import GUEST_AGENTS
@@ -21,8 +21,9 @@ from kvmha.operations import guest_watch, unfinished
 from kvmha.operations.frame import UnfinishedError
 from kvmha.policy.claims import CONTROL, STOP
 from kvmha.record import Record
+from kvmha.storage import left_disks
 from kvmha.tools.pacemaker import cib, crm_resource, crm_simulate, rest
-from kvmha.tools.pacemaker.cib import guest_order, kept_stopped, move_constraint, target_role
+from kvmha.tools.pacemaker.cib import guest_definitions, guest_order, kept_stopped, move_constraint, target_role
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -146,11 +147,14 @@ class GuestPower:
             )  # fmt: skip
             disturbed = safety.find_disturbed(host, name, self._live.text, after.text)
             self._store.refuse((*room_check.find_objections(host, change), *disturbed))
+        choose_disks = self._check_left_disks()
         failed = failures.list_failed(self._live, self._store.status, name)
         is_running = self._seen is not None and bool(self._nodes) and self._is_wanted and not self._seen.pending
         result = "started" if not is_running else "cleared" if failed else "unchanged"
         if not self._operation.proceed(by_transaction=True):
             return PowerChange(guest=name, result=result, node=self._node)
+        if choose_disks is not None:
+            cib.apply_edit(host, choose_disks)
         # First: a guest that may run would be kept from the nodes on which it has failed.
         self._clear_failures(failed)
         cib.apply_edit(host, self._let_run)
@@ -219,6 +223,19 @@ class GuestPower:
             return self._wait_for_start(change.replace(ended=running.query_ending()))
 
     # ------------------------------------------------------------------ checks
+
+    def _check_left_disks(self) -> Callable[[Element], None] | None:
+        """Refuse a start from disks that the guest has left; with --override, return the edit that allows it."""
+        domain = self._resource.params.get("domain", "")
+        stored = lost_configurations.read_definitions(self._live).get(domain)
+        marks = left_disks.find_newer(self._host, stored) if stored is not None and not self._nodes else []
+        self._store.refuse([f"{mark.describe(self._name)}, and would lack all it wrote since" for mark in marks])
+
+        def edit(root: Element) -> None:
+            definitions = read_definitions(root)
+            guest_definitions.write(root, {**definitions, domain: left_disks.override(definitions[domain], marks)})
+
+        return edit if marks else None
 
     def _refuse_move(self, root: Element) -> None:
         until = move_constraint.moving_until(root, self._name)

@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
+from kvmha.policy.formats import format_duration
 from kvmha.policy.peer_data import PARTED, WENT_ON, NodeView, PeerDataAccount, PeerKnowledge, find_node_view
 from kvmha.policy.promotion import is_outrun, why_peer_newer, why_peer_running
 from kvmha.policy.replica import CONSISTENT, PRIMARY, UP_TO_DATE, Peer, Replica
 from kvmha.record import Record
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Mapping
 
 
 class DataLoss(Record):
@@ -16,17 +21,27 @@ class DataLoss(Record):
     peer: str
     sentence: str
     seconds: float | None = None
-    """For how long the peer may have written without this node."""
+    """For how long the peer may have written without this node, at most; None if that is not known."""
     out_of_sync_kib: int | None = None
     """What DRBD knows to differ between the two."""
 
 
 def find_data_losses(
-    replica: Replica, known: PeerDataAccount, nodes: tuple[NodeView, ...] | None, *, now: float
+    replica: Replica,
+    known: PeerDataAccount,
+    nodes: tuple[NodeView, ...] | None,
+    *,
+    now: float,
+    equal_at: Mapping[str, float] | None = None,
 ) -> tuple[DataLoss, ...]:
-    """Return what may be lost if this replica is promoted now all the same, worst first for each peer."""
+    """Return what may be lost if this replica is promoted now all the same, worst first for each peer.
+
+    ``equal_at`` says by peer when this replica was last seen to have all of its data. ``known`` tells only when a
+    peer's absence was noticed, which may be a week later.
+    """
+    ages = {name: now - at for name, at in (equal_at or {}).items() if at <= now}
     away = [peer for peer in replica.peers if not peer.agrees and (replica.is_promoted or not is_outrun(peer, known))]
-    peer_losses = [_loss_from_peer(peer, known.of(peer.name), nodes, now) for peer in away]
+    peer_losses = [_loss_from_peer(peer, known.of(peer.name), nodes, ages.get(peer.name)) for peer in away]
     losses = [loss for loss in peer_losses if loss is not None]
     if any(peer.is_up_to_date for peer in replica.peers):
         return tuple(losses)
@@ -51,7 +66,7 @@ def why_not_accept_loss(replica: Replica, nodes: tuple[NodeView, ...] | None) ->
 
 
 def _loss_from_peer(
-    peer: Peer, knowledge: PeerKnowledge | None, nodes: tuple[NodeView, ...] | None, now: float
+    peer: Peer, knowledge: PeerKnowledge | None, nodes: tuple[NodeView, ...] | None, seconds: float | None
 ) -> DataLoss | None:
     missing = [volume.out_of_sync_kib for volume in peer.volumes if volume.out_of_sync_kib is not None]
     kib = sum(missing) if missing else None
@@ -59,14 +74,12 @@ def _loss_from_peer(
     reason = why_peer_newer(peer, knowledge)
     if reason is None and is_running is None:
         return None
-    lost_at = 0.0 if knowledge is None else (knowledge.lost or knowledge.since)
-    seconds = max(now - lost_at, 0.0) if lost_at else None
     code = "unfenced" if reason is None else "newer-data"
     if knowledge is not None and knowledge.standing == PARTED:
         code = "split-brain"
     sentence = reason or is_running or ""
     if seconds is not None:
-        sentence += f"; what it wrote in the last {seconds:.0f} s may be lost"
+        sentence += f"; what it wrote in the last {format_duration(seconds)} may be lost"
     else:
         sentence += "; how much it wrote is not known, and all of it may be lost"
     return DataLoss(code=code, peer=peer.name, sentence=sentence, seconds=seconds, out_of_sync_kib=kib)

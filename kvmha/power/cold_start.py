@@ -2,7 +2,7 @@
 
 Invariant: the cluster is told that a node is off only if that node is no member, does not answer ssh, and its fence
 device reports it as off, or no device answers and a person has typed its name. Quorum is forced only after that, and
-only if it holds for every missing node.
+only if it holds for every missing node. A start that would lose data ends before all that, unless a person has chosen.
 """
 
 from __future__ import annotations
@@ -35,6 +35,7 @@ if TYPE_CHECKING:
 
     from kvmha.host import Host
     from kvmha.policy.cluster_snapshot import ClusterSnapshot
+    from kvmha.policy.data_loss import DataLoss
     from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 
 POLL_S = 2.0
@@ -61,6 +62,8 @@ class StartResult(Record):
     may_be_lost: tuple[str, ...] = ()
     stopped: tuple[str, ...] = ()
     """What should run and does not, with the reasons."""
+    refused: bool = False
+    """Nothing was changed, as nobody has accepted the loss."""
     predicted_s: float | None = None
     """In a dry run on a running cluster: from the start of Pacemaker in a cold start until all guests answer."""
 
@@ -112,24 +115,64 @@ class ColdStart:
         return StartResult(missing=missing, stopped=self._start_guests())
 
     def start_without(
-        self, named: Sequence[str], *, confirm: Callable[[str, str], None], accepts_loss: bool
+        self,
+        named: Sequence[str],
+        *,
+        confirm: Callable[[str, str], None],
+        accepts_loss: bool,
+        is_partial: bool = False,
     ) -> StartResult:
-        """Make sure that these nodes are off, and start without them. ``confirm`` has a person vouch for one."""
+        """Make sure that these nodes are off, and start without them. ``confirm`` has a person vouch for one.
+
+        A start that ``is_partial`` leaves the disks that may be old unpromoted.
+        """
         for node in named:
             if node not in self._nodes.names:
                 raise no_such("node", node, self._nodes.names, option="--without")
         if self._nodes.here in named:
             raise UserError(f"--without: {self._nodes.here}: is this node (name only nodes that are dead)")
-        self._start_corosync()
-        self._refuse_members(named)
+        if self._nodes.query_votes() is not None:
+            self._refuse_members(named)
         for node in named:
             self._refuse_running(node)
         # Before DRBD starts, which forgets it.
         equal = lone_replicas.find_left_equal(self._host) if boot_wait.follows_shutdown(self._host) else set()
+        losses = self._predict_losses(named)
+        harmless = {disk for disk in equal if all(loss.code == "newer-data" for loss in losses.get(disk, ()))}
+        is_refused = bool(losses.keys() - harmless) and not (accepts_loss or is_partial)
+        quoted = self._quote_losses(losses, harmless, named) if is_refused or self._is_dry_run else ()
+        if is_refused:
+            self._report(
+                f"{'would not start' if self._is_dry_run else 'not started'}, and nothing was changed (bring "
+                f"{', '.join(named)} back, or run {cold_start.without_command(named)} --accept-loss; "
+                "with --partial instead, only the guests on other disks start)"
+            )
+            return StartResult(without=tuple(named), may_be_lost=quoted, refused=True)
+        self._start_corosync()
+        self._refuse_members(named)
         for node in named:
             self._ensure_off(node, confirm)
         with self._changing():
-            return self._go_on_without(named, equal, accepts_loss=accepts_loss)
+            result = self._go_on_without(named, equal, accepts_loss=accepts_loss)
+        return result.replace(may_be_lost=quoted + result.may_be_lost)
+
+    def _predict_losses(self, named: Sequence[str]) -> dict[str, tuple[DataLoss, ...]]:
+        saved = self._nodes.facts.cib
+        return {} if saved is None else lone_replicas.predict_losses(self._host, saved, named)
+
+    def _quote_losses(
+        self, losses: dict[str, tuple[DataLoss, ...]], harmless: Collection[str], named: Sequence[str]
+    ) -> tuple[str, ...]:
+        quoted = []
+        for disk, of_disk in losses.items():
+            for loss in of_disk:
+                quoted.append(f"{disk} on {self._nodes.here}: {loss.sentence}")
+                self._report(quoted[-1])
+            if disk in harmless:
+                self._report(lone_replicas.describe_left_equal(disk, named))
+        if losses.keys() - harmless:
+            self._report(f"guests and disks that {', '.join(named)} made or changed in that time would be missing too")
+        return tuple(quoted)
 
     def _go_on_without(self, named: Sequence[str], equal: Collection[str], *, accepts_loss: bool) -> StartResult:
         if self._is_dry_run:

@@ -8,7 +8,10 @@ from __future__ import annotations
 from kvmha.gather.cluster_source import gather_live_snapshot
 from kvmha.nodes.access import LOGIN_TIMEOUT_S
 from kvmha.policy.cold_start import was_left_equal, without_command
-from kvmha.resources.drbd import peer_data_store
+from kvmha.replication import stopped_replica
+from kvmha.resources.drbd import cluster_nodes, local_replica, peer_data_store
+from kvmha.tools.drbd.commands import DEFAULT_CONFIGURATION
+from kvmha.tools.pacemaker.cib import is_true
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -17,6 +20,8 @@ if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.nodes.access import NodeAccess
     from kvmha.policy.cluster_snapshot import ClusterSnapshot
+    from kvmha.policy.data_loss import DataLoss
+    from kvmha.tools.pacemaker.cib import Cib
 
 PROMOTION_TIMEOUT_S = 300.0
 
@@ -25,6 +30,29 @@ def find_left_equal(host: Host) -> set[str]:
     """Return this node's DRBD resources that were equal and unpromoted on all nodes when they were last seen."""
     names = host.list_names(peer_data_store.FOLDER)
     return {name for name in names if was_left_equal(peer_data_store.read(host, name))}
+
+
+def predict_losses(host: Host, saved: Cib, dead: Sequence[str]) -> dict[str, tuple[DataLoss, ...]]:
+    """Return what this node's disks may lose; nothing once one is up, as guests may be waiting for the fencing then.
+
+    Raises CommandError.
+    """
+    settings = [each.params for each in saved.primitives() if each.agent == "ocf:kvmha:DRBD"]
+    guarded = {each.get("drbd_resource", ""): each for each in settings if is_true(each.get("stale_data_guard", "1"))}
+    if not guarded or any(replica.resource in guarded for replica in local_replica.local_replicas(host)):
+        return {}
+    losses = {}
+    for disk, params in sorted(guarded.items()):
+        drbd_names = {node: name for name, node in cluster_nodes.parse_node_map(params.get("node_map", ""))}
+        peers = [drbd_names.get(node, node) for node in dead]
+        conf = params.get("drbdconf") or DEFAULT_CONFIGURATION
+        losses[disk] = stopped_replica.predict_losses(host, disk, peers, conf=conf)
+    return {disk: each for disk, each in losses.items() if each}
+
+
+def describe_left_equal(disk: str, dead: Sequence[str]) -> str:
+    """Return why the loss of a disk is accepted unasked."""
+    return f"{disk}: nothing is lost, unless {', '.join(dead)} has run guests since the shutdown"
 
 
 def promote_all(
@@ -38,8 +66,8 @@ def promote_all(
     snapshot, quoted = gather_live_snapshot(access.host), []
     for disk in sorted({replica.disk for replica in snapshot.replicas}):
         holders = _list_holders(snapshot, disk)
-        if not holders and is_dry_run:
-            report(f"{disk}: DRBD is not up on any node, so it is not yet known what may be lost")
+        if not holders and is_dry_run and not access.host.exists(peer_data_store.path(disk)):
+            report(f"{disk}: is not up on any node (to see what may be lost, run this on a node with a replica)")
         scores = snapshot.replica_scores(disk)
         for node in holders:
             words = ("kvmha", "drbd", "promote", disk, "--json")
@@ -54,7 +82,7 @@ def promote_all(
             is_equal = disk in equal and node == access.here
             is_equal = is_equal and not check["excluded"] and all(loss["code"] == "newer-data" for loss in losses)
             if is_equal:
-                report(f"{disk}: nothing is lost, unless {', '.join(dead)} has run guests since the shutdown")
+                report(describe_left_equal(disk, dead))
             if len(holders) > 1:
                 report(
                     f"{disk}: not promoted (kvmha drbd promote {disk} --accept-loss, on the node with the best data)"

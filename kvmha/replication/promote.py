@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from kvmha.alert import configuration_version
 from kvmha.errors import UserError
 from kvmha.host import CommandError, CommandMissing
 from kvmha.ocf import state_file
@@ -11,6 +12,7 @@ from kvmha.policy import data_loss, promotion
 from kvmha.policy.formats import format_duration
 from kvmha.policy.replica import STANDALONE
 from kvmha.record import Record
+from kvmha.replication import last_equal
 from kvmha.resources.drbd import cluster_nodes, fence_peer, held_role, peer_data_store, replica_state
 from kvmha.resources.drbd.local_replica import LocalReplica
 from kvmha.tools import drbd
@@ -45,6 +47,8 @@ class PromotionCheck(Record):
     has_cluster: bool
     is_held: bool = False
     """No resource of the cluster promotes it: its guest does, at its start."""
+    is_alone: bool = False
+    """This node is the cluster: its configuration wins with its data."""
 
     @property
     def is_free(self) -> bool:
@@ -63,14 +67,16 @@ def check_promotion(host: Host, resource: str) -> PromotionCheck:
     status = _query_cluster(host)
     handler, exclusions, is_held = _find_exclusions(host, resource)
     nodes = None if status is None else cluster_nodes.nodes_in_status(handler, resource, status)
+    equal_at = last_equal.read(host).get(resource)
     return PromotionCheck(
         local=local,
-        losses=data_loss.find_data_losses(local.replica, local.known, nodes, now=host.wall_clock()),
+        losses=data_loss.find_data_losses(local.replica, local.known, nodes, now=host.wall_clock(), equal_at=equal_at),
         exclusions=exclusions,
         refusal=promotion.why_not_promote(local.replica, local.known, nodes),
         objection=data_loss.why_not_accept_loss(local.replica, nodes),
         has_cluster=status is not None,
         is_held=is_held,
+        is_alone=status is not None and status.has_majority and configuration_version.is_alone(status),
     )
 
 
@@ -110,6 +116,8 @@ def promote_with_loss(host: Host, check: PromotionCheck, *, timeout: float, repo
 def _accept_loss(host: Host, check: PromotionCheck, report: Callable[[str], None]) -> None:
     """Record that this node's data is valid from now on, and remove what prevents its promotion."""
     local, absent_peers = check.local, check.absent_peers
+    if check.is_alone:
+        configuration_version.raise_once(host)
     life = state_file.read(host, replica_state.STATE_FILE, local.resource).get("life", "")
     peer_data_store.accept_loss(host, local.resource, absent_peers, life=life, now=host.wall_clock())
     for name in absent_peers:

@@ -9,6 +9,7 @@ import tempfile
 import threading
 
 from kvmha import HELD_ROLE_PREFIX
+from kvmha.changes import lost_configurations
 from kvmha.errors import UserError
 from kvmha.facts.records import GUEST_AGENTS
 from kvmha.gather import cluster_source, node_report
@@ -124,6 +125,7 @@ def gather_status(
         own = find_own_definitions(host, source.document.records, source.status)
         roles = _judge_drbd_roles(host, snapshot, source.status)
         status = status.with_more(*live.local_drbd, *roles, *own, *_local_alerts(host), *live.commands)
+        status = status.with_more(*lost_configurations.make_points(source.status))
         status = status.replace(losses=_list_losses(host, snapshot, source, source.status))
     return snapshot, status
 

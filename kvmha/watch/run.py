@@ -22,7 +22,17 @@ from kvmha.policy import disk_places
 from kvmha.policy.disk_places import DiskRecord
 from kvmha.tools.pacemaker.cib import disk_records, node_status
 from kvmha.tools.pacemaker.quiet_edit import apply_when_quiet, is_quiet
-from kvmha.watch import addresses, blocked_guests, closed_disks, dead_moves, full_pools, history, networks, replicas
+from kvmha.watch import (
+    addresses,
+    blocked_guests,
+    closed_disks,
+    configurations,
+    dead_moves,
+    full_pools,
+    history,
+    networks,
+    replicas,
+)
 from kvmha.watch.paused_sources import unblock_paused_sources
 
 TYPE_CHECKING = False
@@ -75,6 +85,9 @@ def _run_steps(host: Host, say: Callable[[str], None]) -> list[str]:
     steps: tuple[Callable[[], bool], ...] = (
         functools.partial(full_pools.guard_thin_pools, context, say),
         functools.partial(_note_standby, context),
+        functools.partial(configurations.follow_configuration, context, say),
+        functools.partial(configurations.publish_lost, context),
+        functools.partial(configurations.share_left_disks, context, say),
         functools.partial(replicas.outdate_absent_peers, context, say),
         functools.partial(replicas.remove_snapshots, context, say),
         functools.partial(replicas.catch_up, context, say),

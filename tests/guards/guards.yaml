@@ -1881,10 +1881,34 @@ import-backing-file:
   tests:
     - unit/imports/test_sources.py::test_an_image_with_a_backing_file_is_refused_before_qemu_opens_it
 
+old-host-starts-unasked:
+  harm: cluster start --without switches off the node with the newer data, and changes the cluster, before anybody has seen the loss
+  file: power/cold_start.py
+  text: '        if is_refused:'
+  instead: '        if False:'
+  tests:
+    - unit/power/test_start_without.py::test_a_loss_that_is_not_accepted_ends_the_start_before_any_change
+
+old-host-wins:
+  harm: a node with week-old data replaces the configuration of the node that has the current ones
+  file: alert/configuration_version.py
+  text: 'if not replicas or not is_alone(status):'
+  instead: 'if True:'
+  tests:
+    - unit/alert/test_configuration_version.py::test_a_lone_node_wins_only_with_a_current_replica
+
+left-disk-is-started:
+  harm: an old configuration starts a guest from the disk that it has left
+  file: resources/virtual_domain/disk_record.py
+  text: 'if mark.is_newer_than(stored):'
+  instead: 'if False:'
+  tests:
+    - unit/storage/test_left_disks.py::test_the_agent_refuses_only_a_definition_from_before_the_move
+
 returning-node-wins:
   harm: a fenced node returns with the configuration of its own part of a split
   file: alert/after_fencing.py
-  text: '        _raise_version(host)'
+  text: '        configuration_version.raise_version(host)'
   instead: '        pass'
   tests:
     - sim/test_returning_node.py::test_changes_of_a_node_that_was_cut_off_do_not_return_with_it

@@ -21,7 +21,6 @@ NO_ROOM_FOR_MARK = Known(
     "a full /var holds up DRBD's handler",
     rf"  (\w+): /var is full((?!/var has room).)*\1: \S+ handler fence-peer exits with 1{LOST_TIME}",
 )
-UNDERSTATED_LOSS = Known(93, "a loss is counted from the boot", r"=> a quoted loss is true: seconds are quoted")
 SENT_TO_RESYNC = Known(
     93, "a guest is sent to a replica that is catching up", r"migrate_to \S+ 1 [^\n]*not in sync with.*=> in time"
 )

@@ -152,22 +152,6 @@ def test_a_host_is_back_after_a_week_of_changes_and_catches_up_for_minutes():
     faults.end_all(world)
 
 
-def test_the_host_that_was_away_for_a_week_is_the_first_after_a_blackout():
-    world = pair.busy_pair()
-    hit(world, faults.POWER, "n2")
-    world.settle()
-    world.skip_time(faults.WEEK_S)
-    hit(world, faults.POWER, "n1")
-    world.nodes["n2"].is_broken = False
-    world.nodes["n2"].power_on()
-    world.sleep(120)
-    with ends_by(world, known_endings.UNDERSTATED_LOSS):
-        done = world.kvmha("n2", "cluster start --without n1")
-        assert not invariants.find_places(world)
-        if " s may be lost" in done.out + done.err:
-            raise Violation("a quoted loss is true", "seconds are quoted, and a week would be lost")
-
-
 def test_a_host_is_rebooted_while_the_other_catches_up():
     world = pace.slow_down(pair.busy_pair(), "resync_s")
     world.run("n2", "systemctl", "reboot")

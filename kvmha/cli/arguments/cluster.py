@@ -238,7 +238,7 @@ def _add_start(verbs: Any) -> None:
         description="Switch missing nodes on, start their cluster services, remove the hold of a shutdown, clear the "
         "failures of stopped guests, and wait until the guests run. With --without, make sure that a node is off, "
         "show what may be lost on DRBD, and start without that node. Exit code 0: all guests run; 1: a node has not "
-        "joined, or a guest does not run; 2: refused, or not confirmed.",
+        "joined, a guest does not run, or a loss is not accepted; 2: refused, or not confirmed.",
     )
     verb.add_argument(
         "--without", metavar="NODE", action="append", default=[],
@@ -250,6 +250,9 @@ def _add_start(verbs: Any) -> None:
     )  # fmt: skip
     verb.add_argument(
         "--accept-loss", action="store_true", help="promote DRBD although the dead node may have newer data"
+    )
+    verb.add_argument(
+        "--partial", action="store_true", help="accept no loss, and start only the guests whose disks are current"
     )
     verb.add_argument(
         "--wait",

@@ -9,6 +9,7 @@ import contextlib
 import functools
 
 from kvmha.admission import limits
+from kvmha.changes.change import read_kept_definition
 from kvmha.changes.old_configurations import MOVED
 from kvmha.errors import UserError
 from kvmha.guests.disks import mirror
@@ -20,6 +21,7 @@ from kvmha.operations.guest_watch import RunWatch
 from kvmha.policy.formats import format_bytes, format_size
 from kvmha.policy.pools import DELETING, MAKING
 from kvmha.policy.unfinished_work import MOVE
+from kvmha.storage import left_disks
 from kvmha.tools.domain import disk_elements, find_attribute
 from kvmha.tools.domain.disk_elements import name_source
 from kvmha.tools.libvirt.disk_changes import SWITCH_URI
@@ -36,6 +38,7 @@ if TYPE_CHECKING:
     from kvmha.policy.pools import PoolDisk
     from kvmha.tools.domain.disks import Disk
     from kvmha.tools.pacemaker.cib import Element
+    from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
 
 DIRECT_CACHES = ("none", "directsync")
 """With any other, libvirt does not migrate a guest."""
@@ -70,7 +73,9 @@ def move_disk(
                 f"the same command continues it; to cancel the move, give --cancel instead of {pool}"
             )
             if not _is_defined(guest, new):
+                before = read_kept_definition(guest.live, name)
                 new = (_move_open if target in guest.running else _move_closed)(guest, new, bandwidth_mib_s)
+                _mark_left(guest, before)
             guest.operation.remedy = SAME_COMMAND
             _finish(guest, new)
     moved = f"{name}: {target} {'would be ' if options.is_dry_run else ''}moved to {new.pool}"
@@ -244,6 +249,15 @@ def _move_closed(guest: GuestDisks, new: PoolDisk, bandwidth_mib_s: int) -> Pool
     cib.apply_edit(guest.host, store)
     guest.read()
     return new
+
+
+def _mark_left(guest: GuestDisks, before: StoredDefinition) -> None:
+    """Keep an older configuration from starting the guest on its old disk."""
+    marks = left_disks.compare(before, read_kept_definition(guest.live, guest.name))
+    left_disks.keep(guest.host, marks)
+    if not all(node.is_online for node in guest.store.status.nodes):
+        for mark in marks:
+            left_disks.write_beside(guest.host, mark)
 
 
 def _finish(guest: GuestDisks, new: PoolDisk) -> None:

@@ -7,6 +7,7 @@ from kvmha.ocf import codes, state_file
 from kvmha.ocf.agent import OcfError
 from kvmha.policy.replica import DISK_PASSING, STANDALONE, Replica
 from kvmha.resources.drbd import before_resync, demote, peer_notice, promotion_score, replica_state, validation
+from kvmha.storage import left_disks
 from kvmha.tools import drbd
 from kvmha.tools.drbd import commands, configuration
 
@@ -34,6 +35,8 @@ def start_replica(agent: Agent) -> int:
     _record_start(agent, resource, drbd_configuration, is_new_life=not was_up)
     if not was_up:
         before_resync.correct_account(agent, resource)
+        # Before the connection, by which the peer may get a current replica of a disk that its guest has left.
+        left_disks.publish(agent.host)
     kept_apart = before_resync.peers_to_keep_apart(agent, resource)
     if not kept_apart:
         _run_drbdadm(agent, resource, commands.adjust_argv(resource, agent.param("drbdconf")))

@@ -12,8 +12,9 @@ from kvmha.ocf import codes
 from kvmha.ocf.agent import OcfError
 from kvmha.policy import disk_places
 from kvmha.policy.disk_places import OWN, SHARED, DiskRecord
+from kvmha.storage import left_disks
 from kvmha.storage.places import find_places
-from kvmha.tools.pacemaker import cluster_mounts, crm_attribute
+from kvmha.tools.pacemaker import cluster_mounts, crm_attribute, guest_definitions
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -25,6 +26,7 @@ LIMIT_S = 20.0
 
 def claim_disks(agent: VirtualDomain, definition: Definition) -> None:
     """Record the disks of a guest that is about to start. Raises OcfError if they are not the recorded ones."""
+    _refuse_left_disks(agent, definition)
     places, key = _find_places(agent, definition.xml), definition.guest.uuid or definition.guest.name
     if not any(places.values()):
         return
@@ -41,6 +43,20 @@ def claim_disks(agent: VirtualDomain, definition: Definition) -> None:
     except (CommandError, ElementTree.ParseError) as error:
         if set(places.values()) - {"", SHARED}:
             raise OcfError(codes.ERR_GENERIC, f"{name}: cannot tell whether its disks are here: {error}") from None
+
+
+def _refuse_left_disks(agent: VirtualDomain, definition: Definition) -> None:
+    marks = left_disks.find(agent.host, definition.xml) if agent.param("definition") else []
+    if not marks:
+        return
+    name = agent.env.instance
+    try:
+        stored = guest_definitions.query(agent.host, timeout=min(LIMIT_S, agent.time_left() / 4))[definition.guest.name]
+    except (guest_definitions.DefinitionsError, KeyError):
+        raise OcfError(codes.ERR_GENERIC, f"{name}: its definition has gone during the start") from None
+    for mark in marks:
+        if mark.is_newer_than(stored):
+            raise OcfError(codes.ERR_GENERIC, mark.describe(name))
 
 
 def record_arrival(agent: VirtualDomain, xml: str) -> None:

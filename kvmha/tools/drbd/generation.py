@@ -25,6 +25,9 @@ class Generation(Record):
     """The generation from which the bitmap counts changes: the last one that both sides had; NONE where they agree."""
     was_promoted: bool = False
     """The node was promoted when the identifiers were written."""
+    is_consistent: bool = True
+    was_up_to_date: bool = True
+    is_peer_outdated: bool = False
 
 
 def get_gi_argv(resource: str, configuration: str = DEFAULT_CONFIGURATION) -> tuple[str, ...]:
@@ -45,18 +48,24 @@ def read(
 def parse(text: str) -> tuple[Generation, ...]:
     """Read lines such as ``66389A5C7B517562:343DA325C5F29A79:F1AAC1BC2801F0C5:0000000000000004:1:1:0:0:0:1:0``.
 
-    Current, base, two of the history, and flags: consistent, up to date, promoted, connected and others.
+    Current, base, two of the history, and flags: consistent, up to date, promoted, connected and others. That the
+    peer is outdated is the sixth of seven in 8.4; the peer's flags of DRBD 9 begin after six of ten, or seven of twelve
+    (dt_print_uuids and dt_print_v9_uuids in drbd-utils).
     """
     generations = []
     for line in text.split():
         fields = line.split(":")
         if len(fields) >= 4 and all(_is_identifier(field) for field in fields[:2]):
             flags = fields[4:]
+            outdated = {7: 5, 10: 7, 12: 8}.get(len(flags))
             generations.append(
                 Generation(
                     current=_clear_role_bit(fields[0]),
                     base=_clear_role_bit(fields[1]),
                     was_promoted=len(flags) > 2 and flags[2] == "1",
+                    is_consistent=flags[:1] != ["0"],
+                    was_up_to_date=flags[1:2] != ["0"],
+                    is_peer_outdated=outdated is not None and flags[outdated] == "1",
                 )
             )
     return tuple(generations)

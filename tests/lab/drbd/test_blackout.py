@@ -104,6 +104,6 @@ def test_after_a_power_cut_the_loss_has_to_be_accepted(written):
     boot_alone(pair, alone, "the cluster waits for")
     result = start_without(pair, alone, dead, ok=1)
     assert result["may_be_lost"]
-    assert pair.replica(alone).role == "Secondary"
+    assert result["refused"]
     start_without(pair, alone, dead, "--accept-loss", ok=0)
     check_records(pair, customer)

@@ -37,6 +37,8 @@ def test_a_loss_that_is_accepted_goes_on_with_the_old_data_and_the_lost_side_is_
     here, there = pair.sides()
     writer = Writer(pair, here, f"loss{pair.host.now():.0f}")
     writer.write_at_least(50)
+    # Its timer notes only hourly that the replicas are equal.
+    pair.run(there, "kvmha", "cluster", "facts", "--publish", timeout=300)
     for node in pair.nodes:
         # With DRBD's own fencing nothing would be acknowledged that only one side has.
         without_fencing(pair, node)

@@ -263,14 +263,23 @@ def test_drbds_own_word_for_an_older_peer_is_taken():
 
 
 def test_what_may_be_lost_is_said_with_figures():
-    (loss,) = find_data_losses(replica("UpToDate", AWAY), known("ahead", lost=100.0), None, now=160.0)
+    (loss,) = find_data_losses(
+        replica("UpToDate", AWAY), known("ahead", lost=158.0), None, now=160.0, equal_at={"n2": 100.0}
+    )
     assert (loss.code, loss.peer, loss.seconds) == ("newer-data", "n2", 60.0)
-    assert loss.sentence.endswith("what it wrote in the last 60 s may be lost")
+    assert loss.sentence.endswith("what it wrote in the last 1 min may be lost")
     (loss,) = find_data_losses(replica("UpToDate", AWAY), PeerDataAccount(), None, now=160.0)
     assert (loss.seconds, loss.code) == (None, "newer-data")
     codes = [loss.code for loss in find_data_losses(replica("Outdated", AWAY), known("parted"), None, now=160.0)]
     assert codes == ["split-brain", "disk"]
     assert find_data_losses(replica("UpToDate", AWAY), known("behind"), node(is_online=False), now=9.0) == ()
+
+
+@pytest.mark.parametrize("equal_at", [None, {"n3": 100.0}, {"n2": 161.0}], ids=["no note", "other peer", "clock reset"])
+def test_a_loss_is_not_counted_from_when_it_was_noticed(equal_at):
+    (loss,) = find_data_losses(replica("UpToDate", AWAY), known("unseen", lost=158.0), None, now=160, equal_at=equal_at)
+    assert loss.seconds is None
+    assert "is not known" in loss.sentence
 
 
 def test_a_disk_that_may_be_old_is_a_loss_of_its_own_where_no_peer_is_one():
@@ -286,7 +295,7 @@ def test_half_of_a_resynchronisation_knows_who_has_the_rest():
     after = update_knowledge(syncing, replica("Inconsistent", AWAY), life="l", now=2.0, nodes=node(is_online=False))
     assert after.of("n2").standing == "ahead"
     (loss, _disk) = find_data_losses(replica("Inconsistent", AWAY), after, node(is_online=False), now=62.0)
-    assert (loss.code, loss.seconds) == ("newer-data", 60.0)
+    assert (loss.code, loss.seconds) == ("newer-data", None)
 
 
 @pytest.mark.parametrize(("now", "standing"), [(104.0, "equal"), (111.0, "ahead"), (50.0, "ahead")])

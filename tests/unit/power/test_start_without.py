@@ -12,6 +12,7 @@ from kvmha.nodes.access import NodeAccess
 from kvmha.operations.frame import UnfinishedError
 from kvmha.policy.cluster_snapshot import REPLICA, ClusterSnapshot, Node, ReplicaScore, Resource
 from kvmha.policy.cold_start import WAIT_S
+from kvmha.policy.data_loss import DataLoss
 from kvmha.power import boot_wait, lone_replicas, shutdown
 from kvmha.power.cold_start import ColdStart
 from kvmha.tools import ssh
@@ -105,6 +106,14 @@ def test_a_node_that_joins_while_the_question_is_open_is_not_declared_off(host, 
     with pytest.raises(UnfinishedError, match="n3: is a member"):
         start_without_n3(host, confirm)
     assert stonith_admin.confirm_argv("n3") not in host.ran
+
+
+def test_a_loss_that_is_not_accepted_ends_the_start_before_any_change(host, monkeypatch):
+    loss = DataLoss(code="newer-data", peer="n3", sentence="a week")
+    monkeypatch.setattr(lone_replicas, "predict_losses", lambda *_: {"r0": (loss,)})
+    answer(host, BMC, ON, FAILS)
+    assert "r0 on n1: a week" in start_without_n3(host)
+    assert (fence_agent.program_path(BMC),) not in host.ran
 
 
 @pytest.fixture

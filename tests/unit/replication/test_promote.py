@@ -10,6 +10,7 @@ import pytest
 
 from kvmha.host import CommandTimeout
 from kvmha.policy import peer_data
+from kvmha.replication import last_equal
 from kvmha.resources.drbd import local_replica, peer_data_store
 from kvmha.tools.pacemaker import crm_mon, promotion_constraints
 from tests.unit.replication.drbd_node import (
@@ -23,10 +24,11 @@ from tests.unit.replication.drbd_node import (
 
 def test_promote_says_what_may_be_lost_and_does_nothing_by_itself(host, capsys):
     alone(host)
+    host.write(last_equal.PATH, '{"format": 1, "times": {"r1": {"n2": 400.0}}}')
     assert run(host, "promote", "r1") == 1
     out = capsys.readouterr().out
     assert "n2" in out
-    assert "70 s may be lost" in out
+    assert "3 min 20 s may be lost" in out
     assert "at least 512 KiB differ" in out
     assert FORCE not in host.ran
 

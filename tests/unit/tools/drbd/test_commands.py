@@ -24,7 +24,9 @@ def test_the_generation_of_a_replica_and_whether_it_is_promoted(case, promoted):
 
 def test_after_a_parting_the_last_common_generation_is_told():
     text = "16BD152E83A22EB9:66389A5C7B517562:343DA325C5F29A79:F1AAC1BC2801F0C5:1:1:0:0:0:1:0\n"
-    assert generation.parse(text) == (Generation(current="16BD152E83A22EB8", base="66389A5C7B517562"),)
+    assert generation.parse(text) == (
+        Generation(current="16BD152E83A22EB8", base="66389A5C7B517562", is_peer_outdated=True),
+    )
 
 
 @pytest.mark.parametrize("text", ["", "no such resource", "1234:5678:90:12"])

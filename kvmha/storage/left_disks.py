@@ -1,0 +1,207 @@
+"""Marks on the disks that guests have left, against a configuration that goes back to before that.
+
+They are kept where the configuration is not: in a file of each node, in a private attribute for the other nodes, and
+beside an image file for a node that is away. A mark speaks only against definitions that are older than itself, so
+nobody has to remove it before the disk is used again on purpose.
+
+Invariant: a mark that cannot be read or written makes nothing fail.
+"""
+
+from __future__ import annotations
+
+import base64
+import contextlib
+import json
+import os
+import zlib
+
+from kvmha.host import CommandError
+from kvmha.record import Record, plain
+from kvmha.tools.domain import parse_identity
+from kvmha.tools.domain.disks import parse_lasting_disks
+from kvmha.tools.pacemaker import attrd_updater
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable, Sequence
+
+    from kvmha.host import Host
+    from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
+
+PATH = "/var/lib/kvmha/left-disks.json"
+
+ATTRIBUTE = "kvmha-left-disks"
+
+FORMAT = 1
+
+MOST_MARKS = 300
+
+TIMEOUT_S = 5.0
+
+
+class LeftDisk(Record):
+    """A disk that a guest has left for another."""
+
+    uuid: str
+    source: str
+    successor: str
+    revision: int
+    changed_at: float
+    """These two are those of the definition that names the successor."""
+
+    def is_newer_than(self, stored: StoredDefinition) -> bool:
+        """Tell whether a definition is from before the guest left. Clocks differ, and revisions can begin anew."""
+        return stored.revision < self.revision and stored.changed_at < self.changed_at
+
+    def describe(self, name: str) -> str:
+        """Return the objection to a start from it."""
+        return f"{name}: its definition is an old one: the guest has left {self.source} for {self.successor}"
+
+
+def compare(before: StoredDefinition, after: StoredDefinition) -> list[LeftDisk]:
+    """Return the marks for a change of a guest's definition."""
+    uuid = _read_uuid(after.xml)
+    if after.revision <= before.revision or uuid != _read_uuid(before.xml):
+        return []
+    new = _read_sources(after.xml)
+    return [
+        LeftDisk(uuid=uuid, source=source, successor=new[target], revision=after.revision, changed_at=after.changed_at)
+        for target, source in _read_sources(before.xml).items()
+        if target in new and source not in new.values()
+    ]
+
+
+def find(host: Host, xml: str) -> list[LeftDisk]:
+    """Return the marks that a guest has left on the disks of this definition."""
+    sources = _read_sources(xml).values()
+    marks = _read_file(host, PATH)
+    for path in filter(None, map(_find_place_beside, sources)):
+        _use_storage(host, path, lambda place: marks.extend(_read_file(host, place)))
+    # The return of the node that has the mark makes a replica current within seconds, before the watch has run.
+    if any(source.startswith("/dev/drbd") for source in sources):
+        marks += _query_nodes(host)
+    return select(marks, xml) if marks else []
+
+
+def find_newer(host: Host, stored: StoredDefinition) -> list[LeftDisk]:
+    """Return the marks that speak against a start from a definition."""
+    return select_newer(find(host, stored.xml), stored)
+
+
+def select_newer(marks: Iterable[LeftDisk], stored: StoredDefinition) -> list[LeftDisk]:
+    """Return those of the marks that do so."""
+    return [mark for mark in select(marks, stored.xml) if mark.is_newer_than(stored)]
+
+
+def select(marks: Iterable[LeftDisk], xml: str) -> list[LeftDisk]:
+    """Return those of the marks that are about the guest and the disks of a definition."""
+    uuid = _read_uuid(xml)
+    sources = _read_sources(xml).values()
+    return _merge(mark for mark in marks if mark.uuid == uuid and mark.source in sources)
+
+
+def override(stored: StoredDefinition, marks: Sequence[LeftDisk]) -> StoredDefinition:
+    """Return the same definition as a revision that these marks do not speak against."""
+    return stored.replace(revision=max(mark.revision for mark in marks) + 1)
+
+
+# ---------------------------------------------------------------------- places
+
+
+def keep(host: Host, new: Sequence[LeftDisk] = ()) -> list[LeftDisk]:
+    """Keep new marks and those of the other nodes on this node, publish them, and return all."""
+    own = _read_file(host, PATH)
+    marks = _merge((*own, *_query_nodes(host), *new))
+    if marks != own:
+        with contextlib.suppress(OSError):
+            host.write(PATH, _format(marks))
+    _write_attribute(host, marks)
+    return marks
+
+
+def publish(host: Host) -> None:
+    """Tell the other nodes this node's marks."""
+    _write_attribute(host, _read_file(host, PATH))
+
+
+def write_beside(host: Host, mark: LeftDisk) -> None:
+    """Put a mark beside its image file, where a node finds it that comes up alone."""
+
+    def write(path: str) -> None:
+        if host.exists(mark.source):
+            host.write(path, _format([mark]))
+
+    _use_storage(host, _find_place_beside(mark.source), write)
+
+
+def remove_beside(host: Host, mark: LeftDisk) -> None:
+    """Remove that mark again."""
+    _use_storage(host, _find_place_beside(mark.source), host.remove)
+
+
+def _find_place_beside(source: str) -> str:
+    """Return the path of the mark of an image file; empty for a device, or a disk on a server."""
+    folder, name = os.path.split(source)
+    return f"{folder}/.{name}.kvmha-left" if source.startswith("/") and not source.startswith("/dev/") else ""
+
+
+def _use_storage(host: Host, path: str, use: Callable[[str], None]) -> None:
+    if path:
+        with contextlib.suppress(CommandError, OSError):
+            host.call_with_timeout(lambda: use(path), what=path, timeout=TIMEOUT_S)
+
+
+def _read_file(host: Host, path: str) -> list[LeftDisk]:
+    try:
+        return _parse(host.read(path))
+    except (OSError, ValueError):
+        return []
+
+
+def _write_attribute(host: Host, marks: Sequence[LeftDisk]) -> None:
+    if marks:
+        packed = base64.b64encode(zlib.compress(_format(marks).encode())).decode()
+        with contextlib.suppress(CommandError):
+            attrd_updater.write(host, ATTRIBUTE, packed, timeout=TIMEOUT_S)
+
+
+def _query_nodes(host: Host) -> list[LeftDisk]:
+    marks = []
+    with contextlib.suppress(CommandError):
+        for packed in (attrd_updater.query_all(host, ATTRIBUTE, timeout=TIMEOUT_S) or {}).values():
+            with contextlib.suppress(ValueError, zlib.error):
+                marks += _parse(zlib.decompress(base64.b64decode(packed)).decode())
+    return marks
+
+
+# ----------------------------------------------------------------------- texts
+
+
+def _merge(marks: Iterable[LeftDisk]) -> list[LeftDisk]:
+    """Return the last mark of each guest and disk, the newest first."""
+    last: dict[tuple[str, str], LeftDisk] = {}
+    for mark in sorted(marks, key=lambda each: (each.changed_at, each.uuid, each.source), reverse=True):
+        last.setdefault((mark.uuid, mark.source), mark)
+    return list(last.values())[:MOST_MARKS]
+
+
+def _format(marks: Sequence[LeftDisk]) -> str:
+    return json.dumps({"format": FORMAT, "marks": [plain(mark) for mark in marks]})
+
+
+def _parse(text: str) -> list[LeftDisk]:
+    from kvmha.stored_json import from_plain
+
+    try:
+        stored = json.loads(text)
+        return [from_plain(LeftDisk, each) for each in stored["marks"]] if stored["format"] == FORMAT else []
+    except (ValueError, KeyError, TypeError):
+        return []
+
+
+def _read_uuid(xml: str) -> str:
+    return parse_identity(xml.encode()).uuid
+
+
+def _read_sources(xml: str) -> dict[str, str]:
+    return {target: disk.image.label for target, disk in parse_lasting_disks(xml).items() if disk.is_written}
