@@ -49,7 +49,7 @@ def drill(logged_in, build):
 
 def open_gates(pair):
     """End what an earlier test may have left in a pair that is well, and what would refuse a drill."""
-    if 'name="fail-count-' in pair.run(pair.nodes[0], "cibadmin", "--query", "--scope", "status").out:
+    if pair.list_failed():
         pair.run(pair.nodes[0], "crm_resource", "--cleanup")
     pair.wait("both replicas have their scores", lambda: min(map(pair.score, pair.nodes)) >= UP_TO_DATE_SCORE)
     pair.settled()

@@ -136,6 +136,11 @@ class Pair:
         text = self.ask(self.nodes[0], "cibadmin", "--query", "--scope", "constraints")
         return re.findall(r'<rsc_location id="(drbd-fence[^"]*)"', text)
 
+    def list_failed(self, node=None):
+        """Return the resources with a fail count. The watch's passing -1 is none."""
+        text = self.run(node or self.nodes[0], "cibadmin", "--query", "--scope", "status").out
+        return re.findall(r'name="fail-count-([^"#]+)[^"]*" value="[1-9I]', text)
+
     def score(self, node):
         """Return the promotion score that a node has told the cluster; 0 for none."""
         said = self.ask(node, "attrd_updater", "--query", "--name", f"drbd-promotion-score-{RESOURCE}", "--node", node)

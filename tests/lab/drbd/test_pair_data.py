@@ -47,6 +47,8 @@ def test_a_guest_is_backed_up_while_it_writes_and_goes_on_from_there_after_its_r
 def test_the_old_host_boots_first_quotes_the_whole_loss_and_a_moved_disk_stays_moved(writing):
     pair = writing
     before = pair.look()
+    noted = ("cat", "/var/lib/kvmha/drbd-equal.json")
+    pair.wait("n2's timer has seen equal replicas", lambda: all(name in pair.ask("n2", *noted) for name in GUESTS))
     power_off(pair, "n2")
     left = pair.host.now()
     pair.type("n1", "kvmha disk move db1 vda slow")
@@ -57,8 +59,8 @@ def test_the_old_host_boots_first_quotes_the_whole_loss_and_a_moved_disk_stays_m
     power_off(pair, "n1")
 
     pair.back("n2")
-    for option in ("--dry-run", ""):
-        said = pair.type("n2", f"kvmha cluster start --without n1 {option}", ok=(1,))
+    for option, code in (("--dry-run", 0), ("", 1)):
+        said = pair.type("n2", f"kvmha cluster start --without n1 {option}", ok=(code,))
         losses = parse_losses(said)
         assert len(losses) >= len(GUESTS), said
         assert min(losses) >= alone_s, said

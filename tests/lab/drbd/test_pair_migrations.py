@@ -52,7 +52,7 @@ def test_the_replication_link_fails_and_both_hosts_keep_their_guests(writing):
 
     pair.lab.cut("n1", 1)
     pair.host.sleep(LINK_AWAY_S)
-    pair.wait("DRBD has lost its peer", lambda: pair.replica("n1", "web1-vda").connection != "Connected")
+    pair.wait("the target steps down", lambda: pair.replica("n2", "web1-vda").role == "Secondary", limit=90)
     pair.lab.heal("n1")
 
     assert_migration_fails(pair)
@@ -65,13 +65,15 @@ def test_the_replication_link_fails_and_both_hosts_keep_their_guests(writing):
 def test_the_target_dies_and_is_fenced_without_waiting_for_the_migration(writing):
     pair = writing
     before = begin_migration(pair)
+    # A new coordinator would not wait for the migration anyway.
+    assert pair.find_coordinator() == "n1"
 
     pair.lab.power("n2", "dead")
     died = pair.host.wall_clock()
     log = ("journalctl", "--quiet", f"--since=@{died:.0f}", "--identifier=pacemaker-fenced", "--grep=wants to fence")
     pair.wait("the fencing is requested", lambda: pair.ask("n1", *log), limit=SILENCE_S / 3)
     note_time("from the death to the request", pair.host.wall_clock() - died, 20)
-    pair.type("n1", "grep cs: /proc/drbd && timeout 60 virsh domblkstat web1 vda")
+    pair.type("n1", "grep cs: /proc/drbd && timeout 60 virsh domjobinfo web1")
 
     assert_migration_fails(pair)
     after = pair.assert_went_on(before, restarted=("web2",))

@@ -78,7 +78,7 @@ def test_guests_on_nfs_and_with_a_tpm_move_live_and_survive_a_node_that_stays_of
         write_more(customers)
         for customer, (count, expected) in zip(customers, promised):
             assert say(pair, "sum", "0", str(count - 1), guest=customer.guest).split()[-1] == expected
-        assert "fail-count" not in pair.run(home, "cibadmin", "--query", "--scope", "status").out
+        assert pair.list_failed() == []
         with capsys.disabled():
             for guest in GUESTS:
                 runs = pair.run(home, "stat", "--format=%Y", f"/run/kvmha/VirtualDomain/{guest}").out

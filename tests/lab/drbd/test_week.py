@@ -118,4 +118,4 @@ def _join_empty(pair, old, new):
     pair.wait("the origin is copied", lambda: all(map(pair.is_in_step, ("base-vda", "new-vda", "old-vda"))))
     assert "copy-vda: making a replica" in kvmha(pair, new, "cluster", "watch").out
     pair.wait("all is copied", lambda: pair.is_in_step("copy-vda") and pair.is_well())
-    assert "fail-count" not in pair.run(old, "cibadmin", "--query", "--scope", "status").out
+    assert pair.list_failed(old) == []

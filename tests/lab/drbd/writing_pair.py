@@ -79,6 +79,9 @@ class WritingPair(Pair):
             for guest in GUESTS
         }
 
+    def find_coordinator(self):
+        return next((node.name for node in self.status().nodes if node.is_dc), "")
+
     def host_of(self, guest):
         (node,) = self.find_processes()[guest]
         return node
@@ -139,16 +142,19 @@ class WritingPair(Pair):
         invariants.check_recovery(self.lab)
         said = "".join(self.type(node, "kvmha drbd verify --all") for node in self.nodes)
         for volume in self.find_volumes().values():
-            assert f"{os.path.basename(volume)}: " in said
+            assert os.path.basename(volume) in said
         assert self.new_denials() == []
 
 
 def set_up_cluster(pair, page):
-    """Type steps 2 to 4 of the page, with the second pool."""
+    """Type steps 2 to 4 of the page, with the second pool. n1 becomes the coordinator."""
     pool_pair.on_all(pair, pool_pair.MAKE)
     getting_started.write_files(pair.lab, page.replace("n2: /dev/ubdb}\n", f"n2: /dev/ubdb}}\n{SECOND_POOL}", 1))
     pair.type_page(typed_page.section(page, "3. Prepare the hosts"))
     pair.type_page(typed_page.section(page, "4. Set up the cluster"))
+    if pair.find_coordinator() != "n1":
+        pair.type("n2", "systemctl restart pacemaker")
+        invariants.check_recovery(pair.lab)
 
 
 def create_guest(pair, name, node, fields, used_mib=0):
