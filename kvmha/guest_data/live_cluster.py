@@ -10,7 +10,8 @@ from kvmha.guest_data.guest_view import ViewError
 from kvmha.host import CommandError
 from kvmha.nodes import own_name
 from kvmha.policy.guest import GuestIdentity
-from kvmha.tools.pacemaker.cib import guest_definitions, move_constraint
+from kvmha.policy.own_constraints import DISK_COPY, MOVE
+from kvmha.tools.pacemaker.cib import guest_definitions
 from kvmha.tools.qemu import qemu_process
 
 TYPE_CHECKING = False
@@ -24,7 +25,7 @@ if TYPE_CHECKING:
 
 def are_guests_moved(snapshot: ClusterSnapshot) -> bool:
     """Tell whether guests are being moved, also from a node that is drained: nothing of backups begins meanwhile."""
-    return any(preference.id.startswith(move_constraint.PREFIX) for preference in snapshot.preferences)
+    return any(each.kind in (MOVE, DISK_COPY) and not each.is_over(snapshot.at) for each in snapshot.own_constraints)
 
 
 def find_running_guest(host: Host, document: Document, guest: str) -> GuestIdentity | None:

@@ -8,7 +8,8 @@ from kvmha.backup import schedule
 from kvmha.backup.schedule import RunOrder
 from kvmha.gather import cluster_source
 from kvmha.policy.backup_records import BackupRecord
-from kvmha.policy.cluster_snapshot import GUEST, ClusterSnapshot, LocationScore, Node, Resource
+from kvmha.policy.cluster_snapshot import GUEST, ClusterSnapshot, Node, Resource
+from kvmha.policy.own_constraints import MOVE, OwnConstraint
 from kvmha.repositories import cluster_records, repository
 from tests.unit.backup.test_cluster_records import Cluster
 
@@ -57,9 +58,9 @@ def test_a_backup_that_the_cluster_ends_is_not_begun_again_at_once(cluster):
 
 
 def test_no_backup_begins_while_a_guest_is_moved_or_another_backup_is_made(cluster):
-    moved = LocationScore(id="kvmha-move-web1", resource="web1", node="n2", score=1_000_000)
-    cluster.snapshot = cluster.snapshot.replace(preferences=(moved,))
+    moved = OwnConstraint(kind=MOVE, resource="web1", node="n2")
+    cluster.snapshot = cluster.snapshot.replace(own_constraints=(moved,))
     assert list(schedule.make_due_backups(cluster, RunOrder(make=make))) == []
-    cluster.snapshot = cluster.snapshot.replace(preferences=())
+    cluster.snapshot = cluster.snapshot.replace(own_constraints=())
     cluster.is_locked = True
     assert list(schedule.make_due_backups(cluster, RunOrder(make=make))) == []
