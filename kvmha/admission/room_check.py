@@ -33,6 +33,8 @@ class ConfigurationChange(Record):
     is_dry_run: bool = False
     future_files: tuple[str, ...] = ()
     """What the command is still to make, and so no node lacks."""
+    needs_place: bool = False
+    """Whether a new guest that would start nowhere is an error, and not only an objection."""
 
 
 def find_objections(host: Host, change: ConfigurationChange) -> tuple[str, ...]:
@@ -61,6 +63,8 @@ def find_objections(host: Host, change: ConfigurationChange) -> tuple[str, ...]:
     placed_after = placed_after.replace(guests=guests)
     answer = admission.judge_admission(placed_before, placed_after)
     without_place = _guests_without_place(placed_before, placed_after)
+    if without_place and change.needs_place:
+        raise UserError("\n".join(f"{text} (stop other guests here, or make it smaller)" for text in without_place))
     objections = (*(() if answer.is_admitted else (reason.said for reason in answer.reasons)), *without_place)
     if change.is_dry_run:
         return objections

@@ -60,6 +60,9 @@ class ChangeOptions(Record):
 class GuestStore:
     """The cluster as one command has found it. Raises UserError if it cannot be changed now."""
 
+    needs_place = False
+    """Whether a new guest that would start nowhere is refused, even with --override."""
+
     def __init__(self, host: Host, live: Document, options: ChangeOptions) -> None:
         self.host, self.options = host, options
         self._warned: set[str] = set()
@@ -243,10 +246,14 @@ class GuestStore:
     def find_lacks_of_room(self, planned: GuestChange, after: Document, future_files: Collection[str]) -> Iterable[str]:
         """Return where a change would leave a guest without a node, now or after the loss of one."""
         change = room_check.ConfigurationChange(
-            before=self.live.text, after=after.text, subject=f"{self.options.command} {planned.name}",
-            is_overridden=self.options.is_overridden, is_dry_run=self.options.is_dry_run,
+            before=self.live.text,
+            after=after.text,
+            subject=f"{self.options.command} {planned.name}",
+            is_overridden=self.options.is_overridden,
+            is_dry_run=self.options.is_dry_run,
             future_files=tuple(future_files),
-        )  # fmt: skip
+            needs_place=self.needs_place,
+        )
         return room_check.find_objections(self.host, change)
 
 

@@ -190,12 +190,13 @@ class ClusterStandby(Standby):
             live.root, replica.guest, NOTE
         )
 
-    def check_start(self, replica: Replica, stored: StoredGuest) -> tuple[str, ...]:
+    def check_start(self, replica: Replica, stored: StoredGuest, *, needs_place: bool = False) -> tuple[str, ...]:
         """Make the checks of ``guest add``, without the disks, which only one node may be able to open."""
         live = query_cluster(self.host)
         if _find_definition(live, replica):
             return ()
         store = _Trial(self.host, live, self._options(is_dry_run=True))
+        store.needs_place = needs_place
         pools = self._open_pools()
         storage = pools.storage(self.settings.pool or "")
         planned, lost = self._plan(store, replica, stored, dict.fromkeys(replica.disks), storage)

@@ -132,10 +132,10 @@ class EarlierPoints:
         made = (each for each in self._catalog.backups if each.cluster == chosen.cluster and each.at <= until)
         return self.read(max(filter(catalog.is_finished, made), key=lambda each: each.at, default=chosen))
 
-    def check_start(self, replica: Replica, backup: Backup) -> tuple[str, ...]:
+    def check_start(self, replica: Replica, backup: Backup, *, needs_place: bool = False) -> tuple[str, ...]:
         """Make the checks of ``Standby.check_start`` for a backup whose disks the replica may not all have yet."""
         disks = {target: disk for target, disk in replica.disks.items() if target in backup.disks}
-        notes = self._standby.check_start(replica.replace(disks=disks), self.read(backup))
+        notes = self._standby.check_start(replica.replace(disks=disks), self.read(backup), needs_place=needs_place)
         coming = tuple(f"{target}: " for target in backup.disks.keys() - disks.keys())
         return tuple(note for note in notes if not note.startswith(coming))
 

@@ -178,7 +178,7 @@ class MachineStandby(Standby):
         disks = {target: _make_element(disk) for target, disk in replica.disks.items()}
         return adapt_guest(stored, disks=disks, networks=self.settings.networks, nodes=(), is_trusted=False)
 
-    def check_start(self, replica: Replica, stored: StoredGuest) -> tuple[str, ...]:
+    def check_start(self, replica: Replica, stored: StoredGuest, *, needs_place: bool = False) -> tuple[str, ...]:
         """Ask libvirt, and look for the bridges and the memory."""
         if self.is_guest(replica):
             return ()

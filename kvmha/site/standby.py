@@ -148,8 +148,12 @@ class Standby(abc.ABC):
         return disk_marks.judge_marks(replica.marks, self.read_marks(replica), replica.disks)
 
     @abc.abstractmethod
-    def check_start(self, replica: Replica, stored: StoredGuest) -> tuple[str, ...]:
-        """Raise UserError if a replica could not be started here; return a sentence on each thing that it loses."""
+    def check_start(self, replica: Replica, stored: StoredGuest, *, needs_place: bool = False) -> tuple[str, ...]:
+        """Raise UserError if a replica could not be started here; return a sentence on each thing that it loses.
+
+        A cluster that has no free capacity for it gives such a sentence too, and an error with ``needs_place``: that is
+        for a guest that its home is yet to stop.
+        """
 
     def prepare_start(self, replica: Replica, stored: StoredGuest) -> None:  # noqa: B027
         """Do ahead what ``start`` can then leave out, while the guest still runs at home; change nothing."""

@@ -134,7 +134,7 @@ def check_switch(standby: Standby, link: Link, names: Sequence[str], points: Ear
             stored = earlier or read_whole(standby, replica)
             if name in waiting:
                 _check_at_home(link, guests, replica)
-            for note in () if earlier else standby.check_start(replica, stored):
+            for note in () if earlier else standby.check_start(replica, stored, needs_place=name in waiting):
                 say(f"{name}: {note.removeprefix(f'{name}: ')}")
             chosen[name] = stored
         except UserError as error:
@@ -173,7 +173,7 @@ def switch_guest(
         points = points or EarlierPoints(standby)
         replica = points.record(replica)
         if is_fetched := is_at_home(standby, replica):
-            replica, stopped_at = _fetch(standby, link, replica)
+            replica, stopped_at = _fetch(standby, link, replica, points)
         with tell_ways_on(guest, link.other):
             if replica.state == RETURNING:
                 replica = standby.update(guest, state=TAKEN)
@@ -191,7 +191,7 @@ def switch_guest(
         return result.replace(outage_s=outage_s)
 
 
-def _fetch(standby: Standby, link: Link, replica: Replica) -> tuple[Replica, float | None]:
+def _fetch(standby: Standby, link: Link, replica: Replica, points: EarlierPoints) -> tuple[Replica, float | None]:
     """Get a guest's last backup into its replica; also return when it still ran, if this call has stopped it."""
     name, say = replica.guest, standby.report
     guest = _check_leave(link, replica)
@@ -199,9 +199,11 @@ def _fetch(standby: Standby, link: Link, replica: Replica) -> tuple[Replica, flo
     if is_running:
         say(f"{name}: bringing its site replica up to date while it runs at {link.other}")
         replica = _pull(standby, replica, link.request(BACK_UP, taken=(name_taken(replica),)).at)
-        # Its definition may have changed since the last pull.
+        # Its definition may have changed since the last pull, and the guests before it have taken capacity.
         if not replica.point:
-            standby.check_start(replica, read_whole(standby, replica))
+            standby.check_start(replica, read_whole(standby, replica), needs_place=True)
+        elif backup := points.find(replica):
+            points.check_start(replica, backup, needs_place=True)
     replica = replica_checks.verify(standby, replica)
     if replica.state == REPLICA or site_switch.is_over(guest.absence, replica.turn):
         turn = site_switch.choose_turn(standby.host.wall_clock(), replica.turn, guest.absence.turn)

@@ -15,6 +15,7 @@ from kvmha.policy.site import RETURNING, TAKING
 from kvmha.policy.site_messages import GUESTS, RESUME, WRITE
 from kvmha.policy.site_switch import name_taken
 from kvmha.site import earlier_point, home, pull, this_site
+from kvmha.site import switch as site_switch
 from kvmha.site.cluster_standby import ClusterStandby
 from kvmha.site.home_cluster import HomeCluster, open_home
 from kvmha.site.home_disks import HomeDisks
@@ -346,3 +347,31 @@ def test_no_changes_are_taken_for_a_replica_that_lacks_their_base():
     said = world.finish(world.nodes["b1"].spawn(["kvmha"], play=prepare)).out
     assert "the site replica does not have the newest backup" in said
     assert said.endswith("False\n")
+
+
+def take_capacity(world):
+    def edit(root):
+        for pair in root.iterfind("configuration/nodes/node/utilization/nvpair"):
+            if "memory" in pair.get("name"):
+                pair.set("value", "256")
+
+    edit_standby(world, edit)
+
+
+def test_a_guest_that_fits_on_no_node_of_the_standby_is_not_switched():
+    world = replicated()
+    take_capacity(world)
+    world.settle()
+    assert_refused(world, SWITCH, "web1: no node has capacity for it", node="b1")
+
+
+@pytest.mark.parametrize("is_set_back", [False, True])
+def test_a_guest_runs_on_at_home_if_the_capacity_is_gone_before_its_turn(is_set_back):
+    world = replicated()
+    qemu = find_qemu(world, "web1")
+    backup, _records = sites.read_backups(world, STANDBY)[0]
+    line = f"{SWITCH} --id {backup.id}" if is_set_back else SWITCH
+    with held_at_call(world, line, site_switch, "_fetch", node="b1") as command:
+        take_capacity(world)
+    assert "web1: no node has capacity for it" in command.done.err
+    assert invariants.find_qemus(world) == [qemu]
