@@ -15,13 +15,15 @@ from tests.sim.programs import NotPlayed
 from tests.sim.site_walk import SiteWalk
 from tests.sim.walk import PairWalk, Walk
 
+KINDS = {"nfs": Walk, "pair": PairWalk, "sites": SiteWalk}
 
-def soak(minutes, first_seed):
+
+def soak(minutes, first_seed, kinds=KINDS):
     """Return the exit code. Ctrl-C takes effect after a walk, as a simulated command would take it for its own."""
     interrupts = []
     before = signal.signal(signal.SIGINT, lambda number, _frame: interrupts.append(number))
     try:
-        ends = count_ends(minutes, first_seed, interrupts)
+        ends = count_ends(minutes, first_seed, kinds, interrupts)
     finally:
         signal.signal(signal.SIGINT, before)
     for end, count in ends.most_common():
@@ -29,8 +31,8 @@ def soak(minutes, first_seed):
     return 1 if ends["failed"] else 130 if interrupts else 0
 
 
-def count_ends(minutes, first_seed, interrupts):
-    walks = (kind(seed) for seed in itertools.count(first_seed) for kind in (Walk, PairWalk, SiteWalk))
+def count_ends(minutes, first_seed, kinds, interrupts):
+    walks = (KINDS[kind](seed) for seed in itertools.count(first_seed) for kind in kinds)
     until, ends = time.monotonic() + 60 * minutes, Counter()
     while not ends or time.monotonic() < until:
         walk = next(walks)
@@ -55,5 +57,6 @@ if __name__ == "__main__":
     parser = argparse.ArgumentParser(prog="./dev soak")
     parser.add_argument("minutes", type=float)
     parser.add_argument("first_seed", type=int, nargs="?", default=random.randrange(10**9))
+    parser.add_argument("--on", action="append", choices=KINDS, help="walk only on this kind of cluster")
     arguments = parser.parse_args()
-    sys.exit(soak(arguments.minutes, arguments.first_seed))
+    sys.exit(soak(arguments.minutes, arguments.first_seed, arguments.on or KINDS))
