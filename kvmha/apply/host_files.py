@@ -53,7 +53,7 @@ class HostFiles(Record):
 
 
 def compare_files(host: Host, description: ClusterDescription) -> HostFiles:
-    """Ask all described hosts; a host that is none of them asks only itself."""
+    """Ask all described hosts; a host that is not described asks only itself."""
     names = [node.name for node in description.nodes]
     access = NodeAccess(host, own_name(host, names))
     asked = names if access.here in names else [access.here]

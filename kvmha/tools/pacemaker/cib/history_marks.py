@@ -25,7 +25,7 @@ def make_name(now: float, writer: str) -> str:
 
 
 def change_monitors(root: Element, name: str, resources: Collection[str]) -> None:
-    """Give the recurring monitors of resources a parameter that no agent reads, so that Pacemaker starts them anew."""
+    """Give the recurring monitors of resources a parameter that no agent reads, so that Pacemaker restarts them."""
     parameter = "".join(letter if letter.isalnum() else "_" for letter in name)
     for primitive in _find_primitives(root, resources):
         for monitor in primitive.iterfind("operations/op[@name='monitor']"):
