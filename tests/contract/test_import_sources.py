@@ -179,6 +179,14 @@ def test_an_image_is_refused_wherever_it_is_cut_off(folder, words):
             pytest.fail(f"taken with {size} of {len(whole)} bytes")
 
 
+def test_an_image_whose_map_fails_is_not_taken_for_whole(folder, raw, monkeypatch):
+    image = folder / "new1.qcow2"
+    qemu_img("convert", "-O", "qcow2", raw, image)
+    monkeypatch.setattr(source_disks.qemu_img, "map_argv", lambda *_: ("qemu-img", "map", f"{folder}/gone"))
+    with pytest.raises(SourceError, match="the tables of the image cannot be read"):
+        source_disks.open_image(Host(), {"driver": "file", "filename": str(image)}, "qcow2", image.read_bytes()[:4096])
+
+
 def test_an_image_whose_tables_are_cut_off_is_not_taken_for_empty(folder, raw):
     path, disk = make_vmx(folder, raw, "monolithicSparse"), folder / "new1.vmdk"
     whole = disk.read_bytes()

@@ -6,10 +6,12 @@ import json
 
 import pytest
 
+from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.pacemaker.cib import editor
 from tests.sim import faults, invariants
 from tests.sim.clusters import SHARED
 from tests.sim.described import DIFF, by_hand, describe, live, put_config, read_description, unchanged
+from tests.sim.guests import END
 from tests.sim.moments import held
 from tests.sim.pair import edit_cib
 from tests.sim.tools.corosync import Corosync
@@ -79,6 +81,33 @@ def test_a_third_node_comes_last_and_needs_both_members():
     world.nodes["n1"].files.put(DESCRIPTION, text)
     by_hand(world, "n2", "systemctl stop pacemaker")
     assert "n2: not online" in refusal(world, "add n3")
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "message"),
+    [
+        ("nodeid: 2", "nodeid: 3", "its id 3 is taken"),
+        ("nodeid: 1", "nodeid: 1\nring1_addr: 10.77.1.11", "has other links than the cluster"),
+        ("quorum {", "quorum {\ndevice {\nmodel: net\nnet {\nhost: 10.77.0.9\n}\n}", "has a quorum device"),
+    ],
+)
+def test_a_third_node_has_to_fit_the_cluster_s_corosync(old, new, message):
+    world = cluster.third_host()
+    files = world.nodes["n1"].files
+    conf = files.read(corosync_conf.PATH).decode()
+    files.put(corosync_conf.PATH, conf.replace(old, new))
+    assert message in refusal(world, "add n3")
+    files.put(corosync_conf.PATH, conf)
+
+
+def test_a_node_without_quorum_takes_no_host_in():
+    world = cluster.third_host()
+    world.guests.allow("web1", END)
+    for name in ("n2", "n1"):
+        by_hand(world, name, "systemctl stop corosync")
+    by_hand(world, "n1", "systemctl start pacemaker")
+    assert "no quorum" in refusal(world, "add n3")
+    by_hand(world, "n2", "systemctl start pacemaker")
 
 
 def test_before_a_node_joins_the_cluster_can_fence_it_and_does_not_know_it():

@@ -6,31 +6,48 @@ import contextlib
 
 import pytest
 
-from kvmha.description import primary_role
+from kvmha.apply import drbd_ties
+from kvmha.copies import copy_watch
+from kvmha.description import cluster_yaml, primary_role
+from kvmha.gather import cluster_source
+from kvmha.guest_data import live_cluster
 from kvmha.migration import balance
 from kvmha.nodes.access import NodeAccess
 from kvmha.operations import claims
 from kvmha.policy.update_run import RUNNING, UpdateRun
-from kvmha.pools import drbd_resources, held_disks
+from kvmha.pools import drbd_resources, held_disks, replica_bans
 from kvmha.pools.drbd_node import DrbdNode
 from kvmha.pools.drbd_storage import CAPTURE_TAG, DrbdStorage
+from kvmha.pools.live_pools import open_pools
 from kvmha.resources.drbd.held_role import HeldRole, OcfError
+from kvmha.tools.pacemaker.cib import editor
+from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 from kvmha.update import guest_moves, handover, node_membership, runner
-from tests.sim import clusters
+from tests.sim import clusters, faults
 from tests.sim.guests import STOP
 from tests.sim.moments import held, held_at_call
-from tests.sim.pair import empty_pair, pair, replica
+from tests.sim.pair import edit_cib, empty_pair, pair, replica
 from tests.sim.refusals import (
     assert_call_refused,
     assert_refused,
     set_by_hand,
+    unharmed,
 )
+from tests.sim.tools import timers
 from tests.sim.tools.lvm import Lvm
 from tests.sim.tools.packages import Packages
 from tests.sim.verbs.backups import run
-from tests.sim.verbs.conversion import earlier_pair, read_cib
+from tests.sim.verbs.conversion import YAML, earlier_pair, read_cib
 from tests.sim.verbs.guests import find_defined, find_qemu
-from tests.sim.verbs.pair import VDA, VDB, list_volumes, with_old_data_alone, with_old_disk, with_replaced_host
+from tests.sim.verbs.pair import (
+    VDA,
+    VDB,
+    list_volumes,
+    read_disks,
+    with_old_data_alone,
+    with_old_disk,
+    with_replaced_host,
+)
 from tests.sim.verbs.updates import outdated
 
 
@@ -241,3 +258,69 @@ def test_no_empty_replica_is_made_of_a_disk_whose_data_no_node_has(monkeypatch):
         patch.setattr(DrbdNode, "query_replicas", lambda _node: {})
         assert_refused(world, "pool repair n2", "no other node has current data")
     run(world, "pool repair n2")
+
+
+def test_nothing_of_backups_begins_during_a_migration():
+    answers = []
+
+    def ask(process):
+        host = process.node.host
+        snapshot = cluster_source.gather_live_snapshot(host)
+        answers.append(copy_watch.node_obstacle(host, snapshot))
+        answers.append(live_cluster.are_guests_moved(snapshot.replace(at=snapshot.at + faults.WEEK_S)))
+
+    world = clusters.three_nodes()
+    with held(world, "migrate web1 n2", "cibadmin --patch", "crm_mon"):
+        world.finish(world.nodes["n3"].spawn(["kvmha"], play=ask))
+    world.finish(world.nodes["n3"].spawn(["kvmha"], play=ask))
+    assert answers == [copy_watch.GUESTS_MOVED, False, "", False]
+
+
+def test_a_pair_with_a_failed_guest_is_not_converted(monkeypatch):
+    def with_failed_guest(status, name, find=ClusterStatus.resource):
+        seen = find(status, name)
+        return seen.replace(is_failed=True) if name == "web1" else seen
+
+    world = earlier_pair()
+    with unharmed(world, "the conversion"), monkeypatch.context() as patch:
+        patch.setattr(ClusterStatus, "resource", with_failed_guest)
+        assert "web1: has failed" in world.kvmha("n1", "drbd convert", rc=2).err
+
+
+def test_a_pair_is_not_converted_if_a_role_is_in_a_group():
+    world = earlier_pair()
+    role = min(primary_role.list_primaries(read_cib(world)))
+
+    def put_into_group(root):
+        primitive = editor.find_element(root, role)
+        group = root.makeelement("group", {"id": "by-hand"})
+        primitive.getparent().append(group)
+        group.append(primitive)
+
+    edit_cib(world, put_into_group)
+    world.settle()
+    assert_refused(world, "drbd convert", f"{role}: differs from what cluster.yaml creates")
+
+
+def test_a_description_cannot_drop_a_disk_that_a_guest_has_open():
+    world = pair()
+
+    def drop_disk(host):
+        live = read_cib(world)
+        described = cluster_yaml.parse(f"{host.read(YAML)}guests: [{{name: web1}}]\n", YAML)
+        drbd_ties.keep_open_disks(host, described, live)
+
+    assert_call_refused(world, drop_disk, f"web1: may still have {VDA} open")
+
+
+def test_a_disk_is_not_brought_to_a_replica_that_has_to_catch_up():
+    world = with_old_disk()
+    disk = read_disks(world)[VDB]
+
+    def make(host):
+        open_pools(host, print).storage(disk.pool).make(disk, "n2")
+
+    timers.stop(world)
+    edit_cib(world, lambda root: replica_bans.write(root, disk, "n2", replica_bans.MISSING))
+    world.settle()
+    assert_call_refused(world, make, "its replica on n2 has to catch up")

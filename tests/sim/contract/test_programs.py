@@ -26,6 +26,9 @@ stat --format=%Y -- "$0/missing"
 sysctl --quiet --load="$0/missing"
 """.splitlines()
 
+CLOCKS = ("date +%s", "date +%s.%N", "date +%z", 'stat --format=%y "$0/file"')
+"""Only the form of their answers is compared."""
+
 
 def programs(host, folder):
     host.write(f"{folder}/file", "twelve bytes", 0o640)
@@ -34,6 +37,9 @@ def programs(host, folder):
         yield script, done.rc, done.out, done.err
     done = host.run(*stat.file_system_argv(f"{folder}/missing"), timeout=60, ok=None)
     yield "no file system", done.rc, done.out, done.err
+    for script in CLOCKS:
+        done = host.run("env", "TZ=UTC", "sh", "-c", script, folder, timeout=60)
+        yield script, re.sub(r"\d", "0", done.out)
     hashes = [openssl.hash_password(host, "-pass wörd$") for _ in range(2)]
     yield "hashes", len(set(hashes)), [bool(re.fullmatch(r"\$6\$[./\w]{16}\$[./\w]{86}", each)) for each in hashes]
 

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import json
+import os
 import shutil
+import site
 import sys
 
 import pytest
@@ -40,5 +42,13 @@ def test_a_dry_run_makes_and_removes_no_lab(verb, capsys, monkeypatch):
 
 def test_the_verb_names_its_package_where_that_is_missing(checkout, tmp_path):
     shutil.copytree(checkout / "kvmha", tmp_path / "kvmha", ignore=shutil.ignore_patterns("lab", "__pycache__"))
-    done = Host().run("env", f"--chdir={tmp_path}", sys.executable, "-m", "kvmha", "lab", "up", timeout=60, ok=(2,))
+    # Without -S, the import hook of pip install -e would find the checkout's lab.
+    python = (
+        "env",
+        f"--chdir={tmp_path}",
+        f"PYTHONPATH={os.pathsep.join(site.getsitepackages())}",
+        sys.executable,
+        "-S",
+    )
+    done = Host().run(*python, "-m", "kvmha", "lab", "up", timeout=60, ok=(2,))
     assert done.err == "kvmha: lab: not installed on this machine (install the package kvmha-lab)\n"

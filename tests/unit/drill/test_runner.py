@@ -197,6 +197,13 @@ def test_nothing_is_begun_where_a_node_cannot_be_watched(monkeypatch):
     assert (host.requests, host.states) == ([], [])
 
 
+def test_nothing_is_begun_while_a_guest_runs_twice():
+    host = ScriptedHost({0: Scene(executes_on=("n1", "n2"))})
+    with pytest.raises(UserError, match=r"before the drill: .*guest web1"):
+        make_runner(host).run()
+    assert (host.requests, host.states) == ([], [])
+
+
 def test_a_node_that_takes_half_a_minute_to_log_in_is_waited_for(monkeypatch):
     class Slow(Streams):
         def read(self, seconds):
