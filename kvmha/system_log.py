@@ -35,6 +35,7 @@ AGENTS = (
     "DRBDPrimary",
     "drbd-fence-peer",
     "drbd-before-resync",
+    "drbd-before-stop",
     "drbd-split-brain",
 )
 """Who writes as AGENT."""

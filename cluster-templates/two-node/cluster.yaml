@@ -45,6 +45,7 @@ replication:
   timeout: 60
   # What a resynchronisation may take of the disks, MiB/s, and how `kvmha drbd verify` compares them.
   max_rate: 100
+  min_rate: 20
   verify_algorithm: crc32c
   # primary: resource       # a DRBDPrimary for each disk, as before kvmha drbd convert
 

@@ -27,6 +27,7 @@ from kvmha.policy.peer_data import (
 from kvmha.policy.replica import (
     CONNECTED,
     CONSISTENT,
+    DISK_OLDER,
     DISK_PASSING,
     DISKLESS,
     INCONSISTENT,
@@ -219,6 +220,9 @@ def _score_by_data(replica: Replica, account: PeerDataAccount, scores: Promotion
         if replica.is_promoted or all(_is_accounted_for(peer, account) for peer in replica.peers):
             return scores.best, "its data are current"
         return scores.alone, "its data are current, and a peer is away"
+    if good_peers and not replica.is_promoted and any(volume.disk in DISK_OLDER for volume in replica.volumes):
+        # A guest that is sent here would lose its data with the node that it leaves.
+        return 0, f"it has yet to catch up with {good_peers[0].name}"
     if good_peers:
         return scores.remote, f"only {good_peers[0].name} has current data"
     disks = {volume.disk for volume in replica.volumes}

@@ -323,9 +323,11 @@ def _local_drbd(host: Host) -> tuple[ProtectionPoint, ...]:
     if not host.exists(drbd.LOADED):
         return ()
     from kvmha.resources.drbd import local_replica
+    from kvmha.status import resync_status
 
     try:
         local = local_replica.gather_redundancies(host)
+        resync = resync_status.gather_points(host) if any(each.copies < each.wanted for each in local) else ()
     except CommandError as error:
         return (ProtectionPoint(name="drbd here", level=UNKNOWN, said=f"DRBD does not answer: {error}"),)
     levels = {"well": WELL, "reduced": REDUCED, "failed": BAD}
@@ -333,7 +335,7 @@ def _local_drbd(host: Host) -> tuple[ProtectionPoint, ...]:
     if local and not reduced:
         message = f"{format_count(len(local), 'resource')}, all replicas up to date"
         return (ProtectionPoint(name="drbd here", level=WELL, said=message),)
-    return tuple(
+    return resync + tuple(
         ProtectionPoint(name="drbd here", level=levels.get(redundancy.level, UNKNOWN), said=redundancy.sentence)
         for redundancy in reduced
     )

@@ -34,6 +34,7 @@ from kvmha.watch import (
     replicas,
 )
 from kvmha.watch.paused_sources import unblock_paused_sources
+from kvmha.watch.resync_order import order_resyncs
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -88,6 +89,7 @@ def _run_steps(host: Host, say: Callable[[str], None]) -> list[str]:
         functools.partial(configurations.follow_configuration, context, say),
         functools.partial(configurations.publish_lost, context),
         functools.partial(configurations.share_left_disks, context, say),
+        functools.partial(order_resyncs, context, say),
         functools.partial(replicas.outdate_absent_peers, context, say),
         functools.partial(replicas.remove_snapshots, context, say),
         functools.partial(replicas.catch_up, context, say),

@@ -21,9 +21,6 @@ NO_ROOM_FOR_MARK = Known(
     "a full /var holds up DRBD's handler",
     rf"  (\w+): /var is full((?!/var has room).)*\1: \S+ handler fence-peer exits with 1{LOST_TIME}",
 )
-SENT_TO_RESYNC = Known(
-    93, "a guest is sent to a replica that is catching up", r"migrate_to \S+ 1 [^\n]*not in sync with.*=> in time"
-)
 GIVEN_UP_FENCING = Known(
     94, "a fencing is not tried again when its device is back", r"gives up fencing (?!.* fences ).*=> in time"
 )

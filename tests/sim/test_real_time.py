@@ -152,16 +152,6 @@ def test_a_host_is_back_after_a_week_of_changes_and_catches_up_for_minutes():
     faults.end_all(world)
 
 
-def test_a_host_is_rebooted_while_the_other_catches_up():
-    world = pace.slow_down(pair.busy_pair(), "resync_s")
-    world.run("n2", "systemctl", "reboot")
-    assert world.wait_until(lambda: pair.replica(world, "n1", "web1-vda").progress, 300)
-    world.sleep(20)
-    with ends_by(world, known_endings.SENT_TO_RESYNC):
-        world.run("n1", "systemctl", "reboot")
-        expect_places(world, ALL_ON_N2, pace.REAL["resync_s"] + recovery.LIMIT_S)
-
-
 def test_the_host_with_the_last_good_copy_of_a_guest_is_put_in_standby():
     world = pair.pair()
     world.guests.allow("web1", END)

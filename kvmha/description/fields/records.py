@@ -126,6 +126,7 @@ class Replication(Record):
     timeout: int
     max_rate: int
     verify_algorithm: str
+    min_rate: int = 20
     primary: str | None = None
 
 

@@ -45,6 +45,12 @@ class NodeStatus(Record):
     is_pending: bool = False
     """It has come up and not joined yet."""
     is_dc: bool = False
+    is_shutting_down: bool = False
+
+    @property
+    def takes_guests(self) -> bool:
+        """Whether the cluster may send a guest there."""
+        return self.is_online and not (self.is_guest or self.is_standby or self.is_maintenance or self.is_shutting_down)
 
 
 class ResourceStatus(Record):
@@ -246,6 +252,7 @@ def _node(root: Element, node: Element) -> NodeStatus:
         is_maintenance=_is_true(node, "maintenance"),
         is_pending=_is_true(node, "pending"),
         is_dc=_is_true(node, "is_dc"),
+        is_shutting_down=_is_true(node, "online") and _is_true(node, "shutdown"),
         attributes={
             attribute.get("name", ""): attribute.get("value", "")
             for attributes_of in root.iterfind("node_attributes/node")

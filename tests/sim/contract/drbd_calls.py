@@ -14,7 +14,7 @@ from types import SimpleNamespace
 from kvmha.pools.drbd_node import WRITE_RESOURCE
 from kvmha.tools import drbd
 from kvmha.tools.block import lvm, thin_pools
-from kvmha.tools.drbd import commands, configuration, drbd_conf, generation, kernel_log, proc
+from kvmha.tools.drbd import commands, configuration, drbd_conf, generation, kernel_log, proc, resyncs
 
 ANSWERS = sorted((Path(__file__).parent / "drbd_answers").glob("*.txt"))
 
@@ -154,6 +154,18 @@ class Caller:
             space = spaces.get(name)
             use = f"{space.data.used} of {space.data.total} chunks, full={space.is_full}" if space else "no status"
             yield f"{name} chunks={layout.chunk_size} sectors={layout.sector_size} {use}"
+
+    def order(self, node, name):
+        """Tell whether a resource has the option resync-after."""
+        return [resyncs.has_order(SimpleNamespace(run=lambda *argv, timeout: self.run(node, *argv)), name)]
+
+    def reach(self, node, name, state):
+        """Wait until a resource has a state of replication, and say so if it does not."""
+        for _ in range(SETTLE_S):
+            if f" replication:{state} " in self.run(node, *drbd.events_argv(name)).out:
+                return []
+            self.sleep(1)
+        return ["not reached"]
 
     def cut(self):
         """Cut the link that DRBD uses."""

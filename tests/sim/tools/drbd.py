@@ -6,7 +6,7 @@ import functools
 
 from tests.sim.files import Device
 from tests.sim.programs import Exit, NotPlayed, installed, program
-from tests.sim.tools import drbd_configuration, drbd_connection
+from tests.sim.tools import drbd_configuration, drbd_connection, drbd_order
 from tests.sim.tools.block_devices import LiveFile
 from tests.sim.tools.drbd_metadata import Metadata
 from tests.sim.tools.drbd_replica import (
@@ -264,7 +264,8 @@ def _format_events(replica, *, statistics):
     if replica.device:
         own = f" size:{replica.size >> 10} read:0 written:{4 * replica.writes}" * statistics
         yield f"device {name} volume:0 minor:{replica.minor} disk:{DISK_STATES[replica.disk]}{own}"
-        state = f"replication:{replica.replication} peer-disk:{DISK_STATES[replica.peer_disk]} resync-suspended:no"
+        replication = drbd_order.format_state(replica)
+        state = f"replication:{replication} peer-disk:{DISK_STATES[replica.peer_disk]} resync-suspended:no"
         differing = replica.metadata.bitmap.size >> 10 if replica.metadata else 0
         yield f"peer-device {name} {peer} volume:0 {state}" + f" received:0 sent:0 out-of-sync:{differing}" * statistics
 
@@ -300,6 +301,8 @@ def drbdsetup(process):
         request(module.find_minor(*names), _promote, force=len(call) == 2)
     elif call == ("secondary",):
         request(module.find_minor(*names), Replica.demote)
+    elif verb == "disk-options" and len(call) == 2 and call[1].startswith("--resync-after="):
+        request(module.find_minor(*names), drbd_order.set_order, call[1].partition("=")[2])
     elif call == ("resume-io",):
         request(module.find_minor(*names), Replica.change, is_suspended=False)
     else:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from tests.sim.pace import Pace
 from tests.sim.programs import Exit, NotPlayed
+from tests.sim.tools import drbd_order
 from tests.sim.tools.drbd_metadata import NEW, OLD_SPLIT_BRAIN, RESYNC_STEP, SPLIT_BRAIN, UNRELATED, Bitmap, compare
 from tests.sim.tools.drbd_replica import (
     CONSISTENT,
@@ -243,6 +244,7 @@ def _work_through(one, other, bitmap, goes_on):
     while bitmap.ranges:
         one.progress = other.progress = (bitmap.size, total)
         one.world.sleep(max(total / (int(rate[:-1]) * UNITS[rate[-1]]), one.world.part(Pace).resync_s) / PARTS)
+        one.world.wait_until(lambda: not drbd_order.is_paused(one))
         if not goes_on():
             return
         yield bitmap.take(-(-total // PARTS))

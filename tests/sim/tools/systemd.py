@@ -236,6 +236,8 @@ class Systemd:
 
     def _stop_daemon(self, unit):
         daemon = self.node.part(DAEMONS[unit.name])
+        for line in unit.get_all("ExecStop") if daemon.is_running else ():
+            self._execute(unit, line, self._read_timeout(unit, "Stop"), env={"MAINPID": str(daemon.process.pid)})
         if daemon.is_running:
             (daemon.request_stop if isinstance(daemon, Pacemaker) else daemon.stop)()
         if not self.world.wait_until(lambda: not daemon.is_running, self._read_timeout(unit, "Stop")):
@@ -323,12 +325,12 @@ class Systemd:
             raise NotPlayed(f"{unit.name}: RemainAfterExit")
         return code
 
-    def _execute(self, unit, line, limit):
+    def _execute(self, unit, line, limit, **how):
         """Run a command of a service, and return its exit code."""
         argv = shlex.split(line.removeprefix("-"))
         output = JournalStream(self.node, unit.name, argv[0].rpartition("/")[2])
         printed = PipeEnd(self.world) if unit.get("StandardOutput") == "null" else output
-        process = self._spawn(unit, argv, streams=(input_of(self.world, ""), printed, output))
+        process = self._spawn(unit, argv, streams=(input_of(self.world, ""), printed, output), **how)
         process.unit, process.origin = unit, unit.origin or process
         if not self.world.wait_until(lambda: not process.is_alive, limit):
             self._end_processes(unit)

@@ -1,0 +1,36 @@
+"""When the replicas that catch up will protect their guests again, as this node measures it."""
+
+from __future__ import annotations
+
+from kvmha.policy.formats import format_bytes, format_count, format_duration
+from kvmha.policy.protection import REDUCED, ProtectionPoint
+from kvmha.policy.protection.records import format_first_three
+from kvmha.tools.drbd import resyncs
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from kvmha.host import Host
+
+SAMPLE_S = 2.0
+
+
+def gather_points(host: Host) -> tuple[ProtectionPoint, ...]:
+    """Return one point while anything is resynchronised, which takes SAMPLE_S. Raises CommandError."""
+    before = resyncs.query(host)
+    if not before:
+        return ()
+    began_at = host.now()
+    host.sleep(SAMPLE_S)
+    after = resyncs.query(host)
+    if not after:
+        return ()
+    speed = round(1024 * resyncs.count_copied_kib(before, after) / (host.now() - began_at))
+    remaining = 1024 * sum(each.remaining_kib for each in after)
+    work = f"{format_bytes(remaining)} of {format_count(len(after), 'disk')} to go"
+    if speed:
+        message = f"protection is back in about {format_duration(remaining / speed)}: {work} at {format_bytes(speed)}/s"
+    else:
+        message = f"not known when protection is back: {work}, and nothing was copied in {SAMPLE_S:.0f} s"
+    running = [each.resource for each in after if not each.is_paused]
+    turn = f"copying {format_first_three(running)}" if running else "all are paused"
+    return (ProtectionPoint(name="resync", level=REDUCED, said=f"{message}; {turn}"),)

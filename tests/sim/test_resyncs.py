@@ -1,0 +1,59 @@
+"""Resyncs that take minutes: their order, what status says, and a host that is rebooted meanwhile."""
+
+from __future__ import annotations
+
+import re
+
+import pytest
+
+from tests.sim import invariants, pace, pair
+from tests.sim.guests import END
+from tests.sim.test_real_time import ALL_ON_N1, ALL_ON_N2, expect_places
+from tests.sim.tools.drbd import Drbd
+
+
+def begin_resync(world, seconds, *, crashes=False):
+    """Have n2 come back, and need so long for each disk."""
+    world.part(pace.Pace).resync_s = seconds
+    if crashes:
+        invariants.cut_power(world, world.nodes["n2"])
+    else:
+        world.run("n2", "systemctl", "reboot")
+    assert world.wait_until(lambda: pair.replica(world, "n1", "web1-vda").progress, 300)
+    world.sleep(20)
+    world.events.clear()
+    return world
+
+
+def test_replicas_catch_up_one_at_a_time_by_the_priority_of_their_guests():
+    world = pair.busy_pair()
+    for name, priority in (("shop", 9), ("web1", 5), ("mail", 3)):
+        world.kvmha("n1", f"guest set {name} priority={priority}", rc=0)
+    begin_resync(world, 60)
+    assert re.search(r"of 4 disks to go.*; copying shop-vda", world.kvmha("n1", "status --json").out)
+    world.settle()
+    ends = [(at, text.partition("-")[0]) for at, text in world.events if "has caught up" in text]
+    assert [name for _at, name in ends] == ["shop", "web1", "mail", "db1"]
+    world.sleep(20)
+    assert {each.disk_options["resync-after"] for each in world.nodes["n2"].part(Drbd).replicas.values()} == {"-1"}
+
+
+@pytest.mark.parametrize("crashes", [False, True], ids=["after a reboot", "after a crash"])
+def test_a_reboot_waits_for_the_resync_and_the_guests_migrate(crashes):
+    world = begin_resync(pair.busy_pair(), 50, crashes=crashes)
+    world.run("n1", "systemctl", "reboot")
+    expect_places(world, ALL_ON_N2, 300)
+    assert not re.search(r"boots on|migrate_to \S+ 1|fences", world.story(1000))
+    pace.speed_up(world)
+
+
+def test_a_reboot_shuts_the_guests_down_if_the_resync_takes_too_long():
+    world = begin_resync(pair.busy_pair(), 1000)
+    for name in pair.PLACES:
+        world.guests.allow(name, END)
+    world.run("n1", "systemctl", "reboot")
+    assert world.wait_until(lambda: not invariants.find_places(world), 120)
+    world.part(pace.Pace).resync_s = 40
+    expect_places(world, ALL_ON_N1)
+    assert not re.search(r"boots on n2|migrate_to|fences|ends on n1 \(power", world.story(1000))
+    pace.speed_up(world)
