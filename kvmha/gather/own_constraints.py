@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.policy.own_constraints import DISK_COPY, EXCLUSION, MOVE, NEW_DISK, RESTART, SHUTDOWN, OwnConstraint
+from kvmha.policy.own_constraints import DISK_COPY, EXCLUSION, MOVE, NEW_DISK, RESTART, SHUTDOWN, STAY, OwnConstraint
 from kvmha.tools.pacemaker.cib import Expression, move_constraint, shutdown_hold
 from kvmha.tools.pacemaker.crm_mon import parse_time
 
@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
     from kvmha.tools.pacemaker.cib import Cib, Rule
 
-DATED_PREFIXES = (move_constraint.PREFIX, shutdown_hold.PREFIX)
+DATED_PREFIXES = (move_constraint.PREFIX, move_constraint.STAY_PREFIX, shutdown_hold.PREFIX)
 """The ids of those whose rules have an end date."""
 
 EXCLUSION_PREFIX, NEW_DISK_SUFFIX = "drbd-fence-", "-being-made"
@@ -26,6 +26,9 @@ def read_own_constraints(cib: Cib) -> tuple[OwnConstraint, ...]:
         name, rules = location.resource, location.rules
         if location.id.startswith(move_constraint.PREFIX):
             moves.setdefault(name, []).extend(rules)
+        elif location.id.startswith(move_constraint.STAY_PREFIX):
+            node = _read_node(rules, "eq")
+            constraints.append(OwnConstraint(kind=STAY, resource=name, node=node, until=_read_end(rules)))
         elif location.id.startswith(shutdown_hold.PREFIX):
             end = _read_end(rules)
             constraints.append(OwnConstraint(kind=SHUTDOWN, resource=name, until=end, stopped_until=end))

@@ -10,6 +10,7 @@ import contextlib
 
 from kvmha.admission import room_check, safety
 from kvmha.changes import failures, lost_configurations
+from kvmha.changes.blocked_guest import BlockedGuest, find_maintenance, find_source
 from kvmha.changes.change import find_guest, read_definitions
 from kvmha.changes.guest_store import START_TIMEOUT_S, claim_guests, query_cluster
 from kvmha.errors import UserError
@@ -17,9 +18,10 @@ from kvmha.facts.records import GUEST_AGENTS
 from kvmha.guest_data.running_guest import RunningGuest
 from kvmha.host import CommandError
 from kvmha.interruption import Undisturbed
+from kvmha.nodes.lock import HeldError
 from kvmha.operations import guest_watch, unfinished
-from kvmha.operations.frame import UnfinishedError
-from kvmha.policy.claims import CONTROL, STOP
+from kvmha.operations.frame import UnfinishedError, operate
+from kvmha.policy.claims import CONTROL, MIGRATE, STOP
 from kvmha.record import Record
 from kvmha.storage import left_disks
 from kvmha.tools.pacemaker import cib, crm_resource, crm_simulate, rest
@@ -125,6 +127,8 @@ class GuestPower:
         self._node = failures.find_node(live.root, self._seen)
         self._is_wanted = not target_role.is_stopped(live.records, self._resource)
         self._timeout_s = START_TIMEOUT_S + self._read_timeout_s("stop") + self._read_timeout_s("start")
+        source = find_source(live.root, self._seen)
+        self._blocked = BlockedGuest(self._host, live, name, source) if source else None
         self._refuse_move(live.root)
         for other in self._store.status.resources:
             is_migrating = other.pending == MIGRATING or (bool(other.pending) and len(other.nodes) > 1)
@@ -190,6 +194,8 @@ class GuestPower:
             raise self._still_running_error()
         if has_failed:
             failures.clear(self._host, name, timeout=self._timeout_s)
+        if self._blocked is not None:
+            cib.apply_edit(self._host, lambda root: move_constraint.remove(root, name))
         return change
 
     def restart(self, *, is_forced: bool) -> PowerChange:
@@ -207,11 +213,15 @@ class GuestPower:
             raise UserError(f"{name}: a migration with its disks was interrupted ({remedy})")
         if self._live.records.effective(self._resource).params.get("snapshot"):
             raise UserError(f"{name}: its memory is saved at each stop, so it would not boot (reboot it from inside)")
+        if self._blocked is not None and self._blocked.predict(stays=True):
+            raise UserError(f"{name}: has to leave {self._node} (kvmha migrate {name} --cold restarts it elsewhere)")
         self._store.refuse(failures.find_start_errors(self._live.root, name))
         self._check_others(self._live.edited(self._keep_stopped), "restarts")
         change = PowerChange(guest=name, result="restarted", stopped_on=self._node)
         if not self._operation.proceed(by_transaction=True):
             return change.replace(node=self._node)
+        if self._blocked is not None:
+            self._clear_failures((name,))
         running = self._prepare_stop(is_forced=is_forced)
         assert running is not None, "it has a node"
         with self._restart_constraints():
@@ -239,10 +249,20 @@ class GuestPower:
 
     def _refuse_move(self, root: Element) -> None:
         until = move_constraint.moving_until(root, self._name)
-        if until > self._host.wall_clock():
+        if until > self._host.wall_clock() and not self._is_move_dead(root):
             minutes = -(-int(until - self._host.wall_clock()) // 60)
             remedy = f"wait for the end of that, {minutes} min at most"
             raise UserError(f"{self._name}: is being moved by kvmha migrate or drain ({remedy})")
+
+    def _is_move_dead(self, root: Element) -> bool:
+        """Tell whether the command that has ordered a move is gone, and the cluster does no more for that."""
+        if move_constraint.held_node(root, self._name):
+            return False
+        try:
+            with operate(self._host, self._options.command, self._name, kind=MIGRATE, is_dry_run=True):
+                return self._blocked is not None or rest.is_at_rest(self._host, self._live)
+        except HeldError:
+            return False
 
     def _refuse_other_site(self) -> None:
         """Raise UserError for a guest that another site may run; --override is for a cluster that has no standby."""
@@ -271,15 +291,7 @@ class GuestPower:
 
     def _refuse_unmanaged(self) -> None:
         """Raise UserError if the cluster would do nothing now, and all of it whenever the maintenance ends."""
-        live, status = self._live.records, self._store.status
-        meta = live.effective(self._resource).meta
-        causes = {
-            "maintenance-mode is set": cib.is_true(live.properties.get("maintenance-mode", "")),
-            f"{self._node} is in maintenance": any(n.is_maintenance and n.name in self._nodes for n in status.nodes),
-            "it has maintenance=true": cib.is_true(meta.get("maintenance", "")),
-            "it has is-managed=false": not cib.is_true(meta.get("is-managed", ""), default=True),
-        }
-        for cause in filter(causes.get, causes):
+        if cause := find_maintenance(self._live, self._store.status, self._name):
             raise UserError(
                 f"{self._name}: not managed by the cluster: {cause} (have the cluster manage it again first)"
             )
@@ -325,6 +337,8 @@ class GuestPower:
         self._refuse_move(root)
         move_constraint.end_restart(root, self._name)
         target_role.write(root, self._name, target_role.STOPPED)
+        if self._blocked is not None:
+            self._blocked.lift_block(root)
 
     def _pin(self, *, is_banned: bool) -> None:
         """Have the guest run on its node; while it is banned, nowhere."""
@@ -349,7 +363,10 @@ class GuestPower:
     def _clear_failures(self, failed: tuple[str, ...]) -> None:
         for name in failed:
             self._options.report(f"{name}: clearing its failures")
-            failures.clear(self._host, name, timeout=self._timeout_s)
+            if name == self._name and self._blocked is not None:
+                self._blocked.free()
+            else:
+                failures.clear(self._host, name, timeout=self._timeout_s)
 
     # ------------------------------------------------------------------- waits
 
@@ -357,7 +374,7 @@ class GuestPower:
         """Return the guest on its node, if it runs; the cluster stops none that a failure has blocked."""
         if self._seen is None or not self._nodes:
             return None
-        if self._seen.is_blocked:
+        if self._seen.is_blocked and self._blocked is None:
             self._clear_failures((self._name,))
             self._node = failures.find_node(cib.query_document(self._host).root, self._query()) or self._node
         running = RunningGuest(self._host, self._live.records, self._name, self._node)

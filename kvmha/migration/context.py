@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from kvmha.changes.blocked_guest import find_source
 from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.nodes import own_name
@@ -52,7 +53,11 @@ class GuestResource:
         self.resource = context.cib.effective(resource)
         self._params, _errors = parse_params(PARAMS, dict(self.resource.params))
         status = context.status.resource(name)
-        self.nodes = status.nodes if status is not None else ()
+        self.listed_nodes = status.nodes if status is not None else ()
+        """Where the cluster has it: after a failed migration on the target too."""
+        self.blocked_on = find_source(context.document.root, status)
+        """The source of a failed migration that blocks it."""
+        self.nodes = (self.blocked_on,) if self.blocked_on else self.listed_nodes
         # What a failed move has blocked is unmanaged as well, until the next one has that forgotten.
         self.is_managed = status is None or status.is_managed or status.is_blocked
         self.timeout_s = (cib.parse_timeout_ms(self._operation_field("migrate_to", "timeout")) or 120_000) / 1000
@@ -237,7 +242,8 @@ class MigrationContext:
         """Return the guests that a node runs, by name."""
         names = [r.id for r in self.cib.primitives() if self.cib.effective(r).agent == GUEST_AGENT]
         statuses = [self.status.resource(name) for name in sorted(names)]
-        return tuple(self.guest(status.name) for status in statuses if status is not None and node in status.nodes)
+        listed = (self.guest(status.name) for status in statuses if status is not None and node in status.nodes)
+        return tuple(guest for guest in listed if node in guest.nodes)
 
     def check_node(self, name: str) -> str:
         """Return a node's name. Raises UserError if there is none of that name."""

@@ -3,19 +3,17 @@
 from __future__ import annotations
 
 from kvmha import decision_journal
+from kvmha.changes.blocked_guest import BlockedGuest, find_source
 from kvmha.errors import UserError
 from kvmha.interruption import Undisturbed
 from kvmha.migration import disks, guest_check, placement_check
 from kvmha.migration.disk_copy import DiskCopy
-from kvmha.migration.pacemaker_move import CLEANUP_TIMEOUT_S, MOVED, PacemakerMove
+from kvmha.migration.pacemaker_move import MOVED, PacemakerMove
 from kvmha.migration.prediction import predict_for_guest
 from kvmha.migration.preflight import choose_target
 from kvmha.migration.supervision import run_move
 from kvmha.policy import migration_devices, migration_preflight
 from kvmha.record import Record
-from kvmha.tools.pacemaker import cib
-from kvmha.tools.pacemaker.cib import move_constraint
-from kvmha.tools.pacemaker.orphaned_moves import remove_orphaned_moves
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -50,21 +48,17 @@ class MigrationResult(Record):
 
 
 def recover_failed_move(context: MigrationContext, name: str, *, may_change: bool) -> bool:
-    """Clear a failed migration that its command has left behind; return whether there was one.
+    """Free a guest that a failed migration has blocked, if it can stay on its node; return whether that was done.
 
-    Until then the cluster has the guest on both nodes. Raises UserError if ``may_change`` is not set, CommandError.
+    Any other is freed by its next move. Raises CommandError.
     """
-    root, status = context.document.root, context.status.resource(name)
-    if status is None or len(status.nodes) < 2 or status.pending:
+    source = find_source(context.document.root, context.status.resource(name))
+    if not source or not may_change:
         return False
-    has_failed = any(each.operation == "migrate_to" for each in move_constraint.failed_operations(root, name))
-    if not has_failed or name not in move_constraint.constrained_resources(root):
+    blocked = BlockedGuest(context.host, context.document, name, source)
+    if blocked.predict(stays=True):
         return False
-    if not may_change:
-        raise UserError(f"{name}: an earlier migration has failed (a run without --dry-run clears that first)")
-    # With its score the constraint would have the cluster try again.
-    cib.apply_edit(context.host, lambda live: move_constraint.zero_scores(live, name))
-    remove_orphaned_moves(context.host, (name,), timeout=CLEANUP_TIMEOUT_S)
+    blocked.free()
     return True
 
 

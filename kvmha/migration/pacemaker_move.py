@@ -6,6 +6,7 @@ is under way it stays: without it Pacemaker would stop a guest that is half over
 
 from __future__ import annotations
 
+from kvmha.changes.blocked_guest import BlockedGuest, find_source
 from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.ocf import state_file
@@ -76,7 +77,7 @@ def add_move_constraint(
     timeout_s = _timeout_s(context, guest, is_cold=is_cold)
     settings = move_constraint.MigrationSettings(
         allow_migrate="false" if is_cold else guest.resource.meta.get("allow-migrate", ""),
-        on_fail="block" if _keeps_running_on_failure(guest, is_cold=is_cold) else guest.on_fail,
+        on_fail="block" if guest.blocked_on or _keeps_running_on_failure(guest, is_cold=is_cold) else guest.on_fail,
     )
     expires_at = int(context.host.wall_clock() + timeout_s)
     leaves = guest.source if guest.is_pinned else ""
@@ -138,9 +139,8 @@ class PacemakerMove:
 
     def start(self) -> None:
         """Add the move constraint to the cluster's configuration. Raises CommandError."""
-        if not self.has_copied_disks and self.guest.name in move_constraint.constrained_resources(
-            cib.query_document(self.host).root
-        ):
+        constrained = move_constraint.constrained_resources(cib.query_document(self.host).root)
+        if self.guest.name in constrained and not self.has_copied_disks and not self.guest.blocked_on:
             # A run that was killed has left it, perhaps with a failure that the cluster is kept from acting on.
             self._clear_failure()
         self._started_at = self.host.now()
@@ -150,6 +150,8 @@ class PacemakerMove:
         self._earlier_starts = self._list_starts(root)
         cib.apply_edit(self.host, self._order_move)
         self.state = MOVING
+        if self.guest.blocked_on:
+            BlockedGuest(self.host, self.context.document, self.guest.name, self.source).end_block()
 
     def _order_move(self, root: Element) -> None:
         add_move_constraint(root, self.context, self.guest, self.target, is_cold=self.is_cold)
@@ -413,12 +415,22 @@ class PacemakerMove:
         """Remove the move constraint, and clear a failure of the migration. Raises CommandError.
 
         Where a failure cannot be forgotten, the constraint stays without its weight, and with it on-fail=block: without
-        that the cluster would act on the failure. The next run ends it.
+        that the cluster would act on the failure. kvmha cluster watch ends it.
         """
         if self.reason and self.is_over:
             cib.apply_edit(self.host, lambda root: move_constraint.zero_scores(root, self.guest.name))
+            if self._would_migrate_again():
+                return
             self._clear_failure()
         cib.apply_edit(self.host, lambda root: move_constraint.remove(root, self.guest.name))
+
+    def _would_migrate_again(self) -> bool:
+        """Tell whether more than this move takes the guest from its node, such as a standby."""
+        if self.state != STAYED:
+            return False
+        live = cib.query_document(self.host)
+        source = find_source(live.root, self.context.status.resource(self.guest.name))
+        return bool(source and BlockedGuest(self.host, live, self.guest.name, source).predict())
 
     def _clear_failure(self) -> None:
         runs_on = self.target if self.has_left else self.source

@@ -12,7 +12,7 @@ from kvmha.policy import placement
 from kvmha.policy.migration_preflight import SchedulerPlacement
 from kvmha.policy.placement import admission
 from kvmha.tools.pacemaker import cib, crm_mon, crm_simulate
-from kvmha.tools.pacemaker.cib import move_constraint
+from kvmha.tools.pacemaker.cib import move_constraint, simulated_events
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -29,6 +29,8 @@ PLANNED_STATUS = "revised_cluster_status"
 def predict_placement(context: MigrationContext, guest: GuestResource, target: str) -> SchedulerPlacement:
     """Return where Pacemaker's scheduler would have a guest while a constraint asks for a node, and after that."""
     root = context.document.copy_tree()
+    if guest.blocked_on:
+        simulated_events.forget_failed_migration(root, guest.blocked_on, guest.name)
     add_move_constraint(root, context, guest, target, is_cold=False)
     placing = SchedulerPlacement(held_by=guest.pinning_constraint)
     try:

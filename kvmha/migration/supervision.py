@@ -157,13 +157,10 @@ def clean_up(move: PacemakerMove, reporter: Reporter) -> None:
     if move.is_under_way:
         reporter.warning(
             f"kvmha: {name}: still migrating; its move constraint stays, so that the cluster does not restart it "
-            f"(the next kvmha migrate {name} removes it)"
+            "(kvmha cluster watch removes it when the migration has ended)"
         )
         return
     try:
         move.remove_constraint()
     except CommandError as error:
-        reporter.warning(
-            f"kvmha: {name}: move constraint not removed: {error} (the cluster leaves the guest alone until the next "
-            f"kvmha migrate {name}, which removes it)"
-        )
+        reporter.warning(f"kvmha: {name}: move constraint not removed: {error} (kvmha cluster watch removes it)")

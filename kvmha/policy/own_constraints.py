@@ -9,7 +9,10 @@ MOVE, RESTART, DISK_COPY, SHUTDOWN, EXCLUSION, NEW_DISK = (
     "move", "restart", "disk copy", "shutdown", "exclusion", "new disk",
 )  # fmt: skip
 
+STAY = "failed migration"
+
 EFFECTS = {
+    STAY: "stays on {node} after a failed migration, although another node is preferred",
     MOVE: "kvmha migrate or drain sends it to {node}",
     RESTART: "kvmha guest restart ties it to {node}",
     DISK_COPY: "a migration with its disks ties it to {node}",
@@ -19,6 +22,7 @@ EFFECTS = {
 }
 
 REMEDIES = {
+    STAY: "kvmha log --guest {resource} shows why; kvmha migrate {resource} tries again at once",
     MOVE: "if that command has died, kvmha migrate {resource} {node} ends its work",
     RESTART: "if that command has died, kvmha guest start {resource} ends its work",
     DISK_COPY: "if that command has died, kvmha migrate {resource} on {node} reverts it",

@@ -46,7 +46,7 @@ def _may_go_on(guest: GuestResource, here: str) -> bool:
     is_left_alone = guest.param("on_ioerror") in (guest_state.RUNNING, guest_state.DEGRADED)
     if is_left_alone and not any(guest.libvirt(here).disk_errors(guest.identity).values()):
         return False
-    return not has_copy_on(guest, (node for node in guest.nodes if node != here))
+    return not has_copy_on(guest, (node for node in guest.listed_nodes if node != here))
 
 
 def has_copy_on(guest: GuestResource, nodes: Iterable[str]) -> bool:

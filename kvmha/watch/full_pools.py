@@ -110,7 +110,7 @@ def _may_have_copy(context: MigrationContext, guest: GuestResource) -> bool:
     seen = context.status.resource(guest.name)
     if seen is not None and seen.nodes == (context.here,) and not (seen.pending or seen.is_failed or seen.is_blocked):
         return False
-    return has_copy_on(guest, set(guest.nodes) - {context.here} - absent_nodes.list_off(context.status))
+    return has_copy_on(guest, set(guest.listed_nodes) - {context.here} - absent_nodes.list_off(context.status))
 
 
 class _PoolGuard:

@@ -11,7 +11,6 @@ from __future__ import annotations
 from kvmha.pools import absent_nodes
 from kvmha.resources.virtual_domain import started_domains
 from kvmha.tools.pacemaker import crm_resource
-from kvmha.tools.pacemaker.cib import move_constraint
 from kvmha.tools.pacemaker.orphaned_moves import CLEANUP_TIMEOUT_S
 from kvmha.tools.pacemaker.quiet_edit import is_quiet
 from kvmha.tools.qemu import qemu_process
@@ -26,11 +25,11 @@ if TYPE_CHECKING:
 
 def unblock_paused_sources(context: MigrationContext, say: Callable[[str], None]) -> bool:
     """Clear the failure of those on this node; tell whether no guest is paused for a migration. Raises CommandError."""
-    paused = [guest for guest in context.guests_on(context.here) if _is_paused_for_migration(guest)]
+    paused = [guest for guest in context.guests_on(context.here) if is_paused_for_migration(guest)]
     online = [node.name for node in context.status.nodes if node.is_online]
     for guest in paused:
-        others = set(guest.nodes) - {context.here} - absent_nodes.list_off(context.status)
-        if _is_blocked(context, guest.name) and not has_copy_on(guest, others) and is_quiet(context.host):
+        others = set(guest.listed_nodes) - {context.here} - absent_nodes.list_off(context.status)
+        if guest.blocked_on and not has_copy_on(guest, others) and is_quiet(context.host):
             say(f"{guest.name}: paused since its migration failed; clearing the failure, so the cluster restarts it")
             crm_resource.refresh_after_migration(
                 context.host, guest.name, online, runs_on=context.here, timeout=CLEANUP_TIMEOUT_S
@@ -39,14 +38,8 @@ def unblock_paused_sources(context: MigrationContext, say: Callable[[str], None]
     return not paused
 
 
-def _is_paused_for_migration(guest: GuestResource) -> bool:
+def is_paused_for_migration(guest: GuestResource) -> bool:
+    """Tell whether a guest of this node was paused for a hand-over."""
     state = qemu_process.read_status(guest.host, guest.identity) if guest.identity.name else None
     is_left_paused = state is not None and (state.state, state.reason) == ("paused", "migration")
     return is_left_paused or started_domains.is_paused_as_stale(guest.host, guest.name, state)
-
-
-def _is_blocked(context: MigrationContext, name: str) -> bool:
-    """Tell whether a migration from this node has failed, and the cluster does nothing about it."""
-    status, failures = context.status.resource(name), move_constraint.failed_operations(context.document.root, name)
-    has_failed = any((failure.operation, failure.node) == ("migrate_to", context.here) for failure in failures)
-    return has_failed and status is not None and status.is_blocked and not status.pending

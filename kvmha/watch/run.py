@@ -20,6 +20,7 @@ from kvmha.images import catch_up
 from kvmha.migration.context import MigrationContext
 from kvmha.policy import disk_places
 from kvmha.policy.disk_places import DiskRecord
+from kvmha.tools.pacemaker import rest
 from kvmha.tools.pacemaker.cib import disk_records, node_status
 from kvmha.tools.pacemaker.quiet_edit import apply_when_quiet, is_quiet
 from kvmha.watch import (
@@ -33,8 +34,12 @@ from kvmha.watch import (
     networks,
     replicas,
 )
+from kvmha.watch.failed_fencings import retry_fencings
+from kvmha.watch.failed_migrations import end_stays, free_guests
+from kvmha.watch.failed_starts import retry_starts
 from kvmha.watch.paused_sources import unblock_paused_sources
 from kvmha.watch.resync_order import order_resyncs
+from kvmha.watch.retries import Retries
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -78,7 +83,9 @@ def run_watch(host: Host, say: Callable[[str], None]) -> list[str]:
 
 def _run_steps(host: Host, say: Callable[[str], None]) -> list[str]:
     context = MigrationContext(host)
+    retries = Retries(host, say)
     if not context.status.has_majority:
+        retry_fencings(context, retries)
         return []
     text = context.document.text
     nodes = tuple(node.replace(node=context.here) for node in gather_definitions(host, text))
@@ -101,10 +108,14 @@ def _run_steps(host: Host, say: Callable[[str], None]) -> list[str]:
         functools.partial(dead_moves.remove_dead_moves, context, say),
         functools.partial(closed_disks.untie_closed_disks, context, say),
         functools.partial(blocked_guests.resume_blocked_guests, context, say),
+        functools.partial(free_guests, context, facts, retries, say),
+        functools.partial(end_stays, context, facts, retries),
         functools.partial(networks.move_guest_away, context, facts, say),
         functools.partial(addresses.record_addresses, context, say),
         functools.partial(history.forget_migrations, host, context.here),
         functools.partial(history.clear_last_failures, host, context.here),
+        functools.partial(retry_starts, context, facts, retries),
+        functools.partial(_forget_retries, context, retries),
     )
     errors = []
     # After an action there may be more to do.
@@ -118,6 +129,13 @@ def _run_steps(host: Host, say: Callable[[str], None]) -> list[str]:
         with contextlib.suppress(FileNotFoundError):
             host.rename(SEEN, DONE)
     return errors
+
+
+def _forget_retries(context: MigrationContext, retries: Retries) -> bool:
+    if retries.list_ended() and not rest.is_at_rest(context.host, context.document):
+        return False
+    retries.forget_ended()
+    return True
 
 
 def _note_standby(context: MigrationContext) -> bool:

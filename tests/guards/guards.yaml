@@ -295,7 +295,7 @@ storage-full-no-cold-move:
 blocked-guest-has-copy:
   harm: a blocked guest is resumed while the target of its migration has a copy
   file: watch/blocked_guests.py
-  text: 'return not has_copy_on(guest, (node for node in guest.nodes if node != here))'
+  text: 'return not has_copy_on(guest, (node for node in guest.listed_nodes if node != here))'
   instead: 'return True'
   tests:
     - sim/test_needless_restarts.py::test_a_guest_that_a_standby_has_blocked_goes_on_when_there_is_room

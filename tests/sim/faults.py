@@ -68,7 +68,9 @@ def find_cluster(node):
 def repair_hosts(world):
     """Give all hosts their controllers, their uplinks and room in /var back."""
     for node in world.nodes.values():
-        node.has_controller = True
+        if not node.has_controller:
+            node.has_controller = True
+            world.changed()
         if not node.has_uplink:
             node.part(Links).set_uplink(True)
         if not node.files.get("/var").volume.free:

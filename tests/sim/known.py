@@ -21,12 +21,6 @@ EVERYWHERE = (
         "a replication link that fails during a migration switches a healthy host off",
         r"the path of drbd is cut.*=> Bystanders: \S+ is switched off in a migration on DRBD",
     ),
-    Known(94, "a guest stays blocked after a failed migration", r"=> Recovery: \S+ is blocked by a failed migrate_to"),
-    Known(
-        94,
-        "a start that has failed is not tried again when its cause is over",
-        r"=> Recovery: \S+ (does not run|has no other host), after a failed start$",
-    ),
 )
 """Here the events of the story stand for POINT. The story goes on after such a fault, so that it hides no other."""
 

@@ -21,9 +21,6 @@ NO_ROOM_FOR_MARK = Known(
     "a full /var holds up DRBD's handler",
     rf"  (\w+): /var is full((?!/var has room).)*\1: \S+ handler fence-peer exits with 1{LOST_TIME}",
 )
-GIVEN_UP_FENCING = Known(
-    94, "a fencing is not tried again when its device is back", r"gives up fencing (?!.* fences ).*=> in time"
-)
 
 ANYWHERE = (NO_ROOM_FOR_MARK,)
 """Those that a walk or a crash point may meet."""

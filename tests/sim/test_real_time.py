@@ -89,9 +89,9 @@ def test_a_controller_answers_again_when_the_cluster_has_given_up():
     world = pair.busy_pair()
     hit(world, faults.MAINS, "n2")
     world.sleep(300)
-    with ends_by(world, known_endings.GIVEN_UP_FENCING):
-        faults.repair_hosts(world)
-        expect_places(world, ALL_ON_N1)
+    assert "gives up fencing" in world.story()
+    faults.repair_hosts(world)
+    expect_places(world, ALL_ON_N1, 60)
 
 
 def test_the_mains_returns_and_nobody_has_confirmed_anything():

@@ -297,7 +297,7 @@ def test_a_frozen_qemu_is_not_running():
 
 
 def test_a_guest_that_a_failed_migration_has_blocked_runs_once_and_the_remedy_frees_it():
-    world = clusters.three_nodes()
+    world = timers.stop(clusters.three_nodes())
     process, now = find_process(world, "web1"), int(world.wall_clock())
     operation = find_root(world).find(".//primitive[@id='web1']//op[@name='migrate_to']").get("id")
     run(world, "n1", "cibadmin", "--modify", "--xml-text", f'<op id="{operation}" on-fail="block"/>')
@@ -307,7 +307,7 @@ def test_a_guest_that_a_failed_migration_has_blocked_runs_once_and_the_remedy_fr
     world.on_step = None
     world.sleep(90)
     status = Status(world)
-    assert (status.guests["web1"]["nodes"], status.guests["web1"]["run_state"]) == (["n1", "n3"], "blocked")
+    assert (status.guests["web1"]["nodes"], status.guests["web1"]["run_state"]) == (["n1"], "blocked")
     assert (status.values["double_runs"], status.levels) == ([], {("actions", "bad")})
     assert status.amiss[0]["remedy"].endswith("then kvmha guest start web1 (it only clears the failure)")
     world.kvmha("n1", "guest start web1", rc=0)

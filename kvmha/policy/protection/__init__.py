@@ -87,5 +87,10 @@ def judge_protection(
         *judge_constraints(snapshot, now),
         *judge_resources(snapshot, down),
     )
-    guests = judge_guests(snapshot, down, states)
+    # After a failed migration the cluster has a guest on its target too.
+    copies = {guest.name: run_state.find_copies(guest, answers) for guest in seen if guest.has_failed_migration}
+    guests = tuple(
+        guest.replace(nodes=copies[guest.name]) if copies.get(guest.name) and answers.copies.get(guest.name) else guest
+        for guest in judge_guests(snapshot, down, states)
+    )
     return ProtectionStatus(points=points, guests=guests, double_runs=tuple(guest.name for guest in twice))

@@ -36,6 +36,7 @@ NODE_REMEDIES = {
     "offline": "bring {node} back (if it can be reached, kvmha log --node {node} shows its log)",
     "pending": "wait until {node} has joined",
     "in maintenance": "when the work is done: pcs node unmaintenance {node}",
+    "shutting down": "wait until the guests have left {node}",
     "in standby": "kvmha undrain {node}",
     "being updated": "kvmha update status shows how far the update of {node} is",
 }
@@ -50,6 +51,8 @@ def judge_nodes(snapshot: ClusterSnapshot) -> ProtectionPoint:
             "unclean" if node.is_unclean else "offline" if not node.is_online else "pending" if node.is_pending
             else "in maintenance" if node.is_maintenance else "in standby" if node.is_standby else ""
         )  # fmt: skip
+        if not state and node.attributes.get("shutdown", "0") != "0":
+            state = "shutting down"
         state += ", and its fencing has failed" if node.is_unclean and node.has_failed_fencing else ""
         problems += [f"{node.name} is {state}"] if state else []
         # Until its update is done, its standby stays, also while it is offline; unless no other node can run guests.

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.host import CommandFailed
+from kvmha.host import CommandError, CommandFailed
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -102,8 +102,19 @@ def refresh_after_migration(host: Host, resource: str, nodes: Iterable[str], *, 
     CommandError.
     """
     for node in sorted(nodes, key=lambda name: name == runs_on):
+        if node == runs_on:
+            refuse_leaving_node(host, node)
         refresh(host, resource, node=node, timeout=timeout)
         wait_idle(host, timeout=timeout)
+
+
+def refuse_leaving_node(host: Host, node: str) -> None:
+    """Raise CommandError for a node that shuts down: it would not wait for a guest whose history it has forgotten."""
+    from kvmha.tools.pacemaker import crm_mon
+
+    state = crm_mon.query_again(host, timeout=3 * WAIT_STEP_S).node(node)
+    if state is not None and state.is_shutting_down:
+        raise CommandError((f"{PROGRAM}:",), f"cannot clear failures on {node}, which is shutting down")
 
 
 def metadata_argv(agent: str) -> tuple[str, ...]:

@@ -107,6 +107,10 @@ class Executor:
     def _run(self, call):
         call.began, action = self.world.clock, call.action
         if action.agent["class"] == "stonith":
+            target = self.world.find_node(action.parameters.get("ip", ""))
+            if action.task == "start" and target and not target.has_controller:
+                self._finish(call, 1, DONE)
+                return
             {"start": self.devices.add, "stop": self.devices.discard}.get(action.task, str)(action.resource)
             self._finish(call, 7 if action.task == "monitor" and action.resource not in self.devices else 0, DONE)
             return

@@ -19,6 +19,9 @@ if TYPE_CHECKING:
 PREFIX = "kvmha-move-"
 """What the ids of these constraints begin with."""
 
+STAY_PREFIX = "kvmha-stay-"
+"""The same for those of stay_constraint."""
+
 
 class FailedOperation(Record):
     """A failed operation of a move, as the cluster recorded it."""
@@ -46,14 +49,34 @@ def add(root: Element, resource: str, node: str, *, until: int, settings: Migrat
     remove it. What the settings were stands in the id of its rule, so that ``withdraw`` finds it, in a later run too.
     """
     remove(root, resource)
+    end_stay(root, resource)
     to = _add_rule(root, resource, "INFINITY", _saved_settings(root, resource))
-    _add_node_expression(to, "eq", node)
+    add_node_expression(to, "eq", node)
     add_end_date(to, until)
     if source:
         away = _add_rule(root, resource, "-INFINITY", "-leaves")
-        _add_node_expression(away, "eq", source)
+        add_node_expression(away, "eq", source)
         add_end_date(away, until)
     _apply_settings(root, resource, settings)
+
+
+def end_stay(root: Element, resource: str) -> None:
+    """Remove the constraint that keeps a resource on its node after a failed migration; none is fine."""
+    for location in root.findall("configuration/constraints/rsc_location"):
+        if location.get("id", "").startswith(STAY_PREFIX) and location.get("rsc") == resource:
+            editor.remove(location)
+
+
+def lift_block(root: Element, resource: str, source: str, *, now: int) -> None:
+    """Have the cluster answer a failed migration by a stop on both nodes, until ``remove``."""
+    if has_restart(root, resource) or not _constraints_of(root, resource):
+        add(root, resource, source, until=now + LIFT_S, settings=MigrationSettings())
+        zero_scores(root, resource)
+    _apply_settings(root, resource, MigrationSettings(allow_migrate="false", on_fail="restart"))
+
+
+LIFT_S = 1800
+"""As long as a node may take to shut down."""
 
 
 def hide_pending_stops(root: Element, resource: str, along: Iterable[str]) -> None:
@@ -83,9 +106,9 @@ def hold(root: Element, resource: str, source: str, *, until: int) -> None:
     """
     remove(root, resource)
     elsewhere = _add_rule(root, resource, "-INFINITY", _saved_settings(root, resource))
-    _add_node_expression(elsewhere, NOT_EQUAL, source)
+    add_node_expression(elsewhere, NOT_EQUAL, source)
     anywhere = _add_rule(root, resource, "-INFINITY", "-held")
-    _add_node_expression(anywhere, "defined")
+    add_node_expression(anywhere, "defined")
     add_end_date(anywhere, until)
 
 
@@ -93,11 +116,11 @@ def restart(root: Element, resource: str, node: str, *, until: int, banned_until
     """Have a resource run nowhere until one moment, if one is given, and prefer its node until another."""
     remove(root, resource)
     stay = _add_rule(root, resource, "INFINITY", RESTART_MARK)
-    _add_node_expression(stay, "eq", node)
+    add_node_expression(stay, "eq", node)
     add_end_date(stay, until)
     if banned_until:
         anywhere = _add_rule(root, resource, "-INFINITY", RESTART_MARK)
-        _add_node_expression(anywhere, "defined")
+        add_node_expression(anywhere, "defined")
         add_end_date(anywhere, banned_until)
 
 
@@ -176,7 +199,7 @@ def _add_rule(root: Element, resource: str, score: str, end: str) -> Element:
     return rule
 
 
-def _add_node_expression(rule: Element, operation: str, node: str = "") -> None:
+def add_node_expression(rule: Element, operation: str, node: str = "") -> None:
     """Add to a rule what it says of the node's name."""
     attributes = {"id": f"{editor.find_parent(rule).get('id')}-node", "attribute": "#uname", "operation": operation}
     rule.append(rule.makeelement("expression", {**attributes, **({"value": node, "type": "string"} if node else {})}))

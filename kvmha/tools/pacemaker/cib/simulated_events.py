@@ -81,6 +81,20 @@ def forget_history(root: Element, node: str, resource: str) -> None:
             histories.remove(history)
 
 
+def forget_failed_migration(root: Element, source: str, resource: str) -> None:
+    """Have a resource run on the source of its failed migration, and no other node know of it."""
+    for state in root.findall("status/node_state"):
+        node = state.get("uname", "")
+        clear_fail_counts(root, node, resource)
+        if node != source:
+            forget_history(root, node, resource)
+        for history in state.iterfind(f"lrm/lrm_resources/lrm_resource[@id='{resource}']"):
+            history[:] = history.findall("lrm_rsc_op[@operation='migrate_to']")[:1]
+            for entry in history:
+                names = {"id": f"{resource}_last_0", "operation": "start", "operation_key": f"{resource}_start_0"}
+                entry.attrib.update({**names, "rc-code": "0", "op-status": "0"})
+
+
 def prefer_node(root: Element, resource: str, node: str) -> None:
     """Send a resource to a node, as crm_resource --move does."""
     constraint = root.makeelement("rsc_location", {"id": unused_id(root, f"whatif-{resource}")})

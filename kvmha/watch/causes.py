@@ -1,0 +1,83 @@
+"""What would make a start, a migration or a fencing fail now, as far as this node can see without trying."""
+
+from __future__ import annotations
+
+from kvmha import PROMOTION_SCORE_PREFIX
+from kvmha.description import primary_role
+from kvmha.facts.records import GUEST_AGENT
+from kvmha.gather import fence_trials
+from kvmha.policy import fencing_proof, guest_state
+from kvmha.tools import drbd
+from kvmha.tools.drbd import commands, configuration
+from kvmha.tools.libvirt import LibvirtError
+from kvmha.tools.qemu import qemu_process
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator
+
+    from kvmha.facts import Facts
+    from kvmha.migration.context import GuestResource, MigrationContext
+    from kvmha.tools.pacemaker.cib import Resource
+
+LIBVIRT_TIMEOUT_S = 5.0
+
+
+def why_no_start(context: MigrationContext, facts: Facts, resource: Resource) -> str:
+    """Return what this node lacks for a resource of kvmha, or for a fence device. Raises CommandError, UserError."""
+    if resource.is_fence_device:
+        paths = [path for path in fence_trials.fence_paths(facts) if path.device == resource.id]
+        return next(iter(_try_paths(context, facts, paths[:1]).values()), "")
+    if resource.agent == GUEST_AGENT:
+        return next(_list_lacks(context, facts, context.guest(resource.id), context.here), "")
+    needed = [f"/sys/class/net/{resource.params['nic']}"] if resource.params.get("nic") else []
+    if resource.agent == primary_role.REPLICA_AGENT:
+        conf = resource.params.get("drbdconf", commands.DEFAULT_CONFIGURATION)
+        try:
+            own = configuration.read(context.host, resource.params["drbd_resource"], conf).host(context.host.name())
+        except configuration.ConfigurationError as error:
+            return str(error)
+        needed = [disk for disk in own.disks if disk != "none"] if own is not None else []
+    return next((f"{context.here} lacks {path}" for path in needed if not context.host.exists(path)), "")
+
+
+def why_no_migration(context: MigrationContext, facts: Facts, guest: GuestResource, target: str) -> str:
+    """Return what keeps a guest of this node from migrating there. Raises CommandError."""
+    state = qemu_process.read_status(context.host, guest.identity)
+    if state is not None and (state.state, state.reason) == guest_state.IO_ERROR:
+        return f"it is {guest_state.PAUSED_BY_IO_ERROR}"
+    if not target:
+        return "no other node can take it"
+    for disk in primary_role.list_named(guest.resource):
+        replica = drbd.replica(context.host, disk)
+        if replica is not None and not any(peer.is_up_to_date for peer in replica.peers):
+            return f"{disk} has no second current replica"
+    return next(_list_lacks(context, facts, guest, target), "")
+
+
+def why_no_fencing(context: MigrationContext, facts: Facts, target: str) -> str:
+    """Return why this node can use none of the levels that fence another one."""
+    paths = [path for path in fence_trials.fence_paths(facts) if (path.node, path.target) == (context.here, target)]
+    errors = _try_paths(context, facts, paths)
+    is_possible = any(all(device.id not in errors for device in level) for level in facts.fencing_of(target))
+    return "" if is_possible else "; ".join(errors.values()) or "it has no fence device"
+
+
+def _try_paths(context: MigrationContext, facts: Facts, paths: Iterable[fencing_proof.FencePath]) -> dict[str, str]:
+    """Ask devices from this node for their status, and return the errors by device."""
+    trials = fence_trials.try_paths(context.host, facts, paths, count=1)
+    return {each.device: f"{each.device}: {each.said}" for each in trials if each.state == fencing_proof.FAILED}
+
+
+def _list_lacks(context: MigrationContext, facts: Facts, guest: GuestResource, node: str) -> Iterator[str]:
+    for each in facts.guests:
+        if each.id == guest.name and each.missing.get(node):
+            yield f"{node} lacks {', '.join(each.missing[node])}"
+    state = context.status.node(node)
+    for disk in primary_role.list_named(guest.resource):
+        if state is None or PROMOTION_SCORE_PREFIX + disk not in state.attributes:
+            yield f"{node} has no current replica of {disk}"
+    try:
+        guest.reusable_libvirt(node, LIBVIRT_TIMEOUT_S).domain(guest.identity)
+    except LibvirtError as error:
+        yield f"libvirt on {node}: {error}"

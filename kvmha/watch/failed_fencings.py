@@ -1,0 +1,32 @@
+"""Have Pacemaker try a fencing again when its device answers. After ten failures it would wait for any other event.
+
+Invariant: nothing is fenced here. A changed attribute starts a transition, in which the scheduler decides as always.
+"""
+
+from __future__ import annotations
+
+from kvmha.gather import fence_trials
+from kvmha.tools.pacemaker.crm_attribute import Attribute
+from kvmha.watch import causes
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from kvmha.migration.context import MigrationContext
+    from kvmha.watch.retries import Retries
+
+ATTRIBUTE = "kvmha-fencing-retry"
+
+TIMEOUT_S = 20.0
+
+
+def retry_fencings(context: MigrationContext, retries: Retries) -> None:
+    """Do that on the coordinator. Raises CommandError, UserError, OSError."""
+    status = context.status
+    if not status.is_quorate or not any(node.is_dc and node.name == context.here for node in status.nodes):
+        return
+    failed = status.last_fencings("failed").keys() - {each.target for each in status.fencings if not each.completed}
+    for target in (node.name for node in status.nodes if node.is_unclean and node.name in failed):
+        subject = f"fencing of {target}"
+        if retries.is_due(subject, causes.why_no_fencing(context, fence_trials.gather_facts(context.host), target)):
+            retries.note_attempt(subject)
+            Attribute.named(ATTRIBUTE).write(context.host, f"{context.host.wall_clock():.0f}", timeout=TIMEOUT_S)

@@ -1,0 +1,88 @@
+"""A start that has failed is tried again within a minute after its cause is over, and not while that lasts."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.sim import clusters, invariants, pair, silence
+from tests.sim.guests import STOP
+from tests.sim.tools.libvirtd import Libvirtd
+from tests.sim.tools.links import HOST_BRIDGE
+from tests.sim.tools.pacemaker import Pacemaker
+
+
+def hide(world, path):
+    """Take a path from all nodes, and return the function that brings it back."""
+    hidden = {}
+    for node in world.nodes.values():
+        if entry := node.files.find(path):
+            hidden[node] = entry
+            node.files.remove(path)
+    return lambda: [node.files.put(path, entry) for node, entry in hidden.items()]
+
+
+def stop_libvirt(world):
+    daemons = [node.part(Libvirtd) for node in world.nodes.values()]
+    for daemon in daemons:
+        daemon.stop()
+    return lambda: [daemon.start() for daemon in daemons]
+
+
+CAUSES = {
+    "storage": (clusters.three_nodes, lambda world: hide(world, f"{clusters.SHARED}/web1-vdb.raw")),
+    "bridge": (pair.busy_pair, lambda world: hide(world, f"/sys/class/net/{HOST_BRIDGE}")),
+    "libvirt": (pair.pair, stop_libvirt),
+}
+
+
+def stopped(world):
+    world.guests.allow("web1", STOP)
+    world.kvmha("n1", "guest stop web1", rc=0)
+    world.guests.is_watched = False
+    return world
+
+
+def fail_start(world):
+    world.kvmha("n1", "guest start web1 --override", rc=1)
+    world.settle()
+    world.sleep(20)
+    world.events.clear()
+
+
+@pytest.mark.parametrize("cause", CAUSES)
+def test_a_guest_starts_when_the_cause_is_over(cause):
+    build, begin = CAUSES[cause]
+    world = stopped(build())
+    end = begin(world)
+    fail_start(world)
+    assert silence.listen(world, 100) == []
+    end()
+    world.changed()
+    assert world.wait_until(lambda: "web1" in invariants.find_places(world), 60)
+
+
+def test_a_start_that_fails_for_no_visible_cause_gets_one_more_round():
+    world = stopped(clusters.three_nodes())
+    world.on_step = lambda _process, name: name.startswith("libvirt") and ": create" in name
+    fail_start(world)
+    world.sleep(100)
+    assert "start web1: 1" in world.story(100)
+    assert silence.listen(world, 200) == []
+    world.on_step = None
+    world.kvmha("n1", "guest start web1", rc=0)
+
+
+def test_a_fence_device_starts_when_its_controller_answers_again():
+    def is_started():
+        return any("fence-n2" in node.part(Pacemaker).executor.devices for node in world.nodes.values())
+
+    world = pair.pair()
+    world.nodes["n2"].has_controller = False
+    for node in world.nodes.values():
+        node.part(Pacemaker).executor.devices.discard("fence-n2")
+    assert world.run("n1", "crm_resource", "--refresh", "--resource", "fence-n2").rc == 0
+    world.sleep(120)
+    assert (is_started(), silence.listen(world, 100)) == (False, [])
+    world.nodes["n2"].has_controller = True
+    world.changed()
+    assert world.wait_until(is_started, 60)
