@@ -11,15 +11,14 @@ from kvmha.description import primary_role, stored_description
 from kvmha.description.configuration.resources import allowed_lock_s
 from kvmha.description.fields import Guest
 from kvmha.description.fields.resources import GUEST
-from kvmha.description.guest_sizes import drbd_resource
+from kvmha.description.guest_sizes import can_migrate, drbd_resource
 from kvmha.description.yaml_reader import defaults
 from kvmha.errors import UserError, no_such
 from kvmha.facts.records import GUEST_AGENT, GUEST_AGENTS
 from kvmha.firmware.paths import parse_paths
-from kvmha.policy import migration_devices
 from kvmha.record import Record
 from kvmha.storage.locks import guest_lock_s
-from kvmha.tools.domain import devices, graphics_passwords
+from kvmha.tools.domain import graphics_passwords
 from kvmha.tools.pacemaker import guest_definitions
 from kvmha.tools.pacemaker.cib import editor, target_role
 from kvmha.tools.pacemaker.cib import guest_definitions as cib_definitions
@@ -237,8 +236,9 @@ def _plan(
     if lock_s > allowed_lock_s(own) and not any(field.startswith("lock_time=") for field in assignments):
         assignments = (*assignments, f"lock_time={lock_s}")
     guest = guest_fields.parse_guest(description, own, assignments)
-    could_migrate = previous is None or _can_migrate(own, previous.xml)
-    if could_migrate != _can_migrate(guest, text) and not any(field.startswith("migrate=") for field in assignments):
+    could_migrate = previous is None or can_migrate(previous.xml, own.options)
+    is_chosen = any(field.startswith("migrate=") for field in assignments)
+    if could_migrate != can_migrate(text, guest.options) and not is_chosen:
         if could_migrate and guest.migrate:
             assignments = (*assignments, "migrate=false")
             guest = guest_fields.parse_guest(description, own, assignments)
@@ -268,11 +268,6 @@ def _plan(
         fields=guest_fields.format_fields(assignments), still_open=tuple(sorted(still_open)),
         after=resource_change.with_guest(description, guest),
     )  # fmt: skip
-
-
-def _can_migrate(guest: Guest, xml: str) -> bool:
-    verdict = migration_devices.combine_reasons(migration_devices.judge_devices(devices.parse(xml)))
-    return verdict == migration_devices.LIVE and guest.options.get("migration_mode") != "cold"
 
 
 def _refuse_taken_name(live: Cib, name: str, domain: str, source: str) -> None:

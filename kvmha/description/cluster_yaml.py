@@ -220,7 +220,7 @@ def _read_nodes(
         disks = list(find_disks(values["cluster"]))
         for place, problem in pool_resources.fill_in(values, disks):
             reader.report(place, problem)
-    for place, problem in guest_sizes.fill_in(values, find_definition) if find_definition is not None else ():
+    for place, problem in guest_sizes.fill_in(values, find_definition, reader.is_given) if find_definition else ():
         reader.report(place, problem)
     pool_resources.keep_leaving(values, disks)
     for place, problem in validation.find_errors(values):

@@ -1,4 +1,4 @@
-"""What follows from a guest's definition, and may be left out of cluster.yaml: its memory, processors and disks."""
+"""What follows from a guest's definition, and may be left out of cluster.yaml: its sizes, disks and ``migrate``."""
 
 from __future__ import annotations
 
@@ -7,7 +7,8 @@ import re
 
 from kvmha.errors import UserError, cannot_read
 from kvmha.host import CommandError, CommandFailed, CommandTimeout
-from kvmha.tools.domain import parse_identity, parse_tree
+from kvmha.policy import migration_devices
+from kvmha.tools.domain import devices, parse_identity, parse_tree
 from kvmha.tools.domain.disks import parse_disks
 from kvmha.tools.domain.memory import parse_memory, parse_vcpus
 from kvmha.tools.pacemaker import guest_definitions
@@ -81,7 +82,15 @@ def read_file(host: Host, path: str) -> str:
         raise cannot_read(path, error) from None
 
 
-def fill_in(values: Mapping[str, Any], find_definition: FindDefinition) -> Iterator[tuple[str, str]]:
+def can_migrate(xml: str, options: Mapping[str, str]) -> bool:
+    """Tell whether a guest's devices and parameters allow a live migration. Raises ValueError."""
+    verdict = migration_devices.combine_reasons(migration_devices.judge_devices(devices.parse(xml)))
+    return verdict == migration_devices.LIVE and options.get("migration_mode") != "cold"
+
+
+def fill_in(
+    values: Mapping[str, Any], find_definition: FindDefinition, is_given: Callable[[str], bool]
+) -> Iterator[tuple[str, str]]:
     """Fill in what the guests of a description leave out; yield place and message where the two contradict each other.
 
     The values are those of the reader, as in ``kvmha.description.validation``.
@@ -97,6 +106,8 @@ def fill_in(values: Mapping[str, Any], find_definition: FindDefinition) -> Itera
                 continue
             name = parse_identity(xml.encode()).name
             sizes = _parse_sizes(xml, values.get("drbd") or ())
+            if not is_given(f"{place}.migrate"):
+                guest["migrate"] = can_migrate(xml, guest["options"])
         except UserError as error:
             yield source, str(error)
             continue

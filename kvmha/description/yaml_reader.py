@@ -136,6 +136,10 @@ class Reader:
                 place = single_group + place[len(single_group) + len("[0]") :]
         self.mistakes.append(Mistake(line=self._line(place), place=place, message=message))
 
+    def is_given(self, place: str) -> bool:
+        """Tell whether the text has an optional field."""
+        return place in self._lines
+
     def _line(self, place: str) -> int:
         """Return the line of a place, or of the group that it would belong to."""
         inside = place

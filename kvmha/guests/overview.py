@@ -6,6 +6,7 @@ import functools
 
 from kvmha.admission import definition as definitions
 from kvmha.admission import libvirt_access
+from kvmha.changes.blocked_guest import find_source
 from kvmha.changes.change import find_guest, read_definitions
 from kvmha.facts.records import GUEST_AGENTS
 from kvmha.gather.cluster_source import read_text_file
@@ -61,6 +62,7 @@ def list_guests(host: Host, live: cib.Document, status: ClusterStatus, *, only: 
     guests = sorted((each for each in primitives if each.agent in GUEST_AGENTS), key=lambda guest: guest.id)
     states = gather_run_states(host, live, status, only=only)
     overviews = [_with_run_state(_overview(guest, stored, status), states) for guest in guests]
+    overviews = [one.replace(node=find_source(live.root, status.resource(one.name)) or one.node) for one in overviews]
     calls = {
         guest.id: functools.partial(_waiting_changes, host, guest.params, seen.node, stored[domain_name(guest)])
         for guest, seen in zip(guests, overviews)

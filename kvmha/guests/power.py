@@ -26,6 +26,7 @@ from kvmha.record import Record
 from kvmha.storage import left_disks
 from kvmha.tools.pacemaker import cib, crm_resource, crm_simulate, rest
 from kvmha.tools.pacemaker.cib import guest_definitions, guest_order, kept_stopped, move_constraint, target_role
+from kvmha.tools.pacemaker.quiet_edit import is_quiet
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -260,7 +261,7 @@ class GuestPower:
             return False
         try:
             with operate(self._host, self._options.command, self._name, kind=MIGRATE, is_dry_run=True):
-                return self._blocked is not None or rest.is_at_rest(self._host, self._live)
+                return self._blocked is not None or (bool(self._nodes) and is_quiet(self._host, self._live))
         except HeldError:
             return False
 

@@ -86,12 +86,12 @@ def _free(context: MigrationContext, facts: Facts, name: str, retries: Retries, 
     blocked = BlockedGuest(host, context.document, name, context.here)
     state = qemu_process.read_status(host, guest.identity)
     is_gone = not qemu_process.find_processes(host, guest.identity)
-    if not is_gone and _may_have_copy(context, guest):
-        return
     has_ended = is_gone or (state is not None and state.state in ("crashed", "shutdown"))
     target = None if has_ended else _find_forced_target(guest, blocked)
     subject = f"migration of {name}"
     if target is not None and not retries.is_due(subject, causes.why_no_migration(context, facts, guest, target)):
+        return
+    if not is_gone and not _may_probe(context, guest, retries):
         return
     with operate(host, "cluster watch", name, kind=MIGRATE, details="failed migration", is_background=True):
         # A command may have come and gone meanwhile.
@@ -113,19 +113,23 @@ def _find_forced_target(guest: GuestResource, blocked: BlockedGuest) -> str | No
     return departure.target if guest.is_movable else None
 
 
-def _may_have_copy(context: MigrationContext, guest: GuestResource) -> bool:
-    """Tell whether another node is known to have a process of a guest. The proof that none has is left to probes."""
-    results = node_status.operation_results(context.document.root)
-    for node in set(guest.listed_nodes) - {context.here}:
-        try:
+def _may_probe(context: MigrationContext, guest: GuestResource, retries: Retries) -> bool:
+    """Tell whether probes can be expected to find the guest on no other node. They need no way to its libvirt."""
+    others = sorted(set(guest.listed_nodes) - {context.here})
+    cause = ""
+    for node in others:
+        with contextlib.suppress(LibvirtError):
             copy = guest.reusable_libvirt(node, causes.LIBVIRT_TIMEOUT_S).domain(guest.identity)
-            is_there = copy is not None and copy.is_active
-        except LibvirtError:
-            last = [each for each in results if (each.resource, each.node) == (guest.name, node)][-1:]
-            is_there = any(each.operation == "monitor" and each.rc not in probes.ABSENT for each in last)
-        if is_there:
-            return True
-    return False
+            if copy is not None and copy.is_active:
+                cause = f"{node} has a copy"
+    results = node_status.operation_results(context.document.root)
+    last = {each.node: each for each in results if each.resource == guest.name and each.node in others}
+    if not cause and all(each.operation != "monitor" or each.rc in probes.ABSENT for each in last.values()):
+        return True
+    is_due = retries.is_due(f"probe of {guest.name}", cause)
+    if is_due:
+        retries.note_attempt(f"probe of {guest.name}")
+    return is_due
 
 
 def end_stays(context: MigrationContext, facts: Facts, retries: Retries) -> bool:

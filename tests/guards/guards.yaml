@@ -300,6 +300,30 @@ blocked-guest-has-copy:
   tests:
     - sim/test_needless_restarts.py::test_a_guest_that_a_standby_has_blocked_goes_on_when_there_is_room
 
+freed-guest-runs-once:
+  harm: a blocked guest is freed although its target has a copy, and the cluster restarts it
+  file: changes/blocked_guest.py
+  text: 'not in probes.ABSENT and not is_gone:'
+  instead: 'is None:'
+  tests:
+    - sim/test_blocked_guests.py::test_a_guest_stays_blocked_while_a_probe_finds_a_copy
+
+no-refresh-in-shutdown:
+  harm: a node that shuts down forgets a guest that it runs, and leaves the cluster without stopping it
+  file: tools/pacemaker/crm_resource.py
+  text: 'if state is not None and state.is_shutting_down:'
+  instead: 'if False:'
+  tests:
+    - sim/test_blocked_guests.py::test_nor_is_one_whose_host_begins_to_shut_down_while_it_is_freed
+
+no-score-while-catching-up:
+  harm: a guest is sent to a replica that is catching up, away from its only current copy
+  file: policy/promotion.py
+  text: 'return 0, f"it has yet to catch up'
+  instead: 'return 10, f"it has yet to catch up'
+  tests:
+    - unit/policy/test_promotion.py::test_the_score_of_each_state_of_8_4
+
 shutdown-not-a-signal:
   harm: a guest whose QEMU somebody has killed stays stopped
   file: resources/virtual_domain/guest_end.py

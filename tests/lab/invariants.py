@@ -60,16 +60,6 @@ KNOWN = (
         what="a replication link that is lost during a migration costs the target its power",
         pattern=r"test_a_migration_whose_replication_link_is_cut => Bystanders: n\d: went off",
     ),
-    Known(
-        issue=94,
-        what="a guest stays blocked after a failed migration that Pacemaker has begun",
-        pattern=r"test_a_guest_stays_in_standby_too\w* => Recovery: web3: blocked",
-    ),
-    Known(
-        issue=94,
-        what="a node on which a guest's start has failed is not tried again",
-        pattern=r"(was_moved_behind|an_older_agent_keeps)\w* => Recovery: n\d: shut by fail-count-\w+#start",
-    ),
 )
 
 

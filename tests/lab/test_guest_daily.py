@@ -134,7 +134,7 @@ def test_start_clears_the_failure_of_a_guest_that_has_migrated_since_and_leaves_
 
 
 @pytest.mark.slow
-@pytest.mark.usefixtures("tidy")
+@pytest.mark.usefixtures("tidy", "without_watch")
 def test_a_guest_that_a_failed_migration_has_blocked_is_cleared_and_is_stopped(cluster):
     def block():
         # libvirt takes the folder for a local one, and refuses.

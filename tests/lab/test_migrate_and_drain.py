@@ -7,7 +7,6 @@ import json
 import pytest
 
 from tests.lab.guest_migration import when_it_is_handed_over
-from tests.lab.judge import JUDGE
 from tests.lab.node_packages import unpack_packages
 
 GUEST, NODE, TARGET = "web3", "n3", "n2"
@@ -56,7 +55,7 @@ def test_a_guest_whose_move_is_given_up_keeps_its_process(slow):
 
 
 @pytest.mark.slow
-def test_a_guest_stays_in_standby_too_until_the_failure_is_forgotten(slow):
+def test_a_guest_stays_in_standby_too_and_is_freed_when_that_ends(slow):
     before = slow.qemu_pids(NODE, GUEST)
     slow.run(NODE, "pcs", "node", "standby", NODE, timeout=30)
     try:
@@ -64,12 +63,7 @@ def test_a_guest_stays_in_standby_too_until_the_failure_is_forgotten(slow):
         assert (slow.qemu_pids(NODE, GUEST), slow.qemu_pids(TARGET, GUEST)) == (before, [])
     finally:
         slow.run(NODE, "pcs", "node", "unstandby", NODE, timeout=30)
-    JUDGE.before_repair(slow.lab)
-    others = [name for name in slow.nodes if name != NODE]
-    for node in (*others, NODE):
-        slow.run(NODE, "crm_resource", "--refresh", "--resource", GUEST, "--node", node)
-        slow.settled(NODE)
-    slow.wait("the cluster is well", slow.is_well)
+    slow.wait("the cluster is well", slow.is_well, limit=120)
     assert slow.qemu_pids(NODE, GUEST) == before
 
 

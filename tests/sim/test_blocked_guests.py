@@ -10,10 +10,13 @@ import pytest
 from kvmha.tools.pacemaker.cib import stay_constraint
 from tests.sim import clusters, invariants, pace, pair, recovery
 from tests.sim.guests import END, STOP
+from tests.sim.moments import held
 from tests.sim.tools import libvirt_xml, timers
 from tests.sim.tools.libvirtd import Libvirtd
 
 WISH = "<rsc_location id='cli-prefer-web1' rsc='web1' node='n2' score='INFINITY'/>"
+
+SERIAL = "<serial type='dev'><source path='/dev/null'/></serial>"
 
 MOVE = ("cibadmin", "--create", "--scope", "constraints", "--xml-text", WISH)
 STANDBY = ("crm_attribute", "--node", "n1", "--name", "standby", "--update", "on")
@@ -79,7 +82,8 @@ def test_a_guest_stays_in_a_standby_and_is_protected_when_that_ends(build):
     world = block(build(), STANDBY)
     world.sleep(200)
     assert count_failures(world) == 2
-    assert world.run("n1", *STANDBY[:-1], "off").rc == 0
+    assert "kvmha undrain n1 keeps it there" in world.kvmha("n2", "status --json").out
+    world.kvmha("n2", "undrain n1", rc=0)
     expect_protection(world)
     assert invariants.find_leftovers(world) == []
 
@@ -139,6 +143,16 @@ def test_a_guest_on_a_host_that_shuts_down_is_not_forgotten_there():
     expect_restart_elsewhere(world)
 
 
+def test_nor_is_one_whose_host_begins_to_shut_down_while_it_is_freed():
+    world = block(timers.stop(clusters.three_nodes()), MOVE)
+    world.guests.allow("web1", END)
+    with held(world, "guest start web1", "crm_resource --refresh") as command:
+        assert world.run("n1", *STOP_CLUSTER).rc == 0
+        world.sleep(2)
+    assert "cannot clear failures on n1, which is shutting down" in command.done.err
+    assert count_failures(world) == 1
+
+
 def test_a_blocked_guest_migrates_on_command():
     world = block(timers.stop(pair.pair()), STANDBY)
     world.on_step = None
@@ -183,9 +197,19 @@ def test_the_constraint_of_a_dead_command_goes_with_the_block(by):
 
 def test_a_guest_that_is_known_not_to_migrate_is_never_asked_to():
     world = clusters.empty_nodes()
-    serial = "<serial type='dev'><source path='/dev/null'/></serial>"
-    clusters.add_guest(world, "n1", "web1", "raw", fields="prefers=n1", devices=serial)
+    clusters.add_guest(world, "n1", "web1", "raw", fields="prefers=n1", devices=SERIAL)
     world.events.clear()
     assert world.run("n1", *STANDBY).rc == 0
     expect_restart_elsewhere(world)
     assert "migrate_to" not in world.story()
+
+
+@pytest.mark.parametrize(("field", "value"), [("", "false"), (", migrate: yes", "true")])
+def test_nor_is_one_of_cluster_yaml_unless_that_says_so(field, value):
+    world = clusters.empty_nodes()
+    xml = clusters.DOMAIN.format(name="web1", uuid="686f6d65-0000-4000-8000-000000000001", disks=SERIAL)
+    world.nodes["n1"].files.put("/root/web1.xml", xml)
+    pair.apply(world, f"guests: [{{name: web1, definition: web1.xml{field}}}]\n")
+    assert f'name="allow-migrate" value="{value}"' in world.run("n1", "cibadmin", "--query").out
+    world.kvmha("n1", "guest set web1 priority=3", rc=0)
+    assert "migrate" not in world.kvmha("n1", "cluster diff /root/cluster.yaml").out

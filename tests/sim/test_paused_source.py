@@ -52,7 +52,7 @@ def test_the_watch_has_the_guest_restarted_once(order, is_resumed):
     world.settle()
     invariants.check_guests_run(world)
     assert world.story(100).count("db1: boots") == 1, world.story(100)
-    assert "db1" not in world.kvmha("n2", "cluster watch", rc=0).out
+    assert "db1: paused" not in world.kvmha("n2", "cluster watch", rc=0).out
 
 
 @pytest.mark.lasting_fault("another node has a copy")

@@ -38,7 +38,9 @@ CAUSES = {
 def stopped(world):
     world.guests.allow("web1", STOP)
     world.kvmha("n1", "guest stop web1", rc=0)
-    world.guests.is_watched = False
+    world.watchers.remove(invariants.check_disks)
+    for node in world.nodes.values():
+        node.files.make_folders("/sys/class/net/lo")
     return world
 
 

@@ -9,7 +9,6 @@ import pytest
 
 from kvmha.tools.pacemaker.cib import history_marks
 from tests.sim import clusters, invariants
-from tests.sim.driver import PATIENCE_S
 from tests.sim.moments import held
 from tests.sim.tools import timers
 from tests.sim.verbs.guests import find_root
@@ -116,7 +115,7 @@ def test_a_guest_that_has_arrived_outlives_the_loss_of_its_source_in_the_stop(bu
 
 
 @pytest.mark.parametrize("line", ["migrate db1 n3", "migrate db1 n3 --cold"])
-def test_the_constraint_of_a_dead_move_goes_after_its_end_with_all_its_settings(line):
+def test_the_constraint_of_a_dead_move_goes_at_once_with_all_its_settings(line):
     world = clusters.three_nodes()
     before = find_root(world).find(".//primitive[@id='db1']")
     settings = [dict(each.attrib) for each in before.iter()]
@@ -124,8 +123,6 @@ def test_the_constraint_of_a_dead_move_goes_after_its_end_with_all_its_settings(
     with held(world, line, "cibadmin --patch", "crm_mon") as command:
         command.command.end()
     timers.wait_for_watch(world)
-    assert invariants.find_leftovers(world) == ["kvmha-move-db1"]
-    world.skip_time(PATIENCE_S)
     timers.wait_for_watch(world)
     assert invariants.find_leftovers(world) == []
     assert [dict(each.attrib) for each in find_root(world).find(".//primitive[@id='db1']").iter()] == settings

@@ -50,9 +50,8 @@ MIGRATION = (
            "alone, and many that share it converge late or not at all."),
     choice_field("given_up", ("stay", "restart"), default="stay",
            help="What happens to a guest whose migration is given up. stay (on-fail=block): it goes on running "
-           "where it is, and the cluster does nothing for it unless its node is lost, until you run kvmha "
-           "guest start; until then the cluster services of its "
-           "node do not stop. restart: the cluster stops it and starts it on the target. A guest whose disk "
+           "where it is, unless its node is shutting down. "
+           "restart: the cluster stops it and starts it on the target. A guest whose disk "
            "has a DRBDPrimary resource is always restarted."),
 )  # fmt: skip
 
@@ -155,7 +154,8 @@ GUEST = (
           help="The DRBD resources that it needs: it runs where they are promoted, and moves with them.",
           expects="a list of names of DRBD resources"),
     flag_field("migrate", default=True,
-         help="Whether it may migrate live; otherwise it is shut down and started elsewhere."),
+         help="Whether it may migrate live; otherwise it is shut down and started elsewhere. The default is no if "
+         "the definition that the cluster keeps has a device that cannot migrate."),
     number_field("downtime_limit", "milliseconds", 1, 2_000_000,
            help="How long it may pause at the end of a live migration. Default: QEMU's own, 300."),
     number_field("recovery_limit", "seconds", 1, 86_400,

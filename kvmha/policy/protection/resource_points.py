@@ -94,6 +94,9 @@ def _clear_command(snapshot: ClusterSnapshot, name: str) -> str:
     guest = next((guest for guest in snapshot.guests if guest.name == name), None)
     if guest is None:
         return f"crm_resource --cleanup --resource {name}"
+    drained = [node.name for node in snapshot.nodes if node.is_standby and node.name in guest.nodes]
+    if guest.is_blocked and guest.has_failed_migration and drained:
+        return f"kvmha undrain {drained[0]} keeps it there, and kvmha migrate {name} --cold restarts it elsewhere"
     remarks = (each.reason for each in snapshot.failures if each.resource == name and each.rc in DEGRADED)
     if any(reason.endswith(ENDED_BY_RESUME) for reason in remarks):
         return f"kvmha guest resume {name}"

@@ -120,8 +120,6 @@ def test_a_host_dies_with_its_controller_and_the_guest_of_the_other_waits_for_th
     assert_went_on(pair, "n2", "web1", before)
 
     pair.back("n1")
-    # Known, issue 94: without this step of the manual, the fence device is tried again only after ten minutes.
-    type_text("    n2# crm_resource --cleanup --resource fence-n1 --node n2")
     invariants.check_recovery(pair.lab)
     for guest in ("web1", "web2"):
         wait_for_writes(pair, "n1", guest)

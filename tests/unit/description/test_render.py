@@ -284,10 +284,11 @@ def test_sbd_and_pacemaker_agree_on_waiting_for_each_other(checkout, name):
 @pytest.mark.parametrize(("most", "begins"), [(1000, 100), (40, 40)])
 def test_a_resynchronisation_takes_what_the_link_has_from_its_start(checkout, most, begins):
     text = (checkout / "cluster-templates/two-node/cluster.yaml").read_text()
-    text = text.replace("max_rate: 100\n", f"max_rate: {most}\n")
+    text = text.replace("max_rate: 100\n", f"max_rate: {most}\n").replace("min_rate: 20", "min_rate: 50")
     written = render.render(cluster_yaml.parse(text, "cluster.yaml"))["drbd/global_common.conf"]
     words = {line.split()[0]: line.split()[1] for line in written.splitlines() if line.endswith(";")}
     assert (words["resync-rate"], words["c-max-rate"]) == (f"{begins}M;", f"{most}M;")
+    assert words["c-min-rate"] == f"{min(most, 50)}M;"
     assert words["c-plan-ahead"] != "0;", "the controller that makes way for the guests is off"
 
 
