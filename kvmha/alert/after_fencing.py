@@ -9,6 +9,7 @@ from __future__ import annotations
 import sys
 
 from kvmha.alert import configuration_version
+from kvmha.alert.unfenced import UnfencedAlerts
 from kvmha.host import CommandError, Host
 from kvmha.tools.pacemaker import crm_mon
 
@@ -36,11 +37,13 @@ def run(host: Host) -> None:
 def _wait_for_fencing(host: Host) -> ClusterStatus | None:
     """Return the status as soon as no node is unclean; None if the cluster has stopped on this node."""
     pause = FIRST_POLL_S
+    alerts = UnfencedAlerts(host)
     while True:
         status = crm_mon.query(host, timeout=TIMEOUT_S)
         # Both sides of a split come here. The one that is fenced never gets further.
         if status is None or not any(node.is_unclean for node in status.nodes):
             return status
+        alerts.send_due(status)
         host.sleep(pause)
         pause = min(pause * 1.1, LAST_POLL_S)
 

@@ -6,7 +6,7 @@ import ipaddress
 
 from kvmha.check.rule import CIB, ERROR, NOTE, RING, WARNING, Problem, Rule
 from kvmha.policy.network_links import normalize_address
-from kvmha.policy.power_agents import BMC_AGENTS
+from kvmha.policy.power_agents import BMC_AGENTS, needs_mains
 from kvmha.tools.fencing import fence_agent
 
 TYPE_CHECKING = False
@@ -100,15 +100,26 @@ def _parse_address(text: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address |
 def _check_fencing_power(facts: Facts) -> Iterator[RuleResult]:
     for node in facts.node_names:
         levels = facts.fencing_of(node)
-        if levels and all(device.agent in BMC_AGENTS for level in levels for device in level) and not facts.uses_sbd:
-            yield Problem(
-                subject=node,
-                message="fenced only by the management controller, which loses power with the server: the guests then "
-                "stay down until an administrator confirms that the node is off",
-                chain=f"nothing but {', '.join(sorted({device.agent for level in levels for device in level}))}",
-                yaml="nodes: fencing: a second level, such as a switchable power strip or sbd",
-                by_hand=(f"pcs stonith level add 2 {node} DEVICE   # a device with a separate power supply",),
-            )
+        needing = [{device.agent for device in level if needs_mains(device.agent)} for level in levels]
+        if not levels or not all(needing) or facts.has_watchdog_fencing(node):
+            continue
+        effect = "its guests stay down"
+        if _has_drbd(facts):
+            effect += ", and the guests on DRBD of the other nodes stand still,"
+        way = "a quorum device and sbd" if facts.is_pair else "sbd"
+        yield Problem(
+            subject=node,
+            message=f"cannot be fenced without mains, as its management controller is off then too: {effect} until "
+            f"somebody runs kvmha cluster start --without {node}",
+            chain=f"each fencing level needs {' or '.join(sorted(set[str]().union(*needing)))}",
+            yaml=f"{way}, or nodes: fencing: a power strip with level: 2 (docs/fencing.md)",
+            by_hand=(f"pcs stonith level add 2 {node} DEVICE   # a device with a separate power supply",),
+        )
+
+
+def _has_drbd(facts: Facts) -> bool:
+    resources = facts.cib.primitives() if facts.cib is not None else ()
+    return bool(facts.pool_ports) or any(resource.agent.lower().endswith(":drbd") for resource in resources)
 
 
 RULES = (
@@ -122,6 +133,6 @@ RULES = (
          looks_at="The network of the fence devices against that of corosync's only link.",
          why="A split must not disable fencing as well."),
     Rule(id="fencing-power", severity=NOTE, area=AREA, needs=(CIB,), find=_check_fencing_power,
-         looks_at="Nodes that only their own management controller can fence.",
+         looks_at="That each node has a fencing level without its own management controller.",
          why="The controller has no power supply of its own."),
 )  # fmt: skip

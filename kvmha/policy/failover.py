@@ -10,12 +10,12 @@ import math
 
 from kvmha.policy import quorum
 from kvmha.policy.cluster_snapshot import ClusterSnapshot
-from kvmha.policy.power_agents import REMOTE_AGENTS
+from kvmha.policy.power_agents import REMOTE_AGENTS, needs_mains
 from kvmha.record import Record
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Callable, Iterable
 
     from kvmha.policy.cluster_snapshot import Node, NodeFenceDevice
 
@@ -43,6 +43,8 @@ class FailureEvent(Record):
     """Nodes that lost the disks of their guests."""
     without_devices: tuple[str, ...] = ()
     """Nodes whose controllers and sockets do not answer, as their server room is lost."""
+    without_mains: tuple[str, ...] = ()
+    """Nodes whose management controllers have no power."""
 
     def joined(self, later: FailureEvent) -> FailureEvent:
         """Return both: what has happened before still holds."""
@@ -54,6 +56,7 @@ class FailureEvent(Record):
             lacks_quorum=self.lacks_quorum or later.lacks_quorum,
             without_storage=tuple(dict.fromkeys((*self.without_storage, *later.without_storage))),
             without_devices=tuple(dict.fromkeys((*self.without_devices, *later.without_devices))),
+            without_mains=tuple(dict.fromkeys((*self.without_mains, *later.without_mains))),
         )
 
 
@@ -140,7 +143,11 @@ def predict_failover(snapshot: ClusterSnapshot, trouble: FailureEvent) -> Failov
         fencings=fencings,
         race=race,
         said=tuple(_describe_parts(snapshot, judgement, acting, trouble)),
-        warnings=(*warnings, *_fencing_warnings(snapshot, fencings), *_shared_cause_warnings(snapshot, trouble)),
+        warnings=(
+            *warnings,
+            *_fencing_warnings(snapshot, fencings, trouble),
+            *_shared_cause_warnings(snapshot, trouble),
+        ),
     )
 
 
@@ -225,6 +232,8 @@ def _predict_fencing(
     silent: tuple[NodeFenceDevice, ...] = ()
     if node is not None and name in trouble.without_devices:
         silent, devices = _pass_over_lost_devices(node)
+    elif node is not None and name in trouble.without_mains:
+        silent, devices = _pass_over(_list_levels(node), needs_mains)
     delay = priority_delay(snapshot, acting, (name,))
     fails = name in trouble.unfenceable
     watchdog = node is not None and not devices and node.has_watchdog_fencing
@@ -255,11 +264,24 @@ def _predict_fencing(
 
 def _pass_over_lost_devices(node: Node) -> tuple[tuple[NodeFenceDevice, ...], tuple[NodeFenceDevice, ...]]:
     """Return the devices that are tried in vain while the node's server room is lost, and those that fence it then."""
+    levels = _list_levels(node)
+    if len(levels) == 1:
+        levels = [(device,) for device in node.fencing]
+    return _pass_over(levels, lambda agent: agent not in REMOTE_AGENTS)
+
+
+def _list_levels(node: Node) -> list[tuple[NodeFenceDevice, ...]]:
     numbers = sorted({device.level for device in node.fencing})
-    levels = [tuple(device for device in node.fencing if device.level == number) for number in numbers]
+    return [tuple(device for device in node.fencing if device.level == number) for number in numbers]
+
+
+def _pass_over(
+    levels: Iterable[tuple[NodeFenceDevice, ...]], is_silent: Callable[[str], bool]
+) -> tuple[tuple[NodeFenceDevice, ...], tuple[NodeFenceDevice, ...]]:
+    """Return the devices that are tried in vain, and the first level without a silent agent."""
     silent: list[NodeFenceDevice] = []
-    for level in levels if len(levels) > 1 else [(device,) for device in node.fencing]:
-        lost = [device for device in level if device.agent not in REMOTE_AGENTS]
+    for level in levels:
+        lost = [device for device in level if is_silent(device.agent)]
         if not lost:
             return tuple(silent), level
         # A level ends at its first device that fails.
@@ -313,7 +335,9 @@ def _quorum_warnings(
     return warnings
 
 
-def _fencing_warnings(snapshot: ClusterSnapshot, fencings: tuple[PredictedFencing, ...]) -> Iterable[Caution]:
+def _fencing_warnings(
+    snapshot: ClusterSnapshot, fencings: tuple[PredictedFencing, ...], trouble: FailureEvent
+) -> Iterable[Caution]:
     for fencing in fencings:
         node = snapshot.node(fencing.node)
         if not snapshot.is_fencing_on:
@@ -323,6 +347,8 @@ def _fencing_warnings(snapshot: ClusterSnapshot, fencings: tuple[PredictedFencin
             why = "nothing can fence it" if not fencing.devices else "its fencing fails"
             if not fencing.devices and node is not None and node.fencing:
                 why = "its fence devices are lost with its server room"
+                if fencing.node in trouble.without_mains:
+                    why = "its management controller has no power, and no other level can fence it"
             message = f"{why}: its resources count as running there, and start nowhere else"
             yield Caution(code="not-fenced", severity=ERROR, subject=fencing.node, said=message)
         elif node is not None and node.fenced_at is None:

@@ -33,6 +33,11 @@ POWER_ON_NODES = "power_on"
 """The alert's option that names the nodes which it is for."""
 
 
+def needs_mains(agent: str) -> bool:
+    """Tell whether a fence agent fails for a host without mains: it talks to the host, or to its controller."""
+    return agent in (*BMC_AGENTS, "fence_ilo", "fence_ilo2", "fence_ilo3", "fence_drac5", "fence_kdump")
+
+
 def power_on_error(agents: Iterable[str]) -> str:
     """Return why a fenced node must not be switched on by these fence agents, all that there are for it; or nothing."""
     names = tuple(agents)

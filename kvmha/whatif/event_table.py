@@ -8,9 +8,11 @@ KILL, CUT, STANDBY, ONLINE = "kill", "cut", "standby", "online"
 FAIL_FENCING, MIGRATE, ADD_GUEST, FAIL = "fail-fencing", "migrate", "add-guest", "fail"
 LINK_LOST, LOSE_STORAGE, LOSE_DEVICE, LOSE_QUORUM = "link", "lose-storage", "lose-device", "lose-quorum"
 LOSE_ROOM, THEN = "lose-room", "then"
+UNPLUG = "unplug"
 
 EVENTS = {
-    KILL: ((NODE,), "the node loses its power"),
+    KILL: ((NODE,), "the node dies, and its management controller answers"),
+    UNPLUG: ((NODE,), "the node and its management controller lose their mains"),
     CUT: ((NODE,), "the node keeps running and is unreachable"),
     LINK_LOST: ((NODE, LINK), "one of the node's links is lost"),
     STANDBY: ((NODE,), "the node is put into standby"),

@@ -34,6 +34,7 @@ from kvmha.whatif.event_table import (
     SIZE,
     STANDBY,
     THEN,
+    UNPLUG,
 )
 
 TYPE_CHECKING = False
@@ -121,7 +122,7 @@ def _check_node(event: Event, name: str, snapshot: ClusterSnapshot) -> None:
     node = snapshot.node(name)
     if node is None:
         raise no_such("node", name, [other.name for other in snapshot.nodes], option=event.word)
-    if node.kind != MEMBER and event.word in (KILL, CUT, FAIL_FENCING, LINK_LOST):
+    if node.kind != MEMBER and event.word in (KILL, UNPLUG, CUT, FAIL_FENCING, LINK_LOST):
         raise UserError(f"{event.word}: {name} is a remote node (give the node on which its resource runs)")
 
 
@@ -129,7 +130,7 @@ def _check_node_state(event: Event, name: str, snapshot: ClusterSnapshot) -> Non
     node = snapshot.node(name)
     if node is None:
         return
-    if event.word in (KILL, CUT, STANDBY, LOSE_STORAGE) and not node.is_online:
+    if event.word in (KILL, UNPLUG, CUT, STANDBY, LOSE_STORAGE) and not node.is_online:
         raise UserError(f"{event.word}: {name} is already offline")
     if event.word == STANDBY and node.is_standby:
         raise UserError(f"standby: {name} is already in standby")
@@ -178,7 +179,7 @@ def _check_server_room(name: str, snapshot: ClusterSnapshot) -> None:
 
 
 def _check_phase(phase: list[Event], snapshot: ClusterSnapshot) -> None:
-    affected_nodes = [event.values[0] for event in phase if event.word in (KILL, CUT, STANDBY, ONLINE)]
+    affected_nodes = [event.values[0] for event in phase if event.word in (KILL, UNPLUG, CUT, STANDBY, ONLINE)]
     for name in affected_nodes:
         if affected_nodes.count(name) > 1:
             raise UserError(f'{name}: two events at the same time (put "then" between them)')
@@ -186,7 +187,7 @@ def _check_phase(phase: list[Event], snapshot: ClusterSnapshot) -> None:
     for name in moved:
         if moved.count(name) > 1:
             raise UserError(f'migrate: {name} has two targets at the same time (put "then" between the events)')
-    gone = {event.values[0] for event in phase if event.word in (KILL, CUT)}
+    gone = {event.values[0] for event in phase if event.word in (KILL, UNPLUG, CUT)}
     rooms = server_rooms.find_rooms(snapshot).nodes
     gone |= {node for event in phase if event.word == LOSE_ROOM for node in rooms[event.values[0]]}
     for event in phase:
@@ -211,6 +212,8 @@ def combine_trouble(phase: Sequence[Event], snapshot: ClusterSnapshot, *, before
         first = event.values[:1]
         if event.word == KILL:
             trouble = trouble.joined(FailureEvent(dead=first))
+        elif event.word == UNPLUG:
+            trouble = trouble.joined(FailureEvent(dead=first, without_mains=first))
         elif event.word == CUT or (event.word == LINK_LOST and remaining_links(first[0], lost, snapshot) == ()):
             trouble = trouble.joined(FailureEvent(cut=first))
         elif event.word == FAIL_FENCING:

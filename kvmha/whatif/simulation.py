@@ -14,7 +14,7 @@ from kvmha.policy.whatif_answer import DOWN, HELD, STOPS, Answer, SimulatedEvent
 from kvmha.tools.pacemaker import cib as cib_reader
 from kvmha.tools.pacemaker import crm_simulate
 from kvmha.tools.pacemaker.cib import simulated_events
-from kvmha.whatif import event_table, events
+from kvmha.whatif import event_table, events, lost_mains
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -106,7 +106,7 @@ class Simulation:
             planned=self.planned,
             rounds=rounds,
             is_voluntary=all(event.word in (event_table.ADD_GUEST, event_table.MIGRATE) for event in phase),
-            known=(*cautions, *_not_sent(phase, self.planned)),
+            known=(*cautions, *_not_sent(phase, self.planned), *lost_mains.find_cautions(snapshot, trouble, outlook)),
         )
         self.asked.append(simulated)
         return whatif_answer.judge_phase(simulated, outlook, bandwidth=self.bandwidth)
