@@ -49,6 +49,7 @@ USER_MODE_LINUX = {
     "a unit activates the volumes, and dmeventd does not watch them": "LVM's own services are off in the image",
     "no legacy terminals, and none of AppArmor's profiles that confine nothing": "they take much of a boot's time",
     "the drill of getting started has --limit 900": "as timing.patience; a node alone needs over a minute to boot",
+    "the quorum device and the watchdog, a softdog, have longer timeouts": "a node is late while the machine is busy",
     "libvirt is asked for QEMU's capabilities ahead": "its first answer takes longer than kvmha migrate waits",
     "guests are emulated, and have less than 256 MiB": "no KVM, and each page counts against vm.max_map_count below",
     "the package is installed before the first boot": "apt would take half an hour; containers type that step",

@@ -10,12 +10,15 @@ from kvmha.apply.parameter_meaning import is_same_parameter
 from kvmha.description import primary_role, render
 from kvmha.errors import UserError
 from kvmha.host import CommandError
+from kvmha.nodes import own_name
+from kvmha.nodes.access import UNREACHED, NodeAccess
 from kvmha.record import Record
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.pacemaker import cib, crm_simulate, crm_verify
 from kvmha.tools.pacemaker.cib import applied_digests, definition_changes, kept_stopped, merge, parse_timeout_ms
 from kvmha.tools.pacemaker.cib import configuration_items as kinds
 from kvmha.tools.pacemaker.cib import difference as differences
+from kvmha.tools.systemd import systemctl
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -54,6 +57,8 @@ class WantedCluster(Record):
     """By domain, the guests' definitions that the description brings."""
     still_open: tuple[str, ...] = ()
     """The DRBD resources that guests keep beyond the description, until their QEMU has let go."""
+    starts_services: bool = False
+    """The quorum device and sbd will run by the time that this is applied."""
 
     @property
     def query_timeout_s(self) -> float:
@@ -172,7 +177,7 @@ def make_plan(
     after = before.edited(lambda root: apply_differences(root, wanted, comparison, comparison.to_do()))
     result = after.text
     refused = crm_verify.find_errors(host, after.edited(_remove_status).text, timeout=wanted.query_timeout_s)
-    refused = (*refused, *_watchdog_errors(before.records.properties, after.records.properties))
+    refused = (*refused, *_watchdog_errors(host, wanted, before.records.properties, after.records.properties))
     disturbed = () if refused else _find_disturbed(host, text, result)
     return ApplyPlan(
         comparison=comparison,
@@ -187,18 +192,30 @@ def make_plan(
     )
 
 
-def _watchdog_errors(before: Mapping[str, str], after: Mapping[str, str]) -> tuple[str, ...]:
+def _watchdog_errors(
+    host: Host, wanted: WantedCluster, before: Mapping[str, str], after: Mapping[str, str]
+) -> tuple[str, ...]:
     """Return an error if the cluster is to rely on the watchdog while sbd does not run.
 
-    Pacemaker then shuts down on every node, for good (controld, "stonith-watchdog-timeout"). Its property have-watchdog
-    says whether sbd ran when the coordinator was elected.
+    Pacemaker then shuts down on each such node, for good (controld, "stonith-watchdog-timeout"). Its property
+    have-watchdog says only whether sbd ran on the coordinator, so the nodes that ssh reaches are asked too.
     """
     value = after.get(WATCHDOG_TIMEOUT, "")
     is_new = value != before.get(WATCHDOG_TIMEOUT, "")
-    if not is_new or not value or parse_timeout_ms(value) == 0 or before.get("have-watchdog") == "true":
+    if not is_new or not value or parse_timeout_ms(value) == 0 or wanted.starts_services:
         return ()
-    problem = f"sbd does not run: with {WATCHDOG_TIMEOUT}={value} Pacemaker shuts down on every node"
-    return (f"{problem} (run systemctl enable sbd on every node, then restart the cluster on one after the other)",)
+    if before.get("have-watchdog") == "true" and (before.get(WATCHDOG_TIMEOUT) or not _is_sbd_missing(host, wanted)):
+        return ()
+    problem = f"sbd does not run: with {WATCHDOG_TIMEOUT}={value} Pacemaker shuts down on every node without it"
+    return (f"{problem} (kvmha cluster setup starts sbd)",)
+
+
+def _is_sbd_missing(host: Host, wanted: WantedCluster) -> bool:
+    names = [node.name for node in wanted.description.nodes]
+    access = NodeAccess(host, own_name(host, names))
+    argv = systemctl.is_active_argv("sbd.service")
+    codes = {access.run(name, *argv, timeout=wanted.query_timeout_s, ok=None).rc for name in names}
+    return not codes <= {0, UNREACHED}
 
 
 def _remove_status(root: Element) -> None:

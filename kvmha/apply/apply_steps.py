@@ -161,7 +161,8 @@ class ApplyRun:
             rest = [name for name in values if name not in changeable]
             if new_cluster.lacks_quorum_device(self._host, self._wanted):
                 # pcs changes the rest of the quorum with it.
-                manual_steps.append(f"the quorum device: {new_cluster.quorum_device_commands(self._wanted)}")
+                commands = new_cluster.quorum_device_commands(self._wanted)
+                manual_steps.append(f"the quorum device: {commands}   # or kvmha cluster setup")
                 rest = [name for name in rest if not name.startswith("quorum")]
             manual_steps += [f"corosync.conf: {name}: expected {values[name] or 'gone'} ({obstacle})" for name in rest]
         return tuple(manual_steps)

@@ -5,10 +5,11 @@ Each step finds out whether it has been taken, so an interrupted run continues w
 
 from __future__ import annotations
 
-from kvmha.apply import apply_description, apply_plan, apply_steps, new_cluster, new_cluster_by_ssh
+from kvmha.apply import apply_description, apply_plan, apply_steps, new_cluster, new_cluster_by_ssh, quorum_device
 from kvmha.apply.corosync_nodes import find_nodes
 from kvmha.apply.host_preparation import STOP_CLUSTER, HostPreparation, refuse
 from kvmha.apply.host_survey import BARE, MEMBER
+from kvmha.apply.new_services import NewServices
 from kvmha.description.cluster_yaml import is_pair
 from kvmha.errors import UserError
 from kvmha.record import Record
@@ -20,6 +21,7 @@ if TYPE_CHECKING:
 
     from kvmha.apply.apply_description import Applied, ApplyOptions
     from kvmha.apply.apply_plan import ApplyPlan, WantedCluster
+    from kvmha.apply.certificates import CertificatePlan
     from kvmha.apply.host_preparation import CertificateOptions
     from kvmha.host import Host
 
@@ -41,21 +43,30 @@ def set_up(host: Host, path: str, options: ApplyOptions, certificates: Certifica
     hosts = HostPreparation(host, wanted.description, options)
     hosts.refuse_foreign()
     is_new = not any(survey.is_in_use for survey in hosts.surveys.values())
-    if is_new:
-        new_cluster_by_ssh.require_certificates(host, wanted)
-    else:
+    if not is_new:
         refuse(_membership_errors(hosts, path))
     with hosts.hold_lock():
         certificate_plan = hosts.check(certificates)
-        plan = None if is_new else admit(host, wanted, options)
-        hosts.remove_placeholders()
-        hosts.make_thin_pools()
-        hosts.install_files(certificate_plan)
+        plan = None
         if is_new:
+            refuse(quorum_device.certificate_errors(hosts))
+            _prepare_hosts(hosts, certificate_plan)
             _start_cluster(hosts, wanted)
+        else:
+            plan = admit(host, wanted.replace(starts_services=True), options)
+            services = NewServices(hosts, wanted)
+            with services.claim():
+                _prepare_hosts(hosts, certificate_plan)
+                services.start()
         if options.is_dry_run:
             return SetupResult(plan=plan)
         return apply_and_prove(hosts, wanted)
+
+
+def _prepare_hosts(hosts: HostPreparation, certificate_plan: CertificatePlan) -> None:
+    hosts.remove_placeholders()
+    hosts.make_thin_pools()
+    hosts.install_files(certificate_plan)
 
 
 def _membership_errors(hosts: HostPreparation, path: str) -> Iterator[str]:
@@ -84,6 +95,7 @@ def _start_cluster(hosts: HostPreparation, wanted: WantedCluster) -> None:
     """Start a cluster that is not in use yet on all hosts."""
     host, names = hosts.shell.host, hosts.shell.names
     hosts.authenticate_pcs()
+    quorum_device.install_certificates(hosts)
     hosts.enable_sbd(names)
     if is_pair(wanted.description) and hosts.announce(f"let the cluster choose who survives a split: {SURVIVOR_TIMER}"):
         hosts.run_on(names, f"systemctl --quiet enable --now {SURVIVOR_TIMER}")

@@ -20,6 +20,7 @@ from kvmha.description.resource_ids import drbd_device_id, drbd_primary_id
 from kvmha.errors import UserError, cannot_write
 from kvmha.facts import facts_from_files
 from kvmha.gather.cluster_source import read_text_file
+from kvmha.policy.protection.node_points import RESTART_MARK
 from kvmha.policy.secret_names import hide_addresses
 from kvmha.record import Record
 from kvmha.tools.corosync import corosync_conf
@@ -45,7 +46,7 @@ FIREWALL = "/etc/kvmha/kvmha.nft"
 
 RESOURCE_PLACE = re.compile(r"(drbd|guests|floating_ips|alerts)\[(\d+)\]")
 
-PASSING_PROPERTIES = ("maintenance-mode", "stop-all-resources")
+PASSING_PROPERTIES = ("maintenance-mode", "stop-all-resources", RESTART_MARK)
 
 
 class FirstDescription(Record):

@@ -13,6 +13,7 @@ from kvmha.apply.apply_steps import ApplyError
 from kvmha.apply.corosync_nodes import find_nodes
 from kvmha.apply.host_survey import BARE, FOREIGN, MEMBER
 from kvmha.apply.root_shell import RootShell
+from kvmha.changes.restart_maintenance import SETUP_LOCK
 from kvmha.description import node_files, render
 from kvmha.errors import UserError
 from kvmha.gather import CIB_COPY
@@ -101,7 +102,8 @@ class HostPreparation:
 
     def hold_lock(self) -> AbstractContextManager[None]:
         """Be the only command that sets up these hosts."""
-        return lock.hold_everywhere(self.shell.access, self.shell.names, "setup", "another command sets up the hosts")
+        refusal = "another command sets up the hosts"
+        return lock.hold_everywhere(self.shell.access, self.shell.names, SETUP_LOCK, refusal)
 
     def refuse_foreign(self) -> None:
         """Refuse hosts that belong to another cluster, also to one of the same name."""

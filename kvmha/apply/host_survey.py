@@ -37,7 +37,9 @@ dpkg-query --show --showformat='${{Conffiles}}' corosync | tell conffiles
 sha256sum </etc/corosync/authkey | tell key
 head -c 100000 {CIB_COPY} | tell cib
 cat {JOIN_MARK} | tell mark
-for unit in corosync pacemaker pcsd; do systemctl --quiet is-active $unit && echo $unit; done | tell active
+for unit in corosync corosync-qdevice pacemaker pcsd sbd; do
+    systemctl --quiet is-active $unit && echo $unit
+done | tell active
 for program; do command -v "$program" >/dev/null && echo "$program"; done | tell programs
 ip -oneline address | tell addresses
 {{ cat {drbd.MODULE_VERSION} || modinfo --field version drbd; }} | tell drbd

@@ -18,7 +18,7 @@ from kvmha.nodes import own_name
 from kvmha.nodes.access import NodeAccess
 from kvmha.record import Record
 from kvmha.tools import ssh
-from kvmha.tools.corosync import corosync_conf
+from kvmha.tools.corosync import corosync_conf, qdevice_certificates
 from kvmha.tools.pacemaker import first_cib
 
 TYPE_CHECKING = False
@@ -35,9 +35,6 @@ STEP_TIMEOUT_S = 120.0
 """Seconds for one step on one node: on a busy virtual machine a login by ssh alone may take half a minute."""
 
 START_TIMEOUT_S = 180.0
-
-CERTIFICATES = "/etc/corosync/qdevice/net/nssdb"
-"""Where corosync-qdevice-net-certutil(8) puts the node's certificates for qnetd."""
 
 KEY_BYTES = 128
 """Random bytes of a new key, written in hexadecimal: corosync.conf(5) takes keys of 128 to 4096 bytes."""
@@ -164,7 +161,7 @@ def _refuse_foreign(wanted: WantedCluster, existing: Mapping[str, ExistingFiles]
 def require_certificates(host: Host, wanted: WantedCluster) -> None:
     """Raise UserError if the quorum device needs certificates that this node lacks."""
     device = _quorum_device(wanted)
-    if device and device.value("tls", "on") != "off" and not host.exists(CERTIFICATES):
+    if device and device.value("tls", "on") != "off" and not host.exists(qdevice_certificates.NODE_FOLDER):
         names = " ".join(node.name for node in wanted.description.nodes)
         command = f"corosync-qdevice-net-certutil -Q -n {wanted.description.cluster} {device.value('host')} {names}"
         raise UserError(f"quorum device: certificates missing (run {command}, then run this again)")

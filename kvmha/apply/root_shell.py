@@ -59,6 +59,10 @@ class RootShell:
         except CommandError as error:
             raise ApplyError(f"{node}: {error}") from None
 
+    def succeeds(self, node: str, command: str, *arguments: str) -> bool:
+        """Tell whether a command exits with 0; a host that cannot be asked is an error."""
+        return self.run(node, f"if {command}; then echo yes; else echo no; fi", *arguments).endswith("yes\n")
+
     def on_each(self, nodes: Iterable[str], function: Callable[[str], T]) -> dict[str, T]:
         """Do the same for several hosts at one time, and return the answers by host once all have ended."""
         names = tuple(nodes)

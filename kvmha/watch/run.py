@@ -11,6 +11,7 @@ import contextlib
 import functools
 
 from kvmha.alert import transient_standby
+from kvmha.changes import restart_maintenance
 from kvmha.errors import UserError
 from kvmha.facts import facts_from_files, guest_disks
 from kvmha.gather.cluster import gather_definitions
@@ -18,6 +19,7 @@ from kvmha.gather.missing_files import publish_missing_files
 from kvmha.host import CommandError
 from kvmha.images import catch_up
 from kvmha.migration.context import MigrationContext
+from kvmha.nodes.access import NodeAccess
 from kvmha.policy import disk_places
 from kvmha.policy.disk_places import DiskRecord
 from kvmha.tools.pacemaker import rest
@@ -84,7 +86,11 @@ def run_watch(host: Host, say: Callable[[str], None]) -> list[str]:
 def _run_steps(host: Host, say: Callable[[str], None]) -> list[str]:
     context = MigrationContext(host)
     retries = Retries(host, say)
+    access = NodeAccess(host, context.here)
+    end_restart = functools.partial(restart_maintenance.end_if_orphaned, access, context.cib, context.status, say)
     if not context.status.has_majority:
+        # In maintenance mode no lost node is fenced.
+        end_restart()
         retry_fencings(context, retries)
         return []
     text = context.document.text
@@ -92,6 +98,7 @@ def _run_steps(host: Host, say: Callable[[str], None]) -> list[str]:
     facts = facts_from_files(cib=text, nodes=nodes, now=host.wall_clock())
     steps: tuple[Callable[[], bool], ...] = (
         functools.partial(full_pools.guard_thin_pools, context, say),
+        end_restart,
         functools.partial(_note_standby, context),
         functools.partial(configurations.follow_configuration, context, say),
         functools.partial(configurations.publish_lost, context),

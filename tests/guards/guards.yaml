@@ -682,6 +682,62 @@ apply-restart-needs-leave:
   tests:
     - sim/test_apply.py::test_a_restart_is_refused_unless_it_is_allowed
 
+restart-node-out:
+  harm: maintenance mode ends while a node is out with its guests, and they start twice
+  file: changes/restart_maintenance.py
+  text: 'if not node.is_unclean and (node.is_pending or not node.is_online):'
+  instead: 'if False:'
+  tests:
+    - unit/apply/test_daemon_restart.py::test_the_maintenance_waits_for_a_node_that_has_left_in_good_order
+
+restart-node-leaving:
+  harm: maintenance mode ends just as a node leaves with its guests
+  file: changes/restart_maintenance.py
+  text: 'if node.is_online and is_restarting(access, node.name):'
+  instead: 'if False:'
+  tests:
+    - unit/apply/test_daemon_restart.py::test_the_maintenance_waits_for_a_node_that_is_about_to_leave
+
+restart-taken-over:
+  harm: a timer ends the maintenance mode of a later cluster setup
+  file: changes/restart_maintenance.py
+  text: 'if read_mark(cib.read_records(root)) == mark:'
+  instead: 'if True:'
+  tests:
+    - unit/apply/test_daemon_restart.py::test_the_maintenance_of_a_later_command_is_left_alone
+
+restart-stops-guests:
+  harm: maintenance mode ends before a node has its scores back, and its guests stop
+  file: changes/restart_maintenance.py
+  text: '(harm := _predict_harm(access))'
+  instead: 'False'
+  tests:
+    - unit/apply/test_daemon_restart.py::test_the_maintenance_waits_for_probes_and_stops_no_guest
+
+restart-without-third-vote:
+  harm: a node leaves, and sbd resets the other for lack of quorum
+  file: apply/daemon_restart.py
+  text: 'quorum_device.wait_for_vote(hosts)'
+  instead: 'pass'
+  tests:
+    - unit/apply/test_daemon_restart.py::test_no_node_is_restarted_without_the_third_vote
+
+device-below-sbd:
+  harm: a new quorum device makes an sbd with a short timeout reset its node
+  file: apply/quorum_device.py
+  text: 'if is_sbd_first and'
+  instead: 'if False and'
+  tests:
+    - unit/apply/test_daemon_restart.py::test_no_device_is_added_below_an_sbd_without_a_disk
+
+watchdog-on-one-node:
+  harm: Pacemaker ends for good on a node without sbd, which then counts as reset
+  file: apply/apply_plan.py
+  text: 'return not codes <= {0, UNREACHED}'
+  instead: 'return False'
+  tests:
+    - unit/apply/test_apply_plan.py::test_the_watchdog_is_not_relied_on_before_sbd_runs
+
 apply-fence-device-tried:
   harm: cluster apply relies on a fence device that does not work
   file: apply/apply_steps.py

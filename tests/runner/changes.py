@@ -12,7 +12,8 @@ TESTS = {
     "kvmha/admission/": "lab/guest_commands lab/balance",
     "kvmha/adopt/": "lab/adopt",
     "kvmha/alert/": "lab/pacemaker_alerts",
-    "kvmha/apply/": "lab/apply* lab/getting_started* lab/drbd/getting_started* lab/drbd/nodes lab/drbd/upgraded_pair",
+    "kvmha/apply/": "lab/apply* lab/getting_started* lab/drbd/getting_started* lab/drbd/nodes lab/drbd/upgraded_pair "
+    "lab/played_quorum sim/mains",
     "kvmha/backup/": "backups/* zoo/* contract/backup_* lab/*backup* lab/drbd/snapshot*",
     "kvmha/changes/": "zoo/* backups/recovery lab/guest_* lab/cluster_definitions",
     "kvmha/check/": "lab/cluster_check lab/host_check lab/contract_in_node lab/drbd/host_mistakes",

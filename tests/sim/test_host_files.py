@@ -5,10 +5,9 @@ from __future__ import annotations
 import json
 import re
 
-import pytest
-
-from tests.sim import clusters, invariants, programs, week
-from tests.sim.described import APPLY, DIFF, applied, by_hand, describe, unchanged
+from tests.sim import clusters, invariants, week
+from tests.sim.described import APPLY, DIFF, applied, describe, unchanged
+from tests.sim.tools import sbd
 from tests.sim.verbs.cluster import DESCRIPTION, add_bare_hosts, pair
 from tests.sim.verbs.guests import find_qemu
 from tests.sim.world import World
@@ -22,8 +21,8 @@ def list_named(out):
     return re.findall(r"(?m)^host file differs on (.+): (.+)$", out)
 
 
-def with_sbd(monkeypatch):
-    """Return three nodes with sbd's files. sbd is not played: it only counts as installed and running."""
+def with_sbd():
+    """Return three nodes with sbd."""
     world = World()
     names = ("n1", "n2", "n3")
     nodes = add_bare_hosts(world, names)
@@ -33,19 +32,15 @@ def with_sbd(monkeypatch):
     invariants.watch(world)
     world.kvmha("n1", SETUP, rc=0)
     clusters.add_guest(world, "n1", "web1", "raw")
-    monkeypatch.setitem(programs.PROGRAMS, "sbd", lambda _process: pytest.fail("sbd was called"))
-    for name, node in world.nodes.items():
-        node.files.put(SBD, "")
-        node.files.put("/etc/systemd/system/sbd.service", "[Unit]\nDescription=sbd\n")
-        by_hand(world, name, "systemctl start sbd")
-    by_hand(world, "n1", "crm_attribute --name have-watchdog --update true")
+    for node in world.nodes.values():
+        sbd.install(node)
     describe(world, "migration:", "sbd: {watchdog: /dev/watchdog}\nmigration:")
     world.kvmha("n1", SETUP, rc=0)
     return world
 
 
-def test_old_files_are_named_and_the_printed_command_installs_them_without_a_restart(monkeypatch):
-    world = with_sbd(monkeypatch)
+def test_old_files_are_named_and_the_printed_command_installs_them_without_a_restart():
+    world = with_sbd()
     qemu = find_qemu(world, "web1")
     wanted = world.nodes["n2"].files.read(SBD)
     world.nodes["n2"].files.put(SBD, "SBD_WATCHDOG_DEV=/dev/watchdog\nSBD_OPTS=\n")

@@ -29,6 +29,9 @@ CLUSTER_SWITCHES = {
     "stop-all-resources": "no guest is started",
 }
 
+RESTART_MARK = "kvmha-restart"
+"""The cluster property with the node whose kvmha cluster setup has set maintenance-mode, and the time."""
+
 NODE_REMEDIES = {
     "unclean": "wait until {node} is fenced; if that fails: kvmha cluster start --without {node}",
     "unclean, and its fencing has failed": "make sure that {node} has no power, at its plugs if need be, and only then "
@@ -79,6 +82,14 @@ def _awaited_nodes(snapshot: ClusterSnapshot) -> list[str]:
 def judge_management(snapshot: ClusterSnapshot) -> Iterable[ProtectionPoint]:
     """Say which running guests the cluster neither watches nor recovers, if any."""
     point = ProtectionPoint(name="management", level=BAD, said="")
+    owner = snapshot.properties.get(RESTART_MARK)
+    if owner and snapshot.is_property_true("maintenance-mode"):
+        yield point.replace(
+            said=f"maintenance-mode was set by kvmha cluster setup on {owner}: no guest is monitored or recovered",
+            remedy="it ends when all nodes are online, else repeat that command; a node that is offline may still run "
+            "its guests, so end it by hand only if that node has no power",
+        )
+        return
     for name, effect in CLUSTER_SWITCHES.items():
         if snapshot.is_property_true(name):
             yield point.replace(

@@ -172,6 +172,19 @@ def replace_link(text: str, number: str, values: Mapping[str, str | None]) -> st
     return _replace_keys(lines, end + 1, values, "        ")
 
 
+def replace_section(text: str, source: str, name: str) -> str:
+    """Return the text with an outermost section as another text has it. Raises CorosyncConfError."""
+    lines = text.splitlines()
+    place = len(lines)
+    for section in reversed(parse(text).all(name)):
+        place = section.line - 1
+        del lines[place : _find_end(lines, section.line) + 1]
+    new = source.splitlines()
+    start = parse(source).section(name).line
+    lines[place:place] = new[start - 1 : _find_end(new, start) + 1]
+    return "\n".join(lines) + "\n"
+
+
 def _find_end(lines: list[str], start: int) -> int:
     """Return the index of the line that closes the section whose content begins at this index."""
     depth = 0

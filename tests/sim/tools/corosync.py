@@ -15,6 +15,9 @@ class Corosync:
     def __init__(self, node):
         self.node, self.is_running, self.members, self.is_quorate = node, False, (), False
         self._due, self.is_pair = None, False
+        self.voter = None
+        """The daemon of a quorum device, while it is registered."""
+        self.device_votes = 0
 
     def start(self):
         if self.is_running:
@@ -33,11 +36,16 @@ class Corosync:
         self.ids = {node.value("name"): node.value("nodeid") for node in conf.section("nodelist").all("node")}
         self.expected = len(self.ids)
         self.is_pair = quorum.value("two_node") == "1" and self.expected == 2
-        self.has_wait_for_all = (quorum.value("wait_for_all") or str(int(self.is_pair))) == "1"
+        if not self.is_running:
+            # It is not reloaded.
+            self._wait_for_all = quorum.value("wait_for_all")
+        self.has_wait_for_all = (self._wait_for_all or str(int(self.is_pair))) == "1"
         self.token = int(totem.value("token") or 3000) + max(self.expected - 2, 0) * int(
             totem.value("token_coefficient") or 650
         )
         self.consensus = int(totem.value("consensus") or self.token * 1.2)
+        self.device = quorum.section("device")
+        self.expected += self.device.number("votes") or 0
 
     def stop(self):
         if self.is_running:
@@ -48,11 +56,18 @@ class Corosync:
 
     def power_off(self):
         self.is_running, self.members, self.is_quorate, self._due = False, (), False, None
+        self.device_votes = 0
 
-    def _find_reached(self):
+    def _reaches(self, node):
+        return self.node.world.can_reach(self.node, node, "corosync")
+
+    def _ask_device(self):
+        return int(self.voter is not None and self.voter.has_vote())
+
+    def find_reached(self):
         """Return the daemons that this one reaches, each with the process by which a restart shows."""
         world = self.node.world
-        others = (node.part(Corosync) for node in world.nodes.values() if world.can_reach(self.node, node))
+        others = (node.part(Corosync) for node in world.nodes.values() if self._reaches(node))
         return tuple(
             (other.node.name, other.node.boots, other.process.pid)
             for other in others
@@ -64,22 +79,28 @@ class Corosync:
         return self._due is not None
 
     def network_changed(self):
-        if not self.is_running or self._find_reached() == self._seen:
+        if not self.is_running or (self.find_reached() == self._seen and self._ask_device() == self.device_votes):
             self._due = None
             return
         world = self.node.world
-        is_lost = any(not world.can_reach(self.node, world.nodes[name]) for name in self.members)
+        is_lost = any(not self._reaches(world.nodes[name]) for name in self.members)
         delay = (self.token + self.consensus) / 1000 if is_lost else JOIN_S
+        if is_lost and self.voter:
+            # qnetd votes when it has given the silent node up.
+            delay = max(delay, 1.2 * self.device.number("timeout") / 1000)
         if self._due is None:
             self._due = round(world.clock + delay, 6)
             world.after(delay, self._form, self._due)
 
     def _form(self, due):
         if self._due == due:
-            daemons = [self.node.world.nodes[name].part(Corosync) for name, _boot, _pid in self._find_reached()]
+            daemons = [self.node.world.nodes[name].part(Corosync) for name, _boot, _pid in self.find_reached()]
             for daemon in daemons:
-                daemon._adopt(daemon._find_reached())
+                daemon._adopt(daemon.find_reached())
             self.count_votes()
+            # The device's vote may be free for another part now.
+            for name in self.ids if self.voter else ():
+                self.node.world.nodes[name].part(Corosync).network_changed()
 
     def _adopt(self, seen=None):
         self._seen = seen or ((self.node.name, self.node.boots, self.process.pid),)
@@ -96,13 +117,18 @@ class Corosync:
     def quorum(self):
         return 1 if self.is_pair else self.expected // 2 + 1
 
+    @property
+    def votes(self):
+        return len(self.members) + self.device_votes
+
     def count_votes(self):
         daemons = self.peers()
         expected, waits = max(each.expected for each in daemons), all(each.waits_for_all for each in daemons)
         for daemon in daemons:
             daemon.expected = expected
-            daemon.waits_for_all = waits and len(self.members) < expected
-            daemon.is_quorate = len(self.members) >= daemon.quorum and not daemon.waits_for_all
+            daemon.device_votes = daemon._ask_device()
+            daemon.waits_for_all = waits and daemon.votes < expected
+            daemon.is_quorate = daemon.votes >= daemon.quorum and not daemon.waits_for_all
         for daemon in daemons:
             daemon.node.tell_parts("membership_changed")
         self.node.world.changed()
@@ -128,16 +154,20 @@ def quorumtool(process):
     if process.argv[1:] not in (("-s",), ("-l",)):
         raise NotPlayed(process.argv)
     flags = {"2Node": daemon.is_pair, "Quorate": daemon.is_quorate, "WaitForAll": daemon.has_wait_for_all}
+    flags["Qdevice"] = daemon.voter is not None
     own, count = daemon.node.name, len(daemon.members)
     print(
         f"Quorum information\n------------------\nNodes:            {count}\nNode ID:          {daemon.ids[own]}\n"
         f"Ring ID:          1.d\nQuorate:          {'Yes' if daemon.is_quorate else 'No'}\n\n"
-        f"Expected votes:   {daemon.expected}\nHighest expected: {daemon.expected}\nTotal votes:      {count}\n"
+        f"Expected votes:   {daemon.expected}\nHighest expected: {daemon.expected}\n"
+        f"Total votes:      {daemon.votes}\n"
         f"Quorum:           {daemon.quorum} {'' if daemon.is_quorate else 'Activity blocked'}\n"
         f"Flags:            {' '.join(flag for flag, is_set in flags.items() if is_set)}\n\n    Nodeid      Votes Name"
     )
     for name in daemon.members:
         print(f"{daemon.ids[name]:>10}          1 {name}{' (local)' if name == own else ''}")
+    if any(peer.voter for peer in daemon.peers()):
+        print(f"{0:>10} {daemon.device_votes:>10}            Qdevice")
     return 0 if daemon.is_quorate else 2
 
 

@@ -5,18 +5,16 @@ from __future__ import annotations
 import copy
 import functools
 
-from kvmha.tools.pacemaker.cib.values import parse_timeout_ms
-from tests.sim.pace import Pace
 from tests.sim.programs import installed
 from tests.sim.tools import controller
 from tests.sim.tools.cib import FEATURES, FOLDER, Cib, child, remove
 from tests.sim.tools.corosync import Corosync
 from tests.sim.tools.executor import Executor
+from tests.sim.tools.fencing_levels import Fencing, read_watchdog_wait_s
+from tests.sim.tools.sbd import Sbd
+from tests.sim.violation import Violation
 
 JOIN_S = 2.0
-
-SILENCE_S = 20.0
-"""After which a fence agent gives up on a controller that does not answer (its power_timeout)."""
 
 EMPTY = """<cib validate-with="pacemaker-3.9" epoch="0" num_updates="0" admin_epoch="0"><configuration><crm_config/>
 <nodes/><resources/><constraints/></configuration><status/></cib>"""
@@ -41,6 +39,7 @@ class Pacemaker:
         self.is_running, self.has_joined, self.wants_stop, self.last_cib = True, False, False, None
         self.executor, self.orders, self.private_attributes = Executor(self.node), {}, {}
         self.saves_cib = True
+        self.has_sbd = self.node.part(Sbd).is_running
         self.process = self.node.add_process(("/usr/sbin/pacemakerd",))
         Partition(self.world, Cib(stored.content if stored else EMPTY), [self])
         self.world.after(JOIN_S, self._join, self.process)
@@ -49,6 +48,7 @@ class Pacemaker:
     def _join(self, process):
         if self.is_running and process is self.process:
             self.has_joined = True
+            self.node.part(Sbd).membership_changed()
             self.membership_changed()
             if self.wants_stop:
                 self.request_stop()
@@ -67,6 +67,7 @@ class Pacemaker:
             partition.cib.set_membership(self.node.name, expected="down")
             self.power_off()
             self.process.end(0)
+            self.node.part(Sbd).pacemaker_stopped(is_told=self.has_sbd)
             self.world.note(f"{self.node.name}: Pacemaker has stopped")
             for member in partition.members:
                 member.membership_changed()
@@ -170,6 +171,8 @@ class Partition:
         for member in self.members:
             if member.is_running:
                 member.store_configuration(text)
+                if not member.has_sbd and read_watchdog_wait_s(self.cib):
+                    self.world.fail(Violation("a watchdog needs sbd", f"Pacemaker ends for good on {member.node.name}"))
         self.changed()
 
     # -------------------------------------------------------------- membership
@@ -223,6 +226,9 @@ class Partition:
         for name, value in {"dc-version": "2.1.5-a3f44794f94", "cluster-name": corosync.cluster}.items():
             if not cib.find_property(name):
                 child(options, "nvpair", id=f"cib-bootstrap-options-{name}", name=name, value=value)
+        if self.members[0].has_sbd or cib.find_property("have-watchdog"):
+            pair = child(options, "nvpair", id="cib-bootstrap-options-have-watchdog", name="have-watchdog")
+            pair.set("value", str(self.members[0].has_sbd).lower())
         for name in (node.get("uname") for node in root.iterfind("configuration/nodes/node")):
             if self.find_member(name):
                 cib.set_membership(name, in_ccm="true", crmd="online", join="member", expected="member")
@@ -248,38 +254,21 @@ class Partition:
         if len(reports) > 1:
             return
         report = functools.partial(self._report_to_all, name, action)
-        path = f"//primitive[@class='stonith'][.//nvpair[@name='pcmk_host_list'][@value='{name}']]//nvpair"
-        options = {pair.get("name"): pair.get("value") for pair in self.cib.root.xpath(path)}
-        for entry in options.get("pcmk_delay_base", "").replace(";", " ").split():
-            target, _, seconds = entry.rpartition(":")
-            delay += parse_timeout_ms(seconds) / 1000 if target in ("", name) and action != "on" else 0
-        does = options.get("pcmk_reboot_action", action) if action == "reboot" else action
-        delay += self.world.part(Pace).fencing_s
-        self.world.after(delay, self._switch, name, action, does if options else None, report, client)
+        end = functools.partial(self._end_fencing, name, action, client, report)
+        Fencing(self, name, action, end).try_device(delay)
 
     def _report_to_all(self, name, action, has_worked):
         for report in self.requests.pop((name, action)):
             report(has_worked)
 
-    def _switch(self, name, action, does, report, client):
-        alive = [each for each in self.members if each.is_running and each.partition is self and each.node.name != name]
-        if alive and does:
-            node = self.world.nodes[name]
-            if not node.has_controller:
-                self.world.after(SILENCE_S, self._fail_fencing, name, action, alive[0].node.name, client, report)
-                return
-            if does != "on":
-                self.world.note(f"{alive[0].node.name}: fences {name}")
-                node.power_off()
-            if does != "off":
-                node.power_on()
-            self.note_fencing(name, action, alive[0].node.name, client)
-        report(bool(alive and does))
-
-    def _fail_fencing(self, name, action, delegate, client, report):
-        self.world.note(f"{delegate}: cannot fence {name}")
-        self.fencings.append((name, action, delegate, self.world.wall_clock(), client, "failed"))
-        report(False)
+    def _end_fencing(self, name, action, client, report, delegate, has_worked):
+        if delegate and has_worked:
+            self.note_fencing(name, action, delegate, client)
+        elif delegate:
+            self.world.note(f"{delegate}: cannot fence {name}")
+            self.fencings.append((name, action, delegate, self.world.wall_clock(), client, "failed"))
+            self._fire_path_unit()
+        report(bool(delegate and has_worked))
 
     def note_fencing(self, name, action, delegate, client):
         self.fencings.append((name, action, delegate, self.world.wall_clock(), client, "success"))

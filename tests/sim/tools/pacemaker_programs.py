@@ -7,18 +7,15 @@ import os
 import re
 import sys
 
-from lxml import etree
-
 from kvmha.tools.pacemaker import cib as product_cib
 from kvmha.tools.pacemaker.cib.node_status import PROBE_ANSWERS
 from tests.sim.programs import Exit, NotPlayed, program
-from tests.sim.system_calls import CHECKOUT, outside
-from tests.sim.tools import elections, real_pacemaker
+from tests.sim.tools import elections, fencing_levels, real_pacemaker
 from tests.sim.tools.cib import format_element, parse, without_version
 from tests.sim.tools.controller import format_time, time_options
 from tests.sim.tools.corosync import Corosync
 from tests.sim.tools.executor import Action
-from tests.sim.tools.pacemaker import ADMIN, SILENCE_S, Pacemaker
+from tests.sim.tools.pacemaker import ADMIN, Pacemaker
 
 NOT_CONNECTED, NO_SUCH, TIMED_OUT, INVALID, OLD = 102, 105, 124, 78, 103
 
@@ -239,7 +236,7 @@ def _call_agent(process, resource, agent, task, values):
 @program("stonith_admin")
 def stonith_admin(process):
     if "--metadata" in process.argv:
-        return read_fence_metadata()
+        return fencing_levels.read_metadata(option(process, "--agent"))
     partition, results = connect(process, to_write=True), []
     if option(process, "--confirm"):
         return partition.note_fencing(option(process, "--confirm"), "off", "a human", ADMIN)
@@ -249,30 +246,6 @@ def stonith_admin(process):
     partition.fence(name, action, results.append, delay=delay, client=f"stonith_admin.{tag}.1" if tag else ADMIN)
     process.world.wait_until(lambda: results, float(option(process, "--timeout")) + delay)
     return 0 if results == [True] else 1
-
-
-def read_fence_metadata():
-    with outside():
-        return etree.tounicode(etree.parse(f"{CHECKOUT}/tests/contract/recorded/pacemaker-2.1.5/fence_ipmilan.xml"))
-
-
-@program("fence_ipmilan")
-def fence_ipmilan(process):
-    """Ask or switch the node whose management controller has the address of the option ip."""
-    if process.argv[1:] == ("-o", "metadata"):
-        return read_fence_metadata()
-    options = dict(line.split("=", 1) for line in process.read_input().splitlines())
-    node, action = process.world.find_node(options["ip"]), options["action"]
-    is_silent = node is not None and not node.has_controller
-    if is_silent:
-        process.world.sleep(SILENCE_S)
-    if node is None or is_silent:
-        raise Exit(1, "ERROR: Failed: Unable to obtain correct plug status or plug is not available")
-    if action in ("status", "monitor"):
-        print(f"Status: {'ON' if node.has_power else 'OFF'}")
-        return 0 if node.has_power or action == "monitor" else 2
-    {"on": node.power_on, "off": node.power_off}[action]()
-    return "Success\n"
 
 
 @program("corosync-cpgtool")

@@ -128,7 +128,9 @@ class Systemctl:
     def _read_file_state(self, unit):
         if unit.name in self.manager.masked or unit.get("CollectMode"):
             return "transient" if unit.get("CollectMode") else "masked-runtime"
-        return "enabled" if unit.name in self.manager.enabled else "disabled" if unit.get("WantedBy") else "static"
+        if unit.name in self.manager.enabled:
+            return "enabled"
+        return "disabled" if unit.get("WantedBy") or unit.get("RequiredBy") else "static"
 
     def is_enabled(self, name):
         unit = self.manager.find(name)

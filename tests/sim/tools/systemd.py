@@ -16,11 +16,18 @@ from tests.sim.tools import timers, units
 from tests.sim.tools.corosync import Corosync
 from tests.sim.tools.journal import JournalStream, write_entry
 from tests.sim.tools.pacemaker import Pacemaker
+from tests.sim.tools.quorum_device import QuorumDevice
+from tests.sim.tools.sbd import Sbd
 from tests.sim.tools.units import Unit, parse_span
 
 START, STOP = "start", "stop"
 
-DAEMONS = {"corosync.service": Corosync, "pacemaker.service": Pacemaker}
+DAEMONS = {
+    "corosync.service": Corosync,
+    "pacemaker.service": Pacemaker,
+    "corosync-qdevice.service": QuorumDevice,
+    "sbd.service": Sbd,
+}
 """The parts of a node that are the daemons of units."""
 
 CLEAN_SIGNALS = (-signal.SIGHUP, -signal.SIGINT, -signal.SIGTERM, -signal.SIGPIPE)
@@ -128,6 +135,10 @@ class Systemd:
         unit.is_background = is_background
         job, wanted = self._add_job(unit, START), self._list_wanted(unit)
         needed = [self.start(other) for other in unit.get_all("Requires")]
+        for other in filter(None, map(self.find, self.enabled)):
+            if unit.name in other.get("RequiredBy").split():
+                required = self.start(other.name)
+                needed += [required] if unit.is_after(other) else []
         wanted = [other for other in wanted if self.find(other) and other not in self.masked]
         jobs = [self.start(other, is_background=is_background) for other in wanted]
         # A target is reached when all that it wants is there.
@@ -178,6 +189,9 @@ class Systemd:
         if unit.name == INCIDENTS:
             # It waits for the end of a fencing, however late that is.
             return True
+        partition = self.node.part(Pacemaker).partition
+        if unit.name == "kvmha-after-fencing.service" and partition and partition.controller.failed_fencings:
+            return True
         is_between_tries = unit.name == IMAGES and unit.state == "activating" and not unit.job
         return is_between_tries or self._is_waiting_for_quorum()
 
@@ -210,7 +224,11 @@ class Systemd:
             self.set_state(unit, "failed")
             return FAILED.format(unit.name)
         if unit.name in DAEMONS:
-            self.node.part(DAEMONS[unit.name]).start()
+            daemon = self.node.part(DAEMONS[unit.name])
+            daemon.start()
+            if not daemon.is_running:
+                self.set_state(unit, "failed")
+                return FAILED.format(unit.name)
         elif unit.get("OnActiveSec"):
             self.world.after(parse_span(unit.get("OnActiveSec")), self._elapse, unit)
         elif unit.name.endswith(".timer"):

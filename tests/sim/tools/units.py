@@ -14,6 +14,8 @@ STOCK = {
     "corosync.service": "Type=notify\nWantedBy=multi-user.target",
     "pacemaker.service": "After=corosync.service\nRequires=corosync.service\nKillMode=process\nRestart=on-failure\n"
     "RestartSec=1s\nTimeoutStartSec=60s\nTimeoutStopSec=30min\nWantedBy=multi-user.target",
+    "corosync-qdevice.service": "After=corosync.service\nRequires=corosync.service\nWantedBy=multi-user.target",
+    "sbd.service": "Before=pacemaker.service\nPartOf=corosync.service\nRequiredBy=corosync.service pacemaker.service",
     "libvirtd.service": "WantedBy=multi-user.target",
     "libvirt-guests.service": "WantedBy=multi-user.target",
     "systemd-logind.service": "WantedBy=multi-user.target",

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kvmha.apply.host_survey import JOIN_MARK
-from tests.sim import clusters, invariants
+from tests.sim import clusters, invariants, mains
 from tests.sim.driver import Case
 from tests.sim.guests import STOP
 from tests.sim.tools import timers
@@ -155,6 +155,7 @@ def has_published(world):
 CASES = [
     Case(APPLY, matches_description, changed_description, orders={"db1": [STOP]}, points=16),
     Case(f"cluster setup {DESCRIPTION}", is_set_up, bare_hosts, points=20),
+    Case(mains.SETUP, mains.has_watchdogs, mains.before_watchdogs, name="a quorum device and sbd", points=15),
     Case(f"node add n3 {DESCRIPTION}", is_set_up, third_host, points=15),
     Case(
         f"node replace n2 {DESCRIPTION}",

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from kvmha.apply import apply_plan, apply_steps
+from kvmha.tools import ssh
 from kvmha.tools.pacemaker import cib, crm_simulate, crm_verify
 from kvmha.tools.pacemaker.cib import editor
+from kvmha.tools.systemd import systemctl
 from tests.unit.apply.scripted_node import NOTHING, RESTART, node_after, render_wanted
 from tests.unit.tools.pacemaker.cib.test_difference import YAML
 
@@ -37,5 +39,11 @@ def test_the_watchdog_is_not_relied_on_before_sbd_runs():
     text = f"{before}sbd: {{watchdog_timeout: 15}}\n"
     message = "with stonith-watchdog-timeout=30s Pacemaker shuts down on every node"
     assert message in why_refused(node_after(before), text, allows_restart=True)
-    plan = apply_plan.make_plan(node_after(before, edit=run_sbd), render_wanted(text))
+    host = node_after(before, edit=run_sbd)
+    asking = systemctl.is_active_argv("sbd.service")
+    host.commands[asking] = ""
+    host.commands[ssh.argv("n2", *asking)] = (3, "", "")
+    assert message in why_refused(host, text, allows_restart=True)
+    host.commands[ssh.argv("n2", *asking)] = ""
+    plan = apply_plan.make_plan(host, render_wanted(text))
     assert (plan.refused, cib.parse(plan.result).properties["stonith-watchdog-timeout"]) == ((), "30s")

@@ -1,0 +1,124 @@
+"""The maintenance mode in which kvmha cluster setup restarts the cluster's daemons below running guests.
+
+Invariant: it never ends while a node is out of the cluster in good order, or about to leave. Pacemaker takes the guests
+of such a node for stopped, and would start them a second time.
+"""
+
+from __future__ import annotations
+
+import time
+
+from kvmha.nodes import lock
+from kvmha.policy.protection.node_points import RESTART_MARK
+from kvmha.tools.pacemaker import cib, crm_mon, crm_simulate
+from kvmha.tools.pacemaker.cib import editor, node_status
+from kvmha.tools.systemd import systemctl
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from kvmha.nodes.access import NodeAccess
+
+MODE = "maintenance-mode"
+
+UNIT = "kvmha-restart-cluster"
+"""The service that restarts the daemons of one node; it outlives the command."""
+
+SETUP_LOCK = "setup"
+
+QUERY_TIMEOUT_S = 60.0
+
+INACTIVE_CODES = (3, 4)
+"""Of systemctl is-active; the second is for a unit that does not exist, since systemd 253."""
+
+INTERRUPTIONS = ("stop", "restart", "move", "demote")
+
+
+def read_mark(live: cib.Cib) -> str:
+    """Return the node whose command has begun the maintenance, and the time; or nothing."""
+    return live.properties.get(RESTART_MARK, "")
+
+
+def is_on(live: cib.Cib) -> bool:
+    """Tell whether the cluster is in maintenance mode, for whomever."""
+    return cib.is_true(live.properties.get(MODE, ""))
+
+
+def begin(access: NodeAccess) -> str:
+    """Begin the maintenance, or take it over, and return its mark. Raises CommandError."""
+    mark = f"{access.here} at {time.strftime('%Y-%m-%d %H:%M:%S', time.localtime(access.host.wall_clock()))}"
+    cib.apply_edit(access.host, lambda root: _write(root, mark))
+    return mark
+
+
+def _write(root: cib.Element, mark: str | None = None) -> None:
+    section = editor.find_or_add_section(root, "crm_config")
+    for name, value in ((MODE, "true" if mark else None), (RESTART_MARK, mark)):
+        editor.set_value(root, section, "cluster_property_set", name, value, block="cib-bootstrap-options")
+
+
+def _end(access: NodeAccess, mark: str) -> None:
+    def edit(root: cib.Element) -> None:
+        # Another command may have taken it over, and be restarting a node.
+        if read_mark(cib.read_records(root)) == mark:
+            _write(root)
+
+    cib.apply_edit(access.host, edit)
+
+
+def is_restarting(access: NodeAccess, node: str) -> bool:
+    """Tell whether a node's restart is under way. Raises CommandError."""
+    argv = systemctl.is_active_argv(f"{UNIT}.service")
+    return access.run(node, *argv, timeout=QUERY_TIMEOUT_S, ok=(0, *INACTIVE_CODES)).rc == 0
+
+
+def try_to_end(access: NodeAccess, mark: str, *, allows_restart: bool = False) -> str:
+    """End the maintenance, or return why it has to go on. Raises CommandError."""
+    host = access.host
+    for node in crm_mon.query_again(host, timeout=QUERY_TIMEOUT_S).nodes:
+        if node.is_online and is_restarting(access, node.name):
+            return f"{node.name} restarts its cluster services"
+    status = crm_mon.query_again(host, timeout=QUERY_TIMEOUT_S)
+    for node in status.nodes:
+        if not node.is_unclean and (node.is_pending or not node.is_online):
+            return f"{node.name} is out of the cluster, and its guests may run (systemctl start pacemaker there)"
+    if not status.is_quorate:
+        return "no quorum"
+    # A lost node is fenced only after the maintenance.
+    if status.has_majority and not allows_restart and (harm := _predict_harm(access)):
+        return harm
+    _end(access, mark)
+    return ""
+
+
+def _predict_harm(access: NodeAccess) -> str:
+    """Return what the end would interrupt: a node forgets its promotion scores, and gets them back by its probes."""
+    live = cib.query_document(access.host, timeout=QUERY_TIMEOUT_S)
+    with crm_simulate.temporary_folder() as folder:
+        plan = crm_simulate.transition(access.host, live.edited(_write).text, folder=folder)
+    has_probes = any(action.operation == "monitor" and not action.interval_ms for action in plan.graph)
+    if has_probes or node_status.has_pending_action(live.root):
+        return "the resources are not probed yet"
+    devices = {resource.id for resource in live.records.primitives() if resource.is_fence_device}
+    for change in plan.changes:
+        if change.action in INTERRUPTIONS and not change.is_blocked and change.subject not in devices:
+            return f"the cluster would {change.action} {change.subject} (--allow-restart permits that)"
+    return ""
+
+
+def end_if_orphaned(
+    access: NodeAccess, live: cib.Cib, status: crm_mon.ClusterStatus, say: Callable[[str], None]
+) -> bool:
+    """End the maintenance of a command that has died; tell whether there was none. Raises CommandError."""
+    mark = read_mark(live)
+    owner = status.node(mark.partition(" ")[0])
+    if owner is None or not status.is_quorate:
+        return owner is None
+    if owner.is_online and lock.is_held_on(access, owner.name, f"{lock.FOLDER}/{SETUP_LOCK}"):
+        return False
+    if not is_on(live):
+        _end(access, mark)
+    elif not try_to_end(access, mark):
+        say("ended the maintenance mode of a kvmha cluster setup that was interrupted (run it again)")
+    return False
