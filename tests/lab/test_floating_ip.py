@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.bench import address_cases
 
 ADDRESS = "10.77.0.201"
@@ -23,6 +25,18 @@ def test_an_address_on_the_wrong_link_is_no_healthy_one_and_stop_removes_it_ther
     done = call(cluster, "monitor", nic="br0")
     assert (done.rc, "is on eth1, not on nic=br0" in done.err) == (1, True)
     assert call(cluster, "stop", nic="br0").rc == 0
+    assert ADDRESS not in cluster.run("n1", "ip", "-o", "addr", "show").out
+
+
+@pytest.mark.slow(rare="a resource that is deleted while it runs")
+def test_an_address_that_a_probe_has_found_is_stopped_when_its_resource_is_deleted(cluster):
+    """Pacemaker has no parameters for that stop."""
+    cluster.run("n1", "ip", "addr", "add", f"{ADDRESS}/24", "dev", "br0")
+    cluster.run("n1", "pcs", "resource", "create", "found", "ocf:kvmha:FloatingIP", f"ip={ADDRESS}")
+    places = cluster.settled()
+    cluster.run("n1", "cibadmin", "--delete", "--xml-text", '<primitive id="found"/>')
+    assert places["found"] == ("n1",)
+    assert "found" not in cluster.settled("n2")
     assert ADDRESS not in cluster.run("n1", "ip", "-o", "addr", "show").out
 
 

@@ -191,6 +191,15 @@ class FloatingIP(Agent):
         """Return the values in the resource's state file; empty if it has started nothing."""
         return state_file.read(self.host, self.name, self.env.instance)
 
+    def describe_place(self, link: Link) -> dict[str, str]:
+        """Return the values for the state file by which an action without parameters finds the address."""
+        place = {"ip": self.ip, "nic": self.nic, "link": link.name, "index": str(link.index)}
+        if self.namespace:
+            from kvmha.resources.floating_ip import namespace
+
+            place.update(namespace.make_record(self))
+        return place
+
     def update_record(self, **values: str) -> None:
         """Change values in the state file; an empty value is removed."""
         state_file.write(self.host, self.name, self.env.instance, {**self.read_record(), **values})

@@ -29,6 +29,9 @@ def monitor_address(agent: FloatingIP, ip: str) -> int:
         return _monitor_absent(agent, ip)
     code, reason = judge_address(agent, places, record)
     if code in (codes.SUCCESS, codes.DEGRADED) and not agent.env.is_probe:
+        if not record:
+            # It was adopted. If its resource is deleted, Pacemaker has no parameters for the stop.
+            _try_to_record(agent, **agent.describe_place(agent.read_link(places[0].index)))
         _announce(agent, places[0], record)
     if reason:
         agent.report.exit_reason(reason)

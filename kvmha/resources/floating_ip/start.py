@@ -142,14 +142,7 @@ def _adopt_address(agent: FloatingIP, places: tuple[Address, ...]) -> int:
 
 
 def _record_start(agent: FloatingIP, link: Link) -> None:
-    record = {}
-    if agent.namespace:
-        from kvmha.resources.floating_ip import namespace
-
-        record = namespace.make_record(agent)
-    now = f"{agent.host.now():.3f}"
-    place = {"nic": agent.nic, "link": link.name, "index": str(link.index)}
-    agent.update_record(ip=agent.ip, started=now, trouble="", **place, **record)
+    agent.update_record(started=f"{agent.host.now():.3f}", trouble="", **agent.describe_place(link))
 
 
 def _choose_link(agent: FloatingIP, text: str) -> tuple[Link, int]:

@@ -68,6 +68,14 @@ def test_without_parameters_the_link_is_the_one_that_was_written_down(network, c
     assert network.of("fe80::1") == ["br1/64"]
 
 
+def test_so_it_is_for_an_adopted_address(network, call):
+    for link in ("br0", "br1"):
+        network.put("fe80::1", link, 64)
+    assert call("monitor", ip="fe80::1%br0") == 0
+    assert call("stop", ip=None) == 0
+    assert network.of("fe80::1") == ["br1/64"]
+
+
 def test_an_address_whose_link_was_changed_is_still_found_where_it_was_started(network, call, reason):
     assert call("start", ip="fe80::1", nic="br0", cidr_netmask="64") == 0
     changed = {"ip": "fe80::1", "nic": "br1", "cidr_netmask": "64"}

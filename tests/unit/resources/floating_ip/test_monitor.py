@@ -262,6 +262,13 @@ def test_what_was_started_is_known_without_parameters(network, call):
     assert network.of(VIP) == []
 
 
+def test_so_is_an_adopted_address(network, call):
+    network.put(VIP, "br0", 24)
+    assert call("monitor") == 0
+    assert call("stop", ip=None) == 0
+    assert network.of(VIP) == []
+
+
 def test_an_earlier_address_of_the_same_resource_is_not_absence(network, call, reason):
     call("start", ip="10.77.0.99")
     assert call("monitor") == codes.ERR_GENERIC
