@@ -12,6 +12,7 @@ from kvmha.description import cluster_yaml
 from kvmha.lab.cluster_setup import NODE_FOLDER
 from kvmha.tools.domain import drives, interfaces
 from kvmha.tools.pacemaker import cib
+from kvmha.tools.pacemaker.cib import stale_history
 from tests.lab import lab_state, small_guests
 from tests.lab.new_guests import QUICK, kvmha, remove_guests
 from tests.lab.test_guest_commands import pids
@@ -160,6 +161,39 @@ def test_a_definition_is_edited_taken_from_libvirt_and_taken_back(cluster):
     assert show_title() == ["taken"]
 
 
+@pytest.mark.slow(rare="a probe and a change within one maintenance")
+@pytest.mark.usefixtures("small")
+@pytest.mark.parametrize("election", ["during", "after"])
+def test_a_change_in_maintenance_restarts_a_probed_guest_only_after_a_warning(cluster, election):
+    def elect():
+        # Every release of Pacemaker answers a replaced section of nodes with an election.
+        script = 'cibadmin --query --scope nodes | sed "$1" | cibadmin --replace --scope nodes --xml-pipe'
+        journal = ("journalctl", "--unit=pacemaker", f"--since=@{cluster.host.wall_clock():.3f}")
+        for change in ('s,<node ,&description="x" ,', 's,description="x",,'):
+            cluster.run("n1", "sh", "-c", script, "sh", change)
+            cluster.settled()
+        assert any("S_ELECTION" in cluster.run(node, *journal).out for node in cluster.nodes)
+
+    before = pids(cluster, "small")
+    cluster.pause_management("small", "n1")
+    try:
+        cluster.run("n1", "crm_resource", "--refresh", "--resource", "small")
+        cluster.settled()
+        root = cib.parse_tree(cluster.run("n1", *cib.query_argv()).out)
+        assert "small" in [entry.resource for entry in stale_history.list_probe_copies(root)]
+        said = kvmha(cluster, "n1", "guest", "set", "small", "downtime_limit=500").err
+        if election == "during":
+            elect()
+    finally:
+        cluster.run("n1", "crm_resource", "--resource", "small", "--meta", "--delete-parameter", "maintenance")
+    cluster.settled()
+    if election == "after":
+        elect()
+    can_patch = cluster.plan.suite == "bookworm"
+    assert ("if it holds an election" if can_patch else "once it is managed again") in said
+    assert (pids(cluster, "small") == before) == (can_patch and election == "after")
+
+
 def test_a_guest_gets_a_medium_and_an_interface_and_migrates_with_them(cluster):
     def read_running(node):
         xml = cluster.run(node, "virsh", "dumpxml", "small").out
@@ -203,7 +237,9 @@ def test_a_guest_of_the_shell_agent_is_adopted_while_it_runs_and_given_back(clus
         assert (query_agent(), cluster.settled()["old"]) == ("ocf:heartbeat:VirtualDomain", (node,))
         assert pids(cluster, "old") == before
     finally:
-        # The cluster stops what it has no resource for.
+        # Deleted while it runs, what a probe has found is stopped without parameters, which the shell agent refuses.
+        cluster.run("n1", "pcs", "resource", "disable", "old")
+        cluster.settled()
         cluster.run("n1", "cibadmin", "--delete", "--xml-text", '<primitive id="old"/>')
         cluster.settled()
 

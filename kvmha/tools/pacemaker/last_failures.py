@@ -64,10 +64,20 @@ class LastFailures:
             return True
         version = parse_version(live.records.properties.get("dc-version", ""))
         if version < ELECTS_SINCE and running_command.operation.get() is not None:
+            self._warn_of_election(left)
             return False
         self._announce_restarts(left)
         changed.replace(changed.findall("status")[0], live.copy_tree().findall("status")[0])
         return False
+
+    def _warn_of_election(self, entries: Collection[Entry]) -> None:
+        """Warn where the reload has to wait: until then, an election brings back what the patch removes."""
+        status = crm_mon.query_again(self._host, timeout=TIMEOUT_S)
+        for entry in entries:
+            resource = status.resource(entry.resource)
+            if resource is not None and not resource.is_managed:
+                problem = "Pacemaker will restart it for this change if it holds an election during the maintenance"
+                _warn(entry, problem, "end the maintenance before a node joins or leaves")
 
     def _announce_restarts(self, entries: Collection[Entry]) -> None:
         """Warn of restarts that wait for the end of a maintenance. Raises UserError for one that would not."""
@@ -79,8 +89,7 @@ class LastFailures:
                 remedy = "try again when it is monitored and the cluster is idle; or migrate or stop it first"
                 raise UserError(f"{entry.resource}: Pacemaker would restart it for this change, {reason} ({remedy})")
             problem = f"Pacemaker will restart it for this change once it is managed again, {reason}"
-            remedy = "end the maintenance at a time when it may restart"
-            print(f"kvmha: warning: {entry.resource}: {problem} ({remedy})", file=sys.stderr, flush=True)
+            _warn(entry, problem, "end the maintenance at a time when it may restart")
 
     def select_clearable(self, live: Document, entries: Collection[Entry]) -> list[Entry]:
         """Return the entries that ``clear`` would remove: not those in maintenance. Raises CommandError."""
@@ -149,6 +158,10 @@ def _list_lacking_counts(root: Element, entries: Collection[Entry]) -> set[tuple
 
 def _write_count(host: Host, node: str, name: str, value: str) -> None:
     Attribute("--node", node, "--name", name, "--lifetime", "reboot").write(host, value, timeout=TIMEOUT_S)
+
+
+def _warn(entry: Entry, problem: str, remedy: str) -> None:
+    print(f"kvmha: warning: {entry.resource}: {problem} ({remedy})", file=sys.stderr, flush=True)
 
 
 def _wait(host: Host, condition: Callable[[], bool]) -> None:
