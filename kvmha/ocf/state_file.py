@@ -30,9 +30,27 @@ def read(host: Host, agent: str, instance: str) -> dict[str, str]:
 def write(host: Host, agent: str, instance: str, values: dict[str, str]) -> None:
     """Replace the file's content with these values. Raises OSError."""
     text = "".join(f"{name}={' '.join(value.split())}\n" for name, value in values.items() if value)
-    host.write(path(agent, instance), text, mode=0o600)
+    write_text(host, path(agent, instance), text)
+
+
+def write_text(host: Host, file: str, text: str) -> None:
+    """Replace a state file; in its place where /run has no room for a new one. Raises OSError."""
+    try:
+        host.write(file, text, mode=0o600)
+    except OSError:
+        if not host.exists(file):
+            raise
+        host.overwrite(file, text)
 
 
 def remove(host: Host, agent: str, instance: str) -> None:
     """Remove the file."""
     host.remove(path(agent, instance))
+
+
+def discard(host: Host, agent: str, instance: str) -> None:
+    """Remove the file if that can be done: no stop, monitor or migration fails for it."""
+    try:
+        remove(host, agent, instance)
+    except OSError:
+        pass

@@ -61,6 +61,8 @@ class PeerKnowledge(Record):
     """When it was first seen to be away, 0 while it is connected."""
     missed: float = 0.0
     """When the cluster was first seen without it after that, 0 if it never was."""
+    is_fenced: bool = False
+    """The handler has found it off, or has excluded it from promotion, since it was last connected."""
 
 
 class PeerDataAccount(Record):

@@ -1,4 +1,4 @@
-"""What a promoted node does about a DRBD peer that it lost: wait, exclude it, or have it fenced.
+"""What a promoted node does about a DRBD peer that it lost: wait, exclude it, step down, or have it fenced.
 
 Invariant: DRBD is told that the peer is out of the way (exit codes 4 and 7 of its fence-peer handler) only if the peer
 is powered off, or the cluster has been kept from promoting it, or it has no disk and was not promoted. Never because
@@ -13,6 +13,8 @@ from kvmha.record import Record
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from typing import Literal
+
     from kvmha.policy.peer_data import NodeView, PeerDataAccount
     from kvmha.policy.replica import Replica
 
@@ -26,17 +28,21 @@ PEER_IS_PRIMARY = 6
 FENCED = 7
 
 WAIT, CONSTRAIN, FENCE_PEER, GIVE_UP = "wait", "constrain", "shoot", "give up"
+STEP_DOWN = "step down"
+CLAIM = "claim"
 
 
 class PeerFencingStep(Record):
     """What to do now."""
 
     act: str
-    """WAIT: look again; CONSTRAIN: keep the cluster from promoting the peer, then end with ``code``; SHOOT: have the
-    peer fenced, and look again; GIVE_UP: end with ``code``.
+    """CONSTRAIN: keep the cluster from promoting the peer, then end with ``code``. GIVE_UP: end with ``code``.
+
+    After the others the handler looks again. WAIT: nothing. STEP_DOWN: end a QEMU that has no guest, and demote. CLAIM:
+    write the constraint, and call the migration off. FENCE_PEER: write the constraint, and have the peer fenced.
     """
     code: int
-    """How to end; with WAIT and SHOOT, how to end when the time is over."""
+    """How to end; for an act that looks again, when the time is over."""
     reason: str
 
 
@@ -59,43 +65,58 @@ def decide_peer_fencing(
     why_stale: str | None,
     excluded: bool,
     may_shoot: bool,
+    was_promoted: bool = False,
+    is_connected: bool = False,
+    guest: Literal["here", "absent", "sent", "in transit", "unknown"] = "unknown",
+    peer_steps_down: bool = False,
 ) -> PeerFencingStep:
-    """Return what to do about a peer that is away.
+    """Return what to do about a peer that is away: the first row of the table whose state holds.
 
-    ``node`` is what the cluster says of the peer, None where no cluster answers; ``excluded`` says that a constraint
-    already keeps this node itself from promotion for this peer's sake; ``may_shoot`` that of two nodes which can both
-    write this is the one to act: the guest that moves is here, or the other one has had its time.
+    ``node`` is what the cluster says of the peer, None where no cluster answers. ``excluded`` says that a constraint
+    keeps this node itself from promotion for this peer's sake, and ``was_promoted`` that DRBD has asked about a loss,
+    not about a promotion. The rest is for two promoted nodes. ``may_shoot`` says that the peer has had its time, and
+    ``peer_steps_down`` that it is known to have this table. ``guest`` is where a guest that holds its disk is:
+
+    - here: its memory is on this node, and on no other one as a whole
+    - absent: this node has no QEMU for it, or one that was never told to run
+    - sent: all its memory has gone to the peer, which may or may not run it
+    - in transit: libvirt is starting its processors here, or its memory is on both nodes (post-copy)
     """
-    if replica is None:
-        return PeerFencingStep(act=GIVE_UP, code=HANDLER_ERROR, reason="the resource is not up on this node")
-    if excluded:
-        return PeerFencingStep(
-            act=GIVE_UP, code=PEER_IS_PRIMARY, reason="the peer has excluded this node from promotion"
-        )
-    disks = {volume.disk for volume in replica.volumes}
+    disks = {volume.disk for volume in replica.volumes} if replica else set()
+    is_current = bool(disks) and disks <= {UP_TO_DATE, CONSISTENT}
+    is_promoted = replica is not None and replica.is_promoted
+    is_unfenced = node is not None and node.is_unclean
+    is_off = node is not None and not node.is_online
+    is_peer_promoted = node is not None and node.is_promoted
+    name = node.name if node else "the peer"
     # Where any disk calls itself current DRBD takes UNREACHABLE for a dead peer, and goes on or promotes.
     refusal = HANDLER_ERROR if UP_TO_DATE in disks else UNREACHABLE
-    if not disks or not disks <= {UP_TO_DATE, CONSISTENT}:
-        return PeerFencingStep(act=GIVE_UP, code=refusal, reason="this node's own data are not current")
-    if not replica.is_promoted and why_stale:
-        return PeerFencingStep(act=GIVE_UP, code=refusal, reason=why_stale)
-    if node is None:
-        return PeerFencingStep(act=WAIT, code=HANDLER_ERROR, reason="the cluster does not know the state of the peer")
-    if not is_quorate:
-        return PeerFencingStep(act=WAIT, code=HANDLER_ERROR, reason="this part of the cluster has no quorum")
-    if node.is_unclean:
-        return PeerFencingStep(act=WAIT, code=HANDLER_ERROR, reason=f"{node.name} is lost and not fenced yet")
-    if not node.is_online:
-        return PeerFencingStep(act=CONSTRAIN, code=FENCED, reason=f"{node.name} is off")
-    if node.is_promoted and replica.is_promoted:
-        return _decide_dual_primary(node, may_shoot=may_shoot)
-    if node.is_promoted:
+    table = (
+        # This node has no right to go on alone, or no need.
+        (replica is None, GIVE_UP, HANDLER_ERROR, "the resource is not up on this node"),
+        (is_connected, GIVE_UP, HANDLER_ERROR, "it has come back"),
+        (excluded and guest in ("absent", "sent"), STEP_DOWN, PEER_IS_PRIMARY, f"{name} has the guest"),
+        (excluded, GIVE_UP, PEER_IS_PRIMARY, "the peer has excluded this node from promotion"),
+        # OUTDATED would begin a new generation of these data, and so a split brain (NEW_CUR_UUID in drbd_state.c).
+        (was_promoted and not is_promoted, GIVE_UP, HANDLER_ERROR, "this node has stepped down"),
+        (not is_current, GIVE_UP, refusal, "this node's own data are not current"),
+        (not is_promoted and bool(why_stale), GIVE_UP, refusal, str(why_stale)),
+        # Nobody knows what the peer does.
+        (node is None, WAIT, HANDLER_ERROR, "the cluster does not know the state of the peer"),
+        (not is_quorate, WAIT, HANDLER_ERROR, "this part of the cluster has no quorum"),
+        (is_unfenced, WAIT, HANDLER_ERROR, f"{name} is lost and not fenced yet"),
+        # The peer cannot write.
+        (is_off, CONSTRAIN, FENCED, f"{name} is off"),
+        (not is_peer_promoted, CONSTRAIN, OUTDATED, f"{name} is in the cluster and not promoted"),
         # Not PEER_IS_PRIMARY, which outdates this disk: the peer may have died a moment ago, and it is the last one.
-        return PeerFencingStep(act=GIVE_UP, code=refusal, reason=f"{node.name} is promoted")
-    return PeerFencingStep(act=CONSTRAIN, code=OUTDATED, reason=f"{node.name} is in the cluster and not promoted")
-
-
-def _decide_dual_primary(node: NodeView, *, may_shoot: bool) -> PeerFencingStep:
-    """Two nodes that can both write have lost each other: one has to go, and not the one with the guest."""
-    reason = f"{node.name} is promoted as well"
-    return PeerFencingStep(act=FENCE_PEER if may_shoot else WAIT, code=HANDLER_ERROR, reason=reason)
+        (not is_promoted, GIVE_UP, refusal, f"{name} is promoted"),
+        # Both are promoted, and neither can write.
+        (guest == "in transit", WAIT, HANDLER_ERROR, "the guest is being handed over, and needs both nodes"),
+        (may_shoot, FENCE_PEER, HANDLER_ERROR, f"{name} is promoted as well, and does not step down"),
+        (guest == "absent", STEP_DOWN, HANDLER_ERROR, f"{name} is promoted as well, and the guest is not here"),
+        # Such a peer fences this node after 15 s, unless it finds the constraint. Any other target gets none yet: the
+        # guest may still arrive there.
+        (guest == "here" and not peer_steps_down, CLAIM, HANDLER_ERROR, f"{name} is promoted without the guest"),
+        (True, WAIT, HANDLER_ERROR, f"{name} is promoted as well"),
+    )
+    return next(PeerFencingStep(act=act, code=code, reason=reason) for holds, act, code, reason in table if holds)

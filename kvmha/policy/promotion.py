@@ -228,10 +228,18 @@ def _score_by_data(replica: Replica, account: PeerDataAccount, scores: Promotion
     disks = {volume.disk for volume in replica.volumes}
     if account.accepted and disks <= {UP_TO_DATE, CONSISTENT, OUTDATED, INCONSISTENT}:
         return scores.alone, "an administrator has accepted that newer data may be lost"
+    if disks <= {UP_TO_DATE, CONSISTENT} and _has_fenced_all(replica, account):
+        return scores.alone, "it went on alone after its peer was fenced"
     if disks <= {UP_TO_DATE, CONSISTENT}:
         return scores.consistent, "its data are consistent, and perhaps not the newest"
     worst = next(disk for disk in (DISKLESS, "Failed", INCONSISTENT, OUTDATED, *sorted(disks)) if disk in disks)
     return 0, f"a disk is {worst}, and no peer has current data"
+
+
+def _has_fenced_all(replica: Replica, account: PeerDataAccount) -> bool:
+    """Tell whether all peers were fenced and left behind. DRBD does not record that if resume-io has ended its wait."""
+    fenced = {peer.name for peer in account.peers if peer.is_fenced and peer.standing == BEHIND}
+    return bool(fenced) and all(peer.is_client or peer.name in fenced for peer in replica.peers)
 
 
 def _is_accounted_for(peer: Peer, account: PeerDataAccount) -> bool:

@@ -12,6 +12,7 @@ from kvmha.description.pool_resources import data_volume, metadata_volume
 from kvmha.host import CommandError
 from kvmha.policy.units import MIB
 from kvmha.record import Record
+from kvmha.resources.drbd import lasting_file
 from kvmha.tools import drbd
 from kvmha.tools.block import lvm
 from kvmha.tools.drbd import commands
@@ -254,7 +255,8 @@ class DrbdNode:
             del self.volumes
 
     def _forget(self, disk: PoolDisk, *paths: str) -> None:
-        self.run("sh", "-c", REMOVE_FILES, "sh", *(f"{folder}/{disk.name}" for folder in STATE_FOLDERS), *paths)
+        records = (f"{root}{folder}/{disk.name}" for root in (lasting_file.SPARES, "") for folder in STATE_FOLDERS)
+        self.run("sh", "-c", REMOVE_FILES, "sh", *records, *paths)
 
 
 def _is_snapshot(volume: lvm.Volume) -> bool:

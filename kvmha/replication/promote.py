@@ -13,7 +13,7 @@ from kvmha.policy.formats import format_duration
 from kvmha.policy.replica import STANDALONE
 from kvmha.record import Record
 from kvmha.replication import last_equal
-from kvmha.resources.drbd import cluster_nodes, fence_peer, held_role, peer_data_store, replica_state
+from kvmha.resources.drbd import cluster_nodes, handler_call, held_role, peer_data_store, replica_state
 from kvmha.resources.drbd.local_replica import LocalReplica
 from kvmha.tools import drbd
 from kvmha.tools.drbd import commands
@@ -173,19 +173,19 @@ def _query_cluster(host: Host) -> crm_mon.ClusterStatus | None:
     return None
 
 
-def _find_exclusions(host: Host, resource: str) -> tuple[fence_peer.HandlerCall, tuple[Exclusion, ...], bool]:
+def _find_exclusions(host: Host, resource: str) -> tuple[handler_call.HandlerCall, tuple[Exclusion, ...], bool]:
     """Return the handler for the agents' functions, the constraints that prevent promotion here, and ``is_held``.
 
     The handler has the nodes' names from the cluster's configuration, if there is one.
     """
     env = OcfEnv(action="monitor", instance=resource, params={"drbd_resource": resource}, timeout=COMMAND_TIMEOUT_S)
-    handler = fence_peer.HandlerCall(env, host)
+    handler = handler_call.HandlerCall(env, host)
     try:
         constraints = promotion_constraints.read(host, resource, timeout=COMMAND_TIMEOUT_S)
     except (CommandError, ValueError):
         return handler, (), False
     if constraints.holder is not None:
-        handler = fence_peer.with_instance(handler, constraints.holder.primitive, constraints.holder.params)
-    own_name = constraints.name_of(fence_peer.own_cluster_name(handler))
+        handler = handler_call.with_instance(handler, constraints.holder.primitive, constraints.holder.params)
+    own_name = constraints.name_of(handler_call.own_cluster_name(handler))
     exclusions = tuple(exclusion for exclusion in constraints.exclusions if exclusion.node == own_name)
     return handler, exclusions, constraints.holder is not None and constraints.holder.is_held

@@ -595,7 +595,7 @@ window-ends-without-agent:
 window-ends-with-copy:
   harm: a QEMU that waits on the target keeps two nodes promoted for hours
   file: resources/drbd/held_role.py
-  text: 'openers.end_arriving(self, replica, copies)'
+  text: 'migrating_guest.end_qemus(self, replica, "absent")'
   instead: 'pass'
   tests:
     - sim/test_held_roles.py::test_over_a_cut_path_the_target_ends_its_copy_and_is_demoted
@@ -635,18 +635,74 @@ two-primaries-in-sync:
 fence-peer-needs-quorum:
   harm: both halves of a split cluster go on writing
   file: policy/peer_fencing.py
-  text: 'if not is_quorate:'
-  instead: 'if False:'
+  text: '(not is_quorate,'
+  instead: '(False,'
   tests:
     - unit/resources/drbd/test_fence_peer.py::test_who_is_not_out_of_the_way_stays_in_it
 
 fence-peer-waits-for-fencing:
   harm: DRBD goes on writing before its lost peer is fenced
   file: policy/peer_fencing.py
-  text: 'if node.is_unclean:'
-  instead: 'if False:'
+  text: '(is_unfenced,'
+  instead: '(False,'
   tests:
     - unit/resources/drbd/test_fence_peer.py::test_a_peer_that_the_cluster_is_about_to_lose_as_well_is_not_out_of_the_way
+
+target-steps-down:
+  harm: a lost replication link powers off the target of a migration, with its guests
+  file: policy/peer_fencing.py
+  text: '(guest == "absent",'
+  instead: '(False,'
+  tests:
+    - unit/policy/test_peer_fencing.py::test_two_primaries_at_first_with_an_older_peer_in_the_end_and_when_excluded
+
+hand-over-fences-nobody:
+  harm: a node is fenced while the guest needs both
+  file: policy/peer_fencing.py
+  text: '(guest == "in transit",'
+  instead: '(False,'
+  tests:
+    - unit/policy/test_peer_fencing.py::test_two_primaries_at_first_with_an_older_peer_in_the_end_and_when_excluded
+
+older-target-is-excluded:
+  harm: a target with an older version fences the node that has the guest
+  file: policy/peer_fencing.py
+  text: '(guest == "here" and not peer_steps_down,'
+  instead: '(False,'
+  tests:
+    - unit/policy/test_peer_fencing.py::test_two_primaries_at_first_with_an_older_peer_in_the_end_and_when_excluded
+
+stepped-down-stays-down:
+  harm: a replica that has stepped down begins a generation of its own
+  file: policy/peer_fencing.py
+  text: '(was_promoted and not is_promoted,'
+  instead: '(False,'
+  tests:
+    - unit/resources/drbd/test_fence_peer.py::test_a_node_that_is_demoted_meanwhile_does_not_go_on_alone
+
+ended-qemu-never-ran:
+  harm: the target kills a QEMU that libvirt has just told to run
+  file: resources/drbd/migrating_guest.py
+  text: 'still=is_unchanged'
+  instead: 'still=has_device'
+  tests:
+    - unit/resources/drbd/test_migrating_guest.py
+
+newest-needs-fenced-peer:
+  harm: a replica that wrote before it was fenced itself is promoted over newer data
+  file: policy/promotion.py
+  text: 'peer.is_fenced and peer.standing == BEHIND'
+  instead: 'peer.standing == BEHIND'
+  tests:
+    - unit/resources/drbd/test_bookkeeping.py::test_a_consistent_replica_is_the_newest_only_if_it_went_on_after_a_fencing
+
+record-outlasts-full-var:
+  harm: an old record lets a replica be promoted over newer data
+  file: resources/drbd/lasting_file.py
+  text: 'in (SPARES + path, path)'
+  instead: 'in (path,)'
+  tests:
+    - unit/resources/drbd/test_bookkeeping.py::test_a_read_only_var_hides_no_newer_peer
 
 resync-keeps-own-writes:
   harm: DRBD overwrites a replica that was written alone

@@ -54,13 +54,7 @@ class Known(Record):
     pattern: str
 
 
-KNOWN = (
-    Known(
-        issue=93,
-        what="a replication link that is lost during a migration costs the target its power",
-        pattern=r"test_a_migration_whose_replication_link_is_cut => Bystanders: n\d: went off",
-    ),
-)
+KNOWN = ()
 
 
 class Violation(AssertionError):

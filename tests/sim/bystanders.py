@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import re
 
-from kvmha import DUAL_PRIMARY_MARKS
 from tests.sim import known
 from tests.sim.violation import Violation
 
@@ -55,8 +54,7 @@ class Bystanders:
     def check_power_off(self, node):
         """Judge a host that goes off."""
         if self._is_bystander(node):
-            moment = " in a migration on DRBD" if self._allows_two_primaries() else ""
-            self._fail(f"{node.name} is switched off{moment}, and no fault has hit it")
+            self._fail(f"{node.name} is switched off, and no fault has hit it")
             self.world.guests.failed_nodes.add(node.name)
 
     def check_end(self, qemu, reason):
@@ -66,9 +64,6 @@ class Bystanders:
             self._fail(message)
         elif self.world.guests.is_watched:
             self.world.fail(Violation("no restart without an order", message))
-
-    def _allows_two_primaries(self):
-        return any(any(node.files.walk(DUAL_PRIMARY_MARKS)) for node in self.world.nodes.values())
 
     def _is_hit(self, node):
         is_done_by_test = self.world.scheduler is None

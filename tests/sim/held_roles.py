@@ -182,7 +182,6 @@ class Run:
             kind, node = OF_NODES[self.fault]
             faults.inject(world, kind, world.nodes[node], None)
         elif self.fault in CUTS:
-            # Of two primaries one is fenced, and it must not be the one with the guest.
             world.cut_path("drbd")
             if self.fault == SHORT_CUT:
                 world.after(SHORT_CUT_S, world.cut_path, "drbd", False)
@@ -196,11 +195,10 @@ class Run:
         action, guests = getattr(process.origin, "action", None), self.world.guests
         source = [each for each in find_web1(self.world) if each.node.name == "n1"]
         is_before_hand_over = any(each.is_executing for each in source) and not any(
-            step.name.endswith("memory 2 of 2") for step in self.steps[: None if self.fault in CUTS else -1]
+            step.name.endswith("memory 2 of 2") for step in self.steps[:-1]
         )
         stays = self.scene.line.startswith("migrate") and (is_before_hand_over or self.scene.fails_at)
-        is_unharmed = self.fault in CUTS and (action is None or action.task != "migrate_to")
-        if not (stays or is_unharmed):
+        if not (stays or self.fault in CUTS):
             guests.allow("web1", END)
         if self.fault in (KILL, ERROR) and action is not None and action.task == "stop":
             # Only a fencing ends a stop that has failed.

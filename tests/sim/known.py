@@ -15,13 +15,7 @@ class Known:
     pattern: str
 
 
-EVERYWHERE = (
-    Known(
-        93,
-        "a replication link that fails during a migration switches a healthy host off",
-        r"the path of drbd is cut.*=> Bystanders: \S+ is switched off in a migration on DRBD",
-    ),
-)
+EVERYWHERE = ()
 """Here the events of the story stand for POINT. The story goes on after such a fault, so that it hides no other."""
 
 met = set()

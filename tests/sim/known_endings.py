@@ -10,19 +10,11 @@ import re
 
 import pytest
 
-from tests.sim.known import Known, met
+from tests.sim.known import met
 from tests.sim.plugin import judge
 from tests.sim.violation import Violation
 
-LOST_TIME = r".*=> (in time|Recovery|guests that should run do|the cluster comes to rest)"
-
-NO_ROOM_FOR_MARK = Known(
-    93,
-    "a full /var holds up DRBD's handler",
-    rf"  (\w+): /var is full((?!/var has room).)*\1: \S+ handler fence-peer exits with 1{LOST_TIME}",
-)
-
-ANYWHERE = (NO_ROOM_FOR_MARK,)
+ANYWHERE = ()
 """Those that a walk or a crash point may meet."""
 
 

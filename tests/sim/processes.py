@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import io
 import signal
 import sys
@@ -97,15 +98,14 @@ class Process:
             result = play(self)
         except Exit as ending:
             if ending.message:
-                print(ending.message, file=sys.stderr)
+                _print(f"{ending.message}\n", sys.stderr)
             return ending.code
         except SystemExit as ending:
             return ending.code or 0
         except KeyboardInterrupt:
             return -signal.SIGINT
         if isinstance(result, str):
-            sys.stdout.write(result)
-            return 0
+            return _print(result, sys.stdout)
         return result or 0
 
     def send_signal(self, number):
@@ -172,3 +172,14 @@ class Thread:
     def can_run(self, clock):
         is_due = self.until <= clock or self.pending or not self.process.is_alive
         return is_due or (self.is_ready is not None and self.is_ready())
+
+
+def _print(text, stream):
+    """Write a program's last words, and return its exit code: they may go to a full file system."""
+    try:
+        stream.write(text)
+    except OSError as error:
+        if error.errno != errno.ENOSPC:
+            raise
+        return 1
+    return 0

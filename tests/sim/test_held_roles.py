@@ -11,7 +11,7 @@ from kvmha import HELD_ROLE_PREFIX
 from kvmha.ocf import codes
 from kvmha.ocf.agent import OcfError
 from kvmha.policy.dual_primary_rules import PROMOTION_WAIT_S
-from kvmha.resources.drbd import held_role
+from kvmha.resources.drbd import held_mark, held_role
 from tests.sim import driver, held_roles, invariants
 from tests.sim.guests import END, STOP
 from tests.sim.held_roles import SCENES, come_to_rest, find_primaries, running, stopped
@@ -379,7 +379,7 @@ def test_a_probe_tells_the_cluster_again_what_it_has_forgotten():
     attributes.clear()
     world.run("n1", "crm_resource", "--refresh", "--resource", f"drbd-{VDA}")
     world.settle()
-    assert attributes == {HELD_ROLE_PREFIX + VDA: "1"}
+    assert attributes == {HELD_ROLE_PREFIX + VDA: held_mark.PROMOTED}
 
 
 def test_healthy_monitors_ask_drbd_once_and_do_nothing_else(monkeypatch):

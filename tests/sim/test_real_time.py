@@ -5,9 +5,8 @@ Bystanders, Recovery and Silence judge them. Each host has two guests.
 
 from __future__ import annotations
 
-from tests.sim import faults, invariants, known_endings, pace, pair, recovery
+from tests.sim import faults, invariants, pace, pair, recovery
 from tests.sim.guests import END
-from tests.sim.known_endings import ends_by
 from tests.sim.tools.services import Services
 from tests.sim.violation import Violation
 
@@ -111,12 +110,6 @@ def test_a_slow_device_decides_a_split():
 # ------------------------------------------------------------- long migrations
 
 
-def test_the_replication_link_fails_during_a_migration():
-    world = pair.busy_pair()
-    hit_in_migration(world, "migrate web1 n2", faults.REPLICATION, "n2")
-    world.sleep(25)
-
-
 def test_guests_queue_for_the_migration_limit():
     world = pace.slow_down(pair.busy_pair(), "migration_s")
     counts = set()
@@ -176,6 +169,5 @@ def test_a_full_var_disturbs_no_guest():
 def test_a_host_dies_while_var_of_the_other_is_full():
     world = pair.busy_pair()
     hit(world, faults.FULL_VAR, "n1")
-    with ends_by(world, known_endings.NO_ROOM_FOR_MARK):
-        hit(world, faults.POWER, "n2")
-        expect_places(world, ALL_ON_N1, 20)
+    hit(world, faults.POWER, "n2")
+    expect_places(world, ALL_ON_N1, 20)

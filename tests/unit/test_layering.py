@@ -78,6 +78,7 @@ HOT = {
     "kvmha.tools.pacemaker.crm_attribute", "kvmha.tools.drbd",
     "kvmha.tools.qemu.qemu_process", "kvmha.tools.network.rtnetlink",
     "kvmha.resources.drbd", "kvmha.resources.drbd.params", "kvmha.resources.drbd.replica_state",
+    "kvmha.resources.drbd.lasting_file",
     "kvmha.resources.drbd.peer_data_store", "kvmha.resources.drbd.promotion_score", "kvmha.resources.virtual_domain",
     "kvmha.resources.floating_ip", "kvmha.resources.floating_ip.params", "kvmha.resources.floating_ip.monitor",
     "kvmha.resources.virtual_domain.params", "kvmha.resources.virtual_domain.started_domains",

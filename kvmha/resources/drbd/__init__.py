@@ -13,7 +13,7 @@ from kvmha.ocf import codes, state_file
 from kvmha.ocf.agent import Agent, OcfError
 from kvmha.ocf.spec import Action
 from kvmha.policy import replica
-from kvmha.resources.drbd import peer_data_store, promotion_score, replica_state
+from kvmha.resources.drbd import lasting_file, peer_data_store, promotion_score, replica_state
 from kvmha.resources.drbd.params import PARAMS
 
 TYPE_CHECKING = False
@@ -129,18 +129,20 @@ class DRBD(Agent):
         if state.mismatched and not self.env.is_probe:
             state = self._reconnect(resource, state)
         is_migrating = self.host.exists(replica.dual_primary_mark(resource))
-        mark = state_file.read(self.host, HELD_MARKS, resource)
-        if mark and (is_migrating or not self._is_in_use(state.replica, mark.get("opener", ""))):
+        is_held = self.host.exists(state_file.path(HELD_MARKS, resource))
+        if is_held and (is_migrating or not self._is_in_use(state.replica)):
             state = self._watch_held_role(resource, state)
         if is_migrating:
             from kvmha.resources.drbd import dual_primary
 
             dual_primary.close(self)
-        if self.host.exists(f"{FENCE_MARKS}/{resource}"):
+        for folder in (peer_data_store.FOLDER, FENCE_MARKS, SPLIT_BRAIN_MARKS):
+            lasting_file.save_spare(self.host, f"{folder}/{resource}")
+        if lasting_file.exists(self.host, f"{FENCE_MARKS}/{resource}"):
             from kvmha.resources.drbd import unfence_peer
 
             unfence_peer.remove_leftover_constraints(self, state.replica)
-        if self.host.exists(f"{SPLIT_BRAIN_MARKS}/{resource}"):
+        if lasting_file.exists(self.host, f"{SPLIT_BRAIN_MARKS}/{resource}"):
             from kvmha.resources.drbd import split_brain_mark
 
             state = state.replace(split=split_brain_mark.clear_met_peers(self, state.replica))
@@ -150,12 +152,12 @@ class DRBD(Agent):
             state = peer_notice.update_notice(self, resource, state)
         state = state.replace(words=replica_state.record_suspension(self, state.replica, state.words))
         if state.replica.waits_for_fencing:
-            from kvmha.resources.drbd import fencing_wait
+            from kvmha.resources.drbd import fencing_wait, held_role, late_resume
 
             fencing_wait.note(self.host)
-            # In a plain clone, whatever holds the Primary role does that.
-            if not self.env.is_plain_clone and not self.env.is_probe:
-                fencing_wait.resume_io(self, state.replica)
+            # Without that mark a plain clone leaves it to its DRBDPrimary.
+            if (is_held or not self.env.is_plain_clone) and not self.env.is_probe:
+                held_role.step_down(self, late_resume.resume_io(self, state.replica))
         return state
 
     def _reconnect(self, resource: str, state: ReplicaState) -> ReplicaState:
@@ -178,8 +180,9 @@ class DRBD(Agent):
         except CommandError as error:
             return state.replace(trouble=state.trouble or f"cannot connect again: {error}")
 
-    def _is_in_use(self, seen: replica.Replica, opener: str) -> bool:
+    def _is_in_use(self, seen: replica.Replica) -> bool:
         """Tell whether a held replica needs no care: its last opener still has the device, and its I/O goes on."""
+        opener = state_file.read(self.host, HELD_MARKS, seen.resource).get("opener", "")
         is_open = self.host.link(opener) in [f"/dev/drbd{minor}" for minor in seen.minors]
         return is_open and seen.suspended == "no" and not self.env.is_probe
 

@@ -21,7 +21,7 @@ from kvmha.ocf import state_file
 from kvmha.ocf.report import Report
 from kvmha.policy import peer_data, split_brain
 from kvmha.policy.replica import INCONSISTENT
-from kvmha.resources.drbd import fence_peer, peer_data_store, replica_state, split_brain_mark
+from kvmha.resources.drbd import handler_call, peer_data_store, replica_state, split_brain_mark
 from kvmha.tools import drbd
 from kvmha.tools.drbd import commands, generation
 
@@ -124,7 +124,7 @@ def main() -> NoReturn:
 def run(arguments: list[str], environ: Mapping[str, str], host: Host) -> int:
     """Handle one call, and return the exit code."""
     report = Report(agent="drbd-before-resync", instance=environ.get("DRBD_RESOURCE", "?"))
-    resource, peer = environ.get("DRBD_RESOURCE", ""), fence_peer.peer_of(environ)
+    resource, peer = environ.get("DRBD_RESOURCE", ""), handler_call.peer_of(environ)
     if not resource or not peer:
         report.log("DRBD did not name the resource and the peer (DRBD_RESOURCE, DRBD_PEER)", warning=True)
         return REFUSED

@@ -4,13 +4,16 @@ from __future__ import annotations
 
 from kvmha import HELD_ROLE_PREFIX, PROMOTION_SCORE_PREFIX
 from kvmha.host import CommandError
-from kvmha.policy.peer_data import NodeView
+from kvmha.policy.peer_data import NodeView, find_node_view
 from kvmha.tools.pacemaker import attrd_updater, crm_mon
 from kvmha.tools.pacemaker.crm_attribute import Attribute, is_no_cluster
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
     from kvmha.ocf.agent import Agent
+    from kvmha.policy.replica import Replica
     from kvmha.tools.pacemaker.crm_mon import ClusterStatus, ResourceStatus
 
 LIMIT = 15.0
@@ -30,10 +33,12 @@ def gather_nodes(agent: Agent, resource: str) -> tuple[NodeView, ...] | None:
         return None
 
 
-def nodes_in_status(agent: Agent, resource: str, status: ClusterStatus) -> tuple[NodeView, ...]:
-    """Return the view of each node in a cluster status. Raises CommandError."""
+def nodes_in_status(
+    agent: Agent, resource: str, status: ClusterStatus, held: Mapping[str, str] | None = None
+) -> tuple[NodeView, ...]:
+    """Return the view of each node in a cluster status; ``held`` spares ``query_held``. Raises CommandError."""
     names = {cluster: drbd for drbd, cluster in parse_node_map(str(agent.values.get("node_map", "")))}
-    promoted = _promoted_nodes(agent, resource, status)
+    promoted = _promoted_nodes(agent, resource, status, held)
     return tuple(
         NodeView(
             name=names.get(node.name, node.name),
@@ -46,6 +51,12 @@ def nodes_in_status(agent: Agent, resource: str, status: ClusterStatus) -> tuple
         )
         for node in status.nodes
     )
+
+
+def awaits_fencing(replica: Replica, nodes: tuple[NodeView, ...] | None) -> bool:
+    """Tell whether the cluster has lost one of the replica's peers, and has not fenced it yet."""
+    views = (find_node_view(peer.name, nodes) for peer in replica.peers)
+    return any(view is not None and view.is_unclean and not view.is_online for view in views)
 
 
 def score_names(agent: Agent, resource: str) -> tuple[str, ...]:
@@ -70,7 +81,7 @@ def _fenced_at(status: ClusterStatus, name: str) -> float:
     return max((at for at in ended if at is not None), default=0.0)
 
 
-def _promoted_nodes(agent: Agent, resource: str, status: ClusterStatus) -> set[str]:
+def _promoted_nodes(agent: Agent, resource: str, status: ClusterStatus, held: Mapping[str, str] | None) -> set[str]:
     """Return where the resource is promoted: by a promotable clone, a DRBDPrimary, a guest or a command."""
     instance = agent.env.instance.partition(":")[0]
 
@@ -80,6 +91,8 @@ def _promoted_nodes(agent: Agent, resource: str, status: ClusterStatus) -> set[s
         return candidate.name.partition(":")[0] == instance and candidate.role in PROMOTED_ROLES
 
     nodes = {node for candidate in status.resources if is_ours(candidate) for node in candidate.nodes}
+    if held is not None:
+        return nodes | set(held)
     is_plain = any(each.agent.endswith("kvmha:DRBD") and each.role == "Started" for each in status.resources)
     if nodes or not is_plain or sum(node.is_online for node in status.nodes) < 2:
         return nodes

@@ -28,7 +28,7 @@ def demote_replica(agent: Agent, *, reserve: float = RESERVE) -> None:
         replica = replica_state.read_replica(agent, resource)
         if replica is None or not replica.is_promoted:
             break
-        trouble = _set_secondary(agent, replica)
+        trouble = set_secondary(agent, replica)
         if not trouble:
             continue
         opened_by = openers.describe_openers(agent, replica)
@@ -49,10 +49,10 @@ def end_pending_promotion(agent: Agent, replica: Replica) -> None:
 
     It makes one change of the role after the other, so this one comes last. Raises CommandTimeout.
     """
-    _set_secondary(agent, replica)
+    set_secondary(agent, replica)
 
 
-def _set_secondary(agent: Agent, replica: Replica, *, force: bool = False) -> str:
+def set_secondary(agent: Agent, replica: Replica, *, force: bool = False) -> str:
     """Make each device secondary; return the kernel's error, if any."""
     for argv in commands.secondary_argvs(replica, force=force):
         try:
@@ -70,7 +70,7 @@ def _force_secondary(agent: Agent, replica: Replica, reason: str) -> None:
     if not commands.is_version_9(replica):
         raise OcfError(codes.ERR_GENERIC, f"{resource}: cannot demote, and DRBD 8.4 cannot force it: {reason}")
     agent.report.log(f"{resource}: demoting by force: {reason}", warning=True)
-    trouble = _set_secondary(agent, replica, force=True)
+    trouble = set_secondary(agent, replica, force=True)
     if trouble:
         raise OcfError(codes.ERR_GENERIC, f"{resource}: cannot demote, not even by force: {trouble}; {reason}")
 

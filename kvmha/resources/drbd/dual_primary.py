@@ -13,7 +13,7 @@ from kvmha.ocf import codes, state_file
 from kvmha.ocf.agent import OcfError
 from kvmha.policy import dual_primary_rules
 from kvmha.policy.dual_primary_rules import SOURCE, TARGET
-from kvmha.policy.replica import STANDALONE, dual_primary_mark
+from kvmha.policy.replica import CONNECTED, STANDALONE, dual_primary_mark
 from kvmha.resources.drbd import cluster_nodes, replica_state
 from kvmha.tools.drbd import commands
 
@@ -31,6 +31,9 @@ if TYPE_CHECKING:
 
 LIMIT = 10.0
 """Seconds for one command of drbdadm or drbdsetup."""
+
+CONNECTION_LIMIT = 10.0
+"""Seconds for a lost connection to return. The source's I/O waits meanwhile, as the target counts as promoted."""
 
 POLL = 0.5
 """Seconds between two checks whether the replicas are ready."""
@@ -81,6 +84,9 @@ def close(agent: Agent, *, now: bool = False) -> None:
     try:
         replica = replica_state.read_replica(agent, resource)
         if replica is not None:
+            if replica.waits_for_fencing:
+                # The lost peer may be promoted too: the handler needs the mark, and a new connection the permission.
+                return
             is_over = dual_primary_rules.can_revoke(replica, side, age=age, now=now)
             # A changed mark belongs to the next migration, which has started meanwhile and needs the permission.
             if not is_over or _read_mark(agent.host, resource) != mark:
@@ -144,6 +150,8 @@ def _wait_for_agreement(agent: Agent, node: str, why_not: WhyNot) -> tuple[Repli
         reason = why_not(replica, peer, nodes)
         if reason is None and peer is not None:
             return replica, peer
+        if peer is not None and peer.connection != CONNECTED:
+            deadline = min(deadline, agent.host.now() + CONNECTION_LIMIT)
         if agent.host.now() + POLL > deadline:
             raise OcfError(codes.ERR_GENERIC, f"{resource}: cannot allow two primaries: {reason}")
         agent.host.sleep(POLL)

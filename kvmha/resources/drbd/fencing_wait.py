@@ -12,23 +12,18 @@ import contextlib
 
 from kvmha.host import CommandError
 from kvmha.ocf import state_file
-from kvmha.resources.drbd import replica_state
 from kvmha.tools import drbd
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.ocf.agent import Agent
-    from kvmha.policy.replica import Replica
 
 STATE_FILE = ("drbd-fencing-wait", "node")
 """When such I/O was last ``seen``, by the node's own clock."""
 
 CATCH_UP_S = 60.0
 """Seconds for a guest to work off what has piled up while its I/O waited."""
-
-HANDLER_LIMIT = 20.0
-"""Seconds for DRBD's own handler to fence a lost peer, before the monitor does it."""
 
 
 def note(host: Host) -> None:
@@ -51,18 +46,3 @@ def is_recent(agent: Agent) -> bool:
             note(host)
             return True
     return host.now() - float(state_file.read(host, *STATE_FILE).get("seen", "-inf")) < CATCH_UP_S
-
-
-def resume_io(agent: Agent, replica: Replica) -> None:
-    """Resume suspended I/O if the lost peer is fenced or excluded from promotion by now."""
-    from kvmha.resources.drbd import fence_peer
-
-    stored_values = state_file.read(agent.host, replica_state.STATE_FILE, replica.resource)
-    # The clone's monitor does that too, if Pacemaker runs it: 2.1.5 was seen not to, after a maintenance mode.
-    stored_values = replica_state.record_suspension(agent, replica, stored_values)
-    if agent.host.now() - float(stored_values["suspended"]) < HANDLER_LIMIT:
-        return
-    try:
-        fence_peer.resume(agent, replica_state.with_peer_names(replica, stored_values))
-    except (CommandError, OSError) as error:
-        agent.report.log(f"{replica.resource}: I/O stays suspended: {error}", warning=True)

@@ -21,8 +21,11 @@ if TYPE_CHECKING:
 LIMIT = 10.0
 """Seconds to write the attribute."""
 
-PROMOTED, MIGRATING = "1", "migrating"
-"""The values of the attribute; the second on the source, while migrate_to runs there."""
+PROMOTED = "2"
+"""The value of the attribute. kvmha 0.3 and older write 1: their handler does not step down in a migration."""
+
+MIGRATING = "migrating"
+"""Its value on the source, while migrate_to runs there."""
 
 
 def lock_path(resource: str) -> str:
@@ -44,7 +47,12 @@ def write(host: Host, resource: str, opener: str = "") -> None:
     """Write the file, unless it is there and no other ``opener`` is given. Raises OSError."""
     noted = state_file.read(host, HELD_MARKS, resource).get("opener")
     if noted is None or opener not in ("", noted):
-        state_file.write(host, HELD_MARKS, resource, {"opener": opener or "-"})
+        try:
+            state_file.write(host, HELD_MARKS, resource, {"opener": opener or "-"})
+        except OSError:
+            # An empty file is a mark too, and a full /run takes it.
+            if not is_marked(host, resource):
+                state_file.write(host, HELD_MARKS, resource, {})
 
 
 def publish(agent: Agent, resource: str, value: str = PROMOTED) -> None:

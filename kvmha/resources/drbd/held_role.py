@@ -22,8 +22,8 @@ from kvmha.resources.drbd import (
     cluster_nodes,
     demote,
     dual_primary,
-    fencing_wait,
     held_mark,
+    migrating_guest,
     openers,
     peer_data_store,
     promote,
@@ -38,11 +38,15 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from kvmha.host import Host
+    from kvmha.ocf.agent import Agent
     from kvmha.ocf.report import Report
     from kvmha.policy.replica import Replica
 
 LIMIT = 60.0
 """Seconds for a promotion or a demotion that no action of the cluster bounds."""
+
+STEP_DOWN_LIMIT = 20.0
+"""Seconds for one attempt to step down."""
 
 CLOSE_LIMIT = 3.0
 """Seconds for a device to be closed by what opens it for a moment: udev reads each device that was written."""
@@ -72,6 +76,13 @@ def hold(host: Host, resource: str) -> Iterator[None]:
             yield
     finally:
         HeldRole(host, resource).release()
+
+
+def step_down(agent: Agent, resources: list[str]) -> None:
+    """Demote suspended replicas for a lost peer that has their guests. A failure is logged."""
+    for resource in resources:
+        if timeout := min(STEP_DOWN_LIMIT, agent.time_left(1.0)):
+            HeldRole(agent.host, resource, timeout=timeout).release(wait=0.0)
 
 
 class HeldRole(DRBDPrimary):
@@ -209,15 +220,13 @@ class HeldRole(DRBDPrimary):
 
     def watch(self, replica: Replica) -> str:
         """Do a monitor's work for a marked replica that is not simply in use; return what is wrong with it."""
-        if "fencing" in replica.suspended and not self.env.is_probe:
-            fencing_wait.resume_io(self, replica)
         side = dual_primary.migration_side(self.host, self.resource)
         try:
             if side == SOURCE:
                 self._end_dead_migration()
             # Over a path that is cut libvirt hears nothing of the end, and keeps the copy for hours.
-            elif (copies := openers.find_arriving(self.host, replica)) and self._is_given_up():
-                openers.end_arriving(self, replica, copies)
+            elif "absent" in migrating_guest.find_qemus(self.host, replica).values() and self._is_given_up():
+                migrating_guest.end_qemus(self, replica, "absent")
             descriptor = openers.find_descriptor(self.host, replica)
             if descriptor:
                 self._note_opener(descriptor)
@@ -227,7 +236,8 @@ class HeldRole(DRBDPrimary):
         except (OcfError, OSError) as error:
             self._warn(str(error))
             return ""
-        if not descriptor and replica.suspended == "no":
+        # A replica that has stepped down stays suspended until it meets its peer.
+        if not descriptor and (replica.suspended == "no" or not replica.is_promoted):
             self.release(wait=0.0, spares_target=True)
         if side != TARGET and has_promoted_peer(replica) and not openers.has_guest(self.host, replica):
             opened_by = openers.describe_openers(self, replica)
@@ -296,9 +306,15 @@ class HeldRole(DRBDPrimary):
 
     @contextlib.contextmanager
     def _lock(self, path: str, timeout: float, *, is_shared: bool = False) -> Iterator[bool]:
-        lock = self.host.lock(path, timeout=timeout, is_shared=is_shared)
+        lock = None
         try:
-            yield lock is not None
+            lock = self.host.lock(path, timeout=timeout, is_shared=is_shared)
+            may_go_on = lock is not None
+        except OSError:
+            # /run cannot be written. DRBD itself demotes no device that is open.
+            may_go_on = True
+        try:
+            yield may_go_on
         finally:
             self.host.unlock(lock)
 

@@ -16,9 +16,6 @@ if TYPE_CHECKING:
 NAMED_OPENERS = 3
 """The number of openers that a message names."""
 
-END_LIMIT = 2.0
-"""Seconds for a process that was killed to close its files."""
-
 
 def describe_openers(agent: Agent, replica: Replica) -> str:
     """Return a phrase that names what holds the devices open; empty if nothing is found."""
@@ -50,30 +47,6 @@ def has_guest(host: Host, replica: Replica) -> bool:
     from kvmha.tools.qemu import qemu_process
 
     return any(is_open_in(host, pid, replica) for pid in qemu_process.find_all_processes(host))
-
-
-def find_arriving(host: Host, replica: Replica) -> list[int]:
-    """Return the QEMUs that have one of the devices open, and still wait for their guest: they have never run it."""
-    from kvmha.tools.qemu import qemu_process
-
-    def is_arriving(pid: int) -> bool:
-        guest = qemu_process.guest_of_process(host, pid)
-        state, operation = (guest and qemu_process.read_operation(host, guest)) or (None, "")
-        is_waiting = state is not None and (state.pid, state.state, state.reason) == (pid, "paused", "migration")
-        return is_waiting and operation == "migration in"
-
-    return [pid for pid in qemu_process.find_all_processes(host) if is_open_in(host, pid, replica) and is_arriving(pid)]
-
-
-def end_arriving(agent: Agent, replica: Replica, pids: list[int]) -> None:
-    """End those of these QEMUs that still wait for their guest."""
-
-    def is_arriving(pid: int) -> bool:
-        return pid in find_arriving(agent.host, replica)
-
-    for pid in pids:
-        agent.report.log(f"{replica.resource}: ending the QEMU of a migration that is over (pid {pid})", warning=True)
-        agent.host.kill(pid, SIGKILL, still=functools.partial(is_arriving, pid), wait=min(END_LIMIT, agent.time_left()))
 
 
 def is_open_in(host: Host, pid: int, replica: Replica) -> bool:

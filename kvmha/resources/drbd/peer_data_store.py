@@ -7,6 +7,7 @@ that comes back alone has an old copy; and not in DRBD's metadata, which have no
 from __future__ import annotations
 
 from kvmha.policy.peer_data import STANDINGS, UNSEEN, PeerDataAccount, PeerKnowledge
+from kvmha.resources.drbd import lasting_file
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -16,6 +17,9 @@ FOLDER = "/var/lib/kvmha/drbd"
 
 UNKNOWN = "-"
 """Stands for an unknown life."""
+
+FENCED = "fenced"
+"""The line for ``is_fenced``; the name of the peer follows. Older versions ignore it, and write none."""
 
 RESTING = "resting"
 """The line for ``is_resting``."""
@@ -28,11 +32,7 @@ def path(resource: str) -> str:
 
 def read(host: Host, resource: str) -> PeerDataAccount:
     """Return what is known; nothing if the file does not exist or cannot be read."""
-    try:
-        text = host.read(path(resource))
-    except OSError:
-        return PeerDataAccount()
-    return parse(text)
+    return parse(lasting_file.read(host, path(resource)))
 
 
 def parse(text: str) -> PeerDataAccount:
@@ -54,6 +54,7 @@ def parse(text: str) -> PeerDataAccount:
                     lost=_parse_time(fields[5]),
                     # Files of older versions lack this field.
                     missed=_parse_time(fields[6]) if fields[6:] else 0.0,
+                    is_fenced=f"{FENCED} {fields[1]}" in text.split("\n"),
                 )
             )
     is_resting = RESTING in text.split("\n")
@@ -63,8 +64,8 @@ def parse(text: str) -> PeerDataAccount:
 
 
 def write(host: Host, resource: str, account: PeerDataAccount) -> None:
-    """Write the file, to the disk before this returns. Raises OSError."""
-    host.write(path(resource), render(account), mode=0o600)
+    """Write the file, to the disk before this returns if that can be written. Raises OSError."""
+    lasting_file.write(host, path(resource), render(account))
 
 
 def render(account: PeerDataAccount) -> str:
@@ -74,6 +75,7 @@ def render(account: PeerDataAccount) -> str:
         f"peer {peer.name} {peer.standing} {peer.role or 'Unknown'} {peer.since:.3f} {peer.lost:.3f} {peer.missed:.3f}"
         for peer in account.peers
     ]
+    lines += [f"{FENCED} {peer.name}" for peer in account.peers if peer.is_fenced]
     return "\n".join(lines + [RESTING] * account.is_resting) + "\n"
 
 
@@ -96,7 +98,9 @@ def set_behind_fenced(host: Host, resource: str, peers: tuple[str, ...], now: fl
     from kvmha.policy.peer_data import mark_behind
 
     account = read(host, resource)
-    updated = mark_behind(account, peers, now=now)
+    behind = mark_behind(account, peers, now=now)
+    fenced = (peer.replace(is_fenced=True) if peer.name in peers else peer for peer in behind.peers)
+    updated = behind.replace(peers=tuple(fenced))
     if updated != account:
         write(host, resource, updated)
 

@@ -4,9 +4,9 @@ The device is up on every node with a replica: that is ocf:kvmha:DRBD, as a plai
 and DRBD is promoted there. Because it can migrate, Pacemaker itself starts and ends the time in which two nodes may
 write: migrate_to and migrate_from come before the guest's, and the stop on the source comes after the guest's.
 
-Invariant: stop returns 0 only if DRBD is not promoted on this node, or if this resource has left the configuration and
-the role is held (``held_role``); two primaries are allowed only from migrate_to to the stop, or to the monitor that
-finds the permission left behind.
+Invariant: stop returns 0 only if DRBD is not promoted on this node, or if the role is held from then on
+(``held_role``): this resource has left the configuration, or the device cannot be closed before a fencing. Two
+primaries are allowed only from migrate_to to the stop, or to the monitor that finds the permission left behind.
 """
 
 from __future__ import annotations
@@ -73,9 +73,9 @@ class DRBDPrimary(Agent):
         if self.env.is_probe:
             self._end_hold()
         elif replica.waits_for_fencing:
-            from kvmha.resources.drbd import fencing_wait
+            from kvmha.resources.drbd import late_resume
 
-            fencing_wait.resume_io(self, replica)
+            late_resume.resume_io(self, replica)
         if replica.fails_io:
             raise OcfError(codes.ERR_GENERIC, f"{self.resource}: all I/O fails since it was demoted by force")
         return codes.SUCCESS
@@ -108,7 +108,11 @@ class DRBDPrimary(Agent):
         from kvmha.resources.drbd import demote, dual_primary, held_mark
 
         replica = self.read_replica()
-        if replica is not None and replica.is_promoted and self._is_replaced(replica):
+        if (
+            replica is not None
+            and replica.is_promoted
+            and (self._is_frozen_open(replica) or self._is_replaced(replica))
+        ):
             held_mark.write(self.host, self.resource)
             held_mark.try_to_publish(self, self.resource)
             return codes.SUCCESS
@@ -116,6 +120,16 @@ class DRBDPrimary(Agent):
             demote.demote_replica(self)
         dual_primary.close(self, now=True)
         return codes.SUCCESS
+
+    def _is_frozen_open(self, replica: Replica) -> bool:
+        """Tell whether only the fencing of a lost node can close the device: a killed QEMU waits for its writes."""
+        from kvmha.resources.drbd import cluster_nodes, demote
+
+        if not replica.waits_for_fencing or not demote.set_secondary(self, replica):
+            return False
+        stored_values = state_file.read(self.host, replica_state.STATE_FILE, self.resource)
+        named = replica_state.with_peer_names(replica, stored_values)
+        return cluster_nodes.awaits_fencing(named, cluster_nodes.gather_nodes(self, self.resource))
 
     def _is_replaced(self, replica: Replica) -> bool:
         """Tell whether this resource has left the configuration, and the role stays with whatever has it open."""

@@ -9,7 +9,7 @@ from kvmha.ocf import codes
 from kvmha.ocf.agent import OcfError
 from kvmha.policy import promotion
 from kvmha.policy.replica import PRIMARY, Replica
-from kvmha.resources.drbd import peer_notice, promotion_score, replica_state
+from kvmha.resources.drbd import cluster_nodes, peer_notice, promotion_score, replica_state
 from kvmha.tools import drbd
 from kvmha.tools.drbd import commands
 
@@ -23,6 +23,9 @@ if TYPE_CHECKING:
 
 RETRY_INTERVAL = 0.2
 """Seconds between two attempts."""
+
+FENCING_POLL = 1.0
+"""Seconds more while a lost peer is not fenced yet."""
 
 REFUSAL_LIMIT = 10.0
 """Seconds in which a reason against the promotion may go away: the cluster's view of a node is some moments old, and a
@@ -70,6 +73,10 @@ def promote_replica(
             continue
         # In an attempt of many seconds DRBD may have lost its peer, and learned that it is off: the next one succeeds.
         limit = max(REFUSAL_LIMIT, peer_patience if _promoted_peers(state.replica) else 0.0)
+        if refusal and cluster_nodes.awaits_fencing(state.replica, state.nodes):
+            # It is requested beside this action.
+            started_at = agent.host.now()
+            agent.host.sleep(min(FENCING_POLL, agent.time_left(RESERVE)))
         if tried_at - started_at >= limit or not agent.time_left(RESERVE):
             # With an outdated score the cluster would retry at once.
             promotion_score.update_score(agent, resource, state)

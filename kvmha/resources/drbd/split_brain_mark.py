@@ -15,7 +15,7 @@ from kvmha import SPLIT_BRAIN_MARKS, alert
 from kvmha.alert import Alert
 from kvmha.host import Host
 from kvmha.ocf.report import Report
-from kvmha.resources.drbd import fence_peer, peer_data_store
+from kvmha.resources.drbd import handler_call, lasting_file, peer_data_store
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -71,10 +71,7 @@ def add_to_mark(host: Host, resource: str, word: str) -> None:
 
 
 def _read_mark(host: Host, resource: str) -> tuple[str, ...]:
-    try:
-        return tuple(host.read(mark_path(resource)).split())
-    except OSError:
-        return ()
+    return tuple(lasting_file.read(host, mark_path(resource)).split())
 
 
 def _peer_name(word: str) -> str:
@@ -85,22 +82,22 @@ def clear_met_peers(agent: Agent, replica: Replica) -> tuple[str, ...]:
     """Remove connected peers from the mark, and return the others; a failure is only logged."""
     before = split_peers(agent.host, replica.resource)
     left = unmet_peers(agent.host, replica)
-    if left != before:
+    if left != before or not left:
         try:
             marked = _read_mark(agent.host, replica.resource)
             _write_mark(agent.host, replica.resource, tuple(entry for entry in marked if _peer_name(entry) in left))
-            over = ", ".join(name for name in before if name not in left)
-            agent.report.log(f"{replica.resource}: the split brain with {over} is over")
+            if over := ", ".join(name for name in before if name not in left):
+                agent.report.log(f"{replica.resource}: the split brain with {over} is over")
         except OSError as error:
             agent.report.log(f"{replica.resource}: cannot remove the mark of a split brain: {error}", warning=True)
     return left
 
 
 def _write_mark(host: Host, resource: str, names: tuple[str, ...]) -> None:
-    if names:
-        host.write(mark_path(resource), " ".join(names) + "\n", mode=0o600)
-    else:
-        host.remove(mark_path(resource))
+    # Also an empty one: a mark that cannot be removed must not name a peer.
+    lasting_file.write(host, mark_path(resource), "".join(f"{name}\n" for name in names))
+    if not names:
+        lasting_file.remove(host, mark_path(resource))
 
 
 def make_alert(host: Host, resource: str, node: str, peer: str, *, reason: str = "") -> Alert:
@@ -126,7 +123,7 @@ def main() -> NoReturn:
 def run(environ: Mapping[str, str], host: Host) -> int:
     """Handle one call. DRBD ignores the exit code (drbd.conf(5))."""
     report = Report(agent="drbd-split-brain", instance=environ.get("DRBD_RESOURCE", "?"))
-    resource, peer = environ.get("DRBD_RESOURCE", ""), fence_peer.peer_of(environ)
+    resource, peer = environ.get("DRBD_RESOURCE", ""), handler_call.peer_of(environ)
     if not resource or not peer:
         report.log("DRBD did not name the resource and the peer (DRBD_RESOURCE, DRBD_PEER)", warning=True)
         return 1

@@ -61,22 +61,20 @@ def start_replica(agent: Agent) -> int:
 def _record_start(agent: Agent, resource: str, drbd_configuration: Configuration, *, is_new_life: bool) -> None:
     """Write the state file for stop and monitor, before anything is changed."""
     stored_values = state_file.read(agent.host, replica_state.STATE_FILE, resource)
+    ended_life = stored_values.get("life") if is_new_life else None
     if is_new_life or "life" not in stored_values:
         # The notice from before the last stop holds until it is replaced.
         stored_values = {"life": replica_state.make_life(agent), "told": stored_values.get("told", "")}
     peers = drbd_configuration.peers_of(replica_state.own_node_name(agent))
     unknown = validation.unknown_nodes(agent, resource, drbd_configuration)
-    state_file.write(
-        agent.host,
-        replica_state.STATE_FILE,
-        resource,
-        {
-            **stored_values,
-            "instance": agent.env.instance,
-            **replica_state.peer_words(peers),
-            "unknown": " ".join(unknown),
-        },
-    )
+    facts = {"instance": agent.env.instance, **replica_state.peer_words(peers), "unknown": " ".join(unknown)}
+    try:
+        state_file.write(agent.host, replica_state.STATE_FILE, resource, {**stored_values, **facts})
+    except OSError as error:
+        agent.report.log(f"{resource}: cannot write below {state_file.FOLDER}: {error}", warning=True)
+        if ended_life:
+            # It would say that the replica has never been down. Without a file, a lost peer counts as newer.
+            state_file.remove(agent.host, replica_state.STATE_FILE, resource)
 
 
 def _load_module(agent: Agent) -> None:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import contextlib
+
 from kvmha import HELD_MARKS
 from kvmha.host import CommandError, CommandFailed
 from kvmha.ocf import codes, state_file
@@ -29,7 +31,7 @@ def stop_replica(agent: Agent) -> int:
     """Demote the replica if it is promoted, take the resource down, and delete its score."""
     resource = replica_state.resource_name(agent)
     if replica_state.read_replica(agent, resource) is None:
-        _clean_up(agent, resource, notice=_last_notice(agent, resource))
+        _clean_up(agent, resource, notice=_last_notice(agent, resource), was_up=False)
         return codes.SUCCESS
     demote.demote_replica(agent, reserve=RESERVE + 2.0)
     notice = peer_notice.final_notice(agent, resource, _gather_last_state(agent, resource))
@@ -44,7 +46,7 @@ def stop_replica(agent: Agent) -> int:
         if not agent.time_left(LEAVE_S):
             _leave_dependent_peer(agent, replica)
         agent.host.sleep(RETRY_INTERVAL)
-    _clean_up(agent, resource, notice=notice)
+    _clean_up(agent, resource, notice=notice, was_up=True)
     return codes.SUCCESS
 
 
@@ -101,7 +103,7 @@ def _remove_kept_mark(agent: Agent, resource: str) -> None:
         agent.report.log(f"{resource}: {error}", warning=True)
 
 
-def _clean_up(agent: Agent, resource: str, *, notice: str) -> None:
+def _clean_up(agent: Agent, resource: str, *, notice: str, was_up: bool) -> None:
     """Delete the score, and keep only the notice for the other nodes about a replica that is down."""
     if agent.host.exists(state_file.path(HELD_MARKS, resource)):
         from kvmha.resources.drbd.held_role import HeldRole
@@ -109,7 +111,8 @@ def _clean_up(agent: Agent, resource: str, *, notice: str) -> None:
         HeldRole(agent.host, resource, agent.env, timeout=agent.time_left() / 2).release(wait=0.0)
         _remove_kept_mark(agent, resource)
     stored_values = state_file.read(agent.host, replica_state.STATE_FILE, resource)
-    if stored_values.get("score"):
+    # The score of a replica that was up may not have been recorded.
+    if was_up or stored_values.get("score"):
         promotion_score.delete_score(agent, resource)
     last_notice = stored_values.get("told", "")
     if notice != last_notice and cluster_nodes.send_notice(agent, resource, notice):
@@ -117,4 +120,5 @@ def _clean_up(agent: Agent, resource: str, *, notice: str) -> None:
     if last_notice:
         replica_state.update_words(agent, resource, {**dict.fromkeys(stored_values, ""), "told": last_notice})
     else:
-        state_file.remove(agent.host, replica_state.STATE_FILE, resource)
+        with contextlib.suppress(OSError):
+            state_file.remove(agent.host, replica_state.STATE_FILE, resource)

@@ -9,6 +9,7 @@ from __future__ import annotations
 from kvmha import FENCE_MARKS
 from kvmha.host import CommandError
 from kvmha.policy.dual_primary_rules import has_promoted_peer
+from kvmha.resources.drbd import lasting_file
 from kvmha.tools.pacemaker import promotion_constraints
 
 TYPE_CHECKING = False
@@ -28,12 +29,15 @@ def mark_path(resource: str) -> str:
 
 def is_marked(host: Host, resource: str) -> bool:
     """Tell whether this node keeps a peer from promotion."""
-    return host.exists(mark_path(resource))
+    return lasting_file.exists(host, mark_path(resource))
 
 
-def write_mark(host: Host, resource: str) -> None:
-    """Write the mark. Raises OSError."""
-    host.write(mark_path(resource), "", mode=0o600)
+def write_mark(agent: Agent, resource: str) -> None:
+    """Write the mark, or log why not: DRBD's handler removes the constraint without it too."""
+    try:
+        lasting_file.write(agent.host, mark_path(resource), "")
+    except OSError as error:
+        agent.report.log(f"{resource}: cannot mark its peer as excluded: {error}", warning=True)
 
 
 def is_back(peer: Peer) -> bool:
@@ -73,4 +77,4 @@ def remove_constraints(agent: Agent, resource: str, *, between: tuple[str, str] 
         agent.host.run(*promotion_constraints.delete_argv(exclusion.identity), timeout=limit)
         agent.report.log(f"{resource}: {exclusion.node} may be promoted again")
     if not remains:
-        agent.host.remove(mark_path(resource))
+        lasting_file.remove(agent.host, mark_path(resource))

@@ -9,7 +9,7 @@ from kvmha.record import Record
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterable, Iterator
     from xml.etree.ElementTree import Element
 
     from kvmha.host import Host
@@ -124,8 +124,9 @@ def parse_probe_reasons(xml: str, resource: str) -> dict[str, str]:
     }
 
 
-def create_argv(xml: str) -> tuple[str, ...]:
-    """Add a constraint; one of the same id makes it fail, so that of two nodes only the first excludes the other."""
+def create_argv(*constraints: str) -> tuple[str, ...]:
+    """Add all constraints or none. One of the same id makes it fail, so of two nodes only the first excludes."""
+    xml = constraints[0] if len(constraints) == 1 else f"<constraints>{''.join(constraints)}</constraints>"
     return ("cibadmin", "--create", "--sync-call", "--scope", "constraints", "--xml-text", xml)
 
 
@@ -162,12 +163,21 @@ def exclusion_xml(resource: str, holder: PromotedResource, *, own: str, peer: st
 
 def parse(xml: str, resource: str) -> Constraints:
     """Read cibadmin's answer. Raises ValueError if it cannot be parsed."""
+    return parse_each(xml, [resource])[resource]
+
+
+def parse_each(xml: str, resources: Iterable[str]) -> dict[str, Constraints]:
+    """Read it for several DRBD resources. Raises ValueError."""
     from xml.etree import ElementTree
 
     try:
         root = ElementTree.fromstring(xml)
     except ElementTree.ParseError as error:
         raise ValueError(f"cibadmin printed no XML: {error}") from None
+    return {resource: _find_constraints(root, resource) for resource in resources}
+
+
+def _find_constraints(root: Element, resource: str) -> Constraints:
     prefix = exclusion_id(resource, "", "").rstrip("-") + "-"
     exclusions = []
     for location in root.iter("rsc_location"):

@@ -133,10 +133,15 @@ def parse_operation(text: str) -> str:
 
     The element stands before the guest's definition, and only while there is an operation that takes long.
     """
+    operation = parse_job_attribute(text, "async")
+    return "" if operation == "none" else operation
+
+
+def parse_job_attribute(text: str, name: str) -> str:
+    """Return an attribute of that element, such as the ``phase`` of a migration; empty if there is none."""
     private = text.partition("<domain ")[0]
     start = private.find("<job ")
-    operation = _attribute(private[start : private.find(">", start)], "async") if start >= 0 else ""
-    return "" if operation == "none" else operation
+    return _attribute(private[start : private.find(">", start)], name) if start >= 0 else ""
 
 
 def read_operation(host: Host, guest: GuestIdentity) -> tuple[GuestState, str] | None:

@@ -160,18 +160,18 @@ def test_a_migration_during_which_the_cluster_changes(recording):
 
 
 def test_a_migration_whose_replication_link_is_cut(recording):
-    """Both are primary, and the one without the guest is fenced."""
+    """Both are primary, and the one without the guest steps down."""
     pair, migration = recording, Migration(recording)
     migration.begin()
     leader = pair.lab.leader(migration.target)
     pair.lab.cut(migration.target, 1)
     try:
-        pair.wait("the target is fenced", lambda: pair.lab.leader(migration.target) != leader)
+        pair.wait("the target has stepped down", lambda: pair.primaries(f"{RECORDER}-vda") == (migration.source,))
+        assert wait_for_records(pair, [migration.source]) == migration.boot
     finally:
         pair.lab.heal(migration.target)
-    assert wait_for_records(pair, [migration.source]) == migration.boot
     assert migration.end()[0] == 1
-    pair.back(migration.target)
+    assert pair.lab.leader(migration.target) == leader
     migration.assert_stayed()
 
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import contextlib
+
 from tests.sim.shell import file_utilities, text_utilities
 
 UTILITIES = {
@@ -25,6 +27,7 @@ def run(call):
             call.output.write(result)
             return 0
     except OSError as error:
-        call.errors.write(f"{call.argv[0]}: {error.filename}: {error.strerror}\n")
+        with contextlib.suppress(OSError):
+            call.errors.write(f"{call.argv[0]}: {error.filename}: {error.strerror}\n")
         return 1
     return result or 0

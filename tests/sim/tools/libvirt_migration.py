@@ -31,6 +31,7 @@ class Incoming:
     """The job of the target."""
 
     operation = "migration in"
+    phase = "prepare"
 
     def abort(self):
         pass
@@ -43,6 +44,7 @@ class Outgoing:
     """The job of the source, and the migration as a whole."""
 
     operation = "migration out"
+    phase = "perform3"
 
     def __init__(self, domain, flags, path):
         self.path = path
@@ -109,6 +111,8 @@ class Outgoing:
         self.copy.take_system(self.qemu)
         # The guest's system is in the copy only once that is told to run it.
         self.is_live, self.copy.is_live, self.is_handed_over = self.copy.is_live, False, True
+        self.phase = "perform3_done"
+        self.domain.write_status()
 
     def _check_progress(self):
         if not self.qemu.process.is_alive:
@@ -127,6 +131,8 @@ class Outgoing:
             target.reach()
             if not self.copy.process.is_alive:
                 raise libvirtError("NO_DOMAIN", f"no domain with matching name '{self.domain.name}'")
+            self.copy.job.phase = "finish3"
+            self.arriving.write_status()
             if self.flags & VIR.MIGRATE_PERSIST_DEST:
                 config = self.domain.config
                 self.arriving.define(copy.deepcopy(self.qemu.definition if config is None else config))

@@ -99,7 +99,8 @@ class Domain:
         for channel in qemu.definition.findall(AGENT_CHANNEL):
             channel.set("state", "connected" if qemu.has_agent else "disconnected")
         operation = qemu.job.operation if qemu.job else "start" if self.is_starting else ""
-        job = f"  <job type='none' async='{operation}'/>\n" if operation else ""
+        phase = f" phase='{qemu.job.phase}'" if hasattr(qemu.job, "phase") else ""
+        job = f"  <job type='none' async='{operation}'{phase}/>\n" if operation else ""
         status = (
             f"{WARNING}<domstatus state='{self.state}' reason='{self.reason}' pid='{qemu.process.pid}'>\n"
             f"  <monitor path='{self.folder}/monitor.sock' type='unix'/>\n{job}  <libDir path='{self.folder}'/>\n"

@@ -8,7 +8,7 @@ import pytest
 
 from kvmha.policy import invariants, peer_fencing
 from kvmha.policy.peer_data import NodeView
-from kvmha.policy.peer_fencing import CONSTRAIN, FENCE_PEER, GIVE_UP, WAIT, decide_peer_fencing
+from kvmha.policy.peer_fencing import CLAIM, CONSTRAIN, FENCE_PEER, GIVE_UP, STEP_DOWN, WAIT, decide_peer_fencing
 from kvmha.policy.replica import Replica, Volume
 
 HERE = NodeView(name="n2", is_online=True)
@@ -18,9 +18,9 @@ def replica(role="Primary", disk="UpToDate"):
     return Replica(resource="r1", role=role, volumes=(Volume(number=0, minor=0, disk=disk),))
 
 
-def verdict(seen, node, *, is_quorate=True, why_stale=None, excluded=False, may_shoot=True):
+def verdict(seen, node, *, is_quorate=True, why_stale=None, excluded=False, may_shoot=True, **more):
     return decide_peer_fencing(
-        seen, node, is_quorate=is_quorate, why_stale=why_stale, excluded=excluded, may_shoot=may_shoot
+        seen, node, is_quorate=is_quorate, why_stale=why_stale, excluded=excluded, may_shoot=may_shoot, **more
     )
 
 
@@ -80,6 +80,24 @@ def test_verdict(seen, node, more, act, code):
     given = verdict(seen, node, **more)
     assert (given.act, given.code) == (act, code)
     assert given.reason
+
+
+@pytest.mark.parametrize(
+    ("guest", "acts"),
+    [
+        ("here", [WAIT, CLAIM, FENCE_PEER, GIVE_UP]),
+        ("absent", [STEP_DOWN, STEP_DOWN, FENCE_PEER, STEP_DOWN]),
+        ("sent", [WAIT, WAIT, FENCE_PEER, STEP_DOWN]),
+        ("in transit", [WAIT, WAIT, WAIT, GIVE_UP]),
+        ("unknown", [WAIT, WAIT, FENCE_PEER, GIVE_UP]),
+    ],
+)
+def test_two_primaries_at_first_with_an_older_peer_in_the_end_and_when_excluded(guest, acts):
+    at_first = {"guest": guest, "may_shoot": False, "peer_steps_down": True}
+    changes = ({}, {"peer_steps_down": False}, {"may_shoot": True}, {"excluded": True})
+    steps = [verdict(replica(), HERE.replace(is_promoted=True), **(at_first | change)) for change in changes]
+    assert [step.act for step in steps] == acts
+    assert {step.code for step in steps} == {peer_fencing.HANDLER_ERROR, peer_fencing.PEER_IS_PRIMARY}
 
 
 def test_drbd_is_never_told_that_a_peer_is_gone_which_may_be_running():

@@ -9,11 +9,13 @@ from kvmha.ocf import codes
 from kvmha.ocf.agent import run_action
 from kvmha.ocf.env import OcfEnv
 from kvmha.policy.replica import Peer, PeerVolume, Replica, Volume, dual_primary_mark
-from kvmha.resources.drbd import fence_peer, unfence_peer
+from kvmha.resources.drbd import fence_peer, fencing_cases, lost_peer, unfence_peer
+from kvmha.resources.drbd.fencing_queue import FencingQueue, Request
 from kvmha.resources.drbd.primary import DRBDPrimary
 from kvmha.tools import drbd
 from kvmha.tools.pacemaker import crm_mon, promotion_constraints, stonith_admin
 from tests.fakes import FakeHost
+from tests.unit.resources.drbd.test_bookkeeping import make_read_only
 
 ENVIRON = {"DRBD_RESOURCE": "r1", "DRBD_PEER": "n2", "DRBD_PEERS": "n2", "DRBD_CONF": "/etc/drbd.conf"}
 PRIMARY = """
@@ -65,7 +67,7 @@ class ScriptedNode:
     def peer_says(self):
         """Be the peer's own copy of the constraints, which the cluster brings only while it reaches the peer."""
         if not self.is_whole:
-            self.host.sleep(fence_peer.ANSWER_LIMIT)
+            self.host.sleep(lost_peer.ANSWER_LIMIT)
             raise CommandTimeout(("cibadmin",), "did not end within 10 s")
         return f"<constraints>{''.join(self.constraints.values())}</constraints>"
 
@@ -126,6 +128,14 @@ def cluster(host: FakeHost) -> ScriptedNode:
     return ScriptedNode(host)
 
 
+@pytest.fixture(autouse=True)
+def requested(monkeypatch):
+    """Return the times at which the fencing of a lost node was requested."""
+    times = []
+    monkeypatch.setattr("kvmha.nodes.fencing_request.start", lambda host: times.append(host.now()))
+    return times
+
+
 @pytest.fixture
 def guest(host: FakeHost) -> None:
     """Have a guest on this node, which holds the device open."""
@@ -152,7 +162,7 @@ def test_a_link_that_is_cut_has_the_peer_excluded(host, cluster):
 def test_a_peer_that_the_cluster_is_about_to_lose_as_well_is_not_out_of_the_way(host, cluster):
     """All links are cut: the cluster still takes the peer for online, and what is written reaches this side alone."""
     cluster.is_whole = False
-    assert fence(host, seconds=8) == 1
+    assert fence(host, seconds=9) == 1
     host.after(4.0, lambda: vars(cluster).update(online=False, unclean=True))
     host.after(20.0, lambda: setattr(cluster, "unclean", False))
     begin = host.now()
@@ -204,12 +214,13 @@ def test_a_peer_that_was_fenced_is_excluded_until_it_has_the_data_again(host, cl
     assert list(cluster.constraints) == [FENCE]
 
 
-def test_the_io_waits_until_the_peer_has_been_fenced(host, cluster):
+def test_the_io_waits_until_the_peer_has_been_fenced(host, cluster, requested):
     cluster.online, cluster.unclean = False, True
     host.after(20.0, lambda: setattr(cluster, "unclean", False))
     begin = host.now()
     assert fence(host) == 7
     assert 20 <= host.now() - begin < 25
+    assert fence_peer.REQUEST_DELAY <= requested[0] - begin < 5
 
 
 @pytest.mark.parametrize("what", ["not-fenced", "no-quorum", "no-cluster"])
@@ -294,7 +305,7 @@ def test_a_source_that_does_nothing_is_fenced_by_the_target_in_the_end(host, clu
     host.files[dual_primary_mark("r1")] = b"target 990.0\n"
     begin = host.now()
     assert fence(host) == 7
-    assert host.now() - begin > fence_peer.GUESTLESS_DELAY
+    assert host.now() - begin > fencing_cases.GUESTLESS_DELAY
 
 
 def test_of_two_that_would_have_each_other_fenced_only_the_first_does(host, cluster, guest):
@@ -306,6 +317,20 @@ def test_of_two_that_would_have_each_other_fenced_only_the_first_does(host, clus
     )
     assert fence(host) == 6
     assert stonith_admin.reboot_argv("n2") not in host.ran
+
+
+def test_a_peer_that_has_come_back_is_neither_excluded_nor_fenced(host, cluster, guest):
+    cluster.promoted = True
+    cluster.meets()
+    assert fence(host) == 1
+    assert cluster.constraints == {}
+
+
+def test_a_node_that_is_demoted_meanwhile_does_not_go_on_alone(host, cluster):
+    cluster.unclean = True
+    host.after(5.0, lambda: vars(cluster).update(role="Secondary", unclean=False))
+    assert fence(host) == 1
+    assert cluster.constraints == {}
 
 
 def test_a_cluster_that_answers_late_is_asked_again(host, cluster):
@@ -352,6 +377,7 @@ def test_nodes_that_the_cluster_knows_without_their_domain_are_excluded_by_its_n
     cluster.meets()
     assert fence_peer.run("release", [], environ, host) == 0
     assert cluster.constraints == {}
+    cluster.connection = "Connecting"
     cluster.constraints[FENCE] = cluster.exclusion("n2", "n1")
     assert fence(host, environ=environ) == 6
 
@@ -387,6 +413,80 @@ def test_what_the_handler_could_not_take_back_keeps_its_mark(host, cluster):
     cluster.answers = False
     assert fence_peer.run("release", [], ENVIRON, host) == 1
     assert unfence_peer.is_marked(host, "r1")
+
+
+def test_no_file_that_cannot_be_written_holds_up_the_handler(host, cluster, monkeypatch):
+    make_read_only(host, monkeypatch, "/")
+    assert fence(host) == 4
+    assert list(cluster.constraints) == [FENCE]
+
+
+# ------------------------------------------------------------------------- many disks
+
+
+def queue_up(host, resource, seconds=60.0):
+    request = Request(resource=resource, is_promoted=True, started_at=host.now(), deadline=host.now() + seconds)
+    queue = FencingQueue(host, "n2", request)
+    queue.enter()
+    return queue
+
+
+@pytest.fixture
+def sixty(host, cluster, monkeypatch):
+    """Let r1 to r60 lose their peer; return the names of those whose constraint the cluster refuses."""
+    names = [f"r{number}" for number in range(1, 61)]
+    refused = []
+    run = host.run
+
+    def create_or_run(*argv, **options):
+        if "--create" in argv:
+            is_refused = any(f'"primary-{name}"' in argv[-1] for name in refused)
+            host.commands[argv] = (78, "", "invalid") if is_refused else cluster.create(argv[-1])
+        return run(*argv, **options)
+
+    monkeypatch.setattr(host, "run", create_or_run)
+    monkeypatch.setitem(globals(), "PRIMARY", "".join(PRIMARY.replace("r1", name) for name in names))
+    events = cluster.events.removesuffix("exists -\n")
+    host.commands[drbd.events_argv()] = "".join(events.replace("r1", name) for name in names)
+    return refused
+
+
+def test_sixty_disks_ask_the_cluster_once(host, cluster, sixty):
+    others = [queue_up(host, f"r{number}") for number in range(2, 61)]
+    assert fence(host) == 4
+    assert {queue.read_answer() for queue in others} == {4}
+    assert [argv[0] for argv in host.ran] == ["drbdsetup", "cibadmin", "crm_mon", "drbdsetup", "cibadmin", "cibadmin"]
+    assert cluster.cib.count("<rsc_location") == 60
+
+
+def test_each_disk_gets_its_own_answer(host, cluster, sixty):
+    sixty.append("r2")
+    cluster.constraints["r3"] = cluster.exclusion("n2", "n1").replace("r1", "r3")
+    others = [queue_up(host, name) for name in ("r2", "r3", "r4")]
+    queue_up(host, "r5", seconds=0.0)
+    assert fence(host) == 4
+    assert [queue.read_answer() for queue in others] == [None, 6, 4]
+    assert "drbd-fence-r5" not in cluster.cib, "its handler is gone"
+
+
+def test_an_answer_that_was_not_fetched_does_not_serve_the_next_loss(host, cluster, sixty):
+    queue_up(host, "r2")
+    fence(host)
+    assert queue_up(host, "r2").read_answer() is None
+
+
+def test_one_monitor_asks_for_all_that_still_wait(host, cluster, sixty):
+    for number in range(2, 61):
+        host.files[f"/run/kvmha/DRBD/r{number}"] = b"life=x\npeer=n2\nsuspended=900\nfencing=yes\n"
+    cluster.unclean = True
+    for _ in range(60):
+        monitor(host, suspended_at=900)
+    host.sleep(10)
+    cluster.unclean = False
+    host.commands[RESUME] = ""
+    monitor(host, suspended_at=900)
+    assert host.ran.count(crm_mon.ARGV) == 2
+    assert host.ran.count(RESUME) == 60
 
 
 # ------------------------------------------------- what a handler could not do in its time

@@ -13,6 +13,7 @@ from kvmha.resources.drbd import cluster_nodes, held_mark, held_role
 from kvmha.resources.drbd.primary import DRBDPrimary
 from kvmha.resources.virtual_domain import drbd_disks, libvirt_hook
 from kvmha.tools.qemu import qemu_process
+from tests.unit.resources.drbd.test_bookkeeping import fill, make_read_only
 
 PLAIN_CLONE, UUID = {"clone_max": "2"}, "3f1f9a52-0c1b-4b6f-9d3e-5f7c2f6b1a01"
 
@@ -188,3 +189,39 @@ def test_a_replica_is_not_promoted_during_its_demotion(host, drbd, told, monkeyp
     with pytest.raises(OcfError, match="its demotion has not ended"), held_role.hold(host, "r0"):
         pass
     assert not is_held(host, drbd, told)
+
+
+@pytest.mark.parametrize(("peer", "code"), [("unclean", 0), ("online", 1)])
+def test_the_stop_of_a_drbd_primary_does_not_fail_for_a_fencing(host, drbd, act, peer, code):
+    act("monitor", meta=PLAIN_CLONE)
+    drbd.lose_peer()
+    vars(drbd).update(role="Primary", suspended="fencing", holder_leaves_at=float("inf"))
+    drbd.cluster["n2"] = peer
+    env = OcfEnv(action="stop", instance="primary-r0", params={"drbd_resource": "r0"}, timeout=20.0)
+    assert run_action(DRBDPrimary, env, host) == code
+    assert held_mark.is_marked(host, "r0") == (code == 0)
+
+
+def test_a_promotion_waits_for_the_fencing_of_a_lost_peer(host, drbd, act):
+    act("monitor")
+    drbd.lose_peer()
+    drbd.cluster["n2"] = "unclean"
+    host.after(45.0, lambda: drbd.cluster.update(n2="off"))
+    assert act("promote", timeout=90.0) == 0
+
+
+def test_a_full_run_takes_an_empty_mark(host, drbd, told, monkeypatch):
+    fill(host, monkeypatch, "/run")
+    with held_role.hold(host, "r0"):
+        assert drbd.role == "Primary"
+        assert held_mark.is_marked(host, "r0")
+    assert drbd.role == "Secondary"
+
+
+def test_the_hook_demotes_although_run_has_become_read_only(host, drbd, told, monkeypatch):
+    held_role.HeldRole(host, "r0").promote()
+    host.write(dual_primary_mark("r0"), "target 1.0")
+    make_read_only(host, monkeypatch, "/")
+    assert libvirt_hook.run(["web1", "release"], XML, host) == 0
+    assert drbd.role == "Secondary"
+    assert not told

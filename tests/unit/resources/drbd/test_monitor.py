@@ -7,7 +7,7 @@ import pytest
 from kvmha import FENCE_MARKS
 from kvmha.host import CommandMissing, CommandTimeout
 from kvmha.ocf import state_file
-from kvmha.resources.drbd import fence_peer, fencing_wait
+from kvmha.resources.drbd import fencing_wait, late_resume
 
 
 def test_a_replica_in_step_is_running(act, reasons):
@@ -124,7 +124,9 @@ def resumed(drbd, monkeypatch):
     replicas = []
     drbd.role = "Primary"
     drbd.suspended = "fencing"
-    monkeypatch.setattr(fence_peer, "resume", lambda _agent, replica: replicas.append(replica.resource))
+    monkeypatch.setattr(
+        late_resume, "_resume", lambda _agent, _call, waiting: replicas.append(waiting[0].resource) or []
+    )
     return replicas
 
 
@@ -437,7 +439,7 @@ def test_after_a_boot_a_peer_that_was_not_met_may_be_newer(act, drbd, host, know
 
 def test_what_cannot_be_kept_is_said(act, drbd, host, reasons, monkeypatch):
     def full(path, text, mode=0o644):
-        if path.startswith("/var/lib"):
+        if "/var/lib" in path:
             raise OSError(28, "No space left on device")
         host.files[path] = text.encode()
 

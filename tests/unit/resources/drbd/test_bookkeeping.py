@@ -1,0 +1,128 @@
+"""The records and marks of a replica, also on file systems that are full or read-only."""
+
+from __future__ import annotations
+
+import errno
+
+import pytest
+
+from kvmha.host import Host
+from kvmha.ocf import state_file
+from kvmha.resources.drbd import lasting_file, peer_data_store, split_brain_mark
+
+RECORD = peer_data_store.path("r0")
+
+
+def make_read_only(host, monkeypatch, folder):
+    def refuse_below(method):
+        def call(path, *arguments, **options):
+            if path.startswith(folder):
+                raise OSError(errno.EROFS, "Read-only file system", path)
+            return method(path, *arguments, **options)
+
+        return call
+
+    for name in ("write", "overwrite", "remove", "lock"):
+        monkeypatch.setattr(host, name, refuse_below(getattr(host, name)))
+
+
+def fill(host, monkeypatch, folder):
+    write = host.write
+
+    def write_new(path, text, mode=0o644):
+        if text and path.startswith(folder):
+            raise OSError(errno.ENOSPC, "No space left on device", path)
+        write(path, text, mode)
+
+    monkeypatch.setattr(host, "write", write_new)
+    monkeypatch.setattr(host, "overwrite", lambda path, text: (write if host.read(path) else write_new)(path, text))
+
+
+def test_a_file_is_overwritten_in_its_place(tmp_path):
+    path = tmp_path / "record"
+    with pytest.raises(FileNotFoundError):
+        Host().overwrite(str(path), "new\n")
+    path.write_text("older\n")
+    with path.open() as opened:
+        Host().overwrite(str(path), "new\n")
+        assert opened.read() == "new\n\n\n"
+
+
+@pytest.mark.parametrize("folder", ["/var", "/"])
+def test_a_record_on_a_full_var_outlasts_a_reboot(act, host, known, monkeypatch, folder):
+    act("monitor")
+    fill(host, monkeypatch, folder)
+    peer_data_store.set_behind_fenced(host, "r0", ("n2",), 5.0)
+    host.remove(lasting_file.SPARES + RECORD)
+    assert known().of("n2").standing == "behind"
+
+
+def test_a_read_only_var_hides_no_newer_peer(act, drbd, host, monkeypatch):
+    act("monitor")
+    with monkeypatch.context() as patch:
+        make_read_only(host, patch, "/var")
+        drbd.lose_peer()
+        drbd.words["n2"] = {"drbd-data-r0": "went-on"}
+        act("monitor")
+        drbd.cluster["n2"] = "off"
+        assert act("promote") == 1
+    act("monitor")
+    assert "peer n2 ahead" in host.read(RECORD)
+    assert not host.exists(lasting_file.SPARES + RECORD)
+
+
+def test_a_node_that_has_never_written_to_var_takes_over(act, drbd, host, monkeypatch):
+    make_read_only(host, monkeypatch, "/var")
+    assert act("monitor") == 0
+    drbd.lose_peer()
+    drbd.cluster["n2"] = "off"
+    assert act("promote") == 0
+
+
+def test_a_split_brain_ends_although_its_mark_cannot_be_removed(act, host, monkeypatch):
+    split_brain_mark.add_to_mark(host, "r0", "n2")
+    with monkeypatch.context() as patch:
+        make_read_only(host, patch, "/var")
+        assert act("monitor") == 0
+        assert not split_brain_mark.split_peers(host, "r0")
+    act("monitor")
+    assert not lasting_file.exists(host, split_brain_mark.mark_path("r0"))
+
+
+@pytest.mark.parametrize("spoil", [fill, make_read_only])
+def test_no_action_fails_without_any_file(act, drbd, host, monkeypatch, spoil):
+    drbd.is_up = False
+    spoil(host, monkeypatch, "/")
+    actions = ("start", "promote", "monitor", "demote", "stop", "stop")
+    assert [act(action) for action in actions] == [0, 0, 191, 0, 0, 0]
+    assert list(drbd.attributes) == ["drbd-data-r0"], "the score is gone"
+
+
+def test_a_full_run_keeps_the_state_file_true(host, monkeypatch):
+    state_file.write(host, "DRBD", "r0", {"score": "10000"})
+    fill(host, monkeypatch, "/run")
+    state_file.write(host, "DRBD", "r0", {"score": "-"})
+    assert state_file.read(host, "DRBD", "r0") == {"score": "-"}
+
+
+def test_a_replica_does_not_start_as_if_it_had_never_been_down(act, host, monkeypatch):
+    act("monitor")
+    make_read_only(host, monkeypatch, "/run")
+    assert [act("stop"), act("start")] == [0, 1]
+
+
+@pytest.mark.parametrize(
+    ("line", "base", "has_score"), [("fenced n2\n", "A", True), ("", "A", False), ("fenced n2\n", "0", False)]
+)
+def test_a_consistent_replica_is_the_newest_only_if_it_went_on_after_a_fencing(act, drbd, host, line, base, has_score):
+    """The record without that line is also the one of kvmha 0.3."""
+    host.write(RECORD, f"node earlier Primary 1.0 0\npeer n2 behind Secondary 1.0 1.0 0\n{line}")
+    drbd.generation = drbd.generation.replace("0" * 16, base * 16, 1)
+    drbd.lose_peer()
+    drbd.disk = "Consistent"
+    drbd.cluster["n2"] = "off"
+    act("monitor")
+    assert ("1000" in drbd.attributes.values()) == has_score
+    drbd.find_peer()
+    act("monitor")
+    assert "fenced" not in host.read(RECORD)
