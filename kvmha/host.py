@@ -503,6 +503,10 @@ class Host:
             posix.unlink(path)
         except FileNotFoundError:
             pass
+        except OSError as error:
+            # A read-only file system refuses before it looks.
+            if error.errno != errno.EROFS or self.exists(path):
+                raise
 
     def rename(self, path: str, new: str) -> None:
         """Give a file another name in the same file system, in the place of whatever has that name. Raises OSError."""

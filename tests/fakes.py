@@ -286,6 +286,14 @@ class FakeHost(Host):
         self.files[path] = text.encode() if isinstance(text, str) else text
         self.permissions[path] = mode
 
+    def refuse_changes(self) -> None:
+        """Have all file systems be read-only from now on."""
+
+        def refuse(path, *_arguments, **_options):
+            raise OSError(30, "Read-only file system", path)
+
+        self.write = self.remove = self.rename = self.lock = refuse
+
     def overwrite(self, path: str, text: str) -> None:
         self.write(path, text.ljust(len(self.read(path)), "\n"), self.permissions.get(path, 0o644))
 

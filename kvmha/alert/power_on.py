@@ -18,6 +18,7 @@ Earlier versions wrote a note of every fenced node, so the alert in the configur
 
 from __future__ import annotations
 
+import contextlib
 import os
 
 from kvmha import alert
@@ -114,10 +115,11 @@ def run(environ: Mapping[str, str], host: Host) -> int:
     if environ.get(RC_VARIABLE) != "0" or node not in environ.get(POWER_ON_NODES, "").split():
         return 0
     error, is_decided = _ensure_power_on(host, node)
-    if is_decided:
-        host.remove(f"{NOTES_FOLDER}/{node}")
     if error:
         _send_alert(host, node, error)
+    if is_decided:
+        with contextlib.suppress(OSError):
+            host.remove(f"{NOTES_FOLDER}/{node}")
     return 1 if error else 0
 
 

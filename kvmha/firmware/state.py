@@ -80,7 +80,7 @@ class GuestFirmware:
             state, is_old = self.read_current()
             own, generation = self._read_own(), self._copies.newest()[0]
             if any(state[name] != content for name, content in own.items()):
-                self._copies.keep_replaced(own)
+                self._keep_replaced(own)
             user = find_guest_user(self._host)
             for name, content in state.items():
                 if own.get(name) != content:
@@ -89,8 +89,18 @@ class GuestFirmware:
                         # libvirt gives swtpm its files in any case, and QEMU only with dynamic_ownership.
                         self._host.set_owner(self._paths[name], user.uid, user.gid)
             if generation > self._copies.read_base():
-                self._copies.write_base(generation)
+                # The first copy of the running guest writes it too.
+                with contextlib.suppress(OSError):
+                    self._copies.write_base(generation)
         return max(generation, self._copies.read_base()) if is_old else 0
+
+    def _keep_replaced(self, own: Mapping[str, bytes]) -> None:
+        """Keep libvirt's files. Only those that no copy is known to succeed are worth a start that fails."""
+        try:
+            self._copies.keep_replaced(own)
+        except OSError:
+            if not self._copies.read_base():
+                raise
 
     def copy_own(self, *, is_trusted: bool) -> dict[str, str]:
         """Make a copy of libvirt's files if they have changed, and spread it; return why nodes lack it, by node.

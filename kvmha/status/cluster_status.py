@@ -34,7 +34,7 @@ from kvmha.policy.claims import describe
 from kvmha.policy.formats import format_count
 from kvmha.policy.protection import BAD, NOT_ASKED, REDUCED, UNKNOWN, WELL, ProtectionPoint, drbd_roles
 from kvmha.record import Record
-from kvmha.status import check_table, guest_waits, power_status
+from kvmha.status import bookkeeping_status, check_table, guest_waits, power_status
 from kvmha.tools import alert_conf, drbd
 from kvmha.tools.pacemaker import attrd_updater, crm_mon, crm_simulate
 from kvmha.tools.pacemaker.cib import guest_order, node_status, own_properties, pool_disks
@@ -126,6 +126,7 @@ def gather_status(
         roles = _judge_drbd_roles(host, snapshot, source.status)
         status = status.with_more(*live.local_drbd, *roles, *own, *_local_alerts(host), *live.commands)
         status = status.with_more(*lost_configurations.make_points(source.status))
+        status = status.with_more(*bookkeeping_status.gather_points(host, _list_online(source)))
         status = status.replace(losses=_list_losses(host, snapshot, source, source.status))
     return snapshot, status
 

@@ -14,6 +14,7 @@ from kvmha.alert import transient_standby
 from kvmha.changes import restart_maintenance
 from kvmha.errors import UserError
 from kvmha.facts import facts_from_files, guest_disks
+from kvmha.gather import node_bookkeeping
 from kvmha.gather.cluster import gather_definitions
 from kvmha.gather.missing_files import publish_missing_files
 from kvmha.host import CommandError
@@ -73,6 +74,12 @@ def remove_history_soon(host: Host) -> None:
 
 def run_watch(host: Host, say: Callable[[str], None]) -> list[str]:
     """Do all that is due on this node, and return the errors. Raises CommandError if no cluster answers."""
+    try:
+        # First, as all else needs /run.
+        node_bookkeeping.publish(host)
+    except CommandError:
+        # So the next run tries again.
+        host.remove(SEEN)
     lock = host.lock(LOCK, timeout=0.0)
     if lock is None:
         return []

@@ -201,9 +201,12 @@ class FloatingIP(Agent):
         return place
 
     def update_record(self, **values: str) -> None:
-        """Change values in the state file; an empty value is removed."""
-        state_file.write(self.host, self.name, self.env.instance, {**self.read_record(), **values})
+        """Change values in the state file; an empty value is removed. The address is found without the file too."""
+        try:
+            state_file.write(self.host, self.name, self.env.instance, {**self.read_record(), **values})
+        except OSError as error:
+            self.report.log(f"cannot write its state file: {error}", warning=True)
 
     def remove_record(self) -> None:
         """Remove the state file."""
-        state_file.remove(self.host, self.name, self.env.instance)
+        state_file.discard(self.host, self.name, self.env.instance)

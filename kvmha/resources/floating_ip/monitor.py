@@ -146,7 +146,7 @@ def _judge_trouble(
     now = agent.host.now()
     trouble_since = min(_parse_seconds(record.get("trouble", "")) or now, now)
     if not record.get("trouble"):
-        _try_to_record(agent, ip=agent.ip, trouble=f"{now:.3f}")
+        agent.update_record(ip=agent.ip, trouble=f"{now:.3f}")
     deadline = trouble_since + grace
     if deadline > now + agent.env.interval:
         return codes.DEGRADED, f"{reason}, for {now - trouble_since:.0f} s; link_grace is {grace:.0f} s"
@@ -162,15 +162,7 @@ def _judge_trouble(
 
 def _record_recovery(agent: FloatingIP) -> None:
     """Record that the link or gateway is back; the next monitors announce the address, as switches may have lost it."""
-    _try_to_record(agent, trouble="", started=f"{agent.host.now():.3f}")
-
-
-def _try_to_record(agent: FloatingIP, **values: str) -> None:
-    """Update the state file; a failure is only logged, as the monitor's result is right without it."""
-    try:
-        agent.update_record(**values)
-    except OSError as error:
-        agent.report.log(f"cannot record what the monitor found: {error}", warning=True)
+    agent.update_record(trouble="", started=f"{agent.host.now():.3f}")
 
 
 def _wait_until_settled(agent: FloatingIP, place: Address) -> Address:

@@ -91,7 +91,7 @@ class VirtualDomain(Agent):
             self.drbd_disks().take_over()
         if started is None and not self.env.is_probe:
             # Somebody else started it. From here on its definition may go away, as after a start.
-            self.record_running(guest)
+            self.record_started(guest)
         if started_domains.is_paused_as_stale(self.host, self.env.instance, status):
             return self.report_state(guest, status)
         if started is not None and started.is_stale:
@@ -118,7 +118,7 @@ class VirtualDomain(Agent):
         if self.param("on_ioerror") == guest_state.RESUME and status.state in guest_state.AWAKE:
             from kvmha.ocf import state_file
 
-            state_file.remove(self.host, guest_state.RESUMED_FILE, self.env.instance)
+            state_file.discard(self.host, guest_state.RESUMED_FILE, self.env.instance)
         if self.env.check_level >= 10 and status.state in guest_state.AWAKE:
             from kvmha.resources.virtual_domain import deep_monitor
 
@@ -212,7 +212,7 @@ class VirtualDomain(Agent):
 
                 firmware.copy_at_stop(self, guest.uuid)
         self.forget_started()
-        state_file.remove(self.host, guest_state.STOP_ORDER_FILE, self.env.instance)
+        state_file.discard(self.host, guest_state.STOP_ORDER_FILE, self.env.instance)
         guest_name.forget_not_started(self)
         return codes.SUCCESS
 
@@ -278,7 +278,7 @@ class VirtualDomain(Agent):
         reasons = (*self.parse_errors, *self.validation_errors(), definition.restart_error(self, started.guest))
         errors = " ".join("; ".join(reason for reason in reasons if reason).split())
         if started.wrong != errors:
-            started_domains.write(self.host, self.env.instance, started.replace(wrong=errors))
+            started_domains.try_write(self.host, self.env.instance, started.replace(wrong=errors))
         return errors
 
     def note_refusal(self) -> None:
@@ -340,17 +340,15 @@ class VirtualDomain(Agent):
     def record_started(
         self, guest: GuestIdentity, *, is_starting: bool = False, digest: str = "", disks: str = ""
     ) -> None:
-        """Write the guest's identity to its state file, completed by what its process tells."""
+        """Write the guest's identity to its state file, completed by what its process tells.
+
+        Raises OSError only if it ``is_starting``: without that mark a stop could miss a guest that libvirt still
+        starts. libvirt needs /run for a start as well.
+        """
         guest = qemu_process.complete_identity(self.host, guest)
         started = StartedDomain(source=self.source, guest=guest, is_starting=is_starting, digest=digest, disks=disks)
-        started_domains.write(self.host, self.env.instance, started)
-
-    def record_running(self, guest: GuestIdentity) -> None:
-        """Record a guest that somebody else started; a failure to write is ignored, as the guest is not at fault."""
-        try:
-            self.record_started(guest)
-        except OSError:
-            pass
+        write = started_domains.write if is_starting else started_domains.try_write
+        write(self.host, self.env.instance, started)
 
     def record_stale(self, guest: GuestIdentity, *, is_stale: bool) -> None:
         """Record whether the guest's memory may be older than its disks; a failure to write is only logged."""

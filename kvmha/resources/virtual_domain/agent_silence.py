@@ -34,7 +34,7 @@ def judge_silence(agent: VirtualDomain, guest: GuestIdentity, pid: int, finding:
     stored = state_file.read(host, STATE_FILE, instance)
     if finding.code != codes.ERR_GENERIC:
         if stored:
-            state_file.remove(host, STATE_FILE, instance)
+            state_file.discard(host, STATE_FILE, instance)
         return finding
     # The monitors may have rested meanwhile, as in maintenance or while the guest was paused.
     longest_gap_s = 2 * (agent.env.interval + (agent.env.timeout or SILENCE_S))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import time
 
 from kvmha.firmware import paths
@@ -58,14 +59,15 @@ def trust(agent: VirtualDomain, guest: GuestIdentity) -> None:
     """Note that the guest which runs here now has its own state, and where that is."""
     files = _find_running_paths(agent, guest)
     if files:
-        state_file.write(agent.host, STATE_FILE, agent.env.instance, {**_as_state(files), "trusted": "1"})
+        with contextlib.suppress(OSError):
+            state_file.write(agent.host, STATE_FILE, agent.env.instance, {**_as_state(files), "trusted": "1"})
 
 
 def copy_at_stop(agent: VirtualDomain, uuid: str) -> None:
     """Copy what the guest has changed since the last monitor; no error of that fails the stop."""
     try:
         state = state_file.read(agent.host, STATE_FILE, agent.env.instance)
-        state_file.remove(agent.host, STATE_FILE, agent.env.instance)
+        state_file.discard(agent.host, STATE_FILE, agent.env.instance)
         files = paths_of(state)
         if files and uuid and read_stamp(agent.host, files.values()) != state.get("copied"):
             deadline = agent.host.now() + min(STOP_LIMIT, agent.time_left() / 2)

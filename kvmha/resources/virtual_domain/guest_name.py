@@ -49,7 +49,7 @@ def current_identity(agent: VirtualDomain, guest: GuestIdentity) -> GuestIdentit
         if not running_disks.is_shared(agent, namesake):
             return guest
     agent.report.log(f"{namesake.name}: runs with the UUID {namesake.uuid}, and had {guest.uuid} before")
-    agent.record_running(namesake)
+    agent.record_started(namesake)
     return namesake
 
 
@@ -100,7 +100,7 @@ def record_not_started(agent: VirtualDomain) -> None:
 
 def forget_not_started(agent: VirtualDomain) -> None:
     """Remove the record of a refused start."""
-    state_file.remove(agent.host, NOT_STARTED, agent.env.instance)
+    state_file.discard(agent.host, NOT_STARTED, agent.env.instance)
 
 
 def _why_not_absent(agent: VirtualDomain) -> str | None:

@@ -90,7 +90,7 @@ class GuestMigration:
         """Migrate the guest. Raises OcfError, which says where it is."""
         from kvmha.resources.virtual_domain.migration_history import FAILURE_FILE
 
-        state_file.remove(self.host, FAILURE_FILE, self.agent.env.instance)
+        state_file.discard(self.host, FAILURE_FILE, self.agent.env.instance)
         try:
             self._run()
         except OcfError as error:
@@ -101,7 +101,7 @@ class GuestMigration:
     def _run(self) -> None:
         from kvmha.resources.virtual_domain import after_migration, domain_jobs, migration_history, site_departure
 
-        state_file.remove(self.host, guest_state.STAYED_FILE, self.agent.env.instance)
+        state_file.discard(self.host, guest_state.STAYED_FILE, self.agent.env.instance)
         if self._note_io_error():
             reason = f"{self.guest.label}: cannot migrate to {self.target}: it is {guest_state.PAUSED_BY_IO_ERROR}"
             raise OcfError(codes.ERR_GENERIC, reason)
@@ -125,7 +125,7 @@ class GuestMigration:
             self._record()
             self._wait_for_end()
         # What libvirt has left of its UEFI variables here is not copied at the stop that follows.
-        state_file.remove(self.host, firmware_watch.STATE_FILE, self.agent.env.instance)
+        state_file.discard(self.host, firmware_watch.STATE_FILE, self.agent.env.instance)
 
     def _migrate(self, *, is_persistent: bool, memory_uri: str, may_post_copy: bool = True) -> None:
         """Have libvirt migrate the guest, and recover if that fails. Raises OcfError."""

@@ -82,7 +82,7 @@ def take_over(agent: VirtualDomain, guest: GuestIdentity, disks: str) -> str:
         }
         disks = "\t".join(f"{name} {source}" for name, source in recorded.items())
     if started is not None and not any(disk.merges_into for disk in running.values()):
-        started_domains.write(agent.host, agent.env.instance, started.replace(disks=disks))
+        started_domains.try_write(agent.host, agent.env.instance, started.replace(disks=disks))
     return f"{messages[0]} ({remedy})" if messages else ""
 
 

@@ -7,6 +7,7 @@ way. Each start writes its claim under a lock: of two starts that do not fit tog
 
 from __future__ import annotations
 
+import contextlib
 import os
 
 from kvmha.policy import start_checks
@@ -32,9 +33,11 @@ def claim_memory(agent: VirtualDomain, guest: GuestIdentity, needs: GuestMemory)
     needed = _needed_memory(host, needs)
     if not needs.ordinary_kib and not needs.huge_pages:
         return []
-    lock = host.lock(LOCK, timeout=min(LOCK_LIMIT, agent.time_left() / 4))
+    lock = None
     try:
-        host.write(f"{qemu_memory.CLAIMS}/{agent.env.instance}", _render_claim(os.getpid(), guest, needed))
+        with contextlib.suppress(OSError):
+            lock = host.lock(LOCK, timeout=min(LOCK_LIMIT, agent.time_left() / 4))
+            host.write(f"{qemu_memory.CLAIMS}/{agent.env.instance}", _render_claim(os.getpid(), guest, needed))
         claimed = _read_claims(host, agent.env.instance)
         return [available for need in needed if (available := _with_available(host, need, claimed)) is not None]
     finally:

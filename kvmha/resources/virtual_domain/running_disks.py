@@ -49,7 +49,7 @@ def compare(agent: VirtualDomain, guest: GuestIdentity, disks: str) -> int:
         more = f" (and {len(differences) - 1} more)" if len(differences) > 1 else ""
         return agent.degraded(f"{guest.label}: {differences[0]}{more}")
     if started is not None and not any(disk.merges_into for disk in running.values()):
-        started_domains.write(agent.host, agent.env.instance, started.replace(disks=disks))
+        started_domains.try_write(agent.host, agent.env.instance, started.replace(disks=disks))
     return codes.SUCCESS
 
 

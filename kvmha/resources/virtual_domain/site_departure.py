@@ -18,7 +18,10 @@ def is_under_way(agent: VirtualDomain) -> bool:
     path = state_file.path(LAST_BACKUP_LOCK, agent.env.instance)
     if not agent.host.exists(path):
         return False
-    lock = agent.host.lock(path, timeout=0.0)
+    try:
+        lock = agent.host.lock(path, timeout=0.0)
+    except OSError:
+        return False
     agent.host.unlock(lock)
     return lock is None
 

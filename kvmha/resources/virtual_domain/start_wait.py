@@ -64,24 +64,28 @@ class StartWait:
         return bool(silent)
 
     def record(self) -> None:
-        """Record the wait of a guest that has been started paused. Raises LibvirtError, OSError."""
+        """Record the wait of a guest that has been started paused. Raises LibvirtError."""
         status, libvirt = qemu_process.read_status(self._host, self._guest), self._agent.libvirt()
         if status is None or libvirt.has_run(self._guest):
             # It continues from libvirt's managed save, or no monitor would find it: nothing would end its pause.
             libvirt.resume(self._guest)
             return
         values = {"pid": str(status.pid), "until": f"{self._host.now() + WAIT_LIMIT_S:.1f}"}
-        state_file.write(self._host, WAIT_FILE, self._name, values)
+        try:
+            state_file.write(self._host, WAIT_FILE, self._name, values)
+        except OSError as error:
+            libvirt.resume(self._guest)
+            self._agent.report.log(f"starting without a wait for other guests: {error}", warning=True)
 
     def monitor(self, status: GuestState) -> int | None:
         """Return the exit code for a guest that was seen paused; None if the pause is somebody else's."""
         agent = self._agent
         if self._read() and not agent.env.is_probe:
-            is_new = self._start_watcher()
             try:
+                is_new = self._start_watcher()
                 if agent.env.action == "monitor" and (is_new or self._is_overdue()):
                     self.check()
-            except (CommandError, UserError) as error:
+            except (CommandError, UserError, OSError) as error:
                 return agent.degraded(f"{self._guest.label} still waits for other guests: {error}")
         if self._read().get("pid") == str(status.pid):
             return codes.SUCCESS
@@ -104,6 +108,8 @@ class StartWait:
 
     def advance(self, reason: str = "", *, is_early: bool = False) -> bool:
         """Resume a guest that waits, if there is a reason; tell whether it waits on. Raises CommandError."""
+        if not self._read():
+            return False
         # With the lock no watcher is about to resume a guest that a migration has paused since.
         lock = self._host.lock(state_file.path(RESUME_LOCK, self._name), timeout=self._step_s())
         if lock is None:

@@ -63,7 +63,9 @@ def parse(text: str) -> StartedDomain | None:
 
 
 def write(host: Host, instance: str, started: StartedDomain) -> None:
-    """Write the state file of a resource."""
+    """Write the state file of a resource. Raises OSError."""
+    from kvmha.ocf import state_file
+
     guest = started.guest
     text = f"source={started.source}\nname={guest.name}\nuuid={guest.uuid}\n"
     if started.digest:
@@ -74,7 +76,15 @@ def write(host: Host, instance: str, started: StartedDomain) -> None:
         text += f"disks={started.disks}\n"
     if started.is_stale:
         text += "stale=1\n"
-    host.write(f"{FOLDER}/{instance}", text + ("starting=1\n" if started.is_starting else ""), mode=0o600)
+    state_file.write_text(host, f"{FOLDER}/{instance}", text + ("starting=1\n" if started.is_starting else ""))
+
+
+def try_write(host: Host, instance: str, started: StartedDomain) -> None:
+    """Write it if that can be done. A guest that runs is found without it, and must not fail for it."""
+    try:
+        write(host, instance, started)
+    except OSError:
+        pass
 
 
 def is_paused_as_stale(host: Host, instance: str, state: GuestState | None) -> bool:
@@ -92,8 +102,11 @@ def find_arrived(host: Host, instance: str) -> GuestIdentity | None:
 
 
 def forget(host: Host, instance: str) -> None:
-    """Remove the state file of a resource."""
-    host.remove(f"{FOLDER}/{instance}")
+    """Remove the state file of a resource, if that can be done: one that stays only names a guest to look for."""
+    try:
+        host.remove(f"{FOLDER}/{instance}")
+    except OSError:
+        pass
 
 
 def read_others(host: Host, instance: str) -> list[StartedDomain]:

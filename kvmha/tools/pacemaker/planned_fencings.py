@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import tempfile
 from xml.etree import ElementTree
 
 from kvmha.host import CommandError
@@ -13,9 +12,6 @@ from kvmha.tools.pacemaker import crm_simulate, stonith_admin
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
-
-SCRATCH = "/dev/shm"
-"""/var and /run may be full. Without room here, no program reaches Pacemaker's daemons at all."""
 
 UNITS_S = {"": 1, "s": 1, "sec": 1, "m": 60, "min": 60, "h": 3600, "hr": 3600, "ms": 0.001, "msec": 0.001}
 
@@ -45,7 +41,7 @@ class PlannedFencing(Record):
 def query(host: Host, *, timeout: float) -> tuple[PlannedFencing, ...]:
     """Ask the scheduler about the live cluster. Raises CommandError, OSError."""
     cib = host.run("cibadmin", "--query", timeout=timeout).out
-    with tempfile.TemporaryDirectory(prefix="kvmha-", dir=SCRATCH) as folder:
+    with crm_simulate.temporary_folder() as folder:
         graph = f"{folder}/{crm_simulate.GRAPH}"
         argv = (*crm_simulate.PLAN_ARGV, "--save-graph", graph)
         host.run(*argv, given=cib, timeout=timeout, env={"CIB_shadow_dir": folder}, ok=(0, crm_simulate.INCOMPLETE))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import copy
+import errno
 import fnmatch
 import io
 import os
@@ -163,7 +164,13 @@ class Shell:
         with self._redirected(redirections) as is_open:
             if not is_open:
                 return 2
-            return self.execute(self.make_call(argv, assigned)) if argv else self.substituted
+            try:
+                return self.execute(self.make_call(argv, assigned)) if argv else self.substituted
+            except OSError as error:
+                # Its output has found no room.
+                if error.errno != errno.ENOSPC:
+                    raise
+                return 1
 
     def execute(self, call, *, replaces=False):
         """Run a function, a builtin, a utility or a program, and return its exit code."""

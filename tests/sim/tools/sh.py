@@ -226,7 +226,9 @@ def _format_status(node, path, options):
     if "file-system" in options:
         volume = node.files.get(path).volume
         kind = next((kind for at, kind, *_ in node.mounts if node.files.get(at).volume is volume), "tmpfs")
-        values = {"T": FILE_SYSTEMS.get(kind, kind)}
+        space = os.statvfs(path)
+        values = {"T": FILE_SYSTEMS.get(kind, kind), "a": space.f_bavail, "S": space.f_frsize, "d": space.f_ffree}
+        values["n"] = path
     else:
         status = os.stat(path)
         values = {

@@ -46,6 +46,13 @@ def configured(host, *lines):
     host.files[alert_conf.CONFIGURATION] = "\n".join(lines).encode()
 
 
+def test_an_alert_is_sent_where_nothing_can_be_written(host):
+    configured(host, "mail ops@example.org")
+    host.refuse_changes()
+    alert.send(host, FENCED, seconds=5.0)
+    assert SENDMAIL in host.ran
+
+
 def test_the_file_is_read_and_what_is_not_understood_is_named():
     found = alert_conf.parse_channels(
         "# who\nmail ops@example.org  # us\nmail -oQ/tmp\nwebhook ftp://x\nwebhook https://x/y\nrepeat 60\nmost 0"

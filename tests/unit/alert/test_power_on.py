@@ -90,6 +90,12 @@ def test_a_standby_until_the_reboot_is_forgotten_only_while_its_node_is_a_member
     assert (ON in host.ran) is is_switched_on
 
 
+def test_it_is_switched_on_where_nothing_can_be_written(host):
+    host.refuse_changes()
+    assert power_on.run(EVENT, host) == 0
+    assert ON in host.ran
+
+
 def test_the_coordinator_switches_it_on(host):
     assert power_on.run(EVENT, host) == 0
     assert host.ran[-1] == ON

@@ -28,6 +28,10 @@ STATE_ARGV = ("crm_simulate", "--xml-pipe", "--output-as=xml")
 """Only read the CIB and say what it shows."""
 
 MEMORY = "/run"
+SPARE_MEMORY = "/dev/shm"
+"""For a full /run. Without room here, no program reaches Pacemaker's daemons at all."""
+
+LEAST_ROOM = 16 << 20
 
 EVENT_TAG = "crm_event"
 """In a transition graph, the element that stands for something that the cluster itself does, such as a fencing."""
@@ -41,7 +45,11 @@ def temporary_folder() -> TemporaryDirectory[str]:
     import os
     from tempfile import TemporaryDirectory
 
-    return TemporaryDirectory(prefix="kvmha-", dir=MEMORY if os.access(MEMORY, os.W_OK) else None)
+    if not os.access(MEMORY, os.W_OK):
+        return TemporaryDirectory(prefix="kvmha-")
+    space = os.statvfs(MEMORY)
+    has_room = space.f_bavail * space.f_frsize >= LEAST_ROOM and (space.f_favail or not space.f_files)
+    return TemporaryDirectory(prefix="kvmha-", dir=MEMORY if has_room else SPARE_MEMORY)
 
 
 class Step(Record):

@@ -277,6 +277,11 @@ def test_an_earlier_address_of_the_same_resource_is_not_absence(network, call, r
     assert network.of("10.77.0.99") == []
 
 
+def test_an_address_starts_and_stops_where_nothing_can_be_written(host, network, call):
+    host.refuse_changes()
+    assert [call(action) for action in ("start", "monitor", "stop", "monitor")] == [0, 0, 0, codes.NOT_RUNNING]
+
+
 def test_a_monitor_that_cannot_write_still_tells_the_truth(host, network, call, monkeypatch):
     call("start")
     network.change("br0", has_carrier=False)

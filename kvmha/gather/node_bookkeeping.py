@@ -1,0 +1,98 @@
+"""Whether a node can still write down what it does: space in /var and /run, and Pacemaker's saved configuration.
+
+Each node publishes its faults in a private attribute, which needs no file.
+"""
+
+from __future__ import annotations
+
+import os
+from xml.etree import ElementTree
+
+from kvmha.host import CommandError
+from kvmha.tools.pacemaker import attrd_updater
+from kvmha.tools.pacemaker.cib_names import CIB_FILE
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from kvmha.host import Host
+
+ATTRIBUTE = "kvmha-bookkeeping-1"
+"""Words of the form FAULT:PATH. Another form gets another number."""
+
+FULL = "full"
+READ_ONLY = "read-only"
+OUTDATED = "outdated"
+
+FOLDERS = ("/run", "/var", "/var/lib/kvmha", "/var/lib/libvirt", "/var/lib/pacemaker", "/var/log")
+LEAST_BYTES = 16 << 20
+"""handlers/has-work has the same folders, and the same limit."""
+
+SAVE_S = 5.0
+"""For Pacemaker to save a change."""
+
+TIMEOUT_S = 10.0
+
+
+def publish(host: Host) -> None:
+    """Tell the cluster of this node's faults, or that they are over. Raises CommandError."""
+    words = host.call_with_timeout(lambda: list(_find_unwritable(host)), what="/var", timeout=TIMEOUT_S)
+    if _is_saved_cib_outdated(host):
+        words.append(f"{OUTDATED}:{CIB_FILE}")
+    attrd_updater.write(host, ATTRIBUTE, " ".join(words), timeout=TIMEOUT_S)
+
+
+def query(host: Host) -> list[tuple[str, str, str]]:
+    """Return node, fault and path of all that is published."""
+    try:
+        texts = attrd_updater.query_all(host, ATTRIBUTE, timeout=TIMEOUT_S) or {}
+    except CommandError:
+        return []
+    return [(node, *word.partition(":")[::2]) for node in sorted(texts) for word in texts[node].split()]
+
+
+def _find_unwritable(host: Host) -> Iterator[str]:
+    """Yield a word for each such file system, with the first of its folders."""
+    faults: dict[int, str] = {}
+    for folder in FOLDERS:
+        try:
+            device = host.inode(folder)[0]
+            space = os.statvfs(folder)
+        except FileNotFoundError:
+            continue
+        except OSError:
+            yield f"{READ_ONLY}:{folder}"
+            continue
+        # Pacemaker is not root, and gets none of the reserved blocks. btrfs counts no inodes.
+        is_full = space.f_bavail * space.f_frsize < LEAST_BYTES or (space.f_files and not space.f_favail)
+        if space.f_flag & os.ST_RDONLY:
+            faults.setdefault(device, f"{READ_ONLY}:{folder}")
+        elif is_full:
+            faults.setdefault(device, f"{FULL}:{folder}")
+    yield from faults.values()
+
+
+def _is_saved_cib_outdated(host: Host) -> bool:
+    """Tell whether Pacemaker has stopped saving, as it does after one failure (cib_diskwrite_complete)."""
+    live = host.run("cibadmin", "--query", timeout=TIMEOUT_S).out
+    for _ in host.poll(SAVE_S, 0.5):
+        try:
+            if not _is_older(ElementTree.fromstring(host.read(CIB_FILE)), ElementTree.fromstring(live)):
+                return False
+        except (OSError, ElementTree.ParseError):
+            return False
+    return True
+
+
+def _is_older(saved: ElementTree.Element, live: ElementTree.Element) -> bool:
+    # A version that has risen alone is saved with the next change.
+    return _read_version(saved) < _read_version(live) and _list_settings(saved) != _list_settings(live)
+
+
+def _read_version(root: ElementTree.Element) -> list[int]:
+    return [int(root.get(name, "0")) for name in ("admin_epoch", "epoch")]
+
+
+def _list_settings(root: ElementTree.Element) -> list[tuple[str, dict[str, str]]]:
+    return [(element.tag, element.attrib) for element in root.iterfind("configuration//*")]

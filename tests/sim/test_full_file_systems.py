@@ -1,0 +1,62 @@
+"""/var or /run of a node is full."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+
+from tests.sim import clusters, faults, pair
+from tests.sim.guests import STOP
+from tests.sim.test_long_actions import begin_slow_stop, expect_fencing
+from tests.sim.test_real_time import hit
+
+
+def read_files_line(world, node):
+    world.sleep(25)
+    points = json.loads(world.kvmha(node, "status --json").out)["points"]
+    return "".join(point["said"] for point in points if point["name"] == "files")
+
+
+@pytest.mark.parametrize("folder", ["/var", "/run"])
+def test_status_on_any_node_reports_it_until_there_is_space(folder):
+    world = clusters.three_nodes()
+    world.nodes["n1"].files.fill(folder)
+    for node in ("n1", "n2"):
+        assert read_files_line(world, node) == f"n1: {folder} is full, so libvirt may start no guest there"
+    world.nodes["n1"].files.fill(folder, False)
+    assert not read_files_line(world, "n2")
+
+
+def test_an_old_saved_configuration_is_reported_until_its_remedy_is_typed():
+    world = clusters.three_nodes()
+    hit(world, faults.FULL_VAR, "n3")
+    world.kvmha("n1", "guest set web1 priority=5", rc=0)
+    faults.repair_hosts(world)
+    assert read_files_line(world, "n1").startswith("n3: its saved configuration is older than the live one")
+    world.kvmha("n1", "drain n3", rc=0)
+    assert world.run("n3", "systemctl", "restart", "pacemaker").rc == 0
+    world.settle()
+    world.kvmha("n1", "undrain n3", rc=0)
+    assert not read_files_line(world, "n1")
+
+
+def test_a_guest_on_drbd_stops_while_run_is_full_and_another_stays_unharmed():
+    world = pair.busy_pair()
+    world.nodes["n1"].files.fill("/run")
+    world.guests.allow("db1", STOP)
+    world.kvmha("n2", "guest stop db1", rc=0)
+    # Two primaries are not allowed without their mark.
+    world.kvmha("n2", "migrate web1 n2", rc=1)
+    world.nodes["n1"].files.fill("/run", False)
+
+
+def test_a_fencing_is_requested_while_both_are_full():
+    world = clusters.three_nodes()
+    world.events.clear()
+    begin_slow_stop(world)
+    for folder in ("/var", "/run"):
+        world.nodes["n1"].files.fill(folder)
+    hit(world, faults.POWER, "n3")
+    expect_fencing(world, "n3")
+    world.nodes["n1"].files.fill("/run", False)
