@@ -18,8 +18,8 @@ PENDING_ROLES = ("Starting", "Stopping", "Migrating", "Promoting", "Demoting")
 """What crm_mon writes in place of a role while such an action runs; as pending it knows monitors alone
 (native_pending_state and native_pending_task in Pacemaker's lib/pengine/native.c)."""
 
-CLUSTER_CLIENTS = ("pacemaker-controld", f"stonith_admin.{LOST_NODE_TAG}")
-"""How the names of those begin who request the fencings that the scheduler wants."""
+CLUSTER_CLIENTS = {"pacemaker-controld", LOST_NODE_TAG}
+"""In the names of those who request the fencings that the scheduler wants. stonith_admin's is ``(null).TAG.PID``."""
 
 NO_CLUSTER = "no cluster answers on this node"
 
@@ -222,7 +222,7 @@ def _status(root: Element, *, is_quorate: bool) -> ClusterStatus | None:
                 status=event.get("status", ""),
                 completed=event.get("completed", ""),
                 is_confirmed_by_hand=event.get("delegate") == "a human",
-                is_by_cluster=event.get("client", "").startswith(CLUSTER_CLIENTS),
+                is_by_cluster=not CLUSTER_CLIENTS.isdisjoint(event.get("client", "").split(".")),
             )
             for event in root.iterfind("fence_history/fence_event")
         ),

@@ -243,7 +243,7 @@ def stonith_admin(process):
     action, name = {"--reboot": "reboot", "--fence": "off", "--unfence": "on"}[process.argv[1]], process.argv[2]
     tag = option(process, "--tag")
     delay = int(option(process, "--delay", default="0"))
-    partition.fence(name, action, results.append, delay=delay, client=f"stonith_admin.{tag}.1" if tag else ADMIN)
+    partition.fence(name, action, results.append, delay=delay, client=f"(null).{tag}.1" if tag else ADMIN)
     process.world.wait_until(lambda: results, float(option(process, "--timeout")) + delay)
     return 0 if results == [True] else 1
 

@@ -82,5 +82,5 @@ def test_one_process_requests_unless_there_can_be_no_lock(host, mocker, lock, is
 
 
 def test_such_a_fencing_counts_as_one_of_the_cluster():
-    status = crm_mon.parse(STATUS.format('<fence_event client="stonith_admin.kvmha-lost-node.712"/>'))
+    status = crm_mon.parse(STATUS.format('<fence_event client="(null).kvmha-lost-node.712"/>'))
     assert status.fencings[0].is_by_cluster
