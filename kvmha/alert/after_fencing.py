@@ -7,8 +7,9 @@ definitions that name old disks, holds and DRBD's constraints, under guests that
 from __future__ import annotations
 
 import sys
+import threading
 
-from kvmha.alert import configuration_version
+from kvmha.alert import configuration_version, fence_race
 from kvmha.alert.unfenced import UnfencedAlerts
 from kvmha.host import CommandError, Host
 from kvmha.tools.pacemaker import crm_mon
@@ -50,9 +51,14 @@ def _wait_for_fencing(host: Host) -> ClusterStatus | None:
 
 def main() -> NoReturn:
     """Run as the service's process."""
+    host = Host()
+    race = threading.Thread(target=fence_race.give_way, args=(host,))
+    race.start()
     try:
-        run(Host())
+        run(host)
     except CommandError as error:
         print(f"kvmha: {error}", file=sys.stderr)
         sys.exit(1)
+    finally:
+        race.join()
     sys.exit(0)

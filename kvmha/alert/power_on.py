@@ -52,6 +52,12 @@ OVERDUE_S = 150.0
 """Seconds after which a note is the timer's."""
 
 NO_FENCING = "the cluster knows of no fencing"
+IS_BACK = "it is back"
+UNDER_WAY = "another fencing of it is under way"
+"""One look at these decides nothing. A node that is fenced as a member is shown online until its loss is noticed."""
+
+STUCK_S = 900.0
+"""Seconds after which people are told of a node that waits for the end of another fencing."""
 
 QUERY_TIMEOUT_S = 30.0
 
@@ -71,29 +77,25 @@ POLL_S = 5.0
 
 def find_reason_against(status: ClusterStatus, node: str) -> str:
     """Return why a fenced node must not be switched on; empty if it may."""
-    node_status = status.node(node)
-    if node_status is not None and (node_status.is_online or node_status.is_pending):
-        return "it is back"
     if any(other.is_online and shutdown.ATTRIBUTE in other.attributes for other in status.nodes):
         return "the cluster shuts down"
     last = _find_last(status, node, "success")
+    is_back = any(each.name == node and (each.is_online or each.is_pending) for each in status.nodes)
     if any(fencing.target == node and fencing.status == "pending" for fencing in status.fencings):
-        return "another fencing of it is under way"
-    if last is None:
-        return NO_FENCING
-    if last.action == "on":
+        return IS_BACK if is_back else UNDER_WAY
+    if last is not None and last.action == "on":
         return "it was switched on"
-    # Somebody may be working on the open machine.
-    return "it was switched off on purpose" if last.action == "off" else ""
+    if last is not None and last.action == "off":
+        # Somebody may be working on the open machine.
+        return "it was switched off on purpose"
+    if is_back:
+        return IS_BACK
+    return NO_FENCING if last is None else ""
 
 
 def _find_last(status: ClusterStatus, node: str, *results: str) -> FenceEvent | None:
     events = [fencing for fencing in status.fencings if fencing.target == node and fencing.status in results]
     return max(events, key=lambda each: crm_mon.parse_time(each.completed) or 0.0, default=None)
-
-
-def _is_being_switched_on(status: ClusterStatus, node: str) -> bool:
-    return any((each.target, each.action, each.status) == (node, "on", "pending") for each in status.fencings)
 
 
 def is_set_aside(host: Host, status: ClusterStatus, live: Cib | None, node: str) -> bool:
@@ -132,10 +134,14 @@ def _ensure_power_on(host: Host, node: str) -> tuple[str, bool]:
     for _ in host.poll(WAIT_S, INTERVAL_S):
         try:
             status = crm_mon.query(host, timeout=QUERY_TIMEOUT_S)
-            if status is not None and _is_being_switched_on(status, node):
+            if status is None:
+                return "", False
+            reason = find_reason_against(status, node)
+            if reason in (IS_BACK, UNDER_WAY, NO_FENCING):
+                error = ""
                 continue
-            if status is None or find_reason_against(status, node):
-                return "", status is not None
+            if reason:
+                return "", True
             coordinator = next((node_status.name for node_status in status.nodes if node_status.is_dc), "")
             if coordinator == own_name(host, (node_status.name for node_status in status.nodes)):
                 attempts += 1
@@ -189,8 +195,7 @@ def power_on_overdue_nodes(host: Host) -> dict[str, str]:
     status = crm_mon.query(host, timeout=QUERY_TIMEOUT_S) if notes else None
     if status is None or not _has_coordinator(status):
         return {}
-    waiting = {node: age_s for node, age_s in notes.items() if not _is_being_switched_on(status, node)}
-    return _end_notes(host, waiting, 0.0, is_dry_run=False)
+    return _end_notes(host, notes, 0.0, is_dry_run=False)
 
 
 def _has_coordinator(status: ClusterStatus) -> bool:
@@ -204,6 +209,8 @@ def _end_notes(host: Host, notes: Mapping[str, float], timeout: float, *, is_dry
             results[node] = "its fencing was more than a day ago"
         else:
             error = _power_on_noted(host, node, timeout, is_dry_run=is_dry_run)
+            if error == UNDER_WAY and age_s < STUCK_S:
+                continue
             if error is not None:
                 results[node] = error
             if error and not is_dry_run:
@@ -232,8 +239,8 @@ def _power_on_noted(host: Host, node: str, timeout: float, *, is_dry_run: bool) 
             elif status.node(node) is None:
                 return "no longer a node of the cluster"
             # A cluster that was down as a whole has forgotten its fencings.
-            elif find_reason_against(status, node) not in ("", NO_FENCING):
-                return None
+            elif (reason := find_reason_against(status, node)) not in ("", NO_FENCING):
+                return reason if reason == UNDER_WAY else None
             else:
                 return _switch_on(host, status, node, is_dry_run=is_dry_run)
         except (CommandError, UserError) as failure:

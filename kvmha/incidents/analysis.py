@@ -62,6 +62,14 @@ class Fault(Record):
     """Or the resource."""
 
 
+class Absence(Record):
+    """The time for which a node was lost that came back before it was fenced, as in the restart of a switch."""
+
+    node: str
+    lost_at: float
+    back_at: float
+
+
 def find_drill(lines: Iterable[LogLine], since: float, until: float = float("inf")) -> str:
     """Return the id of the drill that was running between two times; empty for none."""
     spans: dict[str, list[LogLine]] = {}
@@ -106,6 +114,35 @@ def find_loss(entries: Iterable[ClusterEvent], node: str, until: float) -> float
             lost_at = entry.at if entry.at - last > outage_history.NEW_LOSS_S else lost_at
             last = entry.at
     return lost_at
+
+
+def find_absences(events: Iterable[ClusterEvent], entries: Sequence[ClusterEvent]) -> tuple[Absence, ...]:
+    """Return the nodes that were to be fenced as lost, and were back before that had happened."""
+    absences: dict[str, Absence] = {}
+    for event in (each for each in events if each.kind != cluster_log.OPERATION_FAILED):
+        own = [entry for entry in entries if entry.subject == event.subject]
+        asked = [entry.at for entry in own if entry.kind == cluster_log.FENCING_ASKED and entry.at <= event.at]
+        lost_at = find_loss(own, event.subject, asked[-1]) if asked else None
+        if lost_at is None:
+            continue
+        endings = (cluster_log.RETURNED, cluster_log.FENCING_CONFIRMED)
+        end = next((entry for entry in own if entry.kind in endings and entry.at > asked[-1]), None)
+        if end is not None and end.kind == cluster_log.RETURNED:
+            absences.setdefault(event.subject, Absence(node=event.subject, lost_at=lost_at, back_at=end.at))
+    return tuple(absences.values())
+
+
+def find_beginning(first: ClusterEvent, entries: Sequence[ClusterEvent]) -> float:
+    """Return when the cluster first had to decide on an incident's trouble."""
+    lost_at = find_loss(entries, first.subject, first.at)
+    earlier = (absence.lost_at for absence in find_absences([first], entries))
+    return min((first.at if lost_at is None else lost_at, *earlier))
+
+
+def is_after_fencing(saved: ClusterSnapshot, first: ClusterEvent) -> bool:
+    """Tell whether a saved cluster has forgotten already what ran on the fenced node."""
+    is_off = any(node.name == first.subject and not (node.is_online or node.is_unclean) for node in saved.nodes)
+    return is_off and first.kind == cluster_log.FENCING_CONFIRMED
 
 
 def _is_same(at: float, event: ClusterEvent) -> bool:
@@ -192,10 +229,12 @@ def find_moments(evidence: Evidence, faults: Sequence[Fault]) -> tuple[IncidentM
     """Return what happened, in its order, each thing once."""
     services = {resource.name for resource in evidence.now.resources if resource.kind in (GUEST, ADDRESS)}
     since = min((fault.at for fault in faults), default=evidence.events[0].at)
+    returned = {absence.node: absence.lost_at for absence in find_absences(evidence.events, evidence.entries)}
+    since = min((since, *returned.values()))
     moments = [
         IncidentMoment(at=fault.at, message=f"{fault.node} fails (calculated)")
         for fault in faults
-        if fault.node and not any(_is_same(fault.at, event) for event in evidence.events)
+        if fault.node and fault.node not in returned and not any(_is_same(fault.at, event) for event in evidence.events)
     ]
     for lost_at, back_at in find_quorum_waits(evidence, faults):
         moments.append(IncidentMoment(at=lost_at, message="quorum is lost: nothing is fenced or started"))
@@ -307,7 +346,7 @@ def without_next_incident(evidence: Evidence, until: float) -> Evidence:
     return evidence.replace(entries=tuple(entries))
 
 
-def make_title(events: Sequence[ClusterEvent], recoveries: Sequence[Recovery]) -> str:
+def make_title(events: Sequence[ClusterEvent], recoveries: Sequence[Recovery], absences: Sequence[Absence] = ()) -> str:
     """Return the incident in one sentence."""
     fenced = dict.fromkeys(event.subject for event in events if event.kind == cluster_log.FENCING_CONFIRMED)
     unfenced = dict.fromkeys(
@@ -319,7 +358,10 @@ def make_title(events: Sequence[ClusterEvent], recoveries: Sequence[Recovery]) -
     if not parts:
         more = f" and {format_count(len(failures) - 1, 'more failure')}" if len(failures) > 1 else ""
         parts = [f"{failures[0]}{more}"]
-    return f"{', '.join(parts)}; {_describe_outages(recoveries)}"
+    returns = [f"{each.node} was lost for {each.back_at - each.lost_at:.0f} s and came back" for each in absences]
+    # Whether the guests could work meanwhile is not known.
+    outages = "no guest was restarted" if absences and not recoveries else _describe_outages(recoveries)
+    return f"{', '.join((*returns, *parts))}; {outages}"
 
 
 def _describe_outages(recoveries: Sequence[Recovery]) -> str:
@@ -381,7 +423,12 @@ def find_savings(evidence: Evidence, phases: Mapping[str, float], recoveries: Se
         "at a time)"
         for lost_at, back_at in find_quorum_waits(evidence, find_faults(evidence))
     ]
-    return (*waits, *savings, *filter(None, map(_describe_saving, failures.values())))
+    splits = [
+        f"{absence.node} came back by itself, but Pacemaker calls off no fencing, and guests on DRBD stand still while "
+        "it waits; if a switch was away, a second corosync link past that switch avoids both"
+        for absence in find_absences(evidence.events, evidence.entries)
+    ]
+    return (*waits, *splits, *savings, *filter(None, map(_describe_saving, failures.values())))
 
 
 def _describe_saving(failure: ClusterEvent) -> str:

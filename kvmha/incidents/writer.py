@@ -64,6 +64,11 @@ LOCK = "/run/kvmha/incidents.lock"
 SAVED_INPUTS = "/var/lib/pacemaker/pengine"
 """Where Pacemaker's scheduler saves the cluster as it was at each decision."""
 
+NOT_SAVED = (
+    "no predictions: Pacemaker on this node has not saved how the cluster was before, so every guest that has started "
+    "since counts as away"
+)
+
 
 def write_due_reports(host: Host) -> tuple[Incident, ...]:
     """Write the reports that are due, if this node coordinates the cluster, and return them.
@@ -186,20 +191,23 @@ def make_incident(host: Host, status: ClusterStatus, trouble: tuple[ClusterEvent
     log = journals.gather_log(access, _list_members(status), trouble[0].at - EARLIER_S)
     entries = tuple(filter(None, map(cluster_log.event_of, log.lines)))
     first = trouble[0]
-    lost_at = analysis.find_loss(entries, first.subject, first.at)
     # If the first decision of this node follows the recovery, another node was the coordinator at the time.
     starts = (each.at for each in entries if each.kind == cluster_log.START_ASKED and each.at >= first.at)
     decided_by = min(starts, default=float("inf")) + analysis.SAME_S
-    before, problem = read_cluster_before(host, first.at if lost_at is None else lost_at, decided_by)
+    before, problem = read_cluster_before(host, analysis.find_beginning(first, entries), decided_by)
+    if before is not None and analysis.is_after_fencing(before, first):
+        before = None
+        problem = NOT_SAVED
     evidence = analysis.without_next_incident(Evidence(events=trouble, entries=entries, before=before, now=now), until)
     faults = analysis.find_faults(evidence)
     recoveries = analysis.find_recoveries(evidence, faults)
     phases = analysis.find_phases(evidence, recoveries, faults)
     subjects = tuple(dict.fromkeys(event.subject for event in trouble))
-    at = min([first.at, *(fault.at for fault in faults)])
+    absences = analysis.find_absences(trouble, evidence.entries)
+    at = min([first.at, *(fault.at for fault in faults), *(absence.lost_at for absence in absences)])
     return Incident(
         id=_make_id(at, subjects[0]), at=at, until=until, node=access.here, cluster=now.cluster,
-        title=analysis.make_title(trouble, recoveries), subjects=subjects,
+        title=analysis.make_title(trouble, recoveries, absences), subjects=subjects,
         drill=analysis.find_drill(log.lines, at, first.at),
         moments=analysis.find_moments(evidence, faults), recoveries=recoveries, phases=phases,
         savings=analysis.find_savings(evidence, phases, recoveries), level=protection_status.level,
@@ -228,10 +236,7 @@ def read_cluster_before(host: Host, at: float, until: float = float("inf")) -> t
     times = sorted((host.changed_at(path), path) for path in inputs)
     path = next((path for changed_at, path in times if at <= changed_at <= until), "")
     if not path:
-        return None, (
-            "no predictions: Pacemaker on this node has not saved how the cluster was before, so every guest that "
-            "has started since counts as away"
-        )
+        return None, NOT_SAVED
     try:
         with crm_simulate.temporary_folder() as folder:
             files = ClusterFiles(cib=path, corosync_conf=corosync_conf.PATH)

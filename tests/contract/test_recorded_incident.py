@@ -55,6 +55,7 @@ class Coordinator(FakeHost):
         self.written[SAVED] = 1797878982.8
         self.commands[crm_mon.ARGV] = crm_mon_xml(recorded("after.state.xml"))
         self.commands[cib.query_argv()] = recorded("after.cib.xml")
+        self.commands["corosync-cfgtool", "-s"] = ""
         self.is_disk_full = False
         self.given = []
         """What the other nodes were given, and by which node's name."""
@@ -64,7 +65,7 @@ class Coordinator(FakeHost):
 
     def run(self, *argv, given="", **more):
         if argv == crm_simulate.STATE_ARGV:
-            is_now = given == recorded("after.cib.xml")
+            is_now = 'expected="down"' in given
             self.commands[argv] = recorded("after.state.xml" if is_now else "before.state.xml")
         elif "--save-graph" in argv:
             self.commands[argv] = (1, "", "no transition is recorded")
@@ -125,6 +126,28 @@ def test_a_power_cut_is_one_report_two_minutes_after_the_fencing(sent):
     )
     assert incident.points[0].said == "n2 is offline"
     assert (incident.drill, incident.notes) == ("", ())
+
+
+@pytest.mark.parametrize("has_first_input", [True, False])
+def test_a_node_that_is_fenced_after_its_return_has_lost_its_guests(sent, has_first_input):
+    """The first decision after the fencing no longer shows what the node has run."""
+    host = power_cut()
+    entries = map(json.loads, host.journals["n1"])
+    lost = next(each for each in entries if "n2 state is now lost" in each["MESSAGE"] and "controld" in str(each))
+    back = {"MESSAGE": "notice: Node n2 state is now member", "__REALTIME_TIMESTAMP": f"{(FENCED_AT - 10) * 1e6:.0f}"}
+    host.journals["n1"].append(json.dumps(lost | back))
+    later = f"{writer.SAVED_INPUTS}/pe-input-9.bz2"
+    host.files[later] = recorded("after.cib.xml").encode()
+    host.written[later] = FENCED_AT + 1
+    if not has_first_input:
+        del host.files[SAVED]
+    (incident,) = writer.write_due_reports(host)
+    assert re.fullmatch(
+        r"n2 was lost for \d+ s and came back, n2 was fenced; web2 was away for 18.\d s", incident.title
+    )
+    told = [moment.message for moment in incident.moments]
+    assert told[:4] == ["n2 is lost", "fencing of n2 begins", "n2 is a member again", "n2 is fenced"]
+    assert incident.notes == (() if has_first_input else (writer.NOT_SAVED,))
 
 
 def test_the_report_is_on_every_node_and_a_node_that_was_away_gets_it_later(sent, capsys):

@@ -2025,6 +2025,22 @@ old-host-starts-unasked:
   tests:
     - unit/power/test_start_without.py::test_a_loss_that_is_not_accepted_ends_the_start_before_any_change
 
+both-hosts-off:
+  harm: the nodes of a pair switch each other off when their only switch comes back
+  file: alert/fence_race.py
+  text: '        _hold_back(host, lost[0], devices)'
+  instead: '        pass'
+  tests:
+    - sim/test_switch.py::test_one_host_stays_on_and_the_other_comes_back[20]
+
+fenced-member-stays-off:
+  harm: a node that is fenced as a member counts as back, and stays off
+  file: alert/power_on.py
+  text: 'if reason in (IS_BACK, UNDER_WAY, NO_FENCING):'
+  instead: 'if False:'
+  tests:
+    - unit/alert/test_power_on.py::test_what_the_cluster_shows_just_after_a_fencing_leaves_no_node_off
+
 old-host-wins:
   harm: a node with week-old data replaces the configuration of the node that has the current ones
   file: alert/configuration_version.py

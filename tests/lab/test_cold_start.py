@@ -13,6 +13,7 @@ import pytest
 from kvmha.gather.cluster_source import DESCRIPTION
 from kvmha.host import Host
 from kvmha.lab import guest as lab_guest
+from kvmha.lab import network
 from kvmha.lab.blackout import BlackoutDrill
 from kvmha.lab.cluster_setup import describe_cluster
 from kvmha.lab.plan import BMC_PASSWORD, make_plan
@@ -344,3 +345,38 @@ def test_a_node_of_a_pair_that_runs_guests_unseen_is_switched_off_first(pair_lab
         assert "n2: switched off" in start(pair, "--without", "n2")
         assert_guests_answer(pair)
         assert pair.lab.leader("n2") is None
+
+
+def set_switch(pair, *, is_on):
+    for node in pair.plan.nodes:
+        network.set_links(pair.host, pair.plan, node, range(len(network.BRIDGES)), is_joined=is_on)
+
+
+def read_journal(pair, node, *matches):
+    return pair.run(node, "journalctl", "--quiet", "--output=cat", *matches).out
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(900)
+def test_one_node_gives_way_when_the_only_switch_restarts(pair_lab):
+    pair = Cluster(pair_lab, Host())
+
+    def list_giving_way():
+        return [node for node in pair.nodes if "no carrier" in read_journal(pair, node, "KVMHA_EVENT=fence-race")]
+
+    pair.settled()
+    with watched(pair):
+        set_switch(pair, is_on=False)
+        try:
+            (loser,) = pair.wait("a node gives way", list_giving_way)
+            pair.lab.story.touch(loser)
+            pair.wait("its agent is ended", lambda: "signal" in read_journal(pair, loser, "-t", "pacemaker-fenced"))
+        finally:
+            set_switch(pair, is_on=True)
+        (survivor,) = set(pair.nodes) - {loser}
+        pair.wait("the fencing is over", lambda: all(e.status != "pending" for e in pair.status(survivor).fencings))
+        print(read_journal(pair, survivor, "-t", "pacemaker-fenced"))
+        pair.settled(survivor)
+        pair.wait("both are online", lambda: all(node.is_online for node in pair.status(survivor).nodes))
+        assert not pair.status(survivor).losses_of_power(survivor)
+        assert_guests_answer(pair)

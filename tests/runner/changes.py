@@ -11,7 +11,7 @@ TESTS = {
     "kvmha/": "lab/acceptance lab/upgrade",
     "kvmha/admission/": "lab/guest_commands lab/balance",
     "kvmha/adopt/": "lab/adopt",
-    "kvmha/alert/": "lab/pacemaker_alerts",
+    "kvmha/alert/": "lab/cold_start lab/pacemaker_alerts",
     "kvmha/apply/": "lab/apply* lab/getting_started* lab/drbd/getting_started* lab/drbd/nodes lab/drbd/upgraded_pair "
     "lab/played_quorum sim/mains",
     "kvmha/backup/": "backups/* zoo/* contract/backup_* lab/*backup* lab/drbd/snapshot*",

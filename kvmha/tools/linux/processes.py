@@ -22,11 +22,14 @@ def find_by_program(program: str) -> list[int]:
     return pids
 
 
-def list_children() -> list[int]:
-    """Return the pids of the processes that this one has started."""
+def list_children(pid: int | None = None) -> list[int]:
+    """Return the pids of the processes that a process has started, by default this one."""
     import psutil
 
-    return [child.pid for child in psutil.Process().children()]
+    try:
+        return [child.pid for child in psutil.Process(pid).children()]
+    except psutil.NoSuchProcess:
+        return []
 
 
 def read_environment(pid: int) -> dict[str, str]:

@@ -17,6 +17,12 @@ class NodePsutil(FakePsutil):
     def _host(self):
         return current.process.node.host
 
+    def Process(self, pid):
+        processes = current.process.node.processes
+        shown = super().Process(pid)
+        shown.children = lambda: [each for each in processes.values() if each.parent is processes[pid]]
+        return shown
+
     def net_if_stats(self):
         return {"eth0": SimpleNamespace(mtu=1500)}
 

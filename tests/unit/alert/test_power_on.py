@@ -138,7 +138,35 @@ def test_what_has_failed_or_is_about_another_node_is_left_alone(host, changes):
 def test_it_is_not_switched_on_without_need(host, seen):
     host.commands[crm_mon.ARGV] = seen
     assert power_on.run(EVENT, host) == 0
-    assert host.ran == [crm_mon.ARGV]
+    assert set(host.ran) == {crm_mon.ARGV}
+
+
+@pytest.mark.parametrize("seconds", [2, 140])
+@pytest.mark.parametrize(
+    "first",
+    [status(REBOOT, n3="true"), status(), status(REBOOT, ("reboot", "pending", ""))],
+    ids=["still a member", "no history yet", "second request"],
+)
+def test_what_the_cluster_shows_just_after_a_fencing_leaves_no_node_off(host, first, seconds):
+    host.wall_clock = host.now
+    host.write(f"{power_on.NOTES_FOLDER}/n3", str(host.wall_clock()))
+    host.commands[crm_mon.ARGV] = first
+    host.after(seconds, lambda: host.commands.update({crm_mon.ARGV: status(REBOOT)}))
+    power_on.run(EVENT, host)
+    host.sleep(power_on.OVERDUE_S)
+    power_on.power_on_overdue_nodes(host)
+    assert (host.ran.count(ON), power_on.read_notes(host)) == (1, {})
+
+
+def test_people_are_told_of_a_node_whose_second_fencing_never_ends(host):
+    host.wall_clock = host.now
+    host.write(f"{power_on.NOTES_FOLDER}/n3", str(host.wall_clock()))
+    host.commands[crm_mon.ARGV] = status(REBOOT, ("reboot", "pending", ""))
+    for seconds, kinds in ((power_on.OVERDUE_S, []), (power_on.STUCK_S, ["power-on-failed"])):
+        host.sleep(seconds)
+        power_on.power_on_overdue_nodes(host)
+        assert [each.kind for each in host.told] == kinds
+    assert ON not in host.ran
 
 
 FABRIC = (

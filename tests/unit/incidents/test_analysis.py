@@ -52,6 +52,15 @@ def test_the_guests_of_a_node_that_cannot_be_fenced_do_not_run():
     assert (title, away) == ("n2 could not be fenced; web1 and web2 are still away", {"web1": None, "web2": None})
 
 
+def test_of_a_split_that_ends_without_a_fencing_it_is_not_said_that_nothing_was_away():
+    asked = event(1, cluster_log.FENCING_ASKED, "n2")
+    failed = event(30, cluster_log.FENCING_FAILED, "n2", reason="Error occurred")
+    back = event(40, cluster_log.RETURNED, "n2")
+    title = analysis.make_title([failed], (), analysis.find_absences([failed], (LOST, asked, failed, back)))
+    assert title == "n2 was lost for 40 s and came back, n2 could not be fenced; no guest was restarted"
+    assert not analysis.find_absences([FENCED], (LOST, asked, FENCED, back)), "it has booted after its fencing"
+
+
 def test_a_node_that_was_fenced_while_it_ran_took_its_guests_at_that_moment():
     stop = event(0, cluster_log.OPERATION_FAILED, "web2", "n2", operation="stop", reason="error")
     after = event(6, cluster_log.LOST, "n2")

@@ -1,0 +1,168 @@
+"""Keep the nodes of a pair from switching each other off when their only switch comes back.
+
+A delay gives one node a head start in a split. Pacemaker counts it from the request (schedule_stonith_command), so it
+is used up while no fence device can be reached, and both fence agents get through together. Therefore the node that is
+to lose ends the agents that its fencer starts, until the other node has had its turn.
+
+Invariant: this only makes fencings fail, which Pacemaker takes for no proof of anything. It changes no setting, so
+it ends with its process. It begins only where no device could work anyway.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import site
+import sys
+import threading
+
+from kvmha import system_log
+from kvmha.errors import UserError
+from kvmha.host import SIGKILL, CommandError
+from kvmha.nodes import fencing_request
+from kvmha.policy.network_links import why_link_cut
+from kvmha.tools.corosync import corosync_quorumtool
+from kvmha.tools.linux import processes
+from kvmha.tools.network import network_path, rtnetlink
+from kvmha.tools.pacemaker import crm_mon
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Collection
+
+    from kvmha.facts import Facts
+    from kvmha.facts.records import FenceDevice
+    from kvmha.host import Host
+    from kvmha.policy.cluster_snapshot import ClusterSnapshot
+
+HEAD_START_S = 180.0
+"""From the return of the carrier: a switch may forward only a minute or two later, and an attempt takes up to one."""
+
+AGENT_POLL_S = 0.1
+"""An agent needs longer to start, to ask for the power's state, and to send its order."""
+
+POLL_S = 5.0
+
+TIMEOUT_S = 30.0
+
+LOOKUP_S = 2.0
+
+FENCER = "pacemaker-fenced"
+
+
+def give_way(host: Host) -> None:
+    """Hold back this node's fencing of its peer, if and as long as that is needed. Never raises."""
+    try:
+        if any(link.is_up and not link.has_carrier and not link.gathers for link in rtnetlink.links()):
+            _give_way_in_split(host)
+    except (CommandError, UserError, OSError, ImportError) as error:
+        _log(f"cannot hold back this node's fencing: {error}")
+
+
+def _give_way_in_split(host: Host) -> None:
+    status = crm_mon.query_again(host, timeout=TIMEOUT_S)
+    members = [node for node in status.nodes if node.kind != "remote"]
+    online = [node.name for node in members if node.is_online]
+    lost = [node.name for node in members if node.is_unclean and not node.is_online]
+    if (len(members), len(online), len(lost)) != (2, 1, 1):
+        return
+    if devices := _find_cut_devices(host, online[0], lost[0]):
+        _hold_back(host, lost[0], devices)
+
+
+def is_to_lose(facts: Facts, snapshot: ClusterSnapshot, here: str, peer: str) -> bool:
+    """Tell whether a node gives way: the one whose own fencing is delayed less."""
+    from kvmha.policy.failover import priority_delay
+
+    def rank(node: str, rival: str) -> tuple[float, str]:
+        first_level = next(iter(facts.fencing_of(node)), ())
+        delay_s = sum(device.delay_base_s(node) for device in first_level)
+        return -delay_s - priority_delay(snapshot, (rival,), (node,)), node
+
+    return rank(here, peer) > rank(peer, here)
+
+
+def _find_cut_devices(host: Host, here: str, peer: str) -> list[FenceDevice]:
+    """Return the peer's fence devices, if this node is to lose a race, and has no carrier towards any of them."""
+    if "2Node" not in corosync_quorumtool.query(host, timeout=TIMEOUT_S).flags:
+        return []
+    # lxml and psutil only now: an ordinary failover needs the processor.
+    if sys.flags.no_site:
+        site.main()
+    from kvmha.gather import cluster_source, fence_trials
+    from kvmha.tools.pacemaker import cib
+    from kvmha.tools.pacemaker.cib import node_status
+
+    facts = fence_trials.gather_facts(host)
+    devices = [device for level in facts.fencing_of(peer) for device in level]
+    if not all(_is_cut(host, device) for device in devices):
+        return []
+    # Only the peer knows how its action has ended, and so it may count other priorities. Both may give way.
+    results = node_status.operation_results(cib.query_document(host).root)
+    is_unsure = any(each.rc == node_status.PENDING and each.node == peer and not each.interval_ms for each in results)
+    return devices if is_unsure or is_to_lose(facts, cluster_source.gather_live_snapshot(host), here, peer) else []
+
+
+def _is_cut(host: Host, device: FenceDevice) -> bool:
+    """Tell whether the way to a device has no carrier, or its route or its name server has gone with that."""
+    address = device.params.get("ip") or device.params.get("ipaddr", "")
+    if not address:
+        return False
+    if ":" not in address and not address.replace(".", "").isdecimal():
+        try:
+            address = network_path.parse_lookup(host.run(*network_path.lookup_argv(address), timeout=LOOKUP_S).out)
+        except CommandError:
+            return True
+    name = network_path.parse_route(host.run(*network_path.route_argv(address), timeout=TIMEOUT_S, ok=None).out)
+    links = rtnetlink.links()
+    return not name or any(link.name == name and why_link_cut(link, links) for link in links)
+
+
+def _hold_back(host: Host, peer: str, devices: Collection[FenceDevice]) -> None:
+    fencers = processes.find_by_program(FENCER)
+    _log(f"no carrier towards the fence devices of {peer}: holding back its fencing, so that only one node is fenced")
+    agents = {device.agent for device in devices}
+    threading.Thread(target=_end_agents, args=(host, fencers, agents), daemon=True).start()
+    try:
+        deadline = host.now() + HEAD_START_S
+        while host.now() < deadline and _is_undecided(host, peer):
+            host.sleep(POLL_S)
+            if all(_is_cut(host, device) for device in devices):
+                deadline = host.now() + HEAD_START_S
+    finally:
+        agents.clear()
+    _log(f"no longer holding back the fencing of {peer}")
+    # Pacemaker may have given up meanwhile.
+    fencing_request.start(host)
+
+
+def _is_undecided(host: Host, peer: str) -> bool:
+    """Tell whether the peer is lost, or a fencing is under way: Pacemaker calls none off for a node that is back."""
+    try:
+        status = crm_mon.query(host, timeout=TIMEOUT_S)
+    except CommandError:
+        return True
+    if status is None:
+        return False
+    is_pending = any(fencing.takes_power and fencing.status == "pending" for fencing in status.fencings)
+    return is_pending or any(node.name == peer and node.is_unclean for node in status.nodes)
+
+
+def _end_agents(host: Host, fencers: Collection[int], agents: set[str]) -> None:
+    """Kill these programs among the fencer's children, until the set is emptied."""
+    while agents:
+        for fencer in fencers:
+            for pid in processes.list_children(fencer):
+                _end_agent(host, pid, agents)
+        host.sleep(AGENT_POLL_S)
+
+
+def _end_agent(host: Host, pid: int, agents: set[str]) -> None:
+    def is_agent() -> bool:
+        return any(word.rpartition("/")[2] in agents for word in host.cmdline(pid))
+
+    with contextlib.suppress(OSError):
+        host.kill(pid, SIGKILL, still=is_agent, wait=0.0)
+
+
+def _log(text: str) -> None:
+    system_log.write("kvmha", text, priority=system_log.WARNING, fields={"EVENT": "fence-race"})
