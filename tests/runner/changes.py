@@ -13,7 +13,7 @@ TESTS = {
     "kvmha/adopt/": "lab/adopt",
     "kvmha/alert/": "lab/cold_start lab/pacemaker_alerts",
     "kvmha/apply/": "lab/apply* lab/getting_started* lab/drbd/getting_started* lab/drbd/nodes lab/drbd/upgraded_pair "
-    "lab/played_quorum sim/mains",
+    "lab/played_quorum lab/drbd/pair_quorum_device sim/mains",
     "kvmha/backup/": "backups/* zoo/* contract/backup_* lab/*backup* lab/drbd/snapshot*",
     "kvmha/changes/": "zoo/* backups/recovery lab/guest_* lab/cluster_definitions",
     "kvmha/check/": "lab/cluster_check lab/host_check lab/contract_in_node lab/drbd/host_mistakes",
