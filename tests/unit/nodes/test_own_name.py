@@ -40,6 +40,7 @@ MAY_USE_HOST_NAME = {
     "imports/node_fit.py",
     "metrics/server.py",
     "nodes/__init__.py",
+    "replication/stopped_replica.py",
     "replication/storage_report.py",
     "resources/drbd/local_replica.py",
     "resources/drbd/replica_state.py",
