@@ -82,7 +82,8 @@ def try_to_end(access: NodeAccess, mark: str, *, allows_restart: bool = False) -
     status = crm_mon.query_again(host, timeout=QUERY_TIMEOUT_S)
     for node in status.nodes:
         if not node.is_unclean and (node.is_pending or not node.is_online):
-            return f"{node.name} is out of the cluster, and its guests may run (systemctl start pacemaker there)"
+            remedy = f"systemctl start pacemaker there; only if it has no power: pcs property set {MODE}="
+            return f"{node.name} is out of the cluster, and its guests may run ({remedy})"
     if not status.is_quorate:
         return "no quorum"
     # A lost node is fenced only after the maintenance.

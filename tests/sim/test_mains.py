@@ -281,3 +281,14 @@ def test_the_host_of_the_command_dies_in_the_maintenance_and_is_fenced():
     with held(world, SETUP, "systemd-run", "crm_resource"):
         hit(world, faults.POWER, "n1")
     expect_places(world, dict.fromkeys(PLACES, "n2"))
+
+
+def test_a_host_that_dies_during_its_restart_is_left_to_a_person():
+    world = mains.before_watchdogs()
+    kill_in_restart(world)
+    hit(world, faults.POWER, "n2")
+    world.sleep(120)
+    assert mains.is_in_maintenance(world)
+    expect_places(world, {"web1": "n1"})
+    assert world.run("n1", "crm_attribute", "--name", "maintenance-mode", "--delete").rc == 0
+    expect_places(world, dict.fromkeys(PLACES, "n1"))

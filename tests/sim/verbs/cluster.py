@@ -17,6 +17,9 @@ APPLY = f"cluster apply {DESCRIPTION} --allow-restart"
 LAST_MEMBER = "^power cut of n1"
 """The only member of a pair has no quorum after its boot, and needs the steps of docs/troubleshooting.md first."""
 
+IN_RESTART = r"^power cut .*(kvmha-restart-cluster|enable sbd|systemctl \w+ corosync[ )]|crm_mon)"
+"""A host that dies while its daemons restart needs a person (docs/fencing.md); test_mains.py has that story."""
+
 
 def edit_description(world, old, new):
     """Write the cluster's description on n1, with its passwords and a change."""
@@ -155,7 +158,14 @@ def has_published(world):
 CASES = [
     Case(APPLY, matches_description, changed_description, orders={"db1": [STOP]}, points=16),
     Case(f"cluster setup {DESCRIPTION}", is_set_up, bare_hosts, points=20),
-    Case(mains.SETUP, mains.has_watchdogs, mains.before_watchdogs, name="a quorum device and sbd", points=15),
+    Case(
+        mains.SETUP,
+        mains.has_watchdogs,
+        mains.before_watchdogs,
+        name="a quorum device and sbd",
+        spared=IN_RESTART,
+        points=15,
+    ),
     Case(f"node add n3 {DESCRIPTION}", is_set_up, third_host, points=15),
     Case(
         f"node replace n2 {DESCRIPTION}",
