@@ -77,6 +77,7 @@ def test_nodes_that_are_not_ready_refuse_it():
     assert "n2: offline" in refusal(world)
 
 
+@pytest.mark.lasting_fault("a replica is excluded by hand")
 def test_what_would_be_lost_with_a_role_refuses_it():
     world = earlier_pair()
     role = f"primary-{VDB}"
