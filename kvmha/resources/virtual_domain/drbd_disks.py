@@ -116,14 +116,14 @@ class DrbdDisks:
             if replica.resource in known and any(openers.is_open_in(self._host, pid, replica) for pid in pids)
         ]
 
-    def is_waiting_for_fencing(self, guest: GuestIdentity) -> bool:
+    def is_waiting_for_fencing(self, status_xml: str) -> bool:
         """Tell whether a guest writes to devices of DRBD only, and one of them holds its I/O until a fencing."""
         from kvmha.storage.disks import find_disks, find_drbd_minor
         from kvmha.tools import drbd
         from kvmha.tools.domain import DomainXmlError
 
         try:
-            disks = find_disks(self._host, qemu_process.read_status_xml(self._host, guest))
+            disks = find_disks(self._host, status_xml)
             minors = {find_drbd_minor(self._host, disk) for disk in disks if disk.is_written}
             if not minors or None in minors:
                 return False

@@ -10,7 +10,7 @@ holds the monitor, and the guest then ends by signals alone.
 
 One process counts as stopped before it has gone: a QEMU that is killed, and whose last writes DRBD holds until the peer
 is fenced. It executes nothing any more. While it has the devices open they stay promoted, so that no other node starts
-the guest, and a start here refuses too. A failed stop would have the only node fenced that is left.
+the guest; here it keeps QEMU's locks on them. A failed stop would have the only node fenced that is left.
 """
 
 from __future__ import annotations
@@ -124,6 +124,8 @@ class GuestStop:
         """Stop the guest. Raises OcfError if it is not provably absent when the time is up."""
         if not self._why_not_absent():
             return
+        # libvirt forgets a QEMU that outlasts its destroy.
+        status_xml = qemu_process.read_status_xml(self.host, self.guest)
         try:
             self._end_with_consent()
         except LibvirtUnusable as error:
@@ -134,7 +136,7 @@ class GuestStop:
                 self._press_power_button()
         self._power_off()
         reason = self._wait_until_absent(self.agent.time_left(DRBD_LIMIT))
-        if reason and self._is_killed() and self.agent.drbd_disks().is_waiting_for_fencing(self.guest):
+        if reason and self._is_killed() and self.agent.drbd_disks().is_waiting_for_fencing(status_xml):
             self._warn("its QEMU is killed, and goes when DRBD's peer is fenced")
             return
         reason = reason and self._wait_until_absent(self.agent.time_left())
@@ -385,7 +387,8 @@ class GuestStop:
         return None
 
     def _is_killed(self) -> bool:
-        processes = [self.host.process(pid) for pid in self._pids()]
+        pids = (pid for pid, handle in self._process_handles.items() if not self.host.is_over(handle))
+        processes = [self.host.process(pid) for pid in pids]
         return bool(processes) and all(process is not None and process.is_ending for process in processes)
 
     def _why_unkillable(self, pid: int) -> str:

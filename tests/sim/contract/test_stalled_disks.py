@@ -109,7 +109,6 @@ def end(bench):
             process = bench.host.process(pid)
             # With I/O by threads the first thread is a zombie, and another one waits.
             yield "killed", process.state in "DZ", process.is_ending, bench.find_state(bench.connection)
-            yield "found", qemu_process.find_processes(bench.host, WEB1) == [pid]
         bench.wait(lambda: not bench.find_state(bench.connection) and not qemu_process.find_processes(bench.host, WEB1))
 
 

@@ -18,6 +18,7 @@ exists -
 """
 
 
+@pytest.mark.parametrize("is_forgotten", [False, True])
 @pytest.mark.parametrize(
     ("paths", "suspended", "is_killed", "code"),
     [
@@ -29,15 +30,24 @@ exists -
     ],
 )
 def test_only_a_killed_one_that_waits_for_a_fencing_is_stopped(
-    host, libvirt, mocker, paths, suspended, is_killed, code
+    host, libvirt, mocker, paths, suspended, is_killed, code, is_forgotten
 ):
+    def destroy(*_arguments, **_options):
+        """libvirt 9.0 gives up after a while, and drops the domain. With I/O by threads a zombie is left."""
+        if not is_forgotten:
+            raise LibvirtError("says: Device or resource busy")
+        libvirt.end(guest)
+        host.processes[guest.pid] = ()
+        read_status.return_value = ""
+
     host.files[CONFIG] = definition().encode()
     guest = libvirt.run_guest()
     host.deaf[guest.pid] = {SIGTERM, SIGKILL}
     host.states[guest.pid] = Process(state="D", threads=3, is_ending=is_killed)
-    mocker.patch.object(type(libvirt), "destroy", side_effect=LibvirtError("says: Device or resource busy"))
+    mocker.patch.object(type(libvirt), "destroy", side_effect=destroy)
     disks = "".join(f"<disk type='block'><source dev='{path}'/><target dev='vda'/></disk>" for path in paths)
-    mocker.patch.object(qemu_process, "read_status_xml", return_value=definition(more=f"<devices>{disks}</devices>"))
+    read_status = mocker.patch.object(qemu_process, "read_status_xml")
+    read_status.return_value = definition(more=f"<devices>{disks}</devices>")
     host.devices.update({"/dev/drbd100": (DRBD_MAJOR, 100), "/dev/drbd101": (DRBD_MAJOR, 101), "/dev/sdb": (8, 16)})
     host.files[drbd.LOADED] = b"version: 8.4.11\n"
     host.commands[drbd.events_argv()] = EVENTS.format(suspended)
