@@ -67,6 +67,16 @@ def test_either_node_may_notice_it_first(first):
     restore_link(world)
 
 
+def test_the_link_may_carry_the_migration_too():
+    world = begin_migration()
+    world.cut_path("libvirt")
+    world.cut_path("drbd")
+    expect_places(world, PLACES, 15)
+    world.sleep(10)
+    world.cut_path("libvirt", False)
+    restore_link(world)
+
+
 def test_a_link_that_is_back_before_the_target_has_stepped_down_costs_nothing():
     world = begin_migration()
     world.part(pace.Pace).program_s = drbd_connection.CONNECT_S
@@ -152,8 +162,7 @@ def test_the_disks_of_a_node_ask_the_cluster_together():
 # ---------------------------------------------------------------- late fencing
 
 
-@pytest.mark.parametrize("is_full", [False, True])
-def test_a_replica_that_went_on_after_a_late_fencing_is_the_newest_after_its_next_start(is_full):
+def go_on_after_late_fencing(*, is_full):
     world = pair.pair()
     if is_full:
         hit(world, faults.FULL_VAR, "n1")
@@ -162,6 +171,22 @@ def test_a_replica_that_went_on_after_a_late_fencing_is_the_newest_after_its_nex
     confirm_off(world)
     expect_places(world, {"web1": "n1"})
     invariants.write_records(world)
+    return world
+
+
+@pytest.mark.parametrize("is_full", [False, True])
+def test_a_replica_that_went_on_after_a_late_fencing_is_the_newest_after_a_power_cut(is_full):
+    world = go_on_after_late_fencing(is_full=is_full)
+    invariants.cut_power(world, world.nodes["n1"])
+    world.nodes["n1"].files.fill("/var", False)
+    world.nodes["n1"].power_on()
+    world.sleep(60)
+    confirm_off(world)
+    expect_places(world, {"web1": "n1"})
+
+
+def test_and_after_a_standby():
+    world = go_on_after_late_fencing(is_full=False)
     world.guests.allow("web1", END, STOP)
     for value in ("on", "off"):
         assert world.run("n1", "crm_attribute", "--node", "n1", "--name", "standby", "--update", value).rc == 0

@@ -108,5 +108,4 @@ class FencingQueue:
         state_file.write(self._host, self._folder, name, values)
 
     def _remove(self, name: str) -> None:
-        with contextlib.suppress(OSError):
-            state_file.remove(self._host, self._folder, name)
+        state_file.discard(self._host, self._folder, name)

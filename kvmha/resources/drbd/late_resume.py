@@ -77,7 +77,8 @@ def _resume(agent: Agent, call: HandlerCall, replicas: list[Replica]) -> list[st
         for name in _list_lost(replica):
             requests.setdefault(name, []).append(request)
     peers = {name: LostPeer(call, name, may_fence=False) for name in requests}
-    waiting: set[str] = set()
+    # DRBD itself resumes those that are connected again, and a new loss may come before the check has ended.
+    waiting = {replica.resource for replica in replicas if all(peer.agrees for peer in replica.peers)}
     for name, peer in peers.items():
         codes = peer.check(requests[name]) if call.time_left() else {}
         waiting.update(each.resource for each in requests[name] if codes.get(each) not in (OUTDATED, FENCED))

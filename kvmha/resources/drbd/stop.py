@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
-
 from kvmha import HELD_MARKS
 from kvmha.host import CommandError, CommandFailed
 from kvmha.ocf import codes, state_file
@@ -120,5 +118,4 @@ def _clean_up(agent: Agent, resource: str, *, notice: str, was_up: bool) -> None
     if last_notice:
         replica_state.update_words(agent, resource, {**dict.fromkeys(stored_values, ""), "told": last_notice})
     else:
-        with contextlib.suppress(OSError):
-            state_file.remove(agent.host, replica_state.STATE_FILE, resource)
+        state_file.discard(agent.host, replica_state.STATE_FILE, resource)

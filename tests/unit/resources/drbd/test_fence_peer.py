@@ -521,6 +521,18 @@ def test_the_monitor_leaves_io_frozen_while_the_peer_may_be_running(host, cluste
     assert stonith_admin.reboot_argv("n2") not in host.ran
 
 
+def test_the_monitor_leaves_a_replica_that_is_connected_again_to_drbd(host, cluster):
+    cluster.meets()
+    assert monitor(host, suspended_at=900) == codes.SUCCESS
+    assert RESUME not in host.ran
+
+
+def test_the_mark_of_a_long_migration_stays_while_the_handler_needs_it(host, cluster):
+    host.files[dual_primary_mark("r1")] = b"target 1.0\n"
+    assert monitor(host, suspended_at=995) == codes.SUCCESS
+    assert host.exists(dual_primary_mark("r1"))
+
+
 def test_the_monitor_needs_nobody_else_to_have_seen_that_the_io_is_frozen(host, cluster):
     """Pacemaker 2.1.5 was seen not to run the clone's monitor, which writes it down, after a maintenance."""
     cluster.online = False
