@@ -47,7 +47,7 @@ OF_A_REPLICA = {
     "kvmha.policy", "kvmha.policy.replica", "kvmha.policy.peer_data", "kvmha.policy.promotion",
     "kvmha.tools", "kvmha.tools.drbd",
     "kvmha.resources", "kvmha.resources.drbd", "kvmha.resources.drbd.params", "kvmha.resources.drbd.replica_state",
-    "kvmha.resources.drbd.peer_data_store", "kvmha.resources.drbd.promotion_score",
+    "kvmha.resources.drbd.lasting_file", "kvmha.resources.drbd.peer_data_store", "kvmha.resources.drbd.promotion_score",
 }  # fmt: skip
 UUID = "3f1f9a52-0c1b-4b6f-9d3e-5f7c2f6b1a01"
 

@@ -7,8 +7,10 @@ import re
 
 import pytest
 
+from kvmha import FENCE_MARKS
 from kvmha.lab.plan import VAGRANT
 from kvmha.tools.drbd import events_argv, statistics
+from kvmha.tools.pacemaker import promotion_constraints
 from tests.lab.drbd.pair import CLONE, RESOURCE, allows_two, without_fencing
 from tests.lab.drbd.test_power_cuts import move
 from tests.lab.drbd.writer import Writer, checksum
@@ -207,7 +209,8 @@ def test_a_window_that_an_agent_left_behind_is_closed_by_the_monitor(pair):
 @pytest.mark.slow
 def test_a_constraint_that_a_handler_left_behind_is_removed_by_the_monitor(pair):
     here, there = pair.sides()
-    environ = (f"DRBD_RESOURCE={RESOURCE}", f"DRBD_PEER={there}", "DRBD_CONF=/etc/drbd.conf")
-    # Called while nothing is wrong: it excludes the peer, as if it had come too late to hear that all is well.
-    pair.run(here, "env", *environ, "/usr/lib/kvmha/drbd-fence-peer", "60", ok=(4,))
+    holder = promotion_constraints.parse(pair.run(here, *promotion_constraints.query_argv()).out, RESOURCE).holder
+    xml = promotion_constraints.exclusion_xml(RESOURCE, holder, own=here, peer=there)
+    pair.run(here, *promotion_constraints.create_argv(xml))
+    pair.run(here, "install", "-D", "/dev/null", f"{FENCE_MARKS}/{RESOURCE}")
     pair.wait("the constraint is gone", lambda: not pair.constraints())
