@@ -199,9 +199,13 @@ class Cluster:
 
     def bring_home(self):
         """Restore the cluster unless it is well, remembers no failure, and has every guest at home."""
-        history = ("cibadmin", "--query", "--scope", "status")
-        if not self.is_at_home() or 'name="fail-count-' in self.run(self.nodes[0], *history).out:
+        if not self.is_at_home() or self.list_failed():
             self.restore()
+
+    def list_failed(self):
+        """Return the resources that have a fail count. The -1 with which the watch clears stale history is none."""
+        history = self.run(self.nodes[0], "cibadmin", "--query", "--scope", "status").out
+        return sorted(set(re.findall(r'name="fail-count-([^#"]+)[^"]*"(?! value="-1")', history)))
 
     def bring_nodes_back(self):
         """Give back power and cables, and wait until all nodes are online."""
@@ -256,7 +260,10 @@ class Cluster:
 
     def _all_online(self):
         status = self.status()
-        return status is not None and {n.name for n in status.nodes if n.is_online} == set(self.nodes)
+        # A node that is back before its fencing joins, and then loses its power again.
+        if status is None or any(fencing.takes_power and fencing.status == "pending" for fencing in status.fencings):
+            return False
+        return {node.name for node in status.nodes if node.is_online and not node.is_unclean} == set(self.nodes)
 
 
 def compare_and_put_back(request, lab, first):

@@ -46,7 +46,7 @@ def configuration(cluster):
 
 
 def has_failures(cluster, name):
-    return f'name="fail-count-{name}#' in cluster.run("n1", "cibadmin", "--query", "--scope", "status").out
+    return name in cluster.list_failed()
 
 
 def add(cluster, *fields, devices=CONSOLES, is_uefi=False):

@@ -81,6 +81,5 @@ def test_a_pair_becomes_one_of_debian_13_and_only_the_guests_restart_that_the_pa
     assert [guest for guest in pair.guests if upgraded[guest] != boots[guest]] == named
     pair.run("n2", "kvmha", "drain", "n2", timeout=600)
     assert read_boots(pair) == upgraded
-    history = pair.run("n1", "cibadmin", "--query", "--scope", "status").out
-    assert 'name="fail-count-' not in history
+    assert pair.list_failed() == []
     assert "reboot" not in pair.run("n1", "stonith_admin", "--history", "*").out

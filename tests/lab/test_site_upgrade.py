@@ -121,7 +121,7 @@ def test_both_sites_are_upgraded_node_by_node_without_a_restart_and_nothing_is_l
     for site, cluster in sites.clusters.items():
         sites.kvmha(site, "cluster", "apply", YAML)
         cluster.settled()
-        assert 'name="fail-count-' not in cluster.run("n1", "cibadmin", "--query", "--scope", "status").out
+        assert cluster.list_failed() == []
     problems = list_problems(sites)
     assert find_qemus(sites) == qemus
 

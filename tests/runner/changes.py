@@ -61,7 +61,7 @@ TESTS = {
     "kvmha/watch/": "lab/cluster_watch lab/silence lab/balance lab/drbd/full_pool",
     "kvmha/whatif/": "lab/whatif lab/scheduler/*",
     "agents/": "lab/acceptance",
-    "cluster-templates/": "contract/templates lab/contract_in_node lab/failover",
+    "cluster-templates/": "contract/templates lab/contract_in_node lab/failover lab/rendered_scripts",
     "cockpit/": "lab/cockpit* contract/page_programs",
     "handlers/": "lab/drbd/faults",
     "kvmha/tools/network/": "contract/vlan_bridges zoo/* lab/contract_in_node lab/debian_13",
