@@ -328,7 +328,7 @@ def test_a_peer_that_has_come_back_is_neither_excluded_nor_fenced(host, cluster,
 
 def test_a_node_that_is_demoted_meanwhile_does_not_go_on_alone(host, cluster):
     cluster.unclean = True
-    host.after(5.0, lambda: vars(cluster).update(role="Secondary", unclean=False))
+    host.after(5.0, lambda: vars(cluster).update(role="Secondary", online=False, unclean=False))
     assert fence(host) == 1
     assert cluster.constraints == {}
 
