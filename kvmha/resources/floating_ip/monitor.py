@@ -31,7 +31,7 @@ def monitor_address(agent: FloatingIP, ip: str) -> int:
     if code in (codes.SUCCESS, codes.DEGRADED) and not agent.env.is_probe:
         if not record:
             # It was adopted. If its resource is deleted, Pacemaker has no parameters for the stop.
-            _try_to_record(agent, **agent.describe_place(agent.read_link(places[0].index)))
+            agent.update_record(**agent.describe_place(agent.read_link(places[0].index)))
         _announce(agent, places[0], record)
     if reason:
         agent.report.exit_reason(reason)

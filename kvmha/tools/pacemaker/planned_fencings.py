@@ -55,7 +55,7 @@ def parse(graph: str) -> tuple[PlannedFencing, ...]:
     except ElementTree.ParseError as error:
         raise CommandError(("crm_simulate",), f"wrote a transition graph that cannot be parsed: {error}") from None
     # Pacemaker 3.0.2 calls fencing what was called stonith before.
-    timeout_s = _parse_seconds(root.get("fencing-timeout") or root.get("stonith-timeout", ""))
+    timeout_s = _parse_seconds(root.get("fencing-timeout") or root.get("stonith-timeout") or "")
     return tuple(
         PlannedFencing(
             node=event.get("on_node", ""),

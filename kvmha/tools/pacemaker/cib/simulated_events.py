@@ -91,8 +91,10 @@ def forget_failed_migration(root: Element, source: str, resource: str) -> None:
         for history in state.iterfind(f"lrm/lrm_resources/lrm_resource[@id='{resource}']"):
             history[:] = history.findall("lrm_rsc_op[@operation='migrate_to']")[:1]
             for entry in history:
-                names = {"id": f"{resource}_last_0", "operation": "start", "operation_key": f"{resource}_start_0"}
-                entry.attrib.update({**names, "rc-code": "0", "op-status": "0"})
+                entry.set("id", f"{resource}_last_0")
+                entry.set("operation", "start")
+                entry.set("operation_key", f"{resource}_start_0")
+                entry.attrib.update({"rc-code": "0", "op-status": "0"})
 
 
 def prefer_node(root: Element, resource: str, node: str) -> None:
