@@ -70,7 +70,7 @@ def disconnect(replica):
     if peer is None:
         replica.change(net=None)
     elif replica.role == PRIMARY and replica.disk != UP_TO_DATE:
-        replica.refuse(NO_DATA, replica.name)
+        replica.refuse(NO_DATA, "??")
     elif peer.role == PRIMARY and (peer.disk != UP_TO_DATE or needs_peer_outdated):
         replica.refuse("(-10) State change was refused by peer node", replica.name)
     elif needs_peer_outdated and peer.disk > OUTDATED:
