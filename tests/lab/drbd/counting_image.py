@@ -12,7 +12,7 @@ CLEAR_SEGMENTS = bytes.fromhex("31c0 8ed8 8ec0")
 STAND_STILL = bytes.fromhex("f4 ebfd")
 
 COUNT = bytes.fromhex(
-    "fa c7062000007d 8c1e2200 c706c001207d 8c1ec201"  # The PIT's interrupt goes to SLEEP, the APIC's to WAKE.
+    "fa c7062000007d 8c1e2200 c706c001307d 8c1ec201"  # The PIT's interrupt goes to SLEEP, the APIC's to WAKE.
     "6766c7052003e0fe70000200 6766c7058003e0fe0065cd1d"  # The APIC's timer ticks twice a second.
     "ba0206 b80001 ef"  # Enable the power button.
     "66bb00001000 67c60301 6681c300100000 663b1e507d 72ee"  # Write to each page from 1 MiB to the limit at 7d50h.
@@ -28,7 +28,8 @@ COUNT = bytes.fromhex(
 
 SLEEP = bytes.fromhex(
     "50 b0ff e621 b020 e620 fb f4 fa"  # Wait for the APIC's next tick.
-    "b030 e643 b000 e640 e640 b0fe e621 58 cf"  # Have the PIT fire once more, in 55 ms.
+    "b0fe e621 b00c e620 e420 b020 e620"  # Drop what the PIT has sent meanwhile, or it would never do more than sleep.
+    "b030 e643 b000 e640 e640 58 cf"  # Have the PIT fire once more, in 55 ms.
 )
 """The BIOS polls while a write waits. Without this, a guest on a suspended disk would take its node's processor."""
 
@@ -65,7 +66,7 @@ def make_sector(*, has_first_boot, used_mib):
     start = POWER_OFF_ONCE.removesuffix(STAND_STILL) if has_first_boot else CLEAR_SEGMENTS
     sector = start + COUNT
     limit = struct.pack("<I", used_mib << 20)
-    for offset, part in {0x100: SLEEP, 0x120: WAKE, 0x140: DISK_PACKET, 0x150: limit, 0x1FE: b"\x55\xaa"}.items():
+    for offset, part in {0x100: SLEEP, 0x130: WAKE, 0x140: DISK_PACKET, 0x150: limit, 0x1FE: b"\x55\xaa"}.items():
         sector = sector.ljust(offset, b"\0") + part
     return sector
 
