@@ -26,8 +26,7 @@ def show(case, what="", fault=""):
                 print(run.world.story(1000), end="\n\n")
     else:
         points, began = driver.find_points(case) if what == "all" else driver.choose_points(case), time.process_time()
-        met, stories = driver.try_points(case, points)
-        print(*stories, *(f"known: {known.what}: {text}" for known, text in met.items()), sep="\n\n")
+        print(*driver.try_points(case, points), sep="\n\n")
         seconds = time.process_time() - began
         print(f"{case}: {len(points)} of {len(driver.find_points(case))} points, {seconds:.1f} s of processor")
 

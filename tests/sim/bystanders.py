@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import re
 
-from tests.sim import known
 from tests.sim.violation import Violation
 
 INVARIANT = "Bystanders"
@@ -74,6 +73,4 @@ class Bystanders:
         return self.has_story and not self._is_hit(node) and node.name not in self.ordered_off
 
     def _fail(self, message):
-        violation = Violation(INVARIANT, message)
-        if not known.is_known(self.world, violation):
-            self.world.fail(violation)
+        self.world.fail(Violation(INVARIANT, message))

@@ -12,9 +12,8 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from tests.seed import SEED
-from tests.sim import clusters, faults, invariants, known_endings, recovery, silence, stories
+from tests.sim import clusters, faults, invariants, recovery, silence, stories
 from tests.sim.faults import CUT, ERROR, KILL, LINE, POWER, QUORUM
-from tests.sim.known import Known as Known
 from tests.sim.tools import timers
 from tests.sim.tools.corosync import Corosync
 from tests.sim.violation import Violation
@@ -70,7 +69,6 @@ class Case:
     """A pattern of the points that are not tried, as the manual promises another outcome for them."""
     points: int = 60
     """A third of the crash points that ./dev test --all tries."""
-    known: tuple = ()
 
     def __str__(self):
         return f"{self.line} ({self.name})" if self.name else self.line
@@ -171,8 +169,7 @@ class Run:
             self._run()
         except Violation as violation:
             violation.story = self.world.story()
-            if not (self.point and known_endings.is_met(self.world, violation)):
-                raise
+            raise
         finally:
             self.world.close()
         return self
@@ -277,21 +274,17 @@ def find_meetings(case, other):
     return [Point(number, step, COMMAND, other.node, other) for number, step in steps]
 
 
-def try_points(case, points, known=()):
-    """Try points; return the known faults that were met, and the stories of all other violations."""
-    met, stories = {}, {}
+def try_points(case, points):
+    """Try points, and return the stories of the violations."""
+    stories = {}
     for point in points:
         tried[point.kind] += 1
         try:
             Run(case, point).run()
         except Violation as violation:
             text = f"{point} => {violation}"
-            match = next((each for each in (*case.known, *known) if re.search(each.pattern, text, re.DOTALL)), None)
-            if match:
-                met.setdefault(match, text)
-            else:
-                stories.setdefault(violation.invariant, []).append((text, violation.story))
-    return met, [
+            stories.setdefault(violation.invariant, []).append((text, violation.story))
+    return [
         "\n".join([text[:400] for text, _story in same] + ["The story of the first:", same[0][0], same[0][1]])
         for same in stories.values()
     ]

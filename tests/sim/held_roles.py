@@ -16,7 +16,7 @@ from kvmha import DUAL_PRIMARY_MARKS, HELD_ROLE_PREFIX
 from kvmha.policy.dual_primary_rules import PROMOTION_WAIT_S
 from kvmha.resources.drbd import held_mark
 from tests.seed import SEED
-from tests.sim import clusters, driver, faults, invariants, known_endings, recovery, silence
+from tests.sim import clusters, driver, faults, invariants, recovery, silence
 from tests.sim.guests import END, STOP, own_records
 from tests.sim.pair import IMAGE, NODES, pair, replica
 from tests.sim.tools import libvirt_hooks
@@ -210,8 +210,7 @@ class Run:
             self._run()
         except Violation as violation:
             violation.story = self.world.story(70)
-            if not (self.fault and known_endings.is_met(self.world, violation)):
-                raise
+            raise
         finally:
             self.world.close()
         return self

@@ -8,15 +8,11 @@ from collections import Counter
 
 import pytest
 
-from tests.sim import known
 
-
-def judge(met, stories):
-    """End a test: it fails for the stories of violations, and is an expected failure for known faults."""
+def judge(stories):
+    """Fail a test for the stories of violations."""
     if stories:
         pytest.fail("\n\n".join(stories), pytrace=False)
-    if met:
-        pytest.xfail("; ".join(f"issue {each.issue}: {each.what}" for each in met))
 
 
 def pytest_addoption(parser):
@@ -28,7 +24,6 @@ def pytest_configure(config):
 
 
 def pytest_runtest_setup(item):
-    known.met.clear()
     if stories := sys.modules.get("tests.sim.stories"):
         stories.close_all()
     if item.nodeid.startswith("tests/sim/") and not shutil.which("crm_simulate", path="/usr/sbin:/usr/bin"):
@@ -44,7 +39,6 @@ def pytest_runtest_call(item):
         end_stories(item)
         return result
     finally:
-        item.user_properties += [("known", f"issue {each.issue}: {each.what}") for each in known.met]
         item.user_properties += [("crash points", dict(tried))] if tried else []
 
 
@@ -57,14 +51,10 @@ def end_stories(item):
 
 
 def pytest_terminal_summary(terminalreporter):
-    met = Counter()
     total = Counter()
     for outcome in ("passed", "failed", "xfailed"):
         for report in terminalreporter.stats.get(outcome, ()):
             total.update(dict(report.user_properties).get("crash points", {}))
-            met.update(value for name, value in report.user_properties if name == "known")
-    for words, count in sorted(met.items()):
-        terminalreporter.write_line(f"Known, in {count} tests: {words}")
     if total:
         kinds = ", ".join(f"{kind} {count}" for kind, count in total.most_common())
         terminalreporter.write_line(f"the simulation tried {sum(total.values())} crash points: {kinds}")

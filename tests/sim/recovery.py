@@ -7,7 +7,7 @@ The first two functions have the exceptions. The driver adds one: a trouble that
 from __future__ import annotations
 
 from kvmha.tools.pacemaker import crm_mon
-from tests.sim import invariants, known
+from tests.sim import invariants
 from tests.sim.guests import STOP
 from tests.sim.tools import real_pacemaker
 from tests.sim.tools.drbd import Drbd, DrbdDevice
@@ -93,10 +93,8 @@ def check(world):
     give_up_at = world.clock + 86_400
     while (troubles := list_troubles(world)) and countdown.left_s > 0 and world.clock < give_up_at:
         world.sleep(LOOK_S)
-    for trouble in countdown.overdue or troubles:
-        violation = Violation(INVARIANT, trouble)
-        if not known.is_known(world, violation):
-            raise violation
+    if late := countdown.overdue or troubles:
+        raise Violation(INVARIANT, late[0])
 
 
 def list_troubles(world):

@@ -6,7 +6,7 @@ import os
 from collections import Counter
 
 from kvmha.operations import tasks
-from tests.sim import invariants, known
+from tests.sim import invariants
 from tests.sim.tools import elections, real_pacemaker
 from tests.sim.tools.cib import without_version
 from tests.sim.violation import Violation
@@ -56,11 +56,10 @@ def check(world):
         if noise := listen(world, LOOK_S):
             quiet_since = world.clock
             if world.clock > began_at + PATIENCE_S:
-                _fail(world, f"after {PATIENCE_S:.0f} s at rest {', '.join(noise[:3])}")
-                break
+                raise Violation(INVARIANT, f"after {PATIENCE_S:.0f} s at rest {', '.join(noise[:3])}")
     for partition in invariants.find_partitions(world):
         if errors := _list_errors(partition):
-            _fail(world, f"the scheduler logs {errors[0]}")
+            raise Violation(INVARIANT, f"the scheduler logs {errors[0]}")
 
 
 def _list_errors(partition):
@@ -68,9 +67,3 @@ def _list_errors(partition):
     argv = ("crm_verify", "--verbose", "--xml-file", real_pacemaker.CIB)
     log = real_pacemaker.ask(argv, without_version(partition.cib.text_on_disk))[2]
     return [line[line.index("error: ") :] for line in log.splitlines() if "error: " in line]
-
-
-def _fail(world, message):
-    violation = Violation(INVARIANT, message)
-    if not known.is_known(world, violation):
-        raise violation

@@ -10,10 +10,15 @@ import sys
 import time
 import traceback
 from collections import Counter
+from pathlib import Path
 
 from tests.sim.programs import NotPlayed
 from tests.sim.site_walk import SiteWalk
+from tests.sim.system_calls import CHECKOUT
 from tests.sim.walk import PairWalk, Walk
+from tests.sim.world import EPOCH
+
+STORIES = Path(CHECKOUT, "build/walks")
 
 KINDS = {"nfs": Walk, "pair": PairWalk, "sites": SiteWalk}
 
@@ -44,13 +49,22 @@ def count_ends(minutes, first_seed, kinds, interrupts):
             # The terminal has also sent the signal to the walk's real programs, such as crm_simulate.
             print(f"interrupted: the last walk, of seed {walk.seed}, is not counted")
             break
-        known = violation and walk.find_known(violation)
-        if violation and not known:
-            print(walk.story(violation), end="\n\n", flush=True)
-        ends[
-            f"met a known fault (issue {known.issue}: {known.what})" if known else "failed" if violation else "passed"
-        ] += 1
+        if violation:
+            print(walk.story(violation), f"The whole story: {keep_story(walk)}", sep="\n", end="\n\n", flush=True)
+        ends["failed" if violation else "passed"] += 1
     return ends
+
+
+def keep_story(walk):
+    """Write all events of a walk and the journals of its nodes to a file, and return its path."""
+    lines = list(walk.world.events)
+    for node in walk.world.nodes.values():
+        lines += [(at - EPOCH, f"journal of {node.name}: {name}: {text}") for at, name, text, _fields in node.log]
+    lines.sort(key=lambda line: line[0])
+    STORIES.mkdir(parents=True, exist_ok=True)
+    path = STORIES / f"{type(walk).__name__}-{walk.seed}.txt"
+    path.write_text("".join(f"{at:9.1f} s  {text}\n" for at, text in lines))
+    return path
 
 
 if __name__ == "__main__":

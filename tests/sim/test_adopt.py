@@ -32,7 +32,7 @@ def test_killed_and_turned_round(first, other):
     changes = [number for number, step in steps.items() if "--patch" in step.name or "--refresh" in step.name]
     points = [driver.Point(number + 1, steps[number + 1], KILL, first.node) for number in changes]
     assert len(points) == 4
-    judge(*driver.try_points(turned, points))
+    judge(driver.try_points(turned, points))
 
 
 def test_a_dry_run_and_then_all_with_the_proof_until_nothing_is_left():

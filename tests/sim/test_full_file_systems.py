@@ -9,7 +9,7 @@ import pytest
 from tests.sim import clusters, faults, pair
 from tests.sim.guests import STOP
 from tests.sim.test_long_actions import begin_slow_stop, expect_fencing
-from tests.sim.test_real_time import hit
+from tests.sim.test_real_time import ALL_ON_N1, confirm_off, expect_places, hit
 
 
 def read_files_line(world, node):
@@ -48,6 +48,19 @@ def test_a_guest_on_drbd_stops_while_run_is_full_and_another_stays_unharmed():
     world.kvmha("n2", "guest stop db1", rc=0)
     # Two primaries are not allowed without their mark.
     world.kvmha("n2", "migrate web1 n2", rc=1)
+    world.nodes["n1"].files.fill("/run", False)
+
+
+@pytest.mark.parametrize("fault", [faults.POWER, faults.MAINS])
+def test_a_host_dies_while_run_of_the_other_is_full(fault):
+    world = pair.busy_pair()
+    world.nodes["n1"].files.fill("/run")
+    hit(world, fault, "n2")
+    if fault == faults.MAINS:
+        world.sleep(150)
+        confirm_off(world)
+    expect_places(world, ALL_ON_N1, 30)
+    world.sleep(60)
     world.nodes["n1"].files.fill("/run", False)
 
 

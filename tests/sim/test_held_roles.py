@@ -32,7 +32,7 @@ SAMPLE = 2
 
 @pytest.mark.parametrize("scene", SCENES)
 def test_chosen_crash_points(scene):
-    judge({}, held_roles.try_points(scene, held_roles.choose_points(scene, SAMPLE)))
+    judge(held_roles.try_points(scene, held_roles.choose_points(scene, SAMPLE)))
 
 
 @pytest.mark.slow(rare="the points that the ordinary tests leave out")
@@ -40,7 +40,7 @@ def test_chosen_crash_points(scene):
 @pytest.mark.parametrize("scene", SCENES)
 def test_all_other_crash_points(scene):
     chosen = held_roles.choose_points(scene, SAMPLE)
-    judge({}, held_roles.try_points(scene, [point for point in held_roles.find_points(scene) if point not in chosen]))
+    judge(held_roles.try_points(scene, [point for point in held_roles.find_points(scene) if point not in chosen]))
 
 
 def test_the_invariants_see_a_promotion_over_newer_data():

@@ -128,6 +128,21 @@ def test_a_host_dies_with_its_controller_while_a_guest_of_the_other_shuts_down()
     world.kvmha("n1", "guest start web1", rc=0)
 
 
+@pytest.mark.parametrize("late_s", [100, 400])
+def test_that_happens_to_a_guest_with_a_drbd_primary(late_s):
+    """The fencing comes while the guest's stop runs, or after those of the guest and of its roles."""
+    world = pair.pair("resource")
+    world.kvmha("n1", f"guest create db1 memory=512M vcpu=1 disk=16M network=none image={pair.IMAGE} prefers=n1", rc=0)
+    begin_slow_stop(world)
+    world.guests.allow("web1", END)
+    hit(world, faults.MAINS, "n2")
+    world.sleep(late_s)
+    confirm_off(world)
+    expect_places(world, {"db1": "n1"})
+    assert world.wait_until(lambda: pair.replica(world, "n1", "web1-vda").role == "Secondary", 60)
+    world.kvmha("n1", "guest start web1", rc=0)
+
+
 @pytest.mark.parametrize(("important", "loser"), [("db1", "n2"), ("mail", "n1")])
 def test_the_side_with_the_higher_priority_survives_a_split_during_a_stop(important, loser):
     world = pair.busy_pair()

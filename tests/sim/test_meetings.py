@@ -109,11 +109,11 @@ def find_unrefused(case):
 @pytest.mark.parametrize("case", [case for case in FIRST if str(case) in SAMPLE], ids=str)
 def test_some_meetings(case):
     points = random.Random(f"{case} {SEED}").sample(find_unrefused(case), SAMPLE[str(case)])
-    judge(*driver.try_points(case, points))
+    judge(driver.try_points(case, points))
 
 
 @pytest.mark.slow(rare="the meetings that the ordinary tests leave out")
 @pytest.mark.timeout(1800)
 @pytest.mark.parametrize("case", FIRST, ids=str)
 def test_all_meetings(case):
-    judge(*driver.try_points(case, find_unrefused(case)))
+    judge(driver.try_points(case, find_unrefused(case)))

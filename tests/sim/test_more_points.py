@@ -13,7 +13,7 @@ pytestmark = [pytest.mark.slow(rare="the points that the seed does not choose"),
 
 def try_next_points(case, tried_count, count):
     tried = set(driver.choose_points(case, tried_count))
-    judge(*driver.try_points(case, [point for point in driver.choose_points(case, count) if point not in tried]))
+    judge(driver.try_points(case, [point for point in driver.choose_points(case, count) if point not in tried]))
 
 
 @pytest.mark.parametrize("case", find_cases(), ids=str)

@@ -36,7 +36,7 @@ def fail_once(world, words):
 def test_a_battery_that_ends_at_any_step_of_a_drain():
     case = power.NO_TIME_TO_MIGRATE
     points = [point for point in driver.find_points(case) if (point.kind, point.node) == (POWER, case.node)]
-    judge(*driver.try_points(case, points))
+    judge(driver.try_points(case, points))
 
 
 def test_a_node_without_quorum_stops_its_guest_and_writes_no_hold():

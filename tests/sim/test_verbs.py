@@ -24,4 +24,4 @@ def test_without_a_fault(case):
 @pytest.mark.parametrize("case", find_cases(), ids=str)
 def test_chosen_crash_points(case, pytestconfig):
     count = pytestconfig.getoption("--points") or driver.FEW_POINTS
-    judge(*driver.try_points(case, driver.choose_points(case, count)))
+    judge(driver.try_points(case, driver.choose_points(case, count)))

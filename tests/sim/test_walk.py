@@ -71,5 +71,4 @@ def test_ctrl_c_ends_the_soak_and_not_a_simulated_command(monkeypatch, capsys):
 
 def try_walk(walk):
     violation = walk.run()
-    known = violation and walk.find_known(violation)
-    judge([known] if known else [], [walk.story(violation)] if violation and not known else [])
+    judge([walk.story(violation)] if violation else [])

@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import random
-import re
 import shlex
 
 from kvmha.tools.domain.disks import parse_lasting_disks
-from tests.sim import clusters, driver, faults, invariants, known_endings, pace, pair
+from tests.sim import clusters, driver, faults, invariants, pace, pair
 from tests.sim.faults import CUT, ERROR, FULL_VAR, KILL, MAINS, POWER, QUORUM, REPLICATION, UPLINK
 from tests.sim.guests import DROP, END, REWIND, STOP
 from tests.sim.violation import Violation
@@ -67,9 +66,6 @@ def backed_up_guests():
 class BaseWalk:
     """Moves, and now and then the end of all faults."""
 
-    known = ()
-    """Their patterns are sought in the walk's lines, followed by "=> VIOLATION"."""
-
     def run(self):
         """Return the violation that the walk meets, or None."""
         try:
@@ -89,10 +85,6 @@ class BaseWalk:
         told = [f"./dev test --seed {self.seed}", *self.lines, f"VIOLATION: {violation}"]
         return "\n".join([*told, "The last events:", self.world.story(12)])
 
-    def find_known(self, violation):
-        text = "\n".join([*self.lines, f"=> {violation}"])
-        return next((known for known in self.known if re.search(known.pattern, text, re.DOTALL)), None)
-
 
 class Walk(BaseWalk):
     """On three nodes with NFS."""
@@ -110,12 +102,8 @@ class Walk(BaseWalk):
         self._is_lasting = False
         self._begin_round()
 
-    def find_known(self, violation):
-        return known_endings.find(self.world, violation)
-
     def _begin_round(self):
-        """Draw what is slow. Earlier events are forgotten, so that they make no later violation a known one."""
-        self.world.events.clear()
+        """Draw what is slow."""
         names = [name for name in pace.REAL if self.chance.random() < SLOW_SHARE]
         pace.speed_up(self.world)
         pace.slow_down(self.world, *names)
