@@ -37,7 +37,7 @@ TIMEOUT_S = 10.0
 
 def publish(host: Host) -> None:
     """Tell the cluster of this node's faults, or that they are over. Raises CommandError."""
-    words = host.call_with_timeout(lambda: list(_find_unwritable(host)), what="/var", timeout=TIMEOUT_S)
+    words = list_unwritable(host)
     if _is_saved_cib_outdated(host):
         words.append(f"{OUTDATED}:{CIB_FILE}")
     attrd_updater.write(host, ATTRIBUTE, " ".join(words), timeout=TIMEOUT_S)
@@ -50,6 +50,11 @@ def query(host: Host) -> list[tuple[str, str, str]]:
     except CommandError:
         return []
     return [(node, *word.partition(":")[::2]) for node in sorted(texts) for word in texts[node].split()]
+
+
+def list_unwritable(host: Host) -> list[str]:
+    """Return the words for this node's file systems that are full or read-only. Raises CommandError."""
+    return host.call_with_timeout(lambda: list(_find_unwritable(host)), what="/var", timeout=TIMEOUT_S)
 
 
 def _find_unwritable(host: Host) -> Iterator[str]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from kvmha import PROMOTION_SCORE_PREFIX
 from kvmha.description import primary_role
 from kvmha.facts.records import GUEST_AGENT
-from kvmha.gather import fence_trials
+from kvmha.gather import fence_trials, node_bookkeeping
 from kvmha.policy import fencing_proof, guest_state
 from kvmha.tools import drbd
 from kvmha.tools.drbd import commands, configuration
@@ -29,7 +29,9 @@ def why_no_start(context: MigrationContext, facts: Facts, resource: Resource) ->
         paths = [path for path in fence_trials.fence_paths(facts) if path.device == resource.id]
         return next(iter(_try_paths(context, facts, paths[:1]).values()), "")
     if resource.agent == GUEST_AGENT:
-        return next(_list_lacks(context, facts, context.guest(resource.id), context.here), "")
+        return next(_list_lacks(context, facts, context.guest(resource.id), context.here), "") or _why_unwritable(
+            context
+        )
     needed = [f"/sys/class/net/{resource.params['nic']}"] if resource.params.get("nic") else []
     if resource.agent == primary_role.REPLICA_AGENT:
         conf = resource.params.get("drbdconf", commands.DEFAULT_CONFIGURATION)
@@ -61,6 +63,15 @@ def why_no_fencing(context: MigrationContext, facts: Facts, target: str) -> str:
     errors = _try_paths(context, facts, paths)
     is_possible = any(all(device.id not in errors for device in level) for level in facts.fencing_of(target))
     return "" if is_possible else "; ".join(errors.values()) or "it has no fence device"
+
+
+def _why_unwritable(context: MigrationContext) -> str:
+    """Return where libvirt cannot write. A start makes space in /run by itself."""
+    for word in node_bookkeeping.list_unwritable(context.host):
+        fault, _, folder = word.partition(":")
+        if folder.startswith("/var"):
+            return f"{folder} is {fault}"
+    return ""
 
 
 def _try_paths(context: MigrationContext, facts: Facts, paths: Iterable[fencing_proof.FencePath]) -> dict[str, str]:

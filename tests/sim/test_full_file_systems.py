@@ -60,7 +60,7 @@ def test_a_host_dies_while_run_of_the_other_is_full(fault):
         world.sleep(150)
         confirm_off(world)
     expect_places(world, ALL_ON_N1, 30)
-    world.sleep(60)
+    assert "/run is full" in read_files_line(world, "n1")
     world.nodes["n1"].files.fill("/run", False)
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.sim import clusters, invariants, pair, silence
+from tests.sim import clusters, faults, invariants, pair, silence
 from tests.sim.guests import STOP
 from tests.sim.tools.libvirtd import Libvirtd
 from tests.sim.tools.links import HOST_BRIDGE
@@ -28,7 +28,21 @@ def stop_libvirt(world):
     return lambda: [daemon.start() for daemon in daemons]
 
 
+def fill_var(world):
+    """The played libvirt needs no space, so its refusal is a fault of its own."""
+
+    def end():
+        world.on_step = None
+        faults.repair_hosts(world)
+
+    for node in world.nodes.values():
+        node.files.fill("/var")
+    world.on_step = lambda _process, name: name.startswith("libvirt") and ": create" in name
+    return end
+
+
 CAUSES = {
+    "space": (pair.pair, fill_var),
     "storage": (clusters.three_nodes, lambda world: hide(world, f"{clusters.SHARED}/web1-vdb.raw")),
     "bridge": (pair.busy_pair, lambda world: hide(world, f"/sys/class/net/{HOST_BRIDGE}")),
     "libvirt": (pair.pair, stop_libvirt),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.network import ip_address
@@ -42,3 +43,15 @@ def corosync(process):
         corosync_conf.read(process.node.host)
     except (OSError, corosync_conf.CorosyncConfError) as error:
         raise Exit(8, f"parse error in config: {error}") from None
+
+
+@program("mount")
+def mount(process):
+    """Change the size of the tmpfs at /run."""
+    size = re.fullmatch(r"-o remount,size=(\d+) /run", " ".join(process.argv[1:]))
+    if not size:
+        raise NotPlayed(" ".join(process.argv))
+    volume = process.node.files.get("/run").volume
+    volume.free += int(size[1]) - volume.size
+    volume.size = int(size[1])
+    process.world.changed()
