@@ -163,8 +163,16 @@ def find_leftovers(world):
 def check_nothing_left(world, expected=()):
     """Check that nothing is left but what begins with one of the expected words."""
     leftovers = [name for name in find_leftovers(world) if not name.startswith(tuple(expected))]
+    leftovers = [name for name in leftovers if not _excludes_drained_node(world, name)]
     if leftovers:
         raise Violation("no hold is left", ", ".join(leftovers))
+
+
+def _excludes_drained_node(world, name):
+    """Tell whether DRBD's handler has that constraint against a replica that is down for a standby, and so behind."""
+    drained = "//nodes/node[.//nvpair[@name='standby'][@value='on']]/@uname"
+    query = f"//rsc_location[@id=$name][starts-with(@id, 'drbd-fence-')]//expression[@value={drained}]"
+    return any(partition.cib.root.xpath(query, name=name) for partition in find_partitions(world))
 
 
 _proven = set()

@@ -18,6 +18,8 @@ QUIET_S = 60.0
 
 LOOK_S = 20.0
 
+SERVICE_S = 10.0
+
 PATIENCE_S = 300.0
 """For so long the timers may still publish and tidy up what a story has changed."""
 
@@ -46,6 +48,14 @@ def listen(world, seconds):
     """Let time pass, and return the noise in it."""
     before = take_counts(world)
     world.sleep(seconds)
+    if _list_risen(world, before):
+        # A service that runs just now has its temporary files.
+        world.wait_until(lambda: not world.threads, SERVICE_S)
+        return _list_risen(world, before)
+    return []
+
+
+def _list_risen(world, before):
     return [words for words, count in take_counts(world).items() if count > before.get(words, ())]
 
 

@@ -5,6 +5,8 @@ from __future__ import annotations
 import pytest
 
 from kvmha.tools.domain import disk_elements
+from kvmha.tools.pacemaker import cib
+from kvmha.tools.pacemaker.cib import target_role
 from tests.sim import clusters, faults, invariants, pace, pair
 from tests.sim.guests import END, STOP
 from tests.sim.test_real_time import ALL_ON_N1, confirm_off, expect_places, hit, hit_in_migration, list_migrating
@@ -32,6 +34,13 @@ def find_qemu(world, name):
 
 def find_driver(world, name):
     return find_qemu(world, name).disks["vda"].element.find("driver")
+
+
+def set_role(world, resource, role):
+    def play(process):
+        cib.apply_edit(process.node.host, lambda root: target_role.write(root, resource, role))
+
+    world.finish(world.nodes["n1"].spawn(["pcs"], play=play))
 
 
 def begin_slow_stop(world):
@@ -128,19 +137,21 @@ def test_a_host_dies_with_its_controller_while_a_guest_of_the_other_shuts_down()
     world.kvmha("n1", "guest start web1", rc=0)
 
 
-@pytest.mark.parametrize("late_s", [100, 400])
-def test_that_happens_to_a_guest_with_a_drbd_primary(late_s):
-    """The fencing comes while the guest's stop runs, or after those of the guest and of its roles."""
+def test_that_happens_while_a_guest_stops_with_its_drbd_primary():
     world = pair.pair("resource")
     world.kvmha("n1", f"guest create db1 memory=512M vcpu=1 disk=16M network=none image={pair.IMAGE} prefers=n1", rc=0)
-    begin_slow_stop(world)
-    world.guests.allow("web1", END)
+    pace.slow_down(world, "shutdown_s")
+    world.guests.allow("web1", STOP, END)
+    set_role(world, "primary-web1-vda", "Stopped")
+    world.sleep(10)
     hit(world, faults.MAINS, "n2")
-    world.sleep(late_s)
+    world.sleep(200)
+    assert "  n1: stop primary-web1-vda\n" in world.story(500)
     confirm_off(world)
     expect_places(world, {"db1": "n1"})
     assert world.wait_until(lambda: pair.replica(world, "n1", "web1-vda").role == "Secondary", 60)
-    world.kvmha("n1", "guest start web1", rc=0)
+    set_role(world, "primary-web1-vda", "Started")
+    expect_places(world, {"db1": "n1", "web1": "n1"})
 
 
 @pytest.mark.parametrize(("important", "loser"), [("db1", "n2"), ("mail", "n1")])

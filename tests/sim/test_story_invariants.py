@@ -8,12 +8,13 @@ import pytest
 
 from kvmha.tools.pacemaker import cib
 from kvmha.watch import addresses
-from tests.sim import clusters, invariants, plugin, recovery, stories
-from tests.sim.guests import END
+from tests.sim import clusters, invariants, pace, plugin, recovery, silence, stories
+from tests.sim.guests import END, STOP
 from tests.sim.pair import pair
 from tests.sim.tools import qemu
 from tests.sim.tools.pacemaker import Pacemaker
 from tests.sim.violation import Violation
+from tests.sim.world import World
 
 
 @contextlib.contextmanager
@@ -73,6 +74,27 @@ def test_a_timer_that_never_rests(noise, monkeypatch):
         monkeypatch.setattr(addresses, "record_addresses", step)
         world.nodes["n3"].files.remove("/run/kvmha/watch.done")
         stories.end(world)
+
+
+def test_the_temporary_folder_of_a_service_that_just_runs_is_no_noise():
+    world = pace.slow_down(pair(), "program_s")
+    trial = World.load(world.store())
+    before = trial.nodes["n1"].files.names("/run")
+    assert trial.wait_until(lambda: trial.nodes["n1"].files.names("/run") != before, 120)
+    trial.close()
+    assert silence.listen(world, trial.clock - world.clock + 0.01) == []
+
+
+def test_only_a_drained_node_may_stay_excluded():
+    world = pair()
+    world.guests.allow("web1", STOP)
+    for line in ("guest stop web1", "drain n2", "guest start web1"):
+        world.kvmha("n1", line, rc=0)
+    invariants.check_nothing_left(world, ["standby"])
+    world.cut_path("drbd")
+    assert world.run("n1", "crm_attribute", "--node", "n2", "--name", "standby", "--update", "off").rc == 0
+    with violated(world, "no hold is left: drbd-fence-web1"):
+        invariants.check_nothing_left(world, ["standby"])
 
 
 def test_a_configuration_with_an_error():
