@@ -5,6 +5,8 @@ Invariant: nothing is fenced here. A changed attribute starts a transition, in w
 
 from __future__ import annotations
 
+import contextlib
+
 from kvmha.gather import fence_trials
 from kvmha.tools.pacemaker.crm_attribute import Attribute
 from kvmha.watch import causes
@@ -27,6 +29,12 @@ def retry_fencings(context: MigrationContext, retries: Retries) -> None:
     failed = status.last_fencings("failed").keys() - {each.target for each in status.fencings if not each.completed}
     for target in (node.name for node in status.nodes if node.is_unclean and node.name in failed):
         subject = f"fencing of {target}"
-        if retries.is_due(subject, causes.why_no_fencing(context, fence_trials.gather_facts(context.host), target)):
-            retries.note_attempt(subject)
+        cause = causes.why_no_fencing(context, fence_trials.gather_facts(context.host), target)
+        is_due = not cause
+        # A full /run holds up no fencing.
+        with contextlib.suppress(OSError):
+            is_due = retries.is_due(subject, cause)
+            if is_due:
+                retries.note_attempt(subject)
+        if is_due:
             Attribute.named(ATTRIBUTE).write(context.host, f"{context.host.wall_clock():.0f}", timeout=TIMEOUT_S)

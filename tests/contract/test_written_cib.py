@@ -16,7 +16,7 @@ from kvmha.apply import apply_plan, fence_trial
 from kvmha.description import cluster_yaml
 from kvmha.host import Host
 from kvmha.tools.pacemaker import cib
-from kvmha.tools.pacemaker.cib import editor, fence_delay, history_marks, kept_stopped, move_constraint
+from kvmha.tools.pacemaker.cib import editor, fence_delay, history_marks, kept_stopped, move_constraint, stay_constraint
 
 GUEST, FENCE = "web1", "fence-n1"
 SETTINGS = move_constraint.MigrationSettings(allow_migrate="false", on_fail="block")
@@ -89,6 +89,8 @@ WRITERS = {
         move_constraint.add, resource=GUEST, node="n2", until=LATER, settings=SETTINGS, source="n1"
     ),
     "move-with-its-disks": partial(move_constraint.hold, resource=GUEST, source="n1", until=LATER),
+    "stay": partial(stay_constraint.add, guest=GUEST, node="n1", now=LATER),
+    "lifted-block": partial(move_constraint.lift_block, resource=GUEST, source="n1", now=LATER),
     "changed-monitors": partial(history_marks.change_monitors, name=MARKS, resources=[GUEST]),
     "unmanaged-for-a-probe": partial(history_marks.unmanage, name=MARKS, resources=[GUEST]),
     "survivor": partial(fence_delay.set_delays, delays={FENCE: "n1:9s"}),

@@ -12,6 +12,7 @@ from kvmha.ocf import codes
 from kvmha.ocf.agent import OcfError
 from kvmha.policy.dual_primary_rules import PROMOTION_WAIT_S
 from kvmha.resources.drbd import held_mark, held_role
+from kvmha.tools.pacemaker.cib import editor
 from tests.sim import driver, held_roles, invariants
 from tests.sim.guests import END, STOP
 from tests.sim.held_roles import SCENES, come_to_rest, find_primaries, running, stopped
@@ -78,9 +79,10 @@ def open_device(world, node, name):
 
 
 def move_by_constraint(world):
-    """Do as pcs resource move does, which clears no failure."""
+    """Do as pcs resource move does, which takes its constraint back and clears no failure."""
     constraint = etree.fromstring('<rsc_location id="to-n2" rsc="web1" node="n2" score="INFINITY"/>')
     edit_cib(world, lambda root: root.find("configuration/constraints").append(constraint))
+    edit_cib(world, lambda root: editor.remove(editor.require_element(root, "to-n2")))
 
 
 def force(world, node, action, seconds=60):

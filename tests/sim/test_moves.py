@@ -11,7 +11,7 @@ from tests.sim import clusters, driver, invariants
 from tests.sim.guests import END
 from tests.sim.moments import held
 from tests.sim.pair import edit_cib, pair
-from tests.sim.tools import libvirt_migration
+from tests.sim.tools import libvirt_migration, timers
 from tests.sim.tools.qemu import Habits
 from tests.sim.verbs.migration import is_in_standby
 
@@ -47,7 +47,8 @@ class Trace:
     def _on_step(self, _process, name):
         if re.search(self.failing, name):
             return True
-        self.events += [f"refresh on {node}" for node in re.findall(r"^crm_resource --refresh .* (n\d)$", name)]
+        if self._last[0]:
+            self.events += [f"refresh on {node}" for node in re.findall(r"^crm_resource --refresh .* (n\d)\b", name)]
         return False
 
 
@@ -101,7 +102,7 @@ def test_a_move_sets_its_constraint_and_removes_it_also_when_nobody_reads_any_mo
 
 
 def test_a_failure_is_forgotten_while_the_cluster_leaves_the_guest_alone_or_else_by_the_next_run():
-    world = without_on_fail()
+    world = timers.stop(without_on_fail())
     trace = Trace(world, failing="migrate web1: memory")
     assert "web1: not migrated, still runs on n1" in world.kvmha("n1", MIGRATE, rc=1).out
     assert trace.events == [ASKED, WITHDRAWN, *CLEARED, REMOVED]
@@ -110,14 +111,15 @@ def test_a_failure_is_forgotten_while_the_cluster_leaves_the_guest_alone_or_else
     world.settle()
     assert trace.events == [ASKED, WITHDRAWN]
     trace.events, trace.failing = [], "^$"
-    assert "web1: an earlier migration has failed" in world.kvmha("n1", f"{MIGRATE} --dry-run", rc=2).err
+    assert "from n1 to n3" in world.kvmha("n1", f"{MIGRATE} --dry-run", rc=0).out
+    assert trace.events == []
     world.kvmha("n1", MIGRATE, rc=0)
     assert trace.events == [*CLEARED, REMOVED, ASKED, REMOVED]
     check_places(world, web1="n3")
 
 
 def test_the_next_run_clears_the_failure_of_a_killed_one_last_on_its_source():
-    world = without_on_fail()
+    world = timers.stop(without_on_fail())
     world.kvmha("n1", MIGRATE, rc=0)
     trace, command = Trace(world, failing="migrate web1: memory 2"), start_slow_move(world, "migrate web1 n1")
     command.end()

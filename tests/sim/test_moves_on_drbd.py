@@ -119,8 +119,7 @@ def test_replicas_meet_again_that_were_parted_before_the_hook_ran(lost):
             if lost == "drbd":
                 world.cut_path("drbd")
             else:
-                invariants.excuse(world, world.nodes["n1"])
-                world.cut_off(world.nodes["n1"])
+                faults.inject(world, faults.CUT, world.nodes["n1"])
         return False
 
     world.on_step = cut
@@ -131,6 +130,7 @@ def test_replicas_meet_again_that_were_parted_before_the_hook_ran(lost):
     assert is_replicated(world, VDA, VDB), world.story(70)
 
 
+@pytest.mark.lasting_fault("a replica that was disconnected by hand")
 def test_a_target_with_one_disk_out_of_step_is_refused():
     world = pair("guest")
     world.run("n2", "drbdadm", "disconnect", VDB)
@@ -238,6 +238,7 @@ def test_a_loss_is_accepted_disk_by_disk_and_a_stopped_guest_lets_heal_discard_i
 
 
 @pytest.mark.parametrize("node", NODES)
+@pytest.mark.lasting_fault("a replica that was disconnected by hand")
 def test_a_guest_starts_again_on_a_replica_that_was_disconnected_by_hand(node):
     world = pair("guest")
     world.run(node, "drbdadm", "disconnect", VDB)

@@ -57,3 +57,14 @@ def test_a_reboot_shuts_the_guests_down_if_the_resync_takes_too_long():
     expect_places(world, ALL_ON_N1)
     assert not re.search(r"boots on n2|migrate_to|fences|ends on n1 \(power", world.story(1000))
     pace.speed_up(world)
+
+
+def test_a_stop_in_maintenance_does_not_wait():
+    world = begin_resync(pair.pair(), 100)
+    maintenance = ("crm_attribute", "--name", "maintenance-mode", "--update")
+    assert world.run("n1", *maintenance, "true").rc == 0
+    began_at = world.clock
+    assert world.run("n1", "/usr/lib/kvmha/drbd-before-stop", env={"MAINPID": "1"}).rc == 0
+    assert world.clock == began_at
+    assert world.run("n1", *maintenance, "false").rc == 0
+    pace.speed_up(world)

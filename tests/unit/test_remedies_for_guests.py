@@ -15,7 +15,7 @@ ALLOWED = {
     "kvmha/check/properties.py": 1,
     "kvmha/policy/protection/fencing_point.py": 1,
     "kvmha/policy/protection/resource_points.py": 1,
-    "docs/troubleshooting.md": 4,
+    "docs/troubleshooting.md": 3,
 }
 
 

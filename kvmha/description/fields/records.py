@@ -125,8 +125,8 @@ class Replication(Record):
     ping_timeout: int
     timeout: int
     max_rate: int
+    min_rate: int
     verify_algorithm: str
-    min_rate: int = 20
     primary: str | None = None
 
 

@@ -52,6 +52,7 @@ MAY_USE_HOST_NAME = {
     "tools/pacemaker/cib/__init__.py",
     "tools/pacemaker/ended_migrations.py",
     "tools/pacemaker/last_failures.py",
+    "watch/causes.py",
 }
 
 
