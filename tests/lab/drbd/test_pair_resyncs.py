@@ -15,11 +15,12 @@ pytestmark = pytest.mark.slow(rare="a reboot during a resynchronisation")
 
 COMMON = "/etc/drbd.d/global_common.conf"
 
-# At this rate, the 16 MiB of a disk take a minute.
-SLOW_DOWN = f"sed --in-place=.fast -E 's/(-rate) [0-9]+M;/\\1 250k;/' {COMMON} && sync"
+# At this rate, what FILL writes to a disk takes 100 s.
+SLOW_DOWN = f"sed -i.fast -E 's/resync-rate .*;/resync-rate 80k;/; s/c-plan-ahead .*;/c-plan-ahead 0;/' {COMMON}; sync"
 SPEED_UP = f"[ ! -e {COMMON}.fast ] || {{ mv {COMMON}.fast {COMMON} && drbdadm disk-options all; }}"
 
-FILL = 'dd if=/dev/urandom of="$(drbdadm sh-dev {disk})" bs=1M count=16 iflag=fullblock oflag=direct status=none'
+FILL = 'dd if=/dev/urandom of="$(drbdadm sh-dev {disk})" bs=1M seek=8 count=8 iflag=fullblock oflag=direct status=none'
+"""The second half of a disk, which its guest's records reach only after two hours."""
 
 
 @contextlib.contextmanager
@@ -34,19 +35,16 @@ def slow_resyncs(pair, node):
 
 
 def test_a_host_is_rebooted_while_the_other_catches_up_and_its_guests_migrate(writing):
-    """With six disks: their monitors take much of such a node's processor."""
+    """With three disks: after the loss of the peer, their monitors and handlers take all of such a node's processor."""
     pair = writing
     pair.place(web1="n1", db1="n1", web2="n2")
-    for guest in GUESTS:
-        pair.type(pair.host_of(guest), f"kvmha disk add {guest} 16M")
-    invariants.check_bystanders(pair.lab)
     before = pair.look()
 
     with slow_resyncs(pair, "n2"):
         pair.lab.power("n2", "dead")
         alone = pair.assert_went_on(before, restarted=("web2",))
-        for guest in GUESTS:
-            pair.type("n1", FILL.format(disk=f"{guest}-vdb"))
+        for volume in pair.find_volumes().values():
+            pair.type("n1", FILL.format(disk=volume.rpartition("/")[2]))
         pair.back("n2")
         pair.wait("one disk catches up, and others wait", lambda: is_in_order(pair.ask("n2", "cat", "/proc/drbd")))
         invariants.check_bystanders(pair.lab)
