@@ -93,7 +93,7 @@ def restart(hosts: HostPreparation, nodes: Sequence[str]) -> None:
         return
     _wait_until_idle(hosts)
     hosts.announce("begin maintenance mode: the guests keep running, and none is recovered")
-    mark = restart_maintenance.begin(hosts.shell.access)
+    mark = restart_maintenance.enter_maintenance(hosts.shell.access)
     try:
         for node in nodes:
             _restart_node(hosts, node)

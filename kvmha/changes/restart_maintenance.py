@@ -45,7 +45,7 @@ def is_on(live: cib.Cib) -> bool:
     return cib.is_true(live.properties.get(MODE, ""))
 
 
-def begin(access: NodeAccess) -> str:
+def enter_maintenance(access: NodeAccess) -> str:
     """Begin the maintenance, or take it over, and return its mark. Raises CommandError."""
     mark = f"{access.here} at {time.strftime('%Y-%m-%d %H:%M:%S', time.localtime(access.host.wall_clock()))}"
     cib.apply_edit(access.host, lambda root: _write(root, mark))

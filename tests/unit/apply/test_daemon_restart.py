@@ -33,7 +33,7 @@ class Cluster:
         monkeypatch.setattr(crm_mon, "query_again", self.query)
         monkeypatch.setattr(crm_simulate, "transition", lambda *_, **__: self.plan)
         monkeypatch.setattr(restart_maintenance, "is_restarting", lambda *_: self.is_restarting)
-        self.mark = restart_maintenance.begin(self.access)
+        self.mark = restart_maintenance.enter_maintenance(self.access)
 
     def edit(self, _host, edit):
         self.document = self.document.edited(edit)
@@ -83,7 +83,7 @@ def test_the_maintenance_waits_for_probes_and_stops_no_guest(cluster):
 
 
 def test_the_maintenance_of_a_later_command_is_left_alone(cluster):
-    restart_maintenance.begin(NodeAccess(FakeHost(), "n2"))
+    restart_maintenance.enter_maintenance(NodeAccess(FakeHost(), "n2"))
     assert not cluster.ends()
 
 
