@@ -69,6 +69,20 @@ def test_ctrl_c_ends_the_soak_and_not_a_simulated_command(monkeypatch, capsys):
     assert signal.getsignal(signal.SIGINT) is before
 
 
+def test_the_soak_keeps_the_story_of_a_failed_walk(monkeypatch, tmp_path):
+    def fail(walk):
+        walk.world.kvmha("n1", "guest list")
+        walk.world.close()
+        return "a violation"
+
+    monkeypatch.setattr(Walk, "run", fail)
+    monkeypatch.setattr("tests.sim.soak.STORIES", tmp_path)
+    assert soak(0, 1) == 1
+    story = (tmp_path / "Walk-1.txt").read_text()
+    assert "n1# kvmha guest list" in story
+    assert "journal of n1: VirtualDomain(web1): started web1" in story
+
+
 def try_walk(walk):
     violation = walk.run()
     judge([walk.story(violation)] if violation else [])
