@@ -67,6 +67,9 @@ def test_a_guest_with_a_drbd_primary_and_a_service_waits_for_that_too():
     world.part(Services).guests["10.77.0.51"] = "web1"
     world.kvmha("n1", "guest set web1 service.probe=tcp://10.77.0.51:80 service.interval=20", rc=0)
     world.skip_time(400)
+    # As an earlier version has started it: all of its QEMU waits with the disk.
+    (qemu,) = invariants.find_qemus(world)
+    qemu.disks["vda"].element.find("driver").set("io", "native")
     hit(world, faults.MAINS, "n2")
     world.sleep(300)
     assert "monitor web1: 190 web1: the guest agent does not answer" in world.story()

@@ -10,7 +10,7 @@ holds the monitor, and the guest then ends by signals alone.
 
 One process counts as stopped before it has gone: a QEMU that is killed, and whose last writes DRBD holds until the peer
 is fenced. It executes nothing any more. While it has the devices open they stay promoted, so that no other node starts
-the guest; here it keeps QEMU's locks on them. A failed stop would have the only node fenced that is left.
+the guest; a start here comes after that fencing. A failed stop would have the only node fenced that is left.
 """
 
 from __future__ import annotations
