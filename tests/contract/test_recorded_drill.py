@@ -38,6 +38,7 @@ class Node(FakeHost):
         self.commands[cib.query_argv()] = lambda: self.cib
         self.commands[crm_simulate.STATE_ARGV] = lambda: self.state
         self.commands[crm_mon.ARGV] = QUIET
+        self.commands["corosync-cfgtool", "-s"] = ""
         self.hello(*("n1", "n2", "n3"), answer=IDLE)
 
     def hello(self, *nodes, answer):

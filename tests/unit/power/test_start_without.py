@@ -49,6 +49,7 @@ def host(checkout, votes):
     host.write(CIB_FILE, trials.cib(trials.device("bmc", BMC), trials.device("pdu", PDU), levels=LEVELS))
     host.commands[cib.query_argv()] = (102, "", "")
     host.commands[corosync_quorumtool.ARGV] = votes[1]
+    host.commands["corosync-cfgtool", "-s"] = ""
     host.commands[ssh.argv("n3", "true")] = (255, "", "ssh: connect to host n3 port 22: No route to host")
     is_active = systemctl.is_active_argv(f"{shutdown.UNIT}.service")
     host.commands[is_active] = host.commands[ssh.argv("n2", *is_active)] = (3, "inactive", "")
