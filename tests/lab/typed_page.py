@@ -10,7 +10,7 @@ import re
 
 PROMPT = re.compile(r" {4,}(n\d|every)# (.+)")
 
-FILE = re.compile(r"`([\w-]+\.yaml)`(?:(?!`[\w-]+\.yaml`).)*?\n```yaml\n(.*?)\n```", re.DOTALL)
+FILE = re.compile(r"`([\w-]+\.yaml)`(?:(?!`[\w-]+\.yaml`|\n## ).)*?\n```yaml\n(.*?)\n```", re.DOTALL)
 
 TIMEOUT_S = 2400.0
 
