@@ -189,6 +189,9 @@ class Systemd:
         if unit.name == INCIDENTS:
             # It waits for the end of a fencing, however late that is.
             return True
+        if unit.name == "kvmha-lost-drill.service" and not self.node.part(Corosync).is_quorate:
+            # It is started again and again, until its node has the majority.
+            return True
         partition = self.node.part(Pacemaker).partition
         if unit.name == "kvmha-after-fencing.service" and partition and partition.controller.failed_fencings:
             return True
