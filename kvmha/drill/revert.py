@@ -101,10 +101,24 @@ def _revert_on_each(
 
 def _switch_on(access: NodeAccess, node: str) -> tuple[str, ...]:
     facts = fence_trials.gather_facts(access.host)
-    if fence_trials.switch_power(access.host, facts, node, access.here, "status") == "on":
-        return ()
+    try:
+        if fence_trials.switch_power(access.host, facts, node, access.here, "status") == "on":
+            return ()
+    except CommandError:
+        if _answers(access, node):
+            return ()
+        raise
     fence_trials.switch_power(access.host, facts, node, access.here, "on")
     return (f"{node} was switched on",)
+
+
+def _answers(access: NodeAccess, node: str) -> bool:
+    """Tell whether a node runs a command, and so has power."""
+    try:
+        access.run(node, "true", timeout=LOGIN_TIMEOUT_S + MARGIN_S)
+    except CommandError:
+        return False
+    return True
 
 
 def _switch_on_fenced(access: NodeAccess, node: str) -> tuple[str, ...]:

@@ -8,8 +8,9 @@ import signal
 
 import pytest
 
-from kvmha.drill import runner
+from kvmha.drill import revert, runner
 from kvmha.errors import UserError
+from kvmha.host import CommandError
 from kvmha.outages import drill_store
 from kvmha.outages.drill_records import ABORTED, BROKEN, ERROR, FENCED, LATE, PASSED
 from kvmha.tools import ssh
@@ -222,3 +223,13 @@ def test_a_target_that_refuses_ends_it_with_the_reason():
     outcome = make_runner(host).run()
     assert (outcome.result, outcome.moments) == (ERROR, ())
     assert "no link 1" in outcome.message
+
+
+def test_a_silent_fence_device_fails_the_revert_only_if_its_node_is_silent_too(mocker):
+    mocker.patch.object(revert.fence_trials, "gather_facts")
+    mocker.patch.object(revert.fence_trials, "switch_power", side_effect=CommandError(("fence_ipmilan",), "timed out"))
+    access = mocker.Mock()
+    assert revert._switch_on(access, "n2") == ()
+    access.run.side_effect = CommandError(("ssh",), "no route to host")
+    with pytest.raises(CommandError, match="timed out"):
+        revert._switch_on(access, "n2")
