@@ -36,7 +36,7 @@ def is_alone(status: ClusterStatus) -> bool:
 
 def may_win(status: ClusterStatus) -> bool:
     """Tell whether this configuration is to replace that of the missing nodes."""
-    # A host that was installed anew must not replace the cluster's configuration by its empty one.
+    # A reinstalled host must not replace the cluster's configuration by its empty one.
     if not status.resources:
         return False
     replicas = [each for each in status.resources if each.agent.replace("::", ":") == "ocf:kvmha:DRBD"]
