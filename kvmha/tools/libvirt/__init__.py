@@ -12,6 +12,7 @@ from kvmha.tools.libvirt.connection import (
     LibvirtMissing,
     LibvirtSilent,
     LibvirtUnreachable,
+    ask_unless_gone,
     find_domain,
     import_binding,
 )
@@ -108,15 +109,7 @@ class Libvirt(NodeQueries, ProcessorQueries, NodeFiles, GuestMigration, StartObj
 
         def query(libvirt: Any, connection: Any) -> Domain | None:
             domain = find_domain(libvirt, connection, guest)
-            if domain is None:
-                return None
-            try:
-                return _describe(domain)
-            except libvirt.libvirtError as error:
-                # A transient domain may end between the look-up and the question.
-                if error.get_error_code() == libvirt.VIR_ERR_NO_DOMAIN:
-                    return None
-                raise
+            return ask_unless_gone(libvirt, domain, _describe)
 
         return self._call(query, limit=limit)
 
@@ -127,12 +120,10 @@ class Libvirt(NodeQueries, ProcessorQueries, NodeFiles, GuestMigration, StartObj
             states = {}
             for domain in connection.listAllDomains(libvirt.VIR_CONNECT_LIST_DOMAINS_ACTIVE):
                 identity = GuestIdentity(name=domain.name(), uuid=domain.UUIDString().lower())
-                try:
-                    states[identity] = guest_state(*domain.state())
-                except libvirt.libvirtError as error:
-                    if error.get_error_code() != libvirt.VIR_ERR_NO_DOMAIN:
-                        raise
-            return {identity: seen for identity, seen in states.items() if seen.state != "shutoff"}
+                seen = ask_unless_gone(libvirt, domain, lambda domain: guest_state(*domain.state()))
+                if seen is not None and seen.state != "shutoff":
+                    states[identity] = seen
+            return states
 
         return self._call(query, limit=None)
 
@@ -149,16 +140,17 @@ class Libvirt(NodeQueries, ProcessorQueries, NodeFiles, GuestMigration, StartObj
 
         return self._call(query)
 
-    def create(self, xml: str, *, ends_with_connection: bool = False, is_paused: bool = False) -> Domain:
+    def create(self, xml: str, *, ends_with_connection: bool = False, is_paused: bool = False) -> Domain | None:
         """Start a guest from its definition; persistent only if a domain of that name and UUID is defined already.
 
         With ``ends_with_connection`` libvirt destroys it once this object or its process is gone.
+        Returns None for a guest that has ended again already.
         """
 
-        def start(libvirt: Any, connection: Any) -> Domain:
+        def start(libvirt: Any, connection: Any) -> Domain | None:
             flags = libvirt.VIR_DOMAIN_START_AUTODESTROY if ends_with_connection else 0
             flags |= libvirt.VIR_DOMAIN_START_PAUSED if is_paused else 0
-            return _describe(connection.createXML(xml, flags))
+            return ask_unless_gone(libvirt, connection.createXML(xml, flags), _describe)
 
         return self._call(start, limit=None)
 
@@ -209,8 +201,12 @@ class Libvirt(NodeQueries, ProcessorQueries, NodeFiles, GuestMigration, StartObj
         """Return the definitions of all running guests as they are at the moment, by name."""
 
         def query(libvirt: Any, connection: Any) -> dict[str, str]:
-            domains = connection.listAllDomains(libvirt.VIR_CONNECT_LIST_DOMAINS_ACTIVE)
-            return {domain.name(): str(domain.XMLDesc(0)) for domain in domains}
+            definitions = {}
+            for domain in connection.listAllDomains(libvirt.VIR_CONNECT_LIST_DOMAINS_ACTIVE):
+                xml = ask_unless_gone(libvirt, domain, lambda domain: str(domain.XMLDesc(0)))
+                if xml is not None:
+                    definitions[domain.name()] = xml
+            return definitions
 
         return self._call(query)
 

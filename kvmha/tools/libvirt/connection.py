@@ -70,7 +70,7 @@ class Connection:
 
         def call(libvirt: Any, connection: Any) -> T | None:
             domain = find_domain(libvirt, connection, guest)
-            return None if domain is None else act(libvirt, domain)
+            return ask_unless_gone(libvirt, domain, lambda domain: act(libvirt, domain))
 
         return self._call(call, limit=limit)
 
@@ -222,6 +222,16 @@ def find_domain(libvirt: Any, connection: Any, guest: GuestIdentity) -> Any:
     """Return libvirt's domain object, or None; the name alone decides only where no UUID is known."""
     try:
         return connection.lookupByUUIDString(guest.uuid) if guest.uuid else connection.lookupByName(guest.name)
+    except libvirt.libvirtError as error:
+        if error.get_error_code() == libvirt.VIR_ERR_NO_DOMAIN:
+            return None
+        raise
+
+
+def ask_unless_gone(libvirt: Any, domain: Any, ask: Callable[[Any], T]) -> T | None:
+    """Return the answer about a domain, or None without one. A transient domain can go between any two calls."""
+    try:
+        return None if domain is None else ask(domain)
     except libvirt.libvirtError as error:
         if error.get_error_code() == libvirt.VIR_ERR_NO_DOMAIN:
             return None

@@ -59,6 +59,7 @@ def domain(monkeypatch):
         open=lambda _uri: connection, libvirtError=Refusal, VIR_ERR_AGENT_UNRESPONSIVE=86,
         VIR_ERR_OPERATION_TIMEOUT=68, VIR_FROM_QEMU=10, VIR_DOMAIN_CONTROL_OCCUPIED=2, VIR_DOMAIN_STATS_IOTHREAD=128,
         VIR_DOMAIN_METADATA_ELEMENT=2, VIR_DOMAIN_AFFECT_LIVE=1, VIR_ERR_NO_DOMAIN_METADATA=80,
+        VIR_ERR_NO_DOMAIN=42,
     )  # fmt: skip
     monkeypatch.setattr("kvmha.tools.libvirt.connection.binding", lambda: binding)
     module = SimpleNamespace(qemuAgentCommand=lambda _domain, _text, _seconds, _flags: found.agent())

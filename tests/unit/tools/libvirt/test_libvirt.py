@@ -71,6 +71,34 @@ def test_no_such_domain_is_an_answer(binding):
     assert connection().domain(GUEST) is None
 
 
+@pytest.mark.parametrize(
+    ("ask", "answer"),
+    [
+        pytest.param(lambda libvirt: libvirt.create("<domain/>"), None, id="create"),
+        pytest.param(lambda libvirt: libvirt.domain(GUEST), None, id="domain"),
+        pytest.param(lambda libvirt: libvirt.live_definition(GUEST), None, id="live_definition"),
+        pytest.param(lambda libvirt: libvirt.destroy(GUEST, timeout=10.0), None, id="destroy"),
+        pytest.param(Libvirt.list_active, {}, id="list_active"),
+        pytest.param(Libvirt.running_definitions, {}, id="running_definitions"),
+    ],
+)
+def test_a_guest_that_ends_between_two_calls_is_not_there(binding, ask, answer):
+    def gone(*_arguments):
+        raise Refusal(42, 10, "Domain not found: no domain with matching uuid")
+
+    domain = SimpleNamespace(
+        name=lambda: GUEST.name, UUIDString=lambda: GUEST.uuid, state=gone, XMLDesc=gone, destroy=gone
+    )
+    binding.VIR_CONNECT_LIST_DOMAINS_ACTIVE = 1
+    binding.open = lambda _uri: SimpleNamespace(
+        isAlive=lambda: True,
+        createXML=lambda _xml, _flags: domain,
+        lookupByUUIDString=lambda _uuid: domain,
+        listAllDomains=lambda _flags: [domain],
+    )
+    assert ask(connection()) == answer
+
+
 def test_no_daemon_at_the_socket_is_no_answer(binding):
     binding.open_error = Refusal(
         38, 7, "Failed to connect socket to '/var/run/libvirt/libvirt-sock': No such file or directory"
