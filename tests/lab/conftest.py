@@ -76,10 +76,10 @@ def at_rest(request):
 
 
 @pytest.hookimpl(wrapper=True)
-def pytest_runtest_teardown(item):
+def pytest_runtest_teardown():
     """Fail a test that has violated an invariant."""
     result = yield
-    JUDGE.report(item)
+    JUDGE.report()
     return result
 
 

@@ -46,28 +46,12 @@ PASSING_IDS = ("kvmha-history-", "kvmha-move-", "kvmha-shutdown-", "drbd-fence")
 UNWELL_REPLICA = re.compile(r"connection:(?!Connected)|[ -]disk:(?!UpToDate|Diskless (peer-)?client:yes)")
 
 
-class Known(Record):
-    """A fault of the product that an open issue has. ``pattern`` is sought in "TEST => VIOLATION"."""
-
-    issue: int
-    what: str
-    pattern: str
-
-
-KNOWN = ()
-
-
 class Violation(AssertionError):
     """An invariant does not hold."""
 
     def __init__(self, invariant, errors):
         self.lines = [f"{invariant}: {error}" for error in errors]
         super().__init__("\n".join(self.lines))
-
-
-def find_known(test, line):
-    """Return the known fault that explains a violation in a test, or None."""
-    return next((known for known in KNOWN if re.search(known.pattern, f"{test} => {line}")), None)
 
 
 # ---------------------------------------------------------------- Bystanders

@@ -66,13 +66,10 @@ class Judge:
         if lab.is_used or not lab.has_idled:
             self._check_rest(lab, idle_s=0.0 if lab.has_idled else invariants.IDLE_S)
 
-    def report(self, item):
-        """Fail a test for the violations so far. If open issues have all of them, the failure is an expected one."""
-        known = {line: invariants.find_known(item.nodeid, line) for line in self._lines}
-        if not all(known.values()):
-            pytest.fail("\n".join(known), pytrace=False)
-        if known:
-            pytest.xfail("; ".join(sorted({f"issue {each.issue}: {each.what}" for each in known.values()})))
+    def report(self):
+        """Fail a test for the violations so far."""
+        if self._lines:
+            pytest.fail("\n".join(dict.fromkeys(self._lines)), pytrace=False)
 
     def _check_bystanders(self, lab):
         decision = lab.story.decision

@@ -52,7 +52,7 @@ def end_stories(item):
 
 def pytest_terminal_summary(terminalreporter):
     total = Counter()
-    for outcome in ("passed", "failed", "xfailed"):
+    for outcome in ("passed", "failed"):
         for report in terminalreporter.stats.get(outcome, ()):
             total.update(dict(report.user_properties).get("crash points", {}))
     if total:

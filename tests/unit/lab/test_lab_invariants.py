@@ -11,7 +11,7 @@ import pytest
 from kvmha.host import Host
 from kvmha.lab.plan import make_plan
 from tests.lab import invariants, node_views
-from tests.lab.invariants import Known, Sample, bystander_errors, recovery_errors, silence_errors
+from tests.lab.invariants import Sample, bystander_errors, recovery_errors, silence_errors
 from tests.lab.judge import Judge
 from tests.lab.node_views import NodeView
 from tests.lab.story_lab import StoryLab
@@ -141,15 +141,12 @@ def test_a_folder_may_not_keep_growing(counts, errors):
     assert silence_errors([SILENT.replace(entries=Counter({"/run": count})) for count in counts]) == errors
 
 
-@pytest.mark.parametrize(("pattern", "outcome"), [("test_b => ", pytest.fail), ("test_a => .*web1", pytest.xfail)])
-def test_a_violation_fails_its_test_unless_an_issue_has_it(lab, monkeypatch, pattern, outcome):
-    monkeypatch.setattr(invariants, "KNOWN", [Known(issue=1, what="web1 is restarted", pattern=pattern)])
+def test_a_violation_fails_its_test(lab):
     judge = Judge()
     with judge.watch_bystanders():
         lab.views = RESTARTED
-    with pytest.raises(pytest.fail.Exception, match="web1") as raised:
-        judge.report(SimpleNamespace(nodeid="test_a"))
-    assert raised.type is outcome.Exception
+    with pytest.raises(pytest.fail.Exception, match="web1"):
+        judge.report()
 
 
 def test_a_test_may_stop_only_one_timer(lab, monkeypatch):
@@ -170,7 +167,7 @@ def test_a_lab_is_judged_after_a_test_and_for_longer_at_its_end(lab, monkeypatch
         raise invariants.Violation("X", [more])
 
     judge = Judge()
-    item = SimpleNamespace(nodeid="test_a", funcargs={})
+    item = SimpleNamespace(funcargs={})
     monkeypatch.setattr(invariants, "check_recovery", lambda _lab: None)
     monkeypatch.setattr(invariants, check, violate)
     monkeypatch.setattr(StoryLab, "before_down", [judge.end_lab])
@@ -178,5 +175,5 @@ def test_a_lab_is_judged_after_a_test_and_for_longer_at_its_end(lab, monkeypatch
     judge.end_fixtures(item)
     lab.finish()
     with pytest.raises(pytest.fail.Exception) as raised:
-        judge.report(item)
+        judge.report()
     assert str(raised.value) == line
