@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from kvmha.remedy import with_remedy
+
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -11,7 +13,11 @@ class UserError(Exception):
     """Bad input, or something that is not possible here: one line that says what is wrong and what would be right.
 
     The command line prints it and ends with exit code 2. It is raised before anything is changed.
+    ``remedies_of(str(error))`` has the commands that it advises.
     """
+
+    def __init__(self, problem: str, *remedies: str) -> None:
+        super().__init__(with_remedy(problem, *remedies))
 
 
 def no_such(kind: str, name: str, names: Iterable[str], *, option: str = "") -> UserError:
@@ -22,7 +28,7 @@ def no_such(kind: str, name: str, names: Iterable[str], *, option: str = "") -> 
 
 def cannot_read(path: str, error: OSError, remedy: str = "") -> UserError:
     """Return the error for a file that cannot be read."""
-    return UserError(f"{path}: cannot read: {error.strerror}{f' ({remedy})' if remedy else ''}")
+    return UserError(f"{path}: cannot read: {error.strerror}", remedy)
 
 
 def cannot_write(path: str, error: OSError) -> UserError:

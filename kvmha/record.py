@@ -28,6 +28,8 @@ class Record:
     _known: frozenset[str] = frozenset()
     _json_keys: tuple[tuple[str, str], ...] = ()
     """Fields whose key in JSON is not their name, with that key: scripts and stored files keep their words."""
+    _json_properties: tuple[str, ...] = ()
+    """Properties that JSON has beside the fields."""
 
     def __init_subclass__(cls) -> None:
         own = (name for name in cls.__dict__.get("__annotations__", ()) if not name.startswith("_"))
@@ -79,7 +81,7 @@ def plain(value: object) -> Any:
     """Turn records, and what they hold, into the dicts and lists that JSON knows."""
     if isinstance(value, Record):
         keys = dict(value._json_keys)
-        return {keys.get(name, name): plain(inner) for name, inner in zip(value._fields, value._values())}
+        return {keys.get(name, name): plain(getattr(value, name)) for name in value._fields + value._json_properties}
     if isinstance(value, (list, tuple)):
         return [plain(inner) for inner in value]
     if isinstance(value, dict):

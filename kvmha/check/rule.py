@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from kvmha.facts.records import DESCRIPTION, Facts
 from kvmha.record import MESSAGE_AS_SAID, Record
+from kvmha.remedy import Remedy, advise, remedies_of
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -82,6 +83,12 @@ class Finding(Record):
     is_assumed: bool = False
 
     _json_keys = MESSAGE_AS_SAID
+    _json_properties = ("remedies",)
+
+    @property
+    def remedies(self) -> tuple[Remedy, ...]:
+        """The commands that it advises: first those that are safe on any node."""
+        return remedies_of(*self.commands, *self.by_hand, self.yaml)
 
 
 class Unchecked(Record):
@@ -166,7 +173,7 @@ def _finding(rule: Rule, problems: list[Problem]) -> Finding:
         message=problems[0].message,
         chain=problems[0].chain,
         yaml=problems[0].yaml,
-        commands=tuple(dict.fromkeys(command for problem in problems for command in problem.commands)),
+        commands=tuple(dict.fromkeys(advise(command) for problem in problems for command in problem.commands)),
         by_hand=tuple(dict.fromkeys(step for problem in problems for step in problem.by_hand)),
         is_assumed=all(problem.is_assumed for problem in problems),
     )

@@ -251,5 +251,5 @@ def add_verbs(subparsers: Any, verbs: Iterable[str]) -> None:
 
 
 def _print_error(message: str, code: int) -> int:
-    print(f"kvmha: {message}", file=sys.stderr)
+    print("kvmha: " + message, file=sys.stderr)
     return code

@@ -209,7 +209,7 @@ class Operation:
                 reason = TYPED.sub("", _describe(error))
                 raise UnfinishedError(f"{reason}\n{subject} is unfinished ({self.remedy})") from None
             if isinstance(error, UserError) and UNCHANGED not in (text := str(error)):
-                error.args = (("\n" if "\n" in text else "; ").join((text, UNCHANGED)),)
+                error.args = (text + ("\n" if "\n" in text else "; ") + UNCHANGED,)
             raise
         finally:
             progress.clear_bar()

@@ -19,7 +19,9 @@ FEATURES = {
     "update", "watch", "incidents", "metrics", "lab",
 }  # fmt: skip
 FLOORS = (
-    {"record", "errors", "interruption", "module_finder", "running_command", "system_calls", "system_log"},
+    {"record", "interruption", "module_finder", "running_command", "system_calls", "system_log"},
+    {"remedy"},
+    {"errors"},
     {"host", "stored_json", "data_files"},
     {"policy"},
     {"tools", "ocf"},
@@ -39,7 +41,7 @@ FLOORS = (
     {"__main__"},
 )
 MAY_IMPORT = {name: set().union(*FLOORS[:number]) for number, floor in enumerate(FLOORS) for name in floor}
-MAY_IMPORT["policy"] = {"record", "stored_json"}
+MAY_IMPORT["policy"] = {"record", "remedy", "stored_json"}
 MAY_IMPORT["resources"] -= {"description", "facts", "gather", "check", "whatif", "outages", "pages"}
 
 # A feature may use the verbs of another, and never its plumbing: what two of them need lies in a room below.

@@ -6,6 +6,7 @@ from kvmha.policy import (
     run_state,
 )
 from kvmha.record import Record
+from kvmha.remedy import Remedy, remedies_of
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -30,6 +31,13 @@ class ProtectionPoint(Record):
     said: str
     remedy: str = ""
     """What to do, or which command tells more; empty if all is well, or if the sentence says it itself."""
+
+    _json_properties = ("remedies",)
+
+    @property
+    def remedies(self) -> tuple[Remedy, ...]:
+        """The commands that ``remedy`` advises, and then those of ``said``."""
+        return remedies_of(self.remedy, self.said)
 
     @property
     def title(self) -> str:

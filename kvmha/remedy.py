@@ -1,0 +1,121 @@
+"""A remedy as a value, and the one place that prints it.
+
+    raise UserError(f"{guest}: is running", advise(f"kvmha guest stop {guest}", "stops it"))
+
+``advise`` returns a text that carries its remedy, so it fits wherever a message does: people read the text, and
+programs take ``remedies_of`` it. ``+``, ``str``, ``join`` and ``with_remedy`` keep the remedies. An f-string and the
+methods of ``str`` return the bare text.
+"""
+
+from __future__ import annotations
+
+from kvmha.record import Record
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Sequence
+
+SHELL = ("sh", "-c")
+"""The first words of a command that needs a shell, as for a pipe. Only the line after them is printed."""
+
+
+class Remedy(Record):
+    """A command that a message advises."""
+
+    words: tuple[str, ...]
+    """The program and its arguments."""
+    node: str = ""
+    """The node to type it on. With neither a node nor a place, it is typed where it was printed."""
+    place: str = ""
+    """The message's own words for where: ``there`` for the node, or without a node ``at the standby site``."""
+    reason: str = ""
+    """What it does: ``continues it``."""
+    condition: str = ""
+    """What a person has to do or to know first: ``if n2 is off:``."""
+    blanks: tuple[str, ...] = ()
+    """The words that a person has to fill in: ``NODE``, ``memory=SIZE``."""
+
+    _json_properties = ("command",)
+
+    @property
+    def command(self) -> str:
+        """The words as a line for a shell."""
+        import shlex
+
+        if self.words[:-1] == SHELL:
+            return self.words[-1]
+        return " ".join(word if word in self.blanks else shlex.quote(word) for word in self.words)
+
+    def is_for(self, node: str) -> bool:
+        """Tell whether it may be typed on the node that has printed it."""
+        return self.node == node if self.node else not self.place
+
+    def __str__(self) -> str:
+        on_node = f"on {self.node}:" if self.node and not self.place else ""
+        return " ".join(part for part in (self.condition, on_node, self.command, self.place, self.reason) if part)
+
+
+class Advice(str):
+    """A text for people with the remedies that it names, in their order."""
+
+    __slots__ = ("remedies",)
+
+    remedies: tuple[Remedy, ...]
+
+    def __new__(cls, text: str, remedies: Iterable[Remedy] = ()) -> Advice:  # noqa: PYI034
+        """Return the text with these remedies."""
+        advice = super().__new__(cls, text)
+        advice.remedies = tuple(remedies)
+        return advice
+
+    def __add__(self, other: str) -> str:
+        return join("", (self, other))
+
+    def __radd__(self, other: str) -> str:
+        return join("", (other, self))
+
+    def __str__(self) -> str:
+        return self
+
+
+def advise(
+    command: str | Sequence[str],
+    reason: str = "",
+    *,
+    node: str = "",
+    place: str = "",
+    condition: str = "",
+    blanks: Iterable[str] = (),
+) -> str:
+    """Return a remedy as it is printed. The command is its words, or a line that is split as a shell does."""
+    words = _split(command) if isinstance(command, str) else command
+    remedy = Remedy(words=tuple(words), node=node, place=place, reason=reason, condition=condition, blanks=(*blanks,))
+    return Advice(str(remedy), (remedy,))
+
+
+def _split(line: str) -> list[str]:
+    import shlex
+
+    try:
+        return shlex.split(line)
+    except ValueError:
+        # A refusal may repeat a mistyped name with a quote in it.
+        return line.split()
+
+
+def join(separator: str, texts: Iterable[str]) -> str:
+    """Join texts as ``str.join`` does, and keep their remedies."""
+    parts = tuple(texts)
+    remedies = remedies_of(*parts)
+    return Advice(separator.join(parts), remedies) if remedies else separator.join(parts)
+
+
+def with_remedy(problem: str, *remedies: str) -> str:
+    """Return ``problem (remedy; another)``; without a remedy, the problem."""
+    advice = join("; ", filter(None, remedies))
+    return problem + " (" + advice + ")" if advice else problem
+
+
+def remedies_of(*texts: str) -> tuple[Remedy, ...]:
+    """Return the remedies that texts carry, each once."""
+    return tuple(dict.fromkeys(remedy for text in texts if isinstance(text, Advice) for remedy in text.remedies))
