@@ -12,7 +12,7 @@ import threading
 from kvmha.alert import configuration_version, fence_race
 from kvmha.alert.unfenced import UnfencedAlerts
 from kvmha.host import CommandError, Host
-from kvmha.tools.pacemaker import crm_mon
+from kvmha.tools.pacemaker import crm_mon, lost_nodes
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -40,12 +40,13 @@ def _wait_for_fencing(host: Host) -> ClusterStatus | None:
     pause = FIRST_POLL_S
     alerts = UnfencedAlerts(host)
     while True:
+        asked_at = host.now()
         status = crm_mon.query(host, timeout=TIMEOUT_S)
         # Both sides of a split come here. The one that is fenced never gets further.
         if status is None or not any(node.is_unclean for node in status.nodes):
             return status
         alerts.send_due(status)
-        host.sleep(pause)
+        host.sleep(lost_nodes.compute_pause(pause, host.now() - asked_at))
         pause = min(pause * 1.1, LAST_POLL_S)
 
 

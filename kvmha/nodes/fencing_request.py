@@ -46,7 +46,7 @@ def watch(host: Host) -> NoReturn:
         with _turn(host, WATCH_LOCK) as is_ours:
             while is_ours:
                 with contextlib.suppress(CommandError, OSError):
-                    if lost_nodes.has_any(host, timeout=ANSWER_S):
+                    if not _is_requesting(host) and lost_nodes.has_any(host, timeout=ANSWER_S):
                         start(host)
                 host.sleep(INTERVAL_S)
         host.sleep(INTERVAL_S)
@@ -54,13 +54,17 @@ def watch(host: Host) -> NoReturn:
 
 def start(host: Host) -> None:
     """Start the process that requests the fencings, unless one runs on this node. Never raises or waits."""
-    with _turn(host, REQUEST_LOCK) as is_free:
-        if not is_free:
-            return
+    if _is_requesting(host):
+        return
     try:
         host.start(PROGRAM, log="/dev/null")
     except (CommandError, OSError) as error:
         _log(f"cannot request a fencing: {error}")
+
+
+def _is_requesting(host: Host) -> bool:
+    with _turn(host, REQUEST_LOCK) as is_free:
+        return not is_free
 
 
 def main() -> NoReturn:

@@ -5,7 +5,8 @@ from __future__ import annotations
 import pytest
 
 from kvmha import HELD_ROLE_PREFIX
-from kvmha.resources.drbd import lasting_file, peer_data_store
+from kvmha.resources.drbd import lasting_file, peer_data_store, shared_answer
+from kvmha.tools.pacemaker import crm_mon
 from tests.sim import faults, held_roles, invariants, pace, pair
 from tests.sim.guests import END, STOP
 from tests.sim.test_held_roles import VDA, VDB, at_step, find_pids, open_device
@@ -157,6 +158,37 @@ def test_the_disks_of_a_node_ask_the_cluster_together():
     expect_places(world, PLACES, 15)
     asked = [name.split()[0] for node, program, name in steps if node == "n1" and program.endswith("drbd-fence-peer")]
     assert [asked.count(name) for name in ("crm_mon", "cibadmin", "attrd_updater")] == [1, 3, 0]
+
+
+def test_while_a_fencing_is_pending_no_disk_has_questions_of_its_own():
+    world = pair.busy_pair()
+    hit(world, faults.MAINS, "n2")
+    world.sleep(30)
+    steps = list_steps(world)
+    world.sleep(30)
+    by_monitors = [name.split()[0] for _node, program, name in steps if program.endswith("/DRBD")]
+    by_handlers = [name.split()[0] for _node, program, name in steps if program.endswith("drbd-fence-peer")]
+    assert not {"cibadmin", "attrd_updater", "crm_attribute"} & set(by_monitors)
+    assert 0 < by_monitors.count("crm_mon") <= 4
+    assert 0 < by_handlers.count("crm_mon") <= 3
+    assert world.run("n1", "stonith_admin", "--confirm", "n2").rc == 0
+    assert world.wait_until(lambda: not pair.replica(world, "n1", VDA).is_suspended, 1)
+
+
+def test_processes_that_wait_for_one_answer_share_the_next():
+    world = pace.slow_down(pair.busy_pair(), "program_s")
+    steps = list_steps(world)
+    answers = []
+
+    def ask(process):
+        answers.append(shared_answer.ask(process.node.host, "status", crm_mon.ARGV, timeout=10))
+
+    for _ in range(60):
+        world.nodes["n1"].spawn(["asker"], play=ask)
+    assert world.wait_until(lambda: len(answers) == 60, 5)
+    assert all(map(crm_mon.parse, answers))
+    assert sum(program == "asker" and name.startswith("crm_mon") for _node, program, name in steps) == 2
+    pace.speed_up(world)
 
 
 # ---------------------------------------------------------------- late fencing

@@ -152,11 +152,14 @@ class DRBD(Agent):
             state = peer_notice.update_notice(self, resource, state)
         state = state.replace(words=replica_state.record_suspension(self, state.replica, state.words))
         if state.replica.waits_for_fencing:
-            from kvmha.resources.drbd import fencing_wait, held_role, late_resume
+            from kvmha.resources.drbd import fencing_queue, fencing_wait
 
             fencing_wait.note(self.host)
             # Without that mark a plain clone leaves it to its DRBDPrimary.
-            if (is_held or not self.env.is_plain_clone) and not self.env.is_probe:
+            has_role = is_held or not self.env.is_plain_clone
+            if has_role and not self.env.is_probe and not fencing_queue.is_served(self.host, resource):
+                from kvmha.resources.drbd import held_role, late_resume
+
                 held_role.step_down(self, late_resume.resume_io(self, state.replica))
         return state
 
@@ -181,10 +184,10 @@ class DRBD(Agent):
             return state.replace(trouble=state.trouble or f"cannot connect again: {error}")
 
     def _is_in_use(self, seen: replica.Replica) -> bool:
-        """Tell whether a held replica needs no care: its last opener still has the device, and its I/O goes on."""
+        """Tell whether a held replica needs no care: its last opener still has the device."""
         opener = state_file.read(self.host, HELD_MARKS, seen.resource).get("opener", "")
         is_open = self.host.link(opener) in [f"/dev/drbd{minor}" for minor in seen.minors]
-        return is_open and seen.suspended == "no" and not self.env.is_probe
+        return is_open and not self.env.is_probe
 
     def _watch_held_role(self, resource: str, state: ReplicaState) -> ReplicaState:
         """See to a Primary role that a guest or a command holds; return the state after that."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 from kvmha import HELD_ROLE_PREFIX, PROMOTION_SCORE_PREFIX
 from kvmha.host import CommandError
 from kvmha.policy.peer_data import NodeView, find_node_view
+from kvmha.resources.drbd import shared_answer
 from kvmha.tools.pacemaker import attrd_updater, crm_mon
 from kvmha.tools.pacemaker.crm_attribute import Attribute, is_no_cluster
 
@@ -19,6 +20,12 @@ if TYPE_CHECKING:
 LIMIT = 15.0
 """Seconds for the cluster's answer."""
 
+STATUS = "status"
+"""The name of crm_mon's shared answer."""
+
+ABSENCE_S = 8.0
+"""Seconds for which one answer that a node is away serves all replicas; less than from one monitor to the next."""
+
 PROMOTED_ROLES = ("Promoted", "Master")
 """What crm_mon calls a promoted instance; the second before Pacemaker 2.1."""
 
@@ -26,11 +33,26 @@ PROMOTED_ROLES = ("Promoted", "Master")
 def gather_nodes(agent: Agent, resource: str) -> tuple[NodeView, ...] | None:
     """Return the cluster's view of each node, or None if no cluster answers."""
     try:
-        status = crm_mon.query(agent.host, timeout=min(LIMIT, agent.time_left() / 2 + 0.1))
+        limit = min(LIMIT, agent.time_left() / 2 + 0.1)
+        xml = shared_answer.ask(agent.host, STATUS, crm_mon.ARGV, timeout=limit, ok=(0, crm_mon.DISCONNECTED))
+        status = crm_mon.parse(xml)
         return None if status is None else nodes_in_status(agent, resource, status)
     except CommandError as error:
         agent.report.log(f"{resource}: {error}", warning=True)
         return None
+
+
+def gather_recent_nodes(agent: Agent, replica: Replica) -> tuple[NodeView, ...] | None:
+    """Return that view for a record or a score, never for a promotion: it is seconds old if all peers were away then.
+
+    An old answer that a peer is online would not do: a peer that has died since would seem to have gone on alone.
+    """
+    status = crm_mon.parse(shared_answer.read(agent.host, STATUS, after=agent.host.now() - ABSENCE_S))
+    nodes = nodes_in_status(agent, replica.resource, status, {}) if status else None
+    views = [find_node_view(peer.name, nodes) for peer in replica.peers if not peer.is_client]
+    if views and all(view is not None and not view.is_online for view in views):
+        return nodes
+    return gather_nodes(agent, replica.resource)
 
 
 def nodes_in_status(

@@ -19,12 +19,12 @@ from kvmha.ocf.env import OcfEnv
 from kvmha.policy import peer_fencing
 from kvmha.policy.peer_data import is_same_node
 from kvmha.policy.peer_fencing import HANDLER_ERROR, OUTDATED
-from kvmha.resources.drbd import dual_primary, peer_data_store, unfence_peer
+from kvmha.resources.drbd import dual_primary, peer_data_store, shared_answer, unfence_peer
 from kvmha.resources.drbd.fencing_cases import query_limit, read_replicas
 from kvmha.resources.drbd.fencing_queue import FencingQueue, Request
 from kvmha.resources.drbd.handler_call import HandlerCall, cluster_name, own_cluster_name, peer_of, with_instance
 from kvmha.resources.drbd.lost_peer import LostPeer
-from kvmha.tools.pacemaker import promotion_constraints
+from kvmha.tools.pacemaker import lost_nodes, promotion_constraints
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -46,6 +46,9 @@ POLL = 0.5
 
 REQUEST_DELAY = 3.0
 """Seconds for Pacemaker to request the fencing of a lost peer. It does not while an action of any agent runs."""
+
+UNFENCED_POLL = 10.0
+"""Seconds between two checks while the peer is lost and not fenced. The end of that is noticed at once."""
 
 QUEUE_POLL = 0.05
 """Seconds between the first looks into the queue; they grow to POLL."""
@@ -76,6 +79,7 @@ def _wait_for_code(call: HandlerCall, queue: FencingQueue, request: Request, pee
     request_at = call.host.now() + REQUEST_DELAY
     while True:
         has_turn = queue.take_turn()
+        checked_at = call.host.now()
         code = queue.read_answer()
         if code is not None:
             return code
@@ -85,16 +89,35 @@ def _wait_for_code(call: HandlerCall, queue: FencingQueue, request: Request, pee
             if request in codes:
                 return codes[request]
             _clear_way(call, peer)
-        if not peer.is_unfenced:
-            request_at = call.host.now() + REQUEST_DELAY
-        elif call.host.now() >= request_at:
-            from kvmha.nodes import fencing_request
-
-            fencing_request.start(call.host)
         if not call.time_left(POLL):
             return HANDLER_ERROR
+        if peer.is_unfenced:
+            _wait_for_fencing(call, request_at)
+            continue
+        request_at = checked_at + REQUEST_DELAY
         waited_s = call.host.now() - call.started_at
         call.host.sleep(POLL if has_turn else min(QUEUE_POLL + waited_s / 5, POLL))
+
+
+def _wait_for_fencing(call: HandlerCall, request_at: float) -> None:
+    """Wait until no node is lost or a check is due, and leave the processor to the fencing; request that in time."""
+    from kvmha.nodes import fencing_request
+
+    host = call.host
+    check_at = host.now() + UNFENCED_POLL
+    pause = POLL
+    while host.now() < check_at and call.time_left(POLL):
+        if host.now() >= request_at:
+            fencing_request.start(host)
+            request_at = check_at
+        host.sleep(min(pause, call.time_left()))
+        asked_at = host.now()
+        try:
+            if not lost_nodes.has_any(host, timeout=query_limit(call)):
+                return
+        except CommandError:
+            return
+        pause = lost_nodes.compute_pause(POLL, host.now() - asked_at)
 
 
 def _clear_way(call: HandlerCall, peer: LostPeer) -> None:
@@ -130,7 +153,9 @@ def release(call: HandlerCall, resource: str, peer: str) -> int:
 
     Raises CommandError, OSError, ValueError; the monitor of the promoted node then removes it.
     """
-    holder = promotion_constraints.read(call.host, resource, timeout=query_limit(call)).holder
+    xml = shared_answer.ask(call.host, "cib", promotion_constraints.query_argv(), timeout=query_limit(call))
+    constraints = promotion_constraints.parse(xml, resource)
+    holder = constraints.holder
     if holder is not None:
         call = with_instance(call, holder.primitive, holder.params)
     replica = read_replicas(call, peer, [resource]).get(resource)
@@ -139,7 +164,8 @@ def release(call: HandlerCall, resource: str, peer: str) -> int:
         # It was lost again, and the constraint may belong to the new loss.
         call.report.log(f"{resource}: {peer} is disconnected again, and its constraint stays", warning=True)
         return HANDLER_ERROR
-    unfence_peer.remove_constraints(call, resource, between=(own_cluster_name(call), cluster_name(call, peer)))
+    nodes = (own_cluster_name(call), cluster_name(call, peer))
+    unfence_peer.remove_constraints(call, resource, between=nodes, constraints=constraints)
     return 0
 
 

@@ -33,6 +33,23 @@ class Request(Record):
     deadline: float
 
 
+def is_served(host: Host, resource: str) -> bool:
+    """Tell whether a replica has an open request, and a handler is asking the cluster for it."""
+    for peer in host.list_names(f"{state_file.FOLDER}/{FOLDER}"):
+        names = host.list_names(f"{state_file.FOLDER}/{FOLDER}/{peer}")
+        requests = (state_file.read(host, f"{FOLDER}/{peer}", name) for name in names if name.startswith(resource))
+        if any(values.get("resource") == resource and "code" not in values for values in requests):
+            with contextlib.suppress(OSError):
+                lock = host.lock(_lock_path(peer), timeout=0.0, is_shared=True)
+                host.unlock(lock)
+                return lock is None
+    return False
+
+
+def _lock_path(peer: str) -> str:
+    return f"{replica_state.LOCKS}/{FOLDER}.{peer}"
+
+
 class FencingQueue:
     """The queue as one handler sees it."""
 
@@ -40,7 +57,7 @@ class FencingQueue:
         self._host = host
         self._own = own
         self._folder = f"{FOLDER}/{peer}"
-        self._lock_path = f"{replica_state.LOCKS}/{FOLDER}.{peer}"
+        self._lock_path = _lock_path(peer)
         self._own_name = f"{own.resource}.{os.getpid()}.{own.started_at:.3f}"
         self._others: dict[str, Request] = {}
         self._lock: int | None = None

@@ -48,7 +48,7 @@ def compute_score(agent: Agent, resource: str, state: ReplicaState) -> Promotion
         return score
     from kvmha.resources.drbd import cluster_nodes
 
-    nodes = cluster_nodes.gather_nodes(agent, resource)
+    nodes = cluster_nodes.gather_recent_nodes(agent, replica)
     return promotion.keep_score(score, replica, knowledge, scores, nodes, now=agent.host.wall_clock())
 
 

@@ -102,7 +102,10 @@ def gather_state(agent: Agent, resource: str, *, asks_cluster: bool = False) -> 
     if (asks_cluster and is_anyone_away) or peer_data.needs_cluster_view(previous, replica):
         from kvmha.resources.drbd import cluster_nodes
 
-        nodes = cluster_nodes.gather_nodes(agent, resource)
+        if asks_cluster:
+            nodes = cluster_nodes.gather_nodes(agent, resource)
+        else:
+            nodes = cluster_nodes.gather_recent_nodes(agent, replica)
     life, trouble, went_on = stored_values["life"], "", False
     if peer_data.needs_generation(previous, replica, life):
         try:

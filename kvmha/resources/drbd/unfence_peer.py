@@ -59,13 +59,19 @@ def remove_leftover_constraints(agent: Agent, replica: Replica) -> None:
         agent.report.log(f"{replica.resource}: cannot remove the constraint of its fencing: {error}", warning=True)
 
 
-def remove_constraints(agent: Agent, resource: str, *, between: tuple[str, str] | None = None) -> None:
+def remove_constraints(
+    agent: Agent,
+    resource: str,
+    *,
+    between: tuple[str, str] | None = None,
+    constraints: promotion_constraints.Constraints | None = None,
+) -> None:
     """Remove the constraint between two nodes of the cluster, or all of the resource; the mark goes with the last one.
 
     Raises CommandError, OSError, ValueError.
     """
     limit = min(LIMIT, max(agent.time_left(), 1.0))
-    constraints = promotion_constraints.read(agent.host, resource, timeout=limit)
+    constraints = constraints or promotion_constraints.read(agent.host, resource, timeout=limit)
     wanted_id = (
         None if between is None else promotion_constraints.exclusion_id(resource, *map(constraints.name_of, between))
     )

@@ -13,7 +13,7 @@ from kvmha.resources.drbd import fence_peer, fencing_cases, lost_peer, unfence_p
 from kvmha.resources.drbd.fencing_queue import FencingQueue, Request
 from kvmha.resources.drbd.primary import DRBDPrimary
 from kvmha.tools import drbd
-from kvmha.tools.pacemaker import crm_mon, promotion_constraints, stonith_admin
+from kvmha.tools.pacemaker import crm_mon, lost_nodes, promotion_constraints, stonith_admin
 from tests.fakes import FakeHost
 from tests.unit.resources.drbd.test_bookkeeping import make_read_only
 
@@ -41,6 +41,7 @@ class ScriptedNode:
         host.files["/var/lib/kvmha/drbd/r1"] = b"node x Primary 1.0 0\npeer n2 equal Secondary 1.0 0\n"
         host.commands[drbd.events_argv("r1")] = lambda: self.events
         host.commands[crm_mon.ARGV] = lambda: self.status if self.answers else (102, "", "")
+        host.commands[lost_nodes.ARGV] = lambda: "" if self.unclean and not self.online else (105, "", "")
         host.commands[promotion_constraints.query_argv()] = lambda: (
             self.cib if self.answers else (102, "", "not connected")
         )
