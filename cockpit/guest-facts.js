@@ -9,6 +9,7 @@ import {badge, controls} from "./widgets.js";
 /** @type {Record<string, string>} */
 const LEVELS = {
     running: "well", stopped: "none", away: "none",
+    starting: "none", monitoring: "none", stopping: "none", paused: "none",
     failed: "bad", "not known": "bad", gone: "bad", blocked: "bad", crashed: "bad", frozen: "bad", "runs twice": "bad",
 };
 

@@ -3,8 +3,8 @@
     raise UserError(f"{guest}: is running", advise(f"kvmha guest stop {guest}", "stops it"))
 
 ``advise`` returns a text that carries its remedy, so it fits wherever a message does: people read the text, and
-programs take ``remedies_of`` it. ``+``, ``str``, ``join`` and ``with_remedy`` keep the remedies. An f-string and the
-methods of ``str`` return the bare text.
+programs take ``remedies_of`` it. ``+``, ``str``, ``format``, ``join`` and ``with_remedy`` keep the remedies. An
+f-string and the other methods of ``str`` return the bare text.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ class Remedy(Record):
 
         if self.words[:-1] == SHELL:
             return self.words[-1]
-        return " ".join(word if word in self.blanks else shlex.quote(word) for word in self.words)
+        return " ".join(word if word in self.blanks or _is_field(word) else shlex.quote(word) for word in self.words)
 
     def is_for(self, node: str) -> bool:
         """Tell whether it may be typed on the node that has printed it."""
@@ -62,7 +62,7 @@ class Advice(str):
 
     remedies: tuple[Remedy, ...]
 
-    def __new__(cls, text: str, remedies: Iterable[Remedy] = ()) -> Advice:  # noqa: PYI034
+    def __new__(cls, text: str, remedies: Iterable[Remedy] = ()) -> Advice:
         """Return the text with these remedies."""
         advice = super().__new__(cls, text)
         advice.remedies = tuple(remedies)
@@ -76,6 +76,28 @@ class Advice(str):
 
     def __str__(self) -> str:
         return self
+
+    def format(self, *args: object, **values: object) -> str:
+        """Fill in the fields of a template, such as ``{node}``, in its remedies too."""
+
+        def fill(text: str) -> str:
+            return str.format(text, *args, **values)
+
+        remedies = (
+            remedy.replace(
+                words=tuple(map(fill, remedy.words)),
+                node=fill(remedy.node),
+                place=fill(remedy.place),
+                reason=fill(remedy.reason),
+                condition=fill(remedy.condition),
+            )
+            for remedy in self.remedies
+        )
+        return Advice(fill(self), remedies)
+
+
+def _is_field(word: str) -> bool:
+    return word.startswith("{") and word.endswith("}") and word[1:-1].isidentifier()
 
 
 def advise(

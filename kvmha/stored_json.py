@@ -11,6 +11,7 @@ import itertools
 import sys
 
 from kvmha.record import Record
+from kvmha.remedy import Advice, Remedy
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -40,6 +41,8 @@ def from_plain(record_class: type[R], values: object) -> R:
             fields[field] = decode(values[key])
         elif field in record_class._required:
             raise WrongJson(f"{record_class.__name__}: lacks the field {key}")
+    if "remedy" in fields and isinstance(values.get("remedies"), list):
+        fields["remedy"] = Advice(str(fields["remedy"]), (from_plain(Remedy, each) for each in values["remedies"]))
     return record_class(**fields)
 
 

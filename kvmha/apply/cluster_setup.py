@@ -12,6 +12,7 @@ from kvmha.apply.host_survey import BARE, MEMBER
 from kvmha.apply.new_services import NewServices
 from kvmha.description.cluster_yaml import is_pair
 from kvmha.errors import UserError
+from kvmha.policy.survivor import TIMER as SURVIVOR_TIMER
 from kvmha.record import Record
 from kvmha.tools.pacemaker import crm_mon
 
@@ -24,8 +25,6 @@ if TYPE_CHECKING:
     from kvmha.apply.certificates import CertificatePlan
     from kvmha.apply.host_preparation import CertificateOptions
     from kvmha.host import Host
-
-SURVIVOR_TIMER = "kvmha-survivor.timer"
 
 
 class SetupResult(Record):

@@ -8,6 +8,7 @@ from kvmha.description import stored_description
 from kvmha.facts.records import DRBD_AGENTS, GUEST_AGENTS, PRIMARY_AGENT
 from kvmha.policy.formats import format_count
 from kvmha.policy.protection import REDUCED, ProtectionPoint
+from kvmha.remedy import advise
 from kvmha.tools.pacemaker.cib import guest_definitions, own_properties, pool_disks
 from kvmha.tools.pacemaker.guest_definitions import DefinitionsError
 
@@ -111,6 +112,7 @@ def make_points(status: ClusterStatus) -> list[ProtectionPoint]:
         path, _, summary = node.attributes.get(ATTRIBUTE, "").partition(" ")
         if path:
             text = f"the configuration of {node.name} was replaced when it joined; missing now: {summary}"
-            remedy = f"take what you need from {path.rpartition('/')[0]} on {node.name}; then remove {MISSING} there"
+            condition = f"take what you need from {path.rpartition('/')[0]}; then"
+            remedy = advise(("rm", path), node=node.name, condition=condition)
             points.append(ProtectionPoint(name="lost changes", level=REDUCED, said=text, remedy=remedy))
     return points

@@ -167,9 +167,9 @@ def _check_start_files(facts: Facts) -> Iterator[RuleResult]:
             # The rule local-disk has those.
             missing = tuple(name for name in lacking if not name.startswith(OTHER_DISK))
             # Of a node that was asked itself, the rule definition says that there is none.
-            is_reported = (
-                missing == (guest.resource.params.get("config", ""),) and facts.facts_of_node(node) is not None
-            )
+            asked = facts.facts_of_node(node)
+            has_answered = asked is not None and asked.definitions is not None
+            is_reported = has_answered and missing == (guest.resource.params.get("config", ""),)
             if missing and not is_reported and (guest.id, node) not in bans:
                 yield Problem(
                     subject=guest.id,

@@ -42,7 +42,8 @@ def run(args: argparse.Namespace, host: Host) -> int:
 
         from kvmha.cli.status_tables import render_status
 
-        Console(highlight=False).print(render_status(snapshot, status, taken_at=_format_time(snapshot)))
+        console = Console(highlight=False)
+        console.print(render_status(snapshot, status, taken_at=_format_time(snapshot), width=console.width))
     return 0 if status.level == WELL else NOT_WELL
 
 
@@ -113,5 +114,6 @@ def _watch(args: argparse.Namespace, host: Host) -> int:
                 continue
             snapshot, status = update
             level = status.level
-            screen.update(render_status(snapshot, status, taken_at=_format_time(snapshot)), refresh=True)
+            tables = render_status(snapshot, status, taken_at=_format_time(snapshot), width=screen.console.width)
+            screen.update(tables, refresh=True)
     return 0 if level == WELL else NOT_WELL

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import textwrap
+
 from rich.console import Group
 from rich.table import Table
 from rich.text import Text
@@ -12,29 +14,45 @@ from kvmha.policy.protection import BAD, REDUCED, UNKNOWN, WELL
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.policy.cluster_snapshot import ClusterSnapshot
-    from kvmha.policy.protection import GuestProtection, ProtectionStatus
+    from kvmha.policy.protection import GuestProtection, ProtectionPoint, ProtectionStatus
 
 STYLES = {WELL: "green", REDUCED: "yellow", BAD: "bold red", UNKNOWN: "yellow"}
 
+GUEST_STYLES = {"running": STYLES[WELL], "starting": "", "monitoring": "", "stopping": "", "stopped": "", "paused": ""}
+"""The states of ordinary work. Where one is a fault, a point says so."""
 
-def render_status(snapshot: ClusterSnapshot, status: ProtectionStatus, *, taken_at: str) -> Group:
-    """Return the status as tables; ``taken_at`` is the time of the snapshot."""
+GAP = 2
+
+MORE = " ..."
+
+
+def render_status(snapshot: ClusterSnapshot, status: ProtectionStatus, *, taken_at: str, width: int) -> Group:
+    """Return the status as tables; ``taken_at`` is the time of the snapshot, ``width`` that of the terminal."""
     head = Text.assemble(
         (snapshot.cluster or "cluster", "bold"), "  ", (status.level, STYLES[status.level]), f"  {taken_at}"
     )
     unread = [Text(f"ignored: {problem}", style=STYLES[UNKNOWN]) for problem in snapshot.unread]
-    return Group(head, "", _points_table(status), "", _nodes_table(snapshot), "", _guests_table(status), *unread)
+    return Group(head, "", _points_table(status, width), "", _nodes_table(snapshot), "", _guests_table(status), *unread)
 
 
-def _points_table(status: ProtectionStatus) -> Table:
-    table = Table(box=None, show_header=False, padding=(0, 2, 0, 0))
+def _points_table(status: ProtectionStatus, width: int) -> Table:
+    table = Table(box=None, show_header=False, padding=(0, GAP, 0, 0), pad_edge=False)
     table.add_column(no_wrap=True)
     table.add_column(no_wrap=True)
     table.add_column(overflow="fold")
+    width -= max(len(point.title) for point in status.points) + GAP
+    width -= max(len(point.level) for point in status.points) + GAP
     for point in status.points:
-        message = f"{point.said}\nremedy: {point.remedy}" if point.remedy else point.said
-        table.add_row(point.title, Text(point.level, style=STYLES[point.level]), Text(message))
+        table.add_row(point.title, Text(point.level, style=STYLES[point.level]), _format_point(point, width))
     return table
+
+
+def _format_point(point: ProtectionPoint, width: int) -> Text:
+    """Return the text of a point. One that is well takes one line, but unfinished work needs a person all the same."""
+    if point.level != WELL or point.name == "unfinished":
+        return Text(f"{point.said}\nremedy: {point.remedy}" if point.remedy else point.said)
+    text = point.said if len(point.said) <= width else point.summary or point.said
+    return Text(textwrap.shorten(text, max(width, len(MORE)), placeholder=MORE))
 
 
 def _nodes_table(snapshot: ClusterSnapshot) -> Table:
@@ -57,7 +75,7 @@ def _guests_table(status: ProtectionStatus) -> Table:
     for name in ("guest", "on", "state", "back after", "limit"):
         table.add_column(name, overflow="fold")
     for guest in status.guests:
-        style = STYLES[WELL] if guest.shown_state == "running" else STYLES[REDUCED]
+        style = GUEST_STYLES.get(guest.shown_state, STYLES[REDUCED])
         limit = f"{guest.limit_s:g} s" if guest.limit_s is not None else "-"
         table.add_row(
             guest.name,
@@ -71,6 +89,6 @@ def _guests_table(status: ProtectionStatus) -> Table:
 
 def _format_recovery(guest: GuestProtection) -> Text:
     if guest.usual_s is None:
-        return Text(guest.said or "-", style=STYLES[REDUCED] if guest.said else "")
+        return Text(guest.said or "-", style=STYLES[REDUCED] if guest.said and guest.nodes else "")
     style = "" if guest.is_within is None else STYLES[WELL] if guest.is_within else STYLES[BAD]
     return Text(f"{guest.usual_s:.1f} s {guest.said}", style=style)

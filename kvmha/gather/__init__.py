@@ -52,7 +52,7 @@ MAX_MESSAGE = 300
 
 UNITS = (
     "corosync.service", "pacemaker.service", "sbd.service", "libvirt-guests.service", "libvirtd.service",
-    "virtqemud.service", "libvirtd.socket", "virtqemud.socket",
+    "virtqemud.service", "libvirtd.socket", "virtqemud.socket", "kvmha-survivor.timer",
 )  # fmt: skip
 
 DEFAULT_PAGE_KIB = 2048

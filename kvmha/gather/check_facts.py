@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import shlex
 
 from kvmha import gather
@@ -17,6 +18,7 @@ from kvmha.gather.node_query import PEER_TIMEOUT_S, query_node, read_facts_file
 from kvmha.host import CommandError
 from kvmha.nodes import own_name
 from kvmha.nodes.access import NodeAccess
+from kvmha.nodes.parallel import run_parallel
 from kvmha.record import Record
 from kvmha.tools import nut
 from kvmha.tools.corosync import corosync_conf
@@ -42,7 +44,7 @@ class CheckSources(Record):
 
     is_live: bool = False
     via: str | None = None
-    """The command that reaches another node of the running cluster, with %n for the node's name."""
+    """The command that reaches another node of the running cluster, with %n for the node's name; else root's ssh."""
     corosync_conf: str | None = None
     cib: str | None = None
     description: str | None = None
@@ -139,7 +141,7 @@ def _read_saved_facts(host: Host, sources: CheckSources, nodes: tuple[NodeFacts,
 def _gather_live_facts(
     host: Host, via: str | None, from_files: tuple[NodeFacts, ...], on_query: Callable[[str], object]
 ) -> Facts:
-    """Return the facts of the running cluster: of this node, of the nodes that ``via`` reaches, and those of files."""
+    """Return the facts of the running cluster: of this node, of files, and of all other nodes that answer."""
     try:
         conf = host.read(corosync_conf.PATH)
     except OSError as error:
@@ -149,14 +151,21 @@ def _gather_live_facts(
     own = own_name(host, configuration.node_names)
     by_node = {node.node: node for node in from_files}
     by_node[own] = own_facts.gather_own_node(host, own, configuration)
-    for name in configuration.node_names:
-        if via and name not in by_node:
-            on_query(name)
-            prefix = (word.replace("%n", name) for word in shlex.split(via))
-            argv = (*prefix, "kvmha", "cluster", "facts", "--node", name)
-            by_node[name] = query_node(host, name, argv, newer=("--format", "2"))
+    access = NodeAccess(host, own)
+    others = [name for name in configuration.node_names if name not in by_node]
+    for name in others:
+        on_query(name)
+    queries = [functools.partial(_query_other_node, access, name, via) for name in others]
+    # The user's own command may ask for a password.
+    by_node.update(zip(others, [query() for query in queries] if via else run_parallel(*queries)))
     agents = gather.gather_agent_defaults(host, (device.agent for device in configuration.fence_devices))
     nodes, now = tuple(by_node.values()), host.wall_clock()
     live = facts_from_files(conf=conf, cib=cib, nodes=nodes, agents=agents, source=LIVE, now=now)
     own_facts.try_publish(host, own, cib, live)
     return live
+
+
+def _query_other_node(access: NodeAccess, name: str, via: str | None) -> NodeFacts:
+    words = ("kvmha", "cluster", "facts", "--node", name)
+    argv = (*(word.replace("%n", name) for word in shlex.split(via)), *words) if via else access.argv(name, *words)
+    return query_node(access.host, name, argv, newer=("--format", "2"))

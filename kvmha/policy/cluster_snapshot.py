@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 
 from kvmha.policy.firmware_copies import FirmwareRecord
+from kvmha.policy.guest_state import PAUSED_ON_PURPOSE
 from kvmha.policy.own_constraints import OwnConstraint
 from kvmha.record import Record
 
@@ -221,6 +222,11 @@ class FailedOperation(Record):
     rc: int
     reason: str = ""
     at: float = 0.0
+
+    @property
+    def is_pause(self) -> bool:
+        """Whether it only tells that a person has paused a guest. Pacemaker keeps nothing but the monitor's words."""
+        return self.rc in REDUCED and self.reason.endswith(PAUSED_ON_PURPOSE)
 
 
 class ClusterSnapshot(Record):

@@ -10,6 +10,7 @@ from kvmha.policy.cluster_snapshot import PRIMARY, REPLICA
 from kvmha.policy.formats import format_duration
 from kvmha.policy.peer_data import CLIENT, EQUAL
 from kvmha.policy.start_order import start_waves
+from kvmha.remedy import advise, with_remedy
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -33,24 +34,26 @@ def without_command(nodes: Sequence[str]) -> str:
 def format_remedy(missing: Sequence[str]) -> str:
     """Return what to do about nodes that the cluster waits for."""
     subject = "it is" if len(missing) == 1 else "they are"
-    return f"bring {', '.join(missing)} back; if {subject} dead: {without_command(missing)}"
+    return f"bring {', '.join(missing)} back; " + advise(without_command(missing), condition=f"if {subject} dead:")
 
 
 def describe_wait(missing: Sequence[str], mounts: Sequence[str], left_s: float | None) -> str:
     """Return what a node waits for before it starts Pacemaker; ``left_s`` is None while there is no quorum."""
     limit = "until there is quorum" if left_s is None else f"{format_duration(left_s)} more at most"
-    remedy = format_remedy(missing) if missing else f"systemctl status {mounts[0]} shows why"
-    return f"cold start: Pacemaker waits for {', '.join((*missing, *mounts))}, {limit} ({remedy})"
+    remedy = format_remedy(missing) if missing else advise(("systemctl", "status", mounts[0]), "shows why")
+    return with_remedy(f"cold start: Pacemaker waits for {', '.join((*missing, *mounts))}, {limit}", remedy)
 
 
 def without_error(named: Sequence[str], nodes: Sequence[str], members: Collection[str]) -> str:
     """Return why the cluster cannot be started without these nodes; empty if it can."""
     for node in named:
         if node in members:
-            return f"{node}: is a member of the cluster (kvmha cluster start needs no --without for it)"
+            return with_remedy(
+                f"{node}: is a member of the cluster", advise("kvmha cluster start", "needs no --without for it")
+            )
     missing = [node for node in nodes if node not in members]
     unnamed = [node for node in missing if node not in named]
-    return f"{', '.join(unnamed)}: missing too ({format_remedy(missing)})" if unnamed else ""
+    return with_remedy(f"{', '.join(unnamed)}: missing too", format_remedy(missing)) if unnamed else ""
 
 
 def was_left_equal(account: PeerDataAccount) -> bool:

@@ -24,6 +24,8 @@ IO_ERROR = ("paused", "ioerror")
 PAUSED_BY_IO_ERROR = "paused by an I/O error"
 """That state in a preflight."""
 
+PAUSED_ON_PURPOSE = "paused by an administrator"
+
 RESUMED_FILE = "VirtualDomain-resumed"
 """The state file with the process that on_ioerror=resume has resumed."""
 
@@ -79,7 +81,7 @@ _TABLE = {
     ("blocked", ""): (RUNNING, ""),
     # The guest is on its way down, by its own wish or by a stop of ours; the process is still there.
     ("shutdown", ""): (RUNNING, ""),
-    ("paused", "user"): ("on_paused", "paused by an administrator"),
+    ("paused", "user"): ("on_paused", PAUSED_ON_PURPOSE),
     ("paused", "from snapshot"): ("on_paused", "paused after a revert to a snapshot"),
     ("paused", "starting up"): (DEGRADED, "starting up"),
     ("paused", "ioerror"): ("on_ioerror", "paused by an I/O error of its disk"),

@@ -5,6 +5,7 @@ from __future__ import annotations
 from kvmha.policy import placement, run_state
 from kvmha.policy.placement.host_fit import BANNED, UNAVAILABLE
 from kvmha.policy.protection import BAD, REDUCED, WELL, ProtectionPoint, list_cluster_guests
+from kvmha.remedy import advise
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -31,7 +32,8 @@ def with_answers(status: ProtectionStatus, snapshot: ClusterSnapshot, answers: L
             guests.append(_without_time(guest, silent))
         status = status.replace(guests=tuple(guests))
         message = "; ".join(f"{node}: {error}" for node, error in answers.silent.items())
-        remedy = f"systemctl status libvirtd on {next(iter(answers.silent))}; if it runs, check the way of migrations"
+        remedy = advise("systemctl status libvirtd", node=next(iter(answers.silent)))
+        remedy += "; if it runs, check the way of migrations"
         points.append(ProtectionPoint(name=POINT, level=level, said=message, remedy=remedy))
     if not points and answers.answered:
         unasked = f"; cannot be asked from here on {', '.join(answers.unasked)}" if answers.unasked else ""
@@ -55,12 +57,16 @@ def _find_mistakes(
     ]
     for name, node in strays[:1]:
         message = "; ".join(f"{name} runs on {node}, where the cluster has not started it" for name, node in strays)
-        yield ProtectionPoint(name=POINT, level=BAD, said=message, remedy=f"shut {name} down on {node} (virsh list)")
+        remedy = f"shut {name} down; " + advise("virsh list", "shows its domain", node=node)
+        yield ProtectionPoint(name=POINT, level=BAD, said=message, remedy=remedy, guests=tuple(dict(strays)))
     gone = [guest for guest in status.guests if guest.run_state == run_state.GONE]
     for guest in gone[:1]:
-        remedy = f"unless its monitor finds that: kvmha guest stop {guest.name}, then kvmha guest start {guest.name}"
+        remedy = advise(f"kvmha guest stop {guest.name}", condition="unless its monitor finds that:")
+        remedy += ", " + advise(f"kvmha guest start {guest.name}", condition="then")
         message = "; ".join(f"{each.name}: {each.remark}" for each in gone)
-        yield ProtectionPoint(name=POINT, level=BAD, said=message, remedy=remedy)
+        yield ProtectionPoint(
+            name=POINT, level=BAD, said=message, remedy=remedy, guests=tuple(each.name for each in gone)
+        )
 
 
 def _without_time(guest: GuestProtection, silent: list[str]) -> GuestProtection:

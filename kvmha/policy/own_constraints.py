@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from kvmha.policy.formats import format_duration
 from kvmha.record import Record
+from kvmha.remedy import advise, with_remedy
 
 MOVE, RESTART, DISK_COPY, SHUTDOWN, EXCLUSION, NEW_DISK = (
     "move", "restart", "disk copy", "shutdown", "exclusion", "new disk",
@@ -21,14 +22,18 @@ EFFECTS = {
     NEW_DISK: "tied to {node} while its disk is being made",
 }
 
+_IF_DEAD = "if that command has died,"
+
 REMEDIES = {
-    STAY: "kvmha log --guest {resource} shows why; kvmha migrate {resource} tries again at once",
-    MOVE: "if that command has died, kvmha migrate {resource} {node} ends its work",
-    RESTART: "if that command has died, kvmha guest start {resource} ends its work",
-    DISK_COPY: "if that command has died, kvmha migrate {resource} on {node} reverts it",
-    SHUTDOWN: "kvmha cluster start ends the hold",
-    EXCLUSION: "the ban ends when that replica is up to date (kvmha drbd status)",
-    NEW_DISK: "if the command that makes it has died, run it again (kvmha disk list)",
+    STAY: advise("kvmha log --guest {resource}", "shows why")
+    + "; "
+    + advise("kvmha migrate {resource}", "tries again at once", condition="when that is mended,"),
+    MOVE: "it ends by itself, also if that command has died",
+    RESTART: advise("kvmha guest start {resource}", "ends its work", condition=_IF_DEAD),
+    DISK_COPY: advise("kvmha migrate {resource}", "reverts it", node="{node}", condition=_IF_DEAD),
+    SHUTDOWN: advise("kvmha cluster start", "ends the hold"),
+    EXCLUSION: with_remedy("the ban ends when that replica is up to date", advise("kvmha drbd status")),
+    NEW_DISK: with_remedy("if the command that makes it has died, run it again", advise("kvmha disk list")),
 }
 
 

@@ -11,6 +11,7 @@ from kvmha.policy.pool_growth import DAY_S, HOUR_S
 from kvmha.policy.pools import FULL_PERCENT, PoolUse
 from kvmha.policy.protection import BAD, REDUCED, UNKNOWN, WELL
 from kvmha.record import Record
+from kvmha.remedy import Remedy, advise, join, remedies_of
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -31,12 +32,14 @@ CLOCK_STEP_S = 60.0
 WORST_FIRST = (BAD, REDUCED, UNKNOWN)
 
 MORE_ROOM = {
-    "drbd": "lvextend --size +SIZE {place} on each of its nodes",
+    "drbd": advise("lvextend --size +SIZE {place}", place="on each of its nodes", blanks=["+SIZE"]),
     "folder": "free some space in the file system of {place}",
     "rbd": "add storage to Ceph, or raise the quota of {place}",
 }
-MORE_METADATA = "lvextend --poolmetadatasize +SIZE {place} on each of its nodes"
-PRUNE_NOW = "kvmha pool prune NAME --now --confirm NAME"
+MORE_METADATA = advise("lvextend --poolmetadatasize +SIZE {place}", place="on each of its nodes", blanks=["+SIZE"])
+PRUNE_NOW = advise("kvmha pool prune NAME --now --confirm NAME", blanks=["NAME"])
+
+_MEASURE = advise("journalctl -u kvmha-pools", "shows why", condition="it is measured within a minute; if not,")
 
 
 class PoolProblem(Record):
@@ -45,6 +48,13 @@ class PoolProblem(Record):
     level: str
     said: str
     remedy: str = ""
+
+    _json_properties = ("remedies",)
+
+    @property
+    def remedies(self) -> tuple[Remedy, ...]:
+        """The commands that ``remedy`` advises."""
+        return remedies_of(self.remedy)
 
 
 class PoolFill(Record):
@@ -96,7 +106,7 @@ class PoolState(Record):
     @property
     def remedy(self) -> str:
         """What to do about all its problems."""
-        return "; ".join(dict.fromkeys(problem.remedy for problem in self.problems if problem.remedy))
+        return join("; ", dict.fromkeys(problem.remedy for problem in self.problems if problem.remedy))
 
 
 def is_due(samples: Sequence[PoolSample], *, now: float) -> bool:
@@ -140,7 +150,7 @@ def find_lack_of_room(sample: PoolSample, unused_disks: int = 0) -> Iterator[Poo
     if level == BAD:
         said += ": a full pool stops all its guests"
     remedy = (MORE_METADATA if is_metadata else MORE_ROOM[sample.kind]).format(place=sample.place)
-    prune = f", or {PRUNE_NOW} for {format_count(unused_disks, 'unused disk')}" if unused_disks else ""
+    prune = ", or " + PRUNE_NOW + f" for {format_count(unused_disks, 'unused disk')}" if unused_disks else ""
     yield PoolProblem(level=level, said=said, remedy=remedy + prune)
 
 
@@ -162,9 +172,7 @@ def _judge_fill(fill: PoolFill) -> str:
 def _find_old_sample(sample: PoolSample, now: float) -> Iterator[PoolProblem]:
     age_s = now - min((fill.at for fill in sample.fills), default=sample.at)
     # Where the pool did not answer, that is the cause, and has the remedy.
-    remedy = "" if sample.problems and 0 <= now - sample.at <= OLD_S else (
-        "kvmha pool list measures it now; journalctl -u kvmha-pools shows why its service has not"
-    )  # fmt: skip
+    remedy = "" if sample.problems and 0 <= now - sample.at <= OLD_S else _MEASURE
     if not sample.fills:
         if not sample.problems or remedy:
             yield PoolProblem(level=UNKNOWN, said="not measured on this node yet", remedy=remedy)
@@ -183,11 +191,15 @@ def describe_pool(state: PoolState, *, now: float) -> str:
     """Return a pool in one sentence, as ``kvmha status`` shows it."""
     if state.problems:
         return f"{state.name}: {'; '.join(problem.said for problem in state.problems)}"
+    return f"{describe_fill(state)}; measured {format_age(now - (state.measured_at or 0))}"
+
+
+def describe_fill(state: PoolState) -> str:
+    """Return how full a measured pool is, and how it grows."""
     growth = "not growing" if state.is_growth_known else "growth not known yet"
     if state.full_in_s is not None:
         growth = f"full in {format_time_left(state.full_in_s)}"
-    age = format_age(now - (state.measured_at or 0))
-    return f"{state.name}: {state.used_percent:.0f} % used, {growth}; measured {age}"
+    return f"{state.name}: {state.used_percent:.0f} % used, {growth}"
 
 
 def name_first(names: Sequence[str]) -> str:

@@ -7,6 +7,7 @@ guest that runs has one. So a setting that no point knows of cannot hide.
 from __future__ import annotations
 
 from kvmha.policy.protection import BAD, NOT_BACK, ROOM, UNKNOWN, WELL, ProtectionPoint
+from kvmha.remedy import advise, join, with_remedy
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -24,14 +25,17 @@ def with_losses(status: ProtectionStatus, left_down: Mapping[str, Mapping[str, s
     promised = {guest.name for guest in status.guests if guest.usual_s is not None}
     surprises = {node: [name for name in down if name in promised] for node, down in left_down.items()}
     status = status.replace(guests=tuple(_with_loss(guest, left_down) for guest in status.guests))
-    message = "; ".join(
-        f"after the loss of {node}, Pacemaker would not start {', '.join(names)} although there is capacity (kvmha "
-        f"whatif kill {node})"
+    problems = [
+        with_remedy(
+            f"after the loss of {node}, Pacemaker would not start {', '.join(names)} although there is capacity",
+            advise(f"kvmha whatif kill {node}"),
+        )
         for node, names in surprises.items()
         if names
-    )
-    if message and _has_room(status):
-        return status.with_point(ProtectionPoint(name=ROOM, level=BAD, said=message))
+    ]
+    if problems and _has_room(status):
+        guests = tuple(name for names in surprises.values() for name in names)
+        return status.with_point(ProtectionPoint(name=ROOM, level=BAD, said=join("; ", problems), guests=guests))
     # One that is on its way has no node yet whose loss could be asked about.
     exposed = [guest for guest in status.guests if guest.state == "running" and guest.usual_s is None and guest.said]
     if not exposed or any(point.level == BAD for point in status.points):
@@ -41,7 +45,8 @@ def with_losses(status: ProtectionStatus, left_down: Mapping[str, Mapping[str, s
         name=RECOVERY,
         level=BAD if any(guest.said.startswith(NOT_BACK) for guest in exposed) else UNKNOWN,
         said=message + (" ..." if len(exposed) > MOST_NAMED else ""),
-        remedy=f"kvmha whatif kill {exposed[0].nodes[0]} shows what would happen",
+        remedy=advise(f"kvmha whatif kill {exposed[0].nodes[0]}", "shows what would happen"),
+        guests=tuple(guest.name for guest in exposed),
     )
     return status.replace(points=(*status.points, point))
 

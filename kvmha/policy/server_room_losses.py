@@ -9,13 +9,14 @@ from __future__ import annotations
 from kvmha.policy import failover, placement, server_rooms
 from kvmha.policy.protection import REDUCED, UNKNOWN, WELL, ProtectionPoint
 from kvmha.record import Record
+from kvmha.remedy import advise, with_remedy
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.policy.cluster_snapshot import ClusterSnapshot
     from kvmha.policy.server_rooms import ServerRooms
 
-QUORUM_REMEDY = "put a quorum device at a third place (kvmha cluster check)"
+QUORUM_REMEDY = with_remedy("put a quorum device at a third place", advise("kvmha cluster check --live"))
 
 
 class ServerRoomLoss(Record):
@@ -51,14 +52,18 @@ def make_points(snapshot: ClusterSnapshot) -> tuple[ProtectionPoint, ...]:
     if all(loss.is_by_design for loss in losses):
         faults = list(losses)
     level = WELL if not faults else UNKNOWN if all(loss.is_survived is None for loss in faults) else REDUCED
-    return (ProtectionPoint(name="server rooms", level=level, said=said, remedy=faults[0].remedy if faults else ""),)
+    point = ProtectionPoint(name="server rooms", level=level, said=said)
+    if faults:
+        return (point.replace(remedy=faults[0].remedy),)
+    needed = " or ".join(loss.server_room for loss in losses if not loss.is_survived)
+    return (point.replace(summary=f"{survived} may be lost" + (f", but not {needed}" if needed else "")),)
 
 
 def _judge_loss(
     snapshot: ClusterSnapshot, cluster: placement.PlacementCluster, rooms: ServerRooms, room: str
 ) -> ServerRoomLoss:
     loss, without = ServerRoomLoss(server_room=room, is_survived=False), f"without {rooms.describe(room)}"
-    details = f"kvmha whatif lose-room {room} shows what would happen"
+    details = advise(("kvmha", "whatif", "lose-room", room), "shows what would happen")
     if room not in cluster.server_rooms:
         return loss.replace(is_by_design=True, said=f"{without} the rest never has quorum", remedy=QUORUM_REMEDY)
     outlook = failover.predict_failover(snapshot, server_rooms.make_loss(rooms, room))

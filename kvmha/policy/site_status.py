@@ -11,6 +11,7 @@ from kvmha.policy.formats import format_bytes, format_count
 from kvmha.policy.protection import BAD, REDUCED, WELL, ProtectionPoint
 from kvmha.policy.site import REPLICA, RETURNING, TAKEN, TAKING, Rehearsal, format_loss
 from kvmha.record import Record
+from kvmha.remedy import advise, join
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -369,17 +370,20 @@ def format_answer(status: SiteStatus) -> str:
 def make_point(status: SiteStatus) -> ProtectionPoint:
     """Return the line of ``kvmha status``."""
     worst_first = sorted(status.replicas, key=lambda replica: (replica.guest not in status.twice, replica.level != BAD))
-    named = [f"{each.guest}: {each.problems[0]}" for each in worst_first if each.problems]
+    named = [f"{each.guest}: " + each.problems[0] for each in worst_first if each.problems]
     problems = [*named, *status.problems] if status.twice else [*status.problems, *named]
     if problems:
-        said = "; ".join(problems[:MOST_NAMED]) + (" ..." if len(problems) > MOST_NAMED else "")
-        return ProtectionPoint(name=POINT, level=status.level, said=said, remedy="kvmha site status")
+        said = join("; ", problems[:MOST_NAMED]) + (" ..." if len(problems) > MOST_NAMED else "")
+        guests = tuple(dict.fromkeys((*status.twice, *(each.guest for each in worst_first if each.problems))))
+        remedy = advise("kvmha site status")
+        return ProtectionPoint(name=POINT, level=status.level, said=said, remedy=remedy, guests=guests)
     if status.standby:
-        away = f"away at {status.standby}: {', '.join(status.away)}"
-        said = (
-            away if status.away else f"no guest is away; kvmha site status at {status.standby} shows the site replicas"
+        away = f"away at {status.standby}: {', '.join(status.away)}" if status.away else "no guest is away"
+        more = (
+            "" if status.away else advise("kvmha site status", "shows the site replicas", place=f"at {status.standby}")
         )
-        return ProtectionPoint(name=POINT, level=WELL, said="; ".join(filter(None, (said, format_answer(status)))))
+        said = join("; ", filter(None, (away, more, format_answer(status))))
+        return ProtectionPoint(name=POINT, level=WELL, said=said, summary=away)
     kept_up = [replica for replica in status.replicas if replica.is_kept_up]
     parts = [f"{format_count(len(kept_up), 'replica')} of {status.of}"]
     if kept_up:
@@ -390,4 +394,5 @@ def make_point(status: SiteStatus) -> ProtectionPoint:
         parts += [f"{never} not rehearsed yet" if never else f"oldest rehearsal: {format_age(max(ages))}"]
     here = [replica.guest for replica in status.replicas if replica.state == TAKEN]
     parts += [f"taken over: {', '.join(here)}"] if here else []
-    return ProtectionPoint(name=POINT, level=WELL, said="; ".join(parts))
+    summary = "; ".join((parts[0], parts[-1]) if here else parts[:2])
+    return ProtectionPoint(name=POINT, level=WELL, said="; ".join(parts), summary=summary)

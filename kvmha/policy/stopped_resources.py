@@ -14,6 +14,7 @@ from kvmha.policy.own_constraints import EXCLUSION
 from kvmha.policy.placement.host_fit import CPUS, HUGE_PAGES, MEMORY, UTILIZATION
 from kvmha.policy.placement.hosts_and_guests import MEMORY_UNKNOWN
 from kvmha.record import Record
+from kvmha.remedy import with_remedy
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -163,7 +164,7 @@ def why_not_started(snapshot: ClusterSnapshot, resource: Resource) -> str:
     if snapshot.is_property_true("stop-all-resources"):
         return "stop-all-resources is set"
     if hold := find_hold(snapshot, resource.name):
-        return f"{hold.describe(snapshot.at)} ({hold.remedy})"
+        return with_remedy(hold.describe(snapshot.at), hold.remedy)
     unclean = [node.name for node in snapshot.nodes if node.is_unclean]
     if unclean and snapshot.is_fencing_on and not any(start_obstacles(snapshot, resource.name)):
         return f"it waits until {', '.join(unclean)} is fenced"

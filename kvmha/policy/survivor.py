@@ -34,6 +34,8 @@ if TYPE_CHECKING:
 
 CHANGE, KEEP, REFUSE = "change", "keep", "refuse"
 
+TIMER = "kvmha-survivor.timer"
+
 TOO_LONG_S = 5.0
 """By how much the delay set for a survivor may be longer than is needed before it is shortened. What is needed
 follows from what the last monitor of a device took, which is never twice the same; and each change is a new version of
@@ -215,7 +217,7 @@ def _rank_node(snapshot: ClusterSnapshot, node: Node, other: Node, room: NPlusOn
         scores = snapshot.replica_scores(disk)
         well = [name for name, score in scores.items() if score is not None and score >= UP_TO_DATE_SCORE]
         fresh += well == [node.name]
-    faults = int(not node.is_usable) + sum(failure.node == node.name for failure in snapshot.failures)
+    faults = int(not node.is_usable) + sum(each.node == node.name and not each.is_pause for each in snapshot.failures)
     # A guest of a size that nobody knows tells nothing for either.
     lacking = [
         guest for plan in room.plans if plan.lost == (other.name,) for guest in plan.stranded if not guest.is_unknown

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from kvmha.gather import node_bookkeeping
 from kvmha.policy.protection import REDUCED, ProtectionPoint
+from kvmha.remedy import advise, join
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -11,15 +12,21 @@ if TYPE_CHECKING:
 
     from kvmha.host import Host
 
+_RESTART = (
+    advise("kvmha drain {node}"),
+    advise("systemctl restart pacemaker", node="{node}"),
+    advise("kvmha undrain {node}"),
+)
+
 TEXTS = {
     node_bookkeeping.FULL: ("{path} is full, so libvirt may start no guest there", "free space in {path} on {node}"),
     node_bookkeeping.READ_ONLY: (
         "{path} cannot be written, so libvirt may start no guest there",
-        "journalctl --dmesg on {node} says why",
+        advise("journalctl --dmesg", "says why", node="{node}"),
     ),
     node_bookkeeping.OUTDATED: (
         "its saved configuration is older than the live one, as Pacemaker saves none after a failed write",
-        "kvmha drain {node}, then systemctl restart pacemaker on {node}, then kvmha undrain {node}",
+        join(", then ", _RESTART),
     ),
 }
 """By fault, the problem and its remedy."""

@@ -12,6 +12,7 @@ from kvmha.check.rule import ERROR, run_rules
 from kvmha.policy.formats import format_duration
 from kvmha.policy.protection import BAD, NOT_PROTECTED, REDUCED, WELL, ProtectionPoint
 from kvmha.record import Record
+from kvmha.remedy import Advice, advise, join, remedies_of
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -24,7 +25,7 @@ if TYPE_CHECKING:
 
 POINT = "check"
 
-RENEW = "kvmha cluster facts --publish there"
+CHECK = "kvmha cluster check --live"
 
 WARNINGS = frozenset((
     "start-timeout", "monitor-timeout", "monitor-slow", "on-fail-idle", "cold-start", "cpu-lacking", "cpu-of-host",
@@ -68,13 +69,14 @@ def with_findings(
     findings = sorted(run_rules(facts, tuple(RULES.values()))[0], key=lambda finding: not _is_bad(finding))
     bad = {point.name for point in status.points if point.level == BAD}
     ages = _find_ages(findings, reports) if findings and reports is not None else [""] * len(findings)
-    points = [_make_point(each, age) for each, age in zip(findings, ages) if SAID_BY.get(each.rule) not in bad]
+    points = [
+        _make_point(each, age, snapshot) for each, age in zip(findings, ages) if SAID_BY.get(each.rule) not in bad
+    ]
     if len(points) > MOST_LINES:
         more = f"{len(points) - MOST_LINES + 1} more"
-        points[MOST_LINES - 1 :] = [points[MOST_LINES - 1].replace(said=more, remedy="kvmha cluster check --live")]
+        points[MOST_LINES - 1 :] = [points[MOST_LINES - 1].replace(said=more, remedy=advise(CHECK), guests=())]
     if not findings:
-        lacking = _describe_unchecked(facts, reports)
-        points = [ProtectionPoint(name=POINT, level=WELL, said=f"kvmha cluster check finds no error{lacking}")]
+        points = [_make_well_point(facts, reports)]
     reasons: dict[str, str] = {}
     for finding in (each for each in findings if each.rule not in KEEPS_TIME and not each.is_assumed):
         for name in _find_concerned(finding, snapshot):
@@ -90,11 +92,14 @@ def _is_bad(finding: Finding) -> bool:
     return finding.severity == ERROR and not finding.is_assumed
 
 
-def _describe_unchecked(facts: Facts, reports: Reports | None) -> str:
+def _make_well_point(facts: Facts, reports: Reports | None) -> ProtectionPoint:
+    point = ProtectionPoint(name=POINT, level=WELL, said="kvmha cluster check finds no error")
     if reports is None:
-        return f"; its rules about the nodes{' and corosync.conf' * (facts.ring is None)} are not checked"
+        unchecked = "the nodes and corosync.conf" if facts.ring is None else "the nodes"
+        said = f"{point.said}; its rules about {unchecked} are not checked"
+        return point.replace(said=said, summary=f"no error; {unchecked} are not checked")
     nodes = ", ".join(node for node, age_s in reports.ages_s.items() if age_s is None)
-    return f"; no report from {nodes} yet (run {RENEW})" if nodes else ""
+    return point.replace(said=f"no error so far; no report from {nodes} yet") if nodes else point
 
 
 def _find_ages(findings: Sequence[Finding], reports: Reports) -> list[str]:
@@ -117,19 +122,20 @@ def _find_ages(findings: Sequence[Finding], reports: Reports) -> list[str]:
     return ages
 
 
-def _make_point(finding: Finding, age: str) -> ProtectionPoint:
+def _make_point(finding: Finding, age: str, snapshot: ClusterSnapshot) -> ProtectionPoint:
     subjects = ", ".join(finding.subjects[:MOST_SUBJECTS])
     if len(finding.subjects) > MOST_SUBJECTS:
         subjects += f" and {len(finding.subjects) - MOST_SUBJECTS} more"
-    steps = [" ".join(step.split()) for step in finding.commands or finding.by_hand]
-    remedy = "; ".join(steps) or f"in cluster.yaml, {finding.yaml}"
+    steps = [Advice(" ".join(step.split()), remedies_of(step)) for step in finding.commands or finding.by_hand]
+    remedy = join("; ", steps) or "in cluster.yaml, " + finding.yaml
     if len(steps) > MOST_STEPS:
-        remedy = f"kvmha cluster check --live lists {len(steps)} steps"
-    if age and "--publish" not in remedy:
-        remedy += f"; after a change on a node, run {RENEW}"
+        remedy = advise(CHECK, f"lists {len(steps)} steps")
+    elif age and not any("--publish" in each.words for each in remedies_of(remedy)):
+        remedy += "; nodes report each hour, and " + advise(CHECK, "asks them now")
     level, doubt = BAD if _is_bad(finding) else REDUCED, ", in the worst case" * finding.is_assumed
     message = f"{subjects}: {finding.message}{doubt}{age} [{finding.rule}]"
-    return ProtectionPoint(name=POINT, level=level, said=message, remedy=remedy)
+    guests = tuple(guest.name for guest in snapshot.guests if guest.name in finding.subjects)
+    return ProtectionPoint(name=POINT, level=level, said=message, remedy=remedy, guests=guests)
 
 
 def _find_concerned(finding: Finding, snapshot: ClusterSnapshot) -> set[str]:

@@ -34,7 +34,8 @@ from kvmha.policy.claims import describe
 from kvmha.policy.formats import format_count
 from kvmha.policy.protection import BAD, NOT_ASKED, REDUCED, UNKNOWN, WELL, ProtectionPoint, drbd_roles
 from kvmha.record import Record
-from kvmha.status import bookkeeping_status, check_table, guest_waits, power_status
+from kvmha.remedy import advise, join
+from kvmha.status import bookkeeping_status, check_table, guest_waits, power_status, split_status
 from kvmha.tools import alert_conf, drbd
 from kvmha.tools.pacemaker import attrd_updater, crm_mon, crm_simulate
 from kvmha.tools.pacemaker.cib import guest_order, node_status, own_properties, pool_disks
@@ -111,8 +112,9 @@ def gather_status(
         snapshot = cluster_source.with_live_state(snapshot, source.status)
         starting = _starting_resources(scheduler, snapshot)
         of_libvirt = _without_changed(live.libvirt, snapshot, source.status)
+        here = own_name(host, (node.name for node in source.status.nodes)) if source.status is not None else ""
         status = protection.judge_protection(
-            snapshot, now=snapshot.at, losses=losses, starting=starting, answers=of_libvirt
+            snapshot, now=snapshot.at, losses=losses, starting=starting, answers=of_libvirt, here=here
         )
         status = _with_losses(status, snapshot, scheduler, answers)
     after = guest_order.read_after(source.document.records)
@@ -122,6 +124,7 @@ def gather_status(
     status = _with_site(host, status, source)
     if source.status is not None:
         status = _with_pools(host, guest_waits.with_current_waits(host, status, after, of_libvirt), source)
+        status = split_status.with_timer(host, status, snapshot, live.reports)
         own = find_own_definitions(host, source.document.records, source.status)
         roles = _judge_drbd_roles(host, snapshot, source.status)
         status = status.with_more(*live.local_drbd, *roles, *own, *_local_alerts(host), *live.commands)
@@ -308,13 +311,22 @@ def _commands(host: Host, source: Source) -> tuple[ProtectionPoint, ...]:
         return ()
     lines = [f"{', '.join(claim.guests)}: {describe(claim, host.wall_clock())}" for claim in held if claim.guests]
     left = unfinished.list_left((*unfinished.find(source.document), *unfinished.read_notes(host)), held)
-    points = {"commands": lines, "unfinished": [unfinished_work.describe(work) for work in left]}
-    return tuple(ProtectionPoint(name=name, level=WELL, said="; ".join(text)) for name, text in points.items() if text)
+    claimed = tuple(guest for claim in held for guest in claim.guests)
+    points = (
+        ProtectionPoint(name="commands", level=WELL, said="; ".join(lines), guests=claimed),
+        ProtectionPoint(
+            name="unfinished",
+            level=WELL,
+            said=join("; ", map(unfinished_work.describe, left)),
+            guests=tuple(work.guest for work in left),
+        ),
+    )
+    return tuple(point for point in points if point.said)
 
 
 def _local_alerts(host: Host) -> tuple[ProtectionPoint, ...]:
     """Return the first line of this node's alert.conf that is ignored, if any is."""
-    remedy = "correct that line; kvmha alerts lists all ignored lines"
+    remedy = "correct that line; " + advise("kvmha alerts", "lists all ignored lines")
     mistakes = alert_conf.find_mistakes(host)[:1]
     return tuple(ProtectionPoint(name="alerts here", level=REDUCED, said=text, remedy=remedy) for text in mistakes)
 
@@ -386,5 +398,6 @@ def find_own_definitions(host: Host, live: Cib, status: ClusterStatus) -> tuple[
         f"libvirt has a definition of {', '.join(left)} that the cluster does not use, probably left by virsh edit"
     )
     name, domain = next(iter(left.items()))
-    remedy = f"kvmha guest take {name} keeps it; virsh undefine --keep-nvram --keep-tpm {domain} drops it"
-    return (ProtectionPoint(name="guests here", level=REDUCED, said=message, remedy=remedy),)
+    drop = advise(("virsh", "undefine", "--keep-nvram", "--keep-tpm", domain), "drops it")
+    remedy = advise(f"kvmha guest take {name}", "keeps it") + "; " + drop
+    return (ProtectionPoint(name="guests here", level=REDUCED, said=message, remedy=remedy, guests=tuple(left)),)

@@ -6,6 +6,7 @@ from kvmha.errors import UserError
 from kvmha.policy import pool_state
 from kvmha.policy.protection import UNKNOWN, ProtectionPoint
 from kvmha.pools import replica_bans, stored_samples
+from kvmha.remedy import advise
 from kvmha.tools.pacemaker.cib import pool_disks
 
 TYPE_CHECKING = False
@@ -32,11 +33,15 @@ def with_pools(host: Host, status: ProtectionStatus, live: Cib, pools: Sequence[
     states = stored_samples.judge_pools((each for each in samples if each.at or each.name in in_use), disks, now=now)
     points = [
         ProtectionPoint(
-            name=POINT, level=state.level, said=pool_state.describe_pool(state, now=now), remedy=state.remedy
+            name=POINT,
+            level=state.level,
+            said=pool_state.describe_pool(state, now=now),
+            remedy=state.remedy,
+            summary="" if state.problems else pool_state.describe_fill(state),
         )
         for state in states
     ]
-    remedy = "add it to pools in cluster.yaml, and run kvmha cluster apply"
+    remedy = advise("kvmha cluster apply cluster.yaml", condition="add it to pools in cluster.yaml, and run")
     points += [
         ProtectionPoint(name=POINT, level=UNKNOWN, said=f"{name}: has disks, but is not in cluster.yaml", remedy=remedy)
         for name in sorted(in_use - {pool.name for pool in pools})

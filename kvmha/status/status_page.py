@@ -23,6 +23,7 @@ from kvmha.policy.fencing_proof import format_age
 from kvmha.policy.formats import format_seconds
 from kvmha.policy.protection import BAD
 from kvmha.record import Record
+from kvmha.remedy import advise
 from kvmha.status import second_site
 from kvmha.status.cluster_status import LIVE_CLUSTER, gather_status
 from kvmha.tools.xml_text import escape
@@ -45,7 +46,7 @@ REFRESH_S = 30
 MAX_ROWS = 10
 """Outages and drills that are shown, the newest first."""
 
-SILENCE_REMEDY = "systemctl status corosync pacemaker shows whether they run on this node"
+SILENCE_REMEDY = advise("systemctl status corosync pacemaker", "shows whether they run on this node")
 
 
 class PageContent(Record):

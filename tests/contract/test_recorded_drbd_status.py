@@ -13,10 +13,12 @@ from xml.etree import ElementTree
 import pytest
 
 from kvmha.cli.main import main
+from kvmha.policy import survivor
 from kvmha.policy.protection import BAD, REDUCED, WELL
 from kvmha.policy.scheduler_plan import PlannedChange
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.pacemaker import crm_mon, crm_simulate
+from kvmha.tools.systemd import systemctl
 from tests.fakes import FakeHost
 
 RECORDED = Path(__file__).parent / "recorded/pacemaker-2.1.5/drbd"
@@ -64,6 +66,7 @@ def ask(capsys, monkeypatch):
         seen.append(part)
         host.commands["cibadmin", "--query"] = ElementTree.tostring(root, encoding="unicode")
         host.commands[crm_mon.ARGV] = said
+        host.commands[systemctl.show_argv(survivor.TIMER)] = f"Id={survivor.TIMER}\nActiveState=inactive\n"
         host.commands[crm_simulate.STATE_ARGV] = ElementTree.tostring(seen, encoding="unicode")
         host.files[corosync_conf.PATH] = (RECORDED / "corosync.conf").read_bytes()
         # The address waits for the guest, which is just starting in one of them.
@@ -94,7 +97,7 @@ def test_every_recorded_pair_is_told_as_text_and_as_json(ask, name):
 @pytest.mark.parametrize(
     ("name", "level", "said"),
     [
-        ("both", WELL, "1 DRBD resources are up to date on two nodes or more"),
+        ("both", WELL, "1 DRBD resource is up to date on two nodes or more"),
         ("alone", REDUCED, "web1 is up to date on n2 alone"),
         ("peer-lost", REDUCED, "web1 is up to date on n2 alone"),
         ("split", REDUCED, "web1 is up to date on n1 alone"),

@@ -167,9 +167,7 @@ def test_what_guests_need_and_nodes_say_they_have_meet_in_the_room(capsys):
     for number in (1, 2, 3):
         host.files[f"/guests/web{number}.xml"] = DEFINITION.format(f"web{number}", number).encode()
     main(words, host)
-    assert "the guests' networks (web1 needs br1; set nodes[].networks in cluster.yaml)" in said(
-        capsys.readouterr().out, "room"
-    )
+    assert "br1" not in said(capsys.readouterr().out, "room")
     text = host.read("/cib.xml")
     rows = re.findall(r'<node id="(\d)" uname="n\d"/>', text)
     assert rows == ["1", "2", "3"]

@@ -90,10 +90,10 @@ def test_a_live_cluster_and_the_description_that_it_was_made_of_get_the_same_fin
 
 
 def test_a_peer_that_cannot_be_asked_is_named_and_not_taken_for_well(cluster):
-    done = cluster.run("n1", "kvmha", "cluster", "check", "--live", ok=(0, 1))
+    done = cluster.run("n1", "kvmha", "cluster", "check", "--live", "--via", "false", ok=(0, 1))
     said = done.out[done.out.index("not checked, for lack of facts:") :]
-    assert re.search(r"n2: not asked", said)
-    assert re.search(r"n3: not asked", said)
+    assert re.search(r"n2: cannot reach the node", said)
+    assert re.search(r"n3: cannot reach the node", said)
 
 
 def test_facts_hold_no_password(cluster):

@@ -66,15 +66,15 @@ def find_guest(cluster, name, node="n1"):
     return next(guest for guest in status["guests"] if guest["name"] == name)
 
 
-def test_a_paused_guest_is_called_so_and_the_remedy_resumes_it(cluster):
+def test_a_paused_guest_is_called_so_and_is_no_failure(cluster):
     (node,) = cluster.settled("n1")["web2"]
     before = pids(cluster, "web2")
     assert kvmha(cluster, "n3", "guest", "pause", "web2").out == f"web2: paused on {node}\n"
     try:
         assert f"paused on {node}" in kvmha(cluster, "n1", "guest", "list").out
-        point = wait_for_point(cluster, "actions", "web2 is paused by an administrator")
+        cluster.wait("its monitor tells it", lambda: "web2 is paused" in cluster.run("n1", "crm_mon", "--one-shot").out)
         assert (find_guest(cluster, "web2")["state"], find_guest(cluster, "web2")["run_state"]) == ("running", "paused")
-        assert point["remedy"].endswith("kvmha guest resume web2")
+        assert "web2" not in points(cluster)["actions"]["guests"]
         assert kvmha(cluster, "n1", "guest", "resume", "web2").out == f"web2: running on {node}\n"
     finally:
         cluster.run(node, "virsh", "resume", "web2", ok=None)

@@ -20,7 +20,7 @@ def read_lines(world):
 
 
 def follow_remedy(world, line):
-    world.kvmha("n1", line.rpartition("kvmha ")[2].removesuffix(" removes the hold").removesuffix(" ends that"), rc=0)
+    world.kvmha("n1", line.rpartition("kvmha ")[2].removesuffix(" removes the hold"), rc=0)
     world.settle()
 
 
@@ -58,7 +58,9 @@ def test_what_a_node_has_left_that_died_in_its_drain():
     assert upses == "well: ups@n1, ups@n3: on mains; "
     assert standby.startswith("reduced: n2: drained for ")
     assert "by the drain of n2, for another minute" in cold
-    follow_remedy(world, cold)
+    assert cold.endswith("; ")
+    world.kvmha("n1", "cluster start --due", rc=0)
+    world.settle()
     assert len(read_lines(world)) == 2
 
 

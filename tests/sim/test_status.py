@@ -113,7 +113,10 @@ def test_only_a_line_that_rests_on_a_report_has_its_age_and_how_to_renew_it():
     read_now, reported = Status(world).amiss
     assert "report" not in read_now["said"]
     assert reported["said"].endswith(" (reported by n3 2 min ago) [libvirt-guests]")
-    assert reported["remedy"].endswith("kvmha cluster facts --publish there")
+    assert reported["remedies"][-1]["command"] == "kvmha cluster check --live"
+    run(world, "n3", "systemctl", "disable", "libvirt-guests.service")
+    world.run("n1", *reported["remedies"][-1]["words"])
+    assert Status(world).amiss == [read_now]
 
 
 def test_a_libvirt_that_answers_overrules_the_report_of_its_silence():
@@ -309,7 +312,7 @@ def test_a_guest_that_a_failed_migration_has_blocked_runs_once_and_the_remedy_fr
     status = Status(world)
     assert (status.guests["web1"]["nodes"], status.guests["web1"]["run_state"]) == (["n1"], "blocked")
     assert (status.values["double_runs"], status.levels) == ([], {("actions", "bad")})
-    assert status.amiss[0]["remedy"].endswith("then kvmha guest start web1 (it only clears the failure)")
+    assert status.amiss[0]["remedy"].endswith("if not: kvmha guest start web1 (it only clears the failure)")
     world.kvmha("n1", "guest start web1", rc=0)
     assert (Status(world).guests["web1"]["run_state"], process.is_alive) == ("running", True)
 
@@ -342,7 +345,7 @@ def test_a_paused_guest_is_called_so_and_keeps_its_process():
     world.sleep(30)
     status = Status(world)
     assert (status.guests["db1"]["state"], status.guests["db1"]["run_state"]) == ("running", "paused")
-    assert status.amiss[0]["remedy"].endswith("then kvmha guest resume db1")
+    assert status.amiss == []
     assert "db1: paused on n2 (kvmha guest resume db1" in world.kvmha("n1", "guest start db1", rc=0).out
     assert world.kvmha("n3", "guest resume db1", rc=0).out == "db1: running on n2\n"
     assert world.kvmha("n3", "guest resume db1", rc=0).out == "db1: unchanged, running on n2\n"

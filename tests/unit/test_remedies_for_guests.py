@@ -13,7 +13,6 @@ OTHER_TOOL = re.compile(
 ALLOWED = {
     "kvmha/alert/pacemaker_alert.py": 1,
     "kvmha/check/properties.py": 1,
-    "kvmha/policy/protection/fencing_point.py": 1,
     "kvmha/policy/protection/resource_points.py": 1,
     "docs/troubleshooting.md": 3,
 }

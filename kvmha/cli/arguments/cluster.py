@@ -126,8 +126,7 @@ def _add_check(verbs: Any) -> None:
     )  # fmt: skip
     check.add_argument(
         "--via", metavar="COMMAND",
-        help="with --live: the command that reaches the other nodes, such as 'ssh -o BatchMode=yes root@%%n'; %%n is "
-             "the node",
+        help="with --live: the command that reaches the other nodes; %%n is the node (default: ssh as root)",
     )  # fmt: skip
     check.add_argument("--rules", action="store_true", help="list all rules, and check nothing")
     check.add_argument("--json", action="store_true", help="as JSON")

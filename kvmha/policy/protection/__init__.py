@@ -61,12 +61,12 @@ NOT_ASKED = LibvirtAnswers()
 
 def judge_protection(
     snapshot: ClusterSnapshot, *, now: float | None = None, losses: int = 1, starting: Collection[str] = (),
-    answers: LibvirtAnswers = NOT_ASKED,
+    answers: LibvirtAnswers = NOT_ASKED, here: str = "",
 ) -> ProtectionStatus:  # fmt: skip
     """Return how well a cluster is protected; ``now`` is in seconds since the epoch.
 
     ``losses`` is after how many nodes at a time there has to be room for the guests; ``starting`` are the resources
-    that Pacemaker is about to start.
+    that Pacemaker is about to start; ``here`` is the node on which the remedies are read.
     """
     down = stopped_resources.find_stopped(snapshot, starting)
     seen = list_cluster_guests(snapshot)
@@ -76,7 +76,7 @@ def judge_protection(
         judge_nodes(snapshot),
         judge_quorum(snapshot),
         *judge_management(snapshot),
-        judge_fencing(snapshot, now),
+        judge_fencing(snapshot, now, here),
         judge_room(snapshot, losses),
         *judge_apart(snapshot),
         *judge_disks(snapshot),

@@ -19,6 +19,7 @@ from kvmha.policy.protection.records import (
     ProtectionPoint,
     format_first_three,
 )
+from kvmha.remedy import advise
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -46,11 +47,11 @@ def judge_disks(snapshot: ClusterSnapshot) -> Iterable[ProtectionPoint]:
     if lacking:
         level = BAD if any(severity == BAD for severity, _ in lacking) else REDUCED
         message = "; ".join(message for _, message in lacking)
-        yield ProtectionPoint(name="disks", level=level, said=message, remedy="kvmha drbd sync shows the progress")
+        remedy = advise("kvmha drbd status", "shows the replicas")
+        yield ProtectionPoint(name="disks", level=level, said=message, remedy=remedy)
     else:
-        yield ProtectionPoint(
-            name="disks", level=WELL, said=f"{len(disks)} DRBD resources are up to date on two nodes or more"
-        )
+        subject = "1 DRBD resource is" if len(disks) == 1 else f"{len(disks)} DRBD resources are"
+        yield ProtectionPoint(name="disks", level=WELL, said=f"{subject} up to date on two nodes or more")
 
 
 def judge_firmware(snapshot: ClusterSnapshot, now: float | None) -> Iterable[ProtectionPoint]:
@@ -58,7 +59,9 @@ def judge_firmware(snapshot: ClusterSnapshot, now: float | None) -> Iterable[Pro
     guests = [(guest.name, guest.firmware) for guest in snapshot.guests if guest.firmware and guest.nodes]
     if not guests or now is None:
         return
-    cluster, problems = placement.cluster_from_snapshot(snapshot), []
+    cluster = placement.cluster_from_snapshot(snapshot)
+    problems = []
+    names = []
     for name, record in guests:
         for node in (member.name for member in snapshot.members):
             copy = record.copies.get(node, 0)
@@ -66,14 +69,21 @@ def judge_firmware(snapshot: ClusterSnapshot, now: float | None) -> Iterable[Pro
             if copy < record.generation and not is_banned:
                 age = fencing_proof.format_age(now - copy)
                 problems.append(f"{name}: {node} has {f'an older copy, made {age}' if copy else 'no copy'}")
+                names.append(name)
     if problems:
-        remedy = f"kvmha log --guest {problems[0].partition(':')[0]} shows why"
-        yield ProtectionPoint(name="firmware", level=REDUCED, said=format_first_three(problems), remedy=remedy)
+        remedy = advise(f"kvmha log --guest {names[0]}", "shows why")
+        yield ProtectionPoint(
+            name="firmware",
+            level=REDUCED,
+            said=format_first_three(problems),
+            remedy=remedy,
+            guests=tuple(dict.fromkeys(names)),
+        )
         return
     name, record = max(guests, key=lambda guest: guest[1].generation)
     newest = f"last change: {name}, {fencing_proof.format_age(now - record.generation)}"
-    message = f"UEFI variables and TPM of {format_count(len(guests), 'guest')} are on all their nodes; {newest}"
-    yield ProtectionPoint(name="firmware", level=WELL, said=message)
+    message = f"UEFI variables and TPM of {format_count(len(guests), 'guest')} are on all their nodes"
+    yield ProtectionPoint(name="firmware", level=WELL, said=f"{message}; {newest}", summary=message)
 
 
 def judge_backup(snapshot: ClusterSnapshot, now: float | None) -> Iterable[ProtectionPoint]:
@@ -90,14 +100,18 @@ def judge_backup(snapshot: ClusterSnapshot, now: float | None) -> Iterable[Prote
         is_bad = any(place.damage for place in places) or not all(each.is_well or each.is_missing for each in states)
         level = BAD if is_bad else REDUCED
         yield ProtectionPoint(
-            name="backup", level=level, said=format_first_three(problems), remedy="kvmha backup status"
+            name="backup",
+            level=level,
+            said=format_first_three(problems),
+            remedy=advise("kvmha backup status"),
+            guests=tuple(state.guest for state in states if not state.is_well),
         )
         return
     oldest = max((state for state in states if state.last), key=lambda state: state.age_s or 0.0, default=None)
     age = f"oldest backup: {oldest.guest}, {fencing_proof.format_age(oldest.age_s or 0.0)}" if oldest else "none runs"
     parts = [format_count(len(states), "guest"), age, backup_upkeep.format_done("verified", places[0].verified_age_s)]
     parts += [backup_upkeep.format_done("copied", place.copied_age_s) for place in places[1:]]
-    yield ProtectionPoint(name="backup", level=WELL, said=", ".join(parts))
+    yield ProtectionPoint(name="backup", level=WELL, said=", ".join(parts), summary=", ".join(parts[:2]))
 
 
 def _is_replica_of(snapshot: ClusterSnapshot, name: str, disk: str) -> bool:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from kvmha.policy.protection.records import BAD, REDUCED, ProtectionPoint
 from kvmha.policy.replica import PRIMARY
+from kvmha.remedy import advise
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -28,11 +29,13 @@ def judge_roles(
         if guest is None or guest.pending not in ("", "Monitoring"):
             continue
         primaries = [here] * replica.is_promoted + [peer.name for peer in replica.peers if peer.role == PRIMARY]
-        remedy = "close what has it open there, then run drbdadm secondary " + disk
+        stray = next((node for node in primaries if node not in guest.nodes), "")
+        place = "" if stray else f"on the node without {guest.name}"
+        remedy = advise(f"drbdadm secondary {disk}", node=stray, place=place, condition="close what has it open, then")
         is_beside_guest = here in guest.nodes if replica.is_promoted else bool(set(guest.nodes) - {here})
         if len(primaries) > 1:
             said = f"{disk}: Primary on {' and '.join(primaries)}, and {guest.name} does not migrate"
-            yield ProtectionPoint(name=NAME, level=BAD, said=said, remedy=f"on the node without {guest.name}, {remedy}")
+            yield ProtectionPoint(name=NAME, level=BAD, said=said, remedy=remedy, guests=(guest.name,))
         elif primaries and not is_beside_guest and (guest.nodes or not is_held(disk)):
             said = f"{disk}: Primary on {primaries[0]}, where {guest.name} does not run; it can start on no other node"
-            yield ProtectionPoint(name=NAME, level=REDUCED, said=said, remedy=remedy)
+            yield ProtectionPoint(name=NAME, level=REDUCED, said=said, remedy=remedy, guests=(guest.name,))

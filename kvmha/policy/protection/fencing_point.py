@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from kvmha.policy import (
+    drill_gates,
     fencing_proof,
     stopped_resources,
 )
@@ -13,24 +14,20 @@ from kvmha.policy.protection.records import (
     WELL,
     ProtectionPoint,
 )
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    pass
-
+from kvmha.remedy import advise, join
 
 DAY_S = 86_400.0
 STALE_PROOF_S = 90 * DAY_S
 """A fencing that worked longer ago than this proves little: firmware, cables and passwords have changed since."""
 
 
-def judge_fencing(snapshot: ClusterSnapshot, now: float | None) -> ProtectionPoint:
-    """Say what keeps a node from being fenced, or else how that is proven."""
+def judge_fencing(snapshot: ClusterSnapshot, now: float | None, here: str = "") -> ProtectionPoint:
+    """Say what keeps a node from being fenced, or else how that is proven; the remedy is read on ``here``."""
     point = ProtectionPoint(name="fencing", level=BAD, said="off: a guest of a lost node may run twice")
     if not snapshot.is_fencing_on:
-        return point.replace(remedy="pcs property set stonith-enabled=true")
+        return point.replace(remedy=advise("pcs property set stonith-enabled=true"))
     disabled = [device.name for device in snapshot.resources if device.kind == FENCING and not device.is_wanted]
-    enable = f"pcs stonith enable {' '.join(disabled)}" if disabled else ""
+    enable = advise(("pcs", "stonith", "enable", *disabled)) if disabled else ""
     bare = ", ".join(node.name for node in snapshot.members if not node.fencing and not node.has_watchdog_fencing)
     if bare:
         remedy = f"add a fence device for {bare}, or let the other nodes use the existing device (pcs constraint)"
@@ -39,7 +36,7 @@ def judge_fencing(snapshot: ClusterSnapshot, now: float | None) -> ProtectionPoi
     devices = [resource for resource in snapshot.resources if resource.kind == FENCING]
     ill = [device.name for device in devices if device.is_failed or device.name in failed]
     if ill:
-        remedy = f"kvmha fence prove shows why; then crm_resource --cleanup --resource {ill[0]}"
+        remedy = advise("kvmha fence prove", "shows why") + "; the device is started again when it answers"
         return point.replace(said=f"{', '.join(ill)} failed", remedy=remedy)
     idle = [device.name for device in devices if not device.nodes]
     if idle:
@@ -47,34 +44,59 @@ def judge_fencing(snapshot: ClusterSnapshot, now: float | None) -> ProtectionPoi
         # While nothing is started, the cause stands above with its remedy.
         is_held = stopped_resources.is_start_delayed(snapshot) or snapshot.is_property_true("stop-all-resources")
         is_whole = all(node.is_usable for node in snapshot.members)
-        remedy = f"pcs constraint shows what keeps {idle[0]} from the nodes" if is_whole and not is_held else ""
+        remedy = (
+            advise("pcs constraint", f"shows what keeps {idle[0]} from the nodes") if is_whole and not is_held else ""
+        )
         return point.replace(level=REDUCED, said=message, remedy=enable or remedy)
     tried = _judge_trials(snapshot, now)
     if tried.level == BAD:
         return tried
-    cycled = _judge_power_cycles(snapshot, now)
+    cycled = _judge_power_cycles(snapshot, now, here)
+    is_well = cycled.level == tried.level == WELL
     return cycled.replace(
-        level=REDUCED if REDUCED in (cycled.level, tried.level) else cycled.level,
-        said=f"{cycled.said}; {tried.said}" if tried.said else cycled.said,
+        level=WELL if is_well else REDUCED,
+        said=join("; ", filter(None, (cycled.said, tried.said))),
+        remedy=tried.remedy or cycled.remedy,
+        summary=cycled.said if is_well else "",
     )
 
 
-def _judge_power_cycles(snapshot: ClusterSnapshot, now: float | None) -> ProtectionPoint:
+def _judge_power_cycles(snapshot: ClusterSnapshot, now: float | None, here: str) -> ProtectionPoint:
     """Say how long ago each node was really fenced."""
     point = ProtectionPoint(name="fencing", level=WELL, said="proven on every node")
-    # While a node is missing, one more without power may be the end of the cluster.
-    is_whole = snapshot.is_quorate is not False and all(node.is_usable for node in snapshot.members)
-    remedy = "kvmha fence prove --node {} --power-cycle" if is_whole else ""
     unproven = [node.name for node in snapshot.members if node.fenced_at is None]
     if unproven:
         message = f"the devices answer, but never switched off {', '.join(unproven)} in a test"
-        return point.replace(level=REDUCED, said=message, remedy=remedy.format(unproven[0]))
+        target = next((name for name in unproven if name != here), here)
+        return point.replace(level=REDUCED, said=message, remedy=_advise_power_cycle(snapshot, target, now, here))
     oldest = min(snapshot.members, key=lambda node: node.fenced_at or 0.0, default=None)
     if oldest is None or oldest.fenced_at is None or now is None:
         return point
     age_s = now - oldest.fenced_at
     point = point.replace(said=f"{point.said}; {oldest.name} was last fenced {fencing_proof.format_age(age_s)}")
-    return point if age_s < STALE_PROOF_S else point.replace(level=REDUCED, remedy=remedy.format(oldest.name))
+    if age_s < STALE_PROOF_S:
+        return point
+    return point.replace(level=REDUCED, remedy=_advise_power_cycle(snapshot, oldest.name, now, here))
+
+
+def _advise_power_cycle(snapshot: ClusterSnapshot, target: str, now: float | None, here: str) -> str:
+    """Return the test of a node's fencing, on a node that may use its device."""
+    # While a node is missing, one more without power may be the end of the cluster.
+    if snapshot.is_quorate is False or not all(node.is_usable for node in snapshot.members):
+        return ""
+    testers = [path.node for path in snapshot.fence_paths if path.target == target and path.node != target]
+    if not testers:
+        # Only its watchdog fences it.
+        return advise(f"pcs stonith fence {target}", condition=f"when {target} runs no guest:")
+    tester = here if here in testers else testers[0]
+    no_jobs: dict[str, dict[str, str]] = {node.name: {} for node in snapshot.members}
+    context = drill_gates.DrillContext(here=tester, now=now or 0.0, minute=0, operations=no_jobs)
+    gates = drill_gates.check_gates(snapshot, context, target=target, takes_node=True)
+    return advise(
+        f"kvmha fence prove --node {target} --power-cycle",
+        node="" if tester == here else tester,
+        condition="" if all(gate.is_open for gate in gates) else "when all else is well:",
+    )
 
 
 def _judge_trials(snapshot: ClusterSnapshot, now: float | None) -> ProtectionPoint:
@@ -92,5 +114,5 @@ def _judge_trials(snapshot: ClusterSnapshot, now: float | None) -> ProtectionPoi
         name="fencing",
         level=BAD if stranded else REDUCED,
         said=message,
-        remedy="kvmha fence prove --show lists all paths",
+        remedy=advise("kvmha fence prove", "tests all paths again"),
     )

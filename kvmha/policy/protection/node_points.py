@@ -18,6 +18,7 @@ from kvmha.policy.protection.records import (
     ProtectionPoint,
     format_first_three,
 )
+from kvmha.remedy import advise, join, with_remedy
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -32,16 +33,23 @@ CLUSTER_SWITCHES = {
 RESTART_MARK = "kvmha-restart"
 """The cluster property with the node whose kvmha cluster setup has set maintenance-mode, and the time."""
 
+_AFTER_WORK = "when the work is done:"
+
+_START_WITHOUT = "kvmha cluster start --without {node}"
+
 NODE_REMEDIES = {
-    "unclean": "wait until {node} is fenced; if that fails: kvmha cluster start --without {node}",
-    "unclean, and its fencing has failed": "make sure that {node} has no power, at its plugs if need be, and only then "
-    "run kvmha cluster start --without {node}",
-    "offline": "bring {node} back (if it can be reached, kvmha log --node {node} shows its log)",
+    "unclean": advise(_START_WITHOUT, condition="wait until {node} is fenced; if that fails:"),
+    "unclean, and its fencing has failed": advise(
+        _START_WITHOUT, condition="make sure that {node} has no power, at its plugs if need be, and only then run"
+    ),
+    "offline": with_remedy(
+        "bring {node} back", advise("kvmha log --node {node}", "shows its log", condition="if it can be reached,")
+    ),
     "pending": "wait until {node} has joined",
-    "in maintenance": "when the work is done: pcs node unmaintenance {node}",
+    "in maintenance": advise("pcs node unmaintenance {node}", condition=_AFTER_WORK),
     "shutting down": "wait until the guests have left {node}",
-    "in standby": "kvmha undrain {node}",
-    "being updated": "kvmha update status shows how far the update of {node} is",
+    "in standby": advise("kvmha undrain {node}"),
+    "being updated": advise("kvmha update status", "shows how far the update of {node} is"),
 }
 
 
@@ -64,7 +72,7 @@ def judge_nodes(snapshot: ClusterSnapshot) -> ProtectionPoint:
     if not problems:
         return ProtectionPoint(name="nodes", level=WELL, said=f"{len(snapshot.nodes)} nodes are online")
     level = BAD if any(node.is_unclean for node in snapshot.nodes) else REDUCED
-    point = ProtectionPoint(name="nodes", level=level, said=", ".join(problems), remedy="; ".join(remedies))
+    point = ProtectionPoint(name="nodes", level=level, said=", ".join(problems), remedy=join("; ", remedies))
     missing = _awaited_nodes(snapshot)
     if not missing:
         return point
@@ -93,18 +101,20 @@ def judge_management(snapshot: ClusterSnapshot) -> Iterable[ProtectionPoint]:
     for name, effect in CLUSTER_SWITCHES.items():
         if snapshot.is_property_true(name):
             yield point.replace(
-                said=f"{name} is set: {effect}", remedy=f"when the work is done: pcs property set {name}="
+                said=f"{name} is set: {effect}", remedy=advise(f"pcs property set {name}=", condition=_AFTER_WORK)
             )
             return
     # The cluster counts a blocked guest as unmanaged too; the point of the actions has its remedy.
     guests = [guest for guest in snapshot.guests if guest.nodes and not guest.is_managed and not guest.is_blocked]
     names = [guest.name for guest in guests]
     if guests:
-        remedy = f"when the work is done: pcs resource meta {names[0]} is-managed= maintenance="
+        remedy = advise(f"pcs resource meta {names[0]} is-managed= maintenance=", condition=_AFTER_WORK)
         if any(node.is_maintenance and node.name in guests[0].nodes for node in snapshot.nodes):
             remedy = NODE_REMEDIES["in maintenance"].format(node=guests[0].nodes[0])
         yield point.replace(
-            said=format_first_three([f"{name}: not managed, so not recovered" for name in names]), remedy=remedy
+            said=format_first_three([f"{name}: not managed, so not recovered" for name in names]),
+            remedy=remedy,
+            guests=tuple(names),
         )
 
 
@@ -113,7 +123,7 @@ def judge_quorum(snapshot: ClusterSnapshot) -> ProtectionPoint:
     point = _judge_votes(snapshot)
     if point.level == WELL or _awaited_nodes(snapshot):
         return point
-    return point.replace(remedy="kvmha quorum shows which nodes are needed")
+    return point.replace(remedy=advise("kvmha quorum", "shows which nodes are needed"))
 
 
 def _judge_votes(snapshot: ClusterSnapshot) -> ProtectionPoint:
@@ -143,19 +153,31 @@ def _judge_votes(snapshot: ClusterSnapshot) -> ProtectionPoint:
     return ProtectionPoint(name="quorum", level=level, said="; ".join(verdict.said))
 
 
-def judge_split(snapshot: ClusterSnapshot) -> Iterable[ProtectionPoint]:
-    """Say of a pair which node a split would leave, and whether it is the one to keep."""
-    decided = survivor.choose_survivor(snapshot)
+def judge_split(snapshot: ClusterSnapshot, *, has_timer: bool = False) -> Iterable[ProtectionPoint]:
+    """Say of a pair which node a split would leave, and whether it is the one to keep.
+
+    ``has_timer`` tells that kvmha-survivor.timer sets the delay, so that no person has to.
+    """
+    # An action that is under way only postpones a change of the delay.
+    idle = snapshot.replace(resources=tuple(resource.replace(pending="") for resource in snapshot.resources))
+    decided = survivor.choose_survivor(idle)
     choice = decided.choice
     if choice is None:
         return
-    why = f"{choice.node} should survive a split ({choice.reasons[0]})"
-    if decided.act == survivor.KEEP:
-        yield ProtectionPoint(name="split", level=WELL, said=f"{why}, and will")
+    wish = f"{choice.node} should survive a split"
+    why = f"{wish} ({choice.reasons[0]})"
+    if decided.act == survivor.KEEP or (decided.act == survivor.CHANGE and has_timer):
+        ending = ", and will" if decided.act == survivor.KEEP else "; its delay is about to be set"
+        yield ProtectionPoint(name="split", level=WELL, said=why + ending, summary=wish + ending)
         return
     outlook = failover.predict_failover(snapshot, FailureEvent(cut=(choice.node,)))
     outcome = "it is left to chance" if "chance" in outlook.race else f"{' '.join(outlook.acting) or 'no node'} will"
     if outlook.acting == (choice.node,) and "chance" not in outlook.race:
-        outcome = "will by so little that both may go down"
-    wish = decided.said if decided.act == survivor.REFUSE else "run kvmha survivor --apply"
-    yield ProtectionPoint(name="split", level=REDUCED, said=f"{why}, and {outcome}; {wish}")
+        is_close = survivor.head_start_seconds(snapshot, choice.node, choice.rival) < 0
+        outcome = "will by so little that both may go down" if is_close else "will"
+    point = ProtectionPoint(name="split", level=REDUCED, said=f"{why}, and {outcome}")
+    if decided.act == survivor.REFUSE:
+        yield point.replace(said=f"{point.said}; {decided.said}")
+        return
+    condition = "" if idle == snapshot else "when nothing is under way:"
+    yield point.replace(remedy=advise("kvmha survivor --apply", "corrects the delay", condition=condition))

@@ -31,6 +31,10 @@ class ProtectionPoint(Record):
     said: str
     remedy: str = ""
     """What to do, or which command tells more; empty if all is well, or if the sentence says it itself."""
+    guests: tuple[str, ...] = ()
+    """The guests that its problem or its note is about."""
+    summary: str = ""
+    """Of a point that is well, the main thing, for a line that is too short for ``said``."""
 
     _json_properties = ("remedies",)
 

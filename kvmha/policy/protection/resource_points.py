@@ -8,8 +8,9 @@ from kvmha.policy import (
     run_state,
     stopped_resources,
 )
-from kvmha.policy.cluster_snapshot import INFINITY, ClusterSnapshot
+from kvmha.policy.cluster_snapshot import GUEST, INFINITY, ClusterSnapshot, FailedOperation
 from kvmha.policy.cluster_snapshot import REDUCED as DEGRADED
+from kvmha.policy.guest_state import PAUSED_ON_PURPOSE
 from kvmha.policy.protection.records import (
     BAD,
     REDUCED,
@@ -20,6 +21,7 @@ from kvmha.policy.protection.records import (
     format_first_three,
 )
 from kvmha.policy.run_state import ClusterGuest, LibvirtAnswers
+from kvmha.remedy import advise, join, with_remedy
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -28,20 +30,38 @@ if TYPE_CHECKING:
     from kvmha.policy.stopped_resources import StoppedResource
 
 
-ENDED_BY_RESUME = ("paused by an administrator", "paused after a revert to a snapshot", "suspended by the guest itself")
+ENDED_BY_RESUME = (PAUSED_ON_PURPOSE, "paused after a revert to a snapshot", "suspended by the guest itself")
 
 
 def judge_room(snapshot: ClusterSnapshot, losses: int) -> ProtectionPoint:
     """Say whether all guests have room after the loss of so many nodes."""
     short = placement.find_shortages(snapshot)
     if short:
-        remedy = f"move a guest away: kvmha migrate {short[0].guests[0]} NODE"
-        return ProtectionPoint(name=ROOM, level=BAD, said=short[0].said, remedy=remedy)
+        guests = tuple(short[0].guests)
+        return ProtectionPoint(
+            name=ROOM, level=BAD, said=short[0].said, remedy=_advise_move(snapshot, guests), guests=guests
+        )
     plans = placement.n_plus_one(snapshot, losses)
     level = {True: WELL, False: BAD, None: UNKNOWN}[plans.holds]
-    message = "; ".join(filter(None, (plans.said, placement.describe_unchecked(snapshot))))
     remedy = "set memory for nodes and guests in cluster.yaml (or hv_memory)" if level == UNKNOWN else ""
-    return ProtectionPoint(name=ROOM, level=level, said=message, remedy=remedy)
+    stranded = _select_guests(snapshot, (each.guest for plan in plans.plans for each in plan.stranded))
+    # Whether the nodes have the guests' networks, storage and processors is in their reports, and in the point check.
+    return ProtectionPoint(name=ROOM, level=level, said=plans.said, remedy=remedy, guests=stranded)
+
+
+def _advise_move(snapshot: ClusterSnapshot, names: Sequence[str]) -> str:
+    """Return a migration of one of these guests to a node that can take it."""
+    cluster = placement.cluster_from_snapshot(snapshot)
+    for guest in (each for each in snapshot.guests if each.name in names and each.is_movable):
+        for node in snapshot.members:
+            if node.name not in guest.nodes and not placement.reasons_against(cluster, guest.name, node.name):
+                return "move a guest away: " + advise(f"kvmha migrate {guest.name} {node.name}")
+    return "stop one of its guests, or make it smaller: none can migrate to another node"
+
+
+def _select_guests(snapshot: ClusterSnapshot, resources: Iterable[str]) -> tuple[str, ...]:
+    names = set(resources)
+    return tuple(guest.name for guest in snapshot.guests if guest.name in names)
 
 
 def judge_apart(snapshot: ClusterSnapshot) -> Iterable[ProtectionPoint]:
@@ -50,6 +70,7 @@ def judge_apart(snapshot: ClusterSnapshot) -> Iterable[ProtectionPoint]:
         (pairing.resource, pairing.with_resource) for pairing in snapshot.pairings if -INFINITY < pairing.score < 0
     }
     problems = []
+    names = []
     for guest in (running for running in snapshot.guests if running.nodes):
         avoided = {other for pair in apart if guest.name in pair for other in pair if other != guest.name}
         beside = sorted(avoided & {resource.name for resource in snapshot.on(guest.nodes[0])})
@@ -62,10 +83,13 @@ def judge_apart(snapshot: ClusterSnapshot) -> Iterable[ProtectionPoint]:
             and not placement.reasons_against(there, guest.name, node.name)
         ]  # fmt: skip
         if free:
-            part = f"kvmha migrate {guest.name} {free[0]} separates them"
-            problems.append(f"{guest.name} and {beside[0]} should run apart, and both run on {guest.nodes[0]} ({part})")
+            problem = f"{guest.name} and {beside[0]} should run apart, and both run on {guest.nodes[0]}"
+            problems.append(with_remedy(problem, advise(f"kvmha migrate {guest.name} {free[0]}", "separates them")))
+            names += [guest.name, beside[0]]
     if problems:
-        yield ProtectionPoint(name="apart", level=REDUCED, said="; ".join(problems))
+        yield ProtectionPoint(
+            name="apart", level=REDUCED, said=join("; ", problems), guests=_select_guests(snapshot, names)
+        )
 
 
 def judge_constraints(snapshot: ClusterSnapshot, now: float | None) -> Iterable[ProtectionPoint]:
@@ -75,56 +99,96 @@ def judge_constraints(snapshot: ClusterSnapshot, now: float | None) -> Iterable[
     if own:
         message = "; ".join(f"{each.resource or 'an unused disk'}: {each.describe(now)}" for each in own[:3])
         message += " ..." * (len(own) > 3)
-        point = ProtectionPoint(name="constraints", level=WELL, said=message)
-        yield point if own[0].is_over(now) else point.replace(level=REDUCED, remedy=own[0].remedy)
+        guests = _select_guests(snapshot, (each.resource for each in own))
+        point = ProtectionPoint(name="constraints", level=WELL, said=message, guests=guests)
+        yield (
+            point.replace(summary=f"{len(own)} left over, with no effect")
+            if own[0].is_over(now)
+            else point.replace(level=REDUCED, remedy=own[0].remedy)
+        )
 
 
 def judge_resources(snapshot: ClusterSnapshot, down: tuple[StoppedResource, ...]) -> Iterable[ProtectionPoint]:
     """Say what should run and does not, if anything; where all starts are delayed, the cause has the remedy."""
-    if down:
-        level = BAD if any(resource.code == stopped_resources.DOWN for resource in down) else REDUCED
-        hold = stopped_resources.find_hold(snapshot, down[0].name)
-        remedy = hold.remedy if hold else f"kvmha log --guest {down[0].name} shows its last actions"
-        remedy = "" if stopped_resources.is_start_delayed(snapshot) else remedy
-        yield ProtectionPoint(name="resources", level=level, said="; ".join(map(str, down)), remedy=remedy)
+    if not down:
+        return
+    guests = _select_guests(snapshot, (resource.name for resource in down))
+    point = ProtectionPoint(name="resources", level=WELL, said="; ".join(map(str, down)), guests=guests)
+    staying = [resource for resource in down if resource.code != stopped_resources.STARTING]
+    if not staying:
+        yield point.replace(summary=f"about to start: {format_first_three([resource.name for resource in down])}")
+        return
+    level = BAD if any(resource.code == stopped_resources.DOWN for resource in down) else REDUCED
+    hold = stopped_resources.find_hold(snapshot, staying[0].name)
+    remedy = hold.remedy if hold else advise(f"kvmha log --guest {staying[0].name}", "shows its last actions")
+    yield point.replace(level=level, remedy="" if stopped_resources.is_start_delayed(snapshot) else remedy)
 
 
-def _clear_command(snapshot: ClusterSnapshot, name: str) -> str:
+def _advise_clearing(snapshot: ClusterSnapshot, name: str) -> str:
     """Return what clears a failure. --cleanup would restart a running guest that has migrated (seen with 2.1.5)."""
-    guest = next((guest for guest in snapshot.guests if guest.name == name), None)
-    if guest is None:
-        return f"crm_resource --cleanup --resource {name}"
-    drained = [node.name for node in snapshot.nodes if node.is_standby and node.name in guest.nodes]
-    if guest.is_blocked and guest.has_failed_migration and drained:
-        return f"kvmha undrain {drained[0]} keeps it there, and kvmha migrate {name} --cold restarts it elsewhere"
-    remarks = (each.reason for each in snapshot.failures if each.resource == name and each.rc in DEGRADED)
-    if any(reason.endswith(ENDED_BY_RESUME) for reason in remarks):
-        return f"kvmha guest resume {name}"
-    return f"kvmha guest {'start' if guest.is_wanted else 'stop'} {name} (it only clears the failure)"
+    resource = snapshot.resource(name)
+    failures = [each for each in snapshot.failures if each.resource == name]
+    is_blocked = resource is not None and resource.is_blocked
+    if not is_blocked and all(each.rc in DEGRADED for each in failures):
+        is_paused = any(each.reason.endswith(ENDED_BY_RESUME) for each in failures)
+        # Any other remark of a monitor ends with its cause.
+        return "then " + advise(f"kvmha guest resume {name}") if is_paused else ""
+    if resource is None or resource.kind != GUEST:
+        command = f"crm_resource --cleanup --resource {name}"
+    else:
+        command = f"kvmha guest {'start' if resource.is_wanted else 'stop'} {name}"
+    is_watched = resource is not None and resource.agent.replace("::", ":").startswith("ocf:kvmha:")
+    if resource is not None and is_blocked and resource.has_failed_migration:
+        condition = "kvmha frees it within a minute; if not:" if is_watched else ""
+        drained = [node.name for node in snapshot.nodes if node.is_standby and node.name in resource.nodes]
+        if drained:
+            keep = advise(f"kvmha undrain {drained[0]}", "keeps it there", condition=condition)
+            return keep + ", " + advise(f"kvmha migrate {name} --cold", "restarts it elsewhere", condition="or")
+    elif is_watched and not is_blocked and any(each.operation == "start" for each in failures):
+        condition = "kvmha tries again when the cause is over; if not:"
+    else:
+        condition = "when all nodes are back or fenced:" if stopped_resources.is_start_delayed(snapshot) else ""
+    remedy = advise(command, "(it only clears the failure)", condition=condition)
+    return remedy if condition else "then " + remedy
+
+
+def _describe_failure(failure: FailedOperation) -> str:
+    reason = f" ({failure.reason})" if failure.reason else ""
+    return f"{failure.resource} {failure.operation} on {failure.node}{reason}"
 
 
 def judge_actions(snapshot: ClusterSnapshot, twice: Sequence[ClusterGuest], answers: LibvirtAnswers) -> ProtectionPoint:
-    """Say what runs twice, is blocked, has failed or is under way."""
-    pending = [f"{resource.name} {resource.pending.lower()}" for resource in snapshot.resources if resource.pending]
-    failed = [
-        f"{failure.resource} {failure.operation} on {failure.node}" + (f" ({failure.reason})" if failure.reason else "")
-        for failure in snapshot.failures
-    ]
+    """Say what runs twice, is blocked, has failed or is under way. A start, a stop and a pause are no faults."""
+    failures = [failure for failure in snapshot.failures if not failure.is_pause]
+    failures.sort(key=lambda failure: failure.rc in DEGRADED)
+    failed = [_describe_failure(failure) for failure in failures if failure.rc not in DEGRADED]
     failed += [f"fencing of {node.name}" for node in snapshot.nodes if node.is_unclean and node.has_failed_fencing]
     stuck = [resource.name for resource in snapshot.resources if resource.is_blocked]
-    problems = [
+    busy = [resource for resource in snapshot.resources if resource.pending]
+    kinds = {
+        "blocked": stuck,
+        "failed": failed,
+        "degraded": [_describe_failure(failure) for failure in failures if failure.rc in DEGRADED],
+        "under way": [f"{resource.name} {resource.pending.lower()}" for resource in busy],
+    }
+    parts = [
         f"{guest.name} runs on more than one node ({', '.join(run_state.find_copies(guest, answers))})"
         for guest in twice
     ]
-    problems += [f"{len(stuck)} blocked: {format_first_three(stuck)}"] if stuck else []
-    problems += [f"{len(failed)} failed: {format_first_three(failed)}"] if failed else []
-    problems += [f"{len(pending)} under way: {format_first_three(pending)}"] if pending else []
-    if not problems:
-        return ProtectionPoint(name="actions", level=WELL, said="nothing failed, nothing is under way")
-    level = BAD if twice or stuck else REDUCED
-    broken = [*(guest.name for guest in twice), *stuck, *(failure.resource for failure in snapshot.failures)]
-    remedy = f"kvmha log --guest {broken[0]} shows why" if broken else ""
-    remedy += f"; then {_clear_command(snapshot, broken[0])}" if broken and not twice else ""
+    parts += [f"{len(items)} {kind}: {format_first_three(items)}" for kind, items in kinds.items() if items]
+    broken = [*(guest.name for guest in twice), *stuck, *(failure.resource for failure in failures)]
+    point = ProtectionPoint(
+        name="actions",
+        level=WELL,
+        said="; ".join(parts) or "nothing failed, nothing is under way",
+        guests=_select_guests(snapshot, (*broken, *(resource.name for resource in busy))),
+    )
+    # A guest that migrates depends on two nodes.
+    if not broken and not failed and all(resource.pending != "Migrating" for resource in busy):
+        return point
+    remedies = [advise(f"kvmha log --guest {broken[0]}", "shows why")] if broken else []
+    remedies += [_advise_clearing(snapshot, broken[0])] if broken and not twice else []
     for node in run_state.find_strays(twice[0], answers)[:1] if twice else ():
-        remedy = f"at once, on {node}: virsh destroy {twice[0].name}; then check the guest's file systems"
-    return ProtectionPoint(name="actions", level=level, said="; ".join(problems), remedy=remedy)
+        destroy = advise(f"virsh destroy {twice[0].name}", node=node)
+        remedies = ["at once, " + destroy, "then check the guest's file systems"]
+    return point.replace(level=BAD if twice or stuck else REDUCED, remedy=join("; ", filter(None, remedies)))
