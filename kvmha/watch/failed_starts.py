@@ -45,12 +45,16 @@ def retry_starts(context: MigrationContext, facts: Facts, retries: Retries) -> b
 
 
 def _list_failed(live: Document, status: ClusterStatus, here: str) -> list[Resource]:
-    """Return the resources that are wanted, have failed to start here, and are stopped here."""
+    """Return the resources that are wanted, have failed to start here, and are stopped here.
+
+    A fence device is stopped by one failed monitor too.
+    """
     node = status.node(here)
     if node is None or not node.takes_guests:
         return []
-    failures = node_status.failed_operations(live.root)
-    names = {each.resource for each in failures if (each.node, each.operation) == (here, "start")}
+    devices = {each.id for each in live.records.primitives() if each.is_fence_device}
+    failures = (each for each in node_status.failed_operations(live.root) if each.node == here)
+    names = {each.resource for each in failures if each.operation == "start" or each.resource in devices}
     names -= {each.name.partition(":")[0] for each in status.resources if here in each.nodes}
     resources = (live.records.effective(each) for each in live.records.primitives() if each.id in names)
     return [

@@ -135,6 +135,17 @@ def test_the_watchdog_stands_in_for_a_controller_without_mains(lost, left):
     assert_needs_nobody(mains.with_watchdogs(), lost, left)
 
 
+def test_the_device_of_a_host_without_mains_is_started_again_only_when_it_answers():
+    world = mains.with_watchdogs()
+    devices = world.nodes["n1"].part(Pacemaker).executor.devices
+    assert_needs_nobody(world, "n2", "n1")
+    world.sleep(700)
+    assert "fence-n2" not in devices
+    assert "start fence-n2: 1" not in world.story(200)
+    faults.repair_hosts(world)
+    assert world.wait_until(lambda: "fence-n2" in devices, 60)
+
+
 @EITHER_HOST
 def test_a_host_that_runs_on_unreachably_is_reset_before_its_guest_starts_elsewhere(lost, left):
     world = mains.with_watchdogs()

@@ -28,6 +28,13 @@ OPERATIONS = (
     Operation(name="monitor", interval="60s", timeout="60s"),
 )
 
+META = {"migration-threshold": "1", "failure-timeout": "3600s"}
+"""A device that has failed on a node is not started there again until the watch sees it answer, or an hour is over.
+
+Each start of a dead one would hold up all decisions, just when its host is lost. A stopped device still fences: the
+fencer registers devices from the configuration, and reads no fail counts (fenced_scheduler.c, 2.1.5 to 3.0.2).
+"""
+
 
 def fence_device_parts(description: ClusterDescription) -> tuple[Part, ...]:
     """Return the fence devices: those of each node, then that of sbd."""
@@ -102,7 +109,7 @@ def _fence_device_part(device: PlacedDevice, description: ClusterDescription) ->
         params["pcmk_reboot_action"] = "off"
     # A node could not report its own death.
     avoid = Location(id=f"{device.id}-not-on-{device.node}", resource=device.id, node=device.node, score="-INFINITY")
-    primitive = Resource(id=device.id, agent=f"stonith:{device.agent}", params=params, operations=OPERATIONS)
+    primitive = Resource(id=device.id, agent=f"stonith:{device.agent}", params=params, meta=META, operations=OPERATIONS)
     return Part(title=f"fence device {device.id}", primitive=primitive, constraints=(avoid,))
 
 

@@ -10,6 +10,7 @@ from lxml import etree
 from kvmha.ocf.metadata import render_metadata
 from tests.sim.programs import PROGRAMS, NotPlayed
 from tests.sim.tools.cib import DONE, ERROR, PENDING, TIMED_OUT
+from tests.sim.tools.fencing_levels import SILENCE_S
 
 AGENTS = {
     "VirtualDomain": "kvmha.resources.virtual_domain",
@@ -108,8 +109,9 @@ class Executor:
         call.began, action = self.world.clock, call.action
         if action.agent["class"] == "stonith":
             target = self.world.find_node(action.parameters.get("ip", ""))
-            if action.task == "start" and target and not target.has_controller:
-                self._finish(call, 1, DONE)
+            if (action.task == "start" or action.interval_ms) and target and not target.has_controller:
+                # The fencer runs a failed agent a second time (st_actions.c).
+                self.world.after(2 * SILENCE_S, self._fail, call)
                 return
             {"start": self.devices.add, "stop": self.devices.discard}.get(action.task, str)(action.resource)
             self._finish(call, 7 if action.task == "monitor" and action.resource not in self.devices else 0, DONE)
@@ -119,6 +121,10 @@ class Executor:
         process.action, call.has_timed_out = action, False
         process.on_end.append(functools.partial(self._ended, call))
         self.world.after(action.timeout, self._time_out, call, call.began)
+
+    def _fail(self, call):
+        if self.is_running:
+            self._finish(call, 1, DONE)
 
     def _time_out(self, call, began):
         if call.began == began and call.process:
@@ -139,7 +145,7 @@ class Executor:
         if (rc, status) != call.last_result and not (call.is_cancelled and call.last_result):
             call.last_result = (rc, status)
             call.report(action, Result(call.number, self.world.wall_clock() - took, rc, status, reason, took))
-        if action.interval_ms and action.agent["class"] == "ocf":
+        if action.interval_ms:
             if call.seen_changes != self.world.changes:
                 call.seen_changes, call.idle_intervals = self.world.changes, 0
             self.world.after(action.interval_ms / 1000, self._repeat, call)
