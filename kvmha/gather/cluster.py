@@ -9,6 +9,7 @@ from __future__ import annotations
 import functools
 
 from kvmha.facts import add_description, facts_from_files
+from kvmha.facts.fence_times import fence_timeout
 from kvmha.facts.from_files import ring_facts
 from kvmha.facts.quorum_settings import quorum_settings
 from kvmha.facts.records import definition_path
@@ -275,6 +276,7 @@ def _devices(
                     usual_s=usual,
                     most_s=most,
                     is_measured=is_measured,
+                    timeout_s=fence_timeout(facts, device)[0],
                 )
             )
     return devices

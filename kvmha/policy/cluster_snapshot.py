@@ -60,6 +60,8 @@ class NodeFenceDevice(Record):
     """What its timeouts allow."""
     is_measured: bool = False
     """usual_s follows from what the device's own last monitor took, and not from its agent's advertised times."""
+    timeout_s: float = 0.0
+    """After so long Pacemaker goes on to the next level; 0 if that is not known."""
 
 
 class Node(Record):

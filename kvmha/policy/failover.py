@@ -22,6 +22,9 @@ if TYPE_CHECKING:
 RACE_MARGIN_S = 1.0
 """Two fencings that are nearer to each other than this may both go through: about as long as one call takes."""
 
+AGENT_TRIES = 2
+"""How often the fencer runs an agent that fails (pcmk_reboot_retries)."""
+
 ERROR, WARNING, NOTE = "error", "warning", "note"
 
 UP_TO_DATE_SCORE = 1000
@@ -253,13 +256,18 @@ def _predict_fencing(
     )
     if not silent:
         return fencing
-    # A device may refuse at once; one in a room without power uses up its timeout.
-    timeouts_s = sum(device.delay_most_s + device.most_s for device in silent)
+    silence_s = sum(device.delay_most_s + _predict_silence_s(device) for device in silent)
     return fencing.replace(
-        usual_s=fencing.usual_s + timeouts_s,
-        most_s=fencing.most_s + timeouts_s,
+        usual_s=fencing.usual_s + silence_s,
+        # A device does one thing at a time: at worst its monitor has to fail first, and then the fencing times out.
+        most_s=fencing.most_s + silence_s + sum(device.timeout_s for device in silent),
         said=f"{fencing.said}, after no answer from {', '.join(device.name for device in silent)}",
     )
+
+
+def _predict_silence_s(device: NodeFenceDevice) -> float:
+    """Return how long the fencer tries a device that has no power."""
+    return min(AGENT_TRIES * device.most_s, device.timeout_s or device.most_s)
 
 
 def _pass_over_lost_devices(node: Node) -> tuple[tuple[NodeFenceDevice, ...], tuple[NodeFenceDevice, ...]]:

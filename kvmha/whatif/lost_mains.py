@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from kvmha.policy import failover
 from kvmha.policy.failover import ERROR, NOTE, Caution
+from kvmha.policy.formats import format_duration
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -27,6 +28,10 @@ def find_cautions(snapshot: ClusterSnapshot, trouble: FailureEvent, outlook: Fai
                 f"(kvmha cluster start --without {node})"
             )
             yield Caution(code="stands-still", severity=ERROR, subject=frozen, said=message)
+        elif frozen and node in trouble.without_mains:
+            seconds = format_duration(fencing.usual_s)
+            message = f"no write to a DRBD disk ends until {node} is fenced, about {seconds} after its loss is noticed"
+            yield Caution(code="waits-for-fencing", severity=NOTE, subject=frozen, said=message)
         elif without_mains.fails and not fencing.fails:
             effect = "its guests stay down"
             if frozen:

@@ -46,7 +46,7 @@ def set_up_below_guests(world, rc=0):
 
 def assert_needs_nobody(world, lost, left):
     assert "fencing-power" not in check(world)
-    predict(world, f"unplug {lost}", rc=0)
+    assert f"until {lost} is fenced" in predict(world, f"unplug {lost}", rc=0)["waits-for-fencing"]
     hit(world, faults.MAINS, lost)
     expect_places(world, dict.fromkeys(PLACES, left))
     assert list_alerts(world) == []
