@@ -13,7 +13,7 @@ TESTS = {
     "kvmha/adopt/": "lab/adopt",
     "kvmha/alert/": "lab/cold_start lab/pacemaker_alerts",
     "kvmha/apply/": "lab/apply* lab/getting_started* lab/drbd/getting_started* lab/drbd/nodes lab/drbd/upgraded_pair "
-    "lab/played_quorum lab/drbd/pair_quorum_device sim/mains",
+    "lab/played_quorum lab/drbd/pair_watchdogs sim/mains",
     "kvmha/backup/": "backups/* zoo/* contract/backup_* lab/*backup* lab/drbd/snapshot*",
     "kvmha/changes/": "zoo/* backups/recovery lab/guest_* lab/cluster_definitions",
     "kvmha/check/": "lab/cluster_check lab/host_check lab/contract_in_node lab/drbd/host_mistakes",
@@ -46,7 +46,8 @@ TESTS = {
     "kvmha/repositories/": "backups/* site/* zoo/* contract/backup_* unit/backup/store lab/*backup* lab/disaster",
     "kvmha/resources/": "lab/acceptance lab/failover",
     "kvmha/resources/drbd/": "lab/drbd/agent lab/drbd/faults lab/drbd/power_cuts lab/drbd/story lab/drbd/tie_breaker "
-    "lab/drbd/failed_migrations lab/drbd/pair_migrations lab/drbd/pair_resyncs sim/held_roles",
+    "lab/drbd/failed_migrations lab/drbd/pair_late_fencing lab/drbd/pair_migrations lab/drbd/pair_resyncs "
+    "sim/held_roles",
     "kvmha/resources/floating_ip/": "contract/floating_ip_drills lab/floating_ip*",
     "kvmha/resources/virtual_domain/": "zoo/* contract/stalled_ceph lab/virtual_domain lab/stop lab/start_checks "
     "lab/identity lab/health lab/needless_restarts lab/migration* lab/modular_libvirt lab/zoo lab/drbd/stock_*",

@@ -13,14 +13,11 @@ import pytest
 from kvmha.tools.drbd import events_argv, statistics
 from tests.lab import invariants, typed_page
 from tests.lab.drbd import getting_started
-from tests.lab.drbd.counting_image import read_count, wait_for_writes, write_image
+from tests.lab.drbd.counting_image import wait_for_writes, write_image
 from tests.lab.drbd.pair import Pair
 from tests.lab.drbd.recorder import find_qemus
 from tests.lab.drbd.test_commands import AS_EXPORTER
 from tests.lab.new_hosts import open_log, type_in
-
-ADMINISTRATOR_S = 300
-"""From the loss of a host until a person confirms that it is off."""
 
 
 @pytest.fixture(scope="module")
@@ -93,36 +90,6 @@ def test_getting_started_leads_to_a_guest_on_drbd_that_grows_survives_a_power_cu
     assert_grown(pair, "n1")
     assert pair.run("n2", "drbdadm", "role", "web1-vda").out == "Secondary/Primary\n"
     assert wait_for_writes(pair, "n1", "web2").boots == 1
-    assert pair.new_denials() == []
-
-
-@pytest.mark.slow(rare="a host that loses its mains, and an administrator who comes five minutes later")
-def test_a_host_dies_with_its_controller_and_the_guest_of_the_other_waits_for_the_administrator(started, type_text):
-    pair = started
-    process = find_qemus(pair, "web2")
-    assert list(process) == ["n2"]
-    assert list(find_qemus(pair, "web1")) == ["n1"]
-    before = wait_for_writes(pair, "n1", "web1")
-
-    pair.lab.power("n1", "unplug")
-    pair.wait("DRBD has lost its peer", lambda: pair.replica("n2", "web2-vda").connection == "WFConnection")
-    frozen = read_count(pair, "n2", "web2")
-    pair.host.sleep(ADMINISTRATOR_S)
-    # For all that n2 knows, n1 may still run.
-    assert read_count(pair, "n2", "web2") == frozen
-    assert find_qemus(pair, "web1") == {}
-    assert "kvmha cluster start --without n1" in pair.run("n2", "kvmha", "status", "--json", ok=None, timeout=300).out
-
-    # As docs/troubleshooting.md has it; --confirm answers the question.
-    type_text("    n2# kvmha cluster start --without n1 --confirm n1")
-    assert wait_for_writes(pair, "n2", "web2").boots == frozen.boots
-    assert find_qemus(pair, "web2") == process
-    assert_went_on(pair, "n2", "web1", before)
-
-    pair.back("n1")
-    invariants.check_recovery(pair.lab)
-    for guest in ("web1", "web2"):
-        wait_for_writes(pair, "n1", guest)
     assert pair.new_denials() == []
 
 

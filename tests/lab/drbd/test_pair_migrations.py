@@ -46,6 +46,27 @@ def assert_one_primary(pair):
     pair.wait("one primary is allowed", lambda: not any(allows_two(pair, node, "web1-vda") for node in pair.nodes))
 
 
+def test_a_guest_migrates_over_its_link_and_back_over_the_other_while_that_is_dead(writing):
+    """No guest on DRBD migrates without the second link. So the migration address is moved to the first."""
+    pair = writing
+    pair.place(web2="n2")
+    before = pair.look()
+    pair.place(web2="n1")
+    moved = pair.assert_went_on(before, migrated=("web2",))
+
+    pair.type("n1", "sed -i.usual 's/^10.77.1.12 n2-mig/10.77.0.12 n2-mig/' /etc/hosts")
+    try:
+        pair.lab.cut("n1", 0)
+        pair.wait("corosync sees it", lambda: "disconnected" in pair.ask("n1", "corosync-cfgtool", "-s"))
+        pair.place(web2="n2")
+    finally:
+        pair.lab.heal("n1")
+        pair.type("n1", "mv /etc/hosts.usual /etc/hosts")
+    pair.type("n1", "journalctl --quiet --boot --grep='migrating to tcp://10.77.1.12.*n2-mig is dead'")
+    assert pair.assert_went_on(moved, migrated=("web2",))["web2"].node == "n2"
+    pair.assert_well()
+
+
 def test_the_replication_link_fails_and_both_hosts_keep_their_guests(writing):
     pair = writing
     before = begin_migration(pair)
@@ -64,9 +85,9 @@ def test_the_replication_link_fails_and_both_hosts_keep_their_guests(writing):
 
 def test_the_target_dies_and_is_fenced_without_waiting_for_the_migration(writing):
     pair = writing
-    before = begin_migration(pair)
     # A new coordinator would not wait for the migration anyway.
-    assert pair.find_coordinator() == "n1"
+    pair.make_n1_coordinator()
+    before = begin_migration(pair)
 
     pair.lab.power("n2", "dead")
     died = pair.host.wall_clock()
@@ -78,7 +99,8 @@ def test_the_target_dies_and_is_fenced_without_waiting_for_the_migration(writing
     assert_migration_fails(pair)
     after = pair.assert_went_on(before, restarted=("web2",))
     # With DUnknown, these replicas would be only Consistent after their next start.
-    assert set(pair.type("n1", "drbdadm dstate web1-vda db1-vda web2-vda").split()) == {"UpToDate/Outdated"}
+    disks = " ".join(volume.rpartition("/")[2] for volume in pair.find_volumes().values())
+    assert set(pair.type("n1", f"drbdadm dstate {disks}").split()) == {"UpToDate/Outdated"}
 
     pair.back("n2")
     pair.assert_well()

@@ -1,10 +1,12 @@
 """The pair of getting started with a second pool, and three small guests that write numbered records.
 
-KVMHA_TEST_PAIR names such a lab that is up already, and stays so.
+The files test_pair_*.py share it, in the order of their names. KVMHA_TEST_PAIR names such a lab that is up already,
+and stays so.
 """
 
 from __future__ import annotations
 
+import contextlib
 import os
 
 import pytest
@@ -25,6 +27,9 @@ SECOND_POOL = "  - {name: slow, drbd: pools/other, ports: 7900-7909}\n"
 
 # A libvirt that has ended for idleness takes longer to start here than kvmha migrate waits.
 WAKE_LIBVIRT = ("virsh", "domcapabilities")
+
+SHARED = pytest.StashKey()
+"""The lab, and the ExitStack that removes it."""
 
 
 class Guest(Record):
@@ -82,6 +87,13 @@ class WritingPair(Pair):
     def find_coordinator(self):
         return next((node.name for node in self.status().nodes if node.is_dc), "")
 
+    def make_n1_coordinator(self):
+        if self.find_coordinator() != "n1":
+            self.lab.story.empty("n2")
+            self.run("n1", *WAKE_LIBVIRT)
+            self.type("n2", "systemctl restart pacemaker")
+            invariants.check_recovery(self.lab)
+
     def host_of(self, guest):
         (node,) = self.find_processes()[guest]
         return node
@@ -93,6 +105,13 @@ class WritingPair(Pair):
                 self.run(node, *WAKE_LIBVIRT)
                 self.type(self.host_of(guest), f"kvmha migrate {guest} {node} --no-probe")
         invariants.check_bystanders(self.lab)
+
+    def spread(self):
+        """Have web2 run apart from db1. Returns the hosts of db1 and of web2."""
+        here = self.host_of("db1")
+        (other,) = set(self.nodes) - {here}
+        self.place(web2=other)
+        return here, other
 
     def find_volumes(self):
         """Return the volume below each guest's first disk."""
@@ -152,9 +171,7 @@ def set_up_cluster(pair, page):
     getting_started.write_files(pair.lab, page.replace("n2: /dev/ubdb}\n", f"n2: /dev/ubdb}}\n{SECOND_POOL}", 1))
     pair.type_page(typed_page.section(page, "3. Prepare the hosts"))
     pair.type_page(typed_page.section(page, "4. Set up the cluster"))
-    if pair.find_coordinator() != "n1":
-        pair.type("n2", "systemctl restart pacemaker")
-        invariants.check_recovery(pair.lab)
+    pair.make_n1_coordinator()
 
 
 def create_guest(pair, name, node, fields, used_mib=0):
@@ -163,9 +180,8 @@ def create_guest(pair, name, node, fields, used_mib=0):
     pair.type(node, f"kvmha guest create {name} {common} prefers={node} {fields}")
 
 
-@pytest.fixture(scope="module")
-def writing_lab(request):
-    """The lab, at first with web1 and db1 on n1, and web2 on n2."""
+@contextlib.contextmanager
+def bring_up(request):
     if name := os.environ.get("KVMHA_TEST_PAIR"):
         yield StoryLab.find(Host(), name)
         return
@@ -177,6 +193,25 @@ def writing_lab(request):
             create_guest(pair, "db1", "n1", "memory=64M")
             create_guest(pair, "web2", "n2", "memory=64M")
         yield lab
+
+
+@pytest.fixture(scope="module")
+def writing_lab(request):
+    """The lab, at first with web1 and db1 on n1, and web2 on n2. It stays if the next file needs it too."""
+    session = request.session
+    if SHARED not in session.stash:
+        stack = contextlib.ExitStack()
+        session.addfinalizer(stack.close)
+        session.stash[SHARED] = (stack.enter_context(bring_up(request)), stack)
+    lab, stack = session.stash[SHARED]
+    failures = session.testsfailed
+    yield lab
+    last = max(index for index, item in enumerate(session.items) if item.path == request.path)
+    is_needed = any("writing_lab" in item.fixturenames for item in session.items[last + 1 : last + 2])
+    is_usable = session.testsfailed == failures and lab in StoryLab.running
+    if not (is_needed and is_usable):
+        del session.stash[SHARED]
+        stack.close()
 
 
 @pytest.fixture

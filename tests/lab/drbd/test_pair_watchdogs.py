@@ -40,12 +40,8 @@ def type_step(pair, page):
 @pytest.mark.usefixtures("third")
 def test_a_host_dies_with_its_controller_and_all_guests_write_again_with_no_command(writing, pytestconfig):
     pair = writing
-    if pair.host_of("web2") == pair.host_of("db1"):
-        (other,) = set(pair.nodes) - {pair.host_of("db1")}
-        pair.place(web2=other)
+    left, lost = pair.spread()
     before = pair.look()
-    lost = before["web2"].node
-    left = before["db1"].node
 
     type_step(pair, getting_started.read_page(pytestconfig.rootpath))
     before = pair.assert_went_on(before)
@@ -54,9 +50,13 @@ def test_a_host_dies_with_its_controller_and_all_guests_write_again_with_no_comm
     assert phase["outlook"]["fencings"][0]["said"].startswith("by its watchdog")
 
     pair.lab.power(lost, "unplug")
+    unplugged = pair.host.wall_clock()
     pair.wait("all guests run", lambda: all(left in nodes for nodes in pair.find_processes().values()), limit=450)
     pair.assert_went_on(before, restarted=[name for name, guest in before.items() if guest.node == lost])
     pair.type(left, f"grep 'for {lost} to self-fence' /var/log/pacemaker/pacemaker.log")
+    log = pair.run(left, "journalctl", f"--since=@{unplugged:.0f}", "--identifier=pacemaker-controld").out
+    assert "start operation for web2" in log
+    assert f"start operation for fence-{lost}" not in log
 
     pair.back(lost)
     pair.assert_well()
