@@ -114,6 +114,7 @@ class _Cloning:
         self._origin = Origin(guest.store, order.origin)
         self._networks = guest_networks.parse_networks(self._name, values.get("network", ""))
         machine = with_networks(new_machine.as_clone(self._origin.xml, self._name), self._networks)
+        machine = new_machine.with_panic_device(machine)
         machine = guest_processor.set_values(guest.store, self._name, machine, values, fields)
         self._machine = set_sizes(self._name, machine, values)
         self._variables = self._origin.read_variables()

@@ -26,7 +26,7 @@ from kvmha.operations.progress import Progress
 from kvmha.pools import held_disks
 from kvmha.storage.copier import DiskImage, copy_disk
 from kvmha.tools import openssl
-from kvmha.tools.domain import boot_order, drives, interfaces, parse_identity, sizes
+from kvmha.tools.domain import boot_order, drives, interfaces, new_machine, parse_identity, sizes
 from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.guest_images import virt_install, xorriso
 from kvmha.tools.network import bridges
@@ -332,6 +332,7 @@ def _make_machine(
     if new.firmware == "bios" and NVRAM in parse_paths(xml):
         raise UserError(f"{new.name}: firmware: {new.os} needs UEFI (leave firmware out)")
     xml = drives.add_drive(xml)[0] if new.drivers else xml
+    xml = new_machine.with_panic_device(xml)
     return definition.complete(host, sizes.with_room(xml))[0]
 
 

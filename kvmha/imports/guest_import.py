@@ -25,7 +25,7 @@ from kvmha.policy.boot_choice import BIOS, NETWORK, NOTHING, UEFI, BootChoice, C
 from kvmha.policy.foreign_machine import SourceError, not_valid, printable
 from kvmha.policy.vmware_devices import AS_IS, EMULATED, VIRTIO
 from kvmha.record import Record
-from kvmha.tools.domain import imported_definition
+from kvmha.tools.domain import imported_definition, new_machine
 from kvmha.tools.guest_images import virt_v2v
 from kvmha.tools.proxmox import firmware_volumes
 from kvmha.tools.qemu import qemu_img, uefi_variables
@@ -223,6 +223,7 @@ class _Import:
         xml, changed = fit_processor(self._nodes, machine, xml, self._processor, store.warn_once)
         snapshots = [f"the snapshot {name}" for name in machine.snapshots]
         self._machine = machine.with_notes(left_out=snapshots, changed=changed)
+        xml = new_machine.with_panic_device(xml)
         self._xml = node_offers.fit_to_nodes(store, self._name, xml, self._fields, is_windows=machine.is_windows)
 
     def _read_firmware(self) -> dict[str, bytes]:

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from tests.sim import invariants
+from tests.sim.tools import qemu
 from tests.sim.tools.corosync import Corosync
+from tests.sim.tools.firewall import Firewall
 from tests.sim.tools.links import Links
 
 KILL, ERROR, POWER, CUT, QUORUM = "kill", "error", "power cut", "links cut", "quorum lost"
@@ -18,6 +20,15 @@ UPLINK = "uplink lost"
 REPLICATION = "replication link cut"
 FULL_VAR = "/var full"
 """These three excuse nothing either."""
+
+PANIC = "kernel panic"
+"""In all guests of a node. Those without a panic device hang until the faults end."""
+
+MIGRATION_PORTS = "migration ports closed"
+"""A firewall rejects the memory of each guest that leaves the node, or comes to it."""
+
+LATE_SHARE = "share not mounted"
+"""The guests that run keep their open files."""
 
 WEEK_S = 7 * 86_400
 
@@ -50,6 +61,13 @@ def inject(world, kind, node, command=None):
     elif kind == FULL_VAR:
         world.note(f"{node.name}: /var is full")
         node.files.fill("/var")
+    elif kind == PANIC:
+        for guest in qemu.running(node):
+            guest.panic()
+    elif kind == MIGRATION_PORTS:
+        node.part(Firewall).rejects_migrations = True
+    elif kind == LATE_SHARE:
+        node.unmount_shares()
     return kind == ERROR
 
 
@@ -68,6 +86,11 @@ def find_cluster(node):
 def repair_hosts(world):
     """Give all hosts their controllers, their uplinks and room in /var back."""
     for node in world.nodes.values():
+        node.part(Firewall).rejects_migrations = False
+        node.mount_shares()
+        for guest in qemu.running(node):
+            if guest.is_hung:
+                guest.reboot()
         if not node.has_controller:
             node.has_controller = True
             world.changed()

@@ -87,7 +87,8 @@ def check_single_copies(world):
 def check_disks(world):
     for partition in find_partitions(world):
         nodes, owners = [member.node for member in partition.members if member.is_running], {}
-        for guest in defined_guests(partition):
+        nodes = [node for node in nodes if not node.unmounted]
+        for guest in defined_guests(partition) if nodes else ():
             for path in guest.paths:
                 if owners.setdefault(path, guest.name) != guest.name:
                     raise Violation("no disk of another guest", f"{guest.name} and {owners[path]} name {path}")

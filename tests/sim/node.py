@@ -56,6 +56,7 @@ class Node(Parts):
         self.host = NodeHost(self)
         self.logins = 0
         self.mounts = [("/", "ext4", "/dev/sda1", "rw")]
+        self.unmounted = []
         self.files = Files(world, world.new_volume())
         for path in ("/etc", "/root", "/srv", "/sys", "/var/lib", "/var/log", "/var/tmp", "/var/cache"):
             self.files.make_folders(path)
@@ -87,6 +88,22 @@ class Node(Parts):
         """Put a folder, which other nodes may have too, at a path."""
         self.files.put(path, folder)
         self.mounts.append((path, kind, source, options))
+
+    def unmount_shares(self):
+        """Leave an empty folder in the place of each share of NFS."""
+        for mount in [each for each in self.mounts if each[1].startswith("nfs")]:
+            path = mount[0]
+            self.mounts.remove(mount)
+            self.unmounted.append((path, self.files.get(path), *mount[1:]))
+            self.files.put(path, Folder(self.files.get("/").volume))
+            self.world.note(f"{self.name}: {path} is not mounted")
+            self.world.network_changed()
+
+    def mount_shares(self):
+        while self.unmounted:
+            self.mount(*self.unmounted.pop())
+            self.world.note(f"{self.name}: {self.mounts[-1][0]} is mounted")
+            self.world.network_changed()
 
     # ------------------------------------------------------------------ power
 

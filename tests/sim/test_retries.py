@@ -41,6 +41,12 @@ def fill_var(world):
     return end
 
 
+def unmount_share(world):
+    for node in world.nodes.values():
+        faults.inject(world, faults.LATE_SHARE, node)
+    return lambda: faults.repair_hosts(world)
+
+
 CAUSES = {
     "space": (pair.pair, fill_var),
     "storage": (clusters.three_nodes, lambda world: hide(world, f"{clusters.SHARED}/web1-vdb.raw")),
@@ -75,6 +81,20 @@ def test_a_guest_starts_when_the_cause_is_over(cause):
     end()
     world.changed()
     assert world.wait_until(lambda: "web1" in invariants.find_places(world), 60)
+
+
+def test_a_guest_that_crashes_while_its_share_is_away_starts_when_that_is_mounted():
+    world = clusters.three_nodes()
+    mount = unmount_share(world)
+    world.guests.allow("web1", STOP)
+    assert world.run("n1", "virsh", "destroy", "web1").rc == 0
+    world.sleep(60)
+    assert "web1" not in invariants.find_places(world)
+    assert silence.listen(world, 45) == []
+    mount()
+    assert world.wait_until(lambda: "web1" in invariants.find_places(world), 60)
+    world.sleep(20)
+    assert "local-disk" not in world.kvmha("n1", "status --json").out
 
 
 def test_a_start_that_fails_for_no_visible_cause_gets_one_more_round():

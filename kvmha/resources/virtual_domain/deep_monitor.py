@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from kvmha.ocf import codes
 from kvmha.policy import guest_state
-from kvmha.resources.virtual_domain import service_probes
+from kvmha.resources.virtual_domain import last_reset, service_probes
 from kvmha.resources.virtual_domain.service_check import ServiceCheck
 from kvmha.resources.virtual_domain.service_probes import Finding
 from kvmha.tools.domain import has_connected_agent
@@ -28,6 +28,10 @@ def monitor_deeply(agent: VirtualDomain, guest: GuestIdentity, pid: int) -> int:
     """Check a guest whose status file says that it runs as this process; return the exit code."""
     from kvmha.resources.virtual_domain import site_departure
 
+    has_service = agent.env.check_level >= SERVICE_DEPTH and service_probes.list_probes(agent)
+    if has_service:
+        # Noted now, as the ping has libvirt write its status file.
+        last_reset.read_time(agent.host, agent.env.instance, guest, pid)
     finding = _check_guest_agent(agent, guest)
     if finding is None:
         # It has ended, migrated or been paused between the two checks.
@@ -37,7 +41,6 @@ def monitor_deeply(agent: VirtualDomain, guest: GuestIdentity, pid: int) -> int:
         from kvmha.resources.virtual_domain import agent_silence
 
         finding = agent_silence.judge_silence(agent, guest, pid, finding)
-    has_service = agent.env.check_level >= SERVICE_DEPTH and service_probes.list_probes(agent)
     if has_service and finding.code != codes.ERR_GENERIC and not site_departure.is_under_way(agent):
         finding = service_probes.worse(finding, ServiceCheck(agent, guest, pid).run())
     if finding.code == codes.SUCCESS or site_departure.is_under_way(agent):

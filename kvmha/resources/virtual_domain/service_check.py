@@ -12,7 +12,7 @@ from kvmha.errors import UserError
 from kvmha.host import CommandError, CommandTimeout
 from kvmha.ocf import codes, state_file
 from kvmha.policy import guest_state, service_check
-from kvmha.resources.virtual_domain import service_probes
+from kvmha.resources.virtual_domain import last_reset, service_probes
 from kvmha.resources.virtual_domain.service_probes import Finding
 from kvmha.tools.qemu import qemu_memory, qemu_process
 
@@ -38,7 +38,7 @@ BOOT_ANSWER_S = 5.0
 """Seconds for the probes while their failure counts for nothing."""
 
 MOST_REBOOTS = 5
-"""Changes of the status file that begin the time to boot again, in one run of failures."""
+"""Resets that begin the time to boot again, in one run of failures."""
 
 ANSWER_S = 3.0
 """Seconds for an answer of a storage, and for those of the cluster and other guests."""
@@ -163,12 +163,9 @@ class ServiceCheck:
         return next(filter(None, reasons), "")
 
     def _may_have_rebooted(self) -> bool:
-        """Tell whether the guest may have been reset within boot_timeout.
-
-        Neither QEMU nor libvirt counts resets, but libvirt writes its status file at each (qemuProcessHandleReset). It
-        does so for other events too, such as a backup: those put off a restart, a few times at most.
-        """
-        run, status_at = self._run, qemu_process.read_status_time(self._host, self._guest)
+        """Tell whether the guest may have been reset within boot_timeout."""
+        run = self._run
+        status_at = last_reset.read_time(self._host, self._agent.env.instance, self._guest, self._pid)
         changes = int(run.get("status_changes", "0"))
         if repr(status_at) != run.get("status_at") and changes < MOST_REBOOTS:
             # By the node's own clock, so that a step of the wall clock makes no endless boot.

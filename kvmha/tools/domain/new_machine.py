@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import hashlib
+import platform
 import uuid as uuids
 from xml.etree import ElementTree
 
-from kvmha.tools.domain import parse_tree
+from kvmha.tools.domain import find_attribute, parse_tree
 from kvmha.tools.domain.boot_order import with_boot_once
 from kvmha.tools.domain.disk_elements import NATIVE
 from kvmha.tools.domain.disk_order import place_new_disks
@@ -48,6 +49,17 @@ def with_identity(xml: str, uuid: str) -> str:
 def derive_mac(uuid: str, number: int) -> str:
     """Return the MAC address that follows from a guest's UUID for its card with that number."""
     return f"{MAC_PREFIX}:{hashlib.sha256(f'{uuid} {number}'.encode()).digest()[:3].hex(':')}"
+
+
+def with_panic_device(xml: str) -> str:
+    """Return a definition whose kernel can tell libvirt of a panic. Only a PC has the ISA bus for that device."""
+    domain = parse_tree(xml)
+    is_x86 = (find_attribute(domain, "os/type", "arch") or platform.machine()) in ("x86_64", "i686")
+    if not is_x86 or domain.find("devices/panic") is not None:
+        return xml
+    text = DomainText(xml)
+    text.add_device("panic", "<panic model='isa'/>")
+    return text.text
 
 
 def with_storage(xml: str, disks: Mapping[str, ElementTree.Element | None]) -> str:

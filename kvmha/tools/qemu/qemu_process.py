@@ -231,6 +231,22 @@ def read_agent_channel(host: Host, name: str) -> str:
         return ""
 
 
+def read_agent_connection(host: Host, guest: GuestIdentity, pid: int) -> str:
+    """Return the inode of the socket by which libvirt is connected to a guest's agent; nothing if it is not."""
+    text = read_status_xml(host, guest)
+    if parse_agent_channel(text) != "connected":
+        return ""
+    channels = (piece.partition("</channel>")[0] for piece in text.split("<channel ")[1:])
+    paths = [_read_path(channel) for channel in channels if parse_agent_channel(channel)]
+    try:
+        table = host.read_bytes(f"/proc/{pid}/net/unix").decode("utf-8", "replace")
+    except OSError:
+        return ""
+    # The last columns are St, Inode and Path, and 03 is SS_CONNECTED (proc_net(5)).
+    sockets = (line.split(None, 7) for line in table.split("\n"))
+    return " ".join(each[6] for each in sockets if len(each) == 8 and each[5] == "03" and each[7] in paths)
+
+
 def monitor_path(host: Host, guest: GuestIdentity) -> str:
     """Return the socket at which QEMU serves its monitor, as libvirt noted it; nothing where it noted none."""
     try:
@@ -238,7 +254,11 @@ def monitor_path(host: Host, guest: GuestIdentity) -> str:
     except OSError:
         return ""
     start = text.find("<monitor ")
-    path = _attribute(text[start : text.find(">", start)], "path") if start >= 0 else ""
+    return _read_path(text[start : text.find(">", start)]) if start >= 0 else ""
+
+
+def _read_path(element: str) -> str:
+    path = _attribute(element, "path")
     for escaped, letter in (("&lt;", "<"), ("&gt;", ">"), ("&apos;", "'"), ("&quot;", '"'), ("&amp;", "&")):
         path = path.replace(escaped, letter)
     return path

@@ -11,6 +11,8 @@ class Firewall:
 
     def __init__(self, node):
         self.node, self.has_table = node, False
+        self.rejects_migrations = False
+        """A rule of the site, which outlasts a boot."""
 
     def load(self, rules):
         if not all(f'{way}ifname "eth0" drop;' in rules for way in "io"):

@@ -236,6 +236,7 @@ def ask_agent(domain, request, timeout):
     if domain.state != "running":
         raise not_running("QEMU")
     reply = _reach_agent(domain.qemu).ask_agent(request)
+    domain.write_status()
     if reply is None:
         domain.world.sleep(timeout)
         raise libvirtError("AGENT_UNRESPONSIVE", "Guest agent not available for now")

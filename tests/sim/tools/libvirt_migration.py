@@ -12,6 +12,7 @@ from urllib.parse import urlsplit
 from tests.sim.pace import Pace
 from tests.sim.programs import NotPlayed
 from tests.sim.tools import images, libvirt_hooks, libvirt_xml
+from tests.sim.tools.firewall import Firewall
 from tests.sim.tools.libvirt import VIR, call, virDomain
 from tests.sim.tools.libvirt_constants import libvirtError
 from tests.sim.tools.qemu import Habits
@@ -93,6 +94,9 @@ class Outgoing:
     def perform(self, source):
         """Send the memory, and pause the guest."""
         self.domain.log("initiating migration")
+        if any(each.node.part(Firewall).rejects_migrations for each in (self.qemu, self.copy)):
+            message = f"unable to connect to server at '{self.copy.node.name}:49152': No route to host"
+            raise libvirtError("SYSTEM_ERROR", message, "NONE")
         for part in range(self.part_count):
             self.parts = part
             source.step(f"migrate {self.domain.name}: memory {self.parts + 1} of {self.part_count}")

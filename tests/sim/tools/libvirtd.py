@@ -13,6 +13,8 @@ from tests.sim.tools.qemu import AGENT_CHANNEL, PLAIN, MonitorSocket, Qemu
 
 STATUS_FOLDER, DEFINITIONS_FOLDER, LOG_FOLDER = "/run/libvirt/qemu", "/etc/libvirt/qemu", "/var/log/libvirt/qemu"
 
+CHANNEL_FOLDER = "/var/lib/libvirt/qemu/channel/target"
+
 SOCKET = "/run/libvirt/libvirt-sock"
 
 START_S, JOB_WAIT_S = 0.5, 30.0
@@ -98,13 +100,19 @@ class Domain:
             return
         for channel in qemu.definition.findall(AGENT_CHANNEL):
             channel.set("state", "connected" if qemu.has_agent else "disconnected")
+        definition = qemu.definition
+        if definition.find(AGENT_CHANNEL) is not None:
+            definition = copy.deepcopy(definition)
+            path = f"{CHANNEL_FOLDER}/domain-{self.number}-{self.name[:20]}/org.qemu.guest_agent.0"
+            source = libvirt_xml.ensure(definition.find(f"{AGENT_CHANNEL}/.."), "source", mode="bind", path=path)
+            qemu.show_agent_socket(source.get("path"))
         operation = qemu.job.operation if qemu.job else "start" if self.is_starting else ""
         phase = f" phase='{qemu.job.phase}'" if hasattr(qemu.job, "phase") else ""
         job = f"  <job type='none' async='{operation}'{phase}/>\n" if operation else ""
         status = (
             f"{WARNING}<domstatus state='{self.state}' reason='{self.reason}' pid='{qemu.process.pid}'>\n"
             f"  <monitor path='{self.folder}/monitor.sock' type='unix'/>\n{job}  <libDir path='{self.folder}'/>\n"
-            f"{libvirt_xml.write(qemu.definition, '  ')}</domstatus>\n"
+            f"{libvirt_xml.write(definition, '  ')}</domstatus>\n"
         )
         self.node.files.put(f"{STATUS_FOLDER}/{self.name}.xml", status, 0o600)
 

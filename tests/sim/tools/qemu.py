@@ -9,6 +9,7 @@ import signal
 from xml.etree.ElementTree import SubElement
 
 from tests.sim.files import File, Folder
+from tests.sim.guests import END
 from tests.sim.pace import Pace
 from tests.sim.programs import NotPlayed
 from tests.sim.tools import images, libvirt_xml, nbd
@@ -108,6 +109,9 @@ class Qemu:
         self._failed_write, self.booted_at = None, self.world.clock
         self._job, self._last_index, self._next = None, 0, None
         self.end_reason = ""
+        self.is_hung = False
+        """Whether its kernel has panicked."""
+        self.resets = 0
         self.asked_at = None
         """Since when libvirt waits for an answer of its monitor."""
         self.boot_indexes, self.first_boot_device = {}, ""
@@ -305,6 +309,7 @@ class Qemu:
         """Go on with the system of the source of a migration."""
         self.is_live, self.is_frozen, self._next = source.is_live, source.is_frozen, source._next
         self.booted_at = source.booted_at
+        self.is_hung = source.is_hung
         self.run_state = "prelaunch" if source.run_state == "prelaunch" else "paused"
 
     def press_power_button(self):
@@ -312,7 +317,7 @@ class Qemu:
             self.shut_down()
 
     def shut_down(self):
-        if self.is_live and not self.is_frozen and self._next is None:
+        if self.is_live and not self.is_frozen and not self.is_hung and self._next is None:
             self._do_later(self.world.part(Pace).shutdown_s, "_power_off")
 
     def _power_off(self):
@@ -324,15 +329,40 @@ class Qemu:
     def reset(self):
         """Boot again, after the system has powered off."""
         self.events.append("RESET")
+        self.resets += 1
         self.run_state = "running"
         self._do_later(FIRMWARE_S, "_boot")
 
     def reboot(self):
         """Reboot from inside: QEMU stays, and tells libvirt of a reset."""
         self.events.append("RESET")
+        self.resets += 1
+        self.is_hung = False
         self.booted_at = self.world.clock
         self.observer.qemu_changed(self)
         self.world.changed()
+
+    def panic(self):
+        """Have its kernel panic. libvirt hears of that only through a panic device, and then ends the guest."""
+        if not self.is_live or not self.is_executing:
+            return
+        self.world.note(f"{self.name}: kernel panic")
+        self.is_hung = True
+        self.world.changed()
+        if self.definition.find("devices/panic") is None:
+            return
+        if self.definition.findtext("on_crash") != "destroy":
+            raise NotPlayed("a panic with another on_crash than destroy")
+        self.world.guests.allow(self.name, END)
+        self.quit("crashed")
+
+    def show_agent_socket(self, path):
+        """Write /proc/PID/net/unix: libvirt is connected while the agent is, and anew after each reset."""
+        lines = ["Num       RefCount Protocol Flags    Type St Inode Path"]
+        lines.append(f"0000000000000000: 00000002 00000000 00010000 0001 01 20000 {path}")
+        if self.has_agent:
+            lines.append(f"0000000000000000: 00000003 00000000 00000000 0001 03 {20001 + self.resets} {path}")
+        self.process.proc_files["net"] = {"unix": "\n".join(lines) + "\n"}
 
     def _end_system(self, reason):
         if self.is_live:
@@ -397,7 +427,7 @@ class Qemu:
     def ask_agent(self, request):
         """Return the answer of the guest agent, as JSON; None where it gives none."""
         name = json.loads(request)["execute"]
-        if self.is_silent(DRAIN if name == "guest-fsfreeze-freeze" else PLAIN):
+        if self.is_hung or self.is_silent(DRAIN if name == "guest-fsfreeze-freeze" else PLAIN):
             return None
         if name == "guest-shutdown":
             self.shut_down()

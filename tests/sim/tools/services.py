@@ -35,7 +35,7 @@ class Services:
 
     def is_listening(self, name):
         guest = self.find_qemu(name)
-        if guest is None or guest in self.dead:
+        if guest is None or guest.is_hung or guest in self.dead:
             return False
         return self.world.clock >= max(guest.booted_at + BOOT_S, self.down_until.get(name, 0.0))
 
