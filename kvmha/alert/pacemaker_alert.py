@@ -6,12 +6,15 @@ so nothing here needs root.
 
 from __future__ import annotations
 
+import contextlib
 import os
 import sys
 
 from kvmha import alert
 from kvmha.alert import Alert
-from kvmha.host import Host
+from kvmha.errors import UserError
+from kvmha.host import CommandError, Host
+from kvmha.policy.guest_state import PAUSED_ON_PURPOSE
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -24,7 +27,17 @@ TIMEOUT_S = 25.0
 PENDING_RC = 193
 """The exit code of a pending operation (PCMK_OCF_UNKNOWN)."""
 
-RUNNING_RCS = ("0", "8", "190", "191")
+REASON_TIMEOUT_S = 4.0
+"""Seconds for the cluster to record a result, which it does while the alert agent starts."""
+
+REASON_INTERVAL_S = 0.5
+
+SAME_EVENT_S = 2.0
+"""A record is of an event if its operation has ended no earlier than this before it. Both times are whole seconds."""
+
+DEGRADED_RCS = ("190", "191")
+
+RUNNING_RCS = ("0", "8", *DEGRADED_RCS)
 """Exit codes of a monitor that finds the resource running: started or promoted, healthy or degraded."""
 
 
@@ -63,15 +76,56 @@ def parse_event(environ: Mapping[str, str]) -> Alert | None:
     return None
 
 
+def query_reason(host: Host, environ: Mapping[str, str]) -> str:
+    """Return the agent's reason for the result of an operation; nothing if it gave none, or if that is not known.
+
+    Pacemaker passes it to no alert agent (lrmd_send_resource_alert), and keeps it in the CIB.
+    """
+    from kvmha.tools.pacemaker import cib
+    from kvmha.tools.pacemaker.cib import node_status
+
+    event = tuple(environ.get(f"CRM_alert_{name}") for name in ("node", "rsc", "task", "interval", "rc"))
+    with contextlib.suppress(CommandError, UserError, ValueError):
+        at = int(environ.get("CRM_alert_timestamp_epoch", ""))
+        for _ in host.poll(REASON_TIMEOUT_S, REASON_INTERVAL_S):
+            results = node_status.operation_results(cib.query_document(host, timeout=REASON_TIMEOUT_S).root)
+            for each in reversed(results):
+                is_same = (each.node, each.resource, each.operation, str(each.interval_ms), str(each.rc)) == event
+                # The record of an earlier failure stays until this one replaces it. A busy node tells events late.
+                is_recent = each.at + each.took_ms / 1000 >= at - SAME_EVENT_S
+                if is_same and (is_recent or str(each.took_ms) == environ.get("CRM_alert_exec_time")):
+                    return each.reason
+    return ""
+
+
+def with_reason(failure: Alert, reason: str) -> Alert | None:
+    """Return the alert of an operation with the agent's reason; None for a guest that a person has paused."""
+    if not reason:
+        return failure
+    facts = {**failure.facts, "reason": reason}
+    if facts["rc"] not in DEGRADED_RCS:
+        sentence = f"{facts['operation']} of {failure.subject} failed on {facts['node']}: {reason}"
+    elif reason.endswith(PAUSED_ON_PURPOSE):
+        return None
+    else:
+        sentence = f"{failure.subject} is degraded on {facts['node']}: {reason}"
+    return failure.replace(sentence=sentence, facts=facts)
+
+
 def run(environ: Mapping[str, str], host: Host) -> int:
     """Send the alert for one event; return 1 if it did not reach all who should get it, which Pacemaker only logs."""
+    deadline = host.now() + TIMEOUT_S
     event_alert = parse_event(environ)
+    if event_alert is not None and event_alert.kind == "operation-failed":
+        event_alert = with_reason(event_alert, query_reason(host, environ))
     failures: list[str] = []
     if event_alert is not None:
         # The same for all recipients, for each of whom Pacemaker starts a process.
         event = ".".join(environ.get(f"CRM_alert_timestamp_{part}", "") for part in ("epoch", "usec")).strip(".")
         recipient = environ.get("CRM_alert_recipient", "")
-        alert.send(host, event_alert, seconds=TIMEOUT_S, recipient=recipient, event=event, failures=failures)
+        alert.send(
+            host, event_alert, seconds=deadline - host.now(), recipient=recipient, event=event, failures=failures
+        )
     for reason in failures:
         print(f"kvmha: not sent: {reason}", file=sys.stderr, flush=True)
     return 1 if failures else 0

@@ -43,6 +43,9 @@ START_TIMEOUT_S = 600.0
 
 REFRESH_TIMEOUT_S = 60.0
 
+KEPT_FIELDS = frozenset(("memory", "vcpu", "prefers", "priority"))
+"""Fields that the resource of a new guest keeps, also when a cluster.yaml without that guest is applied."""
+
 
 class ChangeOptions(Record):
     """Who changes a guest by which command, and where its lines go."""
@@ -134,7 +137,8 @@ class GuestStore:
     def write(self, planned: GuestChange) -> None:
         """Make a change that is checked. Raises UserError if the guest has changed since."""
         cib.apply_edit(self.host, planned.apply)
-        if self.described is not None and (planned.fields or planned.previous is None):
+        is_kept_whole = planned.previous is None and planned.fields.keys() <= KEPT_FIELDS
+        if self.described is not None and planned.fields and not is_kept_whole:
             entry = description_text.format_guest(planned.name, planned.fields)
             entry += "".join(f", without {place}" for place, value in planned.fields.items() if not value)
             self.options.report(f"add this under guests in your cluster.yaml: {entry}")

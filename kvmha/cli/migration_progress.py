@@ -96,8 +96,8 @@ def progress_cells(move: PacemakerMove, predictions: Mapping[str, MigrationPredi
     progress, prediction = move.progress, predictions.get(move.guest.name)
     way = f"{move.source} -> {move.target}"
     if progress is None:
-        time_left = f"{max(prediction.seconds - move.elapsed, 0):.0f} s left" if prediction is not None else ""
-        return way, "", "", "", "", "", "", time_left or f"{move.elapsed:.0f} s"
+        left_s = prediction.seconds - move.elapsed if prediction is not None else 0.0
+        return way, "", "", "", "", "", "", f"{left_s:.0f} s left" if left_s > 0 else f"{move.elapsed:.0f} s"
     return (
         way,
         _format_bar(progress),

@@ -27,7 +27,9 @@ if TYPE_CHECKING:
 PROPERTY = "kvmha-description"
 """The property, and the id of its block."""
 
-HAS_SITE, LACKS = "kvmha-has-site", "kvmha-lacks-"
+HAS_SITE = "kvmha-has-site"
+HAS_POOLS = "kvmha-has-pools"
+LACKS = "kvmha-lacks-"
 """Properties beside it, by which handlers/has-work tells whether a timer has anything to do."""
 
 TIMED_SECTIONS = ("backup", "site", "snapshots")
@@ -67,18 +69,21 @@ def write(root: Element, text: str) -> None:
     """Write the text of a valid cluster.yaml into a configuration, without its passwords."""
     content = json.dumps({"format": FORMAT, "text": description_text.hide_secrets(text)})
     packed = base64.b64encode(zlib.compress(content.encode(), 9)).decode()
-    lacking = _list_lacking(text)
-    marks = [*(LACKS + section for section in lacking), *(() if "site" in lacking else (HAS_SITE,))]
-    own_properties.write(root, PROPERTY, {PROPERTY: packed, **dict.fromkeys(marks, "true")})
+    own_properties.write(root, PROPERTY, {PROPERTY: packed, **dict.fromkeys(_list_marks(text), "true")})
 
 
-def _list_lacking(text: str) -> list[str]:
-    """Return the sections for timers that a text is known to lack."""
+def _list_marks(text: str) -> list[str]:
+    """Return the properties that tell the timers what a text has, and what it is known to lack."""
     try:
         described = cluster_yaml.parse(text, SOURCE, keeps_all=True, was_parsed=True)
     except UserError:
-        return []
-    return [section for section in TIMED_SECTIONS if getattr(described, section) is None]
+        return [HAS_SITE]
+    marks = [LACKS + section for section in TIMED_SECTIONS if getattr(described, section) is None]
+    if described.site is not None:
+        marks.append(HAS_SITE)
+    if described.pools:
+        marks.append(HAS_POOLS)
+    return marks
 
 
 def replace(root: Element, text: str) -> None:

@@ -188,6 +188,11 @@ def test_the_snapshots_do_not_rest_beside_a_new_one_or_a_pool_that_is_nearly_ful
     assert not rest(node, monkeypatch, "snapshot")
 
 
+def test_a_described_pool_is_measured(node):
+    stored_description.write(node.root, PLAIN + "pools: [{name: nas, folder: /srv/nas}]\n")
+    assert node.list_started() == ["pools"]
+
+
 def test_the_first_disk_has_the_pools_measured(node):
     own_properties.write(node.root, pool_disks.BLOCK, {"kvmha-disk-a": "{}"})
     assert node.list_started() == ["pools"]

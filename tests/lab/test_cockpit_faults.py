@@ -252,14 +252,15 @@ def test_a_lost_node_comes_first_and_its_guest_is_not_said_to_be_off_until_it_is
 
 def test_a_guest_has_the_points_that_name_it_and_their_remedy_is_a_button(cluster, page):
     page.open_guest("web2")
-    cluster.run("n2", "virsh", "suspend", "web2")
-    page.find(".own .notice", "paused by an administrator")
+    cluster.run("n2", "virsh", "destroy", "web2")
+    page.find(".own .notice", "web2 monitor on n2")
+    cluster.settled()
     page.click("kvmha log --guest web2", ".own")
     page.find("dialog pre", "web2")
     page.click("Close")
-    page.keep_screenshots("paused")
-    page.click("kvmha guest resume web2", ".own")
-    page.act("kvmha guest resume web2")
+    page.keep_screenshots("failed")
+    page.click("kvmha guest start web2", ".own")
+    page.act("kvmha guest start web2")
     page.find(".title .badge", "running")
 
 

@@ -69,8 +69,10 @@ def empty_cluster(cluster, tmp_path):
         for section in ("constraints", "resources"):
             cluster.run("n1", "cibadmin", "--delete-all", "--force", "--xpath", f"//{section}/*[{is_named}]")
         kvmha(cluster, "n1", "cluster", "apply", DESCRIPTION)
-        # What the timer does each minute.
-        cluster.run("n1", "kvmha", "pool", "list")
+        is_measured = ("test", "-e", "/var/lib/kvmha/pools/latest.json")
+        cluster.wait(
+            "the timer has measured the pool", lambda: cluster.run("n1", *is_measured, ok=None).rc == 0, limit=120
+        )
         yield cluster
 
 

@@ -99,7 +99,7 @@ def set_up(world, text):
         node.files.put("/etc/drbd.d/global_common.conf", common)
         images.create(node, IMAGE, "raw", MIB).entry.write(0, BOOT_SECTOR)
     clusters.start_cluster(world, text)
-    # Status does not say well of a pool that was never measured.
+    # That spares each story the wait for the timer.
     for name in NODES:
         world.kvmha(name, "pool list", rc=0)
     world.settle()

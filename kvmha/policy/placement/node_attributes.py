@@ -74,6 +74,12 @@ def needed_names(needs: GuestNeeds, kind: str) -> tuple[str, ...]:
     return names[kind]
 
 
+def has_unchecked_pages(snapshot: ClusterSnapshot) -> bool:
+    """Tell whether a guest needs huge pages, and no node says how many it has."""
+    guests = (guest for guest in snapshot.guests if guest.nodes or guest.is_wanted)
+    return PAGES not in announced_kinds(snapshot) and any(guest.needs and guest.needs.huge_pages for guest in guests)
+
+
 def describe_unchecked(snapshot: ClusterSnapshot) -> str:
     """Return in a sentence what guests need and no node says that it has; empty where nothing was left out."""
     notes, kinds = [], announced_kinds(snapshot)

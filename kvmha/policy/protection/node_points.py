@@ -146,9 +146,13 @@ def _judge_votes(snapshot: ClusterSnapshot) -> ProtectionPoint:
         return ProtectionPoint(
             name="quorum", level=REDUCED, said="; ".join(("the quorum device does not vote", *verdict.said))
         )
+    votes = f"{verdict.part.votes} of {verdict.part.expected} votes"
     # The last one of a pair has nobody to lose.
     if verdict.spare:
-        return ProtectionPoint(name="quorum", level=WELL, said=f"{verdict.said[0]}; {verdict.spare} more may be lost")
+        margin = f"; {verdict.spare} more may be lost"
+        return ProtectionPoint(
+            name="quorum", level=WELL, said=verdict.said[0] + margin, summary=f"it has {votes}{margin}"
+        )
     level = REDUCED if len(online) < len(settings.voters) or verdict.fatal else WELL
     return ProtectionPoint(name="quorum", level=level, said="; ".join(verdict.said))
 

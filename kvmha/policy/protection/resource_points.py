@@ -8,9 +8,10 @@ from kvmha.policy import (
     run_state,
     stopped_resources,
 )
-from kvmha.policy.cluster_snapshot import GUEST, INFINITY, ClusterSnapshot, FailedOperation
+from kvmha.policy.cluster_snapshot import FENCING, GUEST, INFINITY, ClusterSnapshot, FailedOperation
 from kvmha.policy.cluster_snapshot import REDUCED as DEGRADED
 from kvmha.policy.guest_state import PAUSED_ON_PURPOSE
+from kvmha.policy.placement.node_attributes import has_unchecked_pages
 from kvmha.policy.protection.records import (
     BAD,
     REDUCED,
@@ -46,6 +47,9 @@ def judge_room(snapshot: ClusterSnapshot, losses: int) -> ProtectionPoint:
     remedy = "set memory for nodes and guests in cluster.yaml (or hv_memory)" if level == UNKNOWN else ""
     stranded = _select_guests(snapshot, (each.guest for plan in plans.plans for each in plan.stranded))
     # Whether the nodes have the guests' networks, storage and processors is in their reports, and in the point check.
+    if level == WELL and has_unchecked_pages(snapshot):
+        message = f"{plans.said}; huge pages are not counted without hosts.hugepages in cluster.yaml"
+        return ProtectionPoint(name=ROOM, level=WELL, said=message, summary="enough, but huge pages are not counted")
     return ProtectionPoint(name=ROOM, level=level, said=plans.said, remedy=remedy, guests=stranded)
 
 
@@ -137,7 +141,7 @@ def _advise_clearing(snapshot: ClusterSnapshot, name: str) -> str:
         command = f"crm_resource --cleanup --resource {name}"
     else:
         command = f"kvmha guest {'start' if resource.is_wanted else 'stop'} {name}"
-    is_watched = resource is not None and resource.agent.replace("::", ":").startswith("ocf:kvmha:")
+    is_watched = resource is not None and (resource.kind == FENCING or ":kvmha:" in resource.agent)
     if resource is not None and is_blocked and resource.has_failed_migration:
         condition = "kvmha frees it within a minute; if not:" if is_watched else ""
         drained = [node.name for node in snapshot.nodes if node.is_standby and node.name in resource.nodes]

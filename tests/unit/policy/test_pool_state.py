@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 
 import pytest
@@ -10,6 +11,9 @@ from kvmha.policy import pool_state
 from kvmha.policy.pool_growth import DAY_S
 from kvmha.policy.pool_state import PoolFill, PoolProblem, PoolSample, describe_pool, judge_pool
 from kvmha.policy.pools import FULL_PERCENT, PoolDisk, PoolUse
+from kvmha.record import plain
+from kvmha.remedy import advise
+from kvmha.stored_json import from_plain
 
 NOW = 1_800_000_000
 DISK = PoolDisk(name="web1-vda", id="1", pool="fast", kind="drbd", size=140, guest="web1", target="vda")
@@ -83,3 +87,9 @@ def test_the_alert_rules_have_the_limits_of_the_status(checkout):
     times = {int(days) * DAY_S for days in re.findall(r"kvmha_pool_full_in_seconds.* < (\d+) \* 86400", rules)}
     assert ratios == {FULL_PERCENT / 100, pool_state.BAD_PERCENT / 100}
     assert times == {pool_state.REDUCED_WITHIN_S, pool_state.BAD_WITHIN_S}
+
+
+def test_a_stored_problem_keeps_its_commands():
+    problem = PoolProblem(level="reduced", said="n2 has no replica", remedy=advise("kvmha pool repair n2"))
+    (remedy,) = from_plain(PoolProblem, json.loads(json.dumps(plain(problem)))).remedies
+    assert remedy.words == ("kvmha", "pool", "repair", "n2")

@@ -315,3 +315,49 @@ def test_a_cold_start_with_a_dead_node_says_what_is_waited_for_and_advises_no_po
     assert points["nodes"].remedy.endswith("if that fails: kvmha cluster start --without n3")
     assert points["resources"].said == "web1: it waits until n3 is fenced"
     assert not [point for point in status.points if "--power-cycle" in point.remedy]
+
+
+def find_point(snapshot, name, **options):
+    return next(each for each in protection.judge_protection(snapshot, now=NOW, **options).points if each.name == name)
+
+
+@pytest.mark.parametrize(
+    ("unproven", "change", "remedy"),
+    [
+        (("n1", "n2"), {}, "kvmha fence prove --node n2 --power-cycle"),
+        (("n1",), {}, "on n2: kvmha fence prove --node n1 --power-cycle"),
+        (("n2",), {"fence_trials": ()}, "when all else is well: kvmha fence prove --node n2 --power-cycle"),
+        (("n2",), {"fence_paths": ()}, "when n2 runs no guest: pcs stonith fence n2"),
+    ],
+)
+def test_a_power_cycle_is_advised_where_and_when_it_is_not_refused(unproven, change, remedy):
+    nodes = tuple(node.replace(fenced_at=None) if node.name in unproven else node for node in NODES)
+    point = find_point(WHOLE.replace(nodes=nodes, **change), "fencing", here="n1")
+    assert str(point.remedies[0]) == point.remedy == remedy
+
+
+def test_a_remedy_from_a_table_has_its_node_in_all_fields():
+    (remedy,) = find_point(with_node(is_online=False, is_unclean=True), "nodes").remedies
+    assert remedy.words == ("kvmha", "cluster", "start", "--without", "n1")
+    assert remedy.condition.startswith("wait until n1 is fenced")
+
+
+@pytest.mark.parametrize(
+    ("rc", "reason", "level", "commands"),
+    [
+        (190, "web1 is paused by an administrator", WELL, []),
+        (1, "web1 is paused by an administrator", REDUCED, ["kvmha log --guest web1", "kvmha guest start web1"]),
+        (190, "web1 is suspended by the guest itself", REDUCED, ["kvmha log --guest web1", "kvmha guest resume web1"]),
+        (190, "web1 is paused: the thin pool fast is nearly full", REDUCED, ["kvmha log --guest web1"]),
+    ],
+)
+def test_only_a_pause_on_purpose_is_no_fault(rc, reason, level, commands):
+    failure = FailedOperation(resource="web1", node="n1", operation="monitor", rc=rc, reason=reason)
+    point = find_point(WHOLE.replace(failures=(failure,)), "actions")
+    assert (point.level, [remedy.command for remedy in point.remedies]) == (level, commands)
+
+
+@pytest.mark.parametrize(("starting", "level"), [(["web1"], WELL), ([], BAD)])
+def test_a_guest_that_is_about_to_start_is_no_fault(starting, level):
+    snapshot = WHOLE.replace(resources=(*FENCES, WEB1.replace(nodes=())))
+    assert find_point(snapshot, "resources", starting=starting).level == level

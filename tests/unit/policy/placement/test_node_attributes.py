@@ -74,7 +74,9 @@ def test_what_no_node_says_is_told_and_supposed_neither_way(need):
     assert said.startswith("not checked whether each node has the guests' ")
     assert "(web1 needs " in said
     assert said.endswith(f"; set {node_attributes.SETTINGS[CODES[need]]} in cluster.yaml)")
-    assert said not in next(point.said for point in protection.judge_protection(there).points if point.name == "room")
+    (room,) = (point for point in protection.judge_protection(there).points if point.name == "room")
+    # The nodes report all else by themselves.
+    assert ("cluster.yaml" in room.said) == (need == "huge_pages")
 
 
 def test_a_guest_that_needs_nothing_by_name_leaves_nothing_out():
