@@ -13,6 +13,7 @@ from kvmha.errors import UserError
 from kvmha.nodes import own_name
 from kvmha.policy import decisions
 from kvmha.policy.decisions import Decision, UnreadableDecision, encode_value
+from kvmha.remedy import advise
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -141,7 +142,7 @@ def read_entry(host: Host, name: str) -> Decision:
     matching_ids = [entry_id for entry_id in entry_ids(host) if entry_id.startswith(name)] if name else []
     if len(matching_ids) != 1 and name not in matching_ids:
         problem = f"{len(matching_ids)} decisions begin with {name}" if matching_ids else f"no such decision: {name}"
-        raise UserError(f"{problem} (kvmha decisions lists the IDs on this node)")
+        raise UserError(problem, advise("kvmha decisions", "lists the IDs on this node"))
     return _read_file(host, name if name in matching_ids else matching_ids[0])
 
 

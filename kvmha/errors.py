@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from kvmha.remedy import with_remedy
+from kvmha import running_command
+from kvmha.remedy import Advice, Remedy, remedies_of, with_remedy
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -18,6 +19,21 @@ class UserError(Exception):
 
     def __init__(self, problem: str, *remedies: str) -> None:
         super().__init__(with_remedy(problem, *remedies))
+        self.problem = problem
+
+
+def advise_again(text: str, *, node: str = "") -> str:
+    """Return a text such as ``run the command on n2``, with the command that runs as its remedy."""
+    words = running_command.words.get()
+    return Advice(text, [Remedy(words=words, node=node, reason=text)]) if words else text
+
+
+def describe_error(error: BaseException) -> str:
+    """Return the message of an error, with its remedies and those of the earlier errors that it quotes."""
+    message = str(error)
+    earlier = describe_error(error.__context__) if error.__context__ else ""
+    quoted = Advice("", (remedy for remedy in remedies_of(earlier) if str(remedy) in message))
+    return quoted + message
 
 
 def no_such(kind: str, name: str, names: Iterable[str], *, option: str = "") -> UserError:

@@ -62,7 +62,7 @@ class CommandError(Exception):
     """A command failed; the message names it, its exit code and its last words."""
 
     def __init__(self, argv: tuple[str, ...], message: str) -> None:
-        super().__init__(f"{_name_program(argv)} {message}")
+        super().__init__(_name_program(argv) + " " + message)
         self.argv = argv
 
 

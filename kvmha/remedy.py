@@ -115,6 +115,21 @@ def advise(
     return Advice(str(remedy), (remedy,))
 
 
+def advise_step(
+    command: str | Sequence[str],
+    reason: str = "",
+    *,
+    node: str = "",
+    place: str = "",
+    condition: str = "",
+    blanks: Iterable[str] = (),
+) -> str:
+    """Return a remedy as a line of its own, which can be pasted: all but the command is a comment."""
+    (remedy,) = remedies_of(advise(command, reason, node=node, place=place, condition=condition, blanks=blanks))
+    comment = ": ".join(filter(None, (f"on {node}" if node else place, condition, reason)))
+    return Advice(f"{remedy.command}   # {comment}" if comment else remedy.command, (remedy,))
+
+
 def _split(line: str) -> list[str]:
     import shlex
 

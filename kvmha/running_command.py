@@ -10,6 +10,9 @@ if TYPE_CHECKING:
 
 operation: ContextVar[Any] = ContextVar("operation", default=None)
 
+words: ContextVar[tuple[str, ...]] = ContextVar("words", default=())
+"""The command line. It may have a password, so it is neither printed nor stored."""
+
 
 def note_change() -> None:
     """Have the operation, if there is one, know that something has changed, or may have."""

@@ -14,6 +14,7 @@ from kvmha.admission import device_addresses, libvirt_access
 from kvmha.errors import UserError, cannot_read
 from kvmha.host import CommandError
 from kvmha.record import Record
+from kvmha.remedy import advise, with_remedy
 from kvmha.tools.domain import graphics_passwords, parse_identity, parse_tree
 from kvmha.tools.domain import text as domain_text
 from kvmha.tools.domain.disks import parse_disks
@@ -129,8 +130,8 @@ def _exact_machine_type(host: Host, xml: str) -> str:
 
 def autostart_error(name: str, node: str) -> str:
     """Return the message for a domain that the libvirt of a node starts by itself."""
-    remedy = f"run virsh autostart --disable {shlex.quote(name)} on {node}"
-    return f"{name}: libvirt on {node} starts it at boot, even if it runs on another node ({remedy})"
+    remedy = "run " + advise(f"virsh autostart --disable {shlex.quote(name)}", node=node, place=f"on {node}")
+    return with_remedy(f"{name}: libvirt on {node} starts it at boot, even if it runs on another node", remedy)
 
 
 def find_readable_secrets(xml: str) -> tuple[str, ...]:

@@ -11,6 +11,7 @@ import contextlib
 
 from kvmha.admission import libvirt_access
 from kvmha.host import CommandError
+from kvmha.remedy import advise, with_remedy
 from kvmha.tools.domain import addresses, disk_order, parse_identity, stand_in
 from kvmha.tools.pacemaker import cib, crm_mon
 from kvmha.tools.qemu import qemu_process
@@ -109,7 +110,10 @@ def _hold_stand_in(host: Host) -> Iterator[None]:
     """Be the only command of this node that has a stand-in. Raises CommandError."""
     lock = host.lock(LOCK, timeout=LOCK_WAIT_S)
     if lock is None:
-        raise CommandError((LOCK,), f"is locked by another command for {LOCK_WAIT_S:.0f} s (see kvmha tasks)")
+        raise CommandError(
+            (LOCK,),
+            with_remedy(f"is locked by another command for {LOCK_WAIT_S:.0f} s", "see " + advise("kvmha tasks")),
+        )
     try:
         yield
     finally:

@@ -13,6 +13,7 @@ from kvmha.errors import UserError
 from kvmha.gather.missing_files import STORAGE_LIMIT, find_missing_files, find_missing_objects
 from kvmha.host import CommandError, CommandTimeout
 from kvmha.policy.guest import GuestIdentity
+from kvmha.remedy import advise, with_remedy
 from kvmha.tools.domain.memory import parse_memory
 from kvmha.tools.libvirt import is_waiting_for_memory
 from kvmha.tools.linux import capacity
@@ -73,8 +74,13 @@ def find_objections(
             f"{name}: {node.node} has no {_describe(need)}" for need in node.missing if need not in future_files
         )
         if node.domain is not None and node.domain.identity.uuid != new.uuid:
-            remedy = f"if it is not needed, run virsh undefine {shlex.quote(new.name)} there"
-            yield f"{name}: libvirt on {node.node} has another domain of that name ({remedy})"
+            remedy = advise(
+                f"virsh undefine {shlex.quote(new.name)}",
+                node=node.node,
+                place="there",
+                condition="if it is not needed, run",
+            )
+            yield with_remedy(f"{name}: libvirt on {node.node} has another domain of that name", remedy)
         if node.starts_with_host:
             yield definitions.autostart_error(new.name, node.node)
 
@@ -113,7 +119,12 @@ def _add_devices(host: Host, here: str, node: OtherNode, new: Definition, warn: 
     try:
         missing = () if node.silence else host_devices.find_missing(host, here, node.node, new.xml)
     except CommandError as error:
-        warn(f"{node.node}: its devices are not checked: {error} (kvmha status checks them once the guest is added)")
+        warn(
+            with_remedy(
+                f"{node.node}: its devices are not checked: {error}",
+                advise("kvmha status", "checks them once the guest is added"),
+            )
+        )
         return node
     return node.replace(missing=(*node.missing, *missing))
 

@@ -8,6 +8,7 @@ from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.nodes import own_name
 from kvmha.policy.program_version import parse_version
+from kvmha.remedy import advise, with_remedy
 from kvmha.tools.pacemaker import cib, crm_mon, crm_resource, crm_simulate, pacemaker_ipc
 
 TYPE_CHECKING = False
@@ -50,7 +51,8 @@ def refuse_without_majority(host: Host, status: ClusterStatus) -> None:
     unclean = [node.name for node in status.nodes if node.is_unclean]
     if unclean:
         raise UserError(
-            f"{', '.join(unclean)}: waiting to be fenced, and a change made now might be lost (see kvmha status)"
+            f"{', '.join(unclean)}: waiting to be fenced, and a change made now might be lost",
+            "see " + advise("kvmha status"),
         )
 
 
@@ -61,7 +63,11 @@ def confirm_majority(host: Host) -> None:
     """
     status = query_status(host)
     if not status.has_majority:
-        problem = "has lost contact with a node, so its last change may be lost (see kvmha status; repeat the command)"
+        problem = with_remedy(
+            "has lost contact with a node, so its last change may be lost",
+            "see " + advise("kvmha status"),
+            "repeat the command",
+        )
         raise CommandError((f"{own_node(host, status)}:",), problem)
 
 

@@ -8,6 +8,7 @@ from kvmha.adopt import adopt_parameters, adopt_utilization
 from kvmha.errors import UserError
 from kvmha.policy import firmware_copies
 from kvmha.record import Record
+from kvmha.remedy import advise, with_remedy
 from kvmha.tools.pacemaker.cib import editor, own_properties
 
 TYPE_CHECKING = False
@@ -181,8 +182,10 @@ def _translate(
         return adopt_parameters.to_kvmha(resource.agent, resource.params, names, clone=_clone_meta(live, resource))
     if resource.params.get("definition"):
         # The file that it had before may be older than the guest's last run.
-        remedy = f"kvmha guest add {resource.id} --config PATH writes it to a file on every node first"
-        refusal = f"the cluster keeps its definition ({remedy})"
+        remedy = advise(
+            f"kvmha guest add {resource.id} --config PATH", "writes it to a file on every node first", blanks=["PATH"]
+        )
+        refusal = with_remedy("the cluster keeps its definition", remedy)
         return adopt_parameters.Translation(params=resource.params, refusals=(refusal,))
     agent, params = originals.get(resource.id, ("", {}))
     if agent != adopt_parameters.SHELL_AGENTS[resource.agent]:

@@ -18,6 +18,7 @@ from kvmha.adopt import adopt_parameters, adopt_plan
 from kvmha.gather import guest_processes
 from kvmha.host import CommandError
 from kvmha.record import Record, plain
+from kvmha.remedy import advise, join, with_remedy
 from kvmha.stored_json import from_plain
 from kvmha.tools.pacemaker import cib, crm_resource, crm_simulate
 from kvmha.tools.pacemaker.cib import node_status
@@ -172,7 +173,9 @@ class Adoption:
             nodes = sorted({node for node, _role in self._states[swap.resource].nodes})
             why = guest_processes.why_not_in_sync(swap.resource, best, nodes, attributes)
             if why:
-                raise AdoptError(f"{swap.resource}: {why} (see kvmha drbd status; nothing was changed)")
+                raise AdoptError(
+                    with_remedy(f"{swap.resource}: {why}", "see " + advise("kvmha drbd status"), "nothing was changed")
+                )
 
     def _gather_runs(self) -> tuple[Run, ...]:
         guests = {swap.resource: {**swap.new_params, **swap.old_params} for swap in self._plan.swaps if swap.is_guest}
@@ -310,7 +313,7 @@ class Adoption:
                 for first, last in difference.runs
                 if first.differs_from(last)
             ]
-            raise AdoptError("; ".join([*errors, *(f"{name}: failed" for name in failed)]))
+            raise AdoptError(join("; ", [*errors, *(f"{name}: failed" for name in failed)]))
         return proofs
 
     def _with_restarts(self, proof: Proof) -> Proof:

@@ -19,6 +19,7 @@ from kvmha.nodes import own_name
 from kvmha.operations.frame import operate
 from kvmha.policy.claims import CHANGE, CONTROL
 from kvmha.record import Record
+from kvmha.remedy import advise, join, with_remedy
 from kvmha.tools import drbd
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import definition_changes, pool_disks
@@ -97,7 +98,7 @@ def refuse_check_errors(wanted: WantedCluster, options: ApplyOptions) -> list[st
     errors = list_check_errors(wanted)
     if errors and not options.overrides_check:
         remedy = "correct the description, or continue with --override-check"
-        raise UserError("\n".join((*errors, f"nothing was changed ({remedy})")))
+        raise UserError(join("\n", (*errors, f"nothing was changed ({remedy})")))
     return errors
 
 
@@ -188,7 +189,7 @@ def _wait_for_start(host: Host, wanted: WantedCluster, progress: Callable[[str],
         )
     except CommandError as error:
         problem = f"the configuration is applied, but the cluster does not become idle: {error}"
-        raise apply_steps.ApplyError(f"{problem} (see kvmha status)") from None
+        raise apply_steps.ApplyError(with_remedy(problem, "see " + advise("kvmha status"))) from None
 
 
 def _missing_definitions(wanted: WantedCluster, plan: ApplyPlan) -> str | None:
@@ -196,8 +197,10 @@ def _missing_definitions(wanted: WantedCluster, plan: ApplyPlan) -> str | None:
     stored = _definitions_after(wanted, plan)
     guests = definition_changes.find_newly_kept(plan.comparison.to_do())
     missing = [guest.id for guest in guests if definition_changes.kept_domain(guest) not in stored]
-    remedy = "kvmha guest add FILE, or the field definition in cluster.yaml"
-    return f"{', '.join(missing)}: the cluster has no definition to start from ({remedy})" if missing else None
+    remedy = advise("kvmha guest add FILE", blanks=["FILE"]) + ", or the field definition in cluster.yaml"
+    return (
+        with_remedy(f"{', '.join(missing)}: the cluster has no definition to start from", remedy) if missing else None
+    )
 
 
 def _definitions_after(wanted: WantedCluster, plan: ApplyPlan) -> Mapping[str, StoredDefinition]:

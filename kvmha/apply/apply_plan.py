@@ -13,6 +13,7 @@ from kvmha.host import CommandError
 from kvmha.nodes import own_name
 from kvmha.nodes.access import UNREACHED, NodeAccess
 from kvmha.record import Record
+from kvmha.remedy import advise, with_remedy
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.pacemaker import cib, crm_simulate, crm_verify
 from kvmha.tools.pacemaker.cib import applied_digests, definition_changes, kept_stopped, merge, parse_timeout_ms
@@ -207,7 +208,7 @@ def _watchdog_errors(
     if before.get("have-watchdog") == "true" and (before.get(WATCHDOG_TIMEOUT) or not _is_sbd_missing(host, wanted)):
         return ()
     problem = f"sbd does not run: with {WATCHDOG_TIMEOUT}={value} Pacemaker shuts down on every node without it"
-    return (f"{problem} (kvmha cluster setup starts sbd)",)
+    return (with_remedy(problem, advise("kvmha cluster setup cluster.yaml", "starts sbd", blanks=["cluster.yaml"])),)
 
 
 def _is_sbd_missing(host: Host, wanted: WantedCluster) -> bool:

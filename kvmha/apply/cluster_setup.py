@@ -14,6 +14,7 @@ from kvmha.description.cluster_yaml import is_pair
 from kvmha.errors import UserError
 from kvmha.policy.survivor import TIMER as SURVIVOR_TIMER
 from kvmha.record import Record
+from kvmha.remedy import advise, with_remedy
 from kvmha.tools.pacemaker import crm_mon
 
 TYPE_CHECKING = False
@@ -76,9 +77,15 @@ def _membership_errors(hosts: HostPreparation, path: str) -> Iterator[str]:
         mark = hosts.surveys[name].joins
         if name in hosts.list_hosts(BARE) or name not in listed or mark:
             verb = mark.partition(" ")[2] or ("replace" if name in listed else "add")
-            yield f"{name}: not a member of the cluster yet (on a member: kvmha node {verb} {name} {path})"
+            yield with_remedy(
+                f"{name}: not a member of the cluster yet",
+                advise(f"kvmha node {verb} {name} {path}", place="on a member"),
+            )
     if here in members and apply_plan.read_live_cib(hosts.shell.host) is None:
-        yield f"the cluster is stopped on {here} (systemctl start pacemaker on every node, then run this again)"
+        yield with_remedy(
+            f"the cluster is stopped on {here}",
+            advise("systemctl start pacemaker", place="on every node") + ", then run this again",
+        )
 
 
 def admit(host: Host, wanted: WantedCluster, options: ApplyOptions) -> ApplyPlan:
@@ -115,7 +122,7 @@ def apply_and_prove(hosts: HostPreparation, wanted: WantedCluster) -> SetupResul
     plan = apply_description.plan_wanted(host, wanted, options.overwrite)
     reason = apply_description.find_refusal(host, wanted, plan, options) if plan.is_there else crm_mon.NO_CLUSTER
     if reason:
-        raise apply_steps.ApplyError(f"the hosts are set up, but the description is not applied: {reason}")
+        raise apply_steps.ApplyError("the hosts are set up, but the description is not applied: " + reason)
     applied = apply_description.carry_out(host, wanted, plan, options)
     status = crm_mon.query_again(host, timeout=wanted.query_timeout_s)
     is_whole = all(node.is_online for node in status.nodes if node.name in hosts.shell.names)

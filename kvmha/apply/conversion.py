@@ -22,6 +22,7 @@ from kvmha.host import CommandError
 from kvmha.nodes.access import NodeAccess
 from kvmha.operations.frame import operate
 from kvmha.record import Record
+from kvmha.remedy import advise, join, with_remedy
 from kvmha.tools.libvirt import hook
 from kvmha.tools.pacemaker import cib, crm_resource, crm_simulate
 from kvmha.tools.pacemaker.cib import (
@@ -73,8 +74,12 @@ def run_conversion(host: Host, report: Callable[[str], None], *, is_dry_run: boo
             return Conversion()
         applied = stored_description.read(live.records)
         if applied is not None and applied.replication.primary == RESOURCE:
-            remedy = "set it to guest in cluster.yaml, then run kvmha cluster apply"
-            raise UserError(f"replication.primary: resource in {stored_description.SOURCE} ({remedy})")
+            remedy = advise(
+                "kvmha cluster apply cluster.yaml",
+                condition="set it to guest in cluster.yaml, then run",
+                blanks=["cluster.yaml"],
+            )
+            raise UserError(f"replication.primary: resource in {stored_description.SOURCE}", remedy)
         return convert(host, described or live_description.describe(host, live.records), report, is_dry_run=is_dry_run)
 
 
@@ -91,7 +96,7 @@ def convert(
         removed = tuple(primary_role.list_primaries(live.records))
         if operation.proceed(by_transaction=True):
             cib.apply_edit(host, lambda root: _check_and_edit(host, described, root))
-            operation.remedy = "the configuration is converted; see kvmha status"
+            operation.remedy = "the configuration is converted; see " + advise("kvmha status")
             report("the configuration is converted; waiting for the cluster")
             crm_resource.wait_idle(host, timeout=IDLE_TIMEOUT_S * described.timing.patience)
             safety.confirm_majority(host)
@@ -100,7 +105,7 @@ def convert(
 
 def _refuse(errors: list[str]) -> None:
     if errors:
-        raise UserError("\n".join(errors))
+        raise UserError(join("\n", errors))
 
 
 def _check_and_edit(host: Host, described: ClusterDescription, root: Element) -> None:
@@ -115,10 +120,10 @@ def _check_and_edit(host: Host, described: ClusterDescription, root: Element) ->
         for change in crm_simulate.simulate(host, cib.format_tree(root)).disruptions()
         if change.action not in ("start", "promote") and change.subject not in removed
     )
-    remedy = "let the cluster finish that, or see kvmha status"
+    remedy = "let the cluster finish that, or see " + advise("kvmha status")
     _refuse(
         [
-            f"{each.subject}: the cluster would {each.action} it: {each.reason or 'placement'} ({remedy})"
+            with_remedy(f"{each.subject}: the cluster would {each.action} it: {each.reason or 'placement'}", remedy)
             for each in changes
         ]
     )
@@ -137,8 +142,12 @@ def _node_errors(host: Host, status: ClusterStatus) -> Iterator[str]:
         elif node.name in reports and node.name != here and reports[node.name].facts.has_libvirt_hook:
             continue
         elif not (hook.is_installed(host) if node.name == here else _has_hook(host, here, node.name)):
-            remedy = hook.REMEDY if node.name == here else f"{hook.REMEDY}; then run kvmha cluster facts there"
-            yield f"{node.name}: has not reported that it has {hook.PATH} ({remedy})"
+            remedy = (
+                hook.REMEDY
+                if node.name == here
+                else f"{hook.REMEDY}; then run " + advise("kvmha cluster facts", node=node.name, place="there")
+            )
+            yield with_remedy(f"{node.name}: has not reported that it has {hook.PATH}", remedy)
 
 
 def _has_hook(host: Host, here: str, node: str) -> bool:
@@ -157,7 +166,7 @@ def _state_errors(live: Cib, status: ClusterStatus) -> Iterator[str]:
     for name in (*primary_role.list_ties(live), *primary_role.list_primaries(live)):
         seen = status.resource(name)
         if seen is not None and (seen.is_failed or seen.is_blocked):
-            yield f"{name}: has failed (see kvmha status)"
+            yield with_remedy(f"{name}: has failed", "see " + advise("kvmha status"))
         elif seen is not None and not seen.is_managed:
             yield f"{name}: the cluster does not manage it (end the maintenance first)"
 
@@ -174,8 +183,11 @@ def _work_errors(before: Document) -> Iterator[str]:
     for disk in pool_disks.read(live).values():
         if disk.kind == "drbd" and disk.work not in RESTING_WORKS:
             yield (
-                f"{disk.name}: a command has not finished its {disk.work} (wait, or repeat that command; see kvmha "
-                "disk list)"
+                with_remedy(
+                    f"{disk.name}: a command has not finished its {disk.work}",
+                    "wait, or repeat that command",
+                    "see " + advise("kvmha disk list"),
+                )
             )
 
 
@@ -198,10 +210,18 @@ def _configuration_errors(before: Document) -> Iterator[str]:
             continue
         if item.id.startswith("drbd-fence-"):
             yield (
-                f"{primaries[roles[0]]}: a replica is behind ({item.id}; wait until kvmha drbd status shows no problem)"
+                with_remedy(
+                    f"{primaries[roles[0]]}: a replica is behind",
+                    item.id,
+                    "wait until " + advise("kvmha drbd status", "shows no problem"),
+                )
             )
         elif "-being-made" in item.id:
-            yield f"{primaries[roles[0]]}: is being made or moved (wait, or repeat that command; see kvmha disk list)"
+            yield with_remedy(
+                f"{primaries[roles[0]]}: is being made or moved",
+                "wait, or repeat that command",
+                "see " + advise("kvmha disk list"),
+            )
         else:
             yield (
                 f"{item.id}: refers to {roles[0]}, which would be removed (remove the constraint, or make it refer to "

@@ -13,6 +13,7 @@ from kvmha.changes import restart_maintenance
 from kvmha.description.configuration.settings import sbd_delay_start_s
 from kvmha.errors import UserError
 from kvmha.host import CommandError
+from kvmha.remedy import advise, join, with_remedy
 from kvmha.tools.pacemaker import cib, crm_resource
 from kvmha.tools.systemd import systemctl
 
@@ -98,7 +99,7 @@ def restart(hosts: HostPreparation, nodes: Sequence[str]) -> None:
         for node in nodes:
             _restart_node(hosts, node)
     except (ApplyError, CommandError, UserError) as error:
-        raise ApplyError("\n".join(filter(None, (str(error), _end_maintenance(hosts, mark))))) from None
+        raise ApplyError(join("\n", filter(None, (str(error), _end_maintenance(hosts, mark))))) from None
     if problem := _end_maintenance(hosts, mark):
         raise ApplyError(problem)
     # What a node has published is lost with its Pacemaker, and the timer comes only once an hour.
@@ -131,10 +132,19 @@ def _restart_node(hosts: HostPreparation, node: str) -> None:
         if not restart_maintenance.is_restarting(shell.access, node):
             break
     else:
-        raise ApplyError(f"{node}: the restart does not end (see systemctl list-jobs there)")
+        raise ApplyError(
+            with_remedy(
+                f"{node}: the restart does not end", "see " + advise("systemctl list-jobs", node=node, place="there")
+            )
+        )
     new_cluster.wait_for_nodes(shell.host, shell.names, patience=description.timing.patience)
     if description.sbd and not shell.succeeds(node, "systemctl --quiet is-active sbd"):
-        raise ApplyError(f"{node}: sbd does not start (see journalctl -u sbd there, then run this again)")
+        raise ApplyError(
+            with_remedy(
+                f"{node}: sbd does not start",
+                "see " + advise("journalctl -u sbd", node=node, place="there") + ", then run this again",
+            )
+        )
 
 
 def _end_maintenance(hosts: HostPreparation, mark: str) -> str:
@@ -152,7 +162,7 @@ def _end_maintenance(hosts: HostPreparation, mark: str) -> str:
         if not obstacle:
             hosts.announce("end maintenance mode")
             return ""
-    return f"the cluster stays in maintenance mode, and recovers no guest: {obstacle}"
+    return "the cluster stays in maintenance mode, and recovers no guest: " + obstacle
 
 
 def _wait_until_idle(hosts: HostPreparation) -> None:

@@ -23,6 +23,7 @@ from kvmha.gather.cluster_source import read_text_file
 from kvmha.policy.protection.node_points import RESTART_MARK
 from kvmha.policy.secret_names import hide_addresses
 from kvmha.record import Record
+from kvmha.remedy import advise
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import configuration_items as kinds
@@ -74,7 +75,10 @@ def describe_cluster(host: Host) -> FirstDescription:
     assert facts.ring is not None
     if stored_description.read_text(live) is not None:
         # Whatever a second one lacked, apply would remove.
-        raise UserError("the cluster has a description (kvmha cluster show prints it, with ... in place of passwords)")
+        raise UserError(
+            "the cluster has a description",
+            advise("kvmha cluster show", "prints it") + ", with ... in place of passwords",
+        )
     frame = {"cluster": facts.ring.cluster, **describe_nodes(host, facts, facts.ring, live)}
     frame["hosts"] = {} if host.exists(FIREWALL) else {"firewall": False}
     left_out: dict[str, str] = {}

@@ -7,6 +7,7 @@ from kvmha.description import primary_role
 from kvmha.description.configuration.resources import guests_hold_disks, role_ties
 from kvmha.description.primary_role import GUEST, RESOURCE
 from kvmha.errors import UserError
+from kvmha.remedy import advise
 from kvmha.tools.pacemaker.cib import applied_digests, editor
 from kvmha.tools.pacemaker.cib.configuration_items import Item
 from kvmha.tools.pacemaker.cib.difference import CHANGE, MAKE, Difference, FieldChange
@@ -60,8 +61,10 @@ def keep_open_disks(host: Host, described: ClusterDescription, live: Cib) -> tup
         ]
         still_open = open_disks.find_open(host, resource, leaving, known) if resource is not None else set()
         for disk in sorted(still_open - resources.keys()):
-            remedy = f"keep it under drbd in cluster.yaml until you have run kvmha guest restart {guest.name}"
-            raise UserError(f"{guest.name}: may still have {disk} open, which is no longer described ({remedy})")
+            remedy = "keep it under drbd in cluster.yaml until you have run " + advise(
+                f"kvmha guest restart {guest.name}"
+            )
+            raise UserError(f"{guest.name}: may still have {disk} open, which is no longer described", remedy)
         guests.append(guest.replace(disks=(*guest.disks, *sorted(still_open))))
         kept |= still_open
     return described.replace(guests=tuple(guests)), kept

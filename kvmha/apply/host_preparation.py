@@ -20,6 +20,7 @@ from kvmha.gather import CIB_COPY
 from kvmha.nodes import lock
 from kvmha.policy import thin_layout
 from kvmha.record import Record
+from kvmha.remedy import advise, join, with_remedy
 from kvmha.tools.corosync import corosync_conf
 
 TYPE_CHECKING = False
@@ -212,13 +213,17 @@ class HostPreparation:
                 self.run_on(self.shell.names, RUN_WITH_TOKEN, *words, given=token)
         except ApplyError as error:
             self.options.warn(
-                f"{error} (kvmha works without that; for pcs cluster stop --all and the like, run pcs host auth first)"
+                with_remedy(
+                    str(error),
+                    "kvmha works without that",
+                    "for " + advise("pcs cluster stop --all") + " and the like, run pcs host auth first",
+                )
             )
 
     def prove_fencing(self) -> bool:
         """Try every fence device from every node that may need it, switching nothing; tell whether all answered."""
         has_devices = any(node.fencing for node in self.description.nodes)
-        if not has_devices or not self.announce("test fencing: kvmha fence prove"):
+        if not has_devices or not self.announce("test fencing: " + advise("kvmha fence prove")):
             return True
         timeout = PROVE_TIMEOUT_S * self.description.timing.patience
         done = self.shell.host.run("kvmha", "fence", "prove", timeout=timeout, ok=None, env={"HOME": "/root"})
@@ -235,4 +240,4 @@ def refuse(errors: Iterable[str]) -> None:
     """Raise UserError if there are errors."""
     lines = list(errors)
     if lines:
-        raise UserError("\n".join((*lines, "nothing was changed")))
+        raise UserError(join("\n", (*lines, "nothing was changed")))

@@ -13,6 +13,7 @@ from kvmha.host import CommandError
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy.network_links import normalize_address
 from kvmha.policy.peer_data import is_same_node
+from kvmha.remedy import advise, with_remedy
 from kvmha.tools.fencing import sbd
 from kvmha.tools.libvirt import hook
 
@@ -90,7 +91,7 @@ def survey_errors(description: ClusterDescription, node: Node, survey: HostSurve
             yield f"does not have the address {address} (set it up there, or correct cluster.yaml)"
     for program, package in list_programs(description, node.name).items():
         if program not in survey.programs:
-            yield f"{program} is not installed (apt install {package})"
+            yield with_remedy(f"{program} is not installed", advise(f"apt install {package}"))
     described, version = description.replication.version, survey.drbd_version
     if not version and _has_drbd(description, node.name):
         yield "the kernel has no module drbd (install a kernel with it, such as linux-image-amd64)"

@@ -10,6 +10,7 @@ from kvmha.errors import UserError
 from kvmha.gather import CIB_COPY
 from kvmha.policy.network_links import normalize_address
 from kvmha.record import Record
+from kvmha.remedy import advise, with_remedy
 from kvmha.tools import drbd
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.pacemaker import cib
@@ -94,12 +95,12 @@ class HostSurvey(Record):
 
     def describe_foreign(self) -> str:
         """Return why a FOREIGN host is left alone."""
-        remedy = f"if nobody needs it: pcs cluster destroy on {self.node}"
+        remedy = advise("pcs cluster destroy", node=self.node, place=f"on {self.node}", condition="if nobody needs it:")
         if not self.conf:
-            return f"{self.node}: has the configuration of an earlier cluster: {CIB_COPY} ({remedy})"
+            return with_remedy(f"{self.node}: has the configuration of an earlier cluster: {CIB_COPY}", remedy)
         if self.is_conf_of_package:
-            return f"{self.node}: its cluster {self.cluster} has resources or settings ({remedy})"
-        return f"{self.node}: in another cluster: {self.cluster or 'without a name'} ({remedy})"
+            return with_remedy(f"{self.node}: its cluster {self.cluster} has resources or settings", remedy)
+        return with_remedy(f"{self.node}: in another cluster: {self.cluster or 'without a name'}", remedy)
 
 
 def survey_hosts(shell: RootShell, programs: Iterable[str]) -> dict[str, HostSurvey]:

@@ -13,6 +13,7 @@ from kvmha.apply import apply_plan, corosync_items, new_cluster_by_ssh
 from kvmha.errors import UserError
 from kvmha.host import CommandError, CommandFailed
 from kvmha.nodes import own_name
+from kvmha.remedy import advise
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.pacemaker import crm_mon, first_cib, pcs
 
@@ -135,7 +136,8 @@ def wait_for_nodes(host: Host, names: tuple[str, ...], *, patience: int = 1) -> 
             if not missing:
                 return
     raise UserError(
-        f"still waiting for {missing} after {limit} s, giving up (see journalctl -u corosync -u pacemaker there)"
+        f"still waiting for {missing} after {limit} s, giving up",
+        "see " + advise("journalctl -u corosync -u pacemaker", place="there"),
     )
 
 

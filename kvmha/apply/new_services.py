@@ -14,6 +14,7 @@ from kvmha.facts.records import GUEST_AGENTS
 from kvmha.nodes import lock
 from kvmha.operations.frame import operate
 from kvmha.policy.claims import DRAIN
+from kvmha.remedy import advise, with_remedy
 from kvmha.tools.pacemaker import cib, crm_mon
 
 TYPE_CHECKING = False
@@ -55,7 +56,9 @@ class NewServices:
             if restart_maintenance.is_restarting(shell.access, name):
                 yield f"{name}: still restarts its cluster services (run this again in a minute)"
             elif node is None or not node.is_online or node.is_pending or node.is_unclean:
-                yield f"{name}: not online, and a new quorum device or sbd needs all nodes (kvmha cluster start)"
+                yield with_remedy(
+                    f"{name}: not online, and a new quorum device or sbd needs all nodes", advise("kvmha cluster start")
+                )
             elif lock.is_held_on(shell.access, name, lock.LOCK_FILE):
                 yield f"{name}: a drill or an update runs there (wait for its end)"
         if self._adds_device:

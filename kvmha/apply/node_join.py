@@ -22,6 +22,7 @@ from kvmha.errors import UserError, no_such
 from kvmha.nodes import own_name
 from kvmha.pools.cluster_pools import ClusterPools
 from kvmha.pools.repair import repair_node
+from kvmha.remedy import advise, with_remedy
 from kvmha.tools.corosync import corosync_quorumtool
 from kvmha.tools.pacemaker import cib, crm_mon
 from kvmha.tools.pacemaker.cib import pool_disks
@@ -135,7 +136,9 @@ class NodeJoin:
             else:
                 self._shell.run(node, f"rm -f {JOIN_MARK}")
         if any(each.name == node and each.is_standby and not each.is_pending for each in self._status.nodes):
-            hosts.options.warn(f"{node}: in standby, as the old host was (run kvmha undrain {node})")
+            hosts.options.warn(
+                with_remedy(f"{node}: in standby, as the old host was", "run " + advise(f"kvmha undrain {node}"))
+            )
         if self._verb == ADD and self._is_waiting_for_all():
             hosts.options.warn(
                 f"{', '.join(self._others)}: until corosync is restarted there, these nodes wait for all nodes after "
@@ -168,21 +171,31 @@ class NodeJoin:
         if survey.joins and not is_continued:
             yield f"{node}: kvmha node {survey.joins.partition(' ')[2]} was interrupted (run that again)"
         elif self._verb == REPLACE and node not in listed:
-            yield f"{node}: not a node of the cluster (kvmha node add {node} {path})"
+            yield with_remedy(f"{node}: not a node of the cluster", advise(f"kvmha node add {node} {path}"))
         elif node in self._hosts.list_hosts(MEMBER) and not is_continued:
             remedy = (
-                f"if it has new disks, run kvmha pool repair {node}; to renew its files, run kvmha cluster setup {path}"
+                advise(f"kvmha pool repair {node}", condition="if it has new disks, run")
+                + "; to renew its files, run "
+                + advise(f"kvmha cluster setup {path}")
             )
             if not self._is_online(node):
-                remedy = f"to let it join, run systemctl start pacemaker there; {remedy}"
-            yield f"{node}: has the cluster's configuration, so it is not a new host ({remedy})"
+                remedy = (
+                    "to let it join, run "
+                    + advise("systemctl start pacemaker", node=node, place="there")
+                    + "; "
+                    + remedy
+                )
+            yield with_remedy(f"{node}: has the cluster's configuration, so it is not a new host", remedy)
         elif self._verb == ADD and node in listed and not is_continued:
-            yield f"{node}: is a node of the cluster already (for a new host, run kvmha node replace {node} {path})"
+            yield with_remedy(
+                f"{node}: is a node of the cluster already",
+                "for a new host, run " + advise(f"kvmha node replace {node} {path}"),
+            )
         elif node in listed and "corosync" not in self._own_daemons() and self._is_in_ring(listed[node]):
             yield f"{node}: the old host is still a member, beside the new one (switch it off, and keep it off)"
         elif seen is not None and seen.is_unclean:
-            remedy = f"make sure that it has no power, then: stonith_admin --confirm {node}"
-            yield f"{node}: the old host is lost and not fenced, so it may still run guests ({remedy})"
+            remedy = advise(f"stonith_admin --confirm {node}", condition="make sure that it has no power, then:")
+            yield with_remedy(f"{node}: the old host is lost and not fenced, so it may still run guests", remedy)
 
     def _own_daemons(self) -> frozenset[str]:
         """Return what runs on the host for this cluster; a placeholder's daemons do not count."""
@@ -197,7 +210,11 @@ class NodeJoin:
         node, listed = self._node, corosync_nodes.find_nodes(self._conf)
         described = corosync_nodes.find_nodes(self._wanted.corosync)
         if not self._status.is_quorate:
-            yield "no quorum (kvmha quorum says why; docs/troubleshooting.md has the steps for a node that is alone)"
+            yield with_remedy(
+                "no quorum",
+                advise("kvmha quorum", "says why"),
+                "docs/troubleshooting.md has the steps for a node that is alone",
+            )
         for name in self._others:
             if name not in listed or not self._is_online(name) or name not in self._hosts.list_hosts(MEMBER):
                 yield f"{name}: not online in the cluster (all other nodes must be online)"
@@ -217,7 +234,10 @@ class NodeJoin:
         if _list_links(described[node]) != links:
             yield f"{node}: has other links than the cluster (expected {', '.join(links)})"
         if new_cluster.quorum_device_host(self._conf):
-            yield "the cluster has a quorum device, set up for two nodes (remove it first: pcs quorum device remove)"
+            yield with_remedy(
+                "the cluster has a quorum device, set up for two nodes",
+                "remove it first: " + advise("pcs quorum device remove"),
+            )
 
     # ------------------------------------------------------------------- steps
 
@@ -256,9 +276,14 @@ class NodeJoin:
         if missing:
             option = "" if self._wanted.description.replication.version == "8.4" else "--max-peers=2 "
             remedy = (
-                f"create their disks there, then run drbdadm create-md {option}{' '.join(missing)}; and run this again"
+                advise(
+                    f"drbdadm create-md {option}{' '.join(missing)}",
+                    node=node,
+                    condition="create their disks there, then run",
+                )
+                + "; and run this again"
             )
-            raise apply_steps.ApplyError(f"{node}: no replica of {', '.join(missing)} ({remedy})")
+            raise apply_steps.ApplyError(with_remedy(f"{node}: no replica of {', '.join(missing)}", remedy))
 
     def _start(self) -> None:
         """Give the host its corosync.conf, tell the members of a new one, and start the cluster there."""

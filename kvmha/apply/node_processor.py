@@ -8,6 +8,7 @@ from kvmha.gather.missing_files import URI
 from kvmha.policy import cluster_processor
 from kvmha.policy.cluster_processor import describe_cpu, describe_harm, describe_lacks, find_differences
 from kvmha.policy.processors import HOST_MODEL, Cpu
+from kvmha.remedy import advise, with_remedy
 from kvmha.tools.domain import find_attribute, parse_tree
 from kvmha.tools.domain.processor import parse_cpu
 
@@ -31,7 +32,10 @@ def find_warnings(shell: RootShell, description: ClusterDescription, live: Cib, 
     uris = {node: URI if node == shell.here else f"qemu+ssh://root@{node}/system?no_tty=1" for node in shell.names}
     answers, errors = node_processors.query_nodes(shell.host, uris, models={cpu.model for cpu in cpus.values()})
     for node, error in errors.items():
-        yield f"{node}: its processor is not compared: libvirt {error} (kvmha cluster check --live does that later)"
+        yield with_remedy(
+            f"{node}: its processor is not compared: libvirt {error}",
+            advise("kvmha cluster check --live", "does that later"),
+        )
     if new not in answers:
         return
     nodes = {name: node for name, node in answers.items() if node.kind == answers[new].kind}
@@ -46,7 +50,10 @@ def find_warnings(shell: RootShell, description: ClusterDescription, live: Cib, 
         if cluster_processor.is_too_new(machine := find_attribute(domain, "os/type", "machine"), answers[new]):
             guests.setdefault((f"cannot run on {new}, whose QEMU has no {machine}", "machine"), []).append(name)
     for (harm, field), names in guests.items():
-        yield f"{', '.join(names)}: {harm} (run kvmha guest set GUEST {field}=cluster, then restart the guest)"
+        yield with_remedy(
+            f"{', '.join(names)}: {harm}",
+            "run " + advise(f"kvmha guest set GUEST {field}=cluster", blanks=["GUEST"]) + ", then restart the guest",
+        )
 
 
 def _read_definitions(host: Host, live: Cib) -> Iterator[tuple[str, str]]:

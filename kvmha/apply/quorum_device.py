@@ -9,6 +9,7 @@ from __future__ import annotations
 from kvmha.apply import new_cluster_by_ssh as by_ssh
 from kvmha.apply.apply_steps import ApplyError
 from kvmha.apply.new_cluster import quorum_device_host
+from kvmha.remedy import advise, with_remedy
 from kvmha.tools.corosync import corosync_conf, corosync_quorumtool, qdevice_certificates
 from kvmha.tools.fencing import sbd
 
@@ -127,4 +128,9 @@ def wait_for_vote(hosts: HostPreparation) -> None:
         without = [node for node in without if not query_votes(hosts, node).device]
         if not without:
             return
-    raise ApplyError(f"{', '.join(without)}: the quorum device gives no vote (see journalctl -u {UNIT} there)")
+    raise ApplyError(
+        with_remedy(
+            f"{', '.join(without)}: the quorum device gives no vote",
+            "see " + advise(f"journalctl -u {UNIT}", node=without[0], place="there"),
+        )
+    )

@@ -28,6 +28,7 @@ from kvmha.policy.backup_records import BackupRecord
 from kvmha.policy.claims import CHANGE, READ
 from kvmha.policy.guest_state import LAST_BACKUP_LOCK
 from kvmha.pools import held_disks
+from kvmha.remedy import advise, with_remedy
 from kvmha.repositories import cluster_records
 from kvmha.repositories.catalog import find_backups
 from kvmha.repositories.repository import open_repository, refuse_unwritable
@@ -275,8 +276,10 @@ def _make_last(
             if kept_stopped.read_stop_note(root, guest) != note:
                 raise ViewError(
                     guest,
-                    "not switched: another command has cancelled its stop during the final backup (see kvmha site "
-                    "status)",
+                    with_remedy(
+                        "not switched: another command has cancelled its stop during the final backup",
+                        "see " + advise("kvmha site status"),
+                    ),
                 )
             kept_stopped.write_last_backup(root, guest, note, last_id)
 
@@ -326,5 +329,10 @@ def _wait_for_stop(host: Host, guest: str, is_awake: Callable[[], bool] = lambda
         host, guest, timeout=WAIT_LIMIT_S, for_disks=True, on_poll=lambda _seen: looks.append(is_awake())
     )
     if obstacle:
-        raise ViewError(guest, f"the cluster has not stopped it: {obstacle} (kvmha log --guest {guest} shows why)")
+        raise ViewError(
+            guest,
+            with_remedy(
+                f"the cluster has not stopped it: {obstacle}", advise(f"kvmha log --guest {guest}", "shows why")
+            ),
+        )
     return any(looks)

@@ -21,6 +21,7 @@ from kvmha.policy import backup_plan
 from kvmha.policy.backup_plan import ClusterBackups
 from kvmha.policy.backup_records import BackupRecord
 from kvmha.policy.guest import GuestIdentity
+from kvmha.remedy import advise
 from kvmha.repositories.catalog import Catalog, find_backups
 from kvmha.repositories.cluster_files import FACTS, FACTS_VERSION
 from kvmha.repositories.repository import open_repository, refuse_missing_programs, refuse_unwritable
@@ -138,8 +139,8 @@ class _DomainBackup:
         """Shut the guest down, store its disks, and end its QEMU."""
         host, name, identity = self._host, self._name, self._identity
         if self._domain.is_saved:
-            remedy = f"run virsh start {identity.name} first"
-            raise UserError(f"{name}: its memory is saved, and backups do not include saved memory ({remedy})")
+            remedy = "run " + advise(f"virsh start {identity.name}") + " first"
+            raise UserError(f"{name}: its memory is saved, and backups do not include saved memory", remedy)
         if not self._is_active():
             backup = self._find_unchanged() or self.make()
             self._definitions.disable_autostart(identity.name)

@@ -7,6 +7,7 @@ from kvmha.errors import UserError
 from kvmha.operations.frame import operate
 from kvmha.policy.claims import READ
 from kvmha.policy.renamed_backups import is_same_guest
+from kvmha.remedy import advise
 from kvmha.repositories import cluster_records, repository, stored_disks
 from kvmha.repositories.catalog import Catalog
 
@@ -63,7 +64,8 @@ def _choose(catalog: Catalog, guest: str, ids: Sequence[str], needed: Sequence[s
         raise UserError(f"{guest}: no backup in the repository")
     if held := next((backup.id for backup in chosen if backup.id in needed), ""):
         raise UserError(
-            f"{guest}: its site replica needs backup {held} (kvmha site forget {guest} deletes the replica)"
+            f"{guest}: its site replica needs backup {held}",
+            advise(f"kvmha site forget {guest}", "deletes the replica"),
         )
     owner = catalog.find_owner(guest)
     left = (each for each in catalog.of_guest(guest) if each not in chosen and is_same_guest(each.uuid, owner))

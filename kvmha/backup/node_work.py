@@ -9,6 +9,7 @@ from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.nodes import lock, own_name
 from kvmha.policy.backup_records import RUNNING
+from kvmha.remedy import advise
 from kvmha.repositories.cluster_records import CLUSTER_TIMEOUT_S
 from kvmha.tools.libvirt import LibvirtError
 from kvmha.tools.pacemaker import cib
@@ -51,7 +52,11 @@ def only_work(host: Host, subject: str, *, wait_s: float = 0.0) -> Iterator[None
     """Keep this node from other work on backups for as long as the context lasts. Raises UserError if there is some."""
     with lock.try_to_hold(host, LOCK, timeout=wait_s) as is_free:
         if not is_free:
-            raise UserError(f"{subject}: this node has other backup work (try again after it; see kvmha backup status)")
+            raise UserError(
+                f"{subject}: this node has other backup work",
+                "try again after it",
+                "see " + advise("kvmha backup status"),
+            )
         yield
 
 

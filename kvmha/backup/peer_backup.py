@@ -25,6 +25,7 @@ from kvmha.policy.disk_snapshots import BACKUP, KEEP_LIMIT_PERCENT
 from kvmha.policy.stored_backups import Backup
 from kvmha.pools import held_disks
 from kvmha.record import plain
+from kvmha.remedy import advise
 from kvmha.repositories import cluster_records
 from kvmha.repositories.catalog import find_backups
 from kvmha.repositories.store import USUAL, BackupCost, BackupRequest, Preparation, store_view
@@ -186,7 +187,8 @@ def store_snapshot(host: Host, restic: Restic, order_text: str, heartbeat: Calla
         suffix = "" if order["is_identical"] else f"@{own_name(host)}"
     except (AttributeError, KeyError, TypeError, ValueError):
         raise UserError(
-            "--from-snapshot: standard input does not name a snapshot of this node (run kvmha backup run GUEST)"
+            "--from-snapshot: standard input does not name a snapshot of this node",
+            "run " + advise("kvmha backup run GUEST", blanks=["GUEST"]),
         ) from None
     snapshot = stored.snapshot
     by_checkpoint = {

@@ -80,7 +80,7 @@ class StoredCopies:
         stored, known = catalog.Catalog(self._host, restic, guest), cluster_records.read_known(self._host)
         foreign = repository.find_foreign(self._host, stored, known, guest)
         if foreign is not None:
-            raise UserError(f"{guest}: not renamed: {repository.format_foreign(foreign)}")
+            raise UserError(f"{guest}: not renamed: " + repository.format_foreign(foreign))
 
     def _open_repository(self) -> Restic | None:
         """Return the repository; None if the cluster has none yet."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 from kvmha.changes import libvirt_domains
 from kvmha.nodes import own_name
 from kvmha.record import Record
+from kvmha.remedy import advise
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -59,8 +60,8 @@ def add_planned(
         # Before the first monitor, which reports a definition that the cluster does not use.
         kept = libvirt_domains.release_domain(host, domain)
         if kept:
-            options.warn(f"{name}: libvirt on {own_name(host)} keeps its own definition: {kept}")
-    operation.remedy = f"the cluster has it; kvmha status shows whether {name} runs"
+            options.warn(f"{name}: libvirt on {own_name(host)} keeps its own definition: " + kept)
+    operation.remedy = "the cluster has it; " + advise("kvmha status", f"shows whether {name} runs")
     node, reason = store.wait_for_start(name)
     operation.end(bool(reason))
     return addition.replace(node=node, error=reason)

@@ -17,6 +17,7 @@ from kvmha.errors import UserError, no_such
 from kvmha.facts.records import GUEST_AGENT, GUEST_AGENTS
 from kvmha.firmware.paths import parse_paths
 from kvmha.record import Record
+from kvmha.remedy import advise, with_remedy
 from kvmha.storage.locks import guest_lock_s
 from kvmha.tools.domain import graphics_passwords
 from kvmha.tools.pacemaker import guest_definitions
@@ -100,7 +101,7 @@ class ChangedMeanwhile(UserError):
 
     def __init__(self, name: str, now: StoredDefinition | None) -> None:
         how = "removed" if now is None else f"changed on {now.changed_on} by {now.changed_by}"
-        super().__init__(f"{name}: {how} in the meantime (see kvmha guest log {name})")
+        super().__init__(with_remedy(f"{name}: {how} in the meantime", "see " + advise(f"kvmha guest log {name}")))
 
 
 def read_definitions(root: Element) -> dict[str, StoredDefinition]:
@@ -127,8 +128,13 @@ def plan_addition(
     # Other tools remove a resource, and leave its definition.
     has_resource = live.resource(name) is not None
     if has_resource and previous is not None and not definitions.is_same(host, new.xml, previous):
-        remedy = f"change it with kvmha guest edit {name} or kvmha guest set {name}"
-        raise UserError(f"{name}: exists already, with a different definition ({remedy})")
+        remedy = (
+            "change it with "
+            + advise(f"kvmha guest edit {name}")
+            + " or "
+            + advise(f"kvmha guest set {name} FIELD=VALUE", blanks=["FIELD=VALUE"])
+        )
+        raise UserError(f"{name}: exists already, with a different definition", remedy)
     complete = describe_cluster(host, live, described, name, assignments)
     own = _find_guest(complete, name) or Guest(**{**defaults(GUEST), "name": name})
     if not has_resource:
@@ -165,8 +171,8 @@ def plan_update(
     new = definitions.parse(xml, source)
     known = definitions.parse(previous.xml, name)
     if new.name != known.name:
-        remedy = f"keep {known.name}; to rename the guest, run kvmha guest rename"
-        raise UserError(f"{source}: <name>: cannot be changed to {new.name} ({remedy})")
+        remedy = f"keep {known.name}; to rename the guest, run " + advise(f"kvmha guest rename {known.name} {new.name}")
+        raise UserError(f"{source}: <name>: cannot be changed to {new.name}", remedy)
     if new.uuid not in ("", known.uuid):
         raise UserError(f"{source}: <uuid>: cannot be changed to {new.uuid} (expected {known.uuid})")
     complete = describe_cluster(host, live, described, name, assignments)
@@ -186,7 +192,9 @@ def read_kept_definition(document: Document, name: str) -> StoredDefinition:
     resource = find_guest(document.records, name)
     kept = read_definitions(document.root).get(resource.params.get("domain", ""))
     if kept is None or not resource.params.get("definition"):
-        raise UserError(f"{name}: the cluster does not keep its definition (kvmha guest add {name} takes it over)")
+        raise UserError(
+            f"{name}: the cluster does not keep its definition", advise(f"kvmha guest add {name}", "takes it over")
+        )
     return kept
 
 
@@ -243,7 +251,12 @@ def _plan(
             assignments = (*assignments, "migrate=false")
             guest = guest_fields.parse_guest(description, own, assignments)
         elif not could_migrate and not guest.migrate:
-            notes = (*notes, f"may migrate live after its next start (kvmha guest set {guest.name} migrate=true)")
+            notes = (
+                *notes,
+                with_remedy(
+                    "may migrate live after its next start", advise(f"kvmha guest set {guest.name} migrate=true")
+                ),
+            )
     if "domain" not in guest.options and guest.name != new.name:
         assignments = (*assignments, f"options.domain={json.dumps(new.name, ensure_ascii=False)}")
         guest = guest_fields.parse_guest(description, own, assignments)
@@ -276,8 +289,8 @@ def _refuse_taken_name(live: Cib, name: str, domain: str, source: str) -> None:
     if resource is None or (is_kept and resource.params.get("domain") == domain):
         return
     if resource.agent in GUEST_AGENTS and not is_kept:
-        remedy = f"kvmha guest add {name} takes it over"
-        raise UserError(f"{source}: the cluster has the guest {name}, but does not keep its definition ({remedy})")
+        remedy = advise(f"kvmha guest add {name}", "takes it over")
+        raise UserError(f"{source}: the cluster has the guest {name}, but does not keep its definition", remedy)
     kind = resource.agent or resource.kind
     raise UserError(
         f"{source}: the name {name} is taken by a resource of {kind} (change <name>, or add name=NEW to the command)"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from kvmha.description import parsers
 from kvmha.errors import UserError
+from kvmha.remedy import advise, with_remedy
 from kvmha.tools.domain.moved_definition import ANY_NETWORK, choose_network, list_networks
 
 TYPE_CHECKING = False
@@ -31,4 +32,6 @@ def find_reason_to_stay_stopped(name: str, origin: str, xml: str, networks: Mapp
     """
     if all(choose_network(network, networks) is not None for network in list_networks(xml)):
         return ""
-    return f"stays stopped, as it would answer at the addresses of {origin} (kvmha guest start {name})"
+    return with_remedy(
+        f"stays stopped, as it would answer at the addresses of {origin}", advise(f"kvmha guest start {name}")
+    )

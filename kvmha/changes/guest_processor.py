@@ -16,6 +16,7 @@ from kvmha.gather import node_processors
 from kvmha.host import CommandError
 from kvmha.policy import cluster_processor
 from kvmha.policy.cluster_processor import CLUSTER, describe_cpu, describe_lacks, find_chipset
+from kvmha.remedy import advise, with_remedy
 from kvmha.tools.domain import find_attribute, parse_tree
 from kvmha.tools.domain.processor import set_cpu, set_machine
 
@@ -99,8 +100,10 @@ class GuestNodes:
             if node in last and last[node].kind == kind:
                 self._nodes[node] = last[node]
             else:
-                remedy = "run kvmha cluster check --live once it is back"
-                store.warn_once(f"{name}: may not run on {node}, whose processor is not known: {reason} ({remedy})")
+                remedy = "run " + advise("kvmha cluster check --live") + " once it is back"
+                store.warn_once(
+                    with_remedy(f"{name}: may not run on {node}, whose processor is not known: {reason}", remedy)
+                )
 
     @property
     def are_known(self) -> bool:
@@ -124,7 +127,9 @@ class GuestNodes:
             return self._compute_cpu() if self._nodes else None
         lacks = self.find_lacks(cpu)
         if lacks and all(cpu.model and cpu.model not in node.models for node in self._nodes.values()):
-            raise UserError(f"{self._name}: {place}: no such model: {cpu.model} (virsh cpu-models x86_64 lists them)")
+            raise UserError(
+                f"{self._name}: {place}: no such model: {cpu.model}", advise("virsh cpu-models x86_64", "lists them")
+            )
         # What it requires is among the lacks.
         for feature in cpu.disabled if self._own is not None else ():
             if not node_processors.connect(self._store.host).knows_feature(feature):

@@ -19,6 +19,7 @@ from kvmha.operations.frame import SAME_COMMAND, UNCHANGED, operate
 from kvmha.policy.claims import CHANGE
 from kvmha.policy.guest import GuestIdentity
 from kvmha.record import Record
+from kvmha.remedy import advise, join, with_remedy
 from kvmha.storage import left_disks
 from kvmha.tools.domain.accelerator import DEVICE, EMULATED, is_emulated
 from kvmha.tools.pacemaker import cib, crm_resource
@@ -115,13 +116,17 @@ class GuestStore:
             self.options.report(unstored)
         if is_emulated(planned.stored.xml) and not (planned.previous and is_emulated(planned.previous.xml)):
             cause = "" if self.host.exists(DEVICE) else f"this host has no {DEVICE}: "
-            self.warn_once(f"{planned.name}: {EMULATED} ({cause}kvmha cluster check --live has the remedy)")
+            self.warn_once(
+                with_remedy(
+                    f"{planned.name}: {EMULATED}", cause + advise("kvmha cluster check --live", "has the remedy")
+                )
+            )
         return True
 
     def refuse(self, objections: Sequence[str]) -> None:
         """Raise UserError for objections; with --override they go to the log, and in a dry run to the user."""
         if objections and not self.options.is_overridden:
-            raise UserError("\n".join((*objections, f"{UNCHANGED} (--override continues)")))
+            raise UserError(join("\n", (*objections, f"{UNCHANGED} (--override continues)")))
         for objection in objections:
             if self.options.is_dry_run:
                 self.options.report(f"would be overridden: {objection}")

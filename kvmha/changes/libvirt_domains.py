@@ -9,6 +9,7 @@ from kvmha.admission.libvirt_access import LIBVIRT_URI, domains_at
 from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.nodes import own_name
+from kvmha.remedy import advise, with_remedy
 from kvmha.tools.domain import forgets_tpm
 
 TYPE_CHECKING = False
@@ -25,8 +26,13 @@ def read_domain(host: Host, name: str) -> KeptDomain:
         names = ", ".join(domains.domain_names()) or "none"
         raise UserError(f"{name}: no such file, and no such domain in libvirt on {own_name(host)} (domains: {names})")
     if domain.is_saved:
-        remedy = f"first resume it with virsh start {name}, or discard the state with virsh managedsave-remove {name}"
-        raise UserError(f"{name}: libvirt keeps a saved state of its memory ({remedy})")
+        remedy = (
+            "first resume it with "
+            + advise(f"virsh start {name}")
+            + ", or discard the state with "
+            + advise(f"virsh managedsave-remove {name}")
+        )
+        raise UserError(f"{name}: libvirt keeps a saved state of its memory", remedy)
     return domain
 
 
@@ -47,7 +53,9 @@ def release_domain(host: Host, domain: KeptDomain, uri: str = LIBVIRT_URI) -> st
             return ""
         domains.disable_autostart(name)
         if now.xml != domain.xml:
-            return f"it was changed in the meantime (to keep that change, run kvmha guest take {name})"
+            return with_remedy(
+                "it was changed in the meantime", "to keep that change, run " + advise(f"kvmha guest take {name}")
+            )
         if now.live_xml and forgets_tpm(now.live_xml):
             return f"its TPM would lose its state at the next stop (after that stop: {undefine})"
     except CommandError as error:

@@ -15,13 +15,14 @@ import uuid
 from kvmha.admission import conflicts, definition, libvirt_access, safety
 from kvmha.changes import change, guest_fields
 from kvmha.changes.addition import Addition, add_planned
-from kvmha.errors import UserError
+from kvmha.errors import UserError, advise_again
 from kvmha.policy.formats import format_bytes
 from kvmha.policy.pool_users import is_named
 from kvmha.policy.pools import DELETING, MADE, MAKING
 from kvmha.pools import held_disks
 from kvmha.pools.cluster_pools import ClusterPools, list_members
 from kvmha.record import Record
+from kvmha.remedy import advise
 from kvmha.tools.domain import new_machine
 from kvmha.tools.pacemaker import cib
 
@@ -55,14 +56,16 @@ class DiskOrder(Record):
 def refuse_known_guest(host: Host, live: cib.Document, name: str) -> None:
     """Raise UserError if the cluster, or this node's libvirt, has something of that name."""
     if live.records.resource(name) is not None or name in change.read_definitions(live.root):
-        raise UserError(f"{name}: the cluster has it already (choose a new name; {_advise_removal(name)})")
+        raise UserError(f"{name}: the cluster has it already", "choose a new name", _advise_removal(name))
     if libvirt_access.domains_at(host).kept_domain(name) is not None:
-        remedy = f"choose a new name; if the cluster is to take over that domain, run kvmha guest add {name}"
-        raise UserError(f"{name}: libvirt on {host.name()} has a domain of that name ({remedy})")
+        remedy = "choose a new name; " + advise(
+            f"kvmha guest add {name}", condition="if the cluster is to take over that domain, run"
+        )
+        raise UserError(f"{name}: libvirt on {host.name()} has a domain of that name", remedy)
 
 
 def _advise_removal(name: str) -> str:
-    return f"to replace it and lose all that it has written, run kvmha guest remove {name} first"
+    return "to replace it and lose all that it has written, run " + advise(f"kvmha guest remove {name}") + " first"
 
 
 def _digest(words: Iterable[str]) -> str:
@@ -103,7 +106,9 @@ class PoolGuest:
     def hold_disks(self) -> None:
         """Keep the commands of older releases from the guest's disks, and read the cluster again."""
         self.operation.hold_disks_lock(self.name, list_members(self.store.status))
-        self.operation.remedy = "the same command continues it; kvmha pool list shows its disks"
+        self.operation.remedy = (
+            advise_again("the same command continues it") + "; " + advise("kvmha pool list", "shows its disks")
+        )
         self._read_cluster()
 
     def _uuid(self, disk: PoolDisk) -> str:
@@ -138,7 +143,7 @@ class PoolGuest:
 
     def _refuse_existing(self, disk: PoolDisk | None, problem: str) -> NoReturn:
         since = time.strftime(" since %Y-%m-%d %H:%M", time.localtime(disk.made_at)) if disk else ""
-        raise UserError(f"{self.name}: exists already{since}, and {problem} ({_advise_removal(self.name)})")
+        raise UserError(f"{self.name}: exists already{since}, and {problem}", _advise_removal(self.name))
 
     def refuse_other_order(self, *, trusts_unknown: bool = False, other: str = "with other arguments") -> None:
         """Refuse a guest that is there already, unless the same order has made it from the source as it is now.
@@ -193,8 +198,8 @@ class PoolGuest:
             storage = self.pools.storage(order.pool)
             pool, here = storage.pool.name, self.pools.access.here
             if here not in storage.nodes:
-                remedy = f"run the command there: ssh {storage.nodes[0]}"
-                raise UserError(f"{self.name}: pool {pool} is on {', '.join(storage.nodes)}, not on {here} ({remedy})")
+                remedy = advise_again(f"run the command there: ssh {storage.nodes[0]}", node=storage.nodes[0])
+                raise UserError(f"{self.name}: pool {pool} is on {', '.join(storage.nodes)}, not on {here}", remedy)
             needed[pool] = needed.get(pool, 0) + order.needed
             origin = self._filled if is_filled else order.origin
             disks.append(self.pools.plan(self.name, order.target, order.size, work=self._work, pool=pool,

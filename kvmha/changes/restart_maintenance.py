@@ -10,6 +10,7 @@ import time
 
 from kvmha.nodes import lock
 from kvmha.policy.protection.node_points import RESTART_MARK
+from kvmha.remedy import advise, with_remedy
 from kvmha.tools.pacemaker import cib, crm_mon, crm_simulate
 from kvmha.tools.pacemaker.cib import editor, node_status
 from kvmha.tools.systemd import systemctl
@@ -82,8 +83,12 @@ def try_to_end(access: NodeAccess, mark: str, *, allows_restart: bool = False) -
     status = crm_mon.query_again(host, timeout=QUERY_TIMEOUT_S)
     for node in status.nodes:
         if not node.is_unclean and (node.is_pending or not node.is_online):
-            remedy = f"systemctl start pacemaker there; only if it has no power: pcs property set {MODE}="
-            return f"{node.name} is out of the cluster, and its guests may run ({remedy})"
+            remedy = (
+                advise("systemctl start pacemaker", node=node.name, place="there")
+                + "; "
+                + advise(f"pcs property set {MODE}=", condition="only if it has no power:")
+            )
+            return with_remedy(f"{node.name} is out of the cluster, and its guests may run", remedy)
     if not status.is_quorate:
         return "no quorum"
     # A lost node is fenced only after the maintenance.

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 
 from kvmha.check.rule import NODES, WARNING, Problem, Rule, nodes_with
+from kvmha.remedy import advise_step
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -46,7 +47,10 @@ def _check_password_files(facts: Facts) -> Iterator[RuleResult]:
                     subject=node.node,
                     message=f"{file.path}: readable by other users than root, who can then read every backup",
                     chain=f"mode {file.mode:03o}, owner {file.owner}; expected 600 and 0",
-                    by_hand=(f"chown root: {file.path}; chmod 600 {file.path}   # on {node.node}",),
+                    by_hand=(
+                        advise_step(("chown", "root:", file.path), node=node.node),
+                        advise_step(("chmod", "600", file.path), node=node.node),
+                    ),
                 )
             elif node and file.digest and max(others, default=0) >= digests[file.path, file.digest]:
                 yield Problem(

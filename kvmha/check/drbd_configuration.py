@@ -6,6 +6,7 @@ from kvmha.check.remedies import SETUP
 from kvmha.check.rule import CIB, ERROR, NODES, NOTE, WARNING, Problem, Rule, Unknown, nodes_with
 from kvmha.facts.records import DRBD_AGENTS
 from kvmha.policy.peer_data import is_same_node
+from kvmha.remedy import advise, advise_step
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -123,7 +124,7 @@ def _check_drbd_handlers(facts: Facts) -> Iterator[RuleResult]:
                 if FENCE in lacking
                 else "no unfence-peer handler: an outdated replica stays outdated, and the next failover has no target",
                 chain=f"fencing {policy}; no handler {' and '.join(lacking)}",
-                yaml=f"the templates name the handlers; {SETUP}",
+                yaml="the templates name the handlers; " + SETUP,
                 by_hand=_handler_steps(resource),
             )
 
@@ -145,7 +146,7 @@ def _check_drbd_client_fencing(facts: Facts) -> Iterator[RuleResult]:
                     subject=f"DRBD {resource.name}",
                     message=f"if the diskless node {client} is lost, all writes stop until {client} is fenced",
                     chain=f"fencing resource-and-stonith towards {client}, disk none; expected dont-care",
-                    yaml=f"the templates set dont-care; {SETUP}",
+                    yaml="the templates set dont-care; " + SETUP,
                     by_hand=(_connection_steps(resource),),
                 )
 
@@ -265,7 +266,7 @@ def _check_drbd_quorum(facts: Facts) -> Iterator[RuleResult]:
                 subject=f"DRBD {resource.name}",
                 message="no quorum: a replica that is cut off may go on alone",
                 chain=f"{len(resource.hosts)} hosts, quorum off",
-                yaml=f"the templates set quorum majority for DRBD on three nodes; {SETUP}",
+                yaml="the templates set quorum majority for DRBD on three nodes; " + SETUP,
                 by_hand=("options { quorum majority; on-no-quorum suspend-io; }   # then drbdadm adjust",),
             )
 
@@ -324,11 +325,16 @@ def _check_drbd_max_peers(facts: Facts) -> Iterator[RuleResult]:
                     message="after a power cut while the peer is away, DRBD 9.2.16 can lose acknowledged writes",
                     chain="metadata with space for one peer",
                     by_hand=(
-                        f"kvmha drain {node.node}   # one node at a time, while kvmha drbd status shows all UpToDate",
+                        advise_step(
+                            f"kvmha drain {node.node}",
+                            condition="one node at a time, while kvmha drbd status shows all UpToDate",
+                        ),
                         f"extend the disk with the metadata of {name} by 32 MiB per TiB, and 4 MiB at least   # on "
                         f"{node.node}, once {name} is down there",
-                        f"drbdadm create-md --max-peers=2 {name}   # on {node.node}; DRBD then copies the whole disk",
-                        f"kvmha undrain {node.node}",
+                        advise_step(
+                            f"drbdadm create-md --max-peers=2 {name}", "DRBD then copies the whole disk", node=node.node
+                        ),
+                        advise(f"kvmha undrain {node.node}"),
                     ),
                 )
             elif not max_peers.keys() >= set(resource.devices):

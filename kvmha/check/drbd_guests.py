@@ -6,6 +6,7 @@ from kvmha import PROMOTION_SCORE_PREFIX
 from kvmha.check.rule import CIB, ERROR, NODES, NOTE, WARNING, Problem, Rule, Unknown, nodes_with
 from kvmha.description import primary_role
 from kvmha.facts.records import DESCRIPTION, GUEST_AGENT
+from kvmha.remedy import advise, advise_step
 from kvmha.tools.libvirt import hook
 from kvmha.tools.pacemaker.cib import Expression, is_true
 
@@ -27,7 +28,7 @@ def _check_drbd_convert(facts: Facts) -> Iterator[RuleResult]:
             subject=role,
             message="the Primary role moves before its guest, so a migration that fails restarts the guest",
             chain=primary_role.PRIMARY_AGENT,
-            by_hand=("kvmha drbd convert   # once all nodes are upgraded; the guests run on",),
+            by_hand=(advise_step("kvmha drbd convert", condition="once all nodes are upgraded; the guests run on"),),
         )
 
 
@@ -42,7 +43,10 @@ def _check_drbd_hook(facts: Facts) -> Iterator[RuleResult]:
                 subject=node.node,
                 message="no guest on DRBD can migrate to this node: its libvirt lacks the hook that promotes the disks",
                 chain=f"{hook.PATH} is missing, or not executable",
-                by_hand=(f"install kvmha's package again on {node.node}, or after pip: kvmha install-agents",),
+                by_hand=(
+                    f"install kvmha's package again on {node.node}, or after pip: "
+                    + advise("kvmha install-agents", node=node.node, place="there"),
+                ),
             )
 
 
@@ -64,7 +68,8 @@ def _check_drbd_untied(facts: Facts) -> Iterator[RuleResult]:
                 subject=guest.id,
                 message="is not tied to a DRBD disk: it can start without the disk, or lose it while it runs",
                 chain="; ".join(lacking),
-                yaml=f"guests: name the resource under disks; kvmha cluster apply --overwrite {guest.id}",
+                yaml="guests: name the resource under disks; "
+                + advise(f"kvmha cluster apply cluster.yaml --overwrite {guest.id}", blanks=["cluster.yaml"]),
                 by_hand=("add what is missing, as docs/drbd.md shows it; make the order of the starts again, last",),
             )
 

@@ -9,6 +9,7 @@ from kvmha.description import primary_role
 from kvmha.facts.records import DRBD_AGENTS, GUEST_AGENT, PRIMARY_AGENT
 from kvmha.policy import timing
 from kvmha.policy.formats import format_exact_seconds
+from kvmha.remedy import advise, advise_step
 from kvmha.tools.pacemaker.cib import is_true
 
 TYPE_CHECKING = False
@@ -41,8 +42,12 @@ def _check_drbd_promoted_max(facts: Facts) -> Iterator[RuleResult]:
                 subject=clone.id,
                 message="both replicas stay promoted all the time, not only during a migration",
                 chain=f"promoted-max {most}",
-                yaml=f"the templates use a clone that is not promotable; {APPLY}",
-                by_hand=(f"pcs resource meta {clone.id} promoted-max=1   # while only one node is promoted",),
+                yaml="the templates use a clone that is not promotable; " + APPLY,
+                by_hand=(
+                    advise_step(
+                        f"pcs resource meta {clone.id} promoted-max=1", condition="while only one node is promoted"
+                    ),
+                ),
             )
 
 
@@ -54,7 +59,7 @@ def _check_drbd_notify(facts: Facts) -> Iterator[RuleResult]:
                 subject=clone.id,
                 message="no notifications: the agent learns late that a peer has gone",
                 chain="notify not set",
-                yaml=f"the templates set this option; {APPLY}",
+                yaml="the templates set this option; " + APPLY,
                 commands=(f"pcs resource meta {clone.id} notify=true",),
             )
 
@@ -66,8 +71,8 @@ def _check_drbd_no_clone(facts: Facts) -> Iterator[RuleResult]:
                 subject=resource.id,
                 message="not a clone: only one node has the device up, and nothing is replicated",
                 chain=f"{resource.agent} outside a clone",
-                yaml=f"the templates make the clone; {APPLY}",
-                by_hand=(f"pcs resource clone {resource.id} notify=true interleave=true",),
+                yaml="the templates make the clone; " + APPLY,
+                by_hand=(advise(f"pcs resource clone {resource.id} notify=true interleave=true"),),
             )
 
 
@@ -106,7 +111,7 @@ def _check_drbd_promote_time(facts: Facts) -> Iterator[RuleResult]:
                 "and the cluster have detected the loss",
                 chain=f"max(DRBD {lost:g} s, token + consensus {member:g} s) + handler {HANDLER_S:g} s = "
                 f"{least:g} s > {operation} {format_exact_seconds(limit)}{'' if is_set else ', which nobody set'}",
-                yaml=f"the templates compute the timeout; {APPLY}",
+                yaml="the templates compute the timeout; " + APPLY,
                 commands=set_timeout(facts, resource, operation, int(least / 10 + 1) * 10),
             )
 
@@ -124,8 +129,12 @@ def _check_drbd_loose(facts: Facts) -> Iterator[RuleResult]:
                 subject=resource.parent or resource.id,
                 message="no guest is colocated with this resource: a guest can start where its disk is not writable",
                 chain="no colocation constraint names the resource",
-                yaml=f"guests: name the resource under disks; {APPLY}",
-                by_hand=(f"pcs constraint colocation add GUEST with {resource.parent or resource.id}",),
+                yaml="guests: name the resource under disks; " + APPLY,
+                by_hand=(
+                    advise(
+                        f"pcs constraint colocation add GUEST with {resource.parent or resource.id}", blanks=["GUEST"]
+                    ),
+                ),
             )
 
 

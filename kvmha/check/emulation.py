@@ -5,6 +5,7 @@ from __future__ import annotations
 from kvmha.check.guests import AREA
 from kvmha.check.rule import CIB, NODES, WARNING, Problem, Rule, find_unknown_nodes, nodes_with
 from kvmha.facts.records import KEPT, definition_path
+from kvmha.remedy import advise, advise_step
 from kvmha.tools.domain.accelerator import DEVICE, EMULATED
 
 TYPE_CHECKING = False
@@ -36,9 +37,9 @@ def _check_emulated_guest(facts: Facts) -> Iterator[RuleResult]:
         path = definition_path(guest.resource.params)
         seen = [each for node in facts.nodes for each in node.definitions or () if each.path == path]
         is_defined_so = any(each.is_emulated for each in seen)
-        restart = f"kvmha guest restart {guest.id}"
+        restart = advise(f"kvmha guest restart {guest.id}")
         change = (
-            f"kvmha guest set {guest.id} -- --edit --xml ./@type=kvm   # once its nodes have KVM"
+            advise_step(f"kvmha guest set {guest.id} -- --edit --xml ./@type=kvm", condition="once its nodes have KVM")
             if path.startswith(KEPT)
             else f"in {path}, on every node, once they have KVM: <domain type='kvm'>"
         )

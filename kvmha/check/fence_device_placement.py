@@ -7,6 +7,7 @@ import ipaddress
 from kvmha.check.rule import CIB, ERROR, NOTE, RING, WARNING, Problem, Rule
 from kvmha.policy.network_links import normalize_address
 from kvmha.policy.power_agents import BMC_AGENTS, needs_mains
+from kvmha.remedy import advise, advise_step
 from kvmha.tools.fencing import fence_agent
 
 TYPE_CHECKING = False
@@ -49,7 +50,7 @@ def _check_fencing_same_device(facts: Facts) -> Iterator[RuleResult]:
                 message=f"switches the same outlet or controller as {other}: fencing {target} powers off {owner}",
                 chain=f"{place} for {owner} and for {target}",
                 yaml=f"nodes: {target}: fencing: options: a separate ip or plug",
-                by_hand=(f"pcs stonith update {device.id} ip=ADDRESS",),
+                by_hand=(advise(f"pcs stonith update {device.id} ip=ADDRESS", blanks=["ip=ADDRESS"]),),
             )
 
 
@@ -65,7 +66,7 @@ def _check_fencing_on_node(facts: Facts) -> Iterator[RuleResult]:
                 message=f"has an address of node {owner}: the device fails together with {owner}",
                 chain=f"ip {_device_address(device)} is an address of {owner}",
                 yaml="nodes: fencing: options: ip of the management controller",
-                by_hand=(f"pcs stonith update {device.id} ip=ADDRESS",),
+                by_hand=(advise(f"pcs stonith update {device.id} ip=ADDRESS", blanks=["ip=ADDRESS"]),),
             )
 
 
@@ -110,10 +111,14 @@ def _check_fencing_power(facts: Facts) -> Iterator[RuleResult]:
         yield Problem(
             subject=node,
             message=f"cannot be fenced without mains, as its management controller is off then too: {effect} until "
-            f"somebody runs kvmha cluster start --without {node}",
+            "somebody runs " + advise(f"kvmha cluster start --without {node}"),
             chain=f"each fencing level needs {' or '.join(sorted(set[str]().union(*needing)))}",
             yaml=f"{way}, or nodes: fencing: a power strip with level: 2 (docs/fencing.md)",
-            by_hand=(f"pcs stonith level add 2 {node} DEVICE   # a device with a separate power supply",),
+            by_hand=(
+                advise_step(
+                    f"pcs stonith level add 2 {node} DEVICE", "a device with a separate power supply", blanks=["DEVICE"]
+                ),
+            ),
         )
 
 

@@ -9,6 +9,7 @@ from kvmha.facts.fence_times import fence_action, fence_time_of_prompt_power, fe
 from kvmha.policy.cluster_snapshot import parse_score
 from kvmha.policy.formats import format_exact_seconds
 from kvmha.policy.power_agents import BMC_AGENTS, POWER_ON_ALERT, POWER_ON_NODES
+from kvmha.remedy import advise
 from kvmha.tools.pacemaker.cib.properties import is_fencing_concurrent, version_of
 
 TYPE_CHECKING = False
@@ -47,7 +48,9 @@ def _check_fencing_none(facts: Facts) -> Iterator[RuleResult]:
                 message="no fence device and no watchdog: if the node fails, its guests stay down until an "
                 "administrator intervenes",
                 yaml=f"nodes: {node}: fencing: a device",
-                by_hand=(f"pcs stonith create NAME AGENT pcmk_host_list={node} ...",),
+                by_hand=(
+                    advise(f"pcs stonith create NAME AGENT pcmk_host_list={node} ...", blanks=["NAME", "AGENT", "..."]),
+                ),
             )
 
 
@@ -72,7 +75,9 @@ def _check_fencing_stranger(facts: Facts) -> Iterator[RuleResult]:
                     message=f"no such node: {target}",
                     chain=f"pcmk_host_list or pcmk_host_map names {target} (nodes: {', '.join(names)})",
                     yaml="nodes: the name that uname -n prints on the host",
-                    by_hand=(f"pcs stonith update {device.id} pcmk_host_list=NODE",),
+                    by_hand=(
+                        advise(f"pcs stonith update {device.id} pcmk_host_list=NODE", blanks=["pcmk_host_list=NODE"]),
+                    ),
                 )
 
 
@@ -182,7 +187,7 @@ def _check_fencing_serial(facts: Facts) -> Iterator[RuleResult]:
             message="nodes are fenced one after another: if two nodes fail together, the second fencing waits until "
             "the first has ended",
             chain=f"concurrent-fencing={value}" if value else f"not set, and off by default in Pacemaker {version}",
-            yaml=f"the templates set this option; {APPLY}",
+            yaml="the templates set this option; " + APPLY,
             commands=(set_property(facts, "concurrent-fencing", "true"),),
         )
 
@@ -196,7 +201,7 @@ def _check_fencing_outlet(facts: Facts) -> Iterator[RuleResult]:
                 subject=device.id,
                 message="Pacemaker passes plug=NODE beside this port, and the agent may switch another outlet",
                 chain=f"port={outlet}, pcmk_host_argument not set, Pacemaker {'.'.join(map(str, version))}",
-                yaml=f"the templates set this option; {APPLY}",
+                yaml="the templates set this option; " + APPLY,
                 commands=(f"pcs stonith update {device.id} pcmk_host_argument=none",),
             )
 

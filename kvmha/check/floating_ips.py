@@ -6,6 +6,7 @@ from kvmha.check.remedies import APPLY
 from kvmha.check.rule import CIB, ERROR, RING, WARNING, Problem, Rule
 from kvmha.facts.records import ADDRESS_AGENTS
 from kvmha.policy.network_links import normalize_address
+from kvmha.remedy import advise
 from kvmha.tools.pacemaker.cib import parse_interval_ms
 
 TYPE_CHECKING = False
@@ -46,7 +47,7 @@ def _check_address_of_node(facts: Facts) -> Iterator[RuleResult]:
                 "cluster",
                 chain=f"ip {resource.params['ip']}",
                 yaml="floating_ips: an ip that no node has",
-                by_hand=(f"pcs resource update {resource.id} ip=ADDRESS",),
+                by_hand=(advise(f"pcs resource update {resource.id} ip=ADDRESS", blanks=["ip=ADDRESS"]),),
             )
 
 
@@ -63,7 +64,7 @@ def _check_address_order(facts: Facts) -> Iterator[RuleResult]:
                     subject=resource.id,
                     message=f"no order after {guest}: clients connect before the guest runs",
                     chain=f"{colocation.id}, but no order {guest} then {resource.id}",
-                    yaml=f"floating_ips: follows sets the colocation and the order; {APPLY}",
+                    yaml="floating_ips: follows sets the colocation and the order; " + APPLY,
                     commands=(f"pcs constraint order start {guest} then start {resource.id}",),
                 )
 

@@ -7,6 +7,7 @@ from kvmha.check.rule import CIB, ERROR, NODES, NOTE, WARNING, Problem, Rule, Un
 from kvmha.policy import guest_claims
 from kvmha.policy.cluster_snapshot import parse_score
 from kvmha.policy.disk_places import OTHER_DISK
+from kvmha.remedy import advise_step
 from kvmha.tools.pacemaker.cib import is_true
 
 TYPE_CHECKING = False
@@ -69,7 +70,9 @@ def _check_guest_unmanaged(facts: Facts) -> Iterator[RuleResult]:
                 subject=guest.id,
                 message="the cluster does not recover this guest",
                 chain=setting,
-                by_hand=(f"pcs resource meta {guest.id} {name}=   # when the maintenance is done",),
+                by_hand=(
+                    advise_step(f"pcs resource meta {guest.id} {name}=", condition="when the maintenance is done"),
+                ),
             )
 
 
@@ -142,7 +145,7 @@ def _check_definition(facts: Facts) -> Iterator[RuleResult]:
                     subject=guest.id,
                     message=f"cannot start on {node.node}: {definition.error}",
                     chain=f"config {path}",
-                    by_hand=(f"scp OTHER:{path} {path}   # on {node.node}",),
+                    by_hand=(advise_step(("scp", f"OTHER:{path}", path), node=node.node, blanks=[f"OTHER:{path}"]),),
                 )
             elif definition is not None and definition.digest:
                 by_digest.setdefault(definition.digest, []).append(node.node)
@@ -178,7 +181,7 @@ def _check_start_files(facts: Facts) -> Iterator[RuleResult]:
                     by_hand=(
                         f"provide the missing parts on {node} (share a disk that the guest writes, never copy it), or "
                         "remove them from the definition on every node",
-                        f"kvmha cluster facts --publish   # on {node}: tells the other nodes at once",
+                        advise_step("kvmha cluster facts --publish", "tells the other nodes at once", node=node),
                     ),
                 )
 
@@ -197,7 +200,7 @@ def _check_autostart(facts: Facts) -> Iterator[RuleResult]:
                     subject=node.node,
                     message=f"libvirt autostarts {name} at boot, although the guest may run on another node",
                     chain=f"/etc/libvirt/qemu/autostart/{name}.xml",
-                    by_hand=(f"virsh autostart --disable {name}   # on {node.node}",),
+                    by_hand=(advise_step(f"virsh autostart --disable {name}", node=node.node),),
                 )
 
 
@@ -211,7 +214,11 @@ def _check_guest_remark(facts: Facts) -> Iterator[RuleResult]:
                 "failover",
                 chain=remark.reason,
                 by_hand=(
-                    f"virsh domblklist {names[remark.resource]}   # on {remark.node}: lists the guest's current disks",
+                    advise_step(
+                        f"virsh domblklist {names[remark.resource]}",
+                        "lists the guest's current disks",
+                        node=remark.node,
+                    ),
                 ),
             )
 
@@ -227,7 +234,7 @@ def _check_leftover_move(facts: Facts) -> Iterator[RuleResult]:
                 "one, for ever",
                 chain=f"{location.id}: score {location.score or '-'} on {location.node or 'a node'}",
                 commands=(command,) if stays else (),
-                by_hand=() if stays else (f"{command}   # it may move at once",),
+                by_hand=() if stays else (advise_step(command, "it may move at once"),),
             )
 
 

@@ -6,6 +6,7 @@ import ipaddress
 
 from kvmha.check.remedies import ONLY_NEW
 from kvmha.check.rule import ERROR, NODES, NOTE, RING, WARNING, Problem, Rule, Unknown, nodes_with, required_ring
+from kvmha.remedy import advise, advise_step
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -33,8 +34,11 @@ def _check_link_failover(facts: Facts) -> Iterator[RuleResult]:
                 f"{link.down_ms} ms; {ring.totem.token_chain}",
                 yaml="timing: leave knet_ping_interval and knet_ping_timeout out, so that they follow the token",
                 by_hand=(
-                    f"pcs cluster link update {link.number} options ping_interval={ring.totem.token // 4} "
-                    f"ping_timeout={ring.totem.token // 2}   # with the cluster stopped",
+                    advise_step(
+                        f"pcs cluster link update {link.number} options ping_interval={ring.totem.token // 4} "
+                        f"ping_timeout={ring.totem.token // 2}",
+                        condition="with the cluster stopped",
+                    ),
                 ),
             )
 
@@ -49,8 +53,10 @@ def _check_link_ping(facts: Facts) -> Iterator[RuleResult]:
                 chain=f"knet_ping_interval {link.ping_interval} ms; knet_ping_timeout {link.ping_timeout} ms",
                 yaml="timing: knet_ping_timeout at least twice knet_ping_interval",
                 by_hand=(
-                    f"pcs cluster link update {link.number} options ping_timeout={link.ping_interval * 2}"
-                    "   # with the cluster stopped",
+                    advise_step(
+                        f"pcs cluster link update {link.number} options ping_timeout={link.ping_interval * 2}",
+                        condition="with the cluster stopped",
+                    ),
                 ),
             )
 
@@ -136,7 +142,7 @@ def _check_mtu_differs(facts: Facts) -> Iterator[RuleResult]:
                 chain=", ".join(f"{name} {address.interface} {address.mtu}" for name, address in sorted(sizes.items())),
                 yaml=f"network: {{mtu: {least}}}, until the interfaces agree",
                 by_hand=tuple(
-                    f"ip link set {address.interface} mtu {least}   # on {name}"
+                    advise_step(f"ip link set {address.interface} mtu {least}", node=name)
                     for name, address in sorted(sizes.items())
                     if address.mtu != least
                 ),
@@ -171,7 +177,11 @@ def _check_link_mode(facts: Facts) -> Iterator[RuleResult]:
             subject="corosync",
             message="link_mode rr uses all links in turn, so the slowest link sets the pace",
             yaml="network: {link_mode: passive}",
-            by_hand=("pcs cluster config update transport link_mode=passive   # with the cluster stopped",),
+            by_hand=(
+                advise_step(
+                    "pcs cluster config update transport link_mode=passive", condition="with the cluster stopped"
+                ),
+            ),
         )
 
 
@@ -184,7 +194,7 @@ def _check_encryption_off(facts: Facts) -> Iterator[RuleResult]:
             "change the configuration",
             chain=f"crypto_cipher {ring.cipher}, crypto_hash {ring.hash}",
             yaml="network: {crypto_cipher: aes256, crypto_hash: sha256}",
-            by_hand=("pcs cluster config update crypto cipher=aes256 hash=sha256",),
+            by_hand=(advise("pcs cluster config update crypto cipher=aes256 hash=sha256"),),
         )
 
 

@@ -6,6 +6,7 @@ from kvmha.check.remedies import APPLY, set_totem
 from kvmha.check.rule import CIB, ERROR, NODES, NOTE, RING, WARNING, Problem, Rule, nodes_with, required_ring
 from kvmha.policy.peer_data import is_same_node
 from kvmha.policy.timing import HOLD_MS
+from kvmha.remedy import SHELL, advise_step
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -56,7 +57,7 @@ def _check_token_coefficient(facts: Facts) -> Iterator[RuleResult]:
             subject="corosync",
             message=f"the token is {totem.token} ms, not the {totem.configured} ms that corosync.conf sets",
             chain=totem.token_chain,
-            yaml=f"the templates set token_coefficient: 0; {APPLY}",
+            yaml="the templates set token_coefficient: 0; " + APPLY,
             commands=set_totem(token_coefficient=0),
         )
 
@@ -119,7 +120,7 @@ def _check_token_rests(facts: Facts) -> Iterator[RuleResult]:
             message="some recoveries start a second late",
             chain=f"hold {hold} ms >= transition-delay {delay:g} ms: Pacemaker may call the scheduler before the loss "
             "of a node is recorded, and then sleeps",
-            yaml=f"the templates set this option; {APPLY}",
+            yaml="the templates set this option; " + APPLY,
             commands=set_totem(hold=HOLD_MS),
         )
 
@@ -161,7 +162,7 @@ def _check_node_name_differs(facts: Facts) -> Iterator[RuleResult]:
             message="Pacemaker has a node of this name, corosync has none",
             chain=f"corosync: {', '.join(sorted(ring))}; the CIB: {', '.join(sorted(members))}",
             yaml="nodes: the name that uname -n prints on the host",
-            by_hand=(f"crm_node --force --remove {name}   # if no host has this name any more",),
+            by_hand=(advise_step(f"crm_node --force --remove {name}", condition="if no host has this name any more"),),
         )
 
 
@@ -176,7 +177,7 @@ def _check_uname_differs(facts: Facts) -> Iterator[RuleResult]:
                 "cluster",
                 chain=f"corosync.conf {node.node}; uname -n {node.uname}",
                 yaml=f"nodes: name: {node.uname}",
-                by_hand=(f"hostnamectl set-hostname {node.node}   # on that host",),
+                by_hand=(advise_step(f"hostnamectl set-hostname {node.node}", node=node.node),),
             )
 
 
@@ -192,7 +193,7 @@ def _check_conf_differs(facts: Facts) -> Iterator[RuleResult]:
             subject="corosync.conf",
             message="differs between the nodes",
             chain="; ".join(f"{' '.join(names)}: {digest[:12]}" for digest, names in sorted(by_digest.items())),
-            by_hand=("pcs cluster sync   # on the node that has the right file",),
+            by_hand=(advise_step("pcs cluster sync", place="on the node that has the right file"),),
         )
 
 
@@ -218,7 +219,11 @@ def _check_runtime_differs(facts: Facts) -> Iterator[RuleResult]:
                 chain="; ".join(others),
                 yaml="timing: set knet_ping_interval and knet_ping_timeout beside token, so that all three change "
                 "together",
-                by_hand=("pcs cluster stop NODE && pcs cluster start NODE   # one by one",),
+                by_hand=(
+                    advise_step(
+                        (*SHELL, f"pcs cluster stop {node.node} && pcs cluster start {node.node}"), "one by one"
+                    ),
+                ),
             )
 
 

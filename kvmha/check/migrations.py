@@ -47,7 +47,7 @@ def _check_migrate_timeout(facts: Facts) -> Iterator[RuleResult]:
                 subject=guest.id,
                 message="timeout too short: every migration is aborted before the memory is copied",
                 chain=f"{forecast.chain}{assumed}; with reserves {limits[1]:g} s > migrate_to {limits[0]:g} s",
-                yaml=f"the templates compute the timeout from memory and migration.bandwidth; {APPLY}",
+                yaml="the templates compute the timeout from memory and migration.bandwidth; " + APPLY,
                 commands=set_timeout(facts, guest.resource, "migrate_to", limits[2]),
                 is_assumed=is_assumed,
             )
@@ -77,7 +77,7 @@ def _check_arrive_timeout(facts: Facts) -> Iterator[RuleResult]:
                 message="timeout too short: a guest that has arrived counts as failed, is stopped on both nodes, and "
                 "boots",
                 chain=f"migrate_from {limits[0]:g} s < {limits[1]:g} s",
-                yaml=f"the templates compute the timeout; {APPLY}",
+                yaml="the templates compute the timeout; " + APPLY,
                 commands=set_timeout(facts, guest.resource, "migrate_from", limits[2]),
             )
 

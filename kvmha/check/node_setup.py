@@ -5,6 +5,7 @@ from __future__ import annotations
 from kvmha.check.remedies import SETUP
 from kvmha.check.rule import ERROR, NODES, NOTE, WARNING, Problem, Rule, nodes_with
 from kvmha.facts.records import DRBD_AGENTS, PRIMARY_AGENT
+from kvmha.remedy import advise, advise_step
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -36,7 +37,7 @@ def _check_clock(facts: Facts) -> Iterator[RuleResult]:
                 "be compared",
                 chain="not synchronised",
                 yaml="hosts: time_servers",
-                by_hand=("systemctl enable --now chrony   # chronyd on other systems",),
+                by_hand=(advise_step("systemctl enable --now chrony", "chronyd on other systems", node=node.node),),
             )
 
 
@@ -47,7 +48,7 @@ def _check_power_key(facts: Facts) -> Iterator[RuleResult]:
                 subject=node_facts.node,
                 message="shuts down cleanly when its power button is pressed, so fencing by the button takes minutes",
                 chain=f"acpid runs, and acts on the button by {node_facts.acpid_rule}",
-                by_hand=(f"systemctl disable --now acpid.service acpid.socket   # on {node_facts.node}",),
+                by_hand=(advise_step("systemctl disable --now acpid.service acpid.socket", node=node_facts.node),),
             )
     for node, unknown in nodes_with(facts, "power_key"):
         if unknown:
@@ -75,8 +76,8 @@ def _check_libvirt_guests(facts: Facts) -> Iterator[RuleResult]:
                 message="libvirt-guests.service suspends or stops guests at shutdown and starts them at boot, without "
                 "the cluster",
                 chain="libvirt-guests.service is enabled",
-                yaml=f"the templates disable the service; {SETUP}",
-                by_hand=("systemctl disable libvirt-guests.service",),
+                yaml="the templates disable the service; " + SETUP,
+                by_hand=(advise_step("systemctl disable libvirt-guests.service", node=node.node),),
             )
 
 
@@ -93,8 +94,11 @@ def _check_shutdown_order(facts: Facts) -> Iterator[RuleResult]:
                     message=f"at shutdown {name} stops before the cluster has moved the guests, and the node is fenced",
                     chain=f"pacemaker.service is not After={name}",
                     by_hand=(
-                        "apt install --reinstall kvmha   # brings the drop-in for pacemaker.service that "
-                        "sets the order",
+                        advise_step(
+                            "apt install --reinstall kvmha",
+                            "brings the drop-in for pacemaker.service that sets the order",
+                            node=node.node if node else "",
+                        ),
                     ),
                 )
 
@@ -114,7 +118,7 @@ def _check_cluster_not_enabled(facts: Facts) -> Iterator[RuleResult]:
                 message="the cluster does not start at boot: after fencing the node stays out, and the next failure "
                 "finds no spare",
                 chain=f"{' and '.join(lacking)} not enabled",
-                by_hand=(f"pcs cluster enable {node.node}",),
+                by_hand=(advise(f"pcs cluster enable {node.node}"),),
             )
 
 
@@ -128,7 +132,7 @@ def _check_cold_start(facts: Facts) -> Iterator[RuleResult]:
             subject=", ".join(lacking),
             message="too few nodes start the cluster at boot for a quorum: after a blackout no guest starts",
             chain=f"corosync or Pacemaker is not enabled on {len(lacking)} of {len(facts.node_names)} nodes",
-            by_hand=("pcs cluster enable --all",),
+            by_hand=(advise("pcs cluster enable --all"),),
         )
 
 
@@ -146,7 +150,13 @@ def _check_two_libvirts(facts: Facts) -> Iterator[RuleResult]:
                 subject=node.node,
                 message="two libvirt daemons manage the same guests, and each daemon knows only some of the guests",
                 chain=f"{' and '.join(enabled)} are enabled",
-                by_hand=("systemctl disable --now libvirtd.service libvirtd.socket   # or the modular ones",),
+                by_hand=(
+                    advise_step(
+                        "systemctl disable --now libvirtd.service libvirtd.socket",
+                        "or the modular ones",
+                        node=node.node,
+                    ),
+                ),
             )
 
 

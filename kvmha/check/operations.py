@@ -6,6 +6,7 @@ from kvmha.check.guests import find_unknown_sizes
 from kvmha.check.remedies import APPLY, set_operation, set_timeout
 from kvmha.check.rule import CIB, ERROR, NOTE, WARNING, Problem, Rule
 from kvmha.policy import timing
+from kvmha.remedy import advise
 from kvmha.tools.pacemaker.cib import is_true, parse_interval_ms, parse_timeout_ms
 
 TYPE_CHECKING = False
@@ -43,7 +44,7 @@ def _check_timeout_unset(facts: Facts) -> Iterator[RuleResult]:
                 chain=f"{unreadable}, which Pacemaker cannot read"
                 if unreadable
                 else f"no timeout of {', '.join(lacking)}, and none in the defaults of operations",
-                yaml=f"the templates set the timeouts; {APPLY}",
+                yaml="the templates set the timeouts; " + APPLY,
                 commands=tuple(
                     command
                     for name in lacking
@@ -70,7 +71,7 @@ def _check_stop_timeout(facts: Facts) -> Iterator[RuleResult]:
                 "the node is fenced",
                 chain=f"guest {guest.shutdown_s:g} + slack {timing.STOP_SLACK_S:g} + reserve {timing.STOP_RESERVE_S:g}"
                 f"{_format_slack(guest)} = {limits[1]:g} s > stop {limits[0]:g} s",
-                yaml=f"the templates compute the timeout; {APPLY}",
+                yaml="the templates compute the timeout; " + APPLY,
                 commands=set_timeout(facts, guest.resource, "stop", limits[2]),
                 is_assumed=_rests_on_shutdown_time(facts, guest),
             )
@@ -98,7 +99,7 @@ def _check_start_timeout(facts: Facts) -> Iterator[RuleResult]:
                 subject=guest.id,
                 message="timeout too short: a slow start counts as failed, and the guest goes to the next node",
                 chain=f"libvirt and QEMU {timing.START_BASE_S:g} s{memory} = {limits[1]:g} s > start {limits[0]:g} s",
-                yaml=f"the templates compute the timeout; {APPLY}",
+                yaml="the templates compute the timeout; " + APPLY,
                 commands=set_timeout(facts, guest.resource, "start", limits[2]),
             )
 
@@ -113,7 +114,11 @@ def _check_lock_timeout(facts: Facts) -> Iterator[RuleResult]:
                 "storage is unlocked",
                 chain=f"locks of a lost node {guest.lock_s:g} s + libvirt and QEMU {limits[1] - guest.lock_s:g} s = "
                 f"{limits[1]:g} s > start {limits[0]:g} s",
-                yaml=f"guests: lock_time: {guest.lock_s:g}; then kvmha cluster apply",
+                yaml=advise(
+                    "kvmha cluster apply cluster.yaml",
+                    condition=f"guests: lock_time: {guest.lock_s:g}; then",
+                    blanks=["cluster.yaml"],
+                ),
                 commands=set_timeout(facts, guest.resource, "start", limits[2]),
             )
 

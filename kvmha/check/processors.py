@@ -9,6 +9,7 @@ from kvmha.check.rule import CIB, NODES, NOTE, WARNING, Problem, Rule, find_unkn
 from kvmha.facts.records import KEPT, definition_path
 from kvmha.policy.cluster_processor import choose_cpu, describe_cpu, describe_harm, describe_lacks, find_differences
 from kvmha.policy.processors import CUSTOM, EMULATED, HOST_MODEL, KVM, Cpu
+from kvmha.remedy import advise
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -75,15 +76,19 @@ def _check_guests(facts: Facts, *, are_named: bool) -> Iterator[RuleResult]:
                 yield Problem(
                     subject=guest.id,
                     message=f"cannot migrate live to every node with the processor that it still runs with: {lacks}",
-                    by_hand=(f"kvmha guest restart {guest.id}",),
+                    by_hand=(advise(f"kvmha guest restart {guest.id}"),),
                 )
         elif (cpu.mode == CUSTOM) == are_named and (cpu.model if are_named else guest.can_migrate):
             lacks, model = judge(cpu, kind, names)
-            take_over = () if path.startswith(KEPT) else (f"kvmha guest add {guest.id}",)
+            take_over = () if path.startswith(KEPT) else (advise(f"kvmha guest add {guest.id}"),)
             yield Problem(
                 subject=guest.id,
                 message=f"{describe_harm(cpu)}: {lacks} (all have {model})",
-                by_hand=(*take_over, f"kvmha guest set {guest.id} cpu=cluster", f"kvmha guest restart {guest.id}"),
+                by_hand=(
+                    *take_over,
+                    advise(f"kvmha guest set {guest.id} cpu=cluster"),
+                    advise(f"kvmha guest restart {guest.id}"),
+                ),
             )
 
 

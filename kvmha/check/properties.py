@@ -7,6 +7,7 @@ from kvmha.check.rule import CIB, ERROR, NODES, NOTE, RING, WARNING, Problem, Ru
 from kvmha.policy import timing
 from kvmha.policy.cluster_snapshot import INFINITY, parse_score
 from kvmha.policy.formats import format_exact_seconds
+from kvmha.remedy import advise_step
 from kvmha.tools.pacemaker.cib import is_true, parse_interval_ms
 
 TYPE_CHECKING = False
@@ -47,8 +48,8 @@ def _check_maintenance_mode(facts: Facts) -> Iterator[RuleResult]:
             message="on: the cluster monitors and recovers nothing",
             chain="maintenance-mode=true",
             by_hand=(
-                *(f"{command}   # first, or its monitor stays off" for command in clear),
-                set_property(facts, "maintenance-mode", "false") + "   # when the work is done",
+                *(advise_step(command, "first, or its monitor stays off") for command in clear),
+                advise_step(set_property(facts, "maintenance-mode", "false"), condition="when the work is done"),
             ),
         )
 
@@ -101,7 +102,7 @@ def _check_start_fatal(facts: Facts) -> Iterator[RuleResult]:
             message="one failed start, such as during a restart of libvirtd, bans a guest from a node until an "
             "administrator cleans up",
             chain="start-failure-is-fatal=true (the default)",
-            yaml=f"the templates set this option; {APPLY}",
+            yaml="the templates set this option; " + APPLY,
             commands=(*dict.fromkeys(limits), set_property(facts, "start-failure-is-fatal", "false")),
         )
 
@@ -167,7 +168,7 @@ def _check_node_standby(facts: Facts) -> Iterator[RuleResult]:
                     subject=node.name,
                     message="takes no guests when another node fails",
                     chain=f"{name}={node.attributes[name]}",
-                    by_hand=(f"pcs node un{name} {node.name}   # when the work there is done",),
+                    by_hand=(advise_step(f"pcs node un{name} {node.name}", condition="when the work there is done"),),
                 )
 
 
@@ -193,7 +194,7 @@ def _check_load_threshold(facts: Facts) -> Iterator[RuleResult]:
             message="on busy hosts, recovery runs one action at a time",
             chain=f"load-threshold {text} %; a load of {2 * int(text) / 100:g} per processor leaves one action per "
             "node",
-            yaml=f"the templates set this option; {APPLY}",
+            yaml="the templates set this option; " + APPLY,
             commands=(set_property(facts, "load-threshold", "1000%"),),
         )
 
@@ -207,7 +208,7 @@ def _check_transition_delay(facts: Facts) -> Iterator[RuleResult]:
             message=late if delay < SCHEDULER_PAUSE_S else "every recovery starts later than necessary",
             chain=f"transition-delay {format_exact_seconds(delay)}; Pacemaker sleeps for "
             f"{format_exact_seconds(SCHEDULER_PAUSE_S)} if it decides while the loss of a node is still being recorded",
-            yaml=f"the templates set this option; {APPLY}",
+            yaml="the templates set this option; " + APPLY,
             commands=(set_property(facts, "transition-delay", f"{timing.TRANSITION_DELAY_MS}ms", force=True),),
         )
 
@@ -274,7 +275,13 @@ def _check_pacemaker_stop_limit(facts: Facts) -> Iterator[RuleResult]:
                 subject=node.node,
                 message="at a reboot systemd kills Pacemaker while guests still migrate or shut down",
                 chain=f"{chain} > TimeoutStopSec of pacemaker.service {format_exact_seconds(unit.stop_timeout_s)}",
-                by_hand=(f"systemctl edit pacemaker.service   # TimeoutStopSec={_round_up_to_minutes(needed)}min",),
+                by_hand=(
+                    advise_step(
+                        "systemctl edit pacemaker.service",
+                        f"TimeoutStopSec={_round_up_to_minutes(needed)}min",
+                        node=node.node,
+                    ),
+                ),
             )
 
 

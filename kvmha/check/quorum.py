@@ -6,6 +6,7 @@ from kvmha.check.remedies import ONLY_NEW, set_property
 from kvmha.check.rule import CIB, ERROR, NODES, NOTE, RING, WARNING, Problem, Rule, nodes_with, required_ring
 from kvmha.policy.formats import format_count
 from kvmha.policy.quorum.votes import keeps_tie_breaker
+from kvmha.remedy import advise, advise_step
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -24,7 +25,7 @@ def _quorum(facts: Facts) -> Quorum:
 
 def _update_steps(**values: str) -> tuple[str, ...]:
     options = " ".join(f"{name}={value}" for name, value in values.items())
-    return (f"pcs quorum update {options}   # with the cluster stopped",)
+    return (advise_step(f"pcs quorum update {options}", condition="with the cluster stopped"),)
 
 
 def _remove_option_steps(name: str) -> tuple[str, ...]:
@@ -33,7 +34,7 @@ def _remove_option_steps(name: str) -> tuple[str, ...]:
 
 
 def _device_steps(options: str) -> tuple[str, ...]:
-    return (f"pcs quorum device update {options}   # with the cluster stopped",)
+    return (advise_step(f"pcs quorum device update {options}", condition="with the cluster stopped"),)
 
 
 def _check_quorum_provider(facts: Facts) -> Iterator[RuleResult]:
@@ -149,7 +150,7 @@ def _check_votes_differ(facts: Facts) -> Iterator[RuleResult]:
                 subject=node.node,
                 message="corosync's expected votes differ from corosync.conf, until corosync is restarted",
                 chain=f"corosync expects {node.expected_votes} votes; the file has {wanted}",
-                by_hand=(f"corosync-quorumtool -e {wanted}",),
+                by_hand=(advise_step(f"corosync-quorumtool -e {wanted}", node=node.node),),
             )
 
 
@@ -204,8 +205,10 @@ def _check_device_inside(facts: Facts) -> Iterator[RuleResult]:
                 chain=f"host {device.host} is an address of {node.name}",
                 yaml="quorum: device: {host: a third machine}",
                 by_hand=(
-                    "pcs quorum device remove",
-                    f"pcs quorum device add model net host=HOST algorithm={device.algorithm}",
+                    advise("pcs quorum device remove"),
+                    advise(
+                        f"pcs quorum device add model net host=HOST algorithm={device.algorithm}", blanks=["host=HOST"]
+                    ),
                 ),
             )
 

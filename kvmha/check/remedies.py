@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import shlex
 
+from kvmha.remedy import advise
 from kvmha.tools.pacemaker.cib.properties import RENAMED
 
 TYPE_CHECKING = False
@@ -17,10 +18,14 @@ if TYPE_CHECKING:
     from kvmha.facts import Facts
     from kvmha.tools.pacemaker.cib import Operation, Resource
 
-APPLY = "run kvmha cluster apply cluster.yaml, with --overwrite ID for a change by hand"
+APPLY = (
+    "run "
+    + advise("kvmha cluster apply cluster.yaml", blanks=["cluster.yaml"])
+    + ", with --overwrite ID for a change by hand"
+)
 """For a remedy in cluster.yaml that changes the CIB, or a value that corosync reloads."""
 
-SETUP = "run kvmha cluster setup cluster.yaml"
+SETUP = "run " + advise("kvmha cluster setup cluster.yaml", blanks=["cluster.yaml"])
 """For one that changes a host's files or services, which apply never does."""
 
 ONLY_NEW = "a cluster in use needs the step by hand"

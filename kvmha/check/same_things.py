@@ -6,6 +6,7 @@ from kvmha.check.guests import AREA
 from kvmha.check.rule import CIB, ERROR, NODES, Problem, Rule, nodes_with
 from kvmha.facts import guest_disks
 from kvmha.policy import disk_places
+from kvmha.remedy import advise, advise_step
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -39,9 +40,16 @@ def _describe_local_disk(facts: Facts, guest: GuestFacts, path: str, others: lis
         subject=guest.id,
         message=f"{path} is not one disk for all of its nodes: {harm}",
         by_hand=(
-            "mount the shared storage where it is missing; or move the disk into a pool (kvmha disk move); or keep the "
-            f"guest on one node, unprotected (kvmha guest set {guest.id} nodes=NODE)",
-            *([f"{forget}   # only if you have put its current disk on another node yourself"] * bool(others)),
+            "mount the shared storage where it is missing; or move the disk into a pool ("
+            + advise(f"kvmha disk move {guest.id} DISK POOL", blanks=["DISK", "POOL"])
+            + "); or keep the guest on one node, unprotected ("
+            + advise(f"kvmha guest set {guest.id} nodes=NODE", blanks=["nodes=NODE"])
+            + ")",
+            *(
+                [advise_step(forget, condition="only if you have put its current disk on another node yourself")]
+                if others
+                else []
+            ),
         ),
     )
 
@@ -72,7 +80,13 @@ def _check_secret_differs(facts: Facts) -> Iterator[RuleResult]:
                     subject=guest.id,
                     message=f"its secret {label} has one value on {groups}: with a wrong one it does not start",
                     chain="digests of the values in /etc/libvirt/secrets",
-                    by_hand=("virsh secret-set-value --interactive UUID   # on each node that has a wrong value",),
+                    by_hand=(
+                        advise_step(
+                            "virsh secret-set-value --interactive UUID",
+                            place="on each node that has a wrong value",
+                            blanks=["UUID"],
+                        ),
+                    ),
                 )
 
 

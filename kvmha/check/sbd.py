@@ -9,6 +9,7 @@ from kvmha.facts.fence_times import fence_timeout
 from kvmha.facts.from_files import sbd_facts
 from kvmha.policy import timing
 from kvmha.policy.formats import format_exact_seconds
+from kvmha.remedy import advise, advise_step
 from kvmha.tools.fencing.sbd import node_name
 from kvmha.tools.pacemaker.cib.properties import version_of
 
@@ -53,7 +54,13 @@ def _check_sbd_msgwait(facts: Facts) -> Iterator[RuleResult]:
                 chain=f"msgwait {format_exact_seconds(sbd.msgwait_s)} < 2 x watchdog timeout "
                 f"{format_exact_seconds(sbd.watchdog_s)}",
                 yaml="sbd: leave msgwait out, so that it follows watchdog_timeout",
-                by_hand=(f"sbd -d DEVICE -1 {sbd.watchdog_s:g} -4 {2 * sbd.watchdog_s:g} create   # cluster stopped",),
+                by_hand=(
+                    advise_step(
+                        f"sbd -d DEVICE -1 {sbd.watchdog_s:g} -4 {2 * sbd.watchdog_s:g} create",
+                        condition="cluster stopped",
+                        blanks=["DEVICE"],
+                    ),
+                ),
             )
 
 
@@ -90,10 +97,9 @@ def _check_sbd_watchdog_wait(facts: Facts) -> Iterator[RuleResult]:
                 chain=f"stonith-watchdog-timeout {wait:g} s < 2 x SBD_WATCHDOG_TIMEOUT {sbd.watchdog_s:g} s",
                 yaml="sbd: leave stonith_watchdog_timeout out, so that it follows watchdog_timeout",
                 by_hand=(
-                    set_property(
-                        facts,
-                        "stonith-watchdog-timeout",
-                        f"{_round_up(2 * sbd.watchdog_s)}s   # once sbd runs on all nodes",
+                    advise_step(
+                        set_property(facts, "stonith-watchdog-timeout", f"{_round_up(2 * sbd.watchdog_s)}s"),
+                        condition="once sbd runs on all nodes",
                     ),
                 ),
             )
@@ -162,10 +168,9 @@ def _check_sbd_watchdog_unset(facts: Facts) -> Iterator[RuleResult]:
                 chain="no SBD_DEVICE; stonith-watchdog-timeout 0",
                 yaml="sbd: {stonith_watchdog_timeout: twice watchdog_timeout}",
                 by_hand=(
-                    set_property(
-                        facts,
-                        "stonith-watchdog-timeout",
-                        f"{_round_up(2 * sbd.watchdog_s)}s   # once sbd runs on all nodes",
+                    advise_step(
+                        set_property(facts, "stonith-watchdog-timeout", f"{_round_up(2 * sbd.watchdog_s)}s"),
+                        condition="once sbd runs on all nodes",
                     ),
                 ),
             )
@@ -181,7 +186,7 @@ def _check_watchdog_without_sbd(facts: Facts) -> Iterator[RuleResult]:
             "the node",
             chain=f"stonith-watchdog-timeout {wait:g} s; have-watchdog=false",
             yaml="sbd: the section that sets sbd up",
-            by_hand=(set_property(facts, "stonith-watchdog-timeout", "") + "   # or set up sbd",),
+            by_hand=(advise_step(set_property(facts, "stonith-watchdog-timeout", ""), "or set up sbd"),),
         )
 
 
@@ -195,7 +200,7 @@ def _check_sbd_diskless_pair(facts: Facts) -> Iterator[RuleResult]:
                 message="without a disk sbd acts only on the loss of quorum, which two nodes with two_node never lose",
                 chain="2 nodes, no quorum device, no SBD_DEVICE",
                 yaml="quorum: {device: ...}, or sbd: {devices: [...]}",
-                by_hand=("pcs quorum device add model net host=HOST algorithm=ffsplit",),
+                by_hand=(advise("pcs quorum device add model net host=HOST algorithm=ffsplit", blanks=["host=HOST"]),),
             )
 
 
@@ -211,7 +216,9 @@ def _check_sbd_device_sync(facts: Facts) -> Iterator[RuleResult]:
                 chain=f"quorum device sync_timeout {device.times.sync_timeout / 1000:g} s > watchdog timeout "
                 f"{sbd.watchdog_s:g} s",
                 yaml=f"sbd: {{watchdog_timeout: {int(device.times.sync_timeout / 1000) + 5}}}",
-                by_hand=(f"pcs stonith sbd enable SBD_WATCHDOG_TIMEOUT={int(device.times.sync_timeout / 1000) + 5}",),
+                by_hand=(
+                    advise(f"pcs stonith sbd enable SBD_WATCHDOG_TIMEOUT={int(device.times.sync_timeout / 1000) + 5}"),
+                ),
             )
 
 
@@ -232,7 +239,7 @@ def _check_sbd_delay_start(facts: Facts) -> Iterator[RuleResult]:
                 chain=f"SBD_DELAY_START {sbd.delay_start_s:g} s < token + consensus {lost:g} + delay {delay:g} + "
                 f"msgwait {sbd.msgwait_s:g} = {least:g} s",
                 yaml="sbd: {delay_start: yes}",
-                by_hand=(f"pcs stonith sbd enable SBD_DELAY_START={_round_up(least)}",),
+                by_hand=(advise(f"pcs stonith sbd enable SBD_DELAY_START={_round_up(least)}"),),
             )
 
 
@@ -253,8 +260,14 @@ def _check_sbd_start_limit(facts: Facts) -> Iterator[RuleResult]:
                     message="the start of sbd times out during SBD_DELAY_START, and systemd starts neither corosync "
                     "nor Pacemaker",
                     chain=f"TimeoutStartSec {limit:g} s <= SBD_DELAY_START {sbd.delay_start_s:g} s",
-                    yaml=f"the templates write the drop-in; {SETUP}",
-                    by_hand=(f"systemctl edit sbd.service   # TimeoutStartSec={_round_up(1.2 * sbd.delay_start_s)}",),
+                    yaml="the templates write the drop-in; " + SETUP,
+                    by_hand=(
+                        advise_step(
+                            "systemctl edit sbd.service",
+                            f"TimeoutStartSec={_round_up(1.2 * sbd.delay_start_s)}",
+                            node=node.node,
+                        ),
+                    ),
                 )
 
 
@@ -285,7 +298,7 @@ def _check_sbd_no_watchdog(facts: Facts) -> Iterator[RuleResult]:
                 message="no watchdog: sbd does not start, and nothing resets the node",
                 chain="no /dev/watchdog",
                 yaml="sbd: {module: softdog}, if the hardware has none",
-                by_hand=("modprobe softdog   # and /etc/modules-load.d/watchdog.conf",),
+                by_hand=(advise_step("modprobe softdog", "and /etc/modules-load.d/watchdog.conf", node=node.node),),
             )
 
 
@@ -306,8 +319,8 @@ def _check_sbd_differs(facts: Facts) -> Iterator[RuleResult]:
                 f"{name}: {len(sbd.devices)} disks, watchdog {sbd.watchdog_s:g} s, msgwait {sbd.msgwait_s:g} s"
                 for name, sbd in sorted(by_node.items())
             ),
-            yaml=f"the section sbd sets disks and times for all nodes; {SETUP}",
-            by_hand=("pcs stonith sbd config   # shows what each node has",),
+            yaml="the section sbd sets disks and times for all nodes; " + SETUP,
+            by_hand=(advise_step("pcs stonith sbd config", "shows what each node has"),),
         )
 
 
@@ -330,7 +343,7 @@ def _check_sbd_node_name(facts: Facts) -> Iterator[RuleResult]:
                 subject=node.node,
                 message=f"sbd has another name for this node than the cluster: {result}",
                 chain=f"sbd: {name}; the cluster: {node.node}",
-                yaml=f"{SETUP}, which writes the name; then drain and reboot one node after the other",
+                yaml=SETUP + ", which writes the name; then drain and reboot one node after the other",
                 by_hand=(f'SBD_OPTS="-n {node.node}"   # in {SETTINGS_FILES}; then drain and reboot {node.node}',),
             )
 

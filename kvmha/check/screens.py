@@ -5,6 +5,7 @@ from __future__ import annotations
 from kvmha.check.guests import AREA
 from kvmha.check.rule import CIB, NODES, WARNING, Problem, Rule, find_unknown_nodes
 from kvmha.facts.records import KEPT, definition_path
+from kvmha.remedy import advise, advise_step
 from kvmha.tools.pacemaker import guest_definitions
 from kvmha.tools.pacemaker.cib import own_properties
 
@@ -23,9 +24,9 @@ def _check_open_screen(facts: Facts) -> Iterator[RuleResult]:
         seen = [each for node in facts.nodes for each in node.definitions or () if each.path == path]
         kinds = sorted({kind for each in seen for kind in each.open_screens})
         kinds = [kind for kind in kinds if kind not in _find_passwords(facts, path)]
-        restart = f"kvmha guest restart {guest.id}   # the port is open until then"
+        restart = advise_step(f"kvmha guest restart {guest.id}", "the port is open until then")
         change = (
-            f"kvmha guest set {guest.id} -- --edit all --graphics listen=none"
+            advise(f"kvmha guest set {guest.id} -- --edit all --graphics listen=none")
             if path.startswith(KEPT)
             else f"in <graphics> of {path}, on every node: <listen type='none'/>, and no port, autoport or listen"
         )

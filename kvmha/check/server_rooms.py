@@ -12,6 +12,7 @@ from kvmha.facts.quorum_settings import quorum_settings
 from kvmha.policy import server_rooms
 from kvmha.policy.network_links import normalize_address
 from kvmha.policy.power_agents import REMOTE_AGENTS
+from kvmha.remedy import advise_step
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -80,7 +81,11 @@ def _check_fencing(facts: Facts) -> Iterator[RuleResult]:
                 "and start none of their guests until an administrator confirms that those nodes are off",
                 chain=f"{', '.join(nodes)}: fenced by {', '.join(devices) or 'nothing'}",
                 yaml=server_rooms.FENCING_REMEDY,
-                by_hand=(f"kvmha cluster start --without {' --without '.join(nodes)}   # after the loss",),
+                by_hand=(
+                    advise_step(
+                        f"kvmha cluster start --without {' --without '.join(nodes)}", condition="after the loss"
+                    ),
+                ),
             )
 
 

@@ -7,6 +7,7 @@ from kvmha.facts.fence_times import fence_timeout, fence_times
 from kvmha.policy import timing
 from kvmha.policy.formats import format_exact_seconds
 from kvmha.policy.timing.recovery import DECIDE_MOST_S
+from kvmha.remedy import advise
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -47,7 +48,7 @@ def _check_ticket_overlap(facts: Facts) -> Iterator[RuleResult]:
                 message="keeps running when the ticket is lost, while the other site starts the resource as well",
                 chain=f"loss-policy freeze of {constraint.id}",
                 yaml="booth: tickets: {loss_policy: fence}",
-                by_hand=(f"pcs constraint ticket add {ticket.name} {constraint.resource} loss-policy=fence",),
+                by_hand=(advise(f"pcs constraint ticket add {ticket.name} {constraint.resource} loss-policy=fence"),),
             )
             continue
         needed, chain = _longest_fencing(facts) if policy == "fence" else _longest_stop(facts, constraint)

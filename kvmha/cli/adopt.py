@@ -11,6 +11,7 @@ from kvmha.errors import UserError
 from kvmha.gather import stopped_resources
 from kvmha.operations.frame import UnfinishedError, operate
 from kvmha.policy.claims import CONTROL
+from kvmha.remedy import advise, join
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -36,7 +37,7 @@ def handler(args: argparse.Namespace, host: Host) -> int:
         if args.dry_run or plan.refusals:
             report.finish(direction=plan.direction, resources=[_swap_as_json(swap) for swap in plan.swaps])
         if plan.refusals:
-            raise UserError("\n".join(plan.refusals))
+            raise UserError(join("\n", plan.refusals))
         if not operation.proceed(by_transaction=True):
             return 0
         predict = functools.partial(stopped_resources.predict_stopped, host)
@@ -88,7 +89,10 @@ def _print_proofs(proofs: tuple[Proof, ...], plan: AdoptPlan, report: ChangeRepo
         if proof.restarts_on:
             print("    Pacemaker restarts it when a parameter is changed, unless it was moved or started before")
     if plan.direction == adopt_plan.TO_KVMHA:
-        print("for a cluster without a cluster.yaml, this writes a first one: kvmha cluster describe cluster.yaml")
+        print(
+            "for a cluster without a cluster.yaml, this writes a first one: "
+            + advise("kvmha cluster describe cluster.yaml", blanks=["cluster.yaml"])
+        )
 
 
 def _format_places(proof: Proof) -> str:

@@ -9,6 +9,7 @@ from kvmha.cli.output import print_progress, start_report
 from kvmha.errors import UserError
 from kvmha.policy.formats import format_bytes
 from kvmha.policy.secret_names import hide_logins
+from kvmha.remedy import advise, with_remedy
 from kvmha.repositories import stored_disks
 from kvmha.restore.restore_folder import restore_to_folder
 from kvmha.restore.restore_in_place import InPlaceOrder, RestoredDisks, restore_in_place
@@ -98,7 +99,11 @@ def _overwrite(
     command = _format_command(args, backup)
     order = InPlaceOrder(disks=tuple(args.disks), verify=args.verify, override=args.override, command=command)
     restored = restore_in_place(host, restic, backup, order, confirm, print_progress, is_dry_run=args.dry_run)
-    for note in () if args.dry_run else (*restored.notes, f"restored (kvmha guest start {guest} starts it)"):
+    for note in (
+        ()
+        if args.dry_run
+        else (*restored.notes, with_remedy("restored", advise(f"kvmha guest start {guest}", "starts it")))
+    ):
         report.step(f"{guest}: {note}")
     paths = {disk.target: disk.path for disk in restored.disks}
     return {"folder": None, "disks": paths, "objections": restored.objections, "notes": restored.notes}

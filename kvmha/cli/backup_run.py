@@ -11,6 +11,7 @@ from kvmha.cli.output import print_progress, start_report
 from kvmha.copies.copy_lines import format_proof
 from kvmha.errors import UserError
 from kvmha.interruption import Interruptible
+from kvmha.remedy import advise
 from kvmha.repositories import cluster_records, repository
 from kvmha.tools.systemd import background
 
@@ -68,7 +69,9 @@ def _back_up(args: argparse.Namespace, host: Host, printer: _Printer) -> None:
 def _work_for_site(args: argparse.Namespace, host: Host) -> int:
     """Do what another node asks for a switch of sites, at the usual priority: the guest's users are waiting."""
     if len(args.guests) != 1 or args.dry_run or args.full or args.override:
-        raise UserError("expected one GUEST, and no other option (run kvmha site switch at the standby site)")
+        raise UserError(
+            "expected one GUEST, and no other option", "run " + advise("kvmha site switch", place="at the standby site")
+        )
     printer, (guest,) = _Printer(start_report(args), is_due=False), args.guests
     with Interruptible():
         if args.give_back:

@@ -9,6 +9,7 @@ from kvmha.facts import facts_from_files, first_description
 from kvmha.gather.cluster_source import read_text_file
 from kvmha.host import CommandError
 from kvmha.policy.secret_names import hide_logins
+from kvmha.remedy import advise
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.pacemaker_errors import no_answer_error
@@ -34,8 +35,9 @@ def show_description(args: argparse.Namespace, host: Host) -> int:
     text = stored_description.read_text(cib.parse(configuration))
     if text is None:
         raise UserError(
-            "no description in the cluster (kvmha cluster apply cluster.yaml stores it; "
-            "kvmha cluster describe writes a first one)"
+            "no description in the cluster",
+            advise("kvmha cluster apply cluster.yaml", "stores it", blanks=["cluster.yaml"]),
+            advise("kvmha cluster describe", "writes a first one"),
         )
     # An earlier kvmha has stored more of it.
     text = hide_logins(description_text.hide_secrets(text))
@@ -60,11 +62,11 @@ def render_files(args: argparse.Namespace, host: Host) -> int:
     print(f"all steps: {out}/README.md")
     # Scripts bring no definitions of guests, and leave no record from which a later apply knows changes by hand.
     is_enough = args.flavour != "pcs" and all(guest.config for guest in wanted.guests)
-    command = f"sh {script}" if is_enough else f"kvmha cluster apply {args.description}"
+    command = f"sh {script}" if is_enough else advise(f"kvmha cluster apply {args.description}")
     if "libvirt/certificates.sh" in files:
         print(f"for migrations: sh {out}/libvirt/certificates.sh FOLDER makes certificates; copy them to the nodes")
     print(
         "next: copy the folder to every node, and run there as root: sh node.sh, then sh libvirt/setup.sh; "
-        f"then on {first}: {password}{command}"
+        f"then on {first}: {password}" + command
     )
     return 0

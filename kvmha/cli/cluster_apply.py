@@ -14,6 +14,7 @@ from kvmha.errors import UserError
 from kvmha.operations.frame import operate
 from kvmha.policy.secret_names import HIDDEN, hide_addresses
 from kvmha.record import plain
+from kvmha.remedy import advise, with_remedy
 from kvmha.tools.pacemaker import cib, crmsh, pcs
 from kvmha.tools.pacemaker.cib import definition_changes
 from kvmha.tools.pacemaker.cib import difference as differences
@@ -70,7 +71,7 @@ def _apply(args: argparse.Namespace, host: Host) -> int:
     reason = find_refusal(host, wanted, plan, options)
     if args.dry_run:
         if reason:
-            report.step(f"would be refused: {reason}")
+            report.step("would be refused: " + reason)
         elif not args.json:
             report.finish()
         return DIFFERENT if plan.to_do() else 0
@@ -161,7 +162,12 @@ def _file_lines(args: argparse.Namespace, files: HostFiles) -> Iterator[str]:
     if files.differing:
         yield f"apply installs no host files; this command does: {_install_command(args, files)}"
     for node, reason in files.unknown.items():
-        yield f"not compared: host files of {node}: {reason} (run kvmha cluster diff there, as root)"
+        yield with_remedy(
+            f"not compared: host files of {node}: {reason}",
+            "run "
+            + advise("kvmha cluster diff cluster.yaml", node=node, place="there", blanks=["cluster.yaml"])
+            + ", as root",
+        )
 
 
 def _install_command(args: argparse.Namespace, files: HostFiles) -> str:
@@ -217,8 +223,13 @@ def _double_fencing_lines(plan: ApplyPlan) -> Iterator[str]:
     for old, address in list_devices(plan.comparison.by_hand(), differences.REMOVE):
         twins = ", ".join(name for name, other in new if address and other == address)
         if twins:
-            remedy = f"run kvmha fence prove; if it passes, run pcs stonith delete {old}"
-            yield f"{old} has the same address as the new {twins} ({remedy})"
+            remedy = (
+                "run "
+                + advise("kvmha fence prove")
+                + "; "
+                + advise(f"pcs stonith delete {old}", condition="if it passes, run")
+            )
+            yield with_remedy(f"{old} has the same address as the new {twins}", remedy)
 
 
 def _manual_headline(difference: Difference) -> str:

@@ -6,6 +6,7 @@ import sys
 
 from kvmha.apply.describe_cluster import describe_cluster, write_description
 from kvmha.cli.output import start_report
+from kvmha.remedy import advise, with_remedy
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -31,7 +32,12 @@ def describe(args: argparse.Namespace, host: Host) -> int:
     if not described.errors:
         count = len(described.additions)
         added = f"adds kvmha's settings to {count} items" if count > 1 else "adds kvmha's settings to 1 item"
-        lines.append(f"applying it restarts nothing, and {added if count else 'changes nothing'} (kvmha cluster diff)")
+        lines.append(
+            with_remedy(
+                f"applying it restarts nothing, and {added if count else 'changes nothing'}",
+                advise(("kvmha", "cluster", "diff", path or "FILE"), blanks=() if path else ["FILE"]),
+            )
+        )
     for line in lines:
         print(line, file=sys.stdout if path and not args.json else sys.stderr)
     if path or args.json:

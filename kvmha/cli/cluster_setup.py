@@ -12,6 +12,7 @@ from kvmha.apply.host_preparation import CertificateOptions
 from kvmha.cli import cluster_apply
 from kvmha.cli.output import start_report
 from kvmha.operations.frame import operate
+from kvmha.remedy import advise, with_remedy
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -53,7 +54,12 @@ def _run(args: argparse.Namespace, work: Callable[[ApplyOptions, CertificateOpti
         return 0
     kept = [difference.item.id for difference in result.plan.comparison.by_hand()]
     if kept:
-        report.step(f"not in the description, and kept: {', '.join(kept)} (see kvmha cluster diff)")
+        report.step(
+            with_remedy(
+                f"not in the description, and kept: {', '.join(kept)}",
+                "see " + advise(("kvmha", "cluster", "diff", args.description)),
+            )
+        )
     code = cluster_apply.print_applied(result.plan, result.applied, report, is_fencing_proven=result.is_fencing_proven)
     if result.is_fencing_proven:
         return code

@@ -12,6 +12,7 @@ from kvmha.errors import UserError
 from kvmha.guests.disks import add, grow, move, overview, remove
 from kvmha.policy.formats import format_bytes
 from kvmha.record import plain
+from kvmha.remedy import advise
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -65,7 +66,9 @@ def _run_verb(args: argparse.Namespace, host: Host, options: ChangeOptions) -> D
     if args.cancel:
         return move.cancel_move(host, args.guest, args.disk, options)
     if not args.pool:
-        raise UserError(f"{args.guest}: no pool given (name the target pool; kvmha pool list shows the pools)")
+        raise UserError(
+            f"{args.guest}: no pool given", "name the target pool", advise("kvmha pool list", "shows the pools")
+        )
     if not 0 <= args.bandwidth <= MOST_MIB_S:
         raise UserError(f"--bandwidth: not valid: {args.bandwidth} (expected MiB/s, such as 100)")
     pool = args.pool.removeprefix("pool=")

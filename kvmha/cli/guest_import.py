@@ -6,6 +6,7 @@ from kvmha.cli.change_options import make_options
 from kvmha.cli.output import print_progress, start_report
 from kvmha.imports.guest_import import ImportOrder, import_guest
 from kvmha.record import plain
+from kvmha.remedy import advise, with_remedy
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -27,12 +28,17 @@ def run(args: argparse.Namespace, host: Host) -> int:
     outcome = import_guest(host, order, options)
     name = outcome.addition.guest
     if outcome.addition.result == "added" and not args.json:
-        remedy = f"keep the old guest off for good, then run kvmha guest start {name}"
-        print(f"{name}: would be added, stopped" if args.dry_run else f"{name}: added, stopped ({remedy})")
+        remedy = advise(f"kvmha guest start {name}", condition="keep the old guest off for good, then run")
+        print(f"{name}: would be added, stopped" if args.dry_run else with_remedy(f"{name}: added, stopped", remedy))
     report.finish(
         **plain(outcome.addition), firmware=outcome.firmware, boot=outcome.boot, interfaces=outcome.interfaces,
         left_out=outcome.left_out, changed=outcome.changed, trial=outcome.trial,
     )  # fmt: skip
     if outcome.has_failed_trial:
-        print_progress(f"kvmha: {name}: the test boot of --try failed (check its devices with kvmha guest edit {name})")
+        print_progress(
+            with_remedy(
+                f"kvmha: {name}: the test boot of --try failed",
+                "check its devices with " + advise(f"kvmha guest edit {name}"),
+            )
+        )
     return FAILED if outcome.has_failed_trial else 0

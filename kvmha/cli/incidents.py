@@ -9,6 +9,7 @@ from kvmha.cli import output
 from kvmha.errors import UserError
 from kvmha.incidents import page, store
 from kvmha.record import plain
+from kvmha.remedy import advise
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -30,7 +31,7 @@ def run(args: argparse.Namespace, host: Host) -> int:
         _print_incident(store.read_incident(host, args.id), args)
         return 0
     if args.html:
-        raise UserError("--html: needs the ID of a report (kvmha incidents lists them)")
+        raise UserError("--html: needs the ID of a report", advise("kvmha incidents", "lists them"))
     if args.limit < 1:
         raise UserError(f"--limit: invalid number: {args.limit} (expected 1 or more)")
     incidents = [incident for incident, _ in zip(store.read_incidents(host), range(args.limit))]

@@ -7,6 +7,7 @@ from pathlib import Path
 from kvmha.cli.arguments import add_change_options
 from kvmha.cli.output import start_report
 from kvmha.errors import UserError
+from kvmha.remedy import advise
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -44,6 +45,8 @@ def handler(args: argparse.Namespace, host: Host) -> int:
     try:
         changes = change(host, root, ocf, is_dry_run=args.dry_run, report=report.step)
     except PermissionError as error:
-        raise UserError(f"{error.filename}: permission denied (run kvmha install-agents as root)") from None
+        raise UserError(
+            f"{error.filename}: permission denied", "run " + advise("kvmha install-agents") + " as root"
+        ) from None
     report.finish(linked=changes.linked, removed=changes.removed, copied=changes.copied)
     return 0

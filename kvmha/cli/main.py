@@ -16,8 +16,10 @@ import os
 import sys
 
 import kvmha
-from kvmha.errors import UserError
+from kvmha import running_command
+from kvmha.errors import UserError, describe_error
 from kvmha.host import SIGPIPE, CommandError, CommandMissing, Host
+from kvmha.remedy import advise, with_remedy
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -129,6 +131,7 @@ def _run(argv: list[str], host: Host) -> int:
 
             return watcher.answer(argv[1:], lambda words: _run(words, host))
         args = make_parser(argv).parse_args(argv)
+        running_command.words.set(("kvmha", *argv))
         try:
             code: int = args.handler(args, host)
         finally:
@@ -137,7 +140,7 @@ def _run(argv: list[str], host: Host) -> int:
                 access.log_out(host)
         return code
     except UserError as error:
-        return _print_error(str(error), BAD_INPUT)
+        return _print_error(describe_error(error), BAD_INPUT)
     except CommandError as error:
         return _report_command_error(error)
     except ModuleNotFoundError as error:
@@ -147,7 +150,9 @@ def _run(argv: list[str], host: Host) -> int:
         if library is None:
             raise
         pip, debian = library
-        message = f"{error.name}: Python module not installed (apt install {debian}, or pip install {pip})"
+        message = with_remedy(
+            f"{error.name}: Python module not installed", advise(f"apt install {debian}") + f", or pip install {pip}"
+        )
         return _print_error(message, BAD_INPUT)
     except OSError as error:
         if error.errno not in REFUSALS:
@@ -161,7 +166,7 @@ def _report_command_error(error: CommandError) -> int:
     code = BAD_INPUT if isinstance(error, CommandMissing) else FAILED
     if pacemaker_errors.is_no_answer(error):
         return _print_error(str(pacemaker_errors.no_answer_error(error)), code)
-    return _print_error(str(error), code)
+    return _print_error(describe_error(error), code)
 
 
 class Parser(argparse.ArgumentParser):

@@ -22,6 +22,7 @@ from kvmha.policy import migration_devices
 from kvmha.policy.claims import MIGRATE
 from kvmha.policy.formats import format_bytes
 from kvmha.record import plain
+from kvmha.remedy import advise
 from kvmha.replication.storage_report import StorageCheck, check_report_path
 
 TYPE_CHECKING = False
@@ -41,7 +42,7 @@ def handler(args: argparse.Namespace, host: Host) -> int:
         check_report_path(args.report)
     with operate(
         host, "migrate", args.guest, kind=MIGRATE, details=target or "", is_dry_run=args.dry_run,
-        remedy="kvmha status shows where it runs; the same command continues",
+        remedy=advise("kvmha status", "shows where it runs") + "; the same command continues",
     ) as operation:  # fmt: skip
         return operation.end(_migrate(args, host, target, operation))
 

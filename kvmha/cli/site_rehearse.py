@@ -9,6 +9,7 @@ from kvmha.cli.site_points import parse_points
 from kvmha.errors import UserError
 from kvmha.operations.frame import UnfinishedError
 from kvmha.pages.report_file import write_report
+from kvmha.remedy import advise, with_remedy
 from kvmha.site import rehearsal_page
 from kvmha.site.rehearsal_run import rehearse
 from kvmha.site.this_site import open_standby
@@ -45,7 +46,9 @@ def run(args: argparse.Namespace, host: Host) -> int:
             try:
                 write_report(host, file, page)
             except UserError as error:
-                raise UnfinishedError(f"{error} (the results are recorded: see kvmha site status)") from None
+                raise UnfinishedError(
+                    with_remedy(str(error), "the results are recorded: see " + advise("kvmha site status"))
+                ) from None
             report.step(f"report: {file}")
     report.finish(guests=guests, report=path)
     return FAILED if any(guest.result is not None and not guest.result.has_passed for guest in guests) else 0

@@ -15,6 +15,7 @@ from kvmha.interruption import Interruptible
 from kvmha.policy.site import format_loss
 from kvmha.policy.site_messages import Arrival
 from kvmha.policy.site_switch import STANDBY
+from kvmha.remedy import with_remedy
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -115,7 +116,7 @@ def _move_each(
             break
         _print_result(report, results[-1], site)
         if results[-1].error:
-            _warn(f"{guest}: stays at {site} ({remedy(guest)})")
+            _warn(with_remedy(f"{guest}: stays at {site}", remedy(guest)))
             break
     left = guests[len(results) :]
     if left:

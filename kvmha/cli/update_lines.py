@@ -6,6 +6,7 @@ import time
 
 from kvmha.policy import update_run
 from kvmha.policy.formats import format_count, format_duration
+from kvmha.remedy import advise, with_remedy
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -29,7 +30,7 @@ def plan_lines(plans: Sequence[NodeUpdatePlan], closed: Sequence[Gate]) -> Itera
         for problem in plan.problems:
             yield f"    cannot be updated: {problem}"
     for gate in closed:
-        yield f"would not run: {gate.name}: {gate.said} ({gate.remedy})"
+        yield with_remedy(f"would not run: {gate.name}: {gate.said}", gate.remedy)
     seconds = sum(plan.seconds for plan in plans)
     if seconds:
         yield f"about {format_duration(seconds)} in all"
@@ -82,4 +83,4 @@ def status_lines(run: UpdateRun, now: float, safe_state: str = "") -> Iterator[s
             yield f"    a client of {name} waited {seconds:.2f} s at most"
     yield from difference_lines(run.differences)
     if safe_state:
-        yield f"{safe_state} (kvmha update run --continue goes on)"
+        yield with_remedy(safe_state, advise("kvmha update run --continue", "goes on"))

@@ -13,6 +13,7 @@ from kvmha.description import cluster_yaml, description_text
 from kvmha.errors import UserError
 from kvmha.policy.secret_names import HIDDEN, has_secret_address, is_secret
 from kvmha.record import plain
+from kvmha.remedy import advise
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import own_properties
 
@@ -58,7 +59,8 @@ def read_text(live: cib.Cib) -> str | None:
         is_newer, text = content["format"] > FORMAT, str(content["text"])
     except (ValueError, KeyError, TypeError, zlib.error):
         raise UserError(
-            f"{SOURCE}: damaged in the cluster's configuration (kvmha cluster apply writes it again)"
+            f"{SOURCE}: damaged in the cluster's configuration",
+            advise("kvmha cluster apply cluster.yaml", "writes it again", blanks=["cluster.yaml"]),
         ) from None
     if is_newer:
         raise UserError(f"{SOURCE}: written by a newer kvmha (upgrade kvmha on this node)")

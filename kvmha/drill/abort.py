@@ -11,6 +11,7 @@ from kvmha.nodes import lock
 from kvmha.nodes.access import NodeAccess
 from kvmha.outages import drill_store
 from kvmha.record import Record
+from kvmha.remedy import advise
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -52,7 +53,10 @@ def abort_drill(host: Host, report: Callable[[str], None]) -> AbortResult:
             report(f"ending {runner}")
             is_runner = partial(lock.is_holder_command, host, pid)
             host.kill(pid, SIGTERM, still=is_runner, wait=max(deadline - host.now(), 0.0))
-    raise UserError(f"the drill did not end within {TIMEOUT_S:g} s (kill its process, and run kvmha drill abort again)")
+    raise UserError(
+        f"the drill did not end within {TIMEOUT_S:g} s",
+        advise("kvmha drill abort", condition="kill its process, and run") + " again",
+    )
 
 
 def plan_abort(host: Host, report: Callable[[str], None]) -> AbortResult:

@@ -27,6 +27,7 @@ from kvmha.outages.drill_records import (
     UNDISTURBED,
     Drill,
 )
+from kvmha.remedy import advise
 
 POWER_CUT, RESET, KERNEL_CRASH, HANG = "power-cut", "reset", "kernel-crash", "hang"
 REBOOT, SHUTDOWN = "reboot", "shutdown"
@@ -354,7 +355,8 @@ def find_drill(name: str) -> Drill:
             return drill
     if name == BLACKOUT:
         raise UserError(
-            f"{BLACKOUT}: switches all nodes off, so no node can run it (kvmha lab blackout runs it on a lab; on real "
-            "hosts, run kvmha cluster shutdown, and switch one host on)"
+            f"{BLACKOUT}: switches all nodes off, so no node can run it",
+            advise("kvmha lab blackout", "runs it on a lab"),
+            "on real hosts, run " + advise("kvmha cluster shutdown") + ", and switch one host on",
         )
     raise no_such("drill", name, [drill.name for drill in DRILLS])

@@ -17,6 +17,8 @@ from kvmha.gather import fence_trials
 from kvmha.host import CommandError
 from kvmha.outages.drill_records import PASSED
 from kvmha.policy import fencing_proof
+from kvmha.policy.drill_gates import PLACE
+from kvmha.remedy import advise
 from kvmha.tools.pacemaker import crm_mon
 from kvmha.tools.pacemaker.pacemaker_errors import no_answer_error
 
@@ -126,6 +128,11 @@ class PowerCycle:
     ) -> None:
         """Raises UserError if this node may use none of the target's devices."""
         self.access = access
+        fencers = sorted({path.node for path in fence_trials.fence_paths(facts) if path.target == target} - {target})
+        if fencers and access.here not in fencers and PLACE not in open_gates:
+            problem = "cannot switch itself off" if target == access.here else f"is not fenced from {access.here}"
+            remedy = advise(f"kvmha fence prove --node {target} --power-cycle", node=fencers[0])
+            raise UserError(f"{target}: {problem}", remedy)
         used = {(device.id, target, access.here) for device in fence_trials.select_devices(facts, target, access.here)}
         self.paths = [path for path in fence_trials.fence_paths(facts) if path.way in used]
         self.request = DrillRequest(

@@ -12,6 +12,7 @@ from kvmha.nodes import lock
 from kvmha.nodes.access import NodeAccess
 from kvmha.outages import drill_store
 from kvmha.outages.drill_records import BROKEN, GUEST, NODE
+from kvmha.remedy import advise, join, with_remedy
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -38,7 +39,9 @@ if TYPE_CHECKING:
             """Have the target confirmed; tell whether that meant waiting for an answer. Raises UserError."""
 
 
-LOCK_IS_HELD = "another drill or an update is running here, or being reverted (kvmha drill abort ends a drill)"
+LOCK_IS_HELD = with_remedy(
+    "another drill or an update is running here, or being reverted", advise("kvmha drill abort", "ends a drill")
+)
 
 ALERT_TIMEOUT_S = 30.0
 
@@ -97,8 +100,8 @@ def _admit(host: Host, request: DrillRequest, operator: Operator) -> tuple[Prepa
 def _check_gates(request: DrillRequest, prepared: Prepared) -> None:
     closed = [gate for gate in prepared.gates if not gate.is_open and gate.name not in request.open_gates]
     if closed:
-        details = "\n".join(f"  {gate.name}: {gate.said} ({gate.remedy})" for gate in closed)
-        raise UserError(f"{prepared.order.drill}: not run, since these gates are closed:\n{details}")
+        details = join("\n", (with_remedy(f"  {gate.name}: {gate.said}", gate.remedy) for gate in closed))
+        raise UserError(f"{prepared.order.drill}: not run, since these gates are closed:\n" + details)
 
 
 def _invariant_alert(outcome: Outcome) -> Alert:

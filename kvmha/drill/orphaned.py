@@ -16,6 +16,7 @@ from kvmha.nodes.access import NodeAccess
 from kvmha.outages import drill_store
 from kvmha.outages.drill_records import AT_NODE
 from kvmha.policy.fencing_proof import format_age
+from kvmha.remedy import advise
 from kvmha.tools.linux import processes
 
 TYPE_CHECKING = False
@@ -112,8 +113,8 @@ def _check_age(host: Host, record: dict[str, Any]) -> bool:
     drill = catalogue.find_drill(order.drill)
     if age > MAX_AGE_S and (drill.takes_node or drill.name == catalogue.DRAIN):
         raise TooOld(
-            f"drill {record['id']}: its process died {format_age(age)}; {order.node} may still be off or in standby "
-            "(kvmha drill abort reverts that)"
+            f"drill {record['id']}: its process died {format_age(age)}; {order.node} may still be off or in standby",
+            advise("kvmha drill abort", "reverts that"),
         )
     return age > MAX_AGE_S
 

@@ -19,6 +19,7 @@ from kvmha.outages.drill_records import (
     LEFT,
     POWER,
 )
+from kvmha.remedy import advise
 from kvmha.tools.pacemaker import crm_attribute, crm_mon
 from kvmha.tools.pacemaker.orphaned_moves import remove_orphaned_moves
 from kvmha.tools.systemd import systemctl
@@ -200,7 +201,9 @@ def _revert_on_node(access: NodeAccess, order: DrillOrder, node: str, *, is_fenc
         if is_fenced and _was_lost(host, node):
             return _switch_on_fenced(access, node)
     message = f"{node}: cannot request the revert of {order.drill}: {reason}"
-    raise UserError(f"{message} (a timer on {node} reverts the fault; run kvmha drill abort later to check)")
+    raise UserError(
+        message, f"a timer on {node} reverts the fault", "run " + advise("kvmha drill abort") + " later to check"
+    )
 
 
 def _adjust_drbd(access: NodeAccess, node: str) -> tuple[str, ...]:

@@ -11,6 +11,7 @@ from kvmha.host import CommandError
 from kvmha.nodes import own_name
 from kvmha.policy import firmware_copies
 from kvmha.policy.firmware_copies import FirmwareRecord
+from kvmha.remedy import advise, with_remedy
 from kvmha.storage.guest_user import find_guest_user
 from kvmha.tools import libvirt
 from kvmha.tools.pacemaker import crm_attribute, crm_mon
@@ -112,7 +113,9 @@ class GuestFirmware:
             last = record.generation if record is not None else 0
             if not is_trusted and self._copies.read_base() < last:
                 problem = f"was not started by the cluster, so its {self.what} may be empty"
-                raise FirmwareError(self._resource, f"{problem} (run kvmha guest restart)")
+                raise FirmwareError(
+                    self._resource, with_remedy(problem, "run " + advise("kvmha guest restart GUEST", blanks=["GUEST"]))
+                )
             for name in self._paths.keys() - own.keys():
                 raise FirmwareError(self._resource, f"no such file: {self._paths[name]}")
             generation, files = self._copies.newest()

@@ -20,6 +20,7 @@ from kvmha.nodes import own_name
 from kvmha.nodes.access import NodeAccess
 from kvmha.nodes.parallel import run_parallel
 from kvmha.record import Record
+from kvmha.remedy import advise
 from kvmha.tools import nut
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.drbd.drbd_conf import DrbdConfError
@@ -72,7 +73,7 @@ def gather_cluster_facts(
         path = sources.corosync_conf or corosync_conf.PATH
         raise UserError(f"{path}: {error} (corosync -t -c {path} has the details)") from None
     except DrbdConfError as error:
-        raise UserError(f"DRBD's configuration: {error} (drbdadm dump has the details)") from None
+        raise UserError(f"DRBD's configuration: {error}", advise("drbdadm dump", "has the details")) from None
     problems: tuple[str, ...] = ()
     if wanted is None and facts.cib is not None:
         wanted, problems = read_applied_description(facts.cib)

@@ -16,6 +16,7 @@ from kvmha.policy import backup_records, fencing_proof
 from kvmha.policy.backup_plan import ClusterBackups
 from kvmha.policy.site import describe_pulled
 from kvmha.record import Record
+from kvmha.remedy import advise, with_remedy
 from kvmha.tools.corosync import corosync_conf, corosync_quorumtool
 from kvmha.tools.pacemaker import cib as cib_reader
 from kvmha.tools.pacemaker import crm_mon, crm_simulate
@@ -183,8 +184,8 @@ def _report_difference(own: ClusterDescription | None, applied: ClusterDescripti
     """Return a message if this node's description differs from the one that was applied last."""
     if own is None or applied is None or stored_description.is_same(own, applied):
         return ()
-    remedy = f"kvmha cluster diff {DESCRIPTION}"
-    return (f"{stored_description.SOURCE}: {DESCRIPTION} on this node differs ({remedy})",)
+    remedy = advise(f"kvmha cluster diff {DESCRIPTION}")
+    return (with_remedy(f"{stored_description.SOURCE}: {DESCRIPTION} on this node differs", remedy),)
 
 
 def gather_live_snapshot(host: Host) -> ClusterSnapshot:

@@ -20,6 +20,7 @@ from kvmha.nodes import own_name
 from kvmha.operations import guest_watch
 from kvmha.pools import held_disks
 from kvmha.record import Record
+from kvmha.remedy import advise, with_remedy
 from kvmha.storage import layers
 from kvmha.tools import libvirt
 from kvmha.tools.domain import parse_identity
@@ -101,9 +102,11 @@ def _refuse_running(
 ) -> None:  # fmt: skip
     reason = stop_error(snapshot, guest)
     if reason:
-        raise UserError(f"{guest}: {reason}")
+        raise UserError(f"{guest}: " + reason)
     if not runs_here and qemu_process.find_processes(host, identity):
-        raise UserError(f"{guest}: runs on this node, but the cluster does not know that (see virsh list)")
+        raise UserError(
+            f"{guest}: runs on this node, but the cluster does not know that", "see " + advise("virsh list")
+        )
     _refuse_running_elsewhere(host, snapshot, guest, params, identity)
 
 
@@ -132,7 +135,7 @@ def stop_error(snapshot: ClusterSnapshot, guest: str) -> str:
     """Return why the cluster may run a guest, or start it; nothing if it keeps it stopped."""
     resource = snapshot.resource(guest)
     if resource is not None and resource.is_wanted:
-        return f"has to be stopped (kvmha guest stop {guest})"
+        return with_remedy("has to be stopped", advise(f"kvmha guest stop {guest}"))
     return guest_watch.obstacle(snapshot, guest)
 
 
@@ -151,7 +154,10 @@ def _refuse_running_elsewhere(
         if isinstance(answer, BaseException):
             raise UserError(f"{guest}: cannot tell whether it runs on {node}: {answer}")
         if answer:
-            raise UserError(f"{guest}: runs on {node}, but the cluster does not know that (see virsh list)")
+            raise UserError(
+                f"{guest}: runs on {node}, but the cluster does not know that",
+                "see " + advise("virsh list", node=node, place="there"),
+            )
 
 
 def _refuse_saved_memory(host: Host, guest: str, folder: str, name: str) -> None:
@@ -216,11 +222,11 @@ def _try_to_open(host: Host, target: str, disk: Disk) -> tuple[Disk, int]:
         raise UserError(f"{target}: cannot write {path}: {error} (--as FOLDER restores it to a file)") from None
     except OSError as error:
         remedy = (
-            " (run the command on the node where DRBD is primary; see kvmha drbd status)"
+            "run the command on the node where DRBD is primary; see " + advise("kvmha drbd status")
             if path.startswith("/dev/drbd")
             else ""
         )
-        raise UserError(f"{target}: cannot write {path} on this node: {error.strerror}{remedy}") from None
+        raise UserError(f"{target}: cannot write {path} on this node: {error.strerror}", remedy) from None
     except CommandError as error:
         raise UserError(f"{target}: cannot write {path} on this node: {error}") from None
     return disk, found

@@ -13,6 +13,7 @@ from kvmha.host import CommandError
 from kvmha.interruption import Undisturbed
 from kvmha.policy.disk_snapshots import CREATE_LIMIT_PERCENT, DiskSnapshot
 from kvmha.record import Record
+from kvmha.remedy import advise
 from kvmha.tools.block import lvm
 
 TYPE_CHECKING = False
@@ -67,8 +68,10 @@ class SnapshotMaker:
         for pool in (volume.pool for volume in self.origins[name].values()):
             if pool.used_percent > CREATE_LIMIT_PERCENT:
                 raise UserError(
-                    f"thin pool {pool.name} is {pool.used_percent:.0f} % full (the limit is {CREATE_LIMIT_PERCENT} %; "
-                    "extend it with lvextend, or run kvmha snapshot remove)"
+                    f"thin pool {pool.name} is {pool.used_percent:.0f} % full",
+                    f"the limit is {CREATE_LIMIT_PERCENT} %",
+                    "extend it with lvextend, or run "
+                    + advise("kvmha snapshot remove GUEST ID", blanks=["GUEST", "ID"]),
                 )
         self._generations[name] = thin_replicas.read_generations(self.nodes[name], self.disks)
 

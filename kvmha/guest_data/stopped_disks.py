@@ -13,6 +13,7 @@ from kvmha.guest_data.guest_view import DiskView, GuestView, ViewError, ViewInte
 from kvmha.host import CommandError
 from kvmha.operations import guest_watch, unfinished
 from kvmha.pools import held_disks
+from kvmha.remedy import with_remedy
 from kvmha.storage import layers
 from kvmha.tools.domain import parse_identity
 from kvmha.tools.domain.disks import parse_hard_disks
@@ -95,7 +96,7 @@ class StartWatch:
     def _read_cluster(self) -> Element:
         live = cib.query_document(self._host)
         if not self._is_restore and (work := unfinished.find_obstacle(live, "backup run", self._guest)):
-            raise ViewInterruptedError(self._guest, f"cannot be backed up: {work.said} ({work.remedy})")
+            raise ViewInterruptedError(self._guest, with_remedy(f"cannot be backed up: {work.said}", work.remedy))
         return live.root
 
     def check(self, *, is_last: bool = False) -> None:

@@ -11,6 +11,7 @@ from kvmha.nodes.access import NodeAccess
 from kvmha.policy.replica import IN_STEP, PRIMARY
 from kvmha.pools import held_disks
 from kvmha.record import Record
+from kvmha.remedy import advise
 from kvmha.tools import drbd
 from kvmha.tools.block import lvm
 from kvmha.tools.domain.disks import parse_hard_disks
@@ -76,8 +77,9 @@ def find_disks(host: Host, guest: str, definition: str, without: Sequence[str] =
         can_be_held = is_closed and bool(held_disks.query_closed(host, [paths[target]]))
         if is_closed and (not can_be_held or any(peer.role == PRIMARY for peer in by_minor[minor][0].peers)):
             raise UserError(
-                f"{guest}: {target} is not primary on this node (run the command on the primary node; see kvmha drbd "
-                "status)"
+                f"{guest}: {target} is not primary on this node",
+                "run the command on the primary node",
+                "see " + advise("kvmha drbd status"),
             )
         replica, volume = by_minor[minor]
         if any(peer.role == PRIMARY for peer in replica.peers):
@@ -123,11 +125,11 @@ def read_generations(node: Host, disks: Sequence[ReplicatedDisk]) -> list[str]:
     for resource in sorted({disk.resource for disk in disks}):
         replica = drbd.replica(node, resource, timeout=TIMEOUT_S)
         if replica is None or not replica.is_up_to_date:
-            raise UserError(f"its replica of {resource} is not up to date (see kvmha drbd status)")
+            raise UserError(f"its replica of {resource} is not up to date", "see " + advise("kvmha drbd status"))
         if not replica.is_promoted and not any(disk.is_closed for disk in disks if disk.resource == resource):
             volumes = [volume for peer in replica.peers if peer.role == PRIMARY for volume in peer.volumes]
             if not volumes or any(volume.replication not in IN_STEP for volume in volumes):
-                raise UserError(f"its replica of {resource} is not connected (see kvmha drbd status)")
+                raise UserError(f"its replica of {resource} is not connected", "see " + advise("kvmha drbd status"))
             if not drbd.is_synchronous(node.run(*drbd.show_argv(resource), timeout=TIMEOUT_S).out):
                 raise UserError(f"its replica of {resource} may lag behind (snapshots need DRBD's protocol C)")
         generations += [volume.current for volume in generation.read(node, resource, timeout=TIMEOUT_S)]

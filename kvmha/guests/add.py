@@ -17,6 +17,7 @@ from kvmha.nodes import own_name
 from kvmha.operations.frame import UnfinishedError
 from kvmha.policy.claims import CONTROL
 from kvmha.record import Record
+from kvmha.remedy import advise, join
 from kvmha.tools.domain import graphics_passwords
 from kvmha.tools.libvirt import libvirt_autostart
 from kvmha.tools.pacemaker.cib import target_role
@@ -94,13 +95,18 @@ def add_guest(
 def _find_resource(live: Document, name: str) -> Resource | None:
     resource = live.records.resource(name)
     if resource is not None and resource.agent in SHELL_AGENTS:
-        raise UserError(f"{resource.id}: still uses the agent {resource.agent} (run kvmha adopt {resource.id} first)")
+        raise UserError(
+            f"{resource.id}: still uses the agent {resource.agent}",
+            "run " + advise(f"kvmha adopt {resource.id}") + " first",
+        )
     return resource
 
 
 def _refuse_wanted(live: Document, resource: Resource) -> None:
     if not target_role.is_stopped(live.records, resource):
-        raise UserError(f"--stopped: the cluster has {resource.id} already (kvmha guest stop {resource.id} stops it)")
+        raise UserError(
+            f"--stopped: the cluster has {resource.id} already", advise(f"kvmha guest stop {resource.id}", "stops it")
+        )
 
 
 def _refuse_running(store: GuestStore, planned: GuestChange) -> None:
@@ -109,8 +115,8 @@ def _refuse_running(store: GuestStore, planned: GuestChange) -> None:
     if resource is not None:
         _refuse_wanted(store.live, resource)
     elif nodes := store.list_running(planned):
-        remedy = f"leave --stopped out, then run kvmha guest stop {planned.name}"
-        raise UserError(f"--stopped: {new.name} runs on {' and on '.join(nodes)} ({remedy})")
+        remedy = advise(f"kvmha guest stop {planned.name}", condition="leave --stopped out, then run")
+        raise UserError(f"--stopped: {new.name} runs on {' and on '.join(nodes)}", remedy)
 
 
 def _take_over(operation: Operation, store: GuestStore, resource: Resource, planned: Takeover) -> Move:
@@ -139,7 +145,9 @@ def return_definition(host: Host, name: str, path: str, options: ChangeOptions) 
         if resource is None or (
             resource.params.get("definition") != "cluster" and resource.params.get("config") != path
         ):
-            raise UserError(f"--config: the cluster does not keep the definition of {name} (see kvmha guest list)")
+            raise UserError(
+                f"--config: the cluster does not keep the definition of {name}", "see " + advise("kvmha guest list")
+            )
         planned = takeover.plan_return(host, resource, path)
         if takeover.is_returned(store.live.root, resource, planned):
             return Move(guest=resource.id, result="unchanged")
@@ -165,7 +173,7 @@ def _require_all_nodes(store: GuestStore, path: str, failures: Sequence[str], *,
     offline = (f"{node.name}: offline" for node in store.status.nodes if not node.is_online)
     errors = [f"{path}: not written on {failure}" for failure in (*failures, *offline)]
     if errors and not store.options.is_overridden:
-        raise UserError("\n".join((*errors, "the cluster keeps the definition (--override continues)")))
+        raise UserError(join("\n", (*errors, "the cluster keeps the definition (--override continues)")))
     for error in errors if warns else ():
         store.options.warn(f"{error} (copy it there)")
 

@@ -13,6 +13,7 @@ from kvmha.guests.live_guest import claim_devices
 from kvmha.images import catalog, node_copies
 from kvmha.operations.frame import UnfinishedError
 from kvmha.record import Record
+from kvmha.remedy import advise, with_remedy
 from kvmha.tools.domain import addresses, boot_order, disk_elements, drives, parse_tree
 from kvmha.tools.domain.disks import parse_disks
 from kvmha.tools.domain.next_start import BOOT_ONCE
@@ -49,9 +50,11 @@ def change_medium(
         path = _find_path(guest, image) if image else ""
         target, xml = _choose_drive(guest, path, drive), guest.xml
         if boots_once and (parse_tree(xml).findtext("on_reboot") or "restart").strip() == "destroy":
-            remedy = f"change the boot order instead, with kvmha guest set {name} boot="
+            remedy = "change the boot order instead, with " + advise(
+                f"kvmha guest set {name} boot=ORDER", blanks=["boot=ORDER"]
+            )
             raise UserError(
-                f"{name}: --boot-once needs a reset, but its <on_reboot> turns a reset into a power-off ({remedy})"
+                f"{name}: --boot-once needs a reset, but its <on_reboot> turns a reset into a power-off", remedy
             )
         if not target and path:
             xml, target = _add_drive(guest)
@@ -126,8 +129,8 @@ def _add_drive(guest: LiveGuest) -> tuple[str, str]:
     try:
         return drives.add_drive(guest.xml, bus="scsi" * has_scsi, taken=taken)
     except drives.BusFullError as error:
-        remedy = f"add one on another bus with kvmha guest edit {guest.name}"
-        raise UserError(f"{guest.name}: has no CD drive, and its {error} bus is full ({remedy})") from None
+        remedy = "add one on another bus with " + advise(f"kvmha guest edit {guest.name}")
+        raise UserError(f"{guest.name}: has no CD drive, and its {error} bus is full", remedy) from None
 
 
 def _change_running(guest: LiveGuest, target: str, path: str, *, is_forced: bool) -> str:
@@ -169,5 +172,5 @@ def _report(guest: LiveGuest, change: MediumChange, obstacle: str) -> None:
         what = f"{medium} in {change.drive}" if change.source else f"the medium of {change.drive}"
         report(f"{name}: {what} {'would be ' * guest.options.is_dry_run}{change.result}")
     if change.boot_once:
-        command = f"kvmha guest {'restart' if guest.node else 'start'} {name}"
-        report(f"{name}: {BOOT_ONCE.format(change.drive)} ({command})")
+        command = advise(f"kvmha guest {'restart' if guest.node else 'start'} {name}")
+        report(with_remedy(f"{name}: {BOOT_ONCE.format(change.drive)}", command))

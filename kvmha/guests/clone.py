@@ -16,6 +16,7 @@ from kvmha.guests.clone_origin import Origin, query_stamp
 from kvmha.guests.update_definition import set_sizes
 from kvmha.host import CommandError, CommandMissing
 from kvmha.record import Record
+from kvmha.remedy import advise
 from kvmha.storage import layers
 from kvmha.tools.domain import new_machine, parse_identity
 from kvmha.tools.domain.disks import parse_hard_disks
@@ -81,7 +82,7 @@ def clone_guest(host: Host, order: CloneOrder, options: ChangeOptions) -> Clone:
             "--keep-identity: cannot be used with user-data or network-config, as cloud-init then renews the identity"
         )
     if seed and host.which(xorriso.PROGRAM) is None:
-        raise UserError(f"not installed: {xorriso.PROGRAM} (apt install xorriso)")
+        raise UserError(f"not installed: {xorriso.PROGRAM}", advise("apt install xorriso"))
     arguments = (f"origin={order.origin}", *order.arguments)
     with (
         claim_guests(host, options, order.name, details=f"of {order.origin}") as (operation, store),
@@ -173,7 +174,7 @@ class _Cloning:
         not_renewed = self._report_identity(system, is_seeded=bool(seed))
         reason = self._find_reason_to_stay_stopped() if not_renewed else ""
         if reason:
-            self._options.report(f"{self._name}: {reason}")
+            self._options.report(f"{self._name}: " + reason)
         addition = guest.add(xml, is_stopped=self._order.is_stopped or bool(reason))
         return Clone(addition=addition, not_renewed=not_renewed)
 

@@ -12,7 +12,7 @@ import os
 import shutil
 
 from kvmha.admission.libvirt_access import LIBVIRT_URI
-from kvmha.errors import UserError
+from kvmha.errors import UserError, advise_again
 from kvmha.guests import new_disk
 from kvmha.host import CommandError
 from kvmha.interruption import Undisturbed
@@ -20,6 +20,7 @@ from kvmha.operations.progress import Progress
 from kvmha.policy.formats import format_bytes
 from kvmha.policy.units import GIB
 from kvmha.pools import held_disks
+from kvmha.remedy import advise
 from kvmha.storage import copier, layers
 from kvmha.storage.copier import DiskImage
 from kvmha.tools.libvirt import safeguards
@@ -45,15 +46,16 @@ WATCH_INTERVAL_S = 0.25
 def measure_disks(origin: Origin) -> dict[str, tuple[int, int]]:
     """Return the size of each disk and the bytes that its copy takes, by target. Raises UserError."""
     if origin.node not in ("", origin.access.here):
-        remedy = f"run the command there: ssh {origin.node}"
-        raise UserError(f"{origin.name}: runs on {origin.node}, where its disks have to be copied ({remedy})")
+        remedy = advise_again(f"run the command there: ssh {origin.node}", node=origin.node)
+        raise UserError(f"{origin.name}: runs on {origin.node}, where its disks have to be copied", remedy)
     sizes = {}
     for target, disk in origin.disks.items():
         try:
             sizes[target] = _measure(origin, target)
         except CommandError as error:
-            remedy = " (run the command where it is Primary: kvmha drbd status)" * disk.path.startswith("/dev/drbd")
-            raise UserError(f"{origin.name}: {target}: cannot be read on this node: {error}{remedy}") from None
+            is_drbd = disk.path.startswith("/dev/drbd")
+            remedy = "run the command where it is Primary: " + advise("kvmha drbd status") if is_drbd else ""
+            raise UserError(f"{origin.name}: {target}: cannot be read on this node: {error}", remedy) from None
     if origin.node:
         try:
             _BackupJob(origin).check()

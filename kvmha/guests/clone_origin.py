@@ -15,6 +15,7 @@ from kvmha.host import CommandError
 from kvmha.interruption import Undisturbed
 from kvmha.nodes.access import NodeAccess
 from kvmha.operations.guest_watch import RunWatch
+from kvmha.remedy import advise
 from kvmha.storage.disks import find_disks
 from kvmha.storage.image_files import read_named_files
 from kvmha.tools.domain import parse_identity
@@ -51,8 +52,11 @@ class Origin:
         self.disks = _list_written_disks(self.xml)
         if not self.disks:
             raise UserError(
-                f"{name}: has no disk to copy (to copy its definition, use kvmha guest show {name} --xml and kvmha "
-                "guest add)"
+                f"{name}: has no disk to copy",
+                "to copy its definition, use "
+                + advise(f"kvmha guest show {name} --xml")
+                + " and "
+                + advise("kvmha guest add FILE", blanks=["FILE"]),
             )
         for target, disk in self.disks.items():
             if obstacle := limits.find_clone_error(disk):
@@ -86,7 +90,9 @@ class Origin:
             raise self.error(f"{'does not run' if self.node else 'runs'} on {node}, but the cluster says otherwise")
         running = self._connect(node).live_definition(self.identity) if self.node else None
         if running and _list_sources(running) != _list_sources(self.xml):
-            raise self.error(f"runs with other disks than its definition has: see kvmha guest show {self.name}")
+            raise self.error(
+                "runs with other disks than its definition has: see " + advise(f"kvmha guest show {self.name}")
+            )
 
     @property
     def can_pause(self) -> bool:

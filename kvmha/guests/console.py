@@ -19,6 +19,7 @@ from kvmha.host import CommandError
 from kvmha.interruption import Interruptible
 from kvmha.nodes.access import UNREACHED, NodeAccess
 from kvmha.policy.guest import GuestIdentity
+from kvmha.remedy import advise
 from kvmha.resources.virtual_domain import started_domains
 from kvmha.tools.domain import parse_tree
 from kvmha.tools.libvirt.consoles import Screens, console_argv
@@ -50,7 +51,9 @@ def open_console(host: Host, name: str, kind: str, *, stdio: int | None = None, 
     if kind == SERIAL and not os.isatty(0):
         raise UserError(f"{name}: its console needs a terminal (over ssh, use ssh -t)")
     if kind == SCREEN and stdio is None and os.isatty(1):
-        raise UserError(f"--stdio: only for programs (to see the screen, run kvmha guest console {name} --vnc)")
+        raise UserError(
+            "--stdio: only for programs", "to see the screen, run " + advise(f"kvmha guest console {name} --vnc")
+        )
     if node == access.here and stdio is None:
         return open_here(host, name, kind, takes_over=takes_over)
     if kind == SERIAL:
@@ -83,7 +86,7 @@ def _find_node(host: Host, name: str) -> tuple[NodeAccess, str]:
     status = safety.query_status(host)
     seen = status.resource(name)
     if seen is None or not seen.nodes:
-        raise UserError(f"{name}: does not run (kvmha guest start {name} starts it)")
+        raise UserError(f"{name}: does not run", advise(f"kvmha guest start {name}", "starts it"))
     return NodeAccess(host, safety.own_node(host, status)), failures.find_node(live.root, seen)
 
 
@@ -112,7 +115,7 @@ def open_here(host: Host, name: str, kind: str, *, takes_over: bool = False) -> 
     domain = libvirt.domain(guest)
     xml = libvirt.live_definition(guest) if domain is not None and domain.is_active else None
     if domain is None or not xml:
-        raise UserError(f"{name}: does not run on {host.name()} at the moment (see kvmha status)")
+        raise UserError(f"{name}: does not run on {host.name()} at the moment", "see " + advise("kvmha status"))
     if kind == SERIAL:
         _refuse_no_console(name, xml)
         uuid = domain.identity.uuid
@@ -140,8 +143,8 @@ def _refuse_no_console(name: str, xml: str) -> None:
     """Raise UserError unless libvirt can attach a terminal; it shows a running guest's first serial port as console."""
     console = parse_tree(xml).find("devices/console")
     if console is None:
-        remedy = f"use --vnc, or add a port with kvmha guest set {name} -- --add-device --serial pty"
-        raise UserError(f"{name}: has no serial port ({remedy})")
+        remedy = "use --vnc, or add a port with " + advise(f"kvmha guest set {name} -- --add-device --serial pty")
+        raise UserError(f"{name}: has no serial port", remedy)
     if console.get("type") != "pty":
         raise UserError(f"{name}: its serial port is of the type {console.get('type')} (expected pty)")
 
@@ -152,7 +155,8 @@ def find_screen(name: str, xml: str) -> int:
     if "vnc" not in kinds:
         problem = f"has no screen of the type VNC, only {', '.join(kinds)}" if kinds else "has no screen"
         raise UserError(
-            f"{name}: {problem} (kvmha guest set {name} -- --add-device --graphics vnc,listen=none adds one)"
+            f"{name}: {problem}",
+            advise(f"kvmha guest set {name} -- --add-device --graphics vnc,listen=none", "adds one"),
         )
     return kinds.index("vnc")
 

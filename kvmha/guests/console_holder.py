@@ -10,6 +10,7 @@ from kvmha.admission.author import find_author
 from kvmha.errors import UserError
 from kvmha.policy.formats import format_duration
 from kvmha.record import Record, plain
+from kvmha.remedy import advise
 from kvmha.stored_json import from_plain
 
 TYPE_CHECKING = False
@@ -45,10 +46,11 @@ def holding(host: Host, name: str, uuid: str, *, takes_over: bool) -> Iterator[N
 
     The page in Cockpit knows both errors by the option that they name.
     """
-    path, remedy = f"{FOLDER}/{uuid}", f"kvmha guest console {name} --take-over"
+    path = f"{FOLDER}/{uuid}"
+    remedy = advise(f"kvmha guest console {name} --take-over")
     if not takes_over and (other := _read_holder(host, path)) is not None:
         age = format_duration(host.wall_clock() - other.since)
-        raise UserError(f"{name}: {other.user} has had its serial console for {age} (take it with {remedy})")
+        raise UserError(f"{name}: {other.user} has had its serial console for {age}", "take it with " + remedy)
     own = Holder(user=find_author(host).name, pid=os.getpid(), since=host.wall_clock(), argv=host.cmdline(os.getpid()))
     # Neither a full /run nor a user who is not root loses a console for the sake of a name.
     with contextlib.suppress(OSError):
@@ -59,4 +61,4 @@ def holding(host: Host, name: str, uuid: str, *, takes_over: bool) -> Iterator[N
         if (other := _read_holder(host, path)) == own:
             host.remove(path)
     if other is not None and other.since > own.since:
-        raise UserError(f"{name}: {other.user} has taken its serial console (take it back with {remedy})")
+        raise UserError(f"{name}: {other.user} has taken its serial console", "take it back with " + remedy)

@@ -24,6 +24,7 @@ from kvmha.operations import unfinished
 from kvmha.operations.frame import SAME_COMMAND
 from kvmha.operations.progress import Progress
 from kvmha.pools import held_disks
+from kvmha.remedy import advise, with_remedy
 from kvmha.storage.copier import DiskImage, copy_disk
 from kvmha.tools import openssl
 from kvmha.tools.domain import boot_order, drives, interfaces, new_machine, parse_identity, sizes
@@ -71,9 +72,11 @@ def create_guest(
         if not run.is_installing or options.is_dry_run or (addition.error and not listeners.has_ending):
             return addition, run.is_installing
         if addition.node:
-            options.report(f"{name}: first boot; install it now: kvmha guest console {name} --vnc")
+            options.report(f"{name}: first boot; install it now: " + advise(f"kvmha guest console {name} --vnc"))
         if not waits:
-            options.report(f"{name}: when it is installed, eject the installer: kvmha guest cdrom {name} --eject")
+            options.report(
+                f"{name}: when it is installed, eject the installer: " + advise(f"kvmha guest cdrom {name} --eject")
+            )
             return addition, True
         return installation.finish(
             host, run.new, addition, listeners, options, timeout_s=timeout_s, is_stopped=is_stopped
@@ -133,7 +136,7 @@ class _Creation:
             # Until it is in the cluster its definition is in a file.
             path = f"{FOLDER}/{new.name}.new.xml"
             host.write(path, machine, mode=0o600)
-            operation.remedy = f"it is made, and kvmha guest add {path} adds it"
+            operation.remedy = "it is made, and " + advise(f"kvmha guest add {path}", "adds it")
         finally:
             unfinished.remove_note(host, new.name)
         held_disks.release([disk.resource])
@@ -253,9 +256,12 @@ class _Creation:
             status, name = self._store.status, self.new.name
             uris = installation.list_uris(self._host, params, nodes or [node.name for node in status.nodes])
             for node in self._listeners.start(uris, safety.list_online(status, nodes)):
-                remedy = f"if this command still waits after the installation, run kvmha guest cdrom {name} --eject"
+                remedy = advise(
+                    f"kvmha guest cdrom {name} --eject",
+                    condition="if this command still waits after the installation, run",
+                )
                 self._store.options.warn(
-                    f"{name}: libvirt on {node} does not report the end of the installation ({remedy})"
+                    with_remedy(f"{name}: libvirt on {node} does not report the end of the installation", remedy)
                 )
 
     def _require_media(self) -> tuple[Callable[[cib.Element], None], ...]:
@@ -275,7 +281,7 @@ def _refuse_missing_programs(host: Host, new: NewGuest) -> None:
     missing = [program for program in needed if host.which(program) is None]
     if missing:
         packages = " ".join(PACKAGES[program] for program in missing)
-        raise UserError(f"not installed: {', '.join(missing)} (apt install {packages})")
+        raise UserError(f"not installed: {', '.join(missing)}", advise(f"apt install {packages}"))
 
 
 def _refuse_unusable_node(host: Host, new: NewGuest) -> None:
@@ -341,7 +347,7 @@ def _boot_once(store: GuestStore, new: NewGuest, machine: str, seed: Seed, timeo
     host, identity = store.host, parse_identity(machine.encode())
     medium = new.iso or first_boot.make_seed(host, identity, seed.list_files(machine))
     console = f"kvmha guest console {new.name} --vnc, on this node"
-    store.options.report(f"{new.name}: first boot{f'; install it now: {console}' if new.iso else ''}")
+    store.options.report(f"{new.name}: first boot" + (f"; install it now: {console}" if new.iso else ""))
     try:
         xml = (virt_install.with_installer if new.iso else virt_install.with_seed)(machine, medium)
         first_boot.run(host, identity, xml, timeout=timeout_s)

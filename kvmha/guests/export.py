@@ -12,6 +12,7 @@ from kvmha.guests.overview import IN_CLUSTER, domain_name
 from kvmha.host import CommandError
 from kvmha.ocf.spec import parse_params
 from kvmha.record import Record
+from kvmha.remedy import advise
 from kvmha.resources.virtual_domain.params import PARAMS
 from kvmha.storage import layers
 from kvmha.tools.domain import graphics_passwords
@@ -69,7 +70,9 @@ def _read_definition(host: Host, root: Element, resource: Resource) -> str:
     if resource.params.get("definition") == IN_CLUSTER:
         stored = read_definitions(root)
         if name not in stored:
-            raise UserError(f"{resource.id}: the cluster has no definition of it (kvmha guest undo --all restores it)")
+            raise UserError(
+                f"{resource.id}: the cluster has no definition of it", advise("kvmha guest undo --all", "restores it")
+            )
         return graphics_passwords.put_back(stored[name].xml, stored[name].passwords)
     if resource.params.get("config"):
         return definitions.read_file(host, resource.params["config"])

@@ -13,6 +13,7 @@ from kvmha.images import catalog, node_copies
 from kvmha.images.add import ImageOrder, add_image
 from kvmha.images.remove import remove_image
 from kvmha.nodes.access import NodeAccess
+from kvmha.remedy import advise, with_remedy
 from kvmha.tools.domain import boot_order, drives
 from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.linux import mountinfo
@@ -104,7 +105,12 @@ def remove_copy(host: Host, guest: str, options: ChangeOptions) -> None:
         if _is_copy(query_cluster(host).records, name, guest):
             remove_image(host, name, options.replace(command="image remove"))
     except (UserError, CommandError) as error:
-        options.warn(f"{name}: cannot remove this installer image: {error} (later, run kvmha image remove {name})")
+        options.warn(
+            with_remedy(
+                f"{name}: cannot remove this installer image: {error}",
+                advise(f"kvmha image remove {name}", condition="later, run"),
+            )
+        )
 
 
 def with_media(machine: str, new: NewGuest, *, has_installer: bool = True) -> str:

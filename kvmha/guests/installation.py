@@ -21,6 +21,7 @@ from kvmha.interruption import InterruptibleByDefault
 from kvmha.nodes.access import NodeAccess
 from kvmha.operations import claims
 from kvmha.operations.frame import UnfinishedError
+from kvmha.remedy import advise, with_remedy
 from kvmha.tools.domain import boot_order, drives
 from kvmha.tools.libvirt import guest_events
 from kvmha.tools.pacemaker import cib
@@ -114,7 +115,9 @@ def finish(
     Raises UnfinishedError.
     """
     name = new.name
-    remedy = f"the cluster keeps the guest; when it is installed, eject the installer: kvmha guest cdrom {name} --eject"
+    remedy = "the cluster keeps the guest; " + advise(
+        f"kvmha guest cdrom {name} --eject", condition="when it is installed, eject the installer:"
+    )
     try:
         with InterruptibleByDefault():
             ending, node = _wait_for_end(host, new, listeners, timeout_s, is_stopped=is_stopped)
@@ -128,15 +131,15 @@ def finish(
             drive = drives.list_drives(change.read_kept_text(query_cluster(host), name))[0].target
             cdrom.change_medium(host, name, "", options.replace(command="guest cdrom"), drive=drive, is_forced=True)
         install_media.remove_copy(host, name, options)
-        remedy = f"it is installed; start it with kvmha guest start {name}"
+        remedy = "it is installed; start it with " + advise(f"kvmha guest start {name}")
         if is_stopped:
             return added.replace(node="", error="")
         started = power.switch_guest(host, name, "start", options.replace(command="guest start"))
     except KeyboardInterrupt as interruption:
-        interruption.args = (f"{name}: guest create was interrupted ({remedy})",)
+        interruption.args = (with_remedy(f"{name}: guest create was interrupted", remedy),)
         raise
     except (UserError, CommandError, OSError) as error:
-        raise UnfinishedError(f"{error}\n{name}: guest create is unfinished ({remedy})") from None
+        raise UnfinishedError(with_remedy(f"{error}\n{name}: guest create is unfinished", remedy)) from None
     return added.replace(node=started.node, error=started.error)
 
 
@@ -160,7 +163,9 @@ def _wait_for_end(
                 if not boot_order.has_installer(change.read_kept_text(live, name)):
                     return EJECTED, ""
                 if target_role.is_stopped(live.records, change.find_guest(live.records, name)):
-                    raise UserError(f"{name}: was stopped during its installation (kvmha guest start {name} starts it)")
+                    raise UserError(
+                        f"{name}: was stopped during its installation", advise(f"kvmha guest start {name}", "starts it")
+                    )
                 listeners.renew(safety.list_online(safety.query_status(host)))
     raise UserError(f"{name}: its installer has neither restarted nor powered off within {timeout_s / 60:g} minutes")
 

@@ -12,6 +12,7 @@ from kvmha.host import CommandError
 from kvmha.operations.frame import operate
 from kvmha.policy.claims import CONTROL
 from kvmha.policy.guest import GuestIdentity
+from kvmha.remedy import advise, with_remedy
 from kvmha.tools.domain import addresses, disk_elements
 from kvmha.tools.libvirt import LibvirtError
 from kvmha.tools.libvirt.device_changes import DeviceChanges
@@ -61,18 +62,18 @@ class LiveGuest:
         """Return where the guest runs. Raises UserError unless the cluster knows that, and leaves it so."""
         seen, root = self.store.status.resource(self.name), self.live.root
         if seen is None or not seen.is_managed:
-            problem = "the cluster does not manage it, and may not know where it runs (end the maintenance first"
+            problem = "the cluster does not manage it, and may not know where it runs (end the maintenance first)"
         elif seen.pending not in ("", "Monitoring"):
-            problem = f"is {seen.pending.lower()} (wait for the end of that"
+            problem = f"is {seen.pending.lower()} (wait for the end of that)"
         elif seen.is_failed or len(seen.nodes) > 1:
-            problem = "has failed (see kvmha status"
+            problem = with_remedy("has failed", "see " + advise("kvmha status"))
         elif move_constraint.moving_until(root, self.name) > self.host.wall_clock():
-            problem = "is being migrated (wait for the end of that"
+            problem = "is being migrated (wait for the end of that)"
         elif seen.nodes and kept_stopped.is_at_other_site(root, self.name):
-            problem = "has left for another site, and still runs here (wait for its stop"
+            problem = "has left for another site, and still runs here (wait for its stop)"
         else:
             return seen.nodes[0] if seen.nodes else ""
-        raise UserError(f"{self.name}: {problem})")
+        raise UserError(f"{self.name}: " + problem)
 
     @property
     def allowed_nodes(self) -> tuple[str, ...]:
@@ -129,8 +130,8 @@ class LiveGuest:
 
     def report_waiting(self, what: str, obstacle: str) -> None:
         """Report a change that the running guest does not get."""
-        restart = f"kvmha guest restart {self.name}"
-        self.options.report(f"{self.name}: {what} from its next start on: {obstacle} ({restart})")
+        restart = advise(f"kvmha guest restart {self.name}")
+        self.options.report(with_remedy(f"{self.name}: {what} from its next start on: {obstacle}", restart))
 
 
 @contextlib.contextmanager

@@ -9,13 +9,14 @@ from kvmha.admission import conflicts
 from kvmha.description.configuration.resources import guests_hold_disks
 from kvmha.description.guest_sizes import drbd_resource
 from kvmha.description.resource_ids import drbd_primary_id
-from kvmha.errors import UserError, cannot_read, no_such
+from kvmha.errors import UserError, advise_again, cannot_read, no_such
 from kvmha.host import CommandError
 from kvmha.images import catalog, formats
 from kvmha.nodes import own_name
 from kvmha.policy.units import GIB
 from kvmha.pools import held_disks
 from kvmha.record import Record
+from kvmha.remedy import advise
 from kvmha.storage import guest_user
 from kvmha.storage.copier import DiskImage, copy_disk
 from kvmha.tools.drbd import commands
@@ -112,7 +113,10 @@ def _check_disk(host: Host, new: NewGuest, path: str, needed: int, is_overwritte
     if not host.exists(path):
         return _new_file(host, new, path, needed)
     if new.image and host.is_same_file(path, new.image):
-        raise UserError(f"{new.name}: disk: {path} is the image itself (name another file, or use kvmha guest add)")
+        raise UserError(
+            f"{new.name}: disk: {path} is the image itself",
+            "name another file, or use " + advise("kvmha guest add FILE", blanks=["FILE"]),
+        )
     kind = host.kind(path)
     if kind not in ("file", "block device"):
         raise UserError(f"{new.name}: disk: {path} is a {kind} (expected a device or a file)")
@@ -135,9 +139,13 @@ def _refuse_other_primary(host: Host, name: str, resource: str, status: ClusterS
     primary = status.resource(drbd_primary_id(resource))
     nodes = primary.nodes if primary is not None else ()
     if own_name(host, nodes) not in nodes:
-        remedy = f"run the command there: ssh {nodes[0]}" if nodes else "see kvmha drbd status"
+        remedy = (
+            advise_again(f"run the command there: ssh {nodes[0]}", node=nodes[0])
+            if nodes
+            else "see " + advise("kvmha drbd status")
+        )
         where = f"on {nodes[0]}, not on {own_name(host)}" if nodes else "on no node"
-        raise UserError(f"{name}: disk: DRBD resource {resource} is Primary {where} ({remedy})")
+        raise UserError(f"{name}: disk: DRBD resource {resource} is Primary {where}", remedy)
 
 
 def _refuse_size(new: NewGuest, path: str) -> None:
@@ -192,8 +200,12 @@ def read_image(host: Host, new: NewGuest) -> tuple[str, int]:
         if path and user.uid and not guest_user.passes_test(host, user, "-e", path):
             problem = f"QEMU runs as {user.name}, who may not enter {os.path.dirname(path)}"
             chmod = "run chmod o+x on that folder and those above it"
-            remedy = chmod if catalog.name_image(path) else f"run kvmha image add {path}, then give the image's name"
-            raise UserError(f"{new.name}: {field}: {problem} ({remedy})")
+            remedy = (
+                chmod
+                if catalog.name_image(path)
+                else "run " + advise(f"kvmha image add {path}") + ", then give the image's name"
+            )
+            raise UserError(f"{new.name}: {field}: {problem}", remedy)
     return "", 0
 
 

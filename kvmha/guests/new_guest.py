@@ -11,6 +11,7 @@ from kvmha.errors import UserError
 from kvmha.guests import first_login
 from kvmha.policy import units
 from kvmha.record import Record
+from kvmha.remedy import advise
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -126,7 +127,10 @@ def _refuse_combination(name: str, values: dict[str, str]) -> None:
         problem = "image and iso: both given" if "image" in values else "neither image nor iso is given"
         raise UserError(f"{name}: {problem} (expected image=, {EXPECTED['image']}, or iso=, {EXPECTED['iso']})")
     if "drivers" in values and "iso" not in values:
-        raise UserError(f"{name}: drivers: only for an installer (add iso=, or use kvmha guest cdrom afterwards)")
+        raise UserError(
+            f"{name}: drivers: only for an installer",
+            "add iso=, or use " + advise(f"kvmha guest cdrom {name}") + " afterwards",
+        )
     for field in (field for field in ("vlan", *first_login.NETWORK_FIELDS) if field in values):
         if values["network"] == "none":
             raise UserError(f"{name}: {field}: cannot be used with network=none (expected a bridge there)")

@@ -16,6 +16,7 @@ from kvmha.nodes.access import NodeAccess
 from kvmha.operations.frame import UnfinishedError
 from kvmha.policy import vlan_bridges
 from kvmha.record import Record
+from kvmha.remedy import advise, with_remedy
 from kvmha.tools.domain import addresses, find_attribute, interfaces
 from kvmha.tools.domain.new_machine import MAC_PREFIX
 from kvmha.tools.libvirt import LibvirtError, LibvirtUnreachable
@@ -79,7 +80,9 @@ def set_interface(
     with claim_devices(host, name, options, "set", mac, bridge, *words) as guest:
         own = _require(guest, mac)
         if own.kind in ("hostdev", "vhostuser", "vdpa"):
-            raise UserError(f"{name}: {mac} is of the type {own.kind} (change it with kvmha guest edit {name})")
+            raise UserError(
+                f"{name}: {mac} is of the type {own.kind}", "change it with " + advise(f"kvmha guest edit {name}")
+            )
         vlan = guest_ports.parse_vlan(name, fields["vlan"]) if fields else own.vlan
         port, objections = guest_ports.plan_port(guest.store, name, bridge, vlan, nodes=guest.allowed_nodes)
         trunk = () if fields else own.trunk
@@ -137,8 +140,8 @@ def _find(xml: str, mac: str) -> Interface | None:
 def _require(guest: LiveGuest, mac: str) -> Interface:
     own = _find(guest.xml, mac)
     if own is None and _find(guest.running_xml, mac) is not None:
-        remedy = f"to store it there, run kvmha guest take {guest.name}"
-        raise UserError(f"{guest.name}: runs with {mac}, which is not in its definition ({remedy})")
+        remedy = "to store it there, run " + advise(f"kvmha guest take {guest.name}")
+        raise UserError(f"{guest.name}: runs with {mac}, which is not in its definition", remedy)
     if own is None:
         macs = [each.mac for each in interfaces.list_interfaces(guest.xml)]
         raise no_such("interface", mac, macs, option=guest.name)
@@ -151,13 +154,14 @@ def _find_added(guest: LiveGuest, port: Port, mac: str, model: str) -> Interface
         is_alike = (own.bridge, own.vlan) == (port.bridge, port.vlan) and model in ("", own.model)
         if own.mac == mac and not is_alike:
             raise UserError(
-                f"{guest.name}: has {mac} already, on {own.place} (kvmha guest nic {guest.name} set moves it)"
+                f"{guest.name}: has {mac} already, on {own.place}",
+                advise(f"kvmha guest nic {guest.name} set {mac} BRIDGE", "moves it", blanks=["BRIDGE"]),
             )
         if own.mac == mac or (is_alike and not mac and guest.node and _find(guest.running_xml, own.mac) is None):
             return own
     if mac and _find(guest.running_xml, mac) is not None:
-        remedy = f"run kvmha guest nic {guest.name} remove {mac} first"
-        raise UserError(f"{guest.name}: runs with {mac}, which is not in its definition ({remedy})")
+        remedy = "run " + advise(f"kvmha guest nic {guest.name} remove {mac}") + " first"
+        raise UserError(f"{guest.name}: runs with {mac}, which is not in its definition", remedy)
     return None
 
 
@@ -182,7 +186,9 @@ def _plug(guest: LiveGuest, mac: str, port: Port) -> str:
     """Plug an interface of the definition into the running guest; return why it has to wait for the next start."""
     element = interfaces.find_element(guest.xml, mac)
     if element is None:
-        raise UserError(f"{guest.name}: {mac} was removed in the meantime (see kvmha guest log {guest.name})")
+        raise UserError(
+            f"{guest.name}: {mac} was removed in the meantime", "see " + advise(f"kvmha guest log {guest.name}")
+        )
     if addresses.plan_plugging(guest.xml, element, guest.running_xml) is None:
         return NO_FREE_SLOT
     if not guest.operation.proceed():
@@ -233,9 +239,9 @@ def _unplug(guest: LiveGuest, mac: str, timeout_s: float) -> None:
         reason = f"{mac} cannot be unplugged: {error}"
     guest.read()
     if _find(guest.running_xml, mac) is not None:
-        remedy = f"repeat the command once its system runs, or run kvmha guest restart {guest.name}"
+        remedy = "repeat the command once its system runs, or run " + advise(f"kvmha guest restart {guest.name}")
         raise UnfinishedError(
-            f"{guest.name}: {reason}. The guest will not have the interface after its next start ({remedy})"
+            with_remedy(f"{guest.name}: {reason}. The guest will not have the interface after its next start", remedy)
         )
 
 

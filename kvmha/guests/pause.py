@@ -16,6 +16,7 @@ from kvmha.operations.frame import operate
 from kvmha.policy import guest_state, run_state
 from kvmha.policy.claims import CONTROL
 from kvmha.record import Record
+from kvmha.remedy import advise
 from kvmha.tools.libvirt.disk_changes import SWITCH_URI
 from kvmha.tools.qemu import qemu_process
 
@@ -26,12 +27,6 @@ if TYPE_CHECKING:
 
 RESUMABLE = ("user", "from snapshot", "ioerror")
 """libvirt's reasons for a pause that a person may end. The others belong to an operation, or to a failure."""
-
-REFUSALS = {
-    run_state.STOPPED: "does not run (kvmha guest start {name} starts it)",
-    run_state.TWICE: "runs on more than one node (kvmha status shows which copy to end)",
-    run_state.BLOCKED: "a failure has blocked it (kvmha guest start {name} clears that)",
-}
 
 
 class PauseChange(Record):
@@ -45,7 +40,7 @@ class PauseChange(Record):
 
 def pause_guest(host: Host, name: str, *, is_dry_run: bool) -> PauseChange:
     """Have a guest's processors stand still. Raises UserError, CommandError."""
-    remedy = f"it may be paused: kvmha guest resume {name} resumes it"
+    remedy = "it may be paused: " + advise(f"kvmha guest resume {name}", "resumes it")
     with operate(host, "guest pause", name, kind=CONTROL, remedy=remedy, is_dry_run=is_dry_run) as operation:
         guest = _ActiveGuest(host, name, operation)
         if guest.run_state == run_state.WAITING:
@@ -57,8 +52,8 @@ def pause_guest(host: Host, name: str, *, is_dry_run: bool) -> PauseChange:
         if guest.seen.state not in guest_state.AWAKE:
             raise UserError(f"{name}: is {run_state.describe_state(guest.seen)} (expected a guest that runs)")
         if guest.params.get("on_paused") == guest_state.FAILED:
-            remedy = f"run kvmha guest set {name} on_paused=degraded first"
-            raise UserError(f"{name}: not paused: with on_paused=failed the cluster would restart it ({remedy})")
+            remedy = "run " + advise(f"kvmha guest set {name} on_paused=degraded") + " first"
+            raise UserError(f"{name}: not paused: with on_paused=failed the cluster would restart it", remedy)
         if guest.as_node:
             raise UserError(
                 f"{name}: not paused: it is the guest node {guest.as_node}, so the cluster would restart it"
@@ -80,7 +75,8 @@ def resume_guest(host: Host, name: str, *, is_dry_run: bool) -> PauseChange:
         is_asleep = seen.state == "pmsuspended"
         if not is_asleep and (seen.state != "paused" or seen.reason not in RESUMABLE):
             raise UserError(
-                f"{name}: cannot be resumed: it is {run_state.describe_state(seen)} (see kvmha log --guest {name})"
+                f"{name}: cannot be resumed: it is {run_state.describe_state(seen)}",
+                "see " + advise(f"kvmha log --guest {name}"),
             )
         if SWITCH_URI in (libvirt.live_definition(guest.identity) or ""):
             raise UserError(f"{name}: is paused for the move of a disk (its monitor resumes it within a minute)")
@@ -97,16 +93,23 @@ class _ActiveGuest:
         configured = live.records.effective(find_guest(live.records, name))
         self.params, self.as_node = configured.params, configured.meta.get("remote-node", "")
         self.run_state, remark = gather_run_states(host, live, status).get(name, (run_state.STOPPED, ""))
-        if self.run_state in REFUSALS:
-            raise UserError(f"{name}: {REFUSALS[self.run_state].format(name=name)}")
+        start = f"kvmha guest start {name}"
+        if self.run_state == run_state.STOPPED:
+            raise UserError(f"{name}: does not run", advise(start, "starts it"))
+        if self.run_state == run_state.TWICE:
+            raise UserError(f"{name}: runs on more than one node", advise("kvmha status", "shows which copy to end"))
+        if self.run_state == run_state.BLOCKED:
+            raise UserError(f"{name}: a failure has blocked it", advise(start, "clears that"))
         if self.run_state == run_state.FROZEN:
             raise UserError(remark)
         resource = status.resource(name)
         # A guest's first monitor is shown as under way.
         if resource is None or self.run_state not in (run_state.RUNNING, "monitoring", *run_state.STANDSTILLS):
-            raise UserError(f"{name}: is {self.run_state} (expected a guest that runs; see kvmha status)")
+            raise UserError(
+                f"{name}: is {self.run_state}", "expected a guest that runs", "see " + advise("kvmha status")
+            )
         if len(resource.nodes) != 1:
-            raise UserError(f"{name}: {REFUSALS[run_state.STOPPED].format(name=name)}")
+            raise UserError(f"{name}: does not run", advise(start, "starts it"))
         self.node = resource.nodes[0]
         self.libvirt = libvirt_access.connect(host, libvirt_access.node_uri(host, self.params, self.node))
         try:
@@ -114,7 +117,7 @@ class _ActiveGuest:
         except CommandError as error:
             raise UserError(f"{name}: cannot be reached on {self.node}: {error}") from None
         if domain is None or not domain.is_active:
-            raise UserError(f"{name}: libvirt on {self.node} does not run it (see kvmha status)")
+            raise UserError(f"{name}: libvirt on {self.node} does not run it", "see " + advise("kvmha status"))
         self.identity, self.seen = domain.identity, domain.seen
 
     def waits_for_room(self) -> bool:

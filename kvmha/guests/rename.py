@@ -24,6 +24,7 @@ from kvmha.operations.unfinished import RENAMES
 from kvmha.policy import backup_records, firmware_copies
 from kvmha.policy.unfinished_work import RENAME
 from kvmha.record import Record
+from kvmha.remedy import advise
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import (
     editor,
@@ -84,8 +85,8 @@ def rename_guest(host: Host, old: str, new: str, options: ChangeOptions, copies:
             if _is_domain_renamed(live, after, old, new):
                 _copy_firmware(store, old, read_definitions(after.root)[new].xml)
             cib.apply_edit(host, edit)
-        operation.remedy = (
-            f"renamed, but not yet all its backups and snapshots: kvmha guest rename {old} {new} continues"
+        operation.remedy = "renamed, but not yet all its backups and snapshots: " + advise(
+            f"kvmha guest rename {old} {new}", "continues"
         )
         copies.follow(old, new, at)
         cib.apply_edit(host, lambda root: _note_unfinished(root, new, ""))
@@ -114,14 +115,14 @@ def _check(store: GuestStore, old: str, new: str, edit: Callable[[Element], None
     if new != definition.resource_name(new) or len(new) > LONGEST_NAME:
         raise UserError(f'not a name: "{new}" (expected a letter or _, then letters, digits, dots, _ and -)')
     if seen is not None and (seen.nodes or seen.pending):
-        remedy = f"run kvmha guest stop {old} first"
-        raise UserError(f"{old}: runs on {', '.join(seen.nodes)} ({remedy})")
+        remedy = "run " + advise(f"kvmha guest stop {old}") + " first"
+        raise UserError(f"{old}: runs on {', '.join(seen.nodes)}", remedy)
     after = live.edited(edit)
     safety.refuse_too_large(host, live.records, after.text)
     is_domain_renamed = _is_domain_renamed(live, after, old, new)
     if is_domain_renamed and params.get("snapshot") and host.exists(f"{params['snapshot']}/{old}.state"):
         remedy = f"to discard it, remove {params['snapshot']}/{old}.state"
-        raise UserError(f"{old}: has saved memory, which cannot be resumed under another name ({remedy})")
+        raise UserError(f"{old}: has saved memory, which cannot be resumed under another name", remedy)
     objections = [*copies.find_objections(old, new), *_find_patterns(live, old, new)]
     if is_domain_renamed:
         objections += node_objections.find_objections(
@@ -175,16 +176,14 @@ def _refuse_busy(root: Element, old: str, new: str) -> None:
     live = cib.read_records(root)
     unfinished.refuse(cib.load(cib.format_tree(root)), "guest rename", old)
     is_backed_up = any(backup_records.RUNNING + old in own for own in node_status.transient_attributes(root).values())
-    problems = {
-        f"the name {new} is taken in the cluster (choose another one": editor.find_element(root, new) is not None,
-        f"is not stopped on purpose (run kvmha guest stop {old} first": not target_role.is_stopped(
-            live, find_guest(live, old)
-        ),
-        "is being backed up (wait for the end of that": is_backed_up,
-        "has a constraint of kvmha migrate (start it, and migrate it again": move_constraint.held_node(root, old),
-    }
-    for problem in filter(problems.get, problems):
-        raise UserError(f"{old}: {problem})")
+    if editor.find_element(root, new) is not None:
+        raise UserError(f"{old}: the name {new} is taken in the cluster", "choose another one")
+    if not target_role.is_stopped(live, find_guest(live, old)):
+        raise UserError(f"{old}: is not stopped on purpose", "run " + advise(f"kvmha guest stop {old}") + " first")
+    if is_backed_up:
+        raise UserError(f"{old}: is being backed up", "wait for the end of that")
+    if move_constraint.held_node(root, old):
+        raise UserError(f"{old}: has a constraint of kvmha migrate", "start it, and migrate it again")
 
 
 def _edit(root: Element, *, store: GuestStore, old: str, new: str, at: float) -> None:

@@ -9,6 +9,7 @@ from kvmha.errors import UserError
 from kvmha.guests.undo import list_revisions
 from kvmha.guests.update_definition import store_definition
 from kvmha.policy.claims import CONTROL
+from kvmha.remedy import advise, with_remedy
 from kvmha.tools.domain import differences
 
 TYPE_CHECKING = False
@@ -49,9 +50,9 @@ def _take(operation: Operation, store: GuestStore, name: str) -> Update:
     for line in () if options.is_dry_run else lines:
         options.report(f"    {line}")
     earlier = [each.xml for each in list_revisions(host, live, name, options.warn)[1:]] if kept.revision > 1 else []
-    remedy = "make your change with kvmha guest edit instead"
+    remedy = "make your change with " + advise(f"kvmha guest edit {name}") + " instead"
     objections = [
-        f"{name}: {part}: a change waits for its next start, and would be dropped ({remedy})"
+        with_remedy(f"{name}: {part}: a change waits for its next start, and would be dropped", remedy)
         for part in differences.find_dropped(kept.xml, earlier, domain.xml)
     ]
     objections += [libvirt_domains.snapshots_error(domain, node)] if domain.is_persistent and domain.snapshots else []
@@ -60,7 +61,7 @@ def _take(operation: Operation, store: GuestStore, name: str) -> Update:
         return update
     rest = libvirt_domains.release_domain(host, domain, libvirt_access.node_uri(host, params, node))
     if rest:
-        options.warn(f"{name}: {source} keeps its own definition: {rest}")
+        options.warn(f"{name}: {source} keeps its own definition: " + rest)
     return update
 
 

@@ -19,6 +19,7 @@ from kvmha.facts.records import GUEST_AGENT
 from kvmha.gather.guest_processes import libvirt_uri
 from kvmha.host import CommandError
 from kvmha.record import Record
+from kvmha.remedy import advise
 from kvmha.tools.domain import graphics_passwords
 from kvmha.tools.pacemaker import cib, crm_resource
 from kvmha.tools.pacemaker.cib import guest_definitions as cib_definitions
@@ -71,7 +72,9 @@ def plan_takeover(host: Host, root: Element, resource: Resource, status: Cluster
         # An interrupted run has replaced the parameters already.
         domain = resource.params["domain"]
         if domain not in known:
-            raise UserError(f"{resource.id}: the cluster has no definition of it (kvmha guest undo --all restores it)")
+            raise UserError(
+                f"{resource.id}: the cluster has no definition of it", advise("kvmha guest undo --all", "restores it")
+            )
         return Takeover(swap=_swap(resource, resource.params), domain=domain, stored=known[domain])
     xml, live_xml, source = _read_definition(host, resource, node)
     new = definitions.parse(xml, source)
@@ -172,7 +175,7 @@ def release_domains(host: Host, resource: Resource, name: str, nodes: Iterable[s
             reason = libvirt_domains.release_domain(host, domain, uri) if domain is not None else ""
         except CommandError as error:
             reason = str(error)
-        left += [f"libvirt on {node} keeps its own definition: {reason}"] if reason else []
+        left += [f"libvirt on {node} keeps its own definition: " + reason] if reason else []
     return tuple(left)
 
 

@@ -11,6 +11,7 @@ from kvmha.guests import overview
 from kvmha.guests.update_definition import store_definition
 from kvmha.policy.claims import CONTROL
 from kvmha.record import Record
+from kvmha.remedy import advise
 from kvmha.tools.domain import boot_order, graphics_passwords
 from kvmha.tools.pacemaker import cib, guest_definitions
 from kvmha.tools.pacemaker.cib import own_properties
@@ -61,7 +62,7 @@ def undo_change(host: Host, name: str, revision: int | None, options: ChangeOpti
             raise UserError(f"{name}: revision {revision} is the same as its current definition")
         if not others:
             which = "earlier definition" if revision is None else f"revision {revision}"
-            raise UserError(f"{name}: no {which} on any node (kvmha guest log {name} lists its revisions)")
+            raise UserError(f"{name}: no {which} on any node", advise(f"kvmha guest log {name}", "lists its revisions"))
         xml = graphics_passwords.put_back(others[0].xml, others[0].passwords)
         return store_definition(operation, store, name, xml, source=f"revision {others[0].revision}")
 
@@ -77,7 +78,8 @@ def restore_all(host: Host, options: ChangeOptions) -> Restoration:
     }
     if not guests:
         raise UserError(
-            "the guests' definitions are not damaged (to go back for one guest, run kvmha guest undo GUEST)"
+            "the guests' definitions are not damaged",
+            "to go back for one guest, run " + advise("kvmha guest undo GUEST", blanks=["GUEST"]),
         )
     remedy = "the definitions are back; kvmha guest start starts a guest that is down"
     with claim_guests(host, options, *guests, kind=CONTROL, details="--all", remedy=remedy) as (operation, store):

@@ -15,6 +15,7 @@ from kvmha.guests import FOLDER, overview, resize
 from kvmha.operations.frame import SAME_COMMAND
 from kvmha.policy.claims import CONTROL
 from kvmha.record import Record
+from kvmha.remedy import advise, with_remedy
 from kvmha.tools.domain import addresses, boot_order, differences, sizes
 from kvmha.tools.guest_images import virt_xml
 from kvmha.tools.pacemaker import cib
@@ -61,7 +62,9 @@ def store_definition(
         store.report_definition(planned)
         if operation.proceed(by_transaction=True):
             store.write(planned)
-            operation.remedy = f"the change is stored; kvmha guest undo {name} restores the earlier definition"
+            operation.remedy = "the change is stored; " + advise(
+                f"kvmha guest undo {name}", "restores the earlier definition"
+            )
             _node, reason = store.wait_for_start(name)
             operation.end(bool(reason))
         else:
@@ -125,7 +128,9 @@ def set_sizes(name: str, xml: str, values: Mapping[str, str]) -> str:
         try:
             xml = write(xml, parse(name, values[field])) if field in values else xml
         except sizes.SizeError as error:
-            raise UserError(f"{name}: {field}: {error} (change it with kvmha guest edit {name})") from None
+            raise UserError(
+                f"{name}: {field}: {error}", "change it with " + advise(f"kvmha guest edit {name}")
+            ) from None
     return xml
 
 
@@ -164,7 +169,7 @@ def edit_definition(host: Host, name: str, options: ChangeOptions) -> Update:
     if text == before:
         host.remove(path)
         return _query_update(host, name, is_changed=False)
-    problem = f"your text is in {path} (kvmha guest edit {name} {path} stores it)"
+    problem = with_remedy(f"your text is in {path}", advise(f"kvmha guest edit {name} {path}", "stores it"))
     try:
         with claim_guests(host, options, name, kind=CONTROL) as (operation, store):
             now = change.read_definitions(store.live.root).get(definition.parse(before, name).name)
@@ -173,9 +178,9 @@ def edit_definition(host: Host, name: str, options: ChangeOptions) -> Update:
                 raise change.ChangedMeanwhile(name, now)
             update = store_definition(operation, store, name, text, source=name)
     except UserError as error:
-        raise UserError(f"{error}\n{problem}") from None
+        raise UserError(f"{error}\n" + problem) from None
     except Exception:
-        options.warn(f"kvmha: {problem}")
+        options.warn("kvmha: " + problem)
         raise
     host.remove(path)
     return update

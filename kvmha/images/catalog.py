@@ -12,6 +12,7 @@ import re
 
 from kvmha.errors import UserError, no_such
 from kvmha.record import Record, plain
+from kvmha.remedy import advise
 from kvmha.stored_json import from_plain
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import own_properties
@@ -80,7 +81,10 @@ def find(live: Cib, name: str, *, option: str = "") -> Image:
     """Return the image of a name. Raises UserError, which begins with ``option``."""
     images = read(live)
     if name not in images:
-        raise UserError(f"{no_such('image', name, images, option=option)}; kvmha image add FILE|URL adds one")
+        raise UserError(
+            f"{no_such('image', name, images, option=option)}; "
+            + advise("kvmha image add FILE|URL", "adds one", blanks=["FILE|URL"])
+        )
     return images[name]
 
 
@@ -97,8 +101,8 @@ def write(root: Element, image: Image) -> None:
 def refuse_other(known: Image | None, sha256: str) -> None:
     """Raise UserError if the cluster has an image of a name, and with other content."""
     if known is not None and known.sha256 != sha256:
-        remedy = f"choose another name with --name, or run kvmha image remove {known.name} first"
-        raise UserError(f"{known.name}: the cluster has another image of that name ({remedy})")
+        remedy = "choose another name with --name, or run " + advise(f"kvmha image remove {known.name}") + " first"
+        raise UserError(f"{known.name}: the cluster has another image of that name", remedy)
 
 
 def remove(root: Element, image: Image, nodes: Iterable[str]) -> None:
@@ -118,7 +122,10 @@ def require(path: str, root: Element) -> None:
     """Raise UserError if the image of a path has been removed; for the transaction that puts it into a drive."""
     name = name_image(path)
     if name and path not in (image.path for image in read(cib.read_records(root)).values()):
-        raise UserError(f"{name}: the image was removed in the meantime (kvmha image add adds it again)")
+        raise UserError(
+            f"{name}: the image was removed in the meantime",
+            advise("kvmha image add FILE", "adds it again", blanks=["FILE"]),
+        )
 
 
 def _parse(name: str, text: str) -> Image:

@@ -14,6 +14,7 @@ from kvmha.images import catalog, own_copies, sources
 from kvmha.nodes.access import UNREACHED, NodeAccess
 from kvmha.operations.progress import Progress, say_nothing
 from kvmha.record import Record
+from kvmha.remedy import advise
 from kvmha.stored_json import from_plain
 
 TYPE_CHECKING = False
@@ -121,7 +122,9 @@ def fetch(access: NodeAccess, image: Image, holders: Iterable[str], say: Say = s
                 return
             errors.append(f"the copy from {node} is {'damaged' if draft.size == image.size else 'cut off'}")
     problem = ", ".join(errors) or "no online node has the image"
-    raise UserError(f"{image.name}: {problem} (add its file again with kvmha image add)")
+    raise UserError(
+        f"{image.name}: {problem}", "add its file again with " + advise("kvmha image add FILE", blanks=["FILE"])
+    )
 
 
 def spread(access: NodeAccess, image: Image, nodes: Collection[str], holders: Collection[str]) -> dict[str, str]:
@@ -154,7 +157,10 @@ def provide(store: GuestStore, name: str, kind: str, *, option: str, nodes: Coll
     errors = {node: answers[node].error for node in wanted if answers[node].error}
     lacking = [node for node in wanted if answers[node].lacks(image) and node not in errors]
     if not holders and not errors:
-        raise UserError(f"{option}: no online node has the image {name} (add its file again with kvmha image add)")
+        raise UserError(
+            f"{option}: no online node has the image {name}",
+            "add its file again with " + advise("kvmha image add FILE", blanks=["FILE"]),
+        )
     if lacking:
         verb = "would be copied" if store.options.is_dry_run else "copying the image"
         store.options.report(f"{name}: {verb} to {', '.join(lacking)}")

@@ -9,6 +9,7 @@ from kvmha.host import CommandError
 from kvmha.images import catalog, inventory, node_copies
 from kvmha.images.add import ImageChange
 from kvmha.nodes.access import NodeAccess
+from kvmha.remedy import advise
 from kvmha.tools.pacemaker import cib
 
 TYPE_CHECKING = False
@@ -52,5 +53,5 @@ def remove_image(host: Host, name: str, options: ChangeOptions) -> ImageChange:
 
 def _refuse_used(name: str, guests: Sequence[str]) -> None:
     if guests:
-        remedy = f"eject it first: kvmha guest cdrom {guests[0]} --eject"
-        raise UserError(f"{name}: the image is in a drive of {', '.join(guests)} ({remedy})")
+        remedy = "eject it first: " + advise(f"kvmha guest cdrom {guests[0]} --eject")
+        raise UserError(f"{name}: the image is in a drive of {', '.join(guests)}", remedy)

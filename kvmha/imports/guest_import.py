@@ -25,6 +25,7 @@ from kvmha.policy.boot_choice import BIOS, NETWORK, NOTHING, UEFI, BootChoice, C
 from kvmha.policy.foreign_machine import SourceError, not_valid, printable
 from kvmha.policy.vmware_devices import AS_IS, EMULATED, VIRTIO
 from kvmha.record import Record
+from kvmha.remedy import advise, with_remedy
 from kvmha.tools.domain import imported_definition, new_machine
 from kvmha.tools.guest_images import virt_v2v
 from kvmha.tools.proxmox import firmware_volumes
@@ -70,7 +71,7 @@ class ImportOutcome(Record):
 def import_guest(host: Host, order: ImportOrder, options: ChangeOptions) -> ImportOutcome:
     """Import a guest, or continue with that. Raises UserError, CommandError."""
     if host.which(qemu_img.PROGRAM) is None:
-        raise UserError(f"not installed: {qemu_img.PROGRAM} (apt install qemu-utils)")
+        raise UserError(f"not installed: {qemu_img.PROGRAM}", advise("apt install qemu-utils"))
     with contextlib.ExitStack() as stack:
         operation = stack.enter_context(
             operate(host, options.command, details=order.source, is_dry_run=options.is_dry_run)
@@ -200,10 +201,19 @@ class _Import:
         if self._order.is_as_is or has_no_drivers or not machine.disks or not virt_v2v.may_convert(self._name_system()):
             return EMULATED if machine.is_windows else AS_IS
         if not virt_v2v.find_program(self._host):
-            raise UserError(f"not installed: {virt_v2v.PROGRAM} (apt install virt-v2v; --as-is imports without it)")
+            raise UserError(
+                f"not installed: {virt_v2v.PROGRAM}", advise("apt install virt-v2v"), "--as-is imports without it"
+            )
         if self.guest.pools.storage(self._pool).pool.kind == "rbd":
-            remedy = "import into another pool, then run kvmha disk move; or give --as-is to import without conversion"
-            raise UserError(f"{self._name}: virt-v2v converts no disks on Ceph ({remedy})")
+            remedy = (
+                advise(
+                    f"kvmha disk move {self._name} DISK POOL",
+                    condition="import into another pool, then run",
+                    blanks=["DISK", "POOL"],
+                )
+                + "; or give --as-is to import without conversion"
+            )
+            raise UserError(f"{self._name}: virt-v2v converts no disks on Ceph", remedy)
         self._converts = True
         return VIRTIO
 
@@ -242,8 +252,8 @@ class _Import:
                 template = uefi_variables.read_template(self._host, is_secure=machine.has_secure_boot)
                 files[NVRAM] = uefi_variables.with_boot_entry(template, loader)
             except ValueError as error:
-                remedy = r"apt install ovmf, or copy the loader to \EFI\BOOT\BOOTX64.EFI in the guest"
-                raise SourceError(f"cannot make a boot entry for {loader.path}: {error} ({remedy})") from None
+                remedy = advise("apt install ovmf") + ", or copy the loader to \\EFI\\BOOT\\BOOTX64.EFI in the guest"
+                raise SourceError(with_remedy(f"cannot make a boot entry for {loader.path}: {error}", remedy)) from None
         return {name: content for name, content in files.items() if content}
 
     def _find_loader(self) -> EfiLoader | None:

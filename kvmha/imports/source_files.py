@@ -23,6 +23,7 @@ from kvmha.nodes.access import LOGIN_TIMEOUT_S, NodeAccess
 from kvmha.policy.foreign_machine import SourceError
 from kvmha.policy.formats import format_bytes
 from kvmha.record import Record
+from kvmha.remedy import advise, with_remedy
 from kvmha.tools import ssh
 from kvmha.tools.nbd import nbdkit
 from kvmha.tools.qemu import qemu_block, qemu_img, qemu_nbd
@@ -312,7 +313,7 @@ class OtherHost:
     def serve_by_sftp(self, path: str) -> dict[str, Any]:
         """Return the same for a file of a host that has nothing of QEMU."""
         if self.host.which(nbdkit.PROGRAM) is None:
-            raise SourceError(f"not installed: {nbdkit.PROGRAM} (apt install nbdkit)")
+            raise SourceError(with_remedy(f"not installed: {nbdkit.PROGRAM}", advise("apt install nbdkit")))
         return self._serve(lambda socket: nbdkit.serve_sftp_argv(self.name, self._port, path, socket))
 
     def _serve(self, make_argv: Callable[[str], Sequence[str]]) -> dict[str, Any]:

@@ -11,6 +11,7 @@ from kvmha.errors import UserError
 from kvmha.outages.drill_records import Recovery
 from kvmha.policy.protection import ProtectionPoint
 from kvmha.record import MESSAGE_AS_SAID, Record, plain
+from kvmha.remedy import advise
 from kvmha.stored_json import WrongJson, from_plain
 
 TYPE_CHECKING = False
@@ -127,7 +128,7 @@ def read_incident(host: Host, name: str) -> Incident:
     matching = [name] if name in paths else [known for known in paths if known.startswith(name)]
     if len(matching) != 1:
         problem = f"{len(matching)} incidents begin with {name}" if matching else f"no such incident: {name}"
-        raise UserError(f"{problem} (kvmha incidents lists them)")
+        raise UserError(problem, advise("kvmha incidents", "lists them"))
     path = paths[matching[0]]
     try:
         return parse_incident(host.read(path))

@@ -27,6 +27,7 @@ from kvmha.policy.formats import format_duration
 from kvmha.policy.guest_performance import measure_performance
 from kvmha.policy.migration_preflight import BACKUP
 from kvmha.record import plain
+from kvmha.remedy import advise, join, with_remedy
 from kvmha.stored_json import from_plain
 from kvmha.tools.libvirt import LibvirtError
 from kvmha.tools.pacemaker import cib
@@ -74,7 +75,9 @@ class Balance:
             self._measure(context, GLANCE_S)
             for move, objection in balance.plan_home_moves(self._read_situation(), self.loads):
                 if objection:
-                    self._stay(move, f"{objection} (kvmha migrate {move.guest} {move.target} moves it)")
+                    self._stay(
+                        move, with_remedy(objection, advise(f"kvmha migrate {move.guest} {move.target}", "moves it"))
+                    )
                 elif self._try(move) and self.has_failed:
                     break
             if not self.moves:
@@ -194,7 +197,7 @@ def cluster_errors(context: MigrationContext) -> list[str]:
     errors += [f"{node.name} is in maintenance" for node in nodes if node.is_maintenance]
     errors += [f"{node.name} is to be fenced" for node in nodes if node.is_unclean]
     if update is not None and (update.state == update_run.RUNNING or update_record.find_updated_node(context.cib)):
-        errors.append("an update is under way (kvmha update status shows it)")
+        errors.append(with_remedy("an update is under way", advise("kvmha update status", "shows it")))
     return errors
 
 
@@ -205,7 +208,8 @@ def read_situation(context: MigrationContext) -> Situation:
         past = tuple(from_plain(Move, values) for values in json.loads(text))
     except (ValueError, TypeError) as error:
         raise UserError(
-            f"{PROPERTY}: cannot be parsed: {error} (delete this history: crm_attribute --delete --name {PROPERTY})"
+            f"{PROPERTY}: cannot be parsed: {error}",
+            "delete this history: " + advise(f"crm_attribute --delete --name {PROPERTY}"),
         ) from None
     results = node_status.operation_results(context.document.root)
     arrivals = {(each.resource, each.node): each.at for each in results if each.operation in ("start", "migrate_from")}
@@ -242,10 +246,12 @@ def plan_live_migration(
     errors += ["it cannot migrate live"] * plan.is_cold
     errors += ["cannot predict what the scheduler would do"] * (plan.view.placing.asked is None)
     if errors:
-        raise UserError("; ".join(errors))
+        raise UserError(join("; ", errors))
     prediction = predict_planned(context, guest, plan, measures=True)
     if prediction is None or not prediction.is_converging or prediction.probability < LEAST_PROBABILITY:
-        raise UserError(f"its migration might fail (kvmha preflight {guest.name} {target} has the prediction)")
+        raise UserError(
+            "its migration might fail", advise(f"kvmha preflight {guest.name} {target}", "has the prediction")
+        )
     return plan, prediction.seconds
 
 

@@ -11,6 +11,7 @@ from kvmha.ocf.spec import parse_params
 from kvmha.policy import guest_state
 from kvmha.policy.cluster_snapshot import INFINITY, parse_score
 from kvmha.policy.guest import GuestIdentity
+from kvmha.remedy import advise
 from kvmha.resources.virtual_domain import definition, migration_parameters
 from kvmha.resources.virtual_domain.params import PARAMS
 from kvmha.tools.domain import DomainXmlError, parse_identity
@@ -46,8 +47,8 @@ class GuestResource:
         self._context = context
         resource = context.cib.resource(name)
         if resource is not None and (resource.kind == "bundle" or resource.agent in CONTAINER_AGENTS):
-            remedy = f"pcs resource move {name} stops it, and starts it on another node"
-            raise UserError(f"{name}: a container cannot migrate while it runs: Pacemaker only restarts it ({remedy})")
+            remedy = advise(f"pcs resource move {name}", "stops it") + ", and starts it on another node"
+            raise UserError(f"{name}: a container cannot migrate while it runs: Pacemaker only restarts it", remedy)
         if resource is None or resource.kind != "primitive" or context.cib.effective(resource).agent != GUEST_AGENT:
             raise UserError(f"no such guest: {name or repr(name)} ({context.guest_list()})")
         self.resource = context.cib.effective(resource)

@@ -16,6 +16,7 @@ from kvmha.interruption import Interruptible
 from kvmha.operations import guest_watch
 from kvmha.policy.disk_copy_plan import DiskCopyPlan
 from kvmha.policy.formats import format_bytes
+from kvmha.remedy import advise
 from kvmha.resources.virtual_domain import disk_copy_state
 from kvmha.tools.libvirt import CopyCancelled, LibvirtError
 from kvmha.tools.linux import stat
@@ -321,8 +322,15 @@ def recover_disk_copy(context: MigrationContext, name: str, *, may_change: bool,
     if holding_node and not nodes and holding_node != context.here:
         # What is written down here is of an earlier move, after which the guest has run elsewhere.
         raise UserError(
-            f"{name}: kept stopped for a migration with its disks from {holding_node}, which is under way or was "
-            f"interrupted (if it was interrupted, kvmha migrate {name} on {holding_node} reverts it)"
+            f"{name}: kept stopped for a migration with its disks from {holding_node}, which is under way or "
+            "was interrupted",
+            advise(
+                f"kvmha migrate {name}",
+                "reverts it",
+                node=holding_node,
+                place=f"on {holding_node}",
+                condition="if it was interrupted,",
+            ),
         )
     if state is None:
         return False
@@ -335,8 +343,9 @@ def recover_disk_copy(context: MigrationContext, name: str, *, may_change: bool,
         return False
     if not nodes and not holding_node:
         raise UserError(
-            f"{name}: not running, and {state.target} has its disks since a migration that was interrupted (check on "
-            f"that node why it does not start; see also kvmha decisions --guest {name})"
+            f"{name}: not running, and {state.target} has its disks since a migration that was interrupted",
+            "check on that node why it does not start",
+            "see also " + advise(f"kvmha decisions --guest {name}"),
         )
     if not may_change:
         message = f"{name}: an earlier migration with its disks was interrupted"

@@ -74,7 +74,7 @@ def hold_everywhere(access: NodeAccess, nodes: Iterable[str], name: str, refusal
     path = f"{FOLDER}/{name}"
     held = access.host.lock(path, timeout=WAIT_S)
     if held is None:
-        raise HeldError(f"{refusal}, on {access.here} (wait for its end)")
+        raise HeldError(f"{refusal}, on {access.here}", "wait for its end")
     try:
         # At the same time, as these are the command's logins.
         others = sorted(set(nodes) - {access.here})
@@ -86,7 +86,7 @@ def hold_everywhere(access: NodeAccess, nodes: Iterable[str], name: str, refusal
             if isinstance(is_held_there, BaseException):
                 raise is_held_there
             if is_held_there:
-                raise HeldError(f"{refusal}, on {node} (wait for its end)")
+                raise HeldError(f"{refusal}, on {node}", "wait for its end")
         yield
     finally:
         access.host.unlock(held)
@@ -112,7 +112,7 @@ def hold_when_free(
                 break
             except HeldError as error:
                 if refusal is None and timeout:
-                    say(f"{str(error).partition(' (')[0]}: waiting for its end")
+                    say(f"{error.problem}: waiting for its end")
                 refusal = error
             meanwhile()
         else:

@@ -18,6 +18,7 @@ from kvmha.nodes import lock
 from kvmha.operations import tasks
 from kvmha.policy.claims import STOP, Claim, describe, is_rival
 from kvmha.record import plain
+from kvmha.remedy import advise, with_remedy
 from kvmha.stored_json import from_plain
 from kvmha.tools.pacemaker import attrd_updater
 
@@ -116,7 +117,9 @@ class Claimant:
                     return self._refuse(rival)
         raise CommandError(
             (attrd_updater.PROGRAM,),
-            f"has not recorded this command's lock within {TIMEOUT_S:.0f} s (see kvmha status)",
+            with_remedy(
+                f"has not recorded this command's lock within {TIMEOUT_S:.0f} s", "see " + advise("kvmha status")
+            ),
         )
 
     def _find_own_rival(self, claims: Iterable[Claim]) -> Claim | None:
@@ -140,10 +143,13 @@ class Claimant:
             return
         shared = ", ".join(guest for guest in self._claim.guests if guest in rival.guests)
         problem = f"{shared}: another command works on it" if shared else "another command migrates guests"
-        if_dead = f"; if that command has died, run kvmha tasks on {rival.node} to end its claim" * (
-            rival.node in self._silent
-        )
-        raise lock.HeldError(f"{problem}: {describe(rival, self._host.wall_clock())} (wait for its end{if_dead})")
+        remedies = ["wait for its end"]
+        if rival.node in self._silent:
+            if_dead = "if that command has died, run"
+            remedies.append(
+                advise("kvmha tasks", "to end its claim", node=rival.node, place=f"on {rival.node}", condition=if_dead)
+            )
+        raise lock.HeldError(f"{problem}: {describe(rival, self._host.wall_clock())}", *remedies)
 
 
 def _without(claims: list[Claim], claim: Claim) -> list[Claim]:
@@ -156,7 +162,9 @@ def _store(host: Host, edit: Callable[[list[Claim]], list[Claim]], *, is_cluster
     """Change this node's claims, and publish them; the task whose claim has ``ended`` stays there as a mark."""
     held = host.lock(f"{FILE}.lock", timeout=TIMEOUT_S)
     if held is None:
-        raise CommandError((FILE,), f"is locked by another command for {TIMEOUT_S:.0f} s (see kvmha tasks)")
+        raise CommandError(
+            (FILE,), with_remedy(f"is locked by another command for {TIMEOUT_S:.0f} s", "see " + advise("kvmha tasks"))
+        )
     try:
         claims = edit(read_own(host))
         text = json.dumps({"format": FORMAT, "claims": plain(claims), "ended": ended}, separators=(",", ":"))

@@ -14,6 +14,7 @@ from kvmha.operations import claims, tasks, unfinished
 from kvmha.operations.tasks import Task
 from kvmha.policy.unfinished_work import UnfinishedWork
 from kvmha.record import Record
+from kvmha.remedy import advise, join
 from kvmha.stored_json import from_plain
 from kvmha.tools.pacemaker import cib
 
@@ -79,12 +80,19 @@ def _list_other_nodes(access: NodeAccess) -> list[str]:
 def _query(access: NodeAccess, node: str, guest: str, limit: int) -> TaskList:
     words = ("kvmha", "tasks", "--here", "--json", f"--limit={limit}", *([f"--guest={guest}"] if guest else ()))
     try:
-        return from_plain(TaskList, access.query_json(node, *words, timeout=LOGIN_TIMEOUT_S))
+        answer = from_plain(TaskList, access.query_json(node, *words, timeout=LOGIN_TIMEOUT_S))
     except (CommandError, ValueError) as error:
         is_older = isinstance(error, CommandFailed) and error.done.rc == NO_SUCH_VERB
         return TaskList(
             tasks=(), unreached={node: "its kvmha is older, and keeps no tasks" if is_older else str(error)}
         )
+    return answer.replace(unfinished=tuple(_name_node(work, node) for work in answer.unfinished))
+
+
+def _name_node(work: UnfinishedWork, node: str) -> UnfinishedWork:
+    """Return work that another node has noted, and that only goes on there. An older node sends only a text."""
+    remedy = join("; ", (advise(remedy.words, remedy.reason, node=node) for remedy in work.remedies))
+    return work.replace(remedy=remedy or f"on {node}: {work.remedy}")
 
 
 def _as_tasks(held: Iterable[Claim]) -> Iterator[Task]:

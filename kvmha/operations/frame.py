@@ -20,7 +20,7 @@ import re
 
 from kvmha import running_command
 from kvmha.admission.author import find_author
-from kvmha.errors import UserError
+from kvmha.errors import UserError, advise_again
 from kvmha.host import CommandError
 from kvmha.interruption import InterruptibleByDefault
 from kvmha.nodes import lock
@@ -29,6 +29,7 @@ from kvmha.operations import progress, tasks, unfinished
 from kvmha.operations.claims import Claimant
 from kvmha.policy.claims import CHANGE, DRAIN, STOP, Claim
 from kvmha.policy.secret_names import hide_logins
+from kvmha.remedy import with_remedy
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -202,12 +203,14 @@ class Operation:
         try:
             yield
         except KeyboardInterrupt as interruption:
-            interruption.args = (f"{subject} was interrupted ({self.remedy if self.has_changed else UNCHANGED})",)
+            interruption.args = (
+                with_remedy(f"{subject} was interrupted", self.remedy if self.has_changed else UNCHANGED),
+            )
             raise
         except (UserError, CommandError, OSError) as error:
             if self.has_changed and not isinstance(error, (UnfinishedError, BrokenPipeError)):
                 reason = TYPED.sub("", _describe(error))
-                raise UnfinishedError(f"{reason}\n{subject} is unfinished ({self.remedy})") from None
+                raise UnfinishedError(with_remedy(f"{reason}\n{subject} is unfinished", self.remedy)) from None
             if isinstance(error, UserError) and UNCHANGED not in (text := str(error)):
                 error.args = (text + ("\n" if "\n" in text else "; ") + UNCHANGED,)
             raise
@@ -259,6 +262,8 @@ def operate(
     outer: Operation | None = running_command.operation.get()
     task = outer._task if outer else _make_task(host, verb, guests, details, remedy, is_background=is_background)
     operation = Operation(host, task, outer, is_dry_run=is_dry_run, verb=verb, guests=guests)
+    if outer is None:
+        operation.remedy = advise_again(remedy) if remedy == SAME_COMMAND else remedy
     with contextlib.ExitStack() as stack:
         stack.callback(running_command.operation.reset, running_command.operation.set(operation))
         if outer is None:

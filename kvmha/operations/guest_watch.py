@@ -10,6 +10,7 @@ from kvmha.admission.safety import query_status
 from kvmha.gather import cluster_source, stopped_resources
 from kvmha.policy.cluster_snapshot import REDUCED
 from kvmha.record import Record
+from kvmha.remedy import advise, with_remedy
 from kvmha.tools.pacemaker import cib, promotion_constraints, rest
 from kvmha.tools.pacemaker.cib import node_status, target_role
 
@@ -67,7 +68,7 @@ def wait_for_start(host: Host, guest: str, *, timeout: float, may_be_stopped: bo
 
 
 def _describe_failure(guest: str) -> str:
-    return f"it has failed (kvmha log --guest {guest} shows why)"
+    return with_remedy("it has failed", advise(f"kvmha log --guest {guest}", "shows why"))
 
 
 def _poll(host: Host, timeout: float) -> Iterator[None]:
@@ -92,7 +93,7 @@ def wait_until_running(host: Host, guest: str, *, timeout: float) -> Start:
             if reason := stopped_resources.wait_for_resource(host, guest, timeout=timeout):
                 return Start(error=reason)
             calm_since = host.now()
-    return Start(error=f"not started within {timeout:.0f} s (see kvmha status)")
+    return Start(error=with_remedy(f"not started within {timeout:.0f} s", "see " + advise("kvmha status")))
 
 
 def wait_until_stopped(
@@ -150,8 +151,8 @@ def obstacle(snapshot: ClusterSnapshot, guest: str) -> str:
         return "no quorum"
     lost = sorted(node.name for node in snapshot.nodes if node.is_unclean)
     if lost:
-        remedy = f"if {lost[0]} is dead: kvmha cluster start --without {lost[0]}"
-        return f"it is not known what runs on {', '.join(lost)} ({remedy})"
+        remedy = advise(f"kvmha cluster start --without {lost[0]}", condition=f"if {lost[0]} is dead:")
+        return with_remedy(f"it is not known what runs on {', '.join(lost)}", remedy)
     joining = sorted(node.name for node in snapshot.nodes if node.is_pending)
     if joining:
         return f"it is not known what runs on {', '.join(joining)}"

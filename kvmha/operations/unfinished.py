@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import contextlib
 import re
-import shlex
 
 from kvmha.errors import UserError
 from kvmha.policy.claims import READ
@@ -30,6 +29,7 @@ from kvmha.policy.unfinished_work import (
     describe,
     is_refused,
 )
+from kvmha.remedy import advise
 from kvmha.tools.pacemaker import absences
 from kvmha.tools.pacemaker.cib import guest_definitions, kept_stopped, own_properties, pool_disks, site_records
 from kvmha.tools.pacemaker.guest_definitions import DefinitionsError
@@ -97,7 +97,11 @@ def format_way_back(live: Document, guest: str) -> str:
 
 
 def _format_way_back(guest: str, absence: Absence | None) -> str:
-    return f"kvmha site back {absence.guest if absence and absence.guest else guest} at the standby site returns it"
+    return advise(
+        f"kvmha site back {absence.guest if absence and absence.guest else guest}",
+        "returns it",
+        place="at the standby site",
+    )
 
 
 def refuse(live: Document, verb: str, *guests: str, disk: str = "", order: str = "") -> None:
@@ -123,15 +127,26 @@ def _read_stops(live: Document) -> Iterator[UnfinishedWork]:
             )  # fmt: skip
         elif note == kept_stopped.REMOVAL:
             yield UnfinishedWork(
-                guest=guest, kind=REMOVAL, verb="guest remove", said="has an unfinished removal",
-                remedy=f"kvmha guest remove {guest} continues it; kvmha guest start {guest} gives it up",
-            )  # fmt: skip
+                guest=guest,
+                kind=REMOVAL,
+                verb="guest remove",
+                said="has an unfinished removal",
+                remedy=advise(f"kvmha guest remove {guest}", "continues it")
+                + "; "
+                + advise(f"kvmha guest start {guest}", "gives it up"),
+            )
         else:
             yield UnfinishedWork(
-                guest=guest, kind=RESTORE, verb="backup restore", said=f"{note} may be half written by a restore",
-                remedy=f"restore them first: kvmha backup restore {guest}, or kvmha snapshot restore {guest}",
+                guest=guest,
+                kind=RESTORE,
+                verb="backup restore",
+                said=f"{note} may be half written by a restore",
+                remedy="restore them first: "
+                + advise(f"kvmha backup restore {guest}")
+                + ", or "
+                + advise(f"kvmha snapshot restore {guest}"),
                 disks=tuple(note.split(",")),
-            )  # fmt: skip
+            )
 
 
 def _read_renames(live: Document) -> Iterator[UnfinishedWork]:
@@ -140,9 +155,14 @@ def _read_renames(live: Document) -> Iterator[UnfinishedWork]:
         # That guest may have been removed since, and its old name given to another.
         if live.records.resource(guest) is not None:
             yield UnfinishedWork(
-                guest=guest, kind=RENAME, verb="guest rename", said="is still being renamed",
-                remedy=f"kvmha guest rename {old} {guest} continues", order=old, since=float(at),
-            )  # fmt: skip
+                guest=guest,
+                kind=RENAME,
+                verb="guest rename",
+                said="is still being renamed",
+                remedy=advise(f"kvmha guest rename {old} {guest}", "continues"),
+                order=old,
+                since=float(at),
+            )
 
 
 def _read_disks(live: Document) -> Iterator[UnfinishedWork]:
@@ -165,20 +185,24 @@ def _describe_disk(disk: PoolDisk) -> UnfinishedWork:
     """Return the work that the record of a disk names."""
     order = {ADD: disk.name, GROW: format_size(disk.work_size), MOVE: disk.pool}.get(disk.work, "")
     ends = {
-        ADD: f"; kvmha disk remove {disk.guest} {disk.target} gives it up",
+        ADD: "; " + advise(f"kvmha disk remove {disk.guest} {disk.target}", "gives it up"),
         MOVE: f"; --cancel instead of {disk.pool} cancels the move",
     }
     kind, verb = (NEW, MAKERS[disk.work]) if disk.work in MAKERS else (disk.work, f"disk {disk.work}")
     return UnfinishedWork(
-        guest=disk.guest, kind=kind, verb=verb, said=f"{disk.target} has an unfinished {disk.work}",
-        disks=(disk.target,), order=order or disk.order,
-        remedy=f"{format_continuation(disk)} continues it{ends.get(disk.work, '')}",
+        guest=disk.guest,
+        kind=kind,
+        verb=verb,
+        said=f"{disk.target} has an unfinished {disk.work}",
+        disks=(disk.target,),
+        order=order or disk.order,
+        remedy=format_continuation(disk, "continues it") + ends.get(disk.work, ""),
         # Only these make their disk; the others find it there.
         since=disk.made_at or None if disk.work in (MOVE, *MAKERS) else None,
-    )  # fmt: skip
+    )
 
 
-def format_continuation(disk: PoolDisk) -> str:
+def format_continuation(disk: PoolDisk, reason: str = "") -> str:
     """Return the command that continues the work on a disk."""
     words = {
         ADD: disk.name,
@@ -187,8 +211,8 @@ def format_continuation(disk: PoolDisk) -> str:
         REMOVE: disk.target,
     }
     if disk.work not in words:
-        return f"the same kvmha {MAKERS.get(disk.work, disk.work)}"
-    return f"kvmha disk {disk.work} {disk.guest} {words[disk.work]}"
+        return f"the same kvmha {MAKERS.get(disk.work, disk.work)} {reason}".rstrip()
+    return advise(f"kvmha disk {disk.work} {disk.guest} {words[disk.work]}", reason)
 
 
 def _read_replicas(live: Document) -> Iterator[UnfinishedWork]:
@@ -198,14 +222,18 @@ def _read_replicas(live: Document) -> Iterator[UnfinishedWork]:
         if verb := verbs.get(replica.state):
             order = "--lost" if replica.state == TAKING and replica.is_after_loss else ""
             yield UnfinishedWork(
-                guest=guest, kind=SWITCH, verb=verb, said=f"has an unfinished {verb}", order=order,
-                remedy=f"kvmha {verb} {guest} {order}".rstrip() + " continues it",
-            )  # fmt: skip
+                guest=guest,
+                kind=SWITCH,
+                verb=verb,
+                said=f"has an unfinished {verb}",
+                order=order,
+                remedy=advise(f"kvmha {verb} {guest} {order}", "continues it"),
+            )
 
 
 def write_note(host: Host, guest: str, fields: Iterable[str]) -> str:
     """Note on this node that a claimed guest is being made; return the command that makes it again."""
-    command = shlex.join(("kvmha", "guest", "create", guest, "--overwrite", *fields))
+    command = advise(("kvmha", "guest", "create", guest, "--overwrite", *fields))
     host.write(f"{NOTES}/{guest}{NOTE_SUFFIX}", command, mode=0o600)
     return command
 
@@ -220,7 +248,7 @@ def read_notes(host: Host) -> Iterator[UnfinishedWork]:
     for file in (file for file in host.list_names(NOTES) if file.endswith(NOTE_SUFFIX)):
         guest, command = file.removesuffix(NOTE_SUFFIX), "the same kvmha guest create with --overwrite"
         with contextlib.suppress(OSError):
-            command = host.read(f"{NOTES}/{file}")
+            command = advise(host.read(f"{NOTES}/{file}"))
         yield UnfinishedWork(
             guest=guest, kind=NEW, verb="guest create", said="never finished its first boot", remedy=command
         )

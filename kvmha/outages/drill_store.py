@@ -13,6 +13,7 @@ from kvmha.errors import UserError
 from kvmha.nodes import lock
 from kvmha.outages.drill_records import DrillOrder, Outcome
 from kvmha.record import plain
+from kvmha.remedy import advise
 from kvmha.stored_json import WrongJson, from_plain
 
 TYPE_CHECKING = False
@@ -107,7 +108,9 @@ def read_record(host: Host, drill_id: str) -> dict[str, Any]:
             raise ValueError("not the record of a drill")
         return record
     except FileNotFoundError:
-        raise UserError(f"no such drill on this node: {drill_id} (kvmha drill history lists them)") from None
+        raise UserError(
+            f"no such drill on this node: {drill_id}", advise("kvmha drill history", "lists them")
+        ) from None
     except ValueError as error:
         raise UserError(f"{file_path(drill_id)}: cannot read: {error}") from None
 

@@ -10,6 +10,7 @@ from kvmha.policy import failover, fencing_proof, placement, quorum
 from kvmha.policy.cluster_snapshot import REDUCED
 from kvmha.policy.time_window import DAY_MIN, parse_window
 from kvmha.record import Record
+from kvmha.remedy import advise
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -107,7 +108,10 @@ def _nodes_gate(snapshot: ClusterSnapshot) -> Gate:
     if away:
         message = f"{', '.join(away)} cannot run anything now"
         return Gate(
-            name=NODES, is_open=False, said=message, remedy="bring all nodes back first; kvmha status says more"
+            name=NODES,
+            is_open=False,
+            said=message,
+            remedy="bring all nodes back first; " + advise("kvmha status", "says more"),
         )
     return Gate(name=NODES, is_open=True, said="all nodes can run guests")
 
@@ -140,7 +144,11 @@ def _drills_gate(drills: Mapping[str, str]) -> Gate:
     if drills:
         message = "; ".join(f"{drill} is run from {node}" for node, drill in sorted(drills.items()))
         return Gate(
-            name=DRILLS, is_open=False, said=message, remedy="wait for its end, or end it there: kvmha drill abort"
+            name=DRILLS,
+            is_open=False,
+            said=message,
+            remedy="wait for its end, or end it with "
+            + advise("kvmha drill abort", node=min(drills), place=f"on {min(drills)}"),
         )
     return Gate(name=DRILLS, is_open=True, said="no other node runs a drill")
 
@@ -171,7 +179,7 @@ def _migration_gate(snapshot: ClusterSnapshot, around: DrillContext) -> Gate:
             name=MIGRATION,
             is_open=False,
             said=message,
-            remedy="wait for its end; see kvmha tasks, and virsh domjobinfo",
+            remedy="wait for its end; see " + advise("kvmha tasks") + ", and virsh domjobinfo",
         )
     if silent:
         message = f"{', '.join(silent)}: not known whether a guest is migrating"
@@ -189,7 +197,9 @@ def _backup_gate(backup: BackupState) -> Gate:
 def check_quorum(snapshot: ClusterSnapshot, lost: str) -> Gate:
     """Return the gate that the nodes that are online have quorum, without one that is named."""
     if not snapshot.is_quorate:
-        return Gate(name=QUORUM, is_open=False, said="the cluster has no quorum", remedy="kvmha quorum shows why")
+        return Gate(
+            name=QUORUM, is_open=False, said="the cluster has no quorum", remedy=advise("kvmha quorum", "shows why")
+        )
     settings, is_assumed = failover.quorum_settings(snapshot)
     left = [node.name for node in snapshot.members if node.is_online and node.name != lost]
     if is_assumed:
@@ -201,7 +211,7 @@ def check_quorum(snapshot: ClusterSnapshot, lost: str) -> Gate:
             if lost
             else "the nodes that are online would have no quorum"
         )
-        return Gate(name=QUORUM, is_open=False, said=message, remedy="kvmha quorum shows who would go on")
+        return Gate(name=QUORUM, is_open=False, said=message, remedy=advise("kvmha quorum", "shows who would go on"))
     return Gate(name=QUORUM, is_open=True, said=f"quorum remains with {', '.join(left)}")
 
 
@@ -213,11 +223,13 @@ def _room_gate(snapshot: ClusterSnapshot) -> Gate:
 
 def _fencing_gate(snapshot: ClusterSnapshot, target: str, now: float) -> Gate:
     if not snapshot.is_fencing_on:
-        return Gate(name=FENCING, is_open=False, said="fencing is off", remedy="pcs property set stonith-enabled=true")
+        return Gate(
+            name=FENCING, is_open=False, said="fencing is off", remedy=advise("pcs property set stonith-enabled=true")
+        )
     paths = [path for path in snapshot.fence_paths if path.target == target]
     judged = fencing_proof.judge_paths(paths, snapshot.fence_trials, now=now)
     is_proven, message = fencing_proof.summarize_proofs(judged, now=now)
-    remedy = "" if is_proven else f"kvmha fence prove --node {target}, on every node"
+    remedy = "" if is_proven else advise(f"kvmha fence prove --node {target}", place="on every node")
     return Gate(name=FENCING, is_open=is_proven is True, said=message, remedy=remedy)
 
 
@@ -230,7 +242,7 @@ def check_disks(snapshot: ClusterSnapshot) -> Gate:
             short.append(disk)
     if short:
         message = f"{', '.join(short)}: not up to date on two nodes"
-        return Gate(name=DISKS, is_open=False, said=message, remedy="kvmha drbd sync shows the progress")
+        return Gate(name=DISKS, is_open=False, said=message, remedy=advise("kvmha drbd status", "shows the progress"))
     return Gate(name=DISKS, is_open=True, said="every DRBD resource is up to date on two nodes")
 
 

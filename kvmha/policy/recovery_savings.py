@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from kvmha.policy import action_times, failover, timing
+from kvmha.remedy import advise, with_remedy
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -61,8 +62,8 @@ def _find_slow_fencing(snapshot: ClusterSnapshot, node: str, seconds: float) -> 
     devices = failover.first_level(known) if known is not None else ()
     usual_s = sum(device.delay_s + device.usual_s for device in devices)
     if devices and _is_slow(seconds, usual_s):
-        remedy = f"kvmha fence prove --node {node} tries its fence devices"
-        yield seconds - usual_s, f"fencing took {seconds:.1f} s instead of {usual_s:.1f} s ({remedy})"
+        remedy = advise(f"kvmha fence prove --node {node}", "tries its fence devices")
+        yield seconds - usual_s, with_remedy(f"fencing took {seconds:.1f} s instead of {usual_s:.1f} s", remedy)
 
 
 def _find_slow_start(snapshot: ClusterSnapshot, node: str, seconds: float) -> Iterator[tuple[float, str]]:

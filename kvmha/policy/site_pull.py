@@ -11,6 +11,7 @@ from kvmha.policy.backup_plan import DAY_S
 from kvmha.policy.backup_records import is_past
 from kvmha.policy.site import REPLICA, TAKING
 from kvmha.policy.site_switch import is_done
+from kvmha.remedy import advise
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -61,10 +62,10 @@ def format_rename_remedy(replica: Replica, holder: Replica | None, *, is_holder_
     """Return what lets a replica get its guest's new name; ``holder`` is the replica that has that name."""
     for each in filter(None, (replica, holder)):
         if each.state != REPLICA:
-            return f"run kvmha site back {each.guest}, then kvmha site pull"
+            return "run " + advise(f"kvmha site back {each.guest}") + ", then " + advise("kvmha site pull")
     if holder is None or is_holder_renamed:
-        return "kvmha site pull tries again, and prints the reason"
-    return f"an earlier guest's site replica has that name: kvmha site forget {holder.guest} deletes it"
+        return advise("kvmha site pull", "tries again") + ", and prints the reason"
+    return "an earlier guest's site replica has that name: " + advise(f"kvmha site forget {holder.guest}", "deletes it")
 
 
 def choose_rename(waiting: Mapping[str, str], taken: Collection[str]) -> tuple[str, str] | None:

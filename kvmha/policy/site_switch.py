@@ -10,6 +10,7 @@ from __future__ import annotations
 from kvmha.policy.disk_marks import DiskMark
 from kvmha.policy.site import RETURNING, TAKEN
 from kvmha.record import Record
+from kvmha.remedy import advise, with_remedy
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -179,20 +180,23 @@ def is_done(replica: Replica) -> bool:
 def format_continuation(replica: Replica) -> str:
     """Return the command that continues a switch, or a way back."""
     if replica.state == RETURNING:
-        return f"kvmha site back {replica.guest}"
-    return f"kvmha site switch {replica.guest}" + " --lost" * replica.is_after_loss
+        return advise(f"kvmha site back {replica.guest}")
+    return advise(f"kvmha site switch {replica.guest} {'--lost' if replica.is_after_loss else ''}")
 
 
 def format_twice(guest: str, standby: str) -> str:
     """Return what is wrong with a guest that both sites have as their own, and the ways out."""
-    ways = f"at {standby}, run kvmha site back {guest} --keep {HOME}, or --keep {STANDBY}"
-    return f"is active at both sites, and may run twice ({ways})"
+    keep_home = advise(f"kvmha site back {guest} --keep {HOME}", place=f"at {standby}")
+    ways = "run " + keep_home + f", or with --keep {STANDBY}"
+    return with_remedy("is active at both sites, and may run twice", ways)
 
 
 def format_refusal(standby: str, refusal: str) -> str:
     """Return what it means that a standby cannot be asked."""
-    remedy = "check site.hosts and the ssh keys, then run kvmha site watch"
-    return f"{standby}: refuses to tell which guests it has taken, so they may run twice: {refusal} ({remedy})"
+    remedy = advise("kvmha site watch", condition="check site.hosts and the ssh keys, then run")
+    return with_remedy(
+        f"{standby}: refuses to tell which guests it has taken, so they may run twice: {refusal}", remedy
+    )
 
 
 def is_meant(taken: Taken, name: str, uuid: str) -> bool:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from kvmha.record import Record
+from kvmha.remedy import Remedy, remedies_of, with_remedy
 
 ADD, GROW, MOVE, REMOVE = "add", "grow", "move", "remove"
 """The kinds of work on one disk, as its record names them."""
@@ -60,6 +61,13 @@ class UnfinishedWork(Record):
     """What tells it from another order of that verb: a size, a pool, a disk's name, the old name, a digest."""
     since: float | None = None
 
+    _json_properties = ("remedies",)
+
+    @property
+    def remedies(self) -> tuple[Remedy, ...]:
+        """The commands of ``remedy``; none in the answer of an older node."""
+        return remedies_of(self.remedy)
+
 
 def is_refused(verb: str, work: UnfinishedWork, *, disk: str = "", order: str = "") -> bool:
     """Tell whether work refuses a command on its guest; ``disk`` is the command's target. Its own order passes."""
@@ -70,4 +78,4 @@ def is_refused(verb: str, work: UnfinishedWork, *, disk: str = "", order: str = 
 
 def describe(work: UnfinishedWork) -> str:
     """Return the line for people: ``db1: vda has an unfinished move (kvmha disk move db1 vda fast continues it)``."""
-    return f"{work.guest}: {work.said} ({work.remedy})"
+    return with_remedy(f"{work.guest}: {work.said}", work.remedy)

@@ -22,6 +22,7 @@ from kvmha.policy.pools import MADE, MAKING, READY, PoolDisk
 from kvmha.pools.drbd_storage import DrbdStorage
 from kvmha.pools.folder_storage import FolderStorage
 from kvmha.pools.rbd_storage import RbdStorage
+from kvmha.remedy import advise
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import pool_disks
 
@@ -65,7 +66,12 @@ class ClusterPools:
         """Return the pool of that name, by default the first."""
         if self.described is None or not self.names:
             raise UserError(
-                "the cluster has no pool (add pools to cluster.yaml, and run kvmha cluster setup cluster.yaml)"
+                "the cluster has no pool",
+                advise(
+                    "kvmha cluster setup cluster.yaml",
+                    condition="add pools to cluster.yaml, and run",
+                    blanks=["cluster.yaml"],
+                ),
             )
         name = name or self.names[0]
         if name not in self.names:
@@ -111,9 +117,9 @@ class ClusterPools:
             if after > pools.FULL_PERCENT:
                 more = f", and {after:.0f} % with {format_bytes(needed)} more" if needed else ""
                 raise UserError(
-                    f"pool {storage.pool.name}: {use.percent:.0f} % full{f' on {use.node}' if use.node else ''}{more} "
-                    f"(expected {pools.FULL_PERCENT:.0f} % at most: see kvmha pool list; "
-                    f"{PRUNE_NOW} deletes an unused disk)"
+                    f"pool {storage.pool.name}: {use.percent:.0f} % full{f' on {use.node}' if use.node else ''}{more}",
+                    f"expected {pools.FULL_PERCENT:.0f} % at most: see " + advise("kvmha pool list"),
+                    f"{PRUNE_NOW} deletes an unused disk",
                 )
 
     def plan(

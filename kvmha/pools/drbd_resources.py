@@ -8,6 +8,7 @@ from kvmha.description import render
 from kvmha.description.resource_ids import drbd_clone_id, drbd_device_id, drbd_primary_id
 from kvmha.host import CommandError
 from kvmha.pools import held_disks
+from kvmha.remedy import advise, with_remedy
 from kvmha.tools.pacemaker import cib, crm_mon, crm_resource, promotion_constraints
 from kvmha.tools.pacemaker.cib import editor, kept_stopped
 
@@ -121,7 +122,9 @@ def _wait_until_usable(host: Host, described: ClusterDescription, node: str, *, 
             break
     if not is_ready:
         problem = "has not started a current replica" if is_held else "has not made the disk Primary"
-        raise CommandError((f"{name}:",), f"the cluster {problem} on {node} (see kvmha status)")
+        raise CommandError(
+            (f"{name}:",), with_remedy(f"the cluster {problem} on {node}", "see " + advise("kvmha status"))
+        )
 
 
 def forget_failures(host: Host, resource: str) -> None:
@@ -153,7 +156,10 @@ def remove(host: Host, name: str) -> None:
         if not any(each.nodes or each.pending for each in own):
             break
     else:
-        raise CommandError((f"{name}:",), "the cluster has not stopped the disk's resources (see kvmha status)")
+        raise CommandError(
+            (f"{name}:",),
+            with_remedy("the cluster has not stopped the disk's resources", "see " + advise("kvmha status")),
+        )
 
     def edit(root: Element) -> None:
         for element in list(_find_parts(root, name)):

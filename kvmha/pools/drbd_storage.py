@@ -23,6 +23,7 @@ from kvmha.pools import absent_nodes, drbd_resources, held_disks, lone_replica, 
 from kvmha.pools.disk_element import make_disk_element
 from kvmha.pools.drbd_node import DrbdNode, owner_tag
 from kvmha.pools.storage import PoolStorage
+from kvmha.remedy import advise, with_remedy
 from kvmha.storage.copier import DiskImage
 from kvmha.tools.block import lvm, thin_pools
 from kvmha.tools.drbd import commands
@@ -125,10 +126,10 @@ class DrbdStorage(PoolStorage):
         node = self.status.node(name)
         if node is None or not node.is_online:
             if name not in absent_nodes.list_off(self.status):
-                return f"{name} is away, and may still run (see kvmha status)"
+                return with_remedy(f"{name} is away, and may still run", "see " + advise("kvmha status"))
             return f"{name} is away, and this pool cannot be changed without it (bring it back first)"
         if node.is_standby:
-            return f"{name} is in standby, so its replicas are down (kvmha undrain {name})"
+            return with_remedy(f"{name} is in standby, so its replicas are down", advise(f"kvmha undrain {name}"))
         return f"{name} is in maintenance (end it first)" if node.is_maintenance else ""
 
     def find_lack(self, node: DrbdNode) -> str:
@@ -139,7 +140,10 @@ class DrbdStorage(PoolStorage):
         if not survey.version.startswith(f"{version}."):
             return f"{name} has DRBD {survey.version} (cluster.yaml says replication.version {version})"
         if not survey.has_handlers:
-            return f"{name} lacks kvmha's global_common.conf for DRBD (kvmha cluster setup cluster.yaml writes it)"
+            return with_remedy(
+                f"{name} lacks kvmha's global_common.conf for DRBD",
+                advise("kvmha cluster setup cluster.yaml", "writes it", blanks=["cluster.yaml"]),
+            )
         if name in self.pool.diskless:
             return ""
         thin_pool = node.volumes.get(self.thin_pool)
@@ -166,7 +170,7 @@ class DrbdStorage(PoolStorage):
             raise UserError(f"pool {self.pool.name}: {problem} ({thin_layout.SECTOR_REMEDY})")
         for node, layout in layouts.items():
             if warning := thin_layout.find_chunk_warning(self.thin_pool, layout.chunk_size):
-                self.report(f"{node}: {warning} (see kvmha host check)")
+                self.report(with_remedy(f"{node}: {warning}", "see " + advise("kvmha host check")))
 
     def _query_online(self, function: Callable[[DrbdNode], T]) -> dict[str, T]:
         """Return an answer of each online node with replicas, by node."""
@@ -220,8 +224,16 @@ class DrbdStorage(PoolStorage):
         taken = {each.port for each in known}.union(*(survey.ports for survey in surveys))
         port = next((port for port in pools.list_ports(self.pool.ports or "") if port not in taken), None)
         if port is None:
-            remedy = "widen the range in cluster.yaml and run kvmha cluster setup, or run kvmha pool prune"
-            raise UserError(f"pool {self.pool.name}: all its ports are taken: {self.pool.ports} ({remedy})")
+            remedy = (
+                advise(
+                    "kvmha cluster setup cluster.yaml",
+                    condition="widen the range in cluster.yaml and run",
+                    blanks=["cluster.yaml"],
+                )
+                + ", or run "
+                + advise("kvmha pool prune")
+            )
+            raise UserError(f"pool {self.pool.name}: all its ports are taken: {self.pool.ports}", remedy)
         return disk.replace(place=self.thin_pool, source=f"/dev/drbd{minor}", minor=minor, port=port,
                             nodes=self.nodes, diskless=self.pool.diskless)  # fmt: skip
 
@@ -254,7 +266,9 @@ class DrbdStorage(PoolStorage):
                 self.report(f"{disk.name}: {self.absent} gets its replica when it is back")
                 ban = functools.partial(replica_bans.write, disk=disk, node=self.absent, reason=MISSING)
         elif node in banned:
-            raise UserError(f"{disk.name}: its replica on {node} has to catch up (run kvmha pool repair {node})")
+            raise UserError(
+                f"{disk.name}: its replica on {node} has to catch up", "run " + advise(f"kvmha pool repair {node}")
+            )
         drbd_resources.start_on(self.host, self.describe(disk), node, disk.guest, ban)
 
     def bring(self, disk: PoolDisk, node: str) -> None:
@@ -288,8 +302,14 @@ class DrbdStorage(PoolStorage):
         self.on_each(nodes, lambda node: node.bring_up(disk))
         first = self.parts[disk.nodes[0]]
         if not self._wait(first, disk, lambda replica: all(peer.agrees for peer in replica.peers)):
-            remedy = "if kvmha's firewall blocks the port, run kvmha cluster setup cluster.yaml"
-            raise CommandError((f"{disk.name}:",), f"its replicas do not connect on port {disk.port} ({remedy})")
+            remedy = advise(
+                "kvmha cluster setup cluster.yaml",
+                condition="if kvmha's firewall blocks the port, run",
+                blanks=["cluster.yaml"],
+            )
+            raise CommandError(
+                (f"{disk.name}:",), with_remedy(f"its replicas do not connect on port {disk.port}", remedy)
+            )
         self.on_each([first.name], lambda node: node.run(*commands.declare_equal_argv(disk.name)))
         if not all(self.on_each(disk.nodes, lambda node: self._wait(node, disk, is_in_step))):
             raise CommandError((f"{disk.name}:",), "its new replicas do not become UpToDate (see dmesg)")
@@ -311,7 +331,10 @@ class DrbdStorage(PoolStorage):
         (replica,), seen = self.on_each([node], lambda part: part.query_replica(disk)), self.status.node(node)
         has_score = seen is not None and held_disks.is_current_on(seen.attributes, [disk.name])
         if replica is None or not lone_replica.is_alone(replica) or not has_score:
-            raise CommandError((f"{disk.name}:",), f"its replica on {node} may not be current (see kvmha drbd status)")
+            raise CommandError(
+                (f"{disk.name}:",),
+                with_remedy(f"its replica on {node} may not be current", "see " + advise("kvmha drbd status")),
+            )
         return replica
 
     def _require_in_step(self, disk: PoolDisk, *, must_be_equal: bool = False) -> list[Replica]:
@@ -326,15 +349,22 @@ class DrbdStorage(PoolStorage):
         if lone:
             (other,) = set(disk.nodes) - {lone}
             raise CommandError(
-                (f"{disk.name}:",), f"its replica on {other} has to catch up (run kvmha pool repair {other})"
+                (f"{disk.name}:",),
+                with_remedy(f"its replica on {other} has to catch up", "run " + advise(f"kvmha pool repair {other}")),
             )
         replicas = self.on_each(disk.nodes, lambda node: node.query_replica(disk))
         for node, replica in zip(disk.nodes, replicas):
             if replica is None or not is_in_step(replica):
-                raise CommandError((f"{disk.name}:",), f"its replica on {node} is not in sync (see kvmha drbd status)")
+                raise CommandError(
+                    (f"{disk.name}:",),
+                    with_remedy(f"its replica on {node} is not in sync", "see " + advise("kvmha drbd status")),
+                )
             volumes = (volume for peer in replica.peers if not peer.is_client for volume in peer.volumes)
             if must_be_equal and any(volume.out_of_sync_kib for volume in volumes):
-                raise CommandError((f"{disk.name}:",), f"its replicas differ (see kvmha drbd verify {disk.name})")
+                raise CommandError(
+                    (f"{disk.name}:",),
+                    with_remedy("its replicas differ", "see " + advise(f"kvmha drbd verify {disk.name}")),
+                )
         return list(filter(None, replicas))
 
     def refuse_out_of_step(self, disk: PoolDisk, *, is_captured: bool = False) -> None:

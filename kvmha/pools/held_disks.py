@@ -11,10 +11,11 @@ import os
 
 from kvmha import DRBD_MAJOR, HELD_ROLE_PREFIX, PROMOTION_SCORE_PREFIX, running_command
 from kvmha.admission import safety
-from kvmha.errors import UserError
+from kvmha.errors import UserError, advise_again
 from kvmha.host import CommandError, ending_with_us
 from kvmha.nodes.access import LOGIN_TIMEOUT_S, NodeAccess
 from kvmha.ocf.agent import OcfError
+from kvmha.remedy import advise
 from kvmha.resources.drbd import held_role
 from kvmha.tools import drbd
 from kvmha.tools.pacemaker import attrd_updater, cib, promotion_constraints
@@ -65,12 +66,16 @@ def refuse_unavailable(host: Host, resources: Iterable[str], node: str = "") -> 
     for name in held:
         promoted = attrd_updater.query_all(host, HELD_ROLE_PREFIX + name, timeout=TIMEOUT_S) or {}
         for other in sorted(promoted.keys() - {node}):
-            remedy = "a guest or a command uses it there: wait until that ends, or see kvmha drbd status"
-            raise UserError(f"{name}: is Primary on {other} ({remedy})")
+            remedy = "a guest or a command uses it there: wait until that ends, or see " + advise("kvmha drbd status")
+            raise UserError(f"{name}: is Primary on {other}", remedy)
         current = [each.name for each in status.nodes if each.is_online and is_current_on(each.attributes, [name])]
         if node not in current:
-            remedy = f"run the command on {current[0]}" if current else "see kvmha drbd status"
-            raise UserError(f"{name}: its replica on {node} is down, or not current ({remedy})")
+            remedy = (
+                advise_again(f"run the command on {current[0]}", node=current[0])
+                if current
+                else "see " + advise("kvmha drbd status")
+            )
+            raise UserError(f"{name}: its replica on {node} is down, or not current", remedy)
     return held
 
 
@@ -111,7 +116,7 @@ def _hold_here(stack: contextlib.ExitStack, host: Host, resource: str) -> None:
     try:
         stack.enter_context(held_role.hold(host, resource))
     except OcfError as error:
-        raise UserError(f"{error.reason} (see kvmha drbd promote {resource})") from None
+        raise UserError(error.reason, "see " + advise(f"kvmha drbd promote {resource}")) from None
 
 
 def keep(host: Host, resources: Iterable[str]) -> None:

@@ -20,6 +20,7 @@ from kvmha.policy.protection import BAD, REDUCED, UNKNOWN
 from kvmha.pools import prune, replica_bans, stored_samples
 from kvmha.pools.drbd_storage import DrbdStorage
 from kvmha.pools.live_pools import open_pools
+from kvmha.remedy import advise, with_remedy
 from kvmha.tools.ceph import health
 from kvmha.tools.pacemaker import pacemaker_errors
 
@@ -129,7 +130,7 @@ def _measure_node(pools: ClusterPools, storage: PoolStorage, name: str) -> Itera
     lacking = part.query_missing().get(name)
     if lacking:
         message = f"{name} has no replica of {name_first(lacking)}"
-        yield PoolProblem(level=REDUCED, said=message, remedy=f"kvmha pool repair {name}")
+        yield PoolProblem(level=REDUCED, said=message, remedy=advise(f"kvmha pool repair {name}"))
     for use in part.query_use():
         # Even an empty thin pool has metadata.
         if not use.metadata_percent:
@@ -157,7 +158,11 @@ def _find_missing_files(pools: ClusterPools, storage: PoolStorage) -> Iterator[P
     if missing and len(missing) == len(disks):
         raise CommandError((pools.access.here,), "cannot find any disk of the pool")
     if missing:
-        remedy = "if a guest needs the disk, run kvmha backup restore; if none does, run kvmha pool prune"
+        remedy = (
+            advise("kvmha backup restore GUEST", condition="if a guest needs the disk, run", blanks=["GUEST"])
+            + "; "
+            + advise("kvmha pool prune", condition="if none does, run")
+        )
         yield PoolProblem(level=REDUCED, said=f"no file of {name_first(missing)}", remedy=remedy)
 
 
@@ -198,6 +203,6 @@ def _send_alert(host: Host, sample: PoolSample) -> PoolSample:
     if problem is None or not pool_state.is_alert_due(sample, problem.level, now=now):
         return sample
     kind = "pool-full" if problem.level == BAD else "pool-filling"
-    sentence = f"pool {sample.name}: {problem.said} ({problem.remedy})"
+    sentence = with_remedy(f"pool {sample.name}: {problem.said}", problem.remedy)
     alert.send(host, alert.Alert(kind=kind, subject=sample.name, sentence=sentence), seconds=ALERT_TIMEOUT_S)
     return sample.replace(alerted_at=now, alerted_level=problem.level)

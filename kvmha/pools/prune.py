@@ -14,6 +14,7 @@ from kvmha.policy.pool_users import DELETE, KEPT, NOT_KNOWN, UNUSED, USED, USED_
 from kvmha.policy.pools import DELETING, KEPT_S
 from kvmha.pools import disk_users
 from kvmha.record import Record
+from kvmha.remedy import advise, with_remedy
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import own_properties, pool_disks, site_records
 from kvmha.tools.pacemaker.guest_definitions import PROPERTY
@@ -57,7 +58,8 @@ class Prune:
         found = disk_users.query_users(pools, cib.query_document(pools.host))
         if self._only is not None and self._is_now and (users := found.users.get(self._only.name)):
             raise UserError(
-                f"{self._only.name}: in use by {', '.join(users)} (kvmha disk remove removes it from a guest)"
+                f"{self._only.name}: in use by {', '.join(users)}",
+                advise("kvmha disk remove GUEST DISK", "removes it from a guest", blanks=["GUEST", "DISK"]),
             )
         for disk in [self._only] if self._only else sorted(pools.disks.values(), key=lambda each: each.name):
             try:
@@ -69,7 +71,9 @@ class Prune:
             except (CommandError, UserError) as error:
                 self.problems.append(f"{disk.name}: {error}")
         if self._only is not None and self._is_now and not (self.deleted or self.problems):
-            self.problems.append(f"{self._only.name}: not deleted by this command (see kvmha disk list)")
+            self.problems.append(
+                with_remedy(f"{self._only.name}: not deleted by this command", "see " + advise("kvmha disk list"))
+            )
         self.problems = list(dict.fromkeys(self.problems))
 
     def _judge(self, disk: PoolDisk, found: DiskUsers) -> str:
@@ -122,7 +126,9 @@ class Prune:
         def edit(root: Element) -> None:
             live = cib.read_records(root)
             if pool_disks.read(live).get(disk.name) != disk or _read_namers(live) != _read_namers(seen):
-                raise UserError("the configuration was changed in the meantime (run kvmha pool prune again)")
+                raise UserError(
+                    "the configuration was changed in the meantime", "run " + advise("kvmha pool prune") + " again"
+                )
             self._pools.edit(root, disk, **changes)
 
         if not self._is_dry_run:

@@ -14,6 +14,7 @@ from kvmha.host import CommandError
 from kvmha.policy.pools import MAKING, READY
 from kvmha.pools.disk_element import make_disk_element
 from kvmha.pools.storage import PoolStorage
+from kvmha.remedy import advise, with_remedy
 from kvmha.storage.copier import DiskImage
 from kvmha.tools.ceph import cluster, rbd
 from kvmha.tools.libvirt import ceph_secret
@@ -62,7 +63,9 @@ class RbdStorage(PoolStorage):
                 subject = f"{node}: "
                 self.access.run(node, *cluster.pass_key_argv(self._user, "true"), timeout=NODE_TIMEOUT_S)
                 if not rbd.can_qemu_open(self.access.host_of(node)):
-                    raise CommandError(("QEMU",), "has no driver for RBD (apt install qemu-block-extra)")
+                    raise CommandError(
+                        ("QEMU",), with_remedy("has no driver for RBD", advise("apt install qemu-block-extra"))
+                    )
             subject = ""
             self.query_names()
         except CommandError as error:

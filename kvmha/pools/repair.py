@@ -20,6 +20,7 @@ from kvmha.policy.replica import DISKLESS
 from kvmha.pools import disk_users, drbd_resources, replica_bans
 from kvmha.pools.drbd_storage import DrbdStorage
 from kvmha.record import Record
+from kvmha.remedy import advise, join, with_remedy
 from kvmha.tools.pacemaker import cib, crm_resource
 
 TYPE_CHECKING = False
@@ -76,7 +77,7 @@ def repair_node(pools: ClusterPools, node: str, *, is_dry_run: bool = False, is_
                 for repair in repairs:
                     repair.run(errors)
             if errors:
-                raise UserError("; ".join(errors))
+                raise UserError(join("; ", errors))
         finally:
             if is_background and not operation.has_changed:
                 operation.drop_task()
@@ -142,13 +143,19 @@ class _PoolRepair:
         if self.sourceless:
             problem = f"no other node that is online has current data of {', '.join(self.sourceless)}"
             remedy = f"bring a node with the data online; {self._node} then catches up by itself"
-            yield f"pool {self._storage.pool.name}: {problem} ({remedy})"
+            yield with_remedy(f"pool {self._storage.pool.name}: {problem}", remedy)
         if names := self.list_names(NO_ROOM):
             size, node = format_bytes(sum(self._lacking[name].used for name in names)), self._node
-            remedy = f"run lvextend --size +SIZE {self._storage.thin_pool} there, then kvmha pool repair {node}"
+            remedy = advise(
+                f"kvmha pool repair {node}",
+                condition=f"run lvextend --size +SIZE {self._storage.thin_pool} there, then",
+            )
             yield (
-                f"pool {self._storage.pool.name}: {node} has no free space for {', '.join(names)}: up to {size} needed "
-                f"({remedy})"
+                with_remedy(
+                    f"pool {self._storage.pool.name}: {node} has no free space for {', '.join(names)}: up to {size} "
+                    "needed",
+                    remedy,
+                )
             )
 
     # -------------------------------------------------------------------- plan
@@ -182,7 +189,7 @@ class _PoolRepair:
                     # What it shares with its base may all be overwritten.
                     copying += max(source.used - (0 if own.origin else own.used), 0)
             elif source is None and not ban and not self._is_background:
-                raise UserError(f"{name}: no other node has current data (see kvmha drbd status)")
+                raise UserError(f"{name}: no other node has current data", "see " + advise("kvmha drbd status"))
             elif source is None and ban:
                 self._verdicts[name] = WAIT
                 self.sourceless.append(name)

@@ -10,6 +10,7 @@ from kvmha.description.resource_ids import drbd_clone_id
 from kvmha.policy.pool_state import PoolProblem, name_first
 from kvmha.policy.pools import MISSING, TOO_SMALL
 from kvmha.policy.protection import REDUCED
+from kvmha.remedy import advise
 from kvmha.tools.pacemaker.cib import editor
 
 TYPE_CHECKING = False
@@ -68,9 +69,13 @@ def with_problems(sample: PoolSample, live: Cib, disks: Collection[PoolDisk]) ->
     names: dict[tuple[str, str], list[str]] = {}
     for node, words, disk in list_due(live, [disk for disk in disks if disk.pool == sample.name]):
         names.setdefault((node, words), []).append(disk.name)
-    remedy = "{0} catches up by itself when it is back; kvmha pool repair {0} shows what delays that"
     problems = (
-        PoolProblem(level=REDUCED, said=f"{node} {words} {name_first(each)}", remedy=remedy.format(node))
+        PoolProblem(
+            level=REDUCED,
+            said=f"{node} {words} {name_first(each)}",
+            remedy=f"{node} catches up by itself when it is back; "
+            + advise(f"kvmha pool repair {node}", "shows what delays that"),
+        )
         for (node, words), each in sorted(names.items())
     )
     return sample.replace(problems=(*sample.problems, *problems))

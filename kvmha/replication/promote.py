@@ -12,6 +12,7 @@ from kvmha.policy import data_loss, promotion
 from kvmha.policy.formats import format_duration
 from kvmha.policy.replica import STANDALONE
 from kvmha.record import Record
+from kvmha.remedy import advise, with_remedy
 from kvmha.replication import last_equal
 from kvmha.resources.drbd import cluster_nodes, handler_call, held_role, peer_data_store, replica_state
 from kvmha.resources.drbd.local_replica import LocalReplica
@@ -153,7 +154,11 @@ def _wait_for_promotion(host: Host, resource: str, seconds: float, report: Calla
         if replica is not None and replica.is_promoted:
             report(f"{resource}: promoted after {format_duration(host.now() - started_at)}")
             return True
-    report(f"{resource}: not promoted after {seconds:.0f} s (see crm_mon, and crm_resource --why)")
+    report(
+        with_remedy(
+            f"{resource}: not promoted after {seconds:.0f} s", "see crm_mon, and " + advise("crm_resource --why")
+        )
+    )
     return False
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from kvmha.policy import replica as replicas
 from kvmha.policy import split_brain
 from kvmha.record import plain
+from kvmha.remedy import advise, with_remedy
 from kvmha.replication import replica_query
 from kvmha.resources.drbd import dual_primary, local_replica, split_brain_mark, unfence_peer
 
@@ -50,8 +51,10 @@ def _warnings(host: Host, local: local_replica.LocalReplica, relations: dict[str
     for name, relation in sorted(relations.items()):
         if relation == split_brain.PARTED:
             warnings.append(
-                f"split brain: {local.node} and {name} were both written since the split "
-                f"(see kvmha drbd heal {local.resource})"
+                with_remedy(
+                    f"split brain: {local.node} and {name} were both written since the split",
+                    "see " + advise(f"kvmha drbd heal {local.resource}"),
+                )
             )
         elif relation == split_brain.UNRELATED:
             warnings.append(f"{name}: other data, with no common generation")

@@ -9,6 +9,7 @@ from kvmha.gather import cluster_source
 from kvmha.host import CommandError
 from kvmha.policy import backup_records
 from kvmha.policy.backup_records import BACKUP, BLOCK, PROOF, UPKEEP, BackupRecord
+from kvmha.remedy import advise, with_remedy
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import own_properties
 from kvmha.tools.pacemaker.pacemaker_errors import no_answer_error
@@ -38,7 +39,14 @@ after the cluster has ended one."""
 CREATING, PROVING = "creating_at", "proving_at"
 """What one node does at a time, by the field of the maintenance's record that has since when."""
 
-NOT_SET_UP = "no backups are set up (add the section backup to cluster.yaml, then run kvmha cluster apply cluster.yaml)"
+NOT_SET_UP = with_remedy(
+    "no backups are set up",
+    advise(
+        "kvmha cluster apply cluster.yaml",
+        condition="add the section backup to cluster.yaml, then run",
+        blanks=["cluster.yaml"],
+    ),
+)
 
 
 def read(host: Host) -> ClusterBackups | None:

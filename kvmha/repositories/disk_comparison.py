@@ -7,6 +7,7 @@ import contextlib
 from kvmha.errors import UserError
 from kvmha.operations.progress import say_nothing
 from kvmha.policy.disk_pieces import count_pieces
+from kvmha.remedy import advise
 from kvmha.repositories.catalog import NOT_WHOLE, find_pieces, is_whole
 from kvmha.repositories.stored_disks import list_rest
 from kvmha.repositories.stored_pieces import STEP, PieceReader
@@ -35,7 +36,7 @@ def is_same_disk(
     """Tell whether a disk has these pieces of a backup, or all, and no other data. Raises UserError, CommandError."""
     files, size = restic.list_files(backup.id), backup.disks[target]
     if not is_whole(backup, files):
-        raise UserError(f"{backup.guest}: backup {backup.id} {NOT_WHOLE} (run kvmha backup verify)")
+        raise UserError(f"{backup.guest}: backup {backup.id} {NOT_WHOLE}", "run " + advise("kvmha backup verify"))
     every, stored = set(range(count_pieces(size))), find_pieces(files, target).keys()
     chosen = every if pieces is None else set(pieces)
     with _open(host, disk) as image:

@@ -11,6 +11,7 @@ from kvmha.host import CommandError
 from kvmha.policy import stored_backups
 from kvmha.policy.backup_records import BackupRecord
 from kvmha.record import Record
+from kvmha.remedy import advise, with_remedy
 from kvmha.repositories import cluster_records
 from kvmha.repositories.catalog import Catalog, find_backups, protect_backup
 from kvmha.repositories.store import name_cluster
@@ -88,8 +89,10 @@ def find_foreign(host: Host, catalog: Catalog, known: ClusterBackups, guest: str
 
 def format_foreign(backup: Backup) -> str:
     """Return why a guest with such a backup is not backed up."""
-    remedy = f"if that backup has the right data, restore it; if not, run kvmha backup run {backup.guest} --override"
-    return f"this cluster did not make its backup {backup.id} ({remedy})"
+    remedy = "if that backup has the right data, restore it; " + advise(
+        f"kvmha backup run {backup.guest} --override", condition="if not, run"
+    )
+    return with_remedy(f"this cluster did not make its backup {backup.id}", remedy)
 
 
 def refuse_foreign(host: Host, known: ClusterBackups, guest: str, *, override: bool) -> list[tuple[Restic, Backup]]:

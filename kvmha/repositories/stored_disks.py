@@ -9,6 +9,7 @@ from kvmha.guest_data.live_cluster import find_params, read_definition
 from kvmha.host import CommandError
 from kvmha.operations.progress import Progress, say_nothing
 from kvmha.policy.disk_pieces import piece_sizes, whole_pieces
+from kvmha.remedy import advise
 from kvmha.repositories.catalog import AHEAD
 from kvmha.repositories.stored_pieces import STEP, PieceReader, read_files
 from kvmha.storage import layers
@@ -45,7 +46,9 @@ def choose_backup(catalog: Catalog, guest: str, until: Sequence[float] = ()) -> 
         return last
     if until and catalog.newest(guest) is not None:
         raise UserError(f"{guest}: no backup from before the time of --at (the oldest backup is {own[0].id})")
-    raise UserError(f"{guest}: its newest backup {own[-1].id} {catalog.objection(own[-1])} (see kvmha backup list)")
+    raise UserError(
+        f"{guest}: its newest backup {own[-1].id} {catalog.objection(own[-1])}", "see " + advise("kvmha backup list")
+    )
 
 
 def find_by_id(catalog: Catalog, guest: str, wanted: str) -> Backup:
@@ -55,7 +58,9 @@ def find_by_id(catalog: Catalog, guest: str, wanted: str) -> Backup:
         if backup.guest == guest and len(wanted) >= SHORTEST_ID and backup.id.startswith(wanted[: len(backup.id)])
     ]  # fmt: skip
     if len(found) != 1:
-        raise UserError(f"{guest}: no such backup: {wanted or 'nothing'} (see kvmha backup list {guest})")
+        raise UserError(
+            f"{guest}: no such backup: {wanted or 'nothing'}", "see " + advise(f"kvmha backup list {guest}")
+        )
     return found[0]
 
 

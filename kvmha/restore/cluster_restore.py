@@ -13,6 +13,7 @@ from kvmha.policy import backup_records, site_pull
 from kvmha.policy.stored_backups import Backup
 from kvmha.pools.cluster_pools import ClusterPools
 from kvmha.record import Record
+from kvmha.remedy import advise, with_remedy
 from kvmha.repositories.stored_guest import read_priority, sort_for_arrival
 from kvmha.restore import guest_restore
 from kvmha.restore.stored_cluster import NO_BACKUP, REMOVED, STOPPED
@@ -66,7 +67,9 @@ class ClusterRestore:
         tasks = backup_records.parse_upkeep(own_properties.read(live, backup_records.BLOCK))
         listed = repository.list_guests(tasks.first_at, storage.described)
         if not any(each.backup for each in listed):
-            raise UserError(f"{repository.restic.repository}: no backup to restore (see kvmha backup list)")
+            raise UserError(
+                f"{repository.restic.repository}: no backup to restore", "see " + advise("kvmha backup list")
+            )
         self.stopped = {each.guest for each in listed if each.state == STOPPED}
         self._settled: list[GuestOutcome] = []
         self._described, site = storage.described, storage.described.site
@@ -81,7 +84,7 @@ class ClusterRestore:
     def _read(self, listed: ListedGuest) -> Iterator[StoredGuest]:
         name, backup = listed.guest, listed.backup
         if backup is None and listed.backups:
-            error = f"{name}: none of its backups is usable (see kvmha backup list {name})"
+            error = with_remedy(f"{name}: none of its backups is usable", "see " + advise(f"kvmha backup list {name}"))
             self._settled.append(GuestOutcome(guest=name, result=FAILED, error=error))
         elif backup is None:
             self._settled.append(GuestOutcome(guest=name, result=LEFT_OUT, reason=f"it has {NO_BACKUP}"))
@@ -104,7 +107,7 @@ class ClusterRestore:
         return watch.is_at_standby(self._repository.host, self._described, backup.guest, site_pull.format_uuid(backup))
 
     def _leave_out(self, backup: Backup, why: str) -> None:
-        reason = f"{why} (kvmha backup restore {backup.guest} --add brings it back)"
+        reason = with_remedy(why, advise(f"kvmha backup restore {backup.guest} --add", "brings it back"))
         self._settled.append(GuestOutcome(guest=backup.guest, result=LEFT_OUT, backup=backup, reason=reason))
 
     def run(self, say: Say) -> Iterator[GuestOutcome]:

@@ -25,6 +25,7 @@ from kvmha.policy.backup_records import BackupRecord
 from kvmha.policy.disk_pieces import piece_size
 from kvmha.policy.site import REPLICA
 from kvmha.record import Record
+from kvmha.remedy import advise, with_remedy
 from kvmha.repositories import restore_checks
 from kvmha.repositories.catalog import find_pieces, protect_backup
 from kvmha.repositories.new_home import adapt_guest
@@ -62,7 +63,12 @@ NOT_OF_A_COPY = (
 )  # fmt: skip
 """The fields that are about the service which the guest itself gives."""
 
-STILL_DESCRIBED = "remove the guest from cluster.yaml, run kvmha cluster apply, and repeat this command"
+STILL_DESCRIBED = (
+    advise(
+        "kvmha cluster apply cluster.yaml", condition="remove the guest from cluster.yaml, run", blanks=["cluster.yaml"]
+    )
+    + ", and repeat this command"
+)
 
 
 class RestoreOrder(Record):
@@ -143,9 +149,7 @@ class _NewGuest(PoolGuest):
             added = self.find_added()
             own = next((each for each in self.pools.storage().described.guests if each.name == name), None)
             if added is None and own is not None and (own.config or own.definition or own.disks):
-                raise UserError(
-                    f"{name}: is still in cluster.yaml, with its old definition or disks ({STILL_DESCRIBED})"
-                )
+                raise UserError(f"{name}: is still in cluster.yaml, with its old definition or disks", STILL_DESCRIBED)
             domain = parse_identity(self.stored.definition.encode()).name
             if not self.is_copy and domain != name:
                 refuse_known_guest(self.host, live, domain)
@@ -163,11 +167,13 @@ class _NewGuest(PoolGuest):
             remedy = (
                 "to overwrite its disks, leave out --add and --new; for a second guest, give --new with another name"
             )
-            raise UserError(f"{name}: the cluster has it already ({remedy})")
+            raise UserError(f"{name}: the cluster has it already", remedy)
         if not record.at:
-            remedy = f"{STILL_DESCRIBED}; or, to overwrite its present disks, run kvmha backup restore {name}"
+            remedy = (
+                STILL_DESCRIBED + "; or, to overwrite its present disks, run " + advise(f"kvmha backup restore {name}")
+            )
             raise UserError(
-                f"{name}: the cluster has this guest already, and it was not restored from this backup ({remedy})"
+                f"{name}: the cluster has this guest already, and it was not restored from this backup", remedy
             )
         if not is_one_of_all:
             self.refuse_other_order(trusts_unknown=True)
@@ -197,8 +203,10 @@ class _Restore:
     def _refuse_running(self, planned: change.GuestChange) -> None:
         """The cluster would stop such a domain, or take it over and give it the restored disks at its next start."""
         if not self._guest.is_copy and (nodes := self._guest.store.list_running(planned)):
-            remedy = f"shut it down; or, to keep it as it is, run kvmha guest add {planned.definition.name} there"
-            raise UserError(f"{planned.name}: runs on {nodes[0]}, but the cluster does not know that ({remedy})")
+            remedy = "shut it down; or, to keep it as it is, run " + advise(
+                f"kvmha guest add {planned.definition.name}", node=nodes[0], place="there"
+            )
+            raise UserError(f"{planned.name}: runs on {nodes[0]}, but the cluster does not know that", remedy)
 
     def _refuse_replica(self) -> None:
         name = self._guest.name
@@ -207,9 +215,13 @@ class _Restore:
         except ValueError as error:
             raise UserError(f"{name}: cannot tell whether it runs at another site: {error}") from None
         if replica is not None and replica.state == REPLICA:
-            remedy = f"to take it over, run kvmha site switch {name}; for a second guest, give --new with another name"
+            remedy = (
+                "to take it over, run "
+                + advise(f"kvmha site switch {name}")
+                + "; for a second guest, give --new with another name"
+            )
             raise UserError(
-                f"{name}: this cluster has its site replica, and the guest may run at its home site ({remedy})"
+                f"{name}: this cluster has its site replica, and the guest may run at its home site", remedy
             )
 
     def _refuse_unusable(self) -> None:
@@ -290,9 +302,12 @@ class _Restore:
             networks = self._order.networks
             return guest_networks.find_reason_to_stay_stopped(name, origin, self._stored.definition, networks)
         if not self._guest.is_copy and any(disk.is_written for disk in shared):
-            return (
-                "stays stopped, as it has only a copy of a shared disk (share the disk again with kvmha guest edit "
-                f"{name}, then run kvmha guest start {name})"
+            return with_remedy(
+                "stays stopped, as it has only a copy of a shared disk",
+                "share the disk again with "
+                + advise(f"kvmha guest edit {name}")
+                + ", then run "
+                + advise(f"kvmha guest start {name}"),
             )
         return ""
 

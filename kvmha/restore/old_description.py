@@ -10,6 +10,7 @@ import yaml
 from kvmha.description import yaml_editor
 from kvmha.errors import UserError, no_such
 from kvmha.policy.secret_names import HIDDEN
+from kvmha.remedy import advise
 from kvmha.restore.stored_cluster import find_stood_by
 
 TYPE_CHECKING = False
@@ -38,7 +39,7 @@ def find_descriptions(repository: StoredCluster, guest: str = "") -> dict[str, S
         return by_cluster
     subject = guest or repository.restic.repository
     if not newest:
-        raise UserError(f"{subject}: no backup (see kvmha backup list)")
+        raise UserError(f"{subject}: no backup", "see " + advise("kvmha backup list"))
     raise UserError(
         f"{subject}: no cluster.yaml in its backups, as an older kvmha has made them (write a new cluster.yaml)"
     )

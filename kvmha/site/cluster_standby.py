@@ -10,7 +10,7 @@ from kvmha.admission.author import find_author
 from kvmha.backup import last_backup
 from kvmha.changes import arrival_files, change
 from kvmha.changes.guest_store import ChangeOptions, GuestStore, query_cluster
-from kvmha.errors import UserError
+from kvmha.errors import UserError, advise_again
 from kvmha.facts.records import GUEST_AGENTS
 from kvmha.guests import remove
 from kvmha.host import CommandError
@@ -22,6 +22,7 @@ from kvmha.policy.site import RETURNING, TAKEN, ReplicaDisk, list_disk_names
 from kvmha.policy.site_switch import STARTED
 from kvmha.pools import held_disks
 from kvmha.pools.live_pools import open_pools
+from kvmha.remedy import advise, join
 from kvmha.repositories import cluster_records, repository
 from kvmha.repositories.new_home import adapt_guest
 from kvmha.repositories.repository import open_repository
@@ -98,7 +99,7 @@ class ClusterStandby(Standby):
         for node in filter(None, map(pools.status.node, storage.nodes)):
             if node.is_online and not node.is_standby and not node.is_maintenance:
                 return "" if node.name == pools.access.here else node.name
-        raise UserError(f"pool {storage.pool.name}: none of its nodes is in service (see kvmha status)")
+        raise UserError(f"pool {storage.pool.name}: none of its nodes is in service", "see " + advise("kvmha status"))
 
     def create_repository(self, restic: Restic, like: Restic) -> None:
         """Make it, unless this cluster has backed up its own guests into it."""
@@ -124,7 +125,10 @@ class ClusterStandby(Standby):
         pools = self._open_pools()
         storage, here = pools.storage(self.settings.pool or ""), pools.access.here
         if here not in storage.nodes:
-            raise UserError(f"pool {storage.pool.name}: is not on {here} (run the command on {storage.nodes[0]})")
+            raise UserError(
+                f"pool {storage.pool.name}: is not on {here}",
+                advise_again(f"run the command on {storage.nodes[0]}", node=storage.nodes[0]),
+            )
         recorded = list_disk_names(_read_records(pools.live))
         storage.refuse_unready()
         real_size = storage.round_size(size) if storage.pool.drbd else size
@@ -225,8 +229,8 @@ class ClusterStandby(Standby):
         guest = replica.guest
         if store.live.records.resource(guest) is not None:
             raise UserError(
-                f"{guest}: this cluster has another resource of that name (if that is a guest, run kvmha guest rename "
-                f"{guest} NEW)"
+                f"{guest}: this cluster has another resource of that name",
+                advise(f"kvmha guest rename {guest} NEW", condition="if that is a guest, run", blanks=["NEW"]),
             )
         others = [each.id for each in store.live.records.primitives() if each.agent in GUEST_AGENTS]
         adapted = adapt_guest(
@@ -340,7 +344,7 @@ class _Trial(GuestStore):
 
     def refuse(self, objections: Sequence[str]) -> None:
         if objections:
-            raise UserError("\n".join(objections))
+            raise UserError(join("\n", objections))
 
 
 def _read_records(live: Cib) -> SiteState:
@@ -354,7 +358,8 @@ def _find_disk(pools: ClusterPools, disk: ReplicaDisk) -> PoolDisk:
     own = pools.disks.get(disk.name)
     if own is None or own.state == DELETING:
         raise UserError(
-            f"{disk.name}: this disk of a site replica is no longer in any pool (run kvmha site forget to start over)"
+            f"{disk.name}: this disk of a site replica is no longer in any pool",
+            "run " + advise("kvmha site forget GUEST", blanks=["GUEST"]) + " to start over",
         )
     return own
 

@@ -17,6 +17,7 @@ from kvmha.policy.renamed_backups import is_same_guest
 from kvmha.policy.site import REPLICA, TAKING
 from kvmha.policy.site_pull import list_backdated
 from kvmha.policy.site_switch import GIVEN_UP, SERVED, STARTED, UNDONE
+from kvmha.remedy import advise, with_remedy
 from kvmha.repositories import catalog, differences, stored_disks
 from kvmha.repositories.repository import open_repository, refuse_unwritable
 from kvmha.repositories.stored_guest import parse_stored_guest, read_guest_files
@@ -69,11 +70,10 @@ class EarlierPoints:
         else:
             backup = stored_disks.choose_by_id(self._catalog, guest, self._translate_id(guest, self._id))
         if not is_same_guest(backup.uuid, replica.uuid):
-            remedy = (
-                f"choose a later backup; to get the disks of this one, run kvmha backup restore {guest} --id "
-                f"{backup.id} --as FOLDER"
+            remedy = "choose a later backup; to get the disks of this one, run " + advise(
+                f"kvmha backup restore {guest} --id {backup.id} --as FOLDER", blanks=["FOLDER"]
             )
-            raise UserError(f"{guest}: backup {backup.id} belongs to another guest of that name ({remedy})")
+            raise UserError(f"{guest}: backup {backup.id} belongs to another guest of that name", remedy)
         return backup
 
     def _pass_backdated(self, chosen: Backup) -> Backup:
@@ -151,8 +151,8 @@ class EarlierPoints:
             return None
         has_run = replica.stage not in ("", UNDONE) and not standby.is_guest(replica) and not replica.next_backup
         if has_run and replica.stage not in GIVEN_UP and (not replica.point or standby.judge_disks(replica) == WRITTEN):
-            remedy = f"first run kvmha site switch {guest}, which adds it again"
-            raise UserError(f"{guest}: is no longer a guest here, so its newest data cannot be backed up ({remedy})")
+            remedy = "first run " + advise(f"kvmha site switch {guest}") + ", which adds it again"
+            raise UserError(f"{guest}: is no longer a guest here, so its newest data cannot be backed up", remedy)
         if xml := standby.read_definition(replica):
             self._refuse_left_out(replica, parse_hard_disks(xml).keys() - standby.backup.of_guest(guest).without)
         refuse_unwritable(self.own)
@@ -241,6 +241,8 @@ class EarlierPoints:
         if not last.is_protected or not all(each.is_aside for each in later):
             catalog.set_aside_since(self.own, last, backup.at)
         self._standby.report(
-            f"{guest}: its newest data are kept at {self._standby.name} in the protected backup {last.id} "
-            f"(kvmha backup files {guest} PATH --id {last.id} gets files from it)"
+            with_remedy(
+                f"{guest}: its newest data are kept at {self._standby.name} in the protected backup {last.id}",
+                advise(f"kvmha backup files {guest} PATH --id {last.id}", "gets files from it", blanks=["PATH"]),
+            )
         )

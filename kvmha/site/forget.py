@@ -10,6 +10,7 @@ from kvmha.host import CommandError
 from kvmha.policy import site_switch
 from kvmha.policy.site import REPLICA, TAKEN, Replica
 from kvmha.policy.site_messages import GUESTS
+from kvmha.remedy import advise
 from kvmha.site import pull, pull_disks, replica_files
 from kvmha.site.link import link_to_home, refuse_alive
 
@@ -24,7 +25,8 @@ def check_forget(standby: Standby, guest: str) -> Replica:
     replica = standby.find(guest)
     if replica.state != REPLICA or (replica.disks and standby.is_guest(replica)):
         raise UserError(
-            f"{guest}: is a guest of {standby.name} (kvmha site back {guest} makes it a site replica again)"
+            f"{guest}: is a guest of {standby.name}",
+            advise(f"kvmha site back {guest}", "makes it a site replica again"),
         )
     return replica
 
@@ -48,18 +50,29 @@ def check_stay(standby: Standby, guest: str, *, is_lost: bool) -> Replica:
     """Return a guest's record if it may stay: its home has removed it, or is lost. Raises UserError, CommandError."""
     replica, link = standby.find(guest), link_to_home(standby)
     if replica.state != TAKEN or not standby.is_guest(replica) or (replica.point and not replica.is_at_point):
-        again = f"kvmha site switch {guest}" + " --lost" * is_lost
-        raise UserError(f"{guest}: is not a guest of {standby.name} yet (first run {again})")
+        again = advise(f"kvmha site switch {guest} {'--lost' if is_lost else ''}")
+        raise UserError(f"{guest}: is not a guest of {standby.name} yet", "first run " + again)
     if is_lost:
-        refuse_alive(link, standby.report, f"run kvmha guest remove {guest} there, then this command without --lost")
+        refuse_alive(
+            link,
+            standby.report,
+            "run " + advise(f"kvmha guest remove {guest}", place="there") + ", then this command without --lost",
+        )
         return replica
     try:
         guests = link.open(GUESTS)[0].guests
     except UserError as error:
-        raise UserError(f"{error}\nif {link.other} is gone for good, run kvmha site forget {guest} --lost") from None
+        raise UserError(
+            f"{error}\n"
+            + advise(f"kvmha site forget {guest} --lost", condition=f"if {link.other} is gone for good, run")
+        ) from None
     if any(site_switch.is_meant(site_switch.name_taken(replica), each.guest, each.uuid) for each in guests):
-        ways = f"kvmha site back {guest} returns it; to keep it here, first run kvmha guest remove {guest} there"
-        raise UserError(f"{guest}: {link.other} still has it ({ways})")
+        ways = (
+            advise(f"kvmha site back {guest}", "returns it")
+            + "; to keep it here, first run "
+            + advise(f"kvmha guest remove {guest}", place="there")
+        )
+        raise UserError(f"{guest}: {link.other} still has it", ways)
     return replica
 
 

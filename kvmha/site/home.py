@@ -15,6 +15,7 @@ from kvmha.policy import site_switch
 from kvmha.policy.claims import CHANGE, CONTROL
 from kvmha.policy.disk_marks import SAME, judge_marks
 from kvmha.policy.site_switch import TurnError, is_over, is_same_time
+from kvmha.remedy import advise, with_remedy
 from kvmha.site.home_disks import HomeDisks
 
 TYPE_CHECKING = False
@@ -34,11 +35,14 @@ def find_guest(home: HomeCluster, taken: Taken) -> HomeGuest:
     guest = home.find(taken)
     if guest is None:
         ways = (
-            "to add it, run kvmha site watch there, then kvmha backup restore --all --repository "
-            f"{home.settings.repository or 'ADDRESS'}, then repeat this command; if you prefer a full copy, make "
-            f"{home.name} the standby site of {home.standby}, and switch to it"
+            "to add it, run "
+            + advise("kvmha site watch", place="there")
+            + ", then "
+            + advise(f"kvmha backup restore --all --repository {home.settings.repository or 'ADDRESS'}", place="there")
+            + f", then repeat this command; if you prefer a full copy, make {home.name} the standby site of "
+            f"{home.standby}, and switch to it"
         )
-        raise UserError(f"{taken.guest}: {home.name} has no guest with the UUID {taken.uuid} ({ways})")
+        raise UserError(f"{taken.guest}: {home.name} has no guest with the UUID {taken.uuid}", ways)
     if guest.guest != taken.guest:
         rename = f"run kvmha guest rename {guest.guest} {taken.guest}"
         remedy = f"there, {rename if guest.is_held else f'stop it, {rename}, start it'}; then repeat this command"
@@ -202,5 +206,7 @@ def resume(home: HomeCluster, taken: Taken, at: float, wait_s: float) -> Arrival
     try:
         home.go_on(guest.guest)
     except (UserError, CommandError) as error:
-        home.say(f"{guest.guest}: its next backups may fail: {error} (see kvmha backup status)")
+        home.say(
+            with_remedy(f"{guest.guest}: its next backups may fail: {error}", "see " + advise("kvmha backup status"))
+        )
     return arrival

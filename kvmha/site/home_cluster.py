@@ -18,6 +18,7 @@ from kvmha.nodes import own_name
 from kvmha.policy.site_messages import HomeGuest
 from kvmha.policy.site_records import format_record
 from kvmha.policy.site_switch import Absence, Taken, Watch, format_twice, is_meant, is_over
+from kvmha.remedy import advise, with_remedy
 from kvmha.repositories import catalog, cluster_records
 from kvmha.repositories.repository import open_repository, record_restore
 from kvmha.site import arrival
@@ -157,7 +158,7 @@ class HomeCluster:
         self.change(taken, change)
         if is_twice and not before[-1]:
             alert.tell(
-                self.host, "site-twice", taken.guest, f"{taken.guest}: {format_twice(taken.guest, self.standby)}"
+                self.host, "site-twice", taken.guest, f"{taken.guest}: " + format_twice(taken.guest, self.standby)
             )
 
     def stop_unrecorded(self, guest: str, taken: Taken) -> None:
@@ -187,9 +188,9 @@ class HomeCluster:
     def _alert_stop(self, stopped: str, taken: Taken) -> None:
         if stopped:
             why = f", as {self.name} was declared lost" if taken.is_after_loss else ""
-            remedy = f"kvmha site back {taken.guest} at {self.standby} returns it"
+            remedy = advise(f"kvmha site back {taken.guest}", "returns it", place=f"at {self.standby}")
             remedy += ", with --keep home to use its data here" * taken.is_after_loss
-            self.alert(stopped, f"{stopped}: {self.standby} has taken it{why}; it is stopped here ({remedy})")
+            self.alert(stopped, with_remedy(f"{stopped}: {self.standby} has taken it{why}; it is stopped here", remedy))
 
     def hold(
         self, verb: str, guest: str, kind: str, *, wait_s: float = 0.0, is_background: bool = False

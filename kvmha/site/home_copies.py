@@ -10,6 +10,7 @@ from kvmha.policy import site_pull
 from kvmha.policy.backup_records import BackupRecord
 from kvmha.policy.claims import READ
 from kvmha.policy.site_switch import Taken, find_departure, is_over, is_same_time
+from kvmha.remedy import advise, with_remedy
 from kvmha.repositories import catalog, cluster_records, differences
 from kvmha.repositories.repository import open_repository
 from kvmha.site import pull
@@ -42,9 +43,9 @@ def describe_other_name(cluster: HomeCluster, guest: HomeGuest) -> str:
     name = guest.absence.guest
     if not guest.absence.is_away or name in ("", guest.guest):
         return ""
-    return (
-        f"{guest.guest}: is called {name} at {cluster.standby}, so its backups from there cannot be used here "
-        f"(run kvmha guest rename {guest.guest} {name} first)"
+    return with_remedy(
+        f"{guest.guest}: is called {name} at {cluster.standby}, so its backups from there cannot be used here",
+        "run " + advise(f"kvmha guest rename {guest.guest} {name}") + " first",
     )
 
 

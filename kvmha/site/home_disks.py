@@ -18,6 +18,7 @@ from kvmha.policy.formats import format_bytes
 from kvmha.policy.site_switch import is_same_time
 from kvmha.pools import held_disks
 from kvmha.record import Record
+from kvmha.remedy import advise
 from kvmha.repositories import catalog, cluster_records, differences, disk_comparison, store, stored_disks
 from kvmha.repositories.changes_receiver import ChangesReceiver
 from kvmha.repositories.repository import open_repository
@@ -93,18 +94,20 @@ class HomeDisks:
         disks = parse_hard_disks(read_definition(self.host, query_cluster(self.host), guest))
         for target, size in sizes.items():
             if target not in disks:
-                remedy = f"run kvmha disk add {guest} SIZE there, with {format_bytes(size)} at least"
-                raise UserError(f"{guest}: has no disk {target} at {self.name} ({remedy})")
+                remedy = (
+                    "run "
+                    + advise(f"kvmha disk add {guest} SIZE", place="there", blanks=["SIZE"])
+                    + f", with {format_bytes(size)} at least"
+                )
+                raise UserError(f"{guest}: has no disk {target} at {self.name}", remedy)
             if target in self._home.backup.of_guest(guest).without:
                 remedy = f"at {self.standby}, remove the disk from the guest, or from its backups"
-                raise UserError(
-                    f"{guest}: {target} would overwrite a disk that no backup of {self.name} has ({remedy})"
-                )
+                raise UserError(f"{guest}: {target} would overwrite a disk that no backup of {self.name} has", remedy)
             if disks[target].is_shareable:
                 remedy = f"at {self.standby}, remove the disk from the guest, or from its backups"
                 raise UserError(
-                    f"{guest}: {target} cannot be overwritten at {self.name}: other guests may write to it there "
-                    f"({remedy})"
+                    f"{guest}: {target} cannot be overwritten at {self.name}: other guests may write to it there",
+                    remedy,
                 )
 
     def _find_disks(self, guest: str, sizes: Mapping[str, int]) -> tuple[guest_disks.GuestDisk, ...]:
@@ -113,8 +116,9 @@ class HomeDisks:
         for disk in (disk for disk in disks if disk.size < sizes[disk.target]):
             amounts = f"{disk.size} bytes at {self.name}, and {sizes[disk.target]} at {self.standby}"
             raise UserError(
-                f"{guest}: {disk.target} is too small at home: {amounts} (run kvmha disk grow {guest} {disk.target} "
-                f"SIZE at {self.name})"
+                f"{guest}: {disk.target} is too small at home: {amounts}",
+                "run "
+                + advise(f"kvmha disk grow {guest} {disk.target} SIZE", place=f"at {self.name}", blanks=["SIZE"]),
             )
         return disks
 

@@ -12,6 +12,7 @@ from kvmha.nodes.access import UNREACHED, NodeAccess
 from kvmha.policy import sent_changes
 from kvmha.policy.site_messages import CLOCK, Reply, Request, clean_text, format_message, parse_message
 from kvmha.record import Record
+from kvmha.remedy import join, with_remedy
 from kvmha.tools import ssh
 
 TYPE_CHECKING = False
@@ -87,7 +88,7 @@ class Link:
                 return contact.reply, contact.ahead_s
         if not contacts:
             raise UserError(f"{self.other}: none of its hosts is known (name them in site.hosts)")
-        raise UserError("\n".join((f"{self.other}: no host answers", *format_contacts(contacts))))
+        raise UserError(join("\n", (f"{self.other}: no host answers", *format_contacts(contacts))))
 
     def request(
         self, question: str, *, hear: Callable[[str], None] | None = None, changes: Sequence[str] = (), **fields: Any
@@ -181,7 +182,9 @@ def refuse_alive(link: Link, say: Callable[[str], None], remedy: str) -> None:
     """Raise UserError unless all hosts of the other site are silent; say which were tried."""
     contacts = link.contact_all(CLOCK)
     if any(contact.state in (ANSWERS, ssh.REFUSES) for contact in contacts):
-        problem = f"not lost: a host answers ({remedy}; if the site must count as lost, switch that host off)"
+        problem = with_remedy(
+            "not lost: a host answers", remedy, "if the site must count as lost, switch that host off"
+        )
     elif not contacts:
         problem = "none of its hosts is known, so nothing shows that it is lost (name them in site.hosts)"
     elif any(contact.state == ssh.UNKNOWN_NAME for contact in contacts):
@@ -193,4 +196,4 @@ def refuse_alive(link: Link, say: Callable[[str], None], remedy: str) -> None:
         for line in (f"{link.other}: no host answers", *format_contacts(contacts)):
             say(line)
         return
-    raise UserError("\n".join((f"{link.other}: {problem}", *format_contacts(contacts))))
+    raise UserError(join("\n", (f"{link.other}: " + problem, *format_contacts(contacts))))

@@ -24,6 +24,7 @@ from kvmha.policy.pools import FULL_PERCENT, PoolUse
 from kvmha.policy.site import TAKEN, ReplicaDisk, list_disk_names
 from kvmha.policy.site_switch import STARTED
 from kvmha.pools.disk_element import make_disk_element
+from kvmha.remedy import advise
 from kvmha.repositories.new_home import adapt_guest
 from kvmha.site.standby import Standby
 from kvmha.tools.domain.disks import parse_hard_disks, read_disk
@@ -150,7 +151,11 @@ class MachineStandby(Standby):
     def open_disk(self, disk: ReplicaDisk) -> Disk:
         """Return a file."""
         if not os.path.exists(disk.name):
-            raise UserError(f"{disk.name}: no such file (mount its folder; or run kvmha site forget to start over)")
+            raise UserError(
+                f"{disk.name}: no such file",
+                "mount its folder",
+                "or run " + advise("kvmha site forget GUEST", blanks=["GUEST"]) + " to start over",
+            )
         return read_disk(_make_element(disk))
 
     def describe_disks(self, disks: Mapping[str, ReplicaDisk]) -> dict[str, Disk]:
@@ -185,7 +190,10 @@ class MachineStandby(Standby):
         host, guest, adapted = self.host, replica.guest, self._adapt(replica, stored)
         new, libvirt = definition.parse(adapted.xml, guest), libvirt_access.domains_at(host)
         if libvirt.kept_domain(new.name) is not None:
-            raise UserError(f"{guest}: libvirt has another domain {new.name} (virsh domrename gives it another name)")
+            raise UserError(
+                f"{guest}: libvirt has another domain {new.name}",
+                advise(f"virsh domrename {new.name} NEW", "gives it another name", blanks=["NEW"]),
+            )
         missing = (*find_missing_files(host, adapted.xml), *find_missing_objects(host, libvirt, adapted.xml, {}))
         if missing:
             remedies = dict.fromkeys(map(_find_remedy, missing))
@@ -243,7 +251,8 @@ class MachineStandby(Standby):
             return
         if domain.live_xml:
             raise UserError(
-                f"{replica.guest}: still runs on {self.name} (stop it with virsh shutdown, and repeat the command)"
+                f"{replica.guest}: still runs on {self.name}",
+                "stop it with " + advise(f"virsh shutdown {replica.guest}") + ", and repeat the command",
             )
         found = {target: disk.path for target, disk in parse_hard_disks(domain.xml).items()}
         if any(found.get(target) != disk.name for target, disk in replica.disks.items()):

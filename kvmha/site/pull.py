@@ -15,6 +15,7 @@ from kvmha.policy.backup_plan import BackupSettings
 from kvmha.policy.formats import format_duration
 from kvmha.policy.pulled_backups import count_data, format_foreign
 from kvmha.policy.site import REPLICA, TAKING
+from kvmha.remedy import advise
 from kvmha.repositories import catalog, differences, restore_checks
 from kvmha.repositories.repository import open_repository
 from kvmha.repositories.stored_guest import parse_stored_guest, read_guest_files
@@ -79,8 +80,9 @@ def finish_update(standby: Standby, replica: Replica) -> Replica:
     if replica.next_backup not in backups:
         pull_disks.give_up(standby, replica)
         raise UserError(
-            f"{replica.guest}: its site replica is half written, and backup {replica.next_backup} that would complete "
-            "it was removed (run kvmha site pull)"
+            f"{replica.guest}: its site replica is half written, and backup {replica.next_backup} that would "
+            "complete it was removed",
+            "run " + advise("kvmha site pull"),
         )
     standby.report(f"{replica.guest}: completing an update of its site replica that was interrupted")
     try:
@@ -95,7 +97,7 @@ def finish_update(standby: Standby, replica: Replica) -> Replica:
 def read_stored(standby: Standby, replica: Replica) -> StoredGuest:
     """Return the guest of the backup that a replica's disks have. Raises UserError, CommandError."""
     if not replica.backup:
-        raise UserError(f"{replica.guest}: no site replica yet (run kvmha site pull {replica.guest})")
+        raise UserError(f"{replica.guest}: no site replica yet", "run " + advise(f"kvmha site pull {replica.guest}"))
     last = _last_pulled.get(standby.backup.repository)
     if last is not None and (last.backup.id, last.backup.guest) == (replica.backup, replica.guest):
         return last
@@ -161,8 +163,8 @@ class Puller:
         # One that the other site has pulled is this site's own, from the way back.
         if stored.cluster not in ("", wanted) and not stored.backup.pulled_at:
             raise UserError(
-                f"backup {stored.backup.id} belongs to the cluster {format_foreign(stored.cluster)} (expected "
-                f"{wanted}: see site.of and site.repository)"
+                f"backup {stored.backup.id} belongs to the cluster {format_foreign(stored.cluster)} "
+                f"(expected {wanted}: see site.of and site.repository)"
             )
 
     def refuse_name(self, *names: str) -> None:

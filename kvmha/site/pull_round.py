@@ -14,6 +14,7 @@ from kvmha.policy.formats import format_bytes
 from kvmha.policy.pulled_backups import NAME
 from kvmha.policy.site import REPLICA, TAKING, Replica
 from kvmha.record import Record
+from kvmha.remedy import advise, with_remedy
 from kvmha.repositories import catalog, differences
 from kvmha.repositories.repository import refuse_missing_programs
 from kvmha.site import pull, replica_checks, replica_files
@@ -261,7 +262,9 @@ class PullRound:
         holder = self._standby.read_state().replicas.get(name)
         is_renamed = holder is not None and bool(self._find_new_name(holder))
         remedy = site_pull.format_rename_remedy(replica, holder, is_holder_renamed=is_renamed)
-        return f"not pulled: it is called {name} at {self._standby.settings.of}, and cannot be renamed here ({remedy})"
+        return with_remedy(
+            f"not pulled: it is called {name} at {self._standby.settings.of}, and cannot be renamed here", remedy
+        )
 
     def _try(
         self, guest: str, work: Callable[[Replica, bool], PullOutcome],
@@ -286,7 +289,9 @@ class PullRound:
                 if known is not None and not self._is_pulled(known):
                     return PullOutcome(guest=guest, result=LEFT, message="left alone: a switch has begun")
                 if standby.settings.guests and guest not in standby.settings.guests:
-                    raise UserError(f"site.guests does not name it (add it, or run kvmha site forget {guest})")
+                    raise UserError(
+                        "site.guests does not name it", "add it, or run " + advise(f"kvmha site forget {guest}")
+                    )
                 return work(known or self._plan_replica(guest), known is None)
         except FAILURES as error:
             reason, is_held = str(error).removeprefix(f"{guest}: "), isinstance(error, HeldError)
@@ -306,8 +311,9 @@ class PullRound:
             self._standby.update(replica.guest, **changes)
 
     def _describe_removed(self, guest: str) -> PullOutcome:
-        message = (
-            f"removed at {self._standby.settings.of}; its site replica stays (kvmha site forget {guest} deletes it)"
+        message = with_remedy(
+            f"removed at {self._standby.settings.of}; its site replica stays",
+            advise(f"kvmha site forget {guest}", "deletes it"),
         )
         return PullOutcome(guest=guest, result=LEFT, message=message)
 

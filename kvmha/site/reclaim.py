@@ -8,6 +8,7 @@ from kvmha.host import CommandError
 from kvmha.policy.site_messages import WRITE, Arrival, HomeGuest
 from kvmha.policy.site_switch import HOME, find_departure, is_meant, note_taken
 from kvmha.record import Record
+from kvmha.remedy import advise
 from kvmha.repositories import catalog
 from kvmha.repositories.repository import open_repository
 from kvmha.site import arrival, home, home_copies
@@ -54,7 +55,7 @@ def check_reclaim(cluster: HomeCluster, names: Sequence[str]) -> list[HomeGuest]
         if name not in guests:
             raise no_such("guest", name, sorted(guests))
     link = Link(cluster.host, cluster.name, cluster.standby, cluster.settings.hosts, cluster.say)
-    refuse_alive(link, cluster.say, "run kvmha site back there")
+    refuse_alive(link, cluster.say, "run " + advise("kvmha site back", place="there"))
     away = [guest for guest in guests.values() if guest.absence.is_away or guest.is_held]
     for name in sorted(set(names) - {guest.guest for guest in away}):
         cluster.say(f"{name}: is at {cluster.name} already")

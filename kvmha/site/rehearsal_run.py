@@ -19,6 +19,7 @@ from kvmha.policy.backup_records import FAILED, ProofRecord
 from kvmha.policy.site import REPLICA, Rehearsal, Replica, age_s
 from kvmha.pools.disk_element import make_disk_element
 from kvmha.record import Record
+from kvmha.remedy import advise, with_remedy
 from kvmha.repositories.new_home import adapt_guest
 from kvmha.repositories.served_disks import served_disks
 from kvmha.repositories.stored_guest import read_priority
@@ -101,25 +102,28 @@ def _choose(standby: Standby, names: Sequence[str], points: EarlierPoints) -> li
             raise no_such("replica", guest, sorted(replicas))
         obstacle = _find_lack(replicas[guest], points) if points.is_given else _find_obstacle(replicas[guest])
         if obstacle and names:
-            raise UserError(f"{guest}: cannot be rehearsed: {obstacle}")
+            raise UserError(f"{guest}: cannot be rehearsed: " + obstacle)
         is_removed = replicas[guest].removed_at and not names and not points.is_given
         obstacle = obstacle or ("the home site has removed it" if is_removed else "")
         if obstacle:
-            standby.report(f"{guest}: left out: {obstacle}")
+            standby.report(f"{guest}: left out: " + obstacle)
         else:
             chosen.append(guest)
     if not chosen:
-        raise UserError(f"{standby.name}: no site replica to rehearse (see kvmha site status)")
+        raise UserError(f"{standby.name}: no site replica to rehearse", "see " + advise("kvmha site status"))
     return chosen
 
 
 def _find_obstacle(replica: Replica) -> str:
     if replica.state != REPLICA:
-        return "it is switched to this site, or on its way (kvmha backup prove tests a guest's backup)"
+        return with_remedy(
+            "it is switched to this site, or on its way",
+            advise(f"kvmha backup prove {replica.guest}", "tests a guest's backup"),
+        )
     return (
         ""
         if replica.backup or replica.next_backup
-        else "its site replica has no data yet (kvmha site pull fetches them)"
+        else with_remedy("its site replica has no data yet", advise("kvmha site pull", "fetches them"))
     )
 
 

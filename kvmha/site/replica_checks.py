@@ -13,6 +13,7 @@ from kvmha.errors import UserError
 from kvmha.policy import disk_marks
 from kvmha.policy.disk_marks import SAME, UNSEEN, WRITTEN
 from kvmha.policy.site_switch import UNDONE
+from kvmha.remedy import advise
 from kvmha.repositories import catalog, disk_comparison, stored_disks
 from kvmha.repositories.repository import open_repository
 from kvmha.site.pull_disks import FAILURES, DiskUpdate
@@ -106,7 +107,7 @@ def find_backup(own: Restic, replica: Replica) -> Backup:
         if backup.id == replica.backup:
             made_as = backup.made_as if backup.guest == replica.guest else backup.made_as or backup.guest
             return backup.replace(guest=replica.guest, made_as=made_as)
-    raise UserError(f"{replica.guest}: its backup {replica.backup} was removed (run kvmha site pull)")
+    raise UserError(f"{replica.guest}: its backup {replica.backup} was removed", "run " + advise("kvmha site pull"))
 
 
 def _compare_all(standby: Standby, own: Restic, replica: Replica, backup: Backup) -> Replica:

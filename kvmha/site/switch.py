@@ -15,6 +15,7 @@ from kvmha.policy.fencing_proof import CLOCK_AHEAD_S
 from kvmha.policy.site import REPLICA, RETURNING, TAKEN, TAKING
 from kvmha.policy.site_messages import BACK_UP, CHECK_LEAVE, GUESTS, LEAVE
 from kvmha.policy.site_switch import GIVEN_UP, SERVED, STARTED, is_done, is_same_time, name_taken
+from kvmha.remedy import advise, join, with_remedy
 from kvmha.repositories.stored_guest import read_priority, sort_for_arrival
 from kvmha.site import arrival, double_run, pull, replica_checks
 from kvmha.site.earlier_point import EarlierPoints
@@ -63,7 +64,8 @@ def read_whole(standby: Standby, replica: Replica) -> StoredGuest:
         replica = replica.replace(backup=pull.find_last_id(standby, replica))
     if not replica.backup:
         raise UserError(
-            f"{replica.guest}: has no complete site replica yet (kvmha site pull {replica.guest} makes one)"
+            f"{replica.guest}: has no complete site replica yet",
+            advise(f"kvmha site pull {replica.guest}", "makes one"),
         )
     return pull.read_stored(standby, replica)
 
@@ -76,17 +78,20 @@ def is_at_home(standby: Standby, replica: Replica) -> bool:
 def _refuse_given_up(replica: Replica) -> None:
     if replica.stage in GIVEN_UP:
         remedy = (
-            f"run kvmha site back {replica.guest} to complete that; if its home site is lost, add --lost to this "
-            "command"
+            "run "
+            + advise(f"kvmha site back {replica.guest}")
+            + " to complete that; if its home site is lost, add --lost to this command"
         )
-        raise UserError(f"{replica.guest}: has been given back to its home site ({remedy})")
+        raise UserError(f"{replica.guest}: has been given back to its home site", remedy)
 
 
 def _describe_new_name(link: Link, guests: Sequence[HomeGuest], replica: Replica) -> str:
     guest = double_run.find_at_home(guests, replica)
     if guest is None or guest.guest == replica.guest:
         return ""
-    return f"is called {guest.guest} at {link.other} (kvmha site pull renames its site replica)"
+    return with_remedy(
+        f"is called {guest.guest} at {link.other}", advise("kvmha site pull", "renames its site replica")
+    )
 
 
 def _check_at_home(link: Link, guests: Sequence[HomeGuest], replica: Replica) -> None:
@@ -95,8 +100,8 @@ def _check_at_home(link: Link, guests: Sequence[HomeGuest], replica: Replica) ->
     guest = next((each for each in guests if each.guest == replica.guest), None)
     if guest is None:
         raise UserError(
-            f"{replica.guest}: {link.other} no longer has it (kvmha site forget {replica.guest} deletes its site "
-            "replica)"
+            f"{replica.guest}: {link.other} no longer has it",
+            advise(f"kvmha site forget {replica.guest}", "deletes its site replica"),
         )
     if not site_switch.is_meant(name_taken(replica), guest.guest, guest.uuid):
         raise UserError(
@@ -140,7 +145,7 @@ def check_switch(standby: Standby, link: Link, names: Sequence[str], points: Ear
         except UserError as error:
             errors.append(str(error))
     if errors:
-        raise UserError("\n".join(errors))
+        raise UserError(join("\n", errors))
     return sort_for_arrival(chosen if names else dict(sorted(chosen.items(), key=lambda item: read_priority(item[1]))))
 
 
@@ -152,7 +157,7 @@ def _why_left_out(link: Link, guests: Sequence[HomeGuest], replica: Replica) -> 
         return f"left out: it is on its way back to {link.other}"
     if replica.state == REPLICA and guest is None:
         problem = _describe_new_name(link, guests, replica)
-        return f"left out: it {problem}" if problem else f"left out: {link.other} no longer has it"
+        return "left out: it " + problem if problem else f"left out: {link.other} no longer has it"
     if replica.state == REPLICA and guest is not None and not guest.is_wanted:
         return f"left out: it is stopped at {link.other} (name the guest to switch and start it)"
     return ""
@@ -238,13 +243,20 @@ def tell_ways_on(guest: str, home: str) -> Iterator[None]:
         yield
     except (UserError, CommandError) as error:
         raise SiteError(
-            f"{error}\n{guest}: its switch is not complete, and it may be down ({format_ways_on(guest, home)})"
+            with_remedy(
+                f"{error}\n{guest}: its switch is not complete, and it may be down", format_ways_on(guest, home)
+            )
         ) from None
 
 
 def format_ways_on(guest: str, home: str) -> str:
     """Return the two ways out of a switch that is not complete."""
-    return f"to run it here, type kvmha site switch {guest}; to run it at {home}, type kvmha site back {guest}"
+    return (
+        "to run it here, type "
+        + advise(f"kvmha site switch {guest}")
+        + f"; to run it at {home}, type "
+        + advise(f"kvmha site back {guest}")
+    )
 
 
 def welcome(standby: Standby, replica: Replica, stored: StoredGuest, wait_s: float) -> Arrival:

@@ -15,6 +15,7 @@ from kvmha.policy.site_messages import TAKEN_GUESTS, TELL
 from kvmha.policy.site_records import format_record
 from kvmha.policy.site_switch import WATCH, Taken
 from kvmha.record import Record
+from kvmha.remedy import advise, with_remedy
 from kvmha.site.link import Link
 from kvmha.tools import ssh
 
@@ -114,16 +115,25 @@ def find_reason_to_stay_stopped(host: Host, described: ClusterDescription, guest
         return ""
     replies, why = _query_guest(host, described, guest, uuid)
     if not replies:
-        remedy = (
-            f"once kvmha site watch gets an answer, or {site.standby} is gone for good, run kvmha guest start {guest}"
+        condition = f"once kvmha site watch gets an answer, or {site.standby} is gone for good, run"
+        remedy = advise(f"kvmha guest start {guest}", condition=condition)
+        return with_remedy(
+            f"stays stopped, as the standby site may run it: {site.standby}: no host answers: {why}", remedy
         )
-        return f"stays stopped, as the standby site may run it: {site.standby}: no host answers: {why} ({remedy})"
     if any(reply.has_moved for reply in replies):
-        remedy = f"remove it there and run kvmha site forget {guest}, before you run kvmha guest start {guest} here"
-        return f"stays stopped, as it has moved to {site.standby} for good ({remedy})"
+        remedy = (
+            advise(f"kvmha site forget {guest}", place="there", condition="remove it there and run")
+            + ", before you run "
+            + advise(f"kvmha guest start {guest}")
+            + " here"
+        )
+        return with_remedy(f"stays stopped, as it has moved to {site.standby} for good", remedy)
     taken = (each for reply in replies for each in reply.taken)
     if meant := next((each for each in taken if site_switch.is_meant(each, guest, uuid)), None):
-        return f"stays stopped, as {site.standby} has taken it (run kvmha site back {meant.guest} there)"
+        return with_remedy(
+            f"stays stopped, as {site.standby} has taken it",
+            "run " + advise(f"kvmha site back {meant.guest}", place="there"),
+        )
     return ""
 
 
@@ -177,7 +187,7 @@ def _report_twice(cluster: HomeCluster, result: WatchResult) -> tuple[str, ...]:
                 cluster.record_twice(taken, is_twice=True)
     except (UserError, CommandError) as error:
         return (f"{cluster.standby}: not known whether a guest is active at both sites: {error}",)
-    return tuple(f"{taken.guest}: {site_switch.format_twice(taken.guest, cluster.standby)}" for taken in twice)
+    return tuple(f"{taken.guest}: " + site_switch.format_twice(taken.guest, cluster.standby) for taken in twice)
 
 
 def follow_answer(cluster: HomeCluster, answer: Sequence[Taken], *, is_fresh: bool = True) -> tuple[str, ...]:

@@ -29,6 +29,7 @@ from kvmha.policy.site_switch import (
     is_same_time,
     name_taken,
 )
+from kvmha.remedy import advise, join, with_remedy
 from kvmha.repositories import catalog, differences
 from kvmha.repositories.repository import open_repository
 from kvmha.repositories.stored_guest import read_priority
@@ -69,7 +70,7 @@ def check_back(standby: Standby, link: Link, names: Sequence[str], keep: str = "
         except UserError as error:
             errors.append(str(error))
     if errors:
-        raise UserError("\n".join(errors))
+        raise UserError(join("\n", errors))
     return sorted(priorities, key=priorities.__getitem__)
 
 
@@ -81,12 +82,15 @@ def _choose(replica: Replica, keep: str) -> str:
 def _refuse_other_choice(link: Link, replica: Replica, keep: str) -> None:
     guest, kept = replica.guest, replica.keep or STANDBY
     if replica.stage == RELEASED and keep not in ("", kept):
+        restore = advise(f"kvmha backup restore {guest} --id ID", place=f"at {link.other}", blanks=["ID"])
         remedy = (
-            f"finish with kvmha site back {guest}; then, to get the {keep} site's data, run at {link.other}: "
-            f"kvmha backup restore {guest} --id ID"
+            "finish with "
+            + advise(f"kvmha site back {guest}")
+            + f"; then, to get the {keep} site's data, run "
+            + restore
         )
         raise UserError(
-            f"{guest}: too late for --keep {keep}: it is already returning with the {kept} site's data ({remedy})"
+            f"{guest}: too late for --keep {keep}: it is already returning with the {kept} site's data", remedy
         )
 
 
@@ -118,8 +122,12 @@ def _has_run(standby: Standby, replica: Replica) -> bool:
     if standby.is_guest(replica):
         return True
     if replica.stage:
-        remedy = f"first run kvmha site switch {replica.guest}, which adds it again with its disks as they are"
-        raise UserError(f"{replica.guest}: has run at {standby.name}, and is no longer a guest there ({remedy})")
+        remedy = (
+            "first run "
+            + advise(f"kvmha site switch {replica.guest}")
+            + ", which adds it again with its disks as they are"
+        )
+        raise UserError(f"{replica.guest}: has run at {standby.name}, and is no longer a guest there", remedy)
     return False
 
 
@@ -159,7 +167,7 @@ def return_guest(standby: Standby, link: Link, guest: str, *, wait_s: float, kee
             outage_s = None if stopped_at is None else standby.host.now() - stopped_at
         # The wait for its service may have taken minutes.
         if standby.is_active(replica):
-            raise SiteError(f"{guest}: {format_twice(guest, standby.name)}")
+            raise SiteError(f"{guest}: " + format_twice(guest, standby.name))
         with _tell_way_on(guest, link.other):
             _withdraw(standby, link, replica)
         for aside in filter(None, (each.absence.aside for each in reply.guests if replica.keep != HOME)):
@@ -173,9 +181,16 @@ def _tell_way_on(guest: str, home: str) -> Iterator[None]:
     try:
         yield
     except (UserError, CommandError) as error:
-        remedy = f"run kvmha site back {guest} again; if {home} is lost, run kvmha site switch {guest} --lost"
+        remedy = (
+            "run "
+            + advise(f"kvmha site back {guest}")
+            + " again; "
+            + advise(f"kvmha site switch {guest} --lost", condition=f"if {home} is lost, run")
+        )
         raise SiteError(
-            f"{error}\n{guest}: kvmha site back is not complete, and the guest may not be running at {home} ({remedy})"
+            with_remedy(
+                f"{error}\n{guest}: kvmha site back is not complete, and the guest may not be running at {home}", remedy
+            )
         ) from None
 
 
@@ -223,8 +238,8 @@ def _restore_home(standby: Standby, link: Link, replica: Replica) -> float:
         backups = differences.list_foreign(pull.open_other(standby.host, standby.settings)).backups
         at = next((backup.at for backup in backups if backup.id == aside), 0.0)
     if not at:
-        remedy = f"run kvmha site back {replica.guest} --keep {STANDBY}"
-        raise UserError(f"{replica.guest}: {link.other} no longer has the backup {aside} of its own data ({remedy})")
+        remedy = "run " + advise(f"kvmha site back {replica.guest} --keep {STANDBY}")
+        raise UserError(f"{replica.guest}: {link.other} no longer has the backup {aside} of its own data", remedy)
     return link.request(WRITE, taken=(name_taken(replica),), at=at).at
 
 
@@ -271,7 +286,9 @@ def _withdraw(standby: Standby, link: Link, replica: Replica) -> None:
         try:
             link.request(BACK_UP, taken=(name_taken(replica),))
         except (UserError, CommandError) as error:
-            standby.report(f"{error} (run kvmha backup run {guest} at {link.other})")
+            standby.report(
+                with_remedy(str(error), "run " + advise(f"kvmha backup run {guest}", place=f"at {link.other}"))
+            )
     at = replica.at if standby.find(guest).backup else 0.0
     standby.update(
         guest, state=REPLICA, stage="", is_after_loss=False, switched_at=0.0, at=at, was_stopped=False, keep="",

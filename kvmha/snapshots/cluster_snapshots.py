@@ -10,6 +10,7 @@ from kvmha.operations.frame import operate
 from kvmha.policy.claims import READ
 from kvmha.policy.disk_snapshots import BACKUP, DiskSnapshot, join_parts
 from kvmha.record import Record
+from kvmha.remedy import advise
 from kvmha.snapshots.snapshot_images import GuestImages
 from kvmha.snapshots.snapshot_records import SnapshotRecord, SnapshotRecords
 from kvmha.tools.pacemaker import cib
@@ -90,8 +91,8 @@ class ClusterSnapshots:
     def refuse_taken_name(self, name: str) -> None:
         """Raise UserError if a snapshot has this name."""
         for listed in (listed for listed in self.snapshots if listed.name == name):
-            remedy = f"choose another name, or run kvmha snapshot remove {self._guest} {name}"
-            raise UserError(f"{self._guest}: its snapshot {listed.snapshot.id} already has the name {name} ({remedy})")
+            remedy = "choose another name, or run " + advise(f"kvmha snapshot remove {self._guest} {name}")
+            raise UserError(f"{self._guest}: its snapshot {listed.snapshot.id} already has the name {name}", remedy)
 
     def _find_in_images(self, document: Document, guest: Resource) -> dict[str, ImageSnapshot]:
         images = GuestImages(self._host, document, guest.name)
@@ -114,7 +115,7 @@ class ClusterSnapshots:
             or (snapshot_id is None and listed.snapshot.kind != BACKUP)
         ]  # fmt: skip
         if not self.snapshots or (not chosen and snapshot_id is None):
-            raise UserError(f"{self._guest}: no snapshot (kvmha snapshot create {self._guest} makes one)")
+            raise UserError(f"{self._guest}: no snapshot", advise(f"kvmha snapshot create {self._guest}", "makes one"))
         if not chosen:
             raise no_such(
                 "snapshot", str(snapshot_id), [listed.name or listed.snapshot.id for listed in self.snapshots]

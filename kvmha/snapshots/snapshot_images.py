@@ -15,6 +15,7 @@ from kvmha.nodes.lock import HeldError
 from kvmha.operations import guest_watch
 from kvmha.policy import disk_snapshots
 from kvmha.policy.disk_snapshots import CREATE_LIMIT_PERCENT
+from kvmha.remedy import advise, with_remedy
 from kvmha.storage import layers
 from kvmha.tools.domain import parse_tree
 from kvmha.tools.domain.disks import parse_hard_disks
@@ -99,9 +100,9 @@ class GuestImages:
         if self.identity is None:
             guest_disks.refuse_running(host, guest_watch.gather_snapshot(host, guest), guest)
         elif self.libvirt.backup_socket(self.identity) is not None:
-            raise HeldError(f"{guest}: a backup is under way (wait for its end)")
+            raise HeldError(f"{guest}: a backup is under way", "wait for its end")
         elif parse_tree(self.definition).find("devices/disk/mirror") is not None:
-            raise HeldError(f"{guest}: a disk is being copied (wait for its end)")
+            raise HeldError(f"{guest}: a disk is being copied", "wait for its end")
 
     def prepare(self) -> dict[str, int]:
         """Return the bytes of each image, and do what would keep a frozen guest waiting. Raises UserError."""
@@ -117,8 +118,11 @@ class GuestImages:
             if percent > CREATE_LIMIT_PERCENT:
                 raise CommandError(
                     (f"{self.guest}:",),
-                    f"no snapshot made: the file system of {target} is {percent:.0f} % full (the limit is "
-                    f"{CREATE_LIMIT_PERCENT} %; extend it, or run kvmha snapshot remove)",
+                    with_remedy(
+                        f"no snapshot made: the file system of {target} is {percent:.0f} % full",
+                        f"the limit is {CREATE_LIMIT_PERCENT} %",
+                        "extend it, or run " + advise(f"kvmha snapshot remove {self.guest} ID", blanks=["ID"]),
+                    ),
                 )
             if self.identity is not None:
                 self._nodes[target] = self._monitor.find_top_node(self.identity, disk)

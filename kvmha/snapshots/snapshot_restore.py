@@ -10,7 +10,7 @@ from __future__ import annotations
 import contextlib
 import os
 
-from kvmha.errors import UserError
+from kvmha.errors import UserError, advise_again
 from kvmha.gather import cluster_source
 from kvmha.guest_data import guest_disks, snapshot_volumes, thin_replicas
 from kvmha.guest_data.live_cluster import find_params
@@ -24,6 +24,7 @@ from kvmha.policy.disk_snapshots import KEEP_LIMIT_PERCENT, join_parts
 from kvmha.policy.units import MIB
 from kvmha.pools import held_disks
 from kvmha.record import Record
+from kvmha.remedy import advise, with_remedy
 from kvmha.snapshots import snapshot_images
 from kvmha.snapshots.cluster_snapshots import find_node
 from kvmha.snapshots.new_snapshot import log_snapshot
@@ -70,22 +71,28 @@ def choose_snapshot(
         raise UserError(f"{guest}: snapshot {snapshot.id} lacks {lost}")
     if nodes and node not in nodes:
         is_running = any(each.nodes for each in cluster.guests if each.name == guest)
-        remedy = f"run kvmha migrate {guest} {nodes[0]} first" if is_running else f"run the command on {nodes[0]}"
-        raise UserError(f"{guest}: snapshot {snapshot.id} is not on {node} ({remedy})")
+        remedy = (
+            "run " + advise(f"kvmha migrate {guest} {nodes[0]}") + " first"
+            if is_running
+            else advise_again(f"run the command on {nodes[0]}", node=nodes[0])
+        )
+        raise UserError(f"{guest}: snapshot {snapshot.id} is not on {node}", remedy)
     if listed.hosts[node] is not host:
-        raise UserError(f"{guest}: runs on {node} (run the command there)")
+        raise UserError(f"{guest}: runs on {node}", advise_again("run the command there", node=node))
     return chosen
 
 
 def restore_on_node(host: Host, node: str, guest: str, words: Sequence[str]) -> int:
     """Have the guest's node run kvmha snapshot restore, and return its exit code. Raises CommandError."""
-    unknown = f"the restore may have begun there, and may go on (kvmha log --guest {guest} shows it)"
+    unknown = with_remedy(
+        "the restore may have begun there, and may go on", advise(f"kvmha log --guest {guest}", "shows it")
+    )
     try:
         code = NodeAccess(host).run_interactive(node, "kvmha", "snapshot", "restore", guest, *words)
     except KeyboardInterrupt:
-        raise CommandError((f"{node}:",), f"stopped waiting for the restore: {unknown}") from None
+        raise CommandError((f"{node}:",), "stopped waiting for the restore: " + unknown) from None
     if code == UNREACHED:
-        raise CommandError((f"{node}:",), f"cannot log in as root, or the connection broke: {unknown}")
+        raise CommandError((f"{node}:",), "cannot log in as root, or the connection broke: " + unknown)
     return code
 
 
@@ -100,10 +107,9 @@ def restore_snapshot(
     if with_definition and listed.record is None:
         cause = "a backup or an older kvmha made it, or the node that has the definition is away"
         raise UserError(f"{guest}: snapshot {snapshot.id} has no definition: {cause} (leave {WITH_DEFINITION} out)")
-    again = (
-        f"on {own_name(host)}: kvmha snapshot restore {guest} {snapshot.id}" + f" {WITH_DEFINITION}" * with_definition
-    )
-    remedy = f"its disks may be half written, and the cluster keeps it stopped; {again}"
+    option = WITH_DEFINITION if with_definition else ""
+    again = advise(f"kvmha snapshot restore {guest} {snapshot.id} {option}", node=own_name(host))
+    remedy = "its disks may be half written, and the cluster keeps it stopped; " + again
     with operate(
         host, "snapshot restore", guest, details=snapshot.id, remedy=remedy, is_dry_run=is_dry_run
     ) as operation:
@@ -157,7 +163,8 @@ class _Restore:
         if find_params(document, guest).get("snapshot") and guest_watch.obstacle(cluster, guest):
             raise UserError(
                 f"{guest}: cannot be restored while it runs, as it would resume from saved memory that does not "
-                f"match the restored disks (run kvmha guest stop {guest}, then restore again)"
+                "match the restored disks",
+                "run " + advise(f"kvmha guest stop {guest}") + ", then restore again",
             )
         self._least_sizes = {name: size if name in replicated else 0 for name, size in sorted(snapshot.disks.items())}
         guest_disks.check_before_stop(host, guest, self._least_sizes)

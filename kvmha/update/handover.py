@@ -6,6 +6,7 @@ from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.nodes import readiness
 from kvmha.policy.update_run import RUNNING, STOPPED
+from kvmha.remedy import advise, with_remedy
 from kvmha.tools.pacemaker import crm_mon, crm_resource
 from kvmha.tools.systemd import systemctl
 from kvmha.update import cluster_record, node_membership
@@ -85,8 +86,8 @@ def hand_over(access: NodeAccess, run: UpdateRun, options: Sequence[str]) -> str
             continue
         _wait_for_start(access, node.name)
         return node.name
-    reason = "; ".join(reasons) or "no other node is in use (kvmha status shows why)"
-    raise UserError(f"{access.here}: has to be updated from another node: {reason}")
+    reason = "; ".join(reasons) or with_remedy("no other node is in use", advise("kvmha status", "shows why"))
+    raise UserError(f"{access.here}: has to be updated from another node: " + reason)
 
 
 def _wait_for_start(access: NodeAccess, node: str) -> None:
@@ -99,4 +100,7 @@ def _wait_for_start(access: NodeAccess, node: str) -> None:
             return
         if state not in ("active", "activating"):
             break
-    raise UserError(f"{node}: does not go on with the update (journalctl --unit={UNIT} there says why)")
+    raise UserError(
+        f"{node}: does not go on with the update",
+        advise(f"journalctl --unit={UNIT}", "says why", node=node, place="there"),
+    )

@@ -10,6 +10,7 @@ from kvmha.host import CommandError
 from kvmha.policy import fencing_proof, update_run
 from kvmha.policy.package_updates import INSTALL_UNIT
 from kvmha.policy.update_run import NodeNetwork, find_network_loss
+from kvmha.remedy import advise
 from kvmha.tools.corosync import corosync_cfgtool, corosync_quorumtool
 from kvmha.tools.network import ip_address
 from kvmha.tools.pacemaker import crm_mon
@@ -87,7 +88,7 @@ def describe_safe_state(access: NodeAccess, run: UpdateRun) -> str:
     status = _query_status(access)
     in_use = [member.name for member in status.nodes if _is_in_use(member)] if status is not None else None
     if in_use == []:
-        return f"no node is in use, and no guest runs: kvmha undrain {node.node} lets them start there"
+        return "no node is in use, and no guest runs: " + advise(f"kvmha undrain {node.node}", "lets them start there")
     return update_run.describe_safe_state(node, is_in_use=node.node in (in_use or ()))
 
 
@@ -160,4 +161,4 @@ def prove_fencing(access: NodeAccess, node: str, others: tuple[str, ...]) -> Non
     judged = fencing_proof.judge_paths(paths, fence_trials.recorded_trials(facts), now=now)
     is_proven, message = fencing_proof.summarize_proofs(judged, now=now)
     if not is_proven:
-        raise UserError(f"{node}: fencing does not work: {message} (kvmha fence prove shows more)")
+        raise UserError(f"{node}: fencing does not work: {message}", advise("kvmha fence prove", "shows more"))

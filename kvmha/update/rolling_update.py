@@ -15,6 +15,7 @@ from kvmha.operations.frame import operate
 from kvmha.policy import update_run
 from kvmha.policy.update_run import NodeUpdate, UpdateRun
 from kvmha.record import Record
+from kvmha.remedy import advise, with_remedy
 from kvmha.tools.network import service_clients
 from kvmha.update import cluster_record, handover, node_membership
 from kvmha.update import plan as update_plan
@@ -95,7 +96,7 @@ class RollingUpdate:
         try:
             with operate(
                 self.host, "update run", details=self.request.node or "", is_dry_run=self.request.is_dry_run,
-                remedy="kvmha update run --continue goes on",
+                remedy=advise("kvmha update run --continue", "goes on"),
             ) as operation:  # fmt: skip
                 result = self._run_under_lock(operation)
                 operation.end(EXIT_CODES.get(result.ending, 0))
@@ -142,7 +143,9 @@ class RollingUpdate:
         node = last.next_node if last is not None else None
         if node is not None and node.is_in_progress and not node_membership.is_in_use(self.access, node.node):
             state = update_run.describe_safe_state(node, is_in_use=False)
-            raise UserError(f"the last update is not finished: {state} (kvmha update run --continue finishes it)")
+            raise UserError(
+                "the last update is not finished: " + state, advise("kvmha update run --continue", "finishes it")
+            )
         handover.refuse_second_run(self.access, last)
         plans = update_plan.plan_update(self.access, nodes, is_dry_run=self.request.is_dry_run)
         self.show_plans(plans)
@@ -178,7 +181,7 @@ class RollingUpdate:
             raise UserError("--node: cannot be used with --continue")
         last = cluster_record.read(self.host)
         if last is None or last.next_node is None:
-            raise UserError("no update to continue (kvmha update run starts one)")
+            raise UserError("no update to continue", advise("kvmha update run", "starts one"))
         handover.refuse_second_run(self.access, last)
         return last.replace(despite=tuple(dict.fromkeys((*last.despite, *self.request.open_gates))))
 
@@ -194,7 +197,9 @@ class RollingUpdate:
                         return UpdateResult(ending=HANDED_OVER, run=runner.run)
                     runner.update_node(node)
                     if self.request.pauses and runner.run.next_node is not None:
-                        message = "paused (kvmha update run --continue goes on with the next node)"
+                        message = with_remedy(
+                            "paused", advise("kvmha update run --continue", "goes on with the next node")
+                        )
                         return UpdateResult(ending=PAUSED, message=message, run=runner.run)
         except KeyboardInterrupt:
             return self._describe_stop(INTERRUPTED, "interrupted", runner.run)
@@ -212,14 +217,14 @@ class RollingUpdate:
         if self.request.is_dry_run:
             return UpdateResult(ending=ending, message=f"update would stop: {reason}", run=run)
         state = node_membership.describe_safe_state(self.access, run)
-        message = f"update stopped: {reason}; {state} (kvmha update run --continue goes on)"
+        message = with_remedy(f"update stopped: {reason}; " + state, advise("kvmha update run --continue", "goes on"))
         return UpdateResult(ending=ending, message=message, run=run)
 
     def _hand_over(self, run: UpdateRun) -> UpdateResult:
         options = [f"--watch={text}" for text in self.request.watched]
         node = handover.hand_over(self.access, run, [*options, "--one-way"] if self.request.is_one_way else options)
-        hint = "kvmha update status there shows how it goes"
-        message = f"{self.access.here}: is updated by {node}, which now continues the update ({hint})"
+        hint = advise("kvmha update status", "shows how it goes", node=node, place="there")
+        message = with_remedy(f"{self.access.here}: is updated by {node}, which now continues the update", hint)
         return UpdateResult(ending=HANDED_OVER, message=message, run=run.replace(runner=node), successor=node)
 
     def _send_alert(self, sentence: str) -> None:

@@ -28,6 +28,7 @@ from kvmha.policy.update_run import (
     UpdateRun,
     shorten_differences,
 )
+from kvmha.remedy import join, with_remedy
 from kvmha.tools.network.service_clients import Clients
 from kvmha.update import cluster_record, node_boot, node_membership, node_packages
 from kvmha.update import plan as update_plan
@@ -168,7 +169,7 @@ class UpdateRunner:
         gates = update_plan.check_gates(self.access)
         closed = [gate for gate in gates if not gate.is_open and gate.name not in self.run.despite]
         if closed:
-            raise UserError("; ".join(f"{gate.name}: {gate.said} ({gate.remedy})" for gate in closed))
+            raise UserError(join("; ", (with_remedy(f"{gate.name}: {gate.said}", gate.remedy) for gate in closed)))
 
     def _plan_packages(self, node: NodeUpdate) -> NodeUpdate:
         """Return a node with the packages that there are for it now. Raises UserError if it cannot be updated."""
@@ -221,7 +222,7 @@ class UpdateRunner:
             node_membership.join_cluster(self.access, node.node, node.network)
         except UserError as error:
             raise UserError(
-                "; ".join(filter(None, (str(error), update_plan.find_rejoin_problem(self.access))))
+                join("; ", filter(None, (str(error), update_plan.find_rejoin_problem(self.access))))
             ) from None
 
     def _return_to_service(self, node: NodeUpdate) -> None:

@@ -78,7 +78,8 @@ def test_on_a_cluster_that_is_well_everything_is_open(capsys):
         ),
         pytest.param(
             lambda host: host.hello("n3", answer='{"operations": {}, "drill": "20261124T030000-hang"}'), (),
-            "drills", "20261124T030000-hang is run from n3", "wait for its end, or end it there", id="drills",
+            "drills", "20261124T030000-hang is run from n3",
+            "wait for its end, or end it with kvmha drill abort on n3", id="drills",
         ),
         pytest.param(
             lambda host: host.hello("n2", answer=""), (),

@@ -110,7 +110,7 @@ def test_setup_adds_both_below_running_guests_and_only_once():
     world = mains.install_packages(mains.with_controllers())
     state = invariants.describe_state(world)
     assert "would restart corosync and Pacemaker on n2" in world.kvmha("n1", f"{SETUP} --dry-run", rc=0).out
-    assert "kvmha cluster setup starts sbd" in world.kvmha("n1", f"cluster apply {DESCRIPTION}", rc=2).err
+    assert "kvmha cluster setup cluster.yaml starts sbd" in world.kvmha("n1", f"cluster apply {DESCRIPTION}", rc=2).err
     assert invariants.describe_state(world) == state
     set_up_below_guests(world)
     assert mains.has_watchdogs(world)

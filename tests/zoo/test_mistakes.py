@@ -145,7 +145,7 @@ def test_a_disk_that_was_attached_is_reported_and_taken_without_dropping_what_wa
         "    memory: 64 MiB -> 32 MiB",
         f"    disk vdc: added ({FOLDER}/hot.img)",
         "kvmha: shop7: memory: a change waits for its next start, and would be dropped (make your change with kvmha "
-        "guest edit instead)",
+        "guest edit shop7 instead)",
     ]
     kvmha(node, "guest", "undo", "shop7")
     kvmha(node, "guest", "take", "shop7")

@@ -7,6 +7,7 @@ from kvmha.check.operations import find_short_timeout
 from kvmha.check.remedies import set_timeout
 from kvmha.check.rule import CIB, ERROR, NODES, NOTE, Problem, Rule
 from kvmha.policy.host_facts import NFS
+from kvmha.remedy import advise, advise_step
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -43,7 +44,11 @@ def _check_locks_outlast(facts: Facts) -> Iterator[RuleResult]:
                 subject=guest.id,
                 message="after the loss of the guest's node, the start fails before the server has unlocked the disk",
                 chain=f"{layer.name} keeps locks for {layer.lock_s} s: start needs {limits[1]:g} s > {limits[0]:g} s",
-                yaml=f"guests: lock_time: {layer.lock_s}; then kvmha cluster apply",
+                yaml=advise(
+                    "kvmha cluster apply cluster.yaml",
+                    condition=f"guests: lock_time: {layer.lock_s}; then",
+                    blanks=["cluster.yaml"],
+                ),
                 commands=set_timeout(facts, guest.resource, "start", limits[2]),
             )
 
@@ -85,7 +90,7 @@ def _check_selinux_boolean(facts: Facts) -> Iterator[RuleResult]:
                 subject=guest.id,
                 message=f"SELinux on {node} does not let QEMU open the guest's disk",
                 chain=f"{layer.name}: {layer.missing_boolean} is off",
-                by_hand=(f"setsebool -P {layer.missing_boolean} on   # on {node}",),
+                by_hand=(advise_step(f"setsebool -P {layer.missing_boolean} on", node=node),),
             )
 
 

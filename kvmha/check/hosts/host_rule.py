@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from kvmha.check.rule import Unknown
 from kvmha.facts.records import definition_path
+from kvmha.remedy import advise, with_remedy
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -31,7 +32,10 @@ def hosts_with(facts: Facts, field: str) -> Iterator[tuple[str, HostFacts | None
                 Unknown(
                     subject=name,
                     message=node.why_unknown.get(
-                        "host", "not in the node's facts (run kvmha cluster facts with --host)"
+                        "host",
+                        with_remedy(
+                            "not in the node's facts", "run " + advise("kvmha cluster facts --host", place="there")
+                        ),
                     ),
                 ),
             )

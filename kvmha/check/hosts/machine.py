@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from kvmha.check.hosts.host_rule import hosts_with, known_hosts
 from kvmha.check.rule import NODES, NOTE, WARNING, Problem, Rule
+from kvmha.remedy import SHELL, advise_step
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -83,7 +84,7 @@ def _check_slow_clock(facts: Facts) -> Iterator[RuleResult]:
                 subject=node,
                 message="the kernel does not trust the processor's own clock, and reading the time is slow",
                 chain=f"clock source {host.clock_source}; expected tsc",
-                by_hand=(f"dmesg | grep -i tsc   # on {node}: says why; often an old BIOS",),
+                by_hand=(advise_step((*SHELL, "dmesg | grep -i tsc"), "says why; often an old BIOS", node=node),),
             )
 
 
@@ -156,7 +157,9 @@ def _check_cockpit_machines(facts: Facts) -> Iterator[RuleResult]:
                 message="Cockpit's page Virtual machines shuts down, migrates and changes guests without the cluster, "
                 "which takes that for a failure",
                 chain="cockpit-machines is installed",
-                by_hand=(f"apt remove cockpit-machines   # on {node}; cockpit-kvmha has a page for the cluster",),
+                by_hand=(
+                    advise_step("apt remove cockpit-machines", "cockpit-kvmha has a page for the cluster", node=node),
+                ),
             )
 
 

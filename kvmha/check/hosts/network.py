@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from kvmha.check.hosts.host_rule import hosts_with, known_hosts
 from kvmha.check.rule import ERROR, NODES, WARNING, Problem, Rule, Unknown
+from kvmha.remedy import advise_step
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -55,7 +56,9 @@ def _check_bond_leg(facts: Facts) -> Iterator[RuleResult]:
                     "the bond down",
                     chain=f"{live} of {len(bond.legs)} links work"
                     + (f"; not {', '.join(bond.dead_legs)}" if bond.dead_legs else ""),
-                    by_hand=(f"cat /proc/net/bonding/{bond.name}   # on {node}: shows the state of each link",),
+                    by_hand=(
+                        advise_step(f"cat /proc/net/bonding/{bond.name}", "shows the state of each link", node=node),
+                    ),
                 )
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from kvmha.check.hosts.host_rule import disks_of_guests, known_hosts
 from kvmha.check.rule import CIB, ERROR, NODES, WARNING, Problem, Rule
 from kvmha.policy.host_facts import DRBD, MULTIPATH, NFS
+from kvmha.remedy import advise_step
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -34,7 +35,7 @@ def _check_one_path(facts: Facts) -> Iterator[RuleResult]:
                 message=f"on {node} the next failure of a cable, a switch or a controller cuts the guest off from its "
                 "storage",
                 chain=f"{layer.name}: {layer.live_paths} live path{'' if layer.live_paths == 1 else 's'}",
-                by_hand=(f"multipath -ll {layer.name}   # on {node}: shows the paths that failed",),
+                by_hand=(advise_step(f"multipath -ll {layer.name}", "shows the paths that failed", node=node),),
             )
 
 

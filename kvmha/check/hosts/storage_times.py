@@ -13,6 +13,7 @@ from kvmha.check.rule import CIB, ERROR, NODES, NOTE, WARNING, Problem, Rule, Un
 from kvmha.facts.records import GUEST_AGENT
 from kvmha.policy import guest_state, timing
 from kvmha.policy.host_facts import DRBD, FC, ISCSI, MULTIPATH, NFS, NVME, RBD, storage_wait
+from kvmha.remedy import advise, advise_step
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -183,7 +184,10 @@ def _check_nfs_untried(facts: Facts) -> Iterator[RuleResult]:
                         "continues afterwards",
                         chain=f"{layer.name}: {layer.setting}; no drill {NFS_DRILL} that passed",
                         by_hand=(
-                            f"kvmha drill run {NFS_DRILL} --node {node} --destructive   # cuts the server off for 15 s",
+                            advise_step(
+                                f"kvmha drill run {NFS_DRILL} --node {node} --destructive",
+                                "cuts the server off for 15 s",
+                            ),
                         ),
                     )
 
@@ -213,7 +217,9 @@ def _check_disk_error_policy(facts: Facts) -> Iterator[RuleResult]:
                     if is_ours
                     else f"error_policy=stop; {guest.resource.agent} reports a paused guest as running",
                     by_hand=(
-                        f"pcs resource update {guest.id} on_ioerror=resume" if is_ours else f"kvmha adopt {guest.id}",
+                        advise(f"pcs resource update {guest.id} on_ioerror=resume")
+                        if is_ours
+                        else advise(f"kvmha adopt {guest.id}"),
                     ),
                 )
 

@@ -12,6 +12,7 @@ from kvmha.outages import drill_store
 from kvmha.pages.report_file import write_report
 from kvmha.policy.failover_timeline import MIN_OUTAGE_S
 from kvmha.record import plain
+from kvmha.remedy import advise
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -27,7 +28,9 @@ def show_report(args: argparse.Namespace, host: Host) -> int:
     revert_orphaned(host)
     outcomes = drill_store.read_outcomes(host)
     if not args.id and not outcomes:
-        raise UserError("no drill was run from this node yet (kvmha drill list shows which drills can be run)")
+        raise UserError(
+            "no drill was run from this node yet", advise("kvmha drill list", "shows which drills can be run")
+        )
     outcome = drill_store.read_outcome(host, args.id) if args.id else outcomes[-1]
     for path, text in (
         (args.html, report_page.render_html(outcome, outcomes, drill_store.read_journals(host, outcome.id))),

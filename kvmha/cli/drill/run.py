@@ -122,5 +122,5 @@ def plan_lines(prepared: Prepared) -> Iterator[str]:
     yield f"  queried services: {watched or 'none (--watch GUEST=tcp://HOST:PORT adds one)'}"
     for gate in prepared.gates:
         state = "open  " if gate.is_open else "CLOSED"
-        remedy = f" ({gate.remedy})" if gate.remedy and not gate.is_open else ""
-        yield f"  gate {gate.name}: {state} {gate.said}{remedy}"
+        remedy = " (" + gate.remedy + ")" if gate.remedy and not gate.is_open else ""
+        yield f"  gate {gate.name}: {state} {gate.said}" + remedy

@@ -24,6 +24,7 @@ from kvmha.errors import UserError, no_such
 from kvmha.host import CommandError, CommandFailed
 from kvmha.nodes import own_name
 from kvmha.record import MESSAGE_AS_SAID, Record
+from kvmha.remedy import advise, with_remedy
 from kvmha.tools.systemd import systemctl
 
 TYPE_CHECKING = False
@@ -79,7 +80,7 @@ def plan_fault(host: Host, node: str, fault: Fault) -> FaultPlan:
         raise UserError(f"wrong node: {name} (the fault is for {node})")
     state = _find_state_file(host)
     if state:
-        raise UserError(f"{node}: already in a drill: {state} (kvmha drill abort ends it)")
+        raise UserError(f"{node}: already in a drill: {state}", advise("kvmha drill abort", "ends it"))
     if fault.name not in PLANS:
         raise no_such("fault", fault.name, PLANS)
     plan = PLANS[fault.name](host, fault)
@@ -134,7 +135,12 @@ def _execute(host: Host, fault: Fault, plan: FaultPlan) -> InjectedFault:
         if done.rc != 0 and plan.act[0] == "systemd-run" and not done.err.strip():
             # What it starts speaks to the journal alone.
             raise CommandError(
-                plan.act, f"exited with {done.rc} (see journalctl --unit={WORK_UNIT} on {own_name(host)})"
+                plan.act,
+                with_remedy(
+                    f"exited with {done.rc}",
+                    "see "
+                    + advise(f"journalctl --unit={WORK_UNIT}", node=own_name(host), place=f"on {own_name(host)}"),
+                ),
             )
         if done.rc != 0:
             raise CommandFailed(done)

@@ -15,6 +15,7 @@ from kvmha.policy.unfinished_work import ADD, REMOVE
 from kvmha.policy.units import MIB, parse_size
 from kvmha.pools import held_disks
 from kvmha.record import Record
+from kvmha.remedy import advise, with_remedy
 from kvmha.tools.domain import disk_elements
 from kvmha.tools.domain.disk_elements import FIXED_BUSES, PREFIXES, name_source
 
@@ -56,7 +57,11 @@ def add_disk(host: Host, name: str, words: Sequence[str], options: ChangeOptions
         added = f"{name}: {disk.target} {'would be ' if options.is_dry_run else ''}added"
         options.report(f"{added}, {format_bytes(disk.size)} in {disk.pool} ({disk.name})")
         if obstacle:
-            options.report(f"{name}: has the disk from its next start on: {obstacle} (kvmha guest restart {name})")
+            options.report(
+                with_remedy(
+                    f"{name}: has the disk from its next start on: {obstacle}", advise(f"kvmha guest restart {name}")
+                )
+            )
         guest.end_work(disk)
     return DiskOutcome(guest=name, target=disk.target, result="waiting" if obstacle else "added", source=disk.source,
                        pool=disk.pool, size=disk.size)  # fmt: skip
@@ -125,7 +130,7 @@ def _refuse_taken(guest: GuestDisks, disk: PoolDisk, wish: Wish) -> None:
     if wish.pool not in ("", disk.pool):
         raise guest.refusal(disk.name, f"is in {disk.pool}", "leave pool out")
     if disk.state == DELETING or not (is_own_work or (disk.state == READY and not disk.work)):
-        raise guest.refusal(disk.name, "is unfinished, or being deleted", "see kvmha disk list")
+        raise guest.refusal(disk.name, "is unfinished, or being deleted", "see " + advise("kvmha disk list"))
     for target, own in guest.defined.items():
         if name_source(own) == disk.source and not is_own_work:
             raise guest.refusal(disk.name, f"is attached already, as {target}", "give a size to add a new disk")

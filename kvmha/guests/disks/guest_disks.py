@@ -19,6 +19,7 @@ from kvmha.policy.units import TIB
 from kvmha.pools import held_disks
 from kvmha.pools.cluster_pools import ClusterPools, list_members
 from kvmha.record import Record
+from kvmha.remedy import advise, with_remedy
 from kvmha.tools.domain.disk_elements import name_source
 from kvmha.tools.domain.disks import parse_disks, read_disk
 from kvmha.tools.libvirt import LibvirtError
@@ -89,20 +90,24 @@ class GuestDisks(LiveGuest):
         disk, running = self.defined.get(target), self.running.get(target)
         if disk is None and running is not None:
             raise self.refusal(
-                target, "is attached, but not in its definition", f"to store it there, run kvmha guest take {self.name}"
+                target,
+                "is attached, but not in its definition",
+                "to store it there, run " + advise(f"kvmha guest take {self.name}"),
             )
         if disk is None:
             targets = [target for target, disk in self.defined.items() if not disk.is_drive]
             raise no_such("disk", target, targets, option=self.name)
         if disk.is_drive:
             raise self.refusal(
-                target, f"is a {disk.device} drive", f"use kvmha guest edit {self.name} to change drives"
+                target,
+                f"is a {disk.device} drive",
+                "use " + advise(f"kvmha guest edit {self.name}") + " to change drives",
             )
         if running is not None and disk.is_transient:
             raise self.refusal(target, "is transient", "stop the guest first")
         if running is not None and running.image.label != disk.image.label:
             problem = f"is {running.image.label} now, and {disk.image.label} from its next start on"
-            raise self.refusal(target, problem, f"run kvmha guest restart {self.name} first")
+            raise self.refusal(target, problem, "run " + advise(f"kvmha guest restart {self.name}") + " first")
         return disk
 
     def find_made(self, disk: Disk) -> PoolDisk | None:
@@ -142,7 +147,7 @@ class GuestDisks(LiveGuest):
 
     def refusal(self, target: str, problem: str, remedy: str) -> UserError:
         """Return the error for a disk that is not changed."""
-        return UserError(f"{self.name}: {target} {problem} ({remedy})")
+        return UserError(f"{self.name}: {target} {problem}", remedy)
 
     def refuse_jobs(self, *, own_copy: str = "") -> None:
         """Refuse a guest that libvirt is backing up, migrating or copying, but for the copy of one target."""
@@ -155,13 +160,17 @@ class GuestDisks(LiveGuest):
         busy = [target for target in blockers.busy_disks if target != own_copy]
         job = "migration" if blockers.is_moving else blockers.job or (busy and f"block job of {', '.join(busy)}")
         if job:
-            remedy = "wait for its end, or see kvmha disk list" if busy else "wait for its end"
-            raise UserError(f"{self.name}: a {job} is under way ({remedy})")
+            remedy = "wait for its end, or see " + advise("kvmha disk list") if busy else "wait for its end"
+            raise UserError(f"{self.name}: a {job} is under way", remedy)
 
     def refuse_foreign_use(self, disk: Disk) -> None:
         """Refuse a disk whose size and place are not this guest's business alone."""
         if problem := limits.find_foreign_use(disk):
-            raise self.refusal(disk.target, problem, f"change the disk by hand, then run kvmha guest edit {self.name}")
+            raise self.refusal(
+                disk.target,
+                problem,
+                advise(f"kvmha guest edit {self.name}", condition="change the disk by hand, then run"),
+            )
         self.refuse_other_users(name_source(disk))
 
     def refuse_other_users(self, source: str) -> None:
@@ -178,7 +187,7 @@ class GuestDisks(LiveGuest):
         places = (*storage.nodes, *storage.pool.diskless)
         lacking = [node for node in self.allowed_nodes if node not in places]
         if lacking:
-            remedy = f"run kvmha guest set {self.name} 'nodes=[{', '.join(places)}]' first"
+            remedy = "run " + advise(f"kvmha guest set {self.name} 'nodes=[{', '.join(places)}]'") + " first"
             raise self.refusal("may", f"run on {', '.join(lacking)}, where {storage.pool.name} has no replica", remedy)
 
     # ------------------------------------------------------------------- changes
@@ -252,8 +261,8 @@ class GuestDisks(LiveGuest):
         made, report = self.pools.find_by_source(source), self.options.report
         report(f"{self.name}: snapshots stay with the old disk, and kvmha snapshot restore can no longer use them")
         if made is not None:
-            back = f"kvmha disk add {self.name} {made.name} brings it back"
-            report(f"{self.name}: {made.name} is kept in {made.pool} for 7 days ({back})")
+            back = advise(f"kvmha disk add {self.name} {made.name}", "brings it back")
+            report(with_remedy(f"{self.name}: {made.name} is kept in {made.pool} for 7 days", back))
             return
         report(f"{self.name}: {source} stays: kvmha has not made it, and never deletes it")
         if resource := self.find_drbd(source):

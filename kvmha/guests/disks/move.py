@@ -21,6 +21,7 @@ from kvmha.operations.guest_watch import RunWatch
 from kvmha.policy.formats import format_bytes, format_size
 from kvmha.policy.pools import DELETING, MAKING
 from kvmha.policy.unfinished_work import MOVE
+from kvmha.remedy import advise
 from kvmha.storage import left_disks
 from kvmha.tools.domain import disk_elements, find_attribute
 from kvmha.tools.domain.disk_elements import name_source
@@ -91,7 +92,7 @@ def cancel_move(host: Host, name: str, word: str, options: ChangeOptions) -> Dis
         target = guest.find_target(word)
         new = guest.find_unfinished(MOVE, target)
         if new is None:
-            raise guest.refusal(target, "has no unfinished move", "see kvmha disk list")
+            raise guest.refusal(target, "has no unfinished move", "see " + advise("kvmha disk list"))
         if _is_defined(guest, new):
             raise guest.refusal(
                 target, f"is in {new.pool} already", f"to finish the move, give {new.pool} instead of --cancel"

@@ -16,6 +16,7 @@ from kvmha.policy.guest import GuestIdentity
 from kvmha.policy.pools import DELETING, KEPT_S, READY
 from kvmha.policy.unfinished_work import REMOVE
 from kvmha.record import Record
+from kvmha.remedy import advise
 from kvmha.tools import libvirt
 from kvmha.tools.domain import parse_identity
 from kvmha.tools.domain.disk_elements import name_source
@@ -90,12 +91,12 @@ def _with_record(row: DiskOverview, disk: PoolDisk) -> DiskOverview:
     if disk.unused_since and not row.target:
         row = row.replace(kept_until=disk.unused_since + KEPT_S)
     if disk.state == DELETING:
-        return row.replace(state=DELETING, command="kvmha pool prune")
+        return row.replace(state=DELETING, command=advise("kvmha pool prune"))
     # A disk whose removal was undone is whole.
     if disk.work and not (disk.work == REMOVE and row.target):
         return row.replace(state=UNFINISHED, work=disk.work, command=format_continuation(disk))
     if not row.target and disk.state == READY:
-        return row.replace(command=f"kvmha disk add {disk.guest} {disk.name}")
+        return row.replace(command=advise(f"kvmha disk add {disk.guest} {disk.name}"))
     return row
 
 

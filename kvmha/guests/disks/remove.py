@@ -8,6 +8,7 @@ from kvmha.changes import change
 from kvmha.guests.disks.guest_disks import DiskOutcome, claim_guest
 from kvmha.operations.frame import UnfinishedError
 from kvmha.policy.unfinished_work import ADD, REMOVE
+from kvmha.remedy import advise, with_remedy
 from kvmha.tools.domain import disk_elements
 from kvmha.tools.domain.disk_elements import FIXED_BUSES, name_source
 from kvmha.tools.libvirt import LibvirtError, LibvirtUnreachable
@@ -46,8 +47,10 @@ def remove_disk(host: Host, name: str, word: str, options: ChangeOptions, *, tim
     outcome = DiskOutcome(guest=name, target=target, result="removed", source=source, left=source,
                           pool=made.pool if made else "", size=made.size if made else 0)  # fmt: skip
     if bus in FIXED_BUSES:
-        steps = f"run kvmha guest restart {name}, then repeat this command"
-        options.report(f"{name}: keeps {target} until its next start: {bus} disks cannot be unplugged ({steps})")
+        steps = "run " + advise(f"kvmha guest restart {name}") + ", then repeat this command"
+        options.report(
+            with_remedy(f"{name}: keeps {target} until its next start: {bus} disks cannot be unplugged", steps)
+        )
         return outcome.replace(result="waiting", left="")
     options.report(f"{name}: {target} {'would be ' if options.is_dry_run else ''}removed")
     guest.report_left(source)
@@ -90,9 +93,13 @@ def _detach(guest: GuestDisks, target: str, source: str, timeout_s: float) -> No
         reason = f"{target} cannot be unplugged: {error}"
     guest.read()
     if target in guest.running:
-        remedy = f"unmount it in the guest, or run kvmha guest restart {guest.name}; then repeat this command"
+        remedy = (
+            "unmount it in the guest, or run "
+            + advise(f"kvmha guest restart {guest.name}")
+            + "; then repeat this command"
+        )
         state = "The guest may still release the disk, and will not have it after its next start"
-        raise UnfinishedError(f"{guest.name}: {reason}. {state} ({remedy})")
+        raise UnfinishedError(with_remedy(f"{guest.name}: {reason}. {state}", remedy))
     if source in map(name_source, guest.defined.values()):
         raise UnfinishedError(f"{guest.name}: its definition has {source} again, but the running guest does not")
     cib.apply_edit(guest.host, guest.plan_release(guest.xml, source).apply)

@@ -6,6 +6,7 @@ import json
 
 from kvmha.host import CommandError, CommandTimeout, ending_with_us
 from kvmha.policy.pools import PoolUse
+from kvmha.remedy import advise, with_remedy
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -41,7 +42,7 @@ def run_as(host: Host, user: str, program: str, *words: str, timeout: float = 0.
     """Run ceph or rbd as a user, and return its result whatever the exit code. Raises CommandError."""
     argv = (program, "--conf", CONFIG, "--id", user, *words)
     if host.which(program) is None:
-        raise CommandError(argv, "is not installed (apt install ceph-common)")
+        raise CommandError(argv, with_remedy("is not installed", advise("apt install ceph-common")))
     try:
         done = host.run(*ending_with_us(), *argv, timeout=timeout or TIMEOUT_S, ok=None)
     except CommandTimeout:

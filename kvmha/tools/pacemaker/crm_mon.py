@@ -148,7 +148,7 @@ def require(host: Host, *, timeout: float, remedy: str = "run kvmha on a cluster
 
     status = query(host, timeout=timeout)
     if status is None:
-        raise UserError(f"{NO_CLUSTER} ({remedy})")
+        raise UserError(NO_CLUSTER, remedy)
     return status
 
 

@@ -10,6 +10,7 @@ Agents read them too, so this module needs no library.
 from __future__ import annotations
 
 from kvmha.record import Record, plain
+from kvmha.remedy import advise, with_remedy
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -91,7 +92,9 @@ def from_properties(properties: Mapping[str, str]) -> dict[str, StoredDefinition
             for name, values in content["guests"].items()
         }
     except (ValueError, KeyError, TypeError, AttributeError, zlib.error):
-        raise DefinitionsError(f"the property {PROPERTY} is damaged (kvmha guest undo --all restores it)") from None
+        raise DefinitionsError(
+            with_remedy(f"the property {PROPERTY} is damaged", advise("kvmha guest undo --all", "restores it"))
+        ) from None
 
 
 def query(host: Host, *, timeout: float) -> dict[str, StoredDefinition]:

@@ -29,7 +29,7 @@ def is_no_answer(error: CommandError) -> bool:
 def no_answer_error(error: CommandError, remedy: str = ON_A_NODE) -> UserError:
     """Return the error for a cluster that does not answer: Pacemaker is missing, does not run, or refuses this user."""
     if isinstance(error, CommandMissing):
-        return UserError(f"Pacemaker: not installed on this machine ({remedy})")
+        return UserError("Pacemaker: not installed on this machine", remedy)
     if os.geteuid() != 0:
         return UserError(f"cannot reach the cluster as this user: {error} (run it as root on a node of the cluster)")
-    return UserError(f"cannot reach the cluster: {error} ({remedy})")
+    return UserError(f"cannot reach the cluster: {error}", remedy)

@@ -103,7 +103,7 @@ def test_a_replica_whose_peer_was_away_for_a_while_has_not_failed():
 def test_a_replica_that_is_not_current_is_named_and_what_to_do():
     (gate,) = [each for each in judged(WHOLE.replace(resources=(*FENCES, WEB1, DRBD), replicas=STALE))
                if each.name == DISKS]  # fmt: skip
-    assert (gate.said, gate.remedy) == ("r1: not up to date on two nodes", "kvmha drbd sync shows the progress")
+    assert (gate.said, gate.remedy) == ("r1: not up to date on two nodes", "kvmha drbd status shows the progress")
     whole = tuple(each.replace(score=10000) for each in STALE)
     assert closed(WHOLE.replace(resources=(*FENCES, WEB1, DRBD), replicas=whole)) == set()
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from kvmha.errors import UserError
+from kvmha.remedy import advise
 from kvmha.tools.pacemaker.cib import editor
 
 TYPE_CHECKING = False
@@ -58,8 +59,8 @@ def is_at_other_site(root: Element, name: str) -> bool:
 def refuse_at_other_site(root: Element, name: str) -> None:
     """Raise UserError if a guest is kept stopped for another site: its disks are the base of its way back."""
     if is_at_other_site(root, name):
-        remedy = f"to bring it back, run kvmha site back {name} at the standby site"
-        raise UserError(f"{name}: is kept stopped, as it has left for another site ({remedy})")
+        remedy = "to bring it back, run " + advise(f"kvmha site back {name}", place="at the standby site")
+        raise UserError(f"{name}: is kept stopped, as it has left for another site", remedy)
 
 
 def read_last_backup(root: Element, name: str, note: str) -> str:
