@@ -5,7 +5,7 @@ from __future__ import annotations
 from kvmha.check.guests import AREA
 from kvmha.check.rule import CIB, ERROR, NODES, Problem, Rule, nodes_with
 from kvmha.facts import guest_disks
-from kvmha.policy import disk_places
+from kvmha.policy import cut_networks, disk_places
 from kvmha.remedy import advise, advise_step
 
 TYPE_CHECKING = False
@@ -57,11 +57,16 @@ def _describe_local_disk(facts: Facts, guest: GuestFacts, path: str, others: lis
 def _check_network_cut(facts: Facts) -> Iterator[RuleResult]:
     for node, report in sorted(facts.cut_networks.items()):
         for name, reason in sorted(report.reasons.items()):
+            guest = cut_networks.parse_ports_name(name)
+            remedy = "repair the cable, the switch's port or the bridge's configuration (ip link there shows the state)"
+            if guest:
+                condition = "repair the bridge; if the guest then stays cut off:"
+                remedy = advise(f"kvmha guest restart {guest}", condition=condition)
             yield Problem(
                 subject=node,
-                message=f"guests on {name} cannot be reached there: {reason}",
-                chain=f"the network {name}",
-                by_hand=("repair the cable, or the port of the switch (ip link on the node shows the state)",),
+                message=cut_networks.describe_cut(name, reason),
+                chain=name if guest else f"the network {name}",
+                by_hand=(remedy,),
             )
 
 
@@ -96,7 +101,7 @@ RULES = (
          "of the node, a volume group or a disk.",
          why="A file or volume of the same name on another node is an old copy."),
     Rule(id="network-cut", severity=ERROR, area=AREA, needs=(CIB,), find=_check_network_cut,
-         looks_at="The carrier of the uplinks of the guests' bridges, as each node reports it.",
+         looks_at="The guests' ports and their bridges' uplinks, as each node reports them.",
          why="A guest keeps running on such a bridge, and only its own node reaches it."),
     Rule(id="secret-differs", severity=ERROR, area=AREA, needs=(CIB, NODES), find=_check_secret_differs,
          reads=("secrets",),

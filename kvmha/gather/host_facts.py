@@ -5,7 +5,7 @@ from __future__ import annotations
 from kvmha.gather import query_kept_definitions, read_drbd_conf, try_query
 from kvmha.gather.cluster import params_by_definition
 from kvmha.gather.host_memory import gather_guest_memory, gather_huge_pages
-from kvmha.gather.host_network import gather_bonds, gather_paths
+from kvmha.gather.host_network import gather_bonds, gather_guest_bridges, gather_paths
 from kvmha.gather.host_storage import gather_guest_disks, mark_refused_disks, read_definitions
 from kvmha.gather.replica_disks import gather_replica_disks
 from kvmha.gather.write_latency import measure_write_latency
@@ -79,6 +79,7 @@ def gather_host(host: Host, node: str, configuration: Facts, *, measures: bool =
             numa_nodes=numa_nodes,
             paths=query("paths", lambda: gather_paths(host, _peer_addresses(configuration, node))),
             bonds=query("bonds", lambda: gather_bonds(host)),
+            bridges=query("bridges", lambda: gather_guest_bridges(host, texts.values())),
             tcp_buffers=query("tcp_buffers", lambda: network_path.tcp_buffers_kib(host)),
             kernel=query("kernel", lambda: processor.read_kernel(host)),
             processor=model,

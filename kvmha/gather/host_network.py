@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import contextlib
 import functools
 
+from kvmha.gather.node_bridges import gather_bridges
 from kvmha.nodes.parallel import run_parallel
-from kvmha.policy.host_facts import Bond, PeerPath
+from kvmha.policy.host_facts import Bond, GuestBridge, PeerPath
+from kvmha.tools.domain import DomainXmlError, needs
 from kvmha.tools.network import bonding, cards, network_path
+from kvmha.tools.network.guest_networks import LINKS
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -42,3 +46,13 @@ def gather_bonds(host: Host) -> tuple[Bond, ...]:
         Bond(name=name, legs=tuple(legs), dead_legs=tuple(leg for leg, is_live in legs.items() if not is_live))
         for name, legs in bonding.read_bonds(host).items()
     )
+
+
+def gather_guest_bridges(host: Host, definitions: Iterable[str]) -> tuple[GuestBridge, ...]:
+    """Return the bridges of the guests with these definitions; all bridges before the first guest. Raises OSError."""
+    networks: set[str] = set()
+    for xml in definitions:
+        with contextlib.suppress(DomainXmlError):
+            networks.update(needs.parse(xml).networks)
+    every = [name for name in host.list_names(LINKS) if host.exists(f"{LINKS}/{name}/bridge")]
+    return gather_bridges(host, networks or every)

@@ -6,7 +6,7 @@ from functools import partial
 
 from kvmha import decision_journal
 from kvmha.errors import UserError
-from kvmha.gather import node_report
+from kvmha.gather import node_bridges, node_report
 from kvmha.host import CommandError
 from kvmha.migration import disks, path_check, placement_check
 from kvmha.policy import cut_networks, migration_devices
@@ -123,6 +123,7 @@ def gather_preflight(context: MigrationContext, guest: GuestResource, target: st
     libvirt = _gather_libvirt(context, guest, target, xml)
     return view.replace(
         there=libvirt,
+        stp_delays_s=_none_on_error(lambda: _find_stp_delays(context.host, xml, target)) or {},
         missing_hook=hook.PATH if guest.holds_disks and _lacks_hook(context, target) else "",
         definition_error=_definition_error(guest, target) if not libvirt.silence else "",
         absent_files=disks.missing_files(context, xml, target, except_for=local_files),
@@ -179,6 +180,12 @@ def _lacks_hook(context: MigrationContext, node: str) -> bool:
 def _find_cut_nodes(context: MigrationContext, xml: str) -> dict[str, str]:
     reports = cut_networks.parse_node_reports(node_status.transient_attributes(context.document.root))
     return cut_networks.find_cut_nodes(reports, domain_needs.parse(xml).networks) if reports and xml else {}
+
+
+def _find_stp_delays(host: Host, xml: str, target: str) -> dict[str, int]:
+    networks = domain_needs.parse(xml).networks if xml else ()
+    bridges = node_bridges.query(host).get(target, ()) if networks else ()
+    return {bridge.name: bridge.stp_delay_s for bridge in bridges if bridge.network in networks and bridge.stp_delay_s}
 
 
 def _monitor_remark(context: MigrationContext, guest: GuestResource, source: str) -> str:

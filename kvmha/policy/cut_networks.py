@@ -25,7 +25,9 @@ SCORE = 7000
 """Of the nodes that have a guest's networks: more than prefers and apart_from, less than a good replica of DRBD."""
 
 INNER_PORTS = ("tun", "dummy", "ifb")
-"""Kinds of ports that lead nowhere. A bridge that has no others has no uplink on purpose."""
+"""Kinds of ports that lead nowhere. A bridge that has no others on any node has no uplink on purpose."""
+
+_PORTS = "the ports of "
 
 
 class CutNetworks(Record):
@@ -46,6 +48,21 @@ def why_network_cut(name: str, links: tuple[Link, ...]) -> str:
         return ""
     # Without guests a bridge loses its carrier with its uplink, and that is the one to name.
     return why_link_cut(link.replace(has_carrier=link.has_carrier or link.kind == "bridge"), links) or ""
+
+
+def name_ports(guest: str) -> str:
+    """Return the name by which a report has a guest's own ports, as if they were one more of its networks."""
+    return _PORTS + guest
+
+
+def parse_ports_name(name: str) -> str:
+    """Return the guest of such a name; empty for the name of a network."""
+    return name.removeprefix(_PORTS) if name.startswith(_PORTS) else ""
+
+
+def describe_cut(name: str, reason: str) -> str:
+    """Return an entry of a report in words that follow the node's name."""
+    return f"{parse_ports_name(name) or f'guests on {name}'} cannot be reached there: {reason}"
 
 
 def renew_report(before: str, reasons: Mapping[str, str], *, now: float) -> str:

@@ -111,6 +111,18 @@ class PeerPath(Record):
     """What the network card can carry; None for a virtual one."""
 
 
+class GuestBridge(Record):
+    """A bridge that guests are on."""
+
+    network: str
+    """What their definitions name: the bridge, that of one of its VLANs, or a network of libvirt."""
+    name: str
+    uplink: str = ""
+    """A port that leads out of the host, whether it works or not."""
+    stp_delay_s: int = 0
+    """For how long spanning tree blocks a new port."""
+
+
 class Bond(Record):
     """A bond of network cards."""
 
@@ -181,11 +193,13 @@ class HostFacts(Record):
     why_unknown: Mapping[str, str] = {}
     """By the name of a field, why it is not known."""
     replica_disks: tuple[ReplicaDisk, ...] | None = None
+    bridges: tuple[GuestBridge, ...] | None = None
 
 
 INNER_KINDS: Mapping[str, type[Record]] = {
     "disks": GuestDisk, "layers": StorageLayer, "guest_memory": GuestMemory, "huge_pages": HugePagePool,
     "paths": PeerPath, "bonds": Bond, "stalls": Stall, "write_latency": WriteLatency, "replica_disks": ReplicaDisk,
+    "bridges": GuestBridge,
 }  # fmt: skip
 """The fields that are lists of records, for users of the library."""
 

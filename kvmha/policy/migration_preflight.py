@@ -69,6 +69,7 @@ def judge_migration(view: PreflightContext) -> Preflight:
         *_device_reasons(view),
         *_disk_reasons(view),
         *_network_reasons(view),
+        *_spanning_tree_reasons(view),
         *_path_reasons(view),
     ]
     # What rules a move out has the scheduler plan none, and says why.
@@ -367,6 +368,14 @@ def _network_reasons(view: PreflightContext) -> list[MigrationReason]:
     has_other = bool({*usable, *view.guest.nodes} - view.cut_nodes.keys())
     message = f"{view.target}: {view.guest.name} could not be reached there: {view.cut_nodes[view.target]}"
     return [_reason("network-cut", RULES_OUT if has_other else DEPENDS, message)]
+
+
+def _spanning_tree_reasons(view: PreflightContext) -> list[MigrationReason]:
+    reasons = []
+    for bridge, delay_s in view.stp_delays_s.items():
+        message = f"{view.target}: {bridge} runs spanning tree, which cuts {view.guest.name} off for up to {delay_s} s"
+        reasons.append(_reason("spanning-tree", DEPENDS, message, seconds=delay_s))
+    return reasons
 
 
 def _path_reasons(view: PreflightContext) -> list[MigrationReason]:

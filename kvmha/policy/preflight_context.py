@@ -143,6 +143,8 @@ class PreflightContext(Record):
     """The nodes on which a network of the guest does not lead out, each with the reason."""
     path: MigrationPath = MigrationPath()
     placing: SchedulerPlacement = SchedulerPlacement()
+    stp_delays_s: dict[str, int] = {}  # noqa: RUF012 (as above)
+    """The guest's bridges that run spanning tree on the target, each with the time for which it blocks a new port."""
 
 
 class Preflight(Record):

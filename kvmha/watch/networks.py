@@ -7,13 +7,15 @@ from __future__ import annotations
 
 import functools
 
-from kvmha import decision_journal
+from kvmha import alert, decision_journal
 from kvmha.errors import UserError
 from kvmha.facts.records import GUEST_AGENT, PRIMARY_AGENT
+from kvmha.gather import node_bridges
 from kvmha.migration import balance
 from kvmha.migration.context import MigrationContext
 from kvmha.migration.migrate import run_migration
 from kvmha.migration.supervision import Reporter
+from kvmha.ocf import state_file
 from kvmha.operations.frame import operate
 from kvmha.policy import cut_networks
 from kvmha.policy.claims import MIGRATE
@@ -22,17 +24,22 @@ from kvmha.tools.network import guest_networks, rtnetlink
 from kvmha.tools.pacemaker.cib import editor, network_constraint, node_status
 from kvmha.tools.pacemaker.crm_attribute import Attribute
 from kvmha.tools.pacemaker.quiet_edit import apply_when_quiet, is_quiet
+from kvmha.watch.ports import put_ports_back
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Mapping
 
     from kvmha.facts import Facts
     from kvmha.facts.records import GuestFacts
     from kvmha.host import Host
+    from kvmha.policy.cut_networks import CutNetworks
     from kvmha.tools.pacemaker.cib import Element
 
 TIMEOUT_S = 20.0
+
+ALERTED = "watch-alerted-cuts"
+"""State files by node: ``since`` of its last report for which this node has sent an alert."""
 
 NOT_BEFORE = "/run/kvmha/watch-stays"
 """A folder with a file for each guest that could not leave: the time before which it is not tried again."""
@@ -42,10 +49,16 @@ REFUSED_S, FAILED_S = 120.0, 3600.0
 
 
 def publish_and_rank(context: MigrationContext, facts: Facts, say: Callable[[str], None]) -> bool:
-    """Write this node's report, and the constraints; tell whether no network is cut anywhere. Raises CommandError."""
+    """Put ports back, and write this node's report and the constraints; tell whether nothing was amiss anywhere.
+
+    Raises CommandError, OSError.
+    """
     host, here = context.host, context.here
+    detached = put_ports_back(context, say)
+    _compare_uplinks(context, _list_needed(context, facts))
     before = node_status.transient_attributes(context.document.root).get(here, {}).get(cut_networks.ATTRIBUTE, "")
     reasons = _find_cut_networks(context, facts)
+    reasons.update({cut_networks.name_ports(guest): error for guest, error in detached.items() if error})
     text = cut_networks.renew_report(before, reasons, now=host.wall_clock())
     if text != before:
         if facts.resources((PRIMARY_AGENT,)) and not is_quiet(host):
@@ -53,12 +66,45 @@ def publish_and_rank(context: MigrationContext, facts: Facts, say: Callable[[str
         Attribute.named(cut_networks.ATTRIBUTE).write(host, text, timeout=TIMEOUT_S)
         say("; ".join(reasons.values()) or "all networks of the guests have a working uplink on this node again")
     is_ranked = apply_when_quiet(host, functools.partial(_rank_nodes, context, facts))
-    return is_ranked and not (text or facts.cut_networks)
+    _send_alerts(context, {**facts.cut_networks, here: cut_networks.parse_report(text)})
+    return is_ranked and not (text or detached or facts.cut_networks)
+
+
+def _compare_uplinks(context: MigrationContext, networks: list[str]) -> None:
+    """Tell the others of this node's bridges, and note which have an uplink there. The notes outlast those nodes."""
+    if not networks:
+        return
+    own = node_bridges.gather_bridges(context.host, networks)
+    by_node = node_bridges.query(context.host)
+    if by_node.pop(context.here, ()) != own:
+        node_bridges.publish(context.host, own)
+    for bridge in own:
+        others = {node: each.uplink for node in by_node for each in by_node[node] if each.network == bridge.network}
+        if others:
+            uplinks = (f"{uplink} on {node}" for node, uplink in others.items() if uplink)
+            guest_networks.expect_uplink(context.host, bridge.name, next(uplinks, ""))
+
+
+def _send_alerts(context: MigrationContext, reports: Mapping[str, CutNetworks | None]) -> None:
+    """Send an alert for each new report, from the first node without one: a cut node's mail may not get out."""
+    host = context.host
+    online = [node.name for node in context.status.nodes if node.is_online and node.kind == "member"]
+    if min(online, key=lambda node: (reports.get(node) is not None, node), default=context.here) != context.here:
+        return
+    for node, report in sorted(reports.items()):
+        if report is not None and state_file.read(host, ALERTED, node).get("since") != str(report.since):
+            state_file.write(host, ALERTED, node, {"since": str(report.since)})
+            cuts = (cut_networks.describe_cut(name, reason) for name, reason in report.reasons.items())
+            alert.tell(host, "network-cut", node, f"{node}: {'; '.join(cuts)}")
+
+
+def _list_needed(context: MigrationContext, facts: Facts) -> list[str]:
+    guests = [guest for guest in facts.guests if context.here in facts.allowed_nodes(guest.id)]
+    return sorted({name for guest in guests for name in _list_networks(guest)})
 
 
 def _find_cut_networks(context: MigrationContext, facts: Facts) -> dict[str, str]:
-    guests = [guest for guest in facts.guests if context.here in facts.allowed_nodes(guest.id)]
-    names = sorted({name for guest in guests for name in _list_networks(guest)})
+    names = _list_needed(context, facts)
     links = rtnetlink.links() if names else ()
     cut = {}
     for name in names:
@@ -97,9 +143,11 @@ def move_guest_away(context: MigrationContext, facts: Facts, say: Callable[[str]
     host, report = context.host, facts.cut_networks.get(context.here)
     if report is None or host.wall_clock() - report.since < cut_networks.PATIENCE_S or balance.cluster_errors(context):
         return report is None
-    still_cut = _find_cut_networks(context, facts).keys() & report.reasons.keys()
+    detached = {cut_networks.name_ports(guest) for guest, error in put_ports_back(context, say).items() if error}
+    still_cut = {*_find_cut_networks(context, facts), *detached}.intersection(report.reasons)
     for guest in facts.guests:
-        seen, names = context.status.resource(guest.id), _list_networks(guest)
+        seen = context.status.resource(guest.id)
+        names = (*_list_networks(guest), cut_networks.name_ports(guest.id))
         cut = cut_networks.find_cut_nodes(facts.cut_networks, names)
         targets = [node for node in _list_usable(context, facts, guest.id) if node not in cut]
         is_here = seen is not None and seen.nodes == (context.here,) and guest.resource.agent == GUEST_AGENT

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from tests.sim import invariants
+from tests.sim.guests import END
 from tests.sim.tools import qemu
 from tests.sim.tools.corosync import Corosync
 from tests.sim.tools.firewall import Firewall
+from tests.sim.tools.libvirtd import Libvirtd
 from tests.sim.tools.links import Links
 
 KILL, ERROR, POWER, CUT, QUORUM = "kill", "error", "power cut", "links cut", "quorum lost"
@@ -29,6 +31,14 @@ MIGRATION_PORTS = "migration ports closed"
 
 LATE_SHARE = "share not mounted"
 """The guests that run keep their open files."""
+
+NETWORK_RESTART = "network restarted"
+NO_UPLINK = "bridge without uplink"
+UNKNOWN_DOMAIN = "unknown domain"
+"""An administrator's ordinary work, which excuses nothing."""
+
+SCRATCH_UUID = "5c7a7c40-0000-4000-8000-{:0>12.12}"
+SCRATCH = "<domain type='kvm'><name>scratch</name><uuid>{}</uuid><memory unit='MiB'>16</memory></domain>"
 
 WEEK_S = 7 * 86_400
 
@@ -56,6 +66,12 @@ def inject(world, kind, node, command=None):
         world.cut_line()
     elif kind == UPLINK:
         node.part(Links).set_uplink(False)
+    elif kind == NETWORK_RESTART:
+        node.part(Links).restart()
+    elif kind == NO_UPLINK:
+        node.part(Links).lose_uplinks()
+    elif kind == UNKNOWN_DOMAIN:
+        _start_scratch(node)
     elif kind == REPLICATION:
         world.cut_path("drbd")
     elif kind == FULL_VAR:
@@ -69,6 +85,17 @@ def inject(world, kind, node, command=None):
     elif kind == LATE_SHARE:
         node.unmount_shares()
     return kind == ERROR
+
+
+def _find_scratch(node):
+    return next((each for each in node.part(Libvirtd).domains.values() if each.name == "scratch"), None)
+
+
+def _start_scratch(node):
+    daemon = node.part(Libvirtd)
+    if daemon.is_running and not _find_scratch(node):
+        definition = daemon.read_definition(SCRATCH.format(SCRATCH_UUID.format(node.name.encode().hex())))
+        daemon.add_domain(definition, must_be_inactive=True).start(definition)
 
 
 def _find_service(process):
@@ -94,6 +121,10 @@ def repair_hosts(world):
         if not node.has_controller:
             node.has_controller = True
             world.changed()
+        node.part(Links).restore_uplinks()
+        if scratch := _find_scratch(node):
+            world.guests.allow("scratch", END)
+            scratch.qemu.quit("destroyed")
         if not node.has_uplink:
             node.part(Links).set_uplink(True)
         if not node.files.get("/var").volume.free:

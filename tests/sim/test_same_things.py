@@ -179,7 +179,7 @@ def bridged():
 
 def set_carrier(world, *nodes, is_on=False, wait_s=30):
     for name in nodes:
-        world.nodes[name].part(Links).carriers["br1"] = is_on
+        world.nodes[name].part(Links).set_carrier("br1", is_on)
     timers.wait_for_watch(world)
     if wait_s:
         world.sleep(wait_s)
@@ -222,7 +222,7 @@ def test_a_cut_network_of_one_guest_moves_no_guest_that_it_is_kept_from():
 def test_a_guest_leaves_a_bridge_whose_uplink_is_gone():
     world = bridged()
     set_carrier(world, "n2", is_on=None)
-    assert "br1 has lost its uplink eth1" in find_bad(world)
+    assert "br1 has no uplink, but has eth1 on n1" in find_bad(world)
     assert invariants.find_places(world) == {"shop": "n1", "inner": "n2"}
 
 

@@ -62,6 +62,22 @@ def _check_bond_leg(facts: Facts) -> Iterator[RuleResult]:
                 )
 
 
+def _check_spanning_tree(facts: Facts) -> Iterator[RuleResult]:
+    for node, host in known_hosts(facts, "bridges"):
+        delays = {bridge.name: bridge.stp_delay_s for bridge in host.bridges or () if bridge.stp_delay_s}
+        for name, delay_s in delays.items():
+            yield Problem(
+                subject=node,
+                message=f"{name} runs spanning tree: a guest that starts or migrates there is cut off for up to "
+                f"{delay_s} s",
+                chain=f"2 x forward delay of {delay_s / 2:g} s",
+                by_hand=(
+                    f"turn it off on {node}, unless {name} has several uplinks without a bond (NetworkManager: "
+                    "bridge.stp no; ifupdown: bridge_stp off; netplan: stp: false; Open vSwitch: stp_enable=false)",
+                ),
+            )
+
+
 def _check_tcp_buffers(facts: Facts) -> Iterator[RuleResult]:
     for node, host in known_hosts(facts, "tcp_buffers"):
         send_kib, receive_kib = host.tcp_buffers or (0, 0)
@@ -91,6 +107,9 @@ RULES = (
     Rule(id="bond-leg", severity=WARNING, area=AREA, needs=(NODES,), find=_check_bond_leg,
          looks_at="The working links of each bond.",
          why="A bond hides a failed link until the last link fails."),
+    Rule(id="spanning-tree", severity=WARNING, area=AREA, needs=(NODES,), find=_check_spanning_tree,
+         looks_at="Spanning tree on the guests' bridges.",
+         why="It blocks each new port, and NetworkManager turns it on."),
     Rule(id="tcp-buffers", severity=WARNING, area=AREA, needs=(NODES,), find=_check_tcp_buffers,
          looks_at="The largest TCP buffers against speed and round-trip time of the path to each node.",
          why="TCP sends at most one buffer of data per round trip."),

@@ -127,6 +127,7 @@ def _check_migration(check: MigrationCheck, host: Host, report: Report) -> None:
     from kvmha.resources.virtual_domain import guest_observer, migration_checks
     from kvmha.resources.virtual_domain.guest_condition import ConditionReader
     from kvmha.tools.libvirt import Libvirt
+    from kvmha.tools.network import guest_ports
 
     pids = qemu_process.find_processes(host, check.guest)
     if len(pids) != 1:
@@ -134,6 +135,8 @@ def _check_migration(check: MigrationCheck, host: Host, report: Report) -> None:
         return
     agent, guest = host.hold(check.agent_pid), host.hold(pids[0])
     cards = guest_observer.find_cards(host, pids[0])
+    # A guest that is rescued from a dead bridge answers here until it leaves, and such a card is not among the cards.
+    was_cut = guest_ports.why_unreachable(host, qemu_process.read_status_xml(host, check.guest), timeout=TARGET_LIMIT)
     reader = ConditionReader(host, Libvirt(host, check.uri, lambda: TARGET_LIMIT), check.guest)
     before = guest_observer.observe_here(host, cards, check.probes)
     condition = reader.finish()
@@ -146,7 +149,7 @@ def _check_migration(check: MigrationCheck, host: Host, report: Report) -> None:
     target = Libvirt(host, check.target_uri, lambda: TARGET_LIMIT)
     reader = ConditionReader(host, target, check.guest)
     findings = _find_changes(check, host, cards, before, left_at)
-    if not guest_observer.has_uplinks(cards):
+    if was_cut or not guest_observer.has_uplinks(cards):
         report.log(f"{check.resource}: not checked: the network of this node is cut", warning=True)
         return
     if not _may_run_there(check, target):

@@ -151,16 +151,11 @@ class ServiceCheck:
         return False
 
     def _find_cut_network(self) -> str:
-        """Return why a network of the guest does not lead out of this node; it then leaves by a migration."""
-        from kvmha.tools.network import guest_networks, rtnetlink
+        """Return why a card of the guest does not lead out of this node; the watch mends that, or migrates it."""
+        from kvmha.tools.network import guest_ports
 
-        names = qemu_process.parse_links(qemu_process.read_status_xml(self._host, self._guest))
-        try:
-            links = rtnetlink.links() if names else ()
-        except OSError:
-            return ""
-        reasons = (guest_networks.why_cut(self._host, name, links, timeout=self._answer_s()) for name in names)
-        return next(filter(None, reasons), "")
+        status_xml = qemu_process.read_status_xml(self._host, self._guest)
+        return guest_ports.why_unreachable(self._host, status_xml, timeout=self._answer_s())
 
     def _may_have_rebooted(self) -> bool:
         """Tell whether the guest may have been reset within boot_timeout."""

@@ -13,7 +13,7 @@ import json
 
 from kvmha.host import CommandError, CommandMissing
 from kvmha.policy import vlan_bridges
-from kvmha.tools.network.guest_networks import OVS
+from kvmha.tools.network.guest_networks import LINKS, OVS
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
     from kvmha.host import Host
 
-LINKS, TIMEOUT_S = "/sys/class/net", 20.0
+TIMEOUT_S = 20.0
 
 LINUX, OPEN_VSWITCH = "linux", "openvswitch"
 
@@ -108,7 +108,7 @@ def find_vlan_error(host: Host, parent: str, vlan: int) -> str:
     """Return why the frames of a VLAN would not pass a Linux bridge; nothing if they would. Raises CommandError."""
     if host.run("sh", "-c", HAS_VLANS, timeout=TIMEOUT_S, ok=(0, 1, 127)).rc:
         return "its kernel has no module 8021q (install it, or use Open vSwitch)"
-    links = _query_json(host, "ip", "-json", "-details", "link", "show")
+    links = query_json(host, "ip", "-json", "-details", "link", "show")
     details = {link.get("ifname"): link.get("linkinfo", {}) for link in links}
     ports = [link["ifname"] for link in links if link.get("master") == parent]
     for link in (link for link in links if link.get("link") in ports):
@@ -121,14 +121,15 @@ def find_vlan_error(host: Host, parent: str, vlan: int) -> str:
     ]
     if not uplinks or not details.get(parent, {}).get("info_data", {}).get("vlan_filtering"):
         return ""
-    for port in _query_json(host, "bridge", "-json", "vlan", "show"):
+    for port in query_json(host, "bridge", "-json", "vlan", "show"):
         ranges = (range(each["vlan"], each.get("vlanEnd", each["vlan"]) + 1) for each in port.get("vlans", ()))
         if port.get("ifname") in uplinks and any(vlan in numbers for numbers in ranges):
             return ""
     return f"{parent} filters VLANs, and {uplinks[0]} lacks this one (add it to the VLANs of that port)"
 
 
-def _query_json(host: Host, *argv: str) -> Any:
+def query_json(host: Host, *argv: str) -> Any:
+    """Return what ip or bridge prints as JSON. Raises CommandError."""
     try:
         return json.loads(host.run(*argv, timeout=TIMEOUT_S).out)
     except ValueError:

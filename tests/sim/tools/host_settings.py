@@ -8,6 +8,7 @@ import re
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.network import ip_address
 from tests.sim.programs import Exit, NotPlayed, program
+from tests.sim.tools.links import Links
 from tests.sim.tools.sh import parse_options
 
 
@@ -16,6 +17,8 @@ def ip(process):
     """Print the one card of a node, which has the first of its addresses; the other is its management controller's."""
     if hasattr(process.parent, "namespace"):
         return process.parent.namespace.run_ip(process.argv[1:])
+    if process.argv[1:4] == ("link", "set", "dev"):
+        return process.node.part(Links).set_link(process.argv[4], process.argv[5:])
     address = process.node.addresses[0]
     if process.argv[1:] == ("-oneline", "address"):
         return f"2: eth0    inet {address}/24 scope global eth0\n"

@@ -57,7 +57,7 @@ def updateDeviceFlags(domain, xml, flags):
 
 @call(virDomain)
 def interfaceAddresses(_domain, _source):
-    """Guests have no ports on the bridges."""
+    """Guests send no frames."""
     return {}
 
 

@@ -9,6 +9,7 @@ from tests.sim import programs
 from tests.sim.files import Link
 from tests.sim.tools import images, libvirt_hooks, libvirt_xml
 from tests.sim.tools.libvirt_constants import libvirtError, refused_by_qemu
+from tests.sim.tools.links import Links
 from tests.sim.tools.qemu import AGENT_CHANNEL, PLAIN, MonitorSocket, Qemu
 
 STATUS_FOLDER, DEFINITIONS_FOLDER, LOG_FOLDER = "/run/libvirt/qemu", "/etc/libvirt/qemu", "/var/log/libvirt/qemu"
@@ -109,6 +110,7 @@ class Domain:
         operation = qemu.job.operation if qemu.job else "start" if self.is_starting else ""
         phase = f" phase='{qemu.job.phase}'" if hasattr(qemu.job, "phase") else ""
         job = f"  <job type='none' async='{operation}'{phase}/>\n" if operation else ""
+        definition = self.node.part(Links).plug(self.name, qemu.definition)
         status = (
             f"{WARNING}<domstatus state='{self.state}' reason='{self.reason}' pid='{qemu.process.pid}'>\n"
             f"  <monitor path='{self.folder}/monitor.sock' type='unix'/>\n{job}  <libDir path='{self.folder}'/>\n"
@@ -221,6 +223,7 @@ class Domain:
             libvirt_hooks.release(self.node, qemu.definition)
 
     def clean_up(self, reason):
+        self.node.part(Links).unplug(self.name)
         for path in (f"{STATUS_FOLDER}/{self.name}.xml", f"{STATUS_FOLDER}/{self.name}.pid", self.folder):
             self.node.files.remove(path)
         self.qemu, self.number, self.state, self.reason = None, -1, "shutoff", reason

@@ -9,7 +9,7 @@ from kvmha.tools.network import service_probe
 from tests.sim.files import Folder, error
 from tests.sim.programs import Exit, NotPlayed, program, replace, script
 from tests.sim.system_calls import current
-from tests.sim.tools import qemu
+from tests.sim.tools import links, qemu
 
 BOOT_S = 60.0
 
@@ -44,7 +44,7 @@ def _probe(service, address, timeout):
     services = current.process.world.part(Services)
     name = services.guests.get(address)
     guest = services.find_qemu(name)
-    if guest is None:
+    if guest is None or not links.is_plugged(guest):
         services.world.sleep(min(timeout, ARP_S))
         raise error(errno.EHOSTUNREACH, None) if timeout > ARP_S else TimeoutError("timed out")
     if not services.world.wait_until(lambda: not guest.is_held, timeout):

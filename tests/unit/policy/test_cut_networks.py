@@ -39,12 +39,19 @@ def test_a_network_is_cut_if_it_has_uplinks_and_none_works(links, is_cut):
 
 @pytest.mark.parametrize(
     ("ports", "is_cut"),
-    [("eth1 mgmt vnet0", True), ("eth1 eth2 vnet0", False), ("eth1 patch0", False), ("mgmt vnet0", False)],
+    [
+        ("eth1 mgmt vnet0", True),
+        ("eth1 eth2 vnet0", False),
+        ("eth1 patch0", False),
+        ("mgmt vnet0", False),
+        ("eth1 gone0", True),
+    ],
 )
 def test_a_bridge_of_open_vswitch_is_cut_as_any_other(ports, is_cut):
     host, bridge = FakeHost(), Link(index=7, name="br1", kind="openvswitch", is_up=False)
     host.commands["ovs-vsctl", "br-to-parent", "br1"] = "br0\n"
     host.commands["ovs-vsctl", "list-ifaces", "br0"] = ports.replace(" ", "\n")
+    host.commands["ovs-vsctl", "--bare", "--columns=name", "find", "Interface", "ofport=-1"] = "gone0\n"
     links = (bridge, GUEST, CARD, Link(index=6, name="eth2"), Link(index=8, name="mgmt", kind="openvswitch"))
     assert bool(why_cut(host, "br1", links, timeout=2)) == is_cut
 

@@ -1,0 +1,58 @@
+"""What each node tells the others of its guests' bridges: their uplinks, and their spanning tree.
+
+It is a private attribute: it is not in the CIB, aborts no transition, and goes when the node leaves.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+from urllib.parse import quote, unquote
+
+from kvmha.policy.host_facts import GuestBridge
+from kvmha.record import plain
+from kvmha.stored_json import from_plain
+from kvmha.tools.libvirt import network_bridges
+from kvmha.tools.network import guest_networks, rtnetlink
+from kvmha.tools.pacemaker import attrd_updater
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Collection
+
+    from kvmha.host import Host
+
+ATTRIBUTE = "kvmha-bridges"
+
+TIMEOUT_S = 10.0
+
+
+def gather_bridges(host: Host, networks: Collection[str]) -> tuple[GuestBridge, ...]:
+    """Return the bridges of this node behind the networks that definitions name. Raises OSError."""
+    links = rtnetlink.links() if networks else ()
+    bridges = []
+    for network in sorted(networks):
+        name = (network_bridges.read_links(host, network) or [network])[0]
+        link = guest_networks.find_outer_link(name, links)
+        uplink = guest_networks.find_uplink(host, link, links, timeout=TIMEOUT_S) if link is not None else None
+        if link is not None and uplink is not None:
+            # libvirt's own bridges have spanning tree, and no uplink.
+            delay_s = guest_networks.read_stp_delay_s(host, link, timeout=TIMEOUT_S) if uplink else 0
+            bridges.append(GuestBridge(network=network, name=link.name, uplink=uplink, stp_delay_s=delay_s))
+    return tuple(bridges)
+
+
+def publish(host: Host, bridges: tuple[GuestBridge, ...]) -> None:
+    """Tell the other nodes of this node's bridges. Raises CommandError."""
+    # attrd_updater prints a value between quotes, as it is.
+    text = quote(json.dumps([plain(bridge) for bridge in bridges], separators=(",", ":")), safe="[]{}:,")
+    attrd_updater.write(host, ATTRIBUTE, text, timeout=TIMEOUT_S)
+
+
+def query(host: Host) -> dict[str, tuple[GuestBridge, ...]]:
+    """Return the bridges of the nodes that have told them. Raises CommandError."""
+    bridges = {}
+    for node, text in sorted((attrd_updater.query_all(host, ATTRIBUTE, timeout=TIMEOUT_S) or {}).items()):
+        with contextlib.suppress(ValueError, TypeError):
+            bridges[node] = tuple(from_plain(GuestBridge, values) for values in json.loads(unquote(text)))
+    return bridges
