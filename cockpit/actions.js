@@ -35,7 +35,7 @@ export const followRemedy = ({words, confirm}, sentence) => ({
     label: "Run",
     title: "Remedy",
     note: sentence,
-    fields: confirm ? [{name: "confirmed", label: "--confirm", hint: confirm}] : [],
+    fields: confirm ? [{name: "confirmed", label: "Name, to confirm", hint: confirm}] : [],
     words: values => [...words, ...values.confirmed ? ["--confirm", values.confirmed] : []],
 });
 

@@ -16,15 +16,17 @@ const DISMISSED = "kvmha-dismissed-loss";
  * @param {RemedyCommand[]} commands
  */
 function withButtons(sentence, commands) {
-    let rest = sentence;
+    // kvmha counts letters, not the units of UTF-16.
+    const letters = [...sentence];
+    let end = 0;
     const parts = commands.flatMap(command => {
-        const {text, words, is_change: isChange} = command, at = rest.indexOf(text), before = rest.slice(0, at);
-        if (at < 0) return [];
-        rest = rest.slice(at + text.length);
+        const {text, at, words, is_change: isChange} = command;
+        const before = letters.slice(end, at).join("");
+        end = at + [...text].length;
         const act = () => isChange ? openAction(followRemedy(command, sentence)) : openReport(text, words);
         return [before, access.isAdmin ? button(text, act, "run") : el("code", {}, text)];
     });
-    return [...parts, rest];
+    return [...parts, letters.slice(end).join("")];
 }
 
 /** @param {Point} point */
@@ -62,13 +64,12 @@ export function renderPoints(points) {
 }
 
 /**
- * Return the points that name a guest.
+ * Return the points that are about a guest.
  * @param {Point[]} points
  * @param {string} guest
  */
 export function findOwnPoints(points, guest) {
-    const isNamed = (/** @type {Point} */ {said}) => said.split(/\.?(?:[\s,:;()]+|'s\b|$)/).includes(guest);
-    return points.filter(point => (needsLook(point) || point.name === "commands") && isNamed(point));
+    return points.filter(point => (needsLook(point) || point.name === "commands") && point.guests?.includes(guest));
 }
 
 /** @param {Point} point */

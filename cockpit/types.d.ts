@@ -24,9 +24,11 @@ declare const cockpit: {
     addEventListener(name: "locationchanged" | "visibilitychange", handler: () => void): void;
 };
 
-interface RemedyCommand { key: string, text: string, words: string[], is_change: boolean, confirm: string }
+interface RemedyCommand { key: string, text: string, at: number, words: string[], is_change: boolean, confirm: string }
 
-interface Point { name: string, level: string, said: string, remedy: string, commands?: RemedyCommand[] }
+interface Point {
+    name: string, level: string, said: string, remedy: string, guests?: string[], commands?: RemedyCommand[],
+}
 
 interface NodeLoss { node: string, level: string, said: string, fenced_at: number | null, outcome: string }
 

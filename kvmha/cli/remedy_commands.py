@@ -1,7 +1,6 @@
-"""The commands of kvmha within the sentences of a status, for a program that offers to run them.
+"""The remedies of a status that a program may offer to run.
 
-Invariant: a command is given only if kvmha's parser takes it, and its sentence does not send the reader to another
-node or site with it.
+Invariant: a command is given only if it is kvmha's, whole, and meant for this node.
 """
 
 from __future__ import annotations
@@ -9,55 +8,58 @@ from __future__ import annotations
 import contextlib
 import functools
 import io
-import re
 
 from kvmha.cli import main
+from kvmha.remedy import remedies_of
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterator
+    from collections.abc import Iterator
     from typing import Any
 
-CLAUSE = re.compile(r"\bkvmha ((?:(?!kvmha )[^;,():])+)")
-
-VALUE = re.compile(r"--[a-z-]+|[a-z.-]+=\S+|(?:[hsv]|xv)d[a-z]{1,2}|\+?[0-9][\w.]*|kill|cut")
-"""What is an argument beside the names of the cluster: an option, a field, a disk's target, a number, an event."""
-
-ELSEWHERE = ("at", "on", "there")
+    from kvmha.remedy import Remedy
 
 ONLY_SHOW = ("--dry-run", "--show", "alerts")
 """With one of these a verb that has a dry run changes nothing."""
 
 
-def add_commands(status: dict[str, Any]) -> None:
-    """Give each point of a status as JSON its ``commands``; ``key`` says which of its texts has each."""
-    names = {each["name"] for key in ("guests", "nodes", "pools") for each in status.get(key, ())}
+def add_commands(status: dict[str, Any], node: str) -> None:
+    """Give each point of ``format_status`` its ``commands`` for a node; ``key`` says which of its texts has each."""
     for point in status["points"]:
-        # Beside a remedy, a sentence may quote an agent or another program.
-        keys = ("said", "remedy") if not point["remedy"] or point["name"] == "fencing" else ("remedy",)
-        point["commands"] = [{"key": key, **each} for key in keys for each in find_commands(point[key], names)]
+        point["commands"] = [
+            {"key": key, **command} for key in ("said", "remedy") for command in list_commands(point[key], node)
+        ]
 
 
-def find_commands(text: str, names: Collection[str]) -> Iterator[dict[str, Any]]:
-    """Yield each command: its ``text`` as it stands there, and its ``words``.
+def list_commands(text: str, node: str) -> Iterator[dict[str, Any]]:
+    """Yield each command that a text carries for a node: its ``words``, its ``text``, and ``at`` which letter that is.
 
     ``is_change`` tells that it has a dry run, and ``confirm`` what its --confirm means, if it has that.
     """
-    for clause in CLAUSE.findall(text):
-        words = clause.split()
-        end = 1 + bool(words and words[0] in main.WITH_SUBVERBS)
-        while end < len(words) and (words[end] in names or VALUE.fullmatch(words[end])):
-            end += 1
-        following = "".join(words[end : end + 1])
-        # A blank such as NODE may only be left out at the end.
-        if following in ELSEWHERE or (following.isupper() and words[end + 1 :]):
+    end = 0
+    for remedy in remedies_of(text):
+        # The same command may stand there for another node too.
+        at = text.find(remedy.command, end)
+        if at < 0:
             continue
-        if words and (options := _parse(tuple(words[:end]))) is not None:
+        end = at + len(remedy.command)
+        words = _select_words(remedy) if remedy.is_for(node) else ()
+        if words and (options := _parse(words)) is not None:
             yield {
-                "text": " ".join(("kvmha", *words[: end + following.isupper()])), "words": words[:end],
-                "is_change": "--dry-run" in options and not set(ONLY_SHOW) & set(words[:end]),
+                "text": remedy.command,
+                "at": at,
+                "words": list(words),
+                "is_change": "--dry-run" in options and not set(ONLY_SHOW) & set(words),
                 "confirm": options.get("--confirm", ""),
-            }  # fmt: skip
+            }
+
+
+def _select_words(remedy: Remedy) -> tuple[str, ...]:
+    """Return the arguments for kvmha; none for another program, or if a person has to fill in a blank."""
+    if remedy.words[:2] == ("kvmha", "migrate") and remedy.blanks == remedy.words[-1:]:
+        # Without a target, migrate chooses one.
+        return remedy.words[1:-1]
+    return remedy.words[1:] if remedy.words[:1] == ("kvmha",) and not remedy.blanks else ()
 
 
 @functools.lru_cache(maxsize=100)

@@ -55,7 +55,7 @@ def _feed(args: argparse.Namespace, host: Host) -> int:
 
     def send(values: dict[str, Any]) -> None:
         if "status" in values:
-            add_commands(values["status"])
+            add_commands(values["status"], values["node"])
         print(json.dumps(values), flush=True)
 
     StatusFeed(host, cluster_options.chosen_files(args), losses=_count_losses(args), send=send).run()

@@ -23,6 +23,7 @@ from kvmha.operations import guest_watch, unfinished
 from kvmha.operations.frame import UnfinishedError, operate
 from kvmha.policy.claims import CONTROL, MIGRATE, STOP
 from kvmha.record import Record
+from kvmha.remedy import advise, with_remedy
 from kvmha.storage import left_disks
 from kvmha.tools.pacemaker import cib, crm_resource, crm_simulate, rest
 from kvmha.tools.pacemaker.cib import guest_definitions, guest_order, kept_stopped, move_constraint, target_role
@@ -44,9 +45,9 @@ STOPPING, MIGRATING = "Stopping", "Migrating"
 REFUSED, FAILED = "refused", "failed"
 
 REMEDIES = {
-    "start": "the cluster goes on starting it; kvmha guest stop {} stops it",
-    "stop": "the cluster goes on stopping it; kvmha guest start {} starts it again",
-    "restart": "the cluster starts it again once it has stopped; see kvmha guest list",
+    "start": "the cluster goes on starting it; " + advise("kvmha guest stop {guest}", "stops it"),
+    "stop": "the cluster goes on stopping it; " + advise("kvmha guest start {guest}", "starts it again"),
+    "restart": "the cluster starts it again once it has stopped; see " + advise("kvmha guest list"),
 }
 
 BAN_S = 60
@@ -102,7 +103,7 @@ def switch_guest(
     host: Host, name: str, verb: str, options: ChangeOptions, *, is_forced: bool = False, along: Collection[str] = ()
 ) -> PowerChange:
     """Start, stop or restart a guest; the guests ``along`` may do so with it. Raises UserError, CommandError."""
-    kind, remedy = STOP if verb == "stop" else CONTROL, REMEDIES[verb].format(name)
+    kind, remedy = STOP if verb == "stop" else CONTROL, REMEDIES[verb].format(guest=name)
     with claim_guests(host, options, name, kind=kind, details="--force" * is_forced, remedy=remedy) as (
         operation,
         store,
@@ -203,19 +204,21 @@ class GuestPower:
         """Have the cluster stop the guest, and start it on the same node from its current definition."""
         name = self._name
         if not self._is_wanted or not (self._nodes or move_constraint.has_restart(self._live.root, name)):
-            raise UserError(f"{name}: does not run (kvmha guest start {name} starts it)")
+            raise UserError(f"{name}: does not run", advise(f"kvmha guest start {name}", "starts it"))
         if not self._nodes:
             # A restart that was killed has stopped it.
             return self.start().replace(result="restarted")
         self._refuse_unmanaged()
         if source := move_constraint.held_node(self._live.root, name):
             # A restart's constraints would replace that which keeps it from the half of a copy on another node.
-            remedy = f"kvmha migrate {name} on {source} reverts it"
-            raise UserError(f"{name}: a migration with its disks was interrupted ({remedy})")
+            remedy = advise(f"kvmha migrate {name}", "reverts it", node=source, place=f"on {source}")
+            raise UserError(f"{name}: a migration with its disks was interrupted", remedy)
         if self._live.records.effective(self._resource).params.get("snapshot"):
             raise UserError(f"{name}: its memory is saved at each stop, so it would not boot (reboot it from inside)")
         if self._blocked is not None and self._blocked.predict(stays=True):
-            raise UserError(f"{name}: has to leave {self._node} (kvmha migrate {name} --cold restarts it elsewhere)")
+            raise UserError(
+                f"{name}: has to leave {self._node}", advise(f"kvmha migrate {name} --cold", "restarts it elsewhere")
+            )
         self._store.refuse(failures.find_start_errors(self._live.root, name))
         self._check_others(self._live.edited(self._keep_stopped), "restarts")
         change = PowerChange(guest=name, result="restarted", stopped_on=self._node)
@@ -274,21 +277,29 @@ class GuestPower:
         way_back = unfinished.format_way_back(self._live, name)
         if described is not None and described.site is not None and described.site.standby:
             # Only that command knows of half written disks, and ends what the nodes have heard from the standby.
-            if_lost = f"if {described.site.standby} is gone for good, run kvmha site back {name} --lost here"
-            raise UserError(f"{problem} ({way_back}; {if_lost})")
+            if_lost = (
+                advise(f"kvmha site back {name} --lost", condition=f"if {described.site.standby} is gone for good, run")
+                + " here"
+            )
+            raise UserError(problem, way_back, if_lost)
         if described is not None and described.site is not None and described.site.of:
             ways = (
-                f"to finish the return, run kvmha site back {name}; to start it here again, run "
-                f"kvmha site switch {name}, with --lost if its home site is lost"
+                "to finish the return, run "
+                + advise(f"kvmha site back {name}")
+                + "; to start it here again, run "
+                + advise(f"kvmha site switch {name}")
+                + ", with --lost if its home site is lost"
             )
-            problem = f"{name}: is kept stopped for its return, and may be running at {described.site.of} ({ways})"
+            problem = with_remedy(
+                f"{name}: is kept stopped for its return, and may be running at {described.site.of}", ways
+            )
             self._store.refuse([problem])
             return
         risk = (
             "if started here, the guest lacks all that it has written at the other site, and runs twice unless that "
             "site is gone for good"
         )
-        self._store.refuse([f"{problem} ({way_back}); {risk}"])
+        self._store.refuse([with_remedy(problem, way_back) + f"; {risk}"])
 
     def _refuse_unmanaged(self) -> None:
         """Raise UserError if the cluster would do nothing now, and all of it whenever the maintenance ends."""
@@ -432,5 +443,7 @@ class GuestPower:
 
     def _still_running_error(self) -> UnfinishedError:
         return UnfinishedError(
-            f"{self._name}: the cluster has not stopped it (kvmha log --guest {self._name} shows why)"
+            with_remedy(
+                f"{self._name}: the cluster has not stopped it", advise(f"kvmha log --guest {self._name}", "shows why")
+            )
         )

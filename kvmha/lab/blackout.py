@@ -15,6 +15,7 @@ from kvmha.lab.plan import LabError
 from kvmha.lab.process_watch import ProcessWatch
 from kvmha.outages.write_check import LINES, Writers, WriteService
 from kvmha.policy.blackout import Blackout, GuestTimes
+from kvmha.remedy import advise
 from kvmha.tools.network import netns
 from kvmha.tools.network.service_clients import SERVICE, Clients, ProbeTarget
 from kvmha.tools.pacemaker import cib, crm_mon
@@ -76,8 +77,8 @@ class BlackoutDrill:
             stack.enter_context(watch)
             if not self._wait(lambda: self._is_served(clients, writers)):
                 raise LabError(
-                    f"the drill did not start: not all of {', '.join(guests)} answer and accept writes"
-                    " (see kvmha lab status)"
+                    f"the drill did not start: not all of {', '.join(guests)} answer and accept writes",
+                    "see " + advise("kvmha lab status"),
                 )
             seen = self._predict()
             begun_at = host.wall_clock()

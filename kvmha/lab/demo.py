@@ -10,6 +10,7 @@ from kvmha.lab.plan import LabError
 from kvmha.policy import failover_timeline as timeline
 from kvmha.policy.failover_timeline import Moment, Observations
 from kvmha.record import Record
+from kvmha.remedy import advise
 from kvmha.tools.pacemaker import crm_mon
 
 TYPE_CHECKING = False
@@ -145,7 +146,8 @@ class Demo:
         while waiting:
             if self._host.now() > deadline:
                 raise LabError(
-                    f"no answer from {', '.join(waiting)} within {READY_TIMEOUT_S:.0f} s (see kvmha lab status)"
+                    f"no answer from {', '.join(waiting)} within {READY_TIMEOUT_S:.0f} s",
+                    "see " + advise("kvmha lab status"),
                 )
             observer.read(0.5)
             waiting = [name for name in observer.answers if not observer.is_answering(name)]
@@ -155,7 +157,7 @@ class Demo:
         status = self._status()
         resource = status.resource(name) if status else None
         if resource is None or len(resource.nodes) != 1:
-            raise LabError(f"{name}: does not run on exactly one node (see kvmha lab status)")
+            raise LabError(f"{name}: does not run on exactly one node", "see " + advise("kvmha lab status"))
         return resource.nodes[0]
 
     def _resources_on(self, node: str) -> tuple[str, ...]:
@@ -200,7 +202,9 @@ class Demo:
             mine = [status.resource(name) for name in (GUEST, FLOATING_IP)] if status else [None]
             if all(resource and resource.nodes == (target,) and not resource.pending for resource in mine):
                 return
-        raise LabError(f"{GUEST}: not migrated to {target} within {MIGRATION_TIMEOUT_S:.0f} s (see kvmha lab status)")
+        raise LabError(
+            f"{GUEST}: not migrated to {target} within {MIGRATION_TIMEOUT_S:.0f} s", "see " + advise("kvmha lab status")
+        )
 
     def _find_moments(
         self, observer: FailoverObserver, victim: str, lost: tuple[str, ...], cut_at: float

@@ -41,6 +41,7 @@ from kvmha.lab.plan import (
     state_folder,
 )
 from kvmha.record import plain
+from kvmha.remedy import advise
 from kvmha.stored_json import from_plain
 from kvmha.tools.qemu import qemu_process
 
@@ -70,7 +71,7 @@ def load_plan(host: Host, name: str) -> LabPlan | None:
     except ValueError:
         # Written as a whole, it can only be of another version of kvmha.
         raise LabError(
-            f"lab {name}: made by another version of kvmha (kvmha lab down --name {name} removes it)"
+            f"lab {name}: made by another version of kvmha", advise(f"kvmha lab down --name {name}", "removes it")
         ) from None
 
 
@@ -80,14 +81,14 @@ def find_lab(host: Host, name: str) -> Lab:
         raise LabError(reason)
     plan = load_plan(host, name)
     if plan is None:
-        raise LabError(f"no such lab: {name} (kvmha lab up --name {name} makes it)")
+        raise LabError(f"no such lab: {name}", advise(f"kvmha lab up --name {name}", "makes it"))
     lab = Lab(host, plan)
     if not lab.is_up():
         # Raises LabError if another run is still making it.
         with lab._lock():
             raise LabError(
-                f"lab {name}: incomplete, because an earlier run was interrupted"
-                f" (kvmha lab down --name {name} removes it)"
+                f"lab {name}: incomplete, because an earlier run was interrupted",
+                advise(f"kvmha lab down --name {name}", "removes it"),
             )
     return lab
 
@@ -380,5 +381,7 @@ class Lab:
         """Return the command that runs a command in a node. Raises LabError if the node has no power."""
         pid = self.leader(name)
         if pid is None:
-            raise LabError(f"{name}: powered off (kvmha lab power --name {self.plan.name} {name} on switches it on)")
+            raise LabError(
+                f"{name}: powered off", advise(f"kvmha lab power --name {self.plan.name} {name} on", "switches it on")
+            )
         return nodes.enter_argv(self.plan, self.plan.node(name), pid, argv)

@@ -21,6 +21,7 @@ from kvmha.lab import initramfs, network, shell_client, shell_service, xstate
 from kvmha.lab.guest import domain_xml
 from kvmha.lab.plan import LabError
 from kvmha.policy.units import MIB
+from kvmha.remedy import advise
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -351,7 +352,10 @@ def _make_initrd(plan: LabPlan, node: NodePlan, base: NodeBase) -> bytes:
     ]
     folder = initramfs.module_folder(base.layers[-2])
     if folder is None:
-        raise LabError(f"the kernel {base.kernel} has no modules (run kvmha lab down, then kvmha lab up)")
+        raise LabError(
+            f"the kernel {base.kernel} has no modules",
+            "run " + advise("kvmha lab down") + ", then " + advise("kvmha lab up"),
+        )
     modules = initramfs.modules(folder, MODULES)
     entries += [initramfs.file_entry(f"modules/{n:02d}-{name}", content) for n, (name, content) in enumerate(modules)]
     return initramfs.cpio(entries)

@@ -7,7 +7,7 @@ import contextlib
 from kvmha import decision_journal, running_command
 from kvmha.description import primary_role
 from kvmha.description.resource_ids import drbd_device_id
-from kvmha.errors import UserError
+from kvmha.errors import UserError, advise_again
 from kvmha.gather import update_record
 from kvmha.host import CommandError
 from kvmha.interruption import Interruptible, Undisturbed
@@ -24,6 +24,7 @@ from kvmha.policy.claims import CONTROL, DRAIN
 from kvmha.policy.drain_plan import DrainGuest, DrainTarget
 from kvmha.policy.migration_preflight import judge_migration
 from kvmha.record import Record
+from kvmha.remedy import advise, with_remedy
 from kvmha.tools import drbd
 from kvmha.tools.pacemaker import cib, crm_attribute, crm_resource
 
@@ -86,7 +87,9 @@ def claim_node(
     A forced drain waits for other migrations, and claims no guest: its standby takes them away in any case.
     """
     wait_s = CLAIM_WAIT_S if (waits or is_forced) and not is_dry_run else 0.0
-    remedy = f"the same command continues it, or kvmha undrain {node} uses the node again"
+    remedy = (
+        advise_again("the same command continues it") + ", or " + advise(f"kvmha undrain {node}", "uses the node again")
+    )
     with operate(
         host, "drain", kind=DRAIN, details=node, remedy=remedy, is_dry_run=is_dry_run, wait_s=wait_s, say=say
     ) as operation:
@@ -126,8 +129,12 @@ def plan_drain(
         raise UserError(f"{node}: offline, nothing to drain")
     if status.is_standby:
         is_updated = update_record.find_updated_node(context.cib) == node
-        remedy = "kvmha update status shows how far its update is" if is_updated else f"kvmha undrain {node} ends that"
-        raise UserError(f"{node}: already in standby ({remedy})")
+        remedy = (
+            advise("kvmha update status", "shows how far its update is")
+            if is_updated
+            else advise(f"kvmha undrain {node}", "ends that")
+        )
+        raise UserError(f"{node}: already in standby", remedy)
     predictions: dict[tuple[str, str], MigrationPrediction] = {}
     targets = [name for name in context.nodes if name != node]
     free_mib: dict[str, float] = {}
@@ -231,8 +238,12 @@ def _find_kept_replicas(context: MigrationContext, node: str) -> Iterator[str]:
             continue
         disks = primary_role.list_named(context.cib.effective(resource))
         if kept := [disk for disk in disks if drbd_device_id(disk) in here]:
-            state = f"blocked (kvmha guest start {seen.name} ends that)" if seen.is_failed else "not managed"
-            yield f"{seen.name}: the replicas of {', '.join(kept)} on {node} do not stop while it is {state}"
+            state = (
+                with_remedy("blocked", advise(f"kvmha guest start {seen.name}", "ends that"))
+                if seen.is_failed
+                else "not managed"
+            )
+            yield (f"{seen.name}: the replicas of {', '.join(kept)} on {node} do not stop while it is " + state)
 
 
 def data_loss_errors(context: MigrationContext, node: str) -> list[str]:
@@ -347,8 +358,10 @@ class Drain:
 
     def _abort(self) -> None:
         if self.is_in_standby:
-            remedy = f"to use it again afterwards, run kvmha undrain {self.node}"
-            self.reporter.warning(f"{self.node}: in standby, and the cluster continues to empty it ({remedy})")
+            remedy = "to use it again afterwards, run " + advise(f"kvmha undrain {self.node}")
+            self.reporter.warning(
+                with_remedy(f"{self.node}: in standby, and the cluster continues to empty it", remedy)
+            )
             return
         self.reporter.warning(f"{self.node}: not drained, stays in use")
         abort_moves(self.context, self._running, self.reporter)

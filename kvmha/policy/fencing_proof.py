@@ -11,6 +11,7 @@ import json
 
 from kvmha.policy.formats import format_count
 from kvmha.record import Record
+from kvmha.remedy import advise, with_remedy
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -224,13 +225,15 @@ def summarize_proofs(judged: Sequence[PathProof], *, now: float) -> tuple[bool |
     changed = [proof.path for proof in judged if proof.is_changed]
     if changed:
         message = f"{changed[0].device}: changed since {changed[0].node} tested it"
-        return None, f"{message} (kvmha fence prove tests it again)"
+        return None, with_remedy(message, advise("kvmha fence prove", "tests it again"))
     stale = [proof for proof in judged if not proof.is_fresh]
     if stale:
         ever = [proof for proof in stale if proof.trial is not None]
         message = f"{len(stale)} of {len(judged)} paths not tested in the last {FRESH_S / DAY_S:.0f} days"
         which = (ever or stale)[0].path
-        return None, f"{message}, such as {which.device} from {which.node} (run kvmha fence prove)"
+        return None, with_remedy(
+            f"{message}, such as {which.device} from {which.node}", "run " + advise("kvmha fence prove")
+        )
     if not judged:
         return None, "no fence path to test"
     oldest = max(now - proof.trial.at for proof in judged if proof.trial is not None)

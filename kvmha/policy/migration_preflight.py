@@ -37,6 +37,7 @@ from kvmha.policy.preflight_context import (
 )
 from kvmha.policy.processors import format_features
 from kvmha.policy.vlan_bridges import find_needed
+from kvmha.remedy import advise, with_remedy
 
 __all__ = [
     "BACKUP", "LESS", "LOGIN_REFUSALS", "MORE", "RETURNS", "SAME", "STEAL_LIMIT", "TOLD", "TOUCHES", "ClusterNode",
@@ -113,9 +114,10 @@ def _cluster_reasons(view: PreflightContext) -> list[MigrationReason]:
         message = f"{guest.name}: not managed, so the cluster does not move it (maintenance, or is-managed=false)"
         reasons.append(_make_refusal("not-managed", message))
     if guest.state == PAUSED_BY_IO_ERROR:
-        message = (
-            f"{guest.name} is {guest.state} of its disk: libvirt does not migrate it, and it cannot shut down (free "
-            f"some space or repair the storage first; kvmha guest stop {guest.name} cuts its power)"
+        message = with_remedy(
+            f"{guest.name} is {guest.state} of its disk: libvirt does not migrate it, and it cannot shut down",
+            "free some space or repair the storage first",
+            advise(f"kvmha guest stop {guest.name}", "cuts its power"),
         )
         reasons.append(_make_refusal("io-error", message))
     elif guest.state not in ("running", "blocked"):
@@ -138,9 +140,10 @@ def _cluster_reasons(view: PreflightContext) -> list[MigrationReason]:
     if guest.mode == "cold":
         reasons.append(_reason("mode-cold", FORBIDS, "migration_mode=cold: no live migration"))
     if guest.is_movable and guest.mode != "cold" and not guest.keeps_running:
-        message = (
-            "an aborted migration ends in a restart, because the Primary role of the disk moves with the guest: the "
-            "cluster stops both on both nodes (kvmha drbd convert ends that)"
+        message = with_remedy(
+            "an aborted migration ends in a restart, because the Primary role of the disk moves with the guest: "
+            "the cluster stops both on both nodes",
+            advise("kvmha drbd convert", "ends that"),
         )
         reasons.append(_reason("abort-restarts", DEPENDS, message))
     return reasons
@@ -175,13 +178,17 @@ def _placement_reasons(view: PreflightContext) -> list[MigrationReason]:
     if placing.asked is not None and placing.asked != (target,):
         where = f"leave it on {', '.join(placing.asked)}" if placing.asked else "stop it"
         why = (
-            f"the constraint {placing.held_by} holds it there, left by an earlier manual move (pcs "
-            f"resource clear {guest})"
+            with_remedy(
+                f"the constraint {placing.held_by} holds it there, left by an earlier manual move",
+                advise(f"pcs resource clear {guest}"),
+            )
             if placing.held_by
-            else f"kvmha whatif migrate {guest} {target} shows more"
+            else advise(f"kvmha whatif migrate {guest} {target}", "shows more")
         )
         return [
-            _make_refusal("not-followed", f"{guest}: if asked to move it to {target}, the cluster would {where}: {why}")
+            _make_refusal(
+                "not-followed", f"{guest}: if asked to move it to {target}, the cluster would {where}: " + why
+            )
         ]
     reasons = []
     if placing.how not in ("", "migrate") and view.guest.is_movable and view.guest.mode != "cold":
@@ -239,11 +246,14 @@ def _target_reasons(view: PreflightContext) -> list[MigrationReason]:
 
 def _processor_reasons(view: PreflightContext) -> list[MigrationReason]:
     there, target, changes = view.there, view.target, view.there.cpu_changes
-    remedy = f"kvmha guest set {view.guest.name} cpu=cluster gives it what all nodes have, from its next start on"
+    remedy = (
+        advise(f"kvmha guest set {view.guest.name} cpu=cluster", "gives it what all nodes have")
+        + ", from its next start on"
+    )
     reasons = []
     if there.cpu == LESS:
         names = f": {format_features(changes.lacks)}" if changes.lacks else ""
-        message = f"{target}: its processor lacks features that the guest has{names} ({remedy})"
+        message = with_remedy(f"{target}: its processor lacks features that the guest has{names}", remedy)
         reasons.append(_reason("cpu-incompatible", FORBIDS, message))
     elif changes.is_updated:
         message = (
@@ -252,9 +262,10 @@ def _processor_reasons(view: PreflightContext) -> list[MigrationReason]:
         )
         reasons.append(_reason("cpu-updated", DEPENDS, message))
     elif changes.adds:
-        message = (
+        message = with_remedy(
             f"{target}: its processor has more features, {format_features(changes.adds)}, and a guest with its "
-            f"host's own processor migrates safely only between equal ones ({remedy})"
+            "host's own processor migrates safely only between equal ones",
+            remedy,
         )
         reasons.append(_reason("cpu-differs", FORBIDS, message))
     elif changes.other_vendor:
@@ -341,12 +352,21 @@ def _disk_reasons(view: PreflightContext) -> list[MigrationReason]:
         reasons.append(_make_refusal("disk-local", message))
     for path in view.absent_files:
         remedy = f"put it there, or remove it from {view.guest.name}; if it is a CD, eject it"
-        remedy = "its replica is missing or down there: see kvmha status" if path.startswith("/dev/drbd") else remedy
-        reasons.append(_make_refusal("disk-absent", f"{view.target}: no {path} ({remedy})"))
+        remedy = (
+            "its replica is missing or down there: see " + advise("kvmha status")
+            if path.startswith("/dev/drbd")
+            else remedy
+        )
+        reasons.append(_make_refusal("disk-absent", with_remedy(f"{view.target}: no {path}", remedy)))
     if view.missing_hook:
-        message = (
-            f"{view.target}: no {view.missing_hook}, which promotes the disks in a live migration (install kvmha there "
-            "again, then run kvmha cluster facts --publish)"
+        message = with_remedy(
+            f"{view.target}: no {view.missing_hook}, which promotes the disks in a live migration",
+            advise(
+                "kvmha cluster facts --publish",
+                node=view.target,
+                place="there",
+                condition="install kvmha there again, then run",
+            ),
         )
         reasons.append(_reason("drbd-hook", FORBIDS, message))
     for disk in view.drbd:

@@ -11,7 +11,7 @@ from kvmha.policy.formats import format_bytes, format_count
 from kvmha.policy.protection import BAD, REDUCED, WELL, ProtectionPoint
 from kvmha.policy.site import REPLICA, RETURNING, TAKEN, TAKING, Rehearsal, format_loss
 from kvmha.record import Record
-from kvmha.remedy import advise, join
+from kvmha.remedy import advise, join, with_remedy
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -140,7 +140,9 @@ def judge_standby(
     replicas = tuple(_judge_replica(records[name], pull, now, rehearse_s, load) for name in sorted(records))
     gone = {name for name, each in records.items() if site_switch.is_done(each) and name not in (guests or ())}
     replicas = tuple(_judge_gone(each) if guests is not None and each.guest in gone else each for each in replicas)
-    problems = [] if replicas or state.moved else ["no site replica yet (run kvmha site pull)"]
+    problems = (
+        [] if replicas or state.moved else [with_remedy("no site replica yet", "run " + advise("kvmha site pull"))]
+    )
     problems += [f"{name}: {each.failure}" for name, each in sorted(state.moved.items()) if each.failure]
     is_needed = any(each.is_kept_up or each.state == TAKING for each in replicas) or not (replicas or state.moved)
     is_failing = bool(pull.failure) and is_needed
@@ -171,25 +173,33 @@ def judge_home(
     away = tuple(sorted(given - still_here))
     # A record has the guest's name at the standby. Here that may be the name of another guest.
     twice = sorted({each.guest for each in records if each.is_twice and not (each.is_away and each.guest in away)})
-    problems = [f"{guest}: {site_switch.format_twice(guest, standby)}" for guest in twice]
+    problems = [f"{guest}: " + site_switch.format_twice(guest, standby) for guest in twice]
     problems += [
         f"{name}: should be stopped because {standby} has it, but still runs here"
         for name in sorted(still_here - {*twice})
     ]
     watch = watch if watch is not None and watch.standby == standby else None
-    never = f"{standby}: this node has not asked it yet which guests it runs (run kvmha site watch)"
+    never = with_remedy(
+        f"{standby}: this node has not asked it yet which guests it runs", "run " + advise("kvmha site watch")
+    )
     silence = never if watch is None else _judge_silence(watch, now)
     copies = {guest: each for guest in away for each in records if each.guest == guest and each.is_away}
     one_site = [guest for guest, each in copies.items() if now - (each.copied_at or each.turn) > ONE_SITE_S]
-    lacks = (
-        f"is backed up at one site only: its newest backups are not copied from {standby} (run kvmha site pull here)"
+    lacks = with_remedy(
+        f"is backed up at one site only: its newest backups are not copied from {standby}",
+        "run " + advise("kvmha site pull") + " here",
     )
     return SiteStatus(
-        at=now, standby=standby, away=away, twice=tuple(twice), one_site=tuple(one_site), is_unanswered=bool(silence),
-        problems=(*problems, *filter(None, [silence]), *(f"{guest}: {lacks}" for guest in one_site)),
+        at=now,
+        standby=standby,
+        away=away,
+        twice=tuple(twice),
+        one_site=tuple(one_site),
+        is_unanswered=bool(silence),
+        problems=(*problems, *filter(None, [silence]), *(f"{guest}: " + lacks for guest in one_site)),
         copy_age_s={guest: max(now - each.copy_at, 0.0) for guest, each in copies.items() if each.copy_at},
         answer_age_s=max(now - watch.answered_at, 0.0) if watch is not None and watch.answered_at else None,
-    )  # fmt: skip
+    )
 
 
 def _judge_silence(watch: Watch, now: float) -> str:
@@ -198,10 +208,11 @@ def _judge_silence(watch: Watch, now: float) -> str:
     since = watch.answered_at or watch.first_at
     if not since or now - since <= SILENT_S:
         return ""
-    remedy = "check the link and kvmha-site-watch.timer, then run kvmha site watch"
-    return (
-        f"{watch.standby}: no answer for {format_loss(now - since)}; if it has taken a guest, that guest runs at "
-        f"both sites ({remedy})"
+    remedy = advise("kvmha site watch", condition="check the link and kvmha-site-watch.timer, then run")
+    return with_remedy(
+        f"{watch.standby}: no answer for {format_loss(now - since)}; if it has taken a guest, that guest "
+        "runs at both sites",
+        remedy,
     )
 
 
@@ -230,14 +241,16 @@ def _judge_replica(replica: Replica, pull: Pull, now: float, rehearse_s: float, 
         rehearsal_age_s=None if rehearsal is None else max(now - rehearsal.at, 0.0),
     )  # fmt: skip
     if _is_twice(replica):
-        return status.replace(said="at both sites", level=BAD, problems=(site_switch.format_twice(guest, "this site"),))
+        return status.replace(
+            said="at both sites", level=BAD, problems=(site_switch.format_twice(guest, site_switch.THIS_SITE),)
+        )
     if site_switch.is_done(replica):
         how = " after the loss of its home site" if replica.is_after_loss else ""
         when = (f"switched {format_age(now - replica.switched_at)}{how}",) if replica.switched_at else ()
         status = status.replace(said="runs here", remarks=when)
-        alone = (
-            "is backed up at one site only: the home site lacks its newest backups (run kvmha site pull there, once "
-            "it has the guest)"
+        alone = with_remedy(
+            "is backed up at one site only: the home site lacks its newest backups",
+            "run " + advise("kvmha site pull", place="there") + ", once it has the guest",
         )
         if _is_at_one_site(replica, now):
             status = status.replace(level=REDUCED, problems=(alone,))
@@ -249,7 +262,7 @@ def _judge_replica(replica: Replica, pull: Pull, now: float, rehearse_s: float, 
         return status
     if replica.state != REPLICA:
         said = "returning" if replica.state == RETURNING else "switching"
-        problem = f"its switch is not finished ({site_switch.format_continuation(replica)} continues)"
+        problem = with_remedy("its switch is not finished", site_switch.format_continuation(replica) + " continues")
         status = status.replace(said=said, is_switching=True, level=REDUCED, problems=(problem,))
         may_be_at_home = replica.state == TAKING or replica.stage in site_switch.GIVEN_UP
         return _judge_failed_switch(status, replica, pull, now, load) if may_be_at_home else status
@@ -260,7 +273,10 @@ def _judge_replica(replica: Replica, pull: Pull, now: float, rehearse_s: float, 
         damage=replica.damage, mended_age_s=max(now - replica.mended_at, 0.0) if replica.mended_at else None,
     )  # fmt: skip
     if replica.removed_at:
-        removed = f"removed at home {format_age(now - replica.removed_at)} (kvmha site forget {guest} deletes it here)"
+        removed = with_remedy(
+            f"removed at home {format_age(now - replica.removed_at)}",
+            advise(f"kvmha site forget {guest}", "deletes it here"),
+        )
         return status.replace(remarks=(removed,))
     mended_s = status.mended_age_s or 0.0
     is_news = status.mended_age_s is not None and mended_s < disk_marks.OVERDUE_S
@@ -283,7 +299,10 @@ def _judge_replica(replica: Replica, pull: Pull, now: float, rehearse_s: float, 
 
 
 def _judge_gone(status: ReplicaStatus) -> ReplicaStatus:
-    problem = f"was removed here, and the home site keeps it stopped (kvmha site switch {status.guest} adds it again)"
+    problem = with_remedy(
+        "was removed here, and the home site keeps it stopped",
+        advise(f"kvmha site switch {status.guest}", "adds it again"),
+    )
     return status if status.level == BAD else status.replace(said="runs nowhere", level=REDUCED, problems=(problem,))
 
 
@@ -306,20 +325,45 @@ def _find_problems(status: ReplicaStatus, pull: Pull) -> Iterator[tuple[str, str
     if status.age_s is None:
         yield REDUCED, "no site replica yet"
     elif status.limit_s is not None and status.age_s > status.limit_s:
-        causes = "" if status.failure or pull.failure else "; see kvmha backup status at home, and kvmha site pull here"
-        yield BAD, f"overdue: {format_loss(status.age_s)} old (expected {format_loss(status.limit_s)} at most{causes})"
+        causes = (
+            ""
+            if status.failure or pull.failure
+            else "; see "
+            + advise("kvmha backup status", place="at home")
+            + ", and "
+            + advise("kvmha site pull")
+            + " here"
+        )
+        yield (
+            BAD,
+            with_remedy(
+                f"overdue: {format_loss(status.age_s)} old", f"expected {format_loss(status.limit_s)} at most" + causes
+            ),
+        )
     if status.failure:
         yield REDUCED, f"its pull fails: {status.failure}"
     if status.damage:
-        yield BAD, f"its site replica is damaged: {status.damage} (run kvmha site pull {guest}, which mends it)"
+        yield (
+            BAD,
+            with_remedy(
+                f"its site replica is damaged: {status.damage}",
+                "run " + advise(f"kvmha site pull {guest}") + ", which mends it",
+            ),
+        )
     elif (status.comparison_age_s or 0.0) > disk_marks.OVERDUE_S:
-        yield REDUCED, f"the comparison of its site replica with its backup is overdue (run kvmha site pull {guest})"
+        yield (
+            REDUCED,
+            with_remedy(
+                "the comparison of its site replica with its backup is overdue",
+                "run " + advise(f"kvmha site pull {guest}"),
+            ),
+        )
     if status.obstacle:
         yield BAD, f"cannot be started here: {status.obstacle}"
     if status.rehearsal is not None and status.has_passed is False:
         yield BAD, f"its rehearsal failed: {status.rehearsal.said or 'it did not start'}"
     elif status.is_rehearsal_overdue:
-        yield REDUCED, f"its rehearsal is overdue (run kvmha site rehearse {guest})"
+        yield REDUCED, with_remedy("its rehearsal is overdue", "run " + advise(f"kvmha site rehearse {guest}"))
 
 
 def format_rate(rate: float) -> str:

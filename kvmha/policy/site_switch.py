@@ -184,9 +184,13 @@ def format_continuation(replica: Replica) -> str:
     return advise(f"kvmha site switch {replica.guest} {'--lost' if replica.is_after_loss else ''}")
 
 
+THIS_SITE = "this site"
+"""What the standby calls itself in a message."""
+
+
 def format_twice(guest: str, standby: str) -> str:
     """Return what is wrong with a guest that both sites have as their own, and the ways out."""
-    keep_home = advise(f"kvmha site back {guest} --keep {HOME}", place=f"at {standby}")
+    keep_home = advise(f"kvmha site back {guest} --keep {HOME}", place="" if standby == THIS_SITE else f"at {standby}")
     ways = "run " + keep_home + f", or with --keep {STANDBY}"
     return with_remedy("is active at both sites, and may run twice", ways)
 

@@ -23,6 +23,7 @@ from kvmha.policy.fencing_proof import OFF, ON
 from kvmha.power import boot_wait, lone_replicas, shutdown
 from kvmha.power.missing_nodes import ClusterNodes, NoDeviceAnswers
 from kvmha.record import Record
+from kvmha.remedy import advise, with_remedy
 from kvmha.tools import ssh
 from kvmha.tools.corosync import corosync_cmapctl, corosync_quorumtool
 from kvmha.tools.pacemaker import cib, crm_mon, crm_resource, stonith_admin
@@ -108,7 +109,7 @@ class ColdStart:
         missing = self._list_missing()
         votes = self._nodes.query_votes()
         if missing:
-            self._report(f"{', '.join(missing)}: not in the cluster ({cold_start.format_remedy(missing)})")
+            self._report(with_remedy(f"{', '.join(missing)}: not in the cluster", cold_start.format_remedy(missing)))
             if votes is None or not votes.is_quorate or self._query_status() is None:
                 return StartResult(missing=missing)
         self._start_pacemaker()
@@ -241,7 +242,9 @@ class ColdStart:
     def _refuse_members(self, named: Sequence[str]) -> None:
         votes = self._nodes.query_votes()
         if votes is None and not self._is_dry_run:
-            raise UserError("corosync: does not report which nodes are members (see systemctl status corosync)")
+            raise UserError(
+                "corosync: does not report which nodes are members", "see " + advise("systemctl status corosync")
+            )
         members = (self._nodes.here, *self._nodes.find_members(votes))
         if error := cold_start.without_error(named, self._nodes.names, members):
             raise UserError(error)
@@ -249,8 +252,9 @@ class ColdStart:
     def _refuse_running(self, node: str) -> None:
         if self._is_answering(node):
             raise UserError(
-                f"{node}: answers ssh, so it is not dead and may run guests (run kvmha cluster start to let it join; "
-                "if that fails, repair the network or power it off)"
+                f"{node}: answers ssh, so it is not dead and may run guests",
+                "run " + advise("kvmha cluster start") + " to let it join",
+                "if that fails, repair the network or power it off",
             )
 
     def _ensure_off(self, node: str, confirm: Callable[[str, str], None]) -> None:
@@ -278,7 +282,9 @@ class ColdStart:
             status = self._query_status()
             if status is not None and condition(status):
                 return status
-        raise UserError(f"no {what} after {self._timeout:.0f} s (see kvmha status, and kvmha log)")
+        raise UserError(
+            f"no {what} after {self._timeout:.0f} s", "see " + advise("kvmha status") + ", and " + advise("kvmha log")
+        )
 
     def _start_pacemaker(self) -> None:
         """End the wait of the boot, and have every member mount what it lacks and start Pacemaker."""
@@ -345,7 +351,10 @@ class ColdStart:
             with contextlib.suppress(CommandFailed):
                 crm_resource.wait_idle(self._host, timeout=POLL_S)
                 was_idle = True
-        raise UserError(f"the cluster is still busy after {self._timeout:.0f} s (see kvmha status, and kvmha log)")
+        raise UserError(
+            f"the cluster is still busy after {self._timeout:.0f} s",
+            "see " + advise("kvmha status") + ", and " + advise("kvmha log"),
+        )
 
     # ------------------------------------------------------------------ guests
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 from kvmha.gather.cluster_source import gather_live_snapshot
 from kvmha.nodes.access import LOGIN_TIMEOUT_S
 from kvmha.policy.cold_start import was_left_equal, without_command
+from kvmha.remedy import advise, with_remedy
 from kvmha.replication import stopped_replica
 from kvmha.resources.drbd import cluster_nodes, local_replica, peer_data_store
 from kvmha.tools.drbd.commands import DEFAULT_CONFIGURATION
@@ -85,7 +86,10 @@ def promote_all(
                 report(describe_left_equal(disk, dead))
             if len(holders) > 1:
                 report(
-                    f"{disk}: not promoted (kvmha drbd promote {disk} --accept-loss, on the node with the best data)"
+                    with_remedy(
+                        f"{disk}: not promoted",
+                        advise(f"kvmha drbd promote {disk} --accept-loss", place="on the node with the best data"),
+                    )
                 )
             elif not is_equal and not accepts_loss:
                 report(f"{disk}: not promoted (to accept that loss, run {without_command(dead)} --accept-loss)")

@@ -134,7 +134,7 @@ def half_returned():
 def test_one_look_of_the_home_makes_both_sites_bad_and_each_alerts_once():
     world = taken_back()
     for node in sites.NODES[HOME]:
-        assert "kvmha site back web1 --keep home at " in world.kvmha(node, "site watch", rc=1).err
+        assert "kvmha site back web1 --keep home" in world.kvmha(node, "site watch", rc=1).err
     assert (read_levels(world, "n2"), read_levels(world, "b2")) == ({"bad"}, {"bad"})
     assert [len(list_alerts(world, site)) for site in (HOME, STANDBY)] == [1, 1]
     assert sites.find_sites(world, GUEST) == [HOME, STANDBY]

@@ -59,7 +59,9 @@ def _add_power_cycle(parser: argparse.ArgumentParser) -> None:
         help="then run the drill power-cut with all its gates: the node of --node is switched off by its own device, "
         "the cluster fences it and runs its guests elsewhere, and the node returns",
     )  # fmt: skip
-    parser.add_argument("--confirm", metavar="NODE", help="for --power-cycle: the node's name, instead of typing it")
+    parser.add_argument(
+        "--confirm", metavar="NODE", help="for --power-cycle: the name of the node that is switched off"
+    )
     add_override_gate(parser, "for --power-cycle: run the drill although this gate is closed")
     parser.add_argument(
         "--description",

@@ -169,6 +169,12 @@ def test_a_closed_gate_keeps_the_power_on(two, drill, capsys, option):
     assert drill == []
 
 
+def test_a_power_cycle_of_this_node_names_the_node_to_type_it_on(two, drill, capsys):
+    assert main(["fence", "prove", "--node", "n1", "--power-cycle", "--confirm", "n1"], two) == 2
+    assert "n1: cannot switch itself off (on n2: kvmha fence prove --node n1 --power-cycle)" in capsys.readouterr().err
+    assert drill == []
+
+
 def test_a_dry_run_tries_keeps_and_switches_nothing(two, drill, capsys):
     files = dict(two.files)
     assert main([*CYCLE, "--override", "room", "--dry-run", "--json"], two) == 0
