@@ -1840,8 +1840,8 @@ power-on-note-stays:
 timer-in-doubt-works:
   harm: backups and snapshots stop without a word for a description that this node cannot read
   file: description/stored_description.py
-  text: '        return []'
-  instead: '        return list(TIMED_SECTIONS)'
+  text: '        return [HAS_SITE]'
+  instead: '        return [LACKS + section for section in TIMED_SECTIONS]'
   tests:
     - contract/test_has_work.py::test_a_description_that_cannot_be_read_here_is_known_to_lack_nothing
 

@@ -70,6 +70,7 @@ def test_getting_started_leads_to_a_guest_on_drbd_that_grows_survives_a_power_cu
     before = wait_for_writes(pair, "n1", "web1")
     invariants.check_bystanders(pair.lab)
     assert pair.lab.story.processes.keys() == {"web1", "web2"}
+    assert_fits_a_screen(pair.run("n1", "env", "COLUMNS=80", "kvmha", "status", ok=(0, 1), timeout=300).out)
 
     type_text(typed_page.section(page, "6. Cut the power"))
     invariants.check_recovery(pair.lab)
@@ -91,6 +92,15 @@ def test_getting_started_leads_to_a_guest_on_drbd_that_grows_survives_a_power_cu
     assert pair.run("n2", "drbdadm", "role", "web1-vda").out == "Secondary/Primary\n"
     assert wait_for_writes(pair, "n1", "web2").boots == 1
     assert pair.new_denials() == []
+
+
+def assert_fits_a_screen(status):
+    """Assert that the status would fit 80 by 24 with proven fencing, and without the warnings of a slow node."""
+    assert not re.search(r"(?m)^\S.*  well  .*\n +\S", status), status
+    assert max(map(len, status.splitlines())) <= 80, status
+    lines = [line for line in status.splitlines()[1:] if not re.match(r" |.*  (reduced|unknown)  ", line)]
+    # The head and the line of fencing.
+    assert len(lines) + 2 <= 24, status
 
 
 def assert_went_on(pair, node, guest, before):
