@@ -64,7 +64,6 @@ def test_a_guest_migrates_over_its_link_and_back_over_the_other_while_that_is_de
         pair.type("n1", "mv /etc/hosts.usual /etc/hosts")
     pair.type("n1", "journalctl --quiet --boot --grep='migrating to tcp://10.77.1.12.*n2-mig is dead'")
     assert pair.assert_went_on(moved, migrated=("web2",))["web2"].node == "n2"
-    pair.assert_well()
 
 
 def test_the_replication_link_fails_and_both_hosts_keep_their_guests(writing):

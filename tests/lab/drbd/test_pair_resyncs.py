@@ -16,22 +16,24 @@ pytestmark = pytest.mark.slow(rare="a reboot during a resynchronisation")
 COMMON = "/etc/drbd.d/global_common.conf"
 
 # At this rate, what FILL writes to a disk takes 100 s.
-SLOW_DOWN = f"sed -i.fast -E 's/resync-rate .*;/resync-rate 80k;/; s/c-plan-ahead .*;/c-plan-ahead 0;/' {COMMON}; sync"
-SPEED_UP = f"[ ! -e {COMMON}.fast ] || {{ mv {COMMON}.fast {COMMON} && drbdadm disk-options all; }}"
+SLOW_DOWN = f"sed -i.fast -E 's/resync-rate .*;/resync-rate 80k;/; s/c-plan-ahead .*;/c-plan-ahead 0;/' {COMMON}"
+SPEED_UP = f"mv {COMMON}.fast {COMMON}"
 
 FILL = 'dd if=/dev/urandom of="$(drbdadm sh-dev {disk})" bs=1M seek=8 count=8 iflag=fullblock oflag=direct status=none'
 """The second half of a disk, which its guest's records reach only after two hours."""
 
 
 @contextlib.contextmanager
-def slow_resyncs(pair, node):
-    """Have a node receive slowly from its next boot on."""
-    pair.type(node, SLOW_DOWN)
+def slow_resyncs(pair):
+    """Lower the rate on both nodes: DRBD 8.4 takes that of its peer when it connects (receive_SyncParam)."""
+    for node in pair.nodes:
+        pair.type(node, f"{SLOW_DOWN} && sync && drbdadm adjust all")
     try:
         yield
     finally:
-        pair.back(node)
-        pair.type(node, SPEED_UP)
+        pair.type("n1", SPEED_UP)
+        pair.back("n2")
+        pair.type("n2", f"{SPEED_UP} && drbdadm adjust all")
 
 
 def test_a_host_is_rebooted_while_the_other_catches_up_and_its_guests_migrate(writing):
@@ -40,7 +42,7 @@ def test_a_host_is_rebooted_while_the_other_catches_up_and_its_guests_migrate(wr
     pair.place(web1="n1", db1="n1", web2="n2")
     before = pair.look()
 
-    with slow_resyncs(pair, "n2"):
+    with slow_resyncs(pair):
         pair.lab.power("n2", "dead")
         alone = pair.assert_went_on(before, restarted=("web2",))
         for volume in pair.find_volumes().values():
