@@ -9,7 +9,7 @@ FOLDERS = ("tests/unit/", "tests/contract/", "tests/sim/contract/")
 NEVER = {"slow", "soak", "system", "lab", "vagrant", "in_node"}
 """A test with one of these marks is not quick."""
 
-SIMULATED = ("tests/sim/test_every_verb.py",)
+SIMULATED = ("tests/sim/test_every_verb.py", "tests/sim/test_remedies.py::test_a_wrong_remedy_is_noticed")
 """The quick tests of the simulation, beside the guards' stories and the first case of each verb."""
 
 PUSHED_DOWN = (

@@ -6,6 +6,7 @@ import errno
 import io
 import os
 
+from kvmha.remedy import remedies_of
 from tests.sim.files import Device, File, Folder, error, is_scratch
 
 BLOCK = 4096
@@ -160,6 +161,9 @@ class RawStream(io.RawIOBase):
     def writable(self):
         return True
 
+    def isatty(self):
+        return self._fd == 0 and self._process.has_terminal
+
     def seekable(self):
         return isinstance(self._opened, OpenFile)
 
@@ -204,6 +208,7 @@ class TextOutput(io.TextIOBase):
         if self._fd in self._process.fds:
             if getattr(self._process.fds[self._fd], "is_broken", False) and self._process.argv[0] == "kvmha":
                 raise error(errno.EPIPE, None)
+            self._process.remedies[self._fd] += remedies_of(text)
             self._process.fds[self._fd].write(text.encode("utf-8", "replace"))
         return len(text)
 

@@ -12,7 +12,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from tests.seed import SEED
-from tests.sim import clusters, faults, invariants, recovery, silence, stories
+from tests.sim import clusters, faults, invariants, recovery, remedies, silence, stories
 from tests.sim.faults import CUT, ERROR, KILL, LINE, POWER, QUORUM
 from tests.sim.tools import timers
 from tests.sim.tools.corosync import Corosync
@@ -184,6 +184,8 @@ class Run:
         if done.rc == 2 and not (self.second or case.fails_with_two):
             has_lost_node = bool(world.guests.failed_nodes)
             invariants.check_unchanged(before, invariants.describe_state(world), has_lost_node=has_lost_node)
+        if not self.second and not case.fails_with_two:
+            remedies.check_refusal(world, case.node, done)
         if self.second:
             finish(world, self.second)
         world.settle()
@@ -192,9 +194,11 @@ class Run:
             raise Violation("the command works", f"exit {done.rc}: {done.out}{done.err}")
         if self.second or not case.is_done:
             check_end(world, case.leaves)
+            self._check_remedies()
             return
         if world.guests.failed_nodes or (point and point.kind == LINE):
             self._check_failover()
+            remedies.check_status(world, must_end_well=False)
             _wait_for_round_time(world)
             faults.end_all(world)
         if case.last_words and case.last_words in done.out and case.is_done(world):
@@ -202,6 +206,7 @@ class Run:
         if done.rc or (point and not case.is_done(world) and (world.guests.failed_nodes or case.is_detached)):
             if not awaiting_decision:
                 recovery.check(world)
+            self._check_remedies()
             _wait_for_round_time(world)
             done = case.again(world, done) if case.again else finish(world, start(world, case))
             world.settle()
@@ -210,6 +215,11 @@ class Run:
         if case.then:
             case.then(world)
         check_end(world, case.leaves)
+        self._check_remedies()
+
+    def _check_remedies(self):
+        if remedies.may_be_amiss(self.world):
+            remedies.check_status(self.world, must_end_well=recovery.is_whole(self.world))
 
     def _check_failover(self):
         """Check that the guests do not wait for the lost node."""

@@ -29,6 +29,9 @@ class Process:
     is_background = False
     """Whether a timer or a path unit has started it."""
 
+    has_terminal = False
+    """Whether a person sits at its input, who confirms what it asks."""
+
     def __init__(self, node, argv, *, env=None, parent=None, streams=(), on_signal=None):
         self.node, self.world, self.argv, self.parent = node, node.world, tuple(argv), parent
         self.pid = node.next_pid()
@@ -55,6 +58,8 @@ class Process:
             self.keep(opened, fd)
         self.threads = []
         self.draws = 0
+        self.remedies = {1: [], 2: []}
+        """Those that it has printed, by descriptor."""
         node.processes[self.pid] = self
 
     def __repr__(self):

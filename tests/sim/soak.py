@@ -12,6 +12,7 @@ import traceback
 from collections import Counter
 from pathlib import Path
 
+from tests.sim import remedies
 from tests.sim.programs import NotPlayed
 from tests.sim.site_walk import SiteWalk
 from tests.sim.system_calls import CHECKOUT
@@ -33,6 +34,8 @@ def soak(minutes, first_seed, kinds=KINDS):
         signal.signal(signal.SIGINT, before)
     for end, count in ends.most_common():
         print(f"{count} walks {end}")
+    for what, count in remedies.counts.most_common() if ends else ():
+        print(f"{count} remedies {what}")
     return 1 if ends["failed"] else 130 if interrupts else 0
 
 

@@ -1,8 +1,8 @@
-"""The worlds of the present test. The plugin ends each story with Recovery and Silence, unless its driver has."""
+"""The worlds of the present test. The plugin ends each story with its invariants, unless its driver has."""
 
 from __future__ import annotations
 
-from tests.sim import faults, recovery, silence
+from tests.sim import faults, recovery, remedies, silence
 from tests.sim.bystanders import Bystanders
 from tests.sim.tools import timers
 from tests.sim.tools.services import Services
@@ -10,6 +10,9 @@ from tests.sim.violation import Violation
 
 begun = {}
 """Each world, with its count of changes when it was last judged."""
+
+has_operator = True
+"""Whether these stories are held to Remedies. The quick run has no time for that."""
 
 
 def begin(world):
@@ -30,11 +33,15 @@ def end(world, *, has_lasting_fault=False):
     world.on_step = None
     try:
         timers.resume(world)
+        if has_operator and (has_lasting_fault or remedies.may_be_amiss(world)):
+            remedies.check_status(world, must_end_well=False)
         if not has_lasting_fault:
             _end_faults(world)
         if not has_lasting_fault and recovery.is_whole(world):
             world.part(recovery.Countdown).restart()
             recovery.check(world)
+            if has_operator and remedies.may_be_amiss(world):
+                remedies.check_status(world, must_end_well=True)
         silence.check(world)
     except Violation as violation:
         raise Violation(violation.invariant, f"{str(violation).partition(': ')[2]}\n{world.story()}") from None

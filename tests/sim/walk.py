@@ -6,7 +6,7 @@ import random
 import shlex
 
 from kvmha.tools.domain.disks import parse_lasting_disks
-from tests.sim import clusters, driver, faults, invariants, pace, pair
+from tests.sim import clusters, driver, faults, invariants, pace, pair, remedies
 from tests.sim.faults import CUT, ERROR, FULL_VAR, KILL, MAINS, POWER, QUORUM, REPLICATION, UPLINK
 from tests.sim.guests import DROP, END, REWIND, STOP
 from tests.sim.violation import Violation
@@ -157,13 +157,19 @@ class Walk(BaseWalk):
         self._countdown, self._has_struck = int(2 ** self.chance.uniform(1, 6.5)), False
         before, was_whole = invariants.describe_state(world), not world.guests.failed_nodes
         world.on_step, self._commands = self._on_step if self._fault else None, [self._type(line)]
-        if self._finish(self._commands[0]).rc == 2:
+        done = self._finish(self._commands[0])
+        if len(self._commands) == 1:
+            remedies.check_refusal(world, self._commands[0].node.name, done)
+        if done.rc == 2:
             if was_whole and not self._has_struck:
                 invariants.check_unchanged(before, invariants.describe_state(world), has_lost_node=False)
             else:
                 self.unfinished.append(line)
         for second in self._commands[1:]:
             self._finish(second)
+        world.wait_until(lambda: self._has_struck or world.is_at_rest(), 3600.0)
+        if self._has_struck:
+            remedies.check_status(world, must_end_well=False)
         world.settle()
         world.on_step = None
         if self._has_struck and self._fault in (*LASTING, REPLICATION):
@@ -195,6 +201,8 @@ class Walk(BaseWalk):
 
     def _end_lasting_fault(self, kind, node):
         """A host without mains is confirmed to be off, or its controller answers again; it stays off."""
+        if self.world.is_trial:
+            return
         self._is_lasting = False
         others = [each for each in self.world.nodes.values() if each is not node]
         are_others_well = all(each.is_up and not each.is_cut_off for each in others)
@@ -217,6 +225,7 @@ class Walk(BaseWalk):
         if not all(node.has_power for node in world.nodes.values()):
             # A drained node that is fenced as it returns stays off, until a person switches it on.
             faults.end_all(world)
+        remedies.check_status(world, must_end_well=True)
         lines, self.unfinished = self.unfinished, []
         drained = [name.rpartition(" ")[2] for name in invariants.find_leftovers(world) if name.startswith("standby")]
         for line in (*lines, *(f"undrain {name}" for name in drained)):

@@ -15,6 +15,7 @@ import sys
 import greenlet
 
 from kvmha.host import Completed
+from kvmha.remedy import Advice
 from tests.sim import programs, system_calls
 from tests.sim.bystanders import Bystanders
 from tests.sim.files import Volume
@@ -59,6 +60,8 @@ class World(Parts):
         """The end of the test's present wait."""
         self.is_over = False
         """Whether the story has ended, by ``close`` or by a violation."""
+        self.is_trial = False
+        """Whether this is the copy in which an operator tries remedies. No fault ends by itself there."""
         self.part(Bystanders)
 
     def add_node(self, name, addresses=()):
@@ -173,18 +176,17 @@ class World(Parts):
 
     def settle(self, timeout=3600.0):
         """Let the world go on until no process runs and no part has anything left to do."""
+        if not self.wait_until(self.is_at_rest, timeout):
+            raise Violation("the cluster comes to rest", f"after {timeout:.0f} s still busy: {[*self._find_busy()]}")
 
-        def find_working():
-            return (thread.process for thread in self.threads if not thread.process.is_patient())
+    def is_at_rest(self):
+        return next(self._find_busy(), None) is None
 
-        def find_busy():
-            parts = [part for owner in (self, *self.nodes.values()) for part in owner.parts.values()]
-            booting = [node for node in self.nodes.values() if node.has_power and not node.is_up]
-            busy = [part for part in parts if hasattr(part, "is_busy") and part.is_busy()]
-            return [*find_working(), *booting, *busy]
-
-        if not self.wait_until(lambda: not any(find_working()) and not find_busy(), timeout):
-            raise Violation("the cluster comes to rest", f"after {timeout:.0f} s still busy: {find_busy()}")
+    def _find_busy(self):
+        yield from (thread.process for thread in self.threads if not thread.process.is_patient())
+        yield from (node for node in self.nodes.values() if node.has_power and not node.is_up)
+        parts = [part for owner in (self, *self.nodes.values()) for part in owner.parts.values()]
+        yield from (part for part in parts if hasattr(part, "is_busy") and part.is_busy())
 
     def wait_for_background(self):
         """Let the services of timers and path units end, unless they wait for long."""
@@ -308,10 +310,12 @@ class World(Parts):
         return process
 
     def finish(self, process, timeout=6 * 3600.0):
-        """Wait for the end of a process, and return what it did."""
+        """Wait for the end of a process, and return what it did; its texts carry the remedies that it has printed."""
         if not self.wait_until(lambda: not process.is_alive, timeout):
             raise Violation("every command ends", f"{process} still runs after {timeout:.0f} s")
-        return Completed(argv=process.argv, rc=process.rc, out=process.out.text(), err=process.err.text())
+        out = Advice(process.out.text(), process.remedies[1])
+        err = Advice(process.err.text(), process.remedies[2])
+        return Completed(argv=process.argv, rc=process.rc, out=out, err=err)
 
     def run(self, node, *argv, given="", env=None):
         return self.finish(self.start(node, *argv, given=given, env=env))

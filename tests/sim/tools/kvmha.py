@@ -8,7 +8,7 @@ import os
 import re
 from pathlib import Path
 
-from kvmha.cli import main
+from kvmha.cli import main, messages
 from kvmha.nodes.access import RemoteHost
 from kvmha.ocf import agent
 from kvmha.tools.pacemaker import crm_mon, promotion_constraints
@@ -33,6 +33,14 @@ replace(RemoteHost, "exists", lambda _remote, path: current.process.node.host.ex
 # Equal texts come again and again, and what is made of them is frozen.
 replace(crm_mon, "parse", functools.lru_cache(maxsize=500)(crm_mon.parse))
 replace(promotion_constraints, "parse", functools.lru_cache(maxsize=100)(promotion_constraints.parse))
+
+
+def _check_confirmation(name, confirmation, check=messages.check_confirmation):
+    """A person at a terminal answers with the right name."""
+    check(name, name if current.process.has_terminal and not confirmation else confirmation)
+
+
+replace(messages, "check_confirmation", _check_confirmation)
 
 
 @program("kvmha")

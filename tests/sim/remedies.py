@@ -1,0 +1,190 @@
+"""Remedies: an operator types the first remedy of status, or of a refusal, where and as it is printed.
+
+That is never refused, and once the faults have ended the remedies lead to "well". The operator reads no sentence, only
+the fields of each Remedy, and works in a copy of the world: the story goes on as if nobody had looked.
+"""
+
+from __future__ import annotations
+
+import json
+from collections import Counter
+
+# Loaded here, and so not once more in each fork.
+import kvmha.cli.status  # noqa: F401
+from kvmha.cli import main
+from kvmha.operations import unfinished
+from kvmha.remedy import Remedy, remedies_of
+from kvmha.tools.pacemaker import cib
+from tests.sim import invariants, recovery
+from tests.sim.forks import call_in_fork
+from tests.sim.guests import DROP, END, REWIND, STOP
+from tests.sim.programs import NotPlayed
+from tests.sim.tools.pacemaker import Pacemaker
+from tests.sim.violation import Violation
+
+INVARIANT = "Remedies"
+
+REFUSED = 2
+
+MOST_COMMANDS = 20
+
+REST_S = 40.0
+"""How long the operator waits for a cluster that a fault may keep busy."""
+
+PAUSES_S = (20.0, 100.0)
+"""The waits for the timers, while status is not well and has nothing to type."""
+
+HARMLESS = (("guest", "start"), ("guest", "resume"))
+"""Any other command may end the guests that it names, and change their disks."""
+
+FAILURES = "status//lrm_rsc_op[@op-status!=-1][@rc-code!=0][@rc-code!=8][@rc-code!=7 or @interval!=0]"
+
+counts = Counter()
+"""What the operators of this process have done."""
+
+
+def check_status(world, *, must_end_well):
+    """Follow status on one of the nodes, which take turns."""
+    nodes = [name for name, node in world.nodes.items() if node.is_up and node.part(Pacemaker).is_running]
+    if nodes:
+        node = nodes[len(world.events) % len(nodes)]
+        _try(world, lambda: Operator(world, must_end_well).follow_status(node))
+
+
+def check_refusal(world, node, done):
+    """Type the first remedy of a command on a node, if that command was refused."""
+    operator = Operator(world, is_whole=False)
+    advised = remedies_of(done.err, done.out) if done.rc == REFUSED else ()
+    if advised and operator.can_type(advised[0]) and world.nodes[node].is_up:
+        _try(world, lambda: operator.type(advised[0], node))
+
+
+def may_be_amiss(world):
+    """Tell, without the cost of asking it, whether status may have something to advise."""
+    if not recovery.is_whole(world) or invariants.find_leftovers(world):
+        return True
+    cibs = [partition.cib for partition in invariants.find_partitions(world)]
+    return any(each.root.xpath(FAILURES) or unfinished.find(cib.load(each.text_on_disk)) for each in cibs)
+
+
+def _try(world, follow):
+    def work():
+        counts.clear()
+        world.is_trial = True
+        world.on_step = None
+        begun = len(world.events)
+        world.note("IN A COPY OF THE WORLD")
+        try:
+            follow()
+        except Violation as violation:
+            message = str(violation).removeprefix(f"{INVARIANT}: ")
+            return counts, f"{message}\n{world.story(min(len(world.events) - begun, 30))}"
+        except NotPlayed:
+            counts["not played"] += 1
+        return counts, ""
+
+    done, message = call_in_fork(work)
+    counts.update(done)
+    if message:
+        raise Violation(INVARIANT, message)
+
+
+def parse_remedies(values):
+    """Return the remedies of an object of --json."""
+    return [
+        Remedy(
+            words=tuple(each["words"]),
+            node=each["node"],
+            place=each["place"],
+            condition=each["condition"],
+            blanks=tuple(each["blanks"]),
+        )
+        for each in values["remedies"]
+    ]
+
+
+def type_remedy(world, remedy, printed_on):
+    """Type a remedy at a terminal, and return what it did. Raises Violation if it is refused, or fails to mend."""
+    node = remedy.node or printed_on
+    line = f"{node}# {remedy.command}"
+    if not world.nodes[node].is_up:
+        raise Violation(INVARIANT, f"{line}: {node} is off")
+    world.note(line)
+    process = world.start(node, *remedy.words)
+    process.has_terminal = True
+    done = world.finish(process)
+    world.note_end(done)
+    counts["typed"] += 1
+    if done.rc == REFUSED or (done.rc and not _only_shows(remedy)):
+        raise Violation(INVARIANT, f"{line}: exit {done.rc}: {done.err.strip() or done.out[-400:]}")
+    return done
+
+
+def _only_shows(remedy):
+    """Tell whether a command has no dry run: its exit code 1 then says that something is amiss."""
+    program, *words = remedy.words
+    return program == "kvmha" and not hasattr(main.make_parser(words).parse_args(words), "dry_run")
+
+
+class Operator:
+    def __init__(self, world, is_whole):
+        self.world = world
+        self.is_whole = is_whole
+        """Whether all faults have ended."""
+        self.typed = set()
+
+    def follow_status(self, node):
+        """Type the first remedy that is new, until there is none."""
+        pauses = list(PAUSES_S) if self.is_whole else []
+        while len(self.typed) < MOST_COMMANDS:
+            self._wait_for_rest()
+            points = self._read_points(node)
+            advised = [remedy for point in points for remedy in parse_remedies(point)]
+            new = [remedy for remedy in advised if remedy not in self.typed and self.can_type(remedy)]
+            # The simulation leaves out the timer of the backups.
+            amiss = [point for point in points if point["level"] != "well" and point["name"] != "backup"]
+            if new:
+                self.type(new[0], node)
+            elif not amiss or not self.is_whole:
+                return
+            elif pauses:
+                self.world.sleep(pauses.pop(0))
+            elif any(remedy not in self.typed for point in amiss for remedy in parse_remedies(point)):
+                counts["left to a person"] += 1
+                return
+            else:
+                lines = (f"{point['name']}: {point['said']} ({point['remedy'] or 'no remedy'})" for point in amiss)
+                raise Violation(INVARIANT, f"status on {node} is not well after its remedies: {' | '.join(lines)}")
+        raise Violation(INVARIANT, f"status on {node} has more than {MOST_COMMANDS} remedies")
+
+    def _wait_for_rest(self):
+        if self.is_whole:
+            self.world.settle()
+        else:
+            self.world.wait_until(self.world.is_at_rest, REST_S)
+
+    def _read_points(self, node):
+        """Return the points of status; none on a node that a lasting fault has taken out of the cluster."""
+        done = self.world.nodes[node].is_up and self.world.run(node, "kvmha", "status", "--json")
+        if done and done.out:
+            return json.loads(done.out)["points"]
+        if self.is_whole:
+            raise Violation(INVARIANT, f"{node} has no status: {done.err if done else 'it is off'}")
+        return []
+
+    def can_type(self, remedy):
+        """Tell whether a remedy is complete, and whether the operator knows that its condition holds."""
+        if remedy.blanks or (remedy.place and not remedy.node):
+            return False
+        if not remedy.condition:
+            return True
+        if "--without" in remedy.words:
+            return not any(node.has_power for name, node in self.world.nodes.items() if name in remedy.words)
+        return self.is_whole and "--lost" not in remedy.words
+
+    def type(self, remedy, printed_on):
+        self.typed.add(remedy)
+        if remedy.words[1:3] not in HARMLESS:
+            for word in remedy.words:
+                self.world.guests.allow(word, END, STOP, REWIND, DROP)
+        type_remedy(self.world, remedy, printed_on)

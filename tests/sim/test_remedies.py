@@ -1,0 +1,64 @@
+"""Remedies: the operator notices each kind of wrong remedy, and the right ones lead to "well"."""
+
+from __future__ import annotations
+
+import pytest
+
+from kvmha.errors import UserError
+from kvmha.policy.protection import REDUCED, ProtectionPoint
+from kvmha.remedy import advise
+from tests.sim import clusters, faults, invariants, pair, remedies, stories
+from tests.sim.refusals import assert_refused
+from tests.sim.violation import Violation
+
+WRONG = {
+    "n2# kvmha undrain n9: exit 2": advise("kvmha undrain n9", node="n2"),
+    "kvmha undrain --now: exit 2": advise("kvmha undrain --now"),
+    "is not well after its remedies: alerts: amiss": advise("kvmha guest list"),
+}
+
+
+def let_status_advise(monkeypatch, remedy):
+    point = ProtectionPoint(name="alerts", level=REDUCED, said="amiss", remedy=remedy)
+    monkeypatch.setattr("kvmha.status.cluster_status._local_alerts", lambda _host: (point,))
+
+
+@pytest.mark.parametrize("message", WRONG, ids=["refused", "mistyped", "useless"])
+def test_a_wrong_remedy_is_noticed(message, monkeypatch):
+    let_status_advise(monkeypatch, WRONG[message])
+    with pytest.raises(Violation, match=f"^Remedies: .*{message}"):
+        remedies.check_status(clusters.three_nodes(), must_end_well=True)
+
+
+def test_a_remedy_that_needs_the_lost_node_fails_its_story(monkeypatch):
+    let_status_advise(monkeypatch, advise("kvmha guest list", node="n3"))
+    world = clusters.three_nodes()
+    faults.inject(world, faults.POWER, world.nodes["n3"])
+    with pytest.raises(Violation, match=r"^Remedies: n3# kvmha guest list: n3 is off"):
+        stories.end(world)
+    world.close()
+
+
+def test_a_refusal_whose_remedy_is_refused_fails_its_story(monkeypatch):
+    def refuse(*_arguments, **_options):
+        raise UserError("not now", advise("kvmha undrain n9"))
+
+    monkeypatch.setattr("kvmha.cli.status.gather_status", refuse)
+    with pytest.raises(Violation, match=r"^Remedies: n2# kvmha undrain n9: exit 2"):
+        assert_refused(clusters.three_nodes(), "status", "not now", node="n2")
+
+
+def test_the_operator_leaves_the_story_as_it_is():
+    world = clusters.three_nodes()
+    world.kvmha("n1", "drain n3", rc=0)
+    typed = remedies.counts["typed"]
+    remedies.check_status(world, must_end_well=True)
+    assert remedies.counts["typed"] == typed + 1
+    assert invariants.find_leftovers(world) == ["standby of n3"]
+
+
+def test_the_remedy_for_a_host_without_mains_starts_its_guest():
+    world = pair.pair()
+    faults.inject(world, faults.MAINS, world.nodes["n1"])
+    remedies.Operator(world, is_whole=False).follow_status("n2")
+    assert invariants.find_places(world) == {"web1": "n2"}
