@@ -26,7 +26,7 @@ def pytest_configure(config):
 def pytest_runtest_setup(item):
     if stories := sys.modules.get("tests.sim.stories"):
         stories.close_all()
-        stories.has_operator = not item.config.option.markexpr.startswith("quick")
+        stories.remedies.is_checked = not item.config.option.markexpr.startswith("quick")
     if item.nodeid.startswith("tests/sim/") and not shutil.which("crm_simulate", path="/usr/sbin:/usr/bin"):
         pytest.skip("needs pacemaker-cli-utils")
 

@@ -8,7 +8,7 @@ import re
 
 from kvmha.errors import UserError
 from kvmha.tools.pacemaker.cib import editor, guest_definitions
-from tests.sim import invariants, pair, remedies, stories
+from tests.sim import invariants, pair, remedies
 from tests.sim.guest_stories import edit_cib
 from tests.sim.guests import STOP
 from tests.sim.moments import held
@@ -51,8 +51,7 @@ def assert_refused(world, line, message, *, node="n1", rc=2):
     with unharmed(world, f"kvmha {line}"):
         done = world.kvmha(node, line, rc=rc)
         assert message in done.out + done.err, done.out + done.err
-    if stories.has_operator:
-        remedies.check_refusal(world, node, done)
+    remedies.check_refusal(world, node, done)
 
 
 def call_for_error(world, call, *, node="n1", error=UserError):

@@ -39,6 +39,12 @@ HARMLESS = (("guest", "start"), ("guest", "resume"))
 
 FAILURES = "status//lrm_rsc_op[@op-status!=-1][@rc-code!=0][@rc-code!=8][@rc-code!=7 or @interval!=0]"
 
+DECISIONS = frozenset(("--lost", "cluster.yaml"))
+"""The words of the remedies whose conditions the end of all faults does not fulfil."""
+
+is_checked = True
+"""False in the quick run, which has no time for it."""
+
 counts = Counter()
 """What the operators of this process have done."""
 
@@ -46,7 +52,7 @@ counts = Counter()
 def check_status(world, *, must_end_well):
     """Follow status on one of the nodes, which take turns."""
     nodes = [name for name, node in world.nodes.items() if node.is_up and node.part(Pacemaker).is_running]
-    if nodes:
+    if is_checked and nodes:
         node = nodes[len(world.events) % len(nodes)]
         _try(world, lambda: Operator(world, must_end_well).follow_status(node))
 
@@ -55,7 +61,7 @@ def check_refusal(world, node, done):
     """Type the first remedy of a command on a node, if that command was refused."""
     operator = Operator(world, is_whole=False)
     advised = remedies_of(done.err, done.out) if done.rc == REFUSED else ()
-    if advised and operator.can_type(advised[0]) and world.nodes[node].is_up:
+    if is_checked and advised and operator.can_type(advised[0]) and world.nodes[node].is_up:
         _try(world, lambda: operator.type(advised[0], node))
 
 
@@ -144,7 +150,7 @@ class Operator:
             # The simulation leaves out the timer of the backups.
             amiss = [point for point in points if point["level"] != "well" and point["name"] != "backup"]
             if new:
-                self.type(new[0], node)
+                self._type_until_change(new, node)
             elif not amiss or not self.is_whole:
                 return
             elif pauses:
@@ -156,6 +162,12 @@ class Operator:
                 lines = (f"{point['name']}: {point['said']} ({point['remedy'] or 'no remedy'})" for point in amiss)
                 raise Violation(INVARIANT, f"status on {node} is not well after its remedies: {' | '.join(lines)}")
         raise Violation(INVARIANT, f"status on {node} has more than {MOST_COMMANDS} remedies")
+
+    def _type_until_change(self, remedies, node):
+        for remedy in dict.fromkeys(remedies):
+            self.type(remedy, node)
+            if not _only_shows(remedy):
+                return
 
     def _wait_for_rest(self):
         if self.is_whole:
@@ -180,7 +192,7 @@ class Operator:
             return True
         if "--without" in remedy.words:
             return not any(node.has_power for name, node in self.world.nodes.items() if name in remedy.words)
-        return self.is_whole and "--lost" not in remedy.words
+        return self.is_whole and DECISIONS.isdisjoint(remedy.words)
 
     def type(self, remedy, printed_on):
         self.typed.add(remedy)

@@ -11,9 +11,6 @@ from tests.sim.violation import Violation
 begun = {}
 """Each world, with its count of changes when it was last judged."""
 
-has_operator = True
-"""Whether these stories are held to Remedies. The quick run has no time for that."""
-
 
 def begin(world):
     """Begin a story in a copy of a stored world, and return that."""
@@ -33,14 +30,14 @@ def end(world, *, has_lasting_fault=False):
     world.on_step = None
     try:
         timers.resume(world)
-        if has_operator and (has_lasting_fault or remedies.may_be_amiss(world)):
+        if has_lasting_fault or remedies.may_be_amiss(world):
             remedies.check_status(world, must_end_well=False)
         if not has_lasting_fault:
             _end_faults(world)
         if not has_lasting_fault and recovery.is_whole(world):
             world.part(recovery.Countdown).restart()
             recovery.check(world)
-            if has_operator and remedies.may_be_amiss(world):
+            if remedies.may_be_amiss(world):
                 remedies.check_status(world, must_end_well=True)
         silence.check(world)
     except Violation as violation:

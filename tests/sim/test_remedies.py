@@ -18,6 +18,11 @@ WRONG = {
 }
 
 
+@pytest.fixture(autouse=True)
+def also_in_the_quick_run():
+    remedies.is_checked = True
+
+
 def let_status_advise(monkeypatch, remedy):
     point = ProtectionPoint(name="alerts", level=REDUCED, said="amiss", remedy=remedy)
     monkeypatch.setattr("kvmha.status.cluster_status._local_alerts", lambda _host: (point,))
@@ -53,7 +58,7 @@ def test_the_operator_leaves_the_story_as_it_is():
     world.kvmha("n1", "drain n3", rc=0)
     typed = remedies.counts["typed"]
     remedies.check_status(world, must_end_well=True)
-    assert remedies.counts["typed"] == typed + 1
+    assert remedies.counts["typed"] > typed
     assert invariants.find_leftovers(world) == ["standby of n3"]
 
 

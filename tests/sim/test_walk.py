@@ -6,6 +6,7 @@ import signal
 
 import pytest
 
+from tests.sim import driver
 from tests.sim.plugin import judge
 from tests.sim.site_walk import SiteWalk
 from tests.sim.soak import soak
@@ -47,7 +48,13 @@ def test_walk_on_the_pair(seed):
 
 
 def test_one_move_on_the_pair(seed):
-    try_walk(PairWalk(seed, 1))
+    try_walk(PairWalk(seed, 1, PairWalk.faults))
+
+
+@pytest.mark.parametrize(("kind", "event"), [(kind, event) for kind in (Walk, PairWalk) for event in kind.events])
+def test_one_event(kind, event):
+    try_walk(kind(1, 1, [event]))
+    assert driver.tried[event] == 1
 
 
 def test_walk_on_two_sites(seed):

@@ -4,11 +4,27 @@ from __future__ import annotations
 
 import random
 import shlex
+import signal
 
 from kvmha.tools.domain.disks import parse_lasting_disks
-from tests.sim import clusters, driver, faults, invariants, pace, pair, remedies
-from tests.sim.faults import CUT, ERROR, FULL_VAR, KILL, MAINS, POWER, QUORUM, REPLICATION, UPLINK
+from tests.sim import clusters, driver, faults, invariants, pace, pair, recovery, remedies
+from tests.sim.faults import (
+    CUT,
+    ERROR,
+    FULL_VAR,
+    KILL,
+    LATE_SHARE,
+    MAINS,
+    NETWORK_RESTART,
+    NO_UPLINK,
+    POWER,
+    QUORUM,
+    REPLICATION,
+    UPLINK,
+)
 from tests.sim.guests import DROP, END, REWIND, STOP
+from tests.sim.tools import qemu
+from tests.sim.tools.libvirt_migration import Outgoing
 from tests.sim.violation import Violation
 
 FOR_ANY = (
@@ -47,6 +63,13 @@ FAULTS = (None, None, None, KILL, KILL, ERROR, ERROR, POWER, POWER, CUT, QUORUM,
 
 LASTING = (MAINS, UPLINK, FULL_VAR)
 """Each ends after one of the times below, whatever the command does: it may be waiting for that."""
+
+REBOOT = "reboot"
+STUCK_REBOOT = "reboot while no guest can migrate"
+ABORT = "migration aborted"
+
+EVENTS = (REBOOT, STUCK_REBOOT, faults.MIGRATION_PORTS, ABORT, faults.PANIC, faults.UNKNOWN_DOMAIN)
+"""What ordinary work on a host brings."""
 
 LASTING_S = (25.0, 150.0, 400.0)
 
@@ -91,11 +114,13 @@ class Walk(BaseWalk):
 
     build = staticmethod(backed_up_guests)
     pools = ("one", "two")
-    kinds = (*FAULTS, *LASTING)
+    faults = (*FAULTS, *LASTING)
+    events = (*EVENTS, LATE_SHARE)
     lacks = ()
     """The verbs for which the cluster is not set up."""
 
-    def __init__(self, seed, length=12):
+    def __init__(self, seed, length=12, kinds=()):
+        self.kinds = kinds or (*self.faults, *self.events)
         self.seed, self.length, self.chance = seed, length, random.Random(seed)
         self.world, self.unfinished, self.lines, self._number = self.build(), [], [], 0
         self._guest = None
@@ -131,6 +156,18 @@ class Walk(BaseWalk):
             node=choose(sorted(self.world.nodes)), pool=choose(self.pools),
         )  # fmt: skip
 
+    def _choose_command_for_event(self):
+        """Return the migration or the start without which the event would meet nothing, if it needs one."""
+        name = self._guest.name
+        place = invariants.find_places(self.world).get(name)
+        if place and self._fault in (ABORT, faults.MIGRATION_PORTS):
+            target = self.chance.choice(sorted(self.world.nodes.keys() - {place}))
+            return self.chance.choice((f"migrate {name} {target}", f"drain {place}"))
+        if place and self._fault == LATE_SHARE:
+            self.world.guests.allow(name, END)
+            return f"guest restart {name}"
+        return ""
+
     def _type(self, line, indent=""):
         node, place = self._choose_node().name, invariants.find_places(self.world).get(self._guest.name)
         # Some commands work only on the node of their guest.
@@ -154,6 +191,7 @@ class Walk(BaseWalk):
         if not any(node.is_up and not node.is_cut_off for node in world.nodes.values()):
             self._end_faults()
         line, self._fault = self._choose_command(), self.chance.choice(self.kinds)
+        line = self._choose_command_for_event() or line
         self._countdown, self._has_struck = int(2 ** self.chance.uniform(1, 6.5)), False
         before, was_whole = invariants.describe_state(world), not world.guests.failed_nodes
         world.on_step, self._commands = self._on_step if self._fault else None, [self._type(line)]
@@ -172,7 +210,7 @@ class Walk(BaseWalk):
             remedies.check_status(world, must_end_well=False)
         world.settle()
         world.on_step = None
-        if self._has_struck and self._fault in (*LASTING, REPLICATION):
+        if self._has_struck and self._fault in (*LASTING, REPLICATION, *self.events):
             world.wait_until(lambda: not self._is_lasting)
             world.settle()
 
@@ -182,22 +220,62 @@ class Walk(BaseWalk):
         self._countdown -= 1
         if self._countdown > 0 or not (hits_node or process.origin is command):
             return False
+        if not self._can_happen(kind):
+            return False
         world.on_step, self._has_struck = None, True
-        node = self._choose_node() if kind in (POWER, *LASTING) else command.node
+        node = self._choose_node() if kind in (POWER, *LASTING, *self.events) else command.node
         self.lines.append(f"    at {process.node.name}: {name[:70]}: {kind}{f' of {node.name}' * hits_node}")
         world.note(f"FAULT {self.lines[-1].strip()}")
         driver.tried[kind] += 1
-        if kind in (*LASTING, REPLICATION):
+        if kind in (*LASTING, REPLICATION, *self.events) and kind not in (REBOOT, ABORT, NETWORK_RESTART):
             seconds = self.chance.choice(LASTING_S)
             self.lines[-1] += f", for {seconds:.0f} s"
             self._is_lasting = True
             world.after(seconds, self._end_lasting_fault, kind, node)
+        if kind in self.events:
+            self._begin_event(kind, node, command)
+            return False
         if kind != driver.COMMAND:
             return faults.inject(world, kind, node, command)
         second = self._type(self._choose_command(self._guest), "    ")
         self._commands.append(second)
         world.wait_until(lambda: not second.is_alive, self.chance.choice((0.5, 60.0)))
         return False
+
+    def _can_happen(self, kind):
+        if kind in (REBOOT, STUCK_REBOOT):
+            # Nobody reboots one of the last hosts.
+            return recovery.is_whole(self.world) and not self._list_drained()
+        return kind != ABORT or bool(self._find_migrating())
+
+    def _find_migrating(self):
+        return next((each for each in invariants.find_qemus(self.world) if isinstance(each.job, Outgoing)), None)
+
+    def _begin_event(self, kind, node, command):
+        world = self.world
+        if kind in (REBOOT, STUCK_REBOOT):
+            # A command may have tied its guest to the host.
+            world.guests.allow(self._guest.name, END)
+            world.start(node.name, "systemctl", "reboot")
+            if kind == STUCK_REBOOT:
+                faults.inject(world, faults.MIGRATION_PORTS, node)
+                for each in qemu.running(node):
+                    world.guests.allow(each.name, END)
+        elif kind == ABORT and command.is_alive and self.chance.random() < 0.5:
+            self.lines[-1] += ", by Ctrl-C"
+            command.send_signal(signal.SIGINT)
+        elif kind == ABORT:
+            guest = self._find_migrating()
+            world.start(guest.node.name, "virsh", "domjobabort", guest.name)
+        elif kind == LATE_SHARE:
+            for each in self.chance.choice(([node], list(world.nodes.values()))):
+                faults.inject(world, kind, each)
+        else:
+            faults.inject(world, kind, node)
+
+    def _list_drained(self):
+        leftovers = invariants.find_leftovers(self.world)
+        return [name.rpartition(" ")[2] for name in leftovers if name.startswith("standby")]
 
     def _end_lasting_fault(self, kind, node):
         """A host without mains is confirmed to be off, or its controller answers again; it stays off."""
@@ -227,8 +305,7 @@ class Walk(BaseWalk):
             faults.end_all(world)
         remedies.check_status(world, must_end_well=True)
         lines, self.unfinished = self.unfinished, []
-        drained = [name.rpartition(" ")[2] for name in invariants.find_leftovers(world) if name.startswith("standby")]
-        for line in (*lines, *(f"undrain {name}" for name in drained)):
+        for line in (*lines, *(f"undrain {name}" for name in self._list_drained())):
             self._finish(self._type(line, "again: " if line in lines else ""))
             world.settle()
         self.unfinished = []
@@ -246,8 +323,9 @@ class PairWalk(Walk):
 
     build = staticmethod(pair.busy_pair)
     pools = ("fast", "slow")
-    kinds = (*(kind for kind in Walk.kinds if kind != QUORUM), MAINS, REPLICATION)
+    faults = (*(kind for kind in Walk.faults if kind != QUORUM), MAINS, REPLICATION)
+    events = (*EVENTS, NETWORK_RESTART, NO_UPLINK)
     lacks = ("backup",)
 
-    def __init__(self, seed, length=6):
-        super().__init__(seed, length)
+    def __init__(self, seed, length=6, kinds=()):
+        super().__init__(seed, length, kinds)
