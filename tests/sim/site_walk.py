@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import random
-import re
 
 from kvmha.policy.site import REPLICA
+from kvmha.remedy import advise, remedies_of
 from tests.sim import driver, faults, invariants, sites
 from tests.sim.faults import ERROR, KILL, LINE, POWER
 from tests.sim.site_operator import BURNT_HOME, LOST_STANDBY, PROTECTED, Operator, Way, one_guest_away, protected_guests
@@ -18,12 +18,16 @@ DARK, FIRE = "site without power", "site lost for good"
 
 FAULTS = (*[None] * 13, KILL, KILL, KILL, ERROR, ERROR, LINE, LINE, LINE, POWER, DARK, FIRE)
 
-NAME = r"\w+(?:[.-]\w+)*"
+MOVES = (("site", "switch"), ("site", "back"))
 
-REMEDY = re.compile(rf"kvmha (site (?:switch|back) {NAME})((?: --keep home)?)")
-"""What a message may tell to type at the standby. Once the faults have ended, nobody adds --lost."""
+PULL = ("kvmha", "site", "pull")
 
-RENAME_BACK = re.compile(rf"kvmha guest rename ({NAME}) ({NAME})[,;]")
+
+def list_moves(remedies):
+    """Return the lines that move a guest, for the standby. Once the faults have ended, nobody adds --lost."""
+    moves = (each.words[1:] for each in remedies if each.words[1:3] in MOVES and each.words[3:])
+    lines = {" ".join(word for word in words if word != "--lost") for words in moves}
+    return sorted(lines | {line.replace("--keep home", "--keep standby") for line in lines})
 
 
 class SiteWalk(BaseWalk):
@@ -258,29 +262,30 @@ class SiteWalk(BaseWalk):
             is_refused = self.operator.type(HOME, f"guest rename {before} {after}").rc
             self.operator.type(HOME, f"guest start {before if is_refused else after}")
 
-    def _read_advice(self):
-        """Return the standby's status, and the advice of the home's alerts on guests that it knows by other names."""
+    def _find_renamed(self):
+        """Return the home's names of the guests that the standby has taken under other names, by those."""
         taken = {each.uuid: name for name, each in sites.read_replicas(self.world).items() if each.state != REPLICA}
         at_home = self.operator.name_guests(HOME).items()
-        advice = (f"kvmha site back {taken[uuid]}" for name, uuid in at_home if taken.get(uuid, name) != name)
-        return "\n".join((self.world.kvmha("b1", "site status").out, *advice))
+        return {taken[uuid]: name for name, uuid in at_home if taken.get(uuid, name) != name}
+
+    def _read_advice(self):
+        """Return the remedies of the standby's status, and of the home's alerts on guests with other names."""
+        alerts = (advise(f"kvmha site back {name}") for name in self._find_renamed())
+        return remedies_of(self.world.kvmha("b1", "site status").out, *alerts)
 
     def _follow_messages(self):
         """Type one of the commands that the standby's status names, or that the last one names if it has failed."""
-        text = ""
+        error = ""
         for _ in range(10):
-            text = text if REMEDY.search(text) else self._read_advice()
-            remedies = sorted(
-                {f"{line}{each}" for line, keep in REMEDY.findall(text) for each in (keep, keep and " --keep standby")}
-            )
-            if not remedies:
+            remedies = remedies_of(error) if list_moves(remedies_of(error)) else self._read_advice()
+            if not list_moves(remedies):
                 return
-            line = self.chance.choice(remedies)
-            is_pull_next = f"{line}, then kvmha site pull" in " ".join(text.split())
-            text = self.operator.type(STANDBY, line).err
-            if is_pull_next and not text:
+            line = self.chance.choice(list_moves(remedies))
+            error = self.operator.type(STANDBY, line).err
+            if not error and any(each.words == PULL and each.is_for("b1") for each in remedies):
                 self.operator.type(STANDBY, "site pull")
-            if match := RENAME_BACK.search(text):
-                self._rename_back(*match.groups())
+            guest = line.split()[2]
+            if error and (at_home := self._find_renamed().get(guest)):
+                self._rename_back(at_home, guest)
             self.operator.run_timers("site watch")
-        raise Violation(PROTECTED, f"the messages lead in a circle: {text}")
+        raise Violation(PROTECTED, f"the messages lead in a circle: {error}")
