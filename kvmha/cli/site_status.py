@@ -53,5 +53,5 @@ def _format_standby(status: SiteStatus) -> Iterator[str]:
     widths = [max(map(len, column)) for column in zip(*rows)]
     for replica, row in zip(status.replicas, rows):
         yield "  ".join(cell.ljust(width) for cell, width in zip(row, widths) if width).rstrip()
-        yield from (f"  {text}" for text in (*replica.problems, *replica.remarks) if text != replica.said)
+        yield from ("  " + text for text in (*replica.problems, *replica.remarks) if text != replica.said)
     yield site_status.format_pull(status)

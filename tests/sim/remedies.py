@@ -109,6 +109,14 @@ def parse_remedies(values):
     ]
 
 
+def type_first(world, node, name):
+    """Type the first remedy of the points of status with this name, in the world itself."""
+    points = json.loads(world.kvmha(node, "status --json").out)["points"]
+    advised = [remedy for point in points if point["name"] == name for remedy in parse_remedies(point)]
+    type_remedy(world, advised[0], node)
+    world.settle()
+
+
 def type_remedy(world, remedy, printed_on):
     """Type a remedy at a terminal, and return what it did. Raises Violation if it is refused, or fails to mend."""
     node = remedy.node or printed_on

@@ -369,6 +369,9 @@ class Lock:
     def __init__(self, _process):
         self._is_held = False
 
+    def _at_fork_reinit(self):
+        """Stay as it is: the simulated threads go on in a fork."""
+
     def acquire(self, blocking=True, timeout=-1):
         if self._is_held:
             limit = 0 if not blocking else None if timeout < 0 else timeout

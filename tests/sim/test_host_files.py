@@ -52,8 +52,8 @@ def test_old_files_are_named_and_the_printed_command_installs_them_without_a_res
         assert answer["host_files"]["differing"] == {"n1": [SYSCTL], "n2": [SBD, SYSCTL]}
         out = unchanged(world, line, rc=0)
         assert list_named(out) == [("n2", SBD), ("n1, n2", SYSCTL)]
-        (command,) = set(re.findall(r"(?m): kvmha (.+)$", out))
-        assert answer["host_files"]["command"] == f"kvmha {command}"
+        command = answer["host_files"]["command"].removeprefix("kvmha ")
+        assert f": kvmha {command}\n" in out
     assert "n2: sbd still has its old settings: drain this node" in world.kvmha("n1", command, rc=0).out
     assert world.nodes["n2"].files.read(SBD) == wanted
     assert "host file" not in unchanged(world, DIFF, rc=0)

@@ -79,7 +79,8 @@ def test_one_alert_has_the_command_that_lets_all_guests_go_on(lost, left):
     world.sleep(100)
     (text,) = list_alerts(world)
     assert "stand still" in text
-    command = text.partition(f"run on {left}: kvmha ")[2]
+    command = f"cluster start --without {lost}"
+    assert f"on {left}: kvmha {command}" in text
     world.kvmha(left, f"{command} --confirm {lost}", rc=0)
     expect_places(world, dict.fromkeys(PLACES, left))
 

@@ -8,7 +8,7 @@ from kvmha.alert import power_on
 from kvmha.metrics import ups_collector
 from kvmha.metrics.samples import Samples, render
 from tests.fakes import FakeHost
-from tests.sim import clusters, invariants
+from tests.sim import clusters, invariants, remedies
 from tests.sim.test_dead_owners import dead_in_drain, drained_n3, held_by_all
 from tests.sim.tools.nut import UpsServers
 from tests.sim.verbs import power
@@ -17,11 +17,6 @@ from tests.sim.verbs import power
 def read_lines(world):
     points = json.loads(world.kvmha("n1", "status --json").out)["points"]
     return [f"{each['level']}: {each['said']}; {each['remedy']}" for each in points if each["name"] == "power"]
-
-
-def follow_remedy(world, line):
-    world.kvmha("n1", line.rpartition("kvmha ")[2].removesuffix(" removes the hold"), rc=0)
-    world.settle()
 
 
 def test_a_cluster_without_a_ups_has_no_such_line():
@@ -48,7 +43,7 @@ def test_a_hold_has_its_owners_and_without_them_its_end_and_a_remedy():
     world.settle()
     (line,) = read_lines(world)
     assert "by a shutdown that no node is continuing, for 8 min" in line
-    follow_remedy(world, line)
+    remedies.type_first(world, "n1", "power")
     assert (read_lines(world), power.is_whole(world)) == ([], True)
 
 

@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import json
-import re
 
 import pytest
 
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import kept_stopped, own_properties, pool_disks
-from tests.sim import clusters, invariants, pair
+from tests.sim import clusters, invariants, pair, remedies
 
 
 @clusters.stored
@@ -78,8 +77,6 @@ def test_the_work_of_a_dead_node_is_shown_until_its_remedy_has_run():
     world.settle()
     assert not json.loads(world.kvmha("n2", "tasks --json --guest web1").out)["unfinished"]
     for verb in ("tasks", "status"):
-        command = re.search(r"unfinished move \(kvmha (.*?) continues", world.kvmha("n2", verb).out.replace("\n", " "))[
-            1
-        ]
-    world.kvmha("n2", command, rc=0)
+        assert "(kvmha disk move db1 vdb two continues" in " ".join(world.kvmha("n2", verb).out.split())
+    remedies.type_first(world, "n2", "unfinished")
     assert all("unfinished" not in world.kvmha("n2", verb).out for verb in ("tasks", "status"))
