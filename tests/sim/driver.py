@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import math
 import random
@@ -198,7 +199,7 @@ class Run:
             return
         if world.guests.failed_nodes or (point and point.kind == LINE):
             self._check_failover()
-            remedies.check_status(world, must_end_well=False)
+            remedies.check_status(world, is_whole=False)
             _wait_for_round_time(world)
             faults.end_all(world)
         if case.last_words and case.last_words in done.out and case.is_done(world):
@@ -218,8 +219,9 @@ class Run:
         self._check_remedies()
 
     def _check_remedies(self):
-        if remedies.may_be_amiss(self.world):
-            remedies.check_status(self.world, must_end_well=recovery.is_whole(self.world))
+        if remedies.is_checked and remedies.may_be_amiss(self.world):
+            is_whole = recovery.is_whole(self.world)
+            remedies.check_status(self.world, is_whole=is_whole, may_have_flaws=not _begins_well(self.case))
 
     def _check_failover(self):
         """Check that the guests do not wait for the lost node."""
@@ -228,6 +230,12 @@ class Run:
             timers.wait_for_watch(self.world)
         invariants.check_guests_run(self.world)
         invariants.check_status(self.world)
+
+
+@functools.cache
+def _begins_well(case):
+    with contextlib.closing(case.world()) as world:
+        return remedies.is_well(world, case.node)
 
 
 @functools.cache

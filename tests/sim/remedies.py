@@ -49,12 +49,15 @@ counts = Counter()
 """What the operators of this process have done."""
 
 
-def check_status(world, *, must_end_well):
-    """Follow status on one of the nodes, which take turns."""
+def check_status(world, *, is_whole, may_have_flaws=False):
+    """Follow status on one of the nodes, which take turns. ``is_whole`` tells that all faults have ended.
+
+    A story may have built its cluster with flaws, such as small hosts: then only what status offers to mend must end.
+    """
     nodes = [name for name, node in world.nodes.items() if node.is_up and node.part(Pacemaker).is_running]
     if is_checked and nodes:
         node = nodes[len(world.events) % len(nodes)]
-        _try(world, lambda: Operator(world, must_end_well).follow_status(node))
+        _try(world, lambda: Operator(world, is_whole).follow_status(node, may_have_flaws))
 
 
 def check_refusal(world, node, done):
@@ -73,6 +76,16 @@ def may_be_amiss(world):
     return any(each.root.xpath(FAILURES) or unfinished.find(cib.load(each.text_on_disk)) for each in cibs)
 
 
+def is_well(world, node):
+    out = world.run(node, "kvmha", "status", "--json").out
+    return bool(out) and not _list_amiss(json.loads(out)["points"])
+
+
+def _list_amiss(points):
+    """The simulation leaves out the timers that make and pull backups."""
+    return [point for point in points if point["level"] != "well" and point["name"] not in ("backup", "site")]
+
+
 def _try(world, follow):
     def work():
         counts.clear()
@@ -85,8 +98,8 @@ def _try(world, follow):
         except Violation as violation:
             message = str(violation).removeprefix(f"{INVARIANT}: ")
             return counts, f"{message}\n{world.story(min(len(world.events) - begun, 30))}"
-        except NotPlayed:
-            counts["not played"] += 1
+        except NotPlayed as lack:
+            counts[f"not played: {str(lack)[:80]}"] += 1
         return counts, ""
 
     done, message = call_in_fork(work)
@@ -137,7 +150,9 @@ def type_remedy(world, remedy, printed_on):
 def _only_shows(remedy):
     """Tell whether a command has no dry run: its exit code 1 then says that something is amiss."""
     program, *words = remedy.words
-    return program == "kvmha" and not hasattr(main.make_parser(words).parse_args(words), "dry_run")
+    if program != "kvmha":
+        return program == "journalctl"
+    return not hasattr(main.make_parser(words).parse_args(words), "dry_run")
 
 
 class Operator:
@@ -147,7 +162,7 @@ class Operator:
         """Whether all faults have ended."""
         self.typed = set()
 
-    def follow_status(self, node):
+    def follow_status(self, node, may_have_flaws=False):
         """Type the first remedy that is new, until there is none."""
         pauses = list(PAUSES_S) if self.is_whole else []
         while len(self.typed) < MOST_COMMANDS:
@@ -155,8 +170,9 @@ class Operator:
             points = self._read_points(node)
             advised = [remedy for point in points for remedy in parse_remedies(point)]
             new = [remedy for remedy in advised if remedy not in self.typed and self.can_type(remedy)]
-            # The simulation leaves out the timer of the backups.
-            amiss = [point for point in points if point["level"] != "well" and point["name"] != "backup"]
+            amiss = _list_amiss(points)
+            if may_have_flaws:
+                amiss = [point for point in amiss if any(map(self._promises_change, parse_remedies(point)))]
             if new:
                 self._type_until_change(new, node)
             elif not amiss or not self.is_whole:
@@ -170,6 +186,9 @@ class Operator:
                 lines = (f"{point['name']}: {point['said']} ({point['remedy'] or 'no remedy'})" for point in amiss)
                 raise Violation(INVARIANT, f"status on {node} is not well after its remedies: {' | '.join(lines)}")
         raise Violation(INVARIANT, f"status on {node} has more than {MOST_COMMANDS} remedies")
+
+    def _promises_change(self, remedy):
+        return remedy in self.typed and not remedy.condition and not _only_shows(remedy)
 
     def _type_until_change(self, remedies, node):
         for remedy in dict.fromkeys(remedies):

@@ -31,14 +31,14 @@ def end(world, *, has_lasting_fault=False):
     try:
         timers.resume(world)
         if has_lasting_fault or remedies.may_be_amiss(world):
-            remedies.check_status(world, must_end_well=False)
+            remedies.check_status(world, is_whole=False)
         if not has_lasting_fault:
             _end_faults(world)
         if not has_lasting_fault and recovery.is_whole(world):
             world.part(recovery.Countdown).restart()
             recovery.check(world)
             if remedies.may_be_amiss(world):
-                remedies.check_status(world, must_end_well=True)
+                remedies.check_status(world, is_whole=True, may_have_flaws=True)
         silence.check(world)
     except Violation as violation:
         raise Violation(violation.invariant, f"{str(violation).partition(': ')[2]}\n{world.story()}") from None

@@ -32,7 +32,7 @@ def let_status_advise(monkeypatch, remedy):
 def test_a_wrong_remedy_is_noticed(message, monkeypatch):
     let_status_advise(monkeypatch, WRONG[message])
     with pytest.raises(Violation, match=f"^Remedies: .*{message}"):
-        remedies.check_status(clusters.three_nodes(), must_end_well=True)
+        remedies.check_status(clusters.three_nodes(), is_whole=True)
 
 
 def test_a_remedy_that_needs_the_lost_node_fails_its_story(monkeypatch):
@@ -57,7 +57,7 @@ def test_the_operator_leaves_the_story_as_it_is():
     world = clusters.three_nodes()
     world.kvmha("n1", "drain n3", rc=0)
     typed = remedies.counts["typed"]
-    remedies.check_status(world, must_end_well=True)
+    remedies.check_status(world, is_whole=True)
     assert remedies.counts["typed"] > typed
     assert invariants.find_leftovers(world) == ["standby of n3"]
 

@@ -207,7 +207,7 @@ class Walk(BaseWalk):
             self._finish(second)
         world.wait_until(lambda: self._has_struck or world.is_at_rest(), 3600.0)
         if self._has_struck:
-            remedies.check_status(world, must_end_well=False)
+            remedies.check_status(world, is_whole=False)
         world.settle()
         world.on_step = None
         if self._has_struck and self._fault in (*LASTING, REPLICATION, *self.events):
@@ -224,6 +224,8 @@ class Walk(BaseWalk):
             return False
         world.on_step, self._has_struck = None, True
         node = self._choose_node() if kind in (POWER, *LASTING, *self.events) else command.node
+        if kind in (ABORT, faults.MIGRATION_PORTS, LATE_SHARE):
+            node = world.nodes.get(invariants.find_places(world).get(self._guest.name), node)
         self.lines.append(f"    at {process.node.name}: {name[:70]}: {kind}{f' of {node.name}' * hits_node}")
         world.note(f"FAULT {self.lines[-1].strip()}")
         driver.tried[kind] += 1
@@ -303,7 +305,7 @@ class Walk(BaseWalk):
         if not all(node.has_power for node in world.nodes.values()):
             # A drained node that is fenced as it returns stays off, until a person switches it on.
             faults.end_all(world)
-        remedies.check_status(world, must_end_well=True)
+        remedies.check_status(world, is_whole=True)
         lines, self.unfinished = self.unfinished, []
         for line in (*lines, *(f"undrain {name}" for name in self._list_drained())):
             self._finish(self._type(line, "again: " if line in lines else ""))
