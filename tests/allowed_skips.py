@@ -10,6 +10,7 @@ import pytest
 ALLOWED = (
     ("tests/backups/test_files.py", "python3-guestfs is not installed", "brings a kernel; --all installs it"),
     ("tests/backups/test_clone.py", "python3-guestfs is not installed", "brings a kernel; --all installs it"),
+    ("tests/contract/test_guest_ports.py", "Open vSwitch is not installed", "--all installs it"),
     ("tests/unit/lab/test_vagrant.py", "vagrant is not installed", "./dev test --vagrant installs it"),
     ("tests/unit/tools/kubevirt/", "KVMHA_KUBEVIRT_SCHEMA", "the schema is a file of another project"),
     ("tests/contract/test_earlier_releases.py", "has no history", "a shallow clone, or an archive"),

@@ -11,7 +11,7 @@ from kvmha.host import CommandTimeout
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy import disk_places
 from kvmha.record import Record, plain
-from kvmha.storage.places import find_places
+from kvmha.storage.places import read_places
 from kvmha.stored_json import from_plain
 from kvmha.tools.domain import graphics_passwords
 from kvmha.tools.pacemaker import cib
@@ -41,7 +41,7 @@ def format_answer(host: Host, xml: str) -> str:
 
 
 def _read_things(host: Host, xml: str) -> NodeThings:
-    return NodeThings(places=find_places(host, xml), secrets=read_guest_secrets(host, xml))
+    return NodeThings(places=read_places(host, xml), secrets=read_guest_secrets(host, xml))
 
 
 def find_objections(

@@ -9,7 +9,7 @@ import sys
 from kvmha.cli.migration_progress import TerminalReporter
 from kvmha.cli.output import ChangeReport
 from kvmha.errors import UserError
-from kvmha.migration.drain import Drain, claim_node, plan_drain
+from kvmha.migration.drain import Drain, claim_node, name_other_domains, plan_drain
 from kvmha.policy.formats import format_count
 from kvmha.record import plain
 
@@ -38,8 +38,9 @@ def _drain(args: argparse.Namespace, context: MigrationContext) -> int:
         on_guest=_show_progress if sys.stderr.isatty() else None,
     )
     _clear_progress()
+    others = name_other_domains(context, node, _warn)
     if args.dry_run or not args.json:
-        _print_plan(planned, node, as_json=args.json)
+        _print_plan(planned, node, others, as_json=args.json)
     if args.dry_run:
         is_refused = bool(planned.refusals) and not args.override
         if not args.json:
@@ -53,12 +54,16 @@ def _drain(args: argparse.Namespace, context: MigrationContext) -> int:
     drain = Drain(context, node, planned.plan, reporter)
     result = drain.run(is_forced=args.override)
     if not result.was_interrupted:
-        reporter.progress(_format_result(result, node, is_in_standby=drain.is_in_standby))
+        reporter.progress(_format_result(result, node, others, is_in_standby=drain.is_in_standby))
     if args.json:
         moves = [plain(move.result()) for move in drain.moves]
         values = {"node": node, "is_empty": result.is_empty, "moves": moves, "left": drain.remaining_resources()}
-        print(json.dumps({**values, "dry_run": False}))
+        print(json.dumps({**values, "other_domains": others, "dry_run": False}))
     return 130 if result.was_interrupted else 0 if result.is_empty else 1
+
+
+def _warn(message: str) -> None:
+    print(f"kvmha: {message}", file=sys.stderr)
 
 
 def _print_verdict(planned: PlannedDrain, node: str, *, is_refused: bool) -> None:
@@ -81,17 +86,21 @@ def _clear_progress() -> None:
         print("\r\x1b[K", end="", file=sys.stderr, flush=True)
 
 
-def _format_result(result: DrainResult, node: str, *, is_in_standby: bool) -> str:
+def _format_result(result: DrainResult, node: str, others: tuple[str, ...], *, is_in_standby: bool) -> str:
+    if result.is_empty and others:
+        return f"{node}: in standby after {result.seconds:.0f} s, but {', '.join(others)} still runs there"
     if result.is_empty:
         return f"{node}: empty and in standby after {result.seconds:.0f} s (kvmha undrain {node} ends that)"
+    remaining = ", ".join((*result.remaining, *others))
     rest = "" if is_in_standby else " (it is not in standby)"
-    return f"{node}: not empty after {result.seconds:.0f} s: {', '.join(result.remaining)} still runs there{rest}"
+    return f"{node}: not empty after {result.seconds:.0f} s: {remaining} still runs there{rest}"
 
 
-def _print_plan(planned: PlannedDrain, node: str, *, as_json: bool) -> None:
+def _print_plan(planned: PlannedDrain, node: str, others: tuple[str, ...], *, as_json: bool) -> None:
     plan = planned.plan
     if as_json:
-        print(json.dumps({"node": node, **plain(plan), "said": planned.refusals, "dry_run": True}))
+        values = {"node": node, **plain(plan), "said": planned.refusals, "other_domains": others}
+        print(json.dumps({**values, "dry_run": True}))
         return
     count = len(plan.items)
     if count or not planned.refusals:

@@ -46,6 +46,39 @@ class ClusterNames(Record):
         return self.guests.get(uuid) or self.names.get(name, "")
 
 
+class SecondCopies:
+    """Finds a domain with another UUID that has the name or a disk of a guest of the cluster."""
+
+    def __init__(self) -> None:
+        self._overlaps = DuplicateFinder()
+        self._holders: dict[str, set[str]] = {}
+        self._uuids: dict[str, str] = {}
+        self._guest_uuids: set[str] = set()
+
+    def take(self, node: str, guests: Mapping[str, Any], at: float, since: float) -> list[Duplicate]:
+        """Take the domains of a node by UUID; return what two of them have."""
+        executing = {f"{node} ({guest.get('name')})": uuid for uuid, guest in guests.items() if guest.get("executes")}
+        for holder in self._holders.get(node, set()) - executing.keys():
+            self._overlaps.gone(holder)
+        self._holders[node] = set(executing)
+        self._uuids.update(executing)
+        self._guest_uuids.update(uuid for uuid, guest in guests.items() if guest.get("in_cluster"))
+        duplicates: list[Duplicate] = []
+        for holder, uuid in executing.items():
+            held = {f"guest {guests[uuid].get('name')}", *(f"disk {disk}" for disk in guests[uuid].get("disks", ()))}
+            duplicates += filter(self._is_second_copy, self._overlaps.take(holder, frozenset(held), at, since))
+        return list({duplicate.holders: duplicate for duplicate in duplicates}.values())
+
+    def forget_node(self, node: str) -> None:
+        """Forget what a dead node had."""
+        for holder in self._holders.pop(node, ()):
+            self._overlaps.gone(holder)
+
+    def _is_second_copy(self, duplicate: Duplicate) -> bool:
+        uuids = {self._uuids[holder] for holder in duplicate.holders}
+        return len(uuids) > 1 and not uuids.isdisjoint(self._guest_uuids)
+
+
 class NodeWatch:
     """Collects what the nodes see of themselves, and finds what is in two places."""
 
@@ -56,6 +89,7 @@ class NodeWatch:
         self._kernel_overlaps = DuplicateFinder()
         self._card_overlaps = DuplicateFinder()
         self._card_holders: dict[str, set[str]] = {}
+        self._second_copies = SecondCopies()
         self._last_seen: dict[str, float] = {}
         self._pids: dict[tuple[str, str], int] = {}
         self._primaries: dict[str, frozenset[str]] = {}
@@ -86,6 +120,7 @@ class NodeWatch:
         """Forget what a dead node had, so that it may start elsewhere."""
         self._overlaps.gone(node)
         self._kernel_overlaps.gone(node)
+        self._second_copies.forget_node(node)
         for holder in self._card_holders.pop(node, ()):
             self._card_overlaps.gone(holder)
         self._last_seen.pop(node, None)
@@ -125,6 +160,7 @@ class NodeWatch:
                 self._track_guest(name, node, guest, at)
         overlaps = list(self._overlaps.take(node, frozenset(held), at, since))
         overlaps += self._process_cards(node, cards, at, since)
+        overlaps += self._second_copies.take(node, observation.get("guests", {}), at, since)
         if "asked" in observation:
             overlaps += self._process_kernel_state(node, observation["asked"], ahead)
         return [

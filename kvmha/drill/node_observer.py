@@ -9,10 +9,15 @@ from __future__ import annotations
 import json
 
 from kvmha.host import CommandError
+from kvmha.policy import disk_places
 from kvmha.policy.guest import GuestIdentity
 from kvmha.policy.network_links import normalize_address
 from kvmha.policy.replica import dual_primary_mark
+from kvmha.resources.virtual_domain import started_domains
+from kvmha.storage.disks import find_written_disks
+from kvmha.storage.places import find_places
 from kvmha.tools import drbd
+from kvmha.tools.domain import DomainXmlError
 from kvmha.tools.network import ip_address
 from kvmha.tools.qemu import qemu_process
 
@@ -40,6 +45,8 @@ class NodeObserver:
     def __init__(self, host: Host) -> None:
         self._host = host
         self._cpu_times_ns: dict[int, int] = {}
+        self._disks: dict[str, list[str]] = {}
+        """The names of a guest's disks, by what its status file says of them."""
         self._observations = 0
         self._observed_at = host.wall_clock()
 
@@ -48,6 +55,7 @@ class NodeObserver:
         since, self._observed_at = self._observed_at, self._host.wall_clock()
         guests: dict[str, dict[str, object]] = {}
         used: dict[int, int] = {}
+        started = [each.guest for each in started_domains.read_others(self._host, "")]
         for pid in qemu_process.find_all_processes(self._host):
             guest = qemu_process.guest_of_process(self._host, pid)
             if guest is None or guest.is_proof:
@@ -60,6 +68,8 @@ class NodeObserver:
                 macs = qemu_process.mac_addresses(cmdline)
                 shown.update({"pid": pid, "executes": bool(shown["executes"]) or executes, "macs": macs})
                 shown.update(self._read_libvirt_status(guest, pid), migrated="-incoming" in cmdline)
+                shown["disks"] = self._name_disks(guest)
+                shown["in_cluster"] = any(qemu_process.is_same_guest(each, guest) for each in started)
         self._cpu_times_ns = used
         observation = {"at": round(self._host.wall_clock(), 3), "since": round(since, 3), "guests": guests}
         if self._observations % KERNEL_QUERY_EVERY == 0:
@@ -72,6 +82,22 @@ class NodeObserver:
         status = qemu_process.read_status(self._host, guest)
         is_running = status is not None and status.pid == pid and status.state == "running"
         return {"runs": is_running, "agent": qemu_process.read_agent_channel(self._host, guest.name) == "connected"}
+
+    def _name_disks(self, guest: GuestIdentity) -> list[str]:
+        """Return the disks that a guest writes to alone, in words that are equal on two nodes only for one disk."""
+        xml = qemu_process.read_status_xml(self._host, guest)
+        key = f"{guest.uuid} {qemu_process.parse_disks(xml)}"
+        if key not in self._disks:
+            try:
+                places = find_places(self._host, xml)
+            except DomainXmlError:
+                return []
+            self._disks[key] = []
+            for disk in (each.disk for each in find_written_disks(self._host, xml)):
+                place = disk_places.describe_place(places.get(disk.path, ""), self._host.name())
+                label = disk.path or disk.image.label
+                self._disks[key].append(f"{label} ({place})" if place else label)
+        return self._disks[key]
 
     def _query_kernel(self) -> dict[str, object]:
         """Ask the kernel, by processes, for addresses and DRBD; what they show was at some moment meanwhile."""

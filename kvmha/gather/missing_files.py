@@ -14,7 +14,7 @@ from kvmha.storage.claims import read_claims
 from kvmha.storage.disks import POOL_FOLDERS, find_disks
 from kvmha.storage.image_files import read_named_files
 from kvmha.storage.locks import guest_lock_s
-from kvmha.storage.places import find_places
+from kvmha.storage.places import read_places
 from kvmha.tools.domain import find_attribute, parse_nvram, parse_tree
 from kvmha.tools.domain.disks import Disk, Image
 from kvmha.tools.domain.start_needs import parse_start_needs
@@ -90,7 +90,7 @@ def _check_files(
         missing=find_missing_files(host, xml, base, *others, made=made),
         lock_s=guest_lock_s(host, xml, parse_paths(xml).values()),
         claims=read_claims(host, xml),
-        places=find_places(host, xml),
+        places=read_places(host, xml),
         secrets=read_guest_secrets(host, xml),
     ), xml
 

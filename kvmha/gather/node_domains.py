@@ -12,7 +12,7 @@ import os
 import threading
 
 from kvmha.facts.records import GUEST_AGENTS, UUID, definition_path
-from kvmha.gather import read_definition
+from kvmha.gather import disk_writers, read_definition
 from kvmha.gather.guest_processes import libvirt_uri, query_status
 from kvmha.gather.missing_files import LIBVIRT_FOLDER, URI
 from kvmha.host import CommandError
@@ -31,6 +31,7 @@ if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.policy.guest import GuestState
     from kvmha.policy.node_facts import GuestDefinition
+    from kvmha.policy.run_state import DiskWriter
     from kvmha.tools.pacemaker.cib import Cib, Resource
     from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 
@@ -83,11 +84,11 @@ class NodeDomains:
         known = {definition.path: definition for definition in definitions}
         identities = {guest.id: _read_identity(host, guest, known) for guest in guests}
         first = self._query_nodes(host, uris, offline)
-        copies = _match(identities, first, status)
+        copies = _match(identities, first)
         if doubted := [name for name in copies if _differs(name, copies[name], first, status)]:
             host.sleep(SECOND_ROUND_S)
             second = self._query_nodes(host, {node: uris[node] for node in first.domains}, offline)
-            again = _match(identities, second, status)
+            again = _match(identities, second)
             later = _query_again(host)
             for name in doubted:
                 if later is None or later.resource(name) != status.resource(name) or again.get(name) != copies[name]:
@@ -103,7 +104,20 @@ class NodeDomains:
         }
         unasked = tuple(node for node in nodes if node not in first.domains and node not in silent)
         answered = tuple(node for node in nodes if node in first.domains)
-        return LibvirtAnswers(answered=answered, silent=silent, unasked=unasked, copies=copies)
+        read = {guest.id: known[path] for guest in guests if (path := definition_path(guest.params)) in known}
+        unknown = {node: _select_unknown(domains, identities.values()) for node, domains in first.domains.items()}
+        writers = _find_writers(host, live, status, read, _query_definitions(host, uris, unknown)) if read else {}
+        return LibvirtAnswers(answered=answered, silent=silent, unasked=unasked, copies=copies, disk_writers=writers)
+
+    def list_others(self, host: Host, live: Cib, status: ClusterStatus, node: str) -> tuple[str, ...]:
+        """Return the domains of a node that the cluster does not run there. Raises CommandError."""
+        guests = [each for each in map(live.effective, live.primitives()) if each.agent in GUEST_AGENTS]
+        uri = _choose_uris(host, guests, [node]).get(node)
+        if uri is None:
+            return ()
+        own = [_read_identity(host, guest, {}) for guest in guests if node in _find_nodes(status, guest.id)]
+        others = _select_unknown(self._query_node(host, node, uri, is_online=True), own)
+        return tuple(sorted(domain.name for domain in others))
 
     def _query_nodes(self, host: Host, uris: Mapping[str, str], offline: Collection[str]) -> _Round:
         calls = [
@@ -150,9 +164,12 @@ def _may_run(live: Cib, guest: Resource, node: str, status: ClusterStatus) -> bo
     """Tell whether a node is of use to a guest; one that is there for its vote alone may have no libvirt."""
     if node in _find_nodes(status, guest.id):
         return True
-    bans = (each for each in live.locations if each.node == node and each.score == "-INFINITY")
     is_standby = any(each.name == node and each.is_standby for each in status.nodes)
-    return not is_standby and all(ban.resource != guest.id for ban in bans)
+    return not is_standby and not _is_banned(live, guest.id, node)
+
+
+def _is_banned(live: Cib, guest: str, node: str) -> bool:
+    return any((each.resource, each.node, each.score) == (guest, node, "-INFINITY") for each in live.locations)
 
 
 def _choose_uris(host: Host, guests: list[Resource], nodes: list[str]) -> dict[str, str]:
@@ -164,7 +181,7 @@ def _choose_uris(host: Host, guests: list[Resource], nodes: list[str]) -> dict[s
     except libvirt.LibvirtMissing:
         return {}
     here = own_name(host, nodes)
-    params = max(guests, key=lambda guest: is_true(guest.meta.get("allow-migrate", ""))).params
+    params = max(guests, key=lambda guest: is_true(guest.meta.get("allow-migrate", ""))).params if guests else {}
     uris = {node: URI if node == here else libvirt_uri(params, node) for node in nodes}
     is_root = _is_root()
     return {
@@ -185,19 +202,58 @@ def _read_identity(host: Host, guest: Resource, known: Mapping[str, GuestDefinit
     return GuestIdentity(uuid=domain.lower()) if UUID.fullmatch(domain) else GuestIdentity(name=domain)
 
 
-def _match(
-    identities: Mapping[str, GuestIdentity], answers: _Round, status: ClusterStatus
-) -> dict[str, dict[str, GuestState]]:
-    """Return the copies of each guest by node: by UUID, and by name on its own node or where it has no UUID."""
+def _select_unknown(domains: Iterable[GuestIdentity], guests: Iterable[GuestIdentity]) -> list[GuestIdentity]:
+    labels = {label for guest in guests for label in (guest.name, guest.uuid)}
+    return [domain for domain in domains if labels.isdisjoint((domain.name, domain.uuid))]
+
+
+def _query_definitions(
+    host: Host, uris: Mapping[str, str], domains: Mapping[str, list[GuestIdentity]]
+) -> dict[tuple[str, str], str]:
+    """Return the definitions of running domains by node and name, as far as their daemons answer."""
+
+    def query(node: str) -> dict[tuple[str, str], str]:
+        connection = libvirt.Libvirt(host, uris[node], lambda: ANSWER_S)
+        connection.is_read_only = True
+        return {(node, domain.name): xml for domain in domains[node] if (xml := connection.live_definition(domain))}
+
+    calls = [functools.partial(query, node) for node in domains if domains[node]]
+    answers = host.call_in_parallel(calls, what="libvirt", timeout=ANSWER_S) if calls else []
+    return {key: xml for answer in answers if isinstance(answer, dict) for key, xml in answer.items()}
+
+
+def _find_writers(
+    host: Host,
+    live: Cib,
+    status: ClusterStatus,
+    guests: Mapping[str, GuestDefinition],
+    unknown: Mapping[tuple[str, str], str],
+) -> dict[str, tuple[DiskWriter, ...]]:
+    writers: dict[str, tuple[DiskWriter, ...]] = {}
+    for (node, domain), xml in sorted(unknown.items()):
+        is_here = node == own_name(host, (each.name for each in status.nodes))
+        claims = disk_writers.read_disk_claims(host, xml, is_here=is_here)
+        for name, definition in guests.items():
+            runs_there = node in _find_nodes(status, name)
+            for writer in disk_writers.find_writers(
+                definition, domain, node, claims, runs_there=runs_there, is_banned=_is_banned(live, name, node)
+            ):
+                writers[name] = (*writers.get(name, ()), writer)
+    return writers
+
+
+def _match(identities: Mapping[str, GuestIdentity], answers: _Round) -> dict[str, dict[str, GuestState]]:
+    """Return the copies of each guest by node: by UUID, and by name unless that domain is another guest."""
+    uuids = {identity.uuid for identity in identities.values()}
     copies: dict[str, dict[str, GuestState]] = {name: {} for name, each in identities.items() if each.label}
     for node, domains in answers.domains.items():
         by_uuid = {domain.uuid: state for domain, state in domains.items()}
-        by_name = {domain.name: state for domain, state in domains.items()}
+        by_name = {domain.name: state for domain, state in domains.items() if domain.uuid not in uuids}
         for name, on_nodes in copies.items():
             identity = identities[name]
             if identity.uuid in by_uuid:
                 on_nodes[node] = by_uuid[identity.uuid]
-            elif identity.name in by_name and (not identity.uuid or node in _find_nodes(status, name)):
+            elif identity.name in by_name:
                 on_nodes[node] = by_name[identity.name]
     return copies
 

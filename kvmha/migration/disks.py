@@ -14,7 +14,7 @@ from kvmha.policy.disk_copy_plan import DiskCopyContext, DiskFile
 from kvmha.policy.failover import UP_TO_DATE_SCORE
 from kvmha.policy.migration_preflight import DrbdDisk
 from kvmha.storage.disks import find_disks
-from kvmha.storage.places import find_places
+from kvmha.storage.places import read_places_within
 from kvmha.tools import drbd
 from kvmha.tools.domain import DomainXmlError
 from kvmha.tools.domain.disks import parse_disks
@@ -160,7 +160,7 @@ def find_own_disks(context: MigrationContext, guest: GuestResource, xml: str, ta
     record = next(filter(None, map(records.get, names)), None)
     if record is None or not xml or "--copy-storage" in guest.param("migrate_options"):
         return ()
-    places = find_places(context.host, xml)
+    places = read_places_within(context.host, xml, MISSING_FILES_TIMEOUT_S)
     return disk_places.find_other_disks(record, target, places if target == context.here else dict.fromkeys(places, ""))
 
 

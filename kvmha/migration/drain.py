@@ -9,6 +9,7 @@ from kvmha.description import primary_role
 from kvmha.description.resource_ids import drbd_device_id
 from kvmha.errors import UserError, advise_again
 from kvmha.gather import update_record
+from kvmha.gather.node_domains import NodeDomains
 from kvmha.host import CommandError
 from kvmha.interruption import Interruptible, Undisturbed
 from kvmha.migration import disks, placement_check
@@ -177,6 +178,18 @@ def plan_drain(
         refusals=refusals,
         predictions={guest: prediction for guest, prediction in chosen.items() if prediction is not None},
     )
+
+
+def name_other_domains(context: MigrationContext, node: str, warn: Callable[[str], None]) -> tuple[str, ...]:
+    """Warn of each domain of a node that the cluster does not run, and so does not move; return their names."""
+    try:
+        names = NodeDomains().list_others(context.host, context.cib, context.status, node)
+    except CommandError as error:
+        warn(f"{node}: not known whether domains outside the cluster run there: {error}")
+        return ()
+    for name in names:
+        warn(f"{name}: stays on {node}, as the cluster does not run this domain (shut it down before a reboot)")
+    return names
 
 
 def _plan_guest(

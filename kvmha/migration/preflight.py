@@ -233,6 +233,8 @@ def _gather_libvirt(context: MigrationContext, guest: GuestResource, node: str, 
 
     def has_copy() -> bool:
         copy = libvirt.domain(guest.identity)
+        if copy is None and guest.identity.name and guest.identity.uuid:
+            copy = libvirt.domain(guest.identity.replace(uuid=""))
         return copy is not None and copy.is_active
 
     return LibvirtNode(

@@ -49,7 +49,7 @@ def _may_be_chosen(cluster: placement.PlacementCluster, guest: str, node: str) -
 def _find_mistakes(
     status: ProtectionStatus, snapshot: ClusterSnapshot, answers: LibvirtAnswers
 ) -> Iterator[ProtectionPoint]:
-    """Yield the first guest that runs where the cluster does not have it, and the first that is gone."""
+    """Yield the guests that run where the cluster does not have them, by any name, and those that are gone."""
     strays = [
         (guest.name, node)
         for guest in list_cluster_guests(snapshot)
@@ -59,6 +59,10 @@ def _find_mistakes(
         message = "; ".join(f"{name} runs on {node}, where the cluster has not started it" for name, node in strays)
         remedy = f"shut {name} down; " + advise("virsh list", "shows its domain", node=node)
         yield ProtectionPoint(name=POINT, level=BAD, said=message, remedy=remedy, guests=tuple(dict(strays)))
+    for name in sorted(answers.disk_writers.keys() - set(status.double_runs)):
+        writer = answers.disk_writers[name][0]
+        remedy = advise(("virsh", "shutdown", writer.domain), node=writer.node, condition=f"before {name} starts,")
+        yield ProtectionPoint(name=POINT, level=BAD, said=f"{name}: {writer.said}", remedy=remedy, guests=(name,))
     gone = [guest for guest in status.guests if guest.run_state == run_state.GONE]
     for guest in gone[:1]:
         remedy = advise(f"kvmha guest stop {guest.name}", condition="unless its monitor finds that:")

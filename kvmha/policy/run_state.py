@@ -33,6 +33,19 @@ IN_TRANSIT = ("migration", "post-copy", "post-copy failed", "starting up")
 """libvirt's reasons for the pause of a copy that waits for its memory, or has sent it."""
 
 
+class DiskWriter(Record):
+    """A domain that the cluster does not know, and that writes to a disk of a guest: a second copy by another name."""
+
+    domain: str
+    node: str
+    disk: str
+
+    @property
+    def said(self) -> str:
+        """What it does, in words that follow the guest's name."""
+        return f"the domain {self.domain} on {self.node}, which the cluster does not know, writes to {self.disk}"
+
+
 class LibvirtAnswers(Record):
     """What the libvirt daemons of the nodes have of the cluster's guests."""
 
@@ -43,6 +56,8 @@ class LibvirtAnswers(Record):
     """Nodes that are online, and whose daemon this user has no way to."""
     copies: Mapping[str, Mapping[str, GuestState]] = {}
     """By guest and by node, its active domains. A guest that is left out changed meanwhile, or cannot be identified."""
+    disk_writers: Mapping[str, tuple[DiskWriter, ...]] = {}
+    """By guest."""
 
 
 class ClusterGuest(Record):
@@ -89,6 +104,8 @@ def judge_run_state(guest: ClusterGuest, answers: LibvirtAnswers) -> tuple[str, 
     nodes = find_copies(guest, answers)
     if len(nodes) > 1:
         return TWICE, f"it runs on {' and '.join(nodes)}"
+    if guest.nodes and guest.name in answers.disk_writers:
+        return TWICE, answers.disk_writers[guest.name][0].said
     if guest.pending:
         return guest.pending.lower(), ""
     if guest.is_lost:

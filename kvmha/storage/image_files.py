@@ -49,6 +49,11 @@ def read_named_files(host: Host, disk: Disk) -> NamedFiles:
     return NamedFiles(parts=parts, below=tuple(below))
 
 
+def read_parts(host: Host, image: Image) -> tuple[Image, ...]:
+    """Return the data file or the extents of an image, as far as its header can be read."""
+    return _read_header(host, image)[0]
+
+
 def _read_header(host: Host, image: Image) -> tuple[tuple[Image, ...], Image | None]:
     """Return the parts of an image, and the image below it."""
     try:

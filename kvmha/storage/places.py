@@ -1,11 +1,14 @@
-"""The places of a guest's written disks on this node (policy/disk_places). No storage is touched."""
+"""The places of a guest's written disks on this node (policy/disk_places)."""
 
 from __future__ import annotations
 
+from kvmha.host import CommandTimeout
 from kvmha.policy.disk_places import OWN, SHARED
-from kvmha.storage.disks import find_written_disks
+from kvmha.storage.disks import WrittenDisk, find_written_disks
+from kvmha.storage.image_files import read_parts
 from kvmha.tools.block import block_device
 from kvmha.tools.block.block_device import BLOCK
+from kvmha.tools.domain.disks import Disk, Image
 from kvmha.tools.linux import mountinfo
 
 TYPE_CHECKING = False
@@ -13,7 +16,6 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from kvmha.host import Host
-    from kvmha.storage.disks import WrittenDisk
     from kvmha.tools.linux.mountinfo import Mount
 
 IN_CONTAINER = "/run/systemd/container"
@@ -24,8 +26,43 @@ ZFS_VOLUME = "zd"
 
 
 def find_places(host: Host, xml: str) -> dict[str, str]:
-    """Return the place of each written disk by its path; empty where it is not known. Raises DomainXmlError."""
+    """Return the place of each written disk by its path; empty where it is not known. Raises DomainXmlError.
+
+    No storage is touched.
+    """
     return {each.disk.path: _find_place(host, each) for each in find_written_disks(host, xml) if each.disk.path}
+
+
+def read_places(host: Host, xml: str) -> dict[str, str]:
+    """Return the same, and the unshared files and devices that shared disks lead to, by a link or an image's header.
+
+    These have their own paths, so that they contradict no earlier record. Storage whose server is away makes it wait.
+    """
+    places = find_places(host, xml)
+    mounts = mountinfo.read(host)
+    for disk in (each.disk for each in find_written_disks(host, xml) if places.get(each.disk.path) == SHARED):
+        for image in (disk.image, *read_parts(host, disk.image)):
+            path, mount = mountinfo.resolve_path(host, image.path, mounts, may_hang=True)
+            if path.startswith("/dev/"):
+                # Each node numbers its devices itself.
+                target = Image(kind="block", path=host.link(image.path) if image is disk.image else image.path)
+            else:
+                target = Image(kind="file", path=path)
+            place = _find_place(host, WrittenDisk(disk=Disk(image=target), mount=mount))
+            if place not in ("", SHARED):
+                places[target.path] = place
+    return places
+
+
+def read_places_within(host: Host, xml: str, timeout: float) -> dict[str, str]:
+    """Return what read_places does; if the storage does not answer in time, what find_places does."""
+    places = find_places(host, xml)
+    if SHARED not in places.values():
+        return places
+    try:
+        return host.call_with_timeout(lambda: read_places(host, xml), what="storage", timeout=timeout)
+    except CommandTimeout:
+        return places
 
 
 def _find_place(host: Host, written: WrittenDisk) -> str:

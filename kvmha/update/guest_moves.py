@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from kvmha.errors import UserError
 from kvmha.migration.context import MigrationContext
-from kvmha.migration.drain import CLAIM_WAIT_S, Drain, claim_node, plan_drain, undrain
+from kvmha.migration.drain import CLAIM_WAIT_S, Drain, claim_node, name_other_domains, plan_drain, undrain
 from kvmha.migration.migrate import plan_migration, run_migration
 from kvmha.nodes.access import NodeAccess
 from kvmha.nodes.lock import HeldError
@@ -65,6 +65,7 @@ class GuestMoves:
         else:
             with claim_node(self.host, node, self.reporter.progress, waits=True) as (context, _operation):
                 planned = plan_drain(context, node)
+                name_other_domains(context, node, self.reporter.warning)
                 if planned.refusals:
                     raise UserError(f"{node}: cannot be drained: {'; '.join(planned.refusals)}")
                 result = Drain(context, node, planned.plan, self.reporter).run()

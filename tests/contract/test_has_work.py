@@ -47,6 +47,7 @@ class Node:
         self.put("/has-work", re.sub(r"(?<=[ =])/(etc|var|run|proc|sys|dev(?=/bus))/", rf"{folder}/\1/", text))
         self.answer(systemctl="", crm_node="echo n1", crmadmin="echo 'Designated Controller is: n2'", lvs="")
         self.answer(crm_attribute="exit 105", cibadmin="exit 105", **{"corosync-quorumtool": "echo n1 n2"})
+        self.answer(bridge="", attrd_updater="")
         stored_description.write(self.root, PLAIN)
 
     def put(self, path, text):
@@ -250,6 +251,13 @@ def test_the_watch_rests_until_a_carrier_or_the_configuration_changes(node):
     assert is_started_once()
     node.put("/sys/class/net/eth0/carrier", "0\n")
     assert is_started_once()
+    for name in ("br0/ifindex", "br0/brif/vnet0", "vnet1/master", "br0/bridge/stp_state", "br0/bridge/vlan_filtering"):
+        node.put(f"/sys/class/net/{name}", "1\n")
+        assert is_started_once()
+    node.put("/run/openvswitch/db.sock", "")
+    for program in ("ovs-vsctl", "bridge", "attrd_updater"):
+        node.answer(**{program: "echo another answer"})
+        assert is_started_once()
     node.root.set("epoch", "99")
     assert is_started_once()
     for device in (

@@ -2130,6 +2130,14 @@ network-cut-own-node:
   tests:
     - sim/test_same_things.py::test_a_guest_that_cannot_migrate_live_stays_and_runs_on
 
+port-unknown-vlans:
+  harm: a guest of a VLAN is put back into the untagged network
+  file: tools/network/guest_ports.py
+  text: 'if is_filtering and vlans is None:'
+  instead: 'if False:'
+  tests:
+    - unit/tools/network/test_guest_ports.py::test_no_port_is_put_into_the_untagged_network
+
 secret-differs:
   harm: a guest is added although one node has a wrong passphrase
   file: admission/same_things.py

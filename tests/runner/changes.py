@@ -65,7 +65,7 @@ TESTS = {
     "cluster-templates/": "contract/templates lab/contract_in_node lab/failover lab/rendered_scripts",
     "cockpit/": "lab/cockpit* contract/page_programs",
     "handlers/": "lab/drbd/faults",
-    "kvmha/tools/network/": "contract/vlan_bridges zoo/* lab/contract_in_node lab/debian_13",
+    "kvmha/tools/network/": "contract/vlan_bridges contract/guest_ports zoo/* lab/contract_in_node lab/debian_13",
     "packaging/": "contract/packages lab/upgrade lab/release_upgrade lab/site_upgrade",
     "packaging/ansible/": "lab/ansible",
     "packaging/prometheus/": "contract/recorded_metrics lab/monitoring",

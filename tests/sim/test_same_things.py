@@ -6,12 +6,14 @@ The invariants fail a test as soon as a guest's QEMU ends without an order.
 from __future__ import annotations
 
 import json
+import struct
 
 import pytest
 
 from kvmha.policy import disk_places
+from kvmha.tools.qemu import qemu_img
 from tests.sim import clusters, invariants
-from tests.sim.files import Folder
+from tests.sim.files import Folder, Link
 from tests.sim.tools import images, timers
 from tests.sim.tools.links import Links
 
@@ -79,6 +81,30 @@ def test_a_disk_that_each_node_has_for_itself_is_an_objection_unless_the_guest_s
     assert "local-disk" not in find_rules(world)
     assert describe_guest(world, "ledger")["usual_s"] is None
     assert f"{LOCAL} is no shared disk" in world.kvmha("n1", "guest set ledger nodes=n1,n2", rc=2).err
+
+
+@pytest.mark.parametrize("name", ["fast/ledger.raw", "ledger.qcow2"], ids=["link", "data file"])
+def test_a_path_on_the_share_that_leads_to_a_local_file_is_an_objection(name):
+    world = with_copies()
+    files = world.nodes["n1"].files
+    files.put(f"{clusters.SHARED}/fast", Link(LOCAL.rpartition("/")[0]))
+    header = b"QFI\xfb\0\0\0\3".ljust(100, b"\0") + struct.pack(">3I", 104, qemu_img.DATA_FILE, len(LOCAL))
+    files.put(f"{clusters.SHARED}/ledger.qcow2", (header + LOCAL.encode()).ljust(512, b"\0"))
+    disk = clusters.DISK.format(image_format=name.partition(".")[2], path=f"{clusters.SHARED}/{name}", target="vda")
+    files.put("/root/ledger.xml", clusters.DOMAIN.format(name="ledger", uuid=UUID, disks=disk))
+    assert f"{LOCAL} is no shared disk" in world.kvmha("n1", "guest add /root/ledger.xml --dry-run", rc=2).err
+
+
+def test_a_failover_starts_no_old_copy_behind_a_link_on_the_share():
+    world = with_copies()
+    files = world.nodes["n1"].files
+    path = f"{clusters.SHARED}/ledger.raw"
+    files.put(path, Link(LOCAL))
+    files.put("/root/ledger.xml", files.read("/root/ledger.xml").decode().replace(LOCAL, path))
+    world.kvmha("n1", "guest add /root/ledger.xml prefers=n2 --override", rc=0)
+    lose(world, "n2")
+    assert invariants.find_places(world) == {}
+    assert f"last wrote {LOCAL} on storage of n2 alone" in world.story()
 
 
 def test_a_guest_on_a_local_disk_is_an_error_has_no_recovery_and_is_not_moved():

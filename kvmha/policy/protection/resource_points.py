@@ -161,6 +161,19 @@ def _describe_failure(failure: FailedOperation) -> str:
     return f"{failure.resource} {failure.operation} on {failure.node}{reason}"
 
 
+def _describe_double_run(guest: ClusterGuest, answers: LibvirtAnswers) -> str:
+    nodes = run_state.find_copies(guest, answers)
+    if len(nodes) < 2 and guest.name in answers.disk_writers:
+        return f"{guest.name} runs twice: {answers.disk_writers[guest.name][0].said}"
+    return f"{guest.name} runs on more than one node ({', '.join(nodes)})"
+
+
+def _list_second_copies(guest: ClusterGuest, answers: LibvirtAnswers) -> list[tuple[str, str]]:
+    """Return the domain and the node of each copy that the cluster has not started."""
+    strays = [(guest.name, node) for node in run_state.find_strays(guest, answers)]
+    return strays + [(writer.domain, writer.node) for writer in answers.disk_writers.get(guest.name, ())]
+
+
 def judge_actions(snapshot: ClusterSnapshot, twice: Sequence[ClusterGuest], answers: LibvirtAnswers) -> ProtectionPoint:
     """Say what runs twice, is blocked, has failed or is under way. A start, a stop and a pause are no faults."""
     failures = [failure for failure in snapshot.failures if not failure.is_pause]
@@ -175,10 +188,7 @@ def judge_actions(snapshot: ClusterSnapshot, twice: Sequence[ClusterGuest], answ
         "degraded": [_describe_failure(failure) for failure in failures if failure.rc in DEGRADED],
         "under way": [f"{resource.name} {resource.pending.lower()}" for resource in busy],
     }
-    parts = [
-        f"{guest.name} runs on more than one node ({', '.join(run_state.find_copies(guest, answers))})"
-        for guest in twice
-    ]
+    parts = [_describe_double_run(guest, answers) for guest in twice]
     parts += [f"{len(items)} {kind}: {format_first_three(items)}" for kind, items in kinds.items() if items]
     broken = [*(guest.name for guest in twice), *stuck, *(failure.resource for failure in failures)]
     point = ProtectionPoint(
@@ -192,7 +202,7 @@ def judge_actions(snapshot: ClusterSnapshot, twice: Sequence[ClusterGuest], answ
         return point
     remedies = [advise(f"kvmha log --guest {broken[0]}", "shows why")] if broken else []
     remedies += [_advise_clearing(snapshot, broken[0])] if broken and not twice else []
-    for node in run_state.find_strays(twice[0], answers)[:1] if twice else ():
-        destroy = advise(f"virsh destroy {twice[0].name}", node=node)
+    for domain, node in _list_second_copies(twice[0], answers)[:1] if twice else ():
+        destroy = advise(("virsh", "destroy", domain), node=node)
         remedies = ["at once, " + destroy, "then check the guest's file systems"]
     return point.replace(level=BAD if twice or stuck else REDUCED, remedy=join("; ", filter(None, remedies)))

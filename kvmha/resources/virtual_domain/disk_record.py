@@ -13,7 +13,7 @@ from kvmha.ocf.agent import OcfError
 from kvmha.policy import disk_places
 from kvmha.policy.disk_places import OWN, SHARED, DiskRecord
 from kvmha.storage import left_disks
-from kvmha.storage.places import find_places
+from kvmha.storage.places import read_places_within
 from kvmha.tools.pacemaker import cluster_mounts, crm_attribute, guest_definitions
 
 TYPE_CHECKING = False
@@ -73,7 +73,8 @@ def record_arrival(agent: VirtualDomain, xml: str) -> None:
 
 def _find_places(agent: VirtualDomain, xml: str) -> dict[str, str]:
     """Return none for a guest that is started by hand, past the cluster; only its scheduler names the node's id."""
-    return find_places(agent.host, xml) if "on_node_uuid" in agent.env.meta else {}
+    limit = min(LIMIT_S, agent.time_left() / 4)
+    return read_places_within(agent.host, xml, limit) if "on_node_uuid" in agent.env.meta else {}
 
 
 def _query_cluster(agent: VirtualDomain, key: str, places: dict[str, str]) -> tuple[dict[str, str], DiskRecord | None]:

@@ -6,11 +6,14 @@ from functools import partial
 
 from kvmha import nodes
 from kvmha.host import CommandError, CommandTimeout
+from kvmha.ocf.agent import OcfError
 from kvmha.policy import start_checks
 from kvmha.policy.start_checks import PeerNode
 from kvmha.record import Record
 from kvmha.resources.virtual_domain import guest_name, migration_parameters
 from kvmha.tools import libvirt
+from kvmha.tools.domain import DomainXmlError
+from kvmha.tools.domain.disks import parse_disks
 from kvmha.tools.pacemaker import crm_mon, promotion_constraints
 
 TYPE_CHECKING = False
@@ -184,8 +187,26 @@ def _is_active(agent: VirtualDomain, guest: GuestIdentity, node: str, limit: flo
     host = agent.host
     deadline = host.now() + limit
     uri = migration_parameters.peer_uri(agent, node)
-    domain = libvirt.Libvirt(host, uri, lambda: max(deadline - host.now(), 0.0)).domain(guest)
-    return domain is not None and domain.is_active
+    peer = libvirt.Libvirt(host, uri, lambda: max(deadline - host.now(), 0.0))
+    domain = peer.domain(guest)
+    return _has_namesake_on_disk(agent, guest, peer) if domain is None else domain.is_active
+
+
+def _has_namesake_on_disk(agent: VirtualDomain, guest: GuestIdentity, peer: libvirt.Libvirt) -> bool:
+    """Tell whether a peer runs the guest under another UUID, as virsh does with a file that has none.
+
+    The name alone keeps no guest from its failover.
+    """
+    try:
+        namesake = peer.domain(guest.replace(uuid="")) if guest.name and guest.uuid else None
+        xml = peer.live_definition(namesake.identity) if namesake is not None and namesake.is_active else None
+        return xml is not None and not _list_written(xml).isdisjoint(_list_written(agent.read_definition().xml))
+    except (CommandError, DomainXmlError, OcfError):
+        return False
+
+
+def _list_written(xml: str) -> set[str]:
+    return {disk.image.label for disk in parse_disks(xml) if disk.is_written and not disk.is_shareable} - {""}
 
 
 def _peer_of(agent: VirtualDomain, status: ClusterStatus, node: NodeStatus) -> PeerNode:

@@ -108,8 +108,8 @@ def mount_of(mounts: Sequence[Mount], path: str) -> Mount | None:
     return found
 
 
-def resolve_path(host: Host, path: str, mounts: Sequence[Mount]) -> tuple[str, Mount | None]:
-    """Return a path without symbolic links, and its mount; not followed further where a look might hang."""
+def resolve_path(host: Host, path: str, mounts: Sequence[Mount], *, may_hang: bool = False) -> tuple[str, Mount | None]:
+    """Return a path without symbolic links, and its mount; links on a server are followed only with may_hang."""
     parts, real, links = path.split("/")[::-1], "", 0
     while parts:
         part = parts.pop()
@@ -119,7 +119,7 @@ def resolve_path(host: Host, path: str, mounts: Sequence[Mount]) -> tuple[str, M
             real = real.rpartition("/")[0]
             continue
         mount = mount_of(mounts, f"{real}/{part}")
-        if mount is not None and mount.may_hang:
+        if mount is not None and mount.may_hang and not may_hang:
             return "/".join((real, part, *parts[::-1])), mount
         link = host.link(f"{real}/{part}")
         links += bool(link)

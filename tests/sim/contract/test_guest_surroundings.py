@@ -10,9 +10,10 @@ import struct
 
 import pytest
 
+from kvmha.gather.node_bridges import gather_bridges
 from kvmha.host import Host
 from kvmha.storage import full_storage
-from kvmha.tools.network import guest_networks, rtnetlink
+from kvmha.tools.network import guest_networks, guest_ports, rtnetlink
 from kvmha.tools.qemu import qemu_process
 from tests.sim.contract import test_libvirt
 from tests.sim.contract.test_libvirt import MIB, URI, WEB1, daemons, two_nodes
@@ -98,6 +99,18 @@ class Real(test_libvirt.Real):
     def set_carrier(self, _name, is_on):
         self.run("ip", "link", "set", "switch", "up" if is_on else "down")
 
+    def restart_network(self):
+        for name in ("br1", "br2"):
+            self.run("ip", "link", "delete", name)
+            self.add_bridge(name, has_uplink=False)
+        self.run("ip", "link", "set", "eth1", "master", "br1")
+
+    def start_spanning_tree(self, name):
+        self.run("ip", "link", "set", name, "type", "bridge", "stp_state", "1")
+
+    def lose_uplinks(self):
+        self.run("ip", "link", "set", "eth1", "nomaster")
+
 
 class Played(test_libvirt.Played):
     def make_storage(self, path, _stack):
@@ -132,7 +145,16 @@ class Played(test_libvirt.Played):
         self.host.node.part(Links).add_bridge(name, has_uplink=has_uplink)
 
     def set_carrier(self, name, is_on):
-        self.host.node.part(Links).carriers[name] = is_on
+        self.host.node.part(Links).set_carrier(name, is_on)
+
+    def restart_network(self):
+        self.host.node.part(Links).restart()
+
+    def start_spanning_tree(self, name):
+        self.host.node.part(Links).start_spanning_tree(name)
+
+    def lose_uplinks(self):
+        self.host.node.part(Links).lose_uplinks()
 
 
 def write_once(bench, number, name, policy="", *, is_allocated=False, then=0):
@@ -213,8 +235,6 @@ def full_storage_and_dd(bench):
 
 
 def bridges(bench):
-    """The ports of guests are not played: with them, what the product makes of the links is still the same."""
-
     def read_links():
         names = {link.index: link.name for link in rtnetlink.links()}
         return {
@@ -226,6 +246,10 @@ def bridges(bench):
     def judge():
         links = rtnetlink.links()
         return [guest_networks.why_cut(bench.host, name, links, timeout=60.0) for name in ("br1", "br2", "br9")]
+
+    def judge_ports():
+        reasons = [guest_ports.why_detached(bench.host, port, rtnetlink.links()) for port in ports]
+        return reasons, sorted(bench.host.list_names("/sys/class/net/br1/brif"))
 
     def set_carrier(is_on, *names):
         bench.set_carrier("br1", is_on)
@@ -242,6 +266,15 @@ def bridges(bench):
     for is_on in (False, True):
         set_carrier(is_on, "eth1")
         yield "with a guest", read_links()["eth1"], judge()
+    ports = guest_ports.parse_ports(qemu_process.read_status_xml(bench.host, WEB1))
+    yield "its ports", [(port.name, port.bridge) for port in ports], judge_ports()
+    bench.restart_network()
+    yield "restarted", judge_ports(), judge()
+    yield "put back", [guest_ports.put_back(bench.host, port) for port in ports], judge_ports()
+    bench.start_spanning_tree("br1")
+    yield "spanning tree", gather_bridges(bench.host, ("br1", "br2"))
+    bench.lose_uplinks()
+    yield "no uplink", gather_bridges(bench.host, ("br1", "br2")), judge()
     domain.destroy()
 
 
@@ -264,6 +297,10 @@ def virsh(bench):
 def test_a_played_guest_meets_what_a_real_one_does(scenario, daemons, tmp_path_factory):
     folder = str(tmp_path_factory.mktemp("images"))
     played = run_played(lambda host, _folder: scenario(Played(host, folder, "")), folder, two_nodes(folder))
-    with daemons[0], daemons[0].in_network():
+    with daemons[0], daemons[0].in_network(), contextlib.ExitStack() as stack:
+        if scenario is bridges:
+            # That of the daemon's network.
+            Host().run("mount", "-t", "sysfs", "sysfs", "/sys", timeout=60)
+            stack.callback(Host().run, "umount", "/sys", timeout=60)
         real = list(scenario(Real(Host(), folder, "")))
     assert_same(played, real)

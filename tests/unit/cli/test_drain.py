@@ -27,7 +27,7 @@ def asked(mocker):
     context = SimpleNamespace(
         host=FakeHost(), check_node=lambda name: name, nodes=(), guests_on=lambda _node: (),
         status=SimpleNamespace(node=lambda _name: status, resources=()),
-        cib=SimpleNamespace(properties={}, colocations=(), primitives=tuple),
+        cib=SimpleNamespace(properties={}, colocations=(), primitives=tuple, effective=None),
     )  # fmt: skip
     plan = drain_plan.DrainPlan(
         items=(), refusals=(drain_plan.StuckGuest(guest="web2", reasons=("n2: short of 1.0 GiB for web2",)),),

@@ -6,7 +6,14 @@ import pytest
 
 from kvmha.cli.main import main
 from kvmha.drill import double_run
+from kvmha.drill.cluster_watch import SecondCopies
+from kvmha.drill.node_observer import NodeObserver
+from kvmha.resources.virtual_domain import started_domains
 from kvmha.tools.corosync import corosync_conf
+from kvmha.tools.linux import mountinfo
+from kvmha.tools.network import ip_address
+from kvmha.tools.qemu.qemu_process import STATUS_FOLDER
+from tests.fakes import qemu_cmdline
 from tests.unit.drill.faults.test_node_fault import CONF
 from tests.unit.drill.test_node_observer import UUID, Node, look
 
@@ -105,3 +112,36 @@ def test_without_a_cluster_it_says_so(host, capsys):
     del host.files[corosync_conf.PATH]
     assert main(["double-run"], host) == 2
     assert "run it on a node of the cluster" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("name", "path", "is_in_cluster", "things"),
+    [
+        ("erp", "/srv/other.raw", True, ["guest erp"]),
+        ("test", "/srv/erp.raw", True, ["disk /srv/erp.raw (shared storage)"]),
+        ("test", "/var/swap.raw", True, []),
+        ("erp", "/srv/other.raw", False, []),
+    ],
+)
+def test_a_domain_with_the_name_or_a_disk_of_a_guest_is_a_second_copy(name, path, is_in_cluster, things):
+    def observe(node, name, uuid, *paths):
+        host = Node()
+        host.name = lambda: node
+        host.commands[ip_address.ARGV] = "[]"
+        host.files[mountinfo.PATH] = b"1 0 8:1 / / rw - ext4 /dev/sda1 rw\n2 1 0:9 / /srv rw - nfs4 nas:/srv rw\n"
+        host.processes[700] = qemu_cmdline(name, uuid)
+        disks = "".join(f"<disk type='file'><source file='{each}'/><target dev='vda'/></disk>" for each in paths)
+        status = f"<domstatus><domain type='kvm'><devices>{disks}</devices></domain></domstatus>"
+        host.write(f"{STATUS_FOLDER}/{name}.xml", status)
+        if is_in_cluster and uuid == UUID:
+            host.write(f"{started_domains.FOLDER}/erp", f"name=erp\nuuid={UUID}\n")
+        return {uuid: {**NodeObserver(host).observe()["guests"][uuid], "executes": True}}
+
+    nodes = {
+        "n1": observe("n1", "erp", UUID, "/srv/erp.raw", "/var/swap.raw"),
+        "n2": observe("n2", name, UUID[:-1] + "f", path),
+    }
+    copies = SecondCopies()
+    assert [
+        each.thing for at in range(4) for node in nodes for each in copies.take(node, nodes[node], at, at)
+    ] == things

@@ -7,8 +7,11 @@ import pytest
 from kvmha import alert
 from kvmha.policy.guest import GuestIdentity
 from kvmha.policy.migrated_guest import GuestCondition, GuestView, NetworkView
+from kvmha.policy.network_links import Link
 from kvmha.resources.virtual_domain import after_migration, guest_condition, guest_observer, migration_checks
 from kvmha.resources.virtual_domain.after_migration import PROGRAM, MigrationCheck
+from kvmha.tools.network import rtnetlink
+from kvmha.tools.qemu.qemu_process import STATUS_FOLDER
 from tests.unit.resources.virtual_domain.calls import CONFIG, UUID, definition
 from tests.unit.resources.virtual_domain.test_migrate_to import N2, Peer, call
 
@@ -127,6 +130,18 @@ def test_a_clock_that_has_stood_still_is_a_finding_and_no_alert(host, network, a
     check(host)
     assert log == ["web1: since its migration to n2: its clock went back by 3.0 s"]
     assert (alerts, migration_checks.read(host, "web1")["changed"]) == ([], 1)
+
+
+@pytest.mark.usefixtures("moving")
+def test_a_guest_that_is_rescued_from_a_dead_bridge_is_not_called_back(host, network, alerts, log, monkeypatch):
+    links = (Link(index=1, name="br1", kind="bridge"), Link(index=2, name="eth1", master=1, has_carrier=False))
+    monkeypatch.setattr(rtnetlink, "links", lambda: links)
+    card = b"<interface type='bridge'><source bridge='br1'/></interface>"
+    host.files[f"{STATUS_FOLDER}/web1.xml"] += b"<domain type='kvm'><devices>%s</devices></domain>" % card
+    network.reaches = lambda: False
+    check(host)
+    assert log == ["web1: not checked: the network of this node is cut"]
+    assert alerts == []
 
 
 @pytest.mark.usefixtures("moving")

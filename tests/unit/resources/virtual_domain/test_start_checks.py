@@ -98,7 +98,7 @@ def on_our_clock(peer, host):
 
 def test_a_guest_that_runs_nowhere_may_start(host, peers):
     assert refusal(host) is None
-    assert [peer.calls for peer in peers.values()] == [["domain"], ["domain"]]
+    assert [peer.calls for peer in peers.values()] == [["domain", "domain"]] * 2, "by UUID, and by name"
 
 
 def test_a_guest_that_runs_on_a_peer_behind_the_clusters_back_is_refused(host, peers):
@@ -310,7 +310,7 @@ def test_where_no_cluster_answers_no_peers_are_known(host, peers, answer):
 def test_called_by_hand_the_agent_knows_its_node_by_the_hosts_name(host, peers):
     host.files["/proc/sys/kernel/hostname"] = b"n1\n"
     assert refusal(host, node="") is None
-    assert [peer.calls for peer in peers.values()] == [["domain"], ["domain"]]
+    assert [peer.calls for peer in peers.values()] == [["domain", "domain"]] * 2, "by UUID, and by name"
 
 
 @pytest.mark.parametrize(
