@@ -16,7 +16,6 @@ from kvmha.record import Record
 from kvmha.tools.domain import DomainXmlError, find_attribute, parse_tree
 from kvmha.tools.network import bridges, guest_networks, rtnetlink
 from kvmha.tools.network.guest_networks import LINKS, OVS, SWITCH_KINDS, find_link
-from kvmha.tools.qemu import qemu_process
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -40,6 +39,7 @@ class GuestPort(Record):
     """The link of this node behind a guest's network card."""
 
     name: str
+    """Empty until libvirt has made it."""
     bridge: str
     """For a macvtap, the link that it lies on."""
     is_macvtap: bool = False
@@ -54,11 +54,11 @@ class GuestPort(Record):
 def parse_ports(status_xml: str) -> list[GuestPort]:
     """Return the ports in libvirt's status file of a guest; none if that is not whole."""
     try:
-        domain = parse_tree(qemu_process.parse_definition(status_xml))
+        domain = parse_tree(status_xml)
     except DomainXmlError:
         return []
     ports = (_parse_port(card, domain.findtext("uuid", "")) for card in domain.iterfind("devices/interface"))
-    return [port for port in ports if port.name and port.bridge]
+    return [port for port in ports if port.bridge]
 
 
 def _parse_port(card: Element, uuid: str) -> GuestPort:
@@ -93,18 +93,20 @@ def _parse_tags(card: Element) -> Iterator[str]:
 
 def why_unreachable(host: Host, status_xml: str, *, timeout: float) -> str:
     """Return why a card of the guest with this status file does not lead out of this node; empty if nothing says so."""
-    names = qemu_process.parse_links(status_xml)
+    ports = parse_ports(status_xml)
     try:
-        links = rtnetlink.links() if names else ()
+        links = rtnetlink.links() if ports else ()
     except OSError:
         return ""
-    cut = (guest_networks.why_cut(host, name, links, timeout=timeout) for name in names)
-    detached = (why_detached(host, port, links, timeout=timeout) for port in parse_ports(status_xml))
+    cut = (guest_networks.why_cut(host, port.bridge, links, timeout=timeout) for port in ports)
+    detached = (why_detached(host, port, links, timeout=timeout) for port in ports)
     return next(filter(None, cut), "") or next(filter(None, detached), "")
 
 
 def why_detached(host: Host, port: GuestPort, links: tuple[Link, ...], *, timeout: float = TIMEOUT_S) -> str:
     """Return what is missing between a guest and its bridge; empty if nothing is."""
+    if not port.name:
+        return ""
     link = find_link(port.name, links)
     if link is None:
         # A macvtap is deleted with the bond or VLAN below it.

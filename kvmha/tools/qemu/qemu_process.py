@@ -174,14 +174,6 @@ def parse_disks(text: str) -> str:
     return "\t".join(disks)
 
 
-def parse_links(text: str) -> list[str]:
-    """Return the bridges and cards of this node that a running guest's cards are on, from its status file."""
-    cards = (piece.partition("</interface>")[0] for piece in text.partition("<domain ")[2].split("<interface ")[1:])
-    # For a network of libvirt, the bridge is in a second source.
-    sources = (f" {piece.partition('>')[0]}" for card in cards for piece in card.split("<source ")[1:])
-    return [name for source in sources if (name := _attribute(source, "bridge") or _attribute(source, "dev"))]
-
-
 def read_disks(host: Host, guest: GuestIdentity) -> str:
     """Return the same for a guest of this node; nothing also where it cannot be read."""
     return parse_disks(read_status_xml(host, guest))

@@ -262,7 +262,6 @@ def bridges(bench):
         yield "without guests", read_links(), judge()
     cards = "".join(f"<interface type='bridge'><source bridge='{name}'/></interface>" for name in ("br1", "br2"))
     domain = bench.connection.createXML(bench.xml(cards), 0)
-    yield "its bridges", qemu_process.parse_links(qemu_process.read_status_xml(bench.host, WEB1))
     for is_on in (False, True):
         set_carrier(is_on, "eth1")
         yield "with a guest", read_links()["eth1"], judge()

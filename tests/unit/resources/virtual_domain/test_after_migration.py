@@ -137,7 +137,8 @@ def test_a_guest_that_is_rescued_from_a_dead_bridge_is_not_called_back(host, net
     links = (Link(index=1, name="br1", kind="bridge"), Link(index=2, name="eth1", master=1, has_carrier=False))
     monkeypatch.setattr(rtnetlink, "links", lambda: links)
     card = b"<interface type='bridge'><source bridge='br1'/></interface>"
-    host.files[f"{STATUS_FOLDER}/web1.xml"] += b"<domain type='kvm'><devices>%s</devices></domain>" % card
+    path = f"{STATUS_FOLDER}/web1.xml"
+    host.files[path] = host.files[path].replace(b"</domain>", b"<devices>%s</devices></domain>" % card)
     network.reaches = lambda: False
     check(host)
     assert log == ["web1: not checked: the network of this node is cut"]
