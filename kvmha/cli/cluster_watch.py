@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import os
 import sys
 
-from kvmha.watch import run
+from kvmha.watch import failed_migrations, run
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -18,7 +19,16 @@ def handler(args: argparse.Namespace, host: Host) -> int:
     if args.history:
         run.remove_history_soon(host)
         return 0
-    errors = run.run_watch(host, lambda line: print(line, flush=True))
+    if args.stopping:
+        # systemd sets none after a crash.
+        if pid := os.environ.get("MAINPID"):
+            failed_migrations.follow_shutdown(host, int(pid), _say)
+        return 0
+    errors = run.run_watch(host, _say)
     for error in errors:
         print(f"kvmha: {error}", file=sys.stderr)
     return 1 if errors else 0
+
+
+def _say(line: str) -> None:
+    print(line, flush=True)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import contextlib
+import functools
 import os
 import re
 
@@ -29,6 +31,8 @@ QUERY_TIMEOUT_S = 30.0
 TIMED_OUT = 124
 """The exit code of cibadmin for a configuration that does not answer (CRM_EX_TIMEOUT in Pacemaker's results.h)."""
 
+CONFIG_TIMEOUT_S = 2.0
+
 DRBD_DEVICE = re.compile(r"/dev/drbd([0-9]+)")
 DRBD_NAME = re.compile(r"/dev/drbd/by-res/([^/]+)(?:/[0-9]+)?")
 
@@ -42,13 +46,21 @@ class DefinitionFinder:
         self._stored: Mapping[str, StoredDefinition] | None = None
 
     def __call__(self, guest: Mapping[str, Any]) -> str | None:
-        """Return the XML of a guest, by its fields; None for a ``config`` of the nodes, and if there is none."""
+        """Return the XML of a guest, by its fields; None if there is none, or this machine lacks its ``config``."""
         if guest.get("config"):
-            return None
+            return self._read_config(guest["config"])
         if guest.get("definition"):
             return read_file(self._host, os.path.join(self._folder, guest["definition"]))
         stored = self._query_stored().get(domain_name(guest))
         return stored.xml if stored is not None else None
+
+    def _read_config(self, path: str) -> str | None:
+        read = functools.partial(self._host.read_user_text, path)
+        try:
+            # It may be on a share that hangs.
+            return self._host.call_with_timeout(read, what=path, timeout=CONFIG_TIMEOUT_S)
+        except (OSError, CommandError):
+            return None
 
     def _query_stored(self) -> Mapping[str, StoredDefinition]:
         if self._stored is None:
@@ -99,6 +111,12 @@ def fill_in(
         if not {"name", "config", "definition", "options"} <= guest.keys():
             continue
         place = f"guests[{number}]"
+        if guest["config"]:
+            if not is_given(f"{place}.migrate"):
+                # cluster check reports a wrong file.
+                with contextlib.suppress(ValueError):
+                    guest["migrate"] = can_migrate(find_definition(guest) or "<domain/>", guest["options"])
+            continue
         source = f"{place}.definition" if guest["definition"] else place
         try:
             xml = find_definition(guest)

@@ -78,7 +78,7 @@ class NodeDomains:
         online = [node.name for node in status.nodes if node.is_online and not node.is_unclean and not node.is_guest]
         nodes = [node for node in online if guests and (not only or node in _find_nodes(status, only))]
         offline = [node.name for node in status.nodes if not (node.is_online or node.is_unclean or node.is_guest)]
-        uris = _choose_uris(host, guests, [*nodes, *offline] if nodes and not only else nodes)
+        uris = choose_uris(host, guests, [*nodes, *offline] if nodes and not only else nodes)
         if not uris:
             return LibvirtAnswers(unasked=tuple(nodes))
         known = {definition.path: definition for definition in definitions}
@@ -112,7 +112,7 @@ class NodeDomains:
     def list_others(self, host: Host, live: Cib, status: ClusterStatus, node: str) -> tuple[str, ...]:
         """Return the domains of a node that the cluster does not run there. Raises CommandError."""
         guests = [each for each in map(live.effective, live.primitives()) if each.agent in GUEST_AGENTS]
-        uri = _choose_uris(host, guests, [node]).get(node)
+        uri = choose_uris(host, guests, [node]).get(node)
         if uri is None:
             return ()
         own = [_read_identity(host, guest, {}) for guest in guests if node in _find_nodes(status, guest.id)]
@@ -172,7 +172,7 @@ def _is_banned(live: Cib, guest: str, node: str) -> bool:
     return any((each.resource, each.node, each.score) == (guest, node, "-INFINITY") for each in live.locations)
 
 
-def _choose_uris(host: Host, guests: list[Resource], nodes: list[str]) -> dict[str, str]:
+def choose_uris(host: Host, guests: list[Resource], nodes: list[str]) -> dict[str, str]:
     """Return where each node's libvirt is reached. Keys for TLS and ssh are root's, so other users lack those ways."""
     if not nodes or not host.exists(LIBVIRT_FOLDER):
         return {}

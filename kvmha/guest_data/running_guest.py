@@ -55,6 +55,12 @@ class RunningGuest:
             if libvirt.number(self._identity) is not None:
                 raise
 
+    def abort_migration(self) -> None:
+        """Have libvirt give up a migration from this node, if there is one. Raises CommandError."""
+        libvirt = libvirt_access.connect(self._host, self._uri)
+        if libvirt.job(self._identity) == "migration out":
+            libvirt.abort_job(self._identity)
+
     def query_ending(self) -> str:
         """Return how the run has ended.
 

@@ -53,6 +53,8 @@ REMEDIES = {
 BAN_S = 60
 """Seconds for which a restart bans its guest at a time: so long it stays stopped at most if the command is killed."""
 
+MOVE_POLL_S = 2.0
+
 SAVE_S = 1.0
 """Seconds that an agent gets before the power is cut: its stop begins by storing which disks the guest has now."""
 
@@ -131,17 +133,13 @@ class GuestPower:
         self._timeout_s = START_TIMEOUT_S + self._read_timeout_s("stop") + self._read_timeout_s("start")
         source = find_source(live.root, self._seen)
         self._blocked = BlockedGuest(self._host, live, name, source) if source else None
-        self._refuse_move(live.root)
-        for other in self._store.status.resources:
-            is_migrating = other.pending == MIGRATING or (bool(other.pending) and len(other.nodes) > 1)
-            if is_migrating and other.name in (name, *failures.list_required(live.records, name)):
-                raise UserError(f"{name}: is migrating (wait until that has ended)")
 
     # ------------------------------------------------------------------- verbs
 
     def start(self) -> PowerChange:
         """Have the cluster run the guest, and forget its failures; one that runs keeps running."""
         name, host = self._name, self._host
+        self._refuse_migration()
         self._refuse_other_site()
         after = self._live.edited(self._let_run)
         if not self._nodes:
@@ -173,6 +171,8 @@ class GuestPower:
     def stop(self, *, is_forced: bool) -> PowerChange:
         """Have the cluster stop the guest, keep it stopped, and forget its earlier failures."""
         name = self._name
+        if self._is_migrating() or self._is_being_moved(self._live.root):
+            return self._stop_after_move(is_forced=is_forced)
         if self._nodes:
             self._refuse_unmanaged()
             self._check_others(self._live.edited(self._keep_stopped), "stops")
@@ -200,9 +200,42 @@ class GuestPower:
             cib.apply_edit(self._host, lambda root: move_constraint.remove(root, name))
         return change
 
+    def _stop_after_move(self, *, is_forced: bool) -> PowerChange:
+        """End the guest's move, and stop it where it is then. Pacemaker would begin no stop before that."""
+        name = self._name
+        self._refuse_unmanaged()
+        self._check_others(self._live.edited(lambda root: target_role.write(root, name, target_role.STOPPED)), "stops")
+        if not self._operation.proceed(by_transaction=True):
+            return PowerChange(guest=name, result="stopped", stopped_on=self._node)
+        self._options.report(f"{name}: is being moved, and stops when that has ended or is aborted")
+        deadline = self._host.wall_clock() + self._read_timeout_s("migrate_to")
+        while self._host.wall_clock() < deadline + self._timeout_s:
+            self._store.read()
+            guest = GuestPower(self._operation, self._store, name, self._along)
+            if guest.end_move():
+                return guest.stop(is_forced=is_forced)
+            # A copy of its disks renews its constraint for as long as it takes.
+            deadline = max(deadline, move_constraint.moving_until(self._store.live.root, name))
+            self._host.sleep(MOVE_POLL_S)
+        raise self._still_running_error()
+
+    def end_move(self) -> bool:
+        """Abort a live migration, unless that would restart the guest; tell whether nothing moves it any more."""
+        if not self._is_migrating():
+            # A command that has moved it still clears the failure.
+            is_constrained = self._name in move_constraint.constrained_resources(self._live.root)
+            return not self._is_being_moved(self._live.root) and not (is_constrained and self._is_claimed())
+        migration = self._live.records.operation(self._resource, "migrate_to")
+        if migration is not None and migration.on_fail == "block":
+            for node in self._nodes:
+                with contextlib.suppress(CommandError):
+                    RunningGuest(self._host, self._live.records, self._name, node).abort_migration()
+        return False
+
     def restart(self, *, is_forced: bool) -> PowerChange:
         """Have the cluster stop the guest, and start it on the same node from its current definition."""
         name = self._name
+        self._refuse_migration()
         if not self._is_wanted or not (self._nodes or move_constraint.has_restart(self._live.root, name)):
             raise UserError(f"{name}: does not run", advise(f"kvmha guest start {name}", "starts it"))
         if not self._nodes:
@@ -251,22 +284,39 @@ class GuestPower:
 
         return edit if marks else None
 
+    def _is_migrating(self) -> bool:
+        names = (self._name, *failures.list_required(self._live.records, self._name))
+        busy = (each for each in self._store.status.resources if each.name in names and each.pending)
+        return any(each.pending == MIGRATING or len(each.nodes) > 1 for each in busy)
+
+    def _is_being_moved(self, root: Element) -> bool:
+        return move_constraint.moving_until(root, self._name) > self._host.wall_clock() and not self._is_move_dead(root)
+
+    def _refuse_migration(self) -> None:
+        self._refuse_move(self._live.root)
+        if self._is_migrating():
+            raise UserError(f"{self._name}: is migrating (wait until that has ended)")
+
     def _refuse_move(self, root: Element) -> None:
-        until = move_constraint.moving_until(root, self._name)
-        if until > self._host.wall_clock() and not self._is_move_dead(root):
+        if self._is_being_moved(root):
+            until = move_constraint.moving_until(root, self._name)
             minutes = -(-int(until - self._host.wall_clock()) // 60)
             remedy = f"wait for the end of that, {minutes} min at most"
             raise UserError(f"{self._name}: is being moved by kvmha migrate or drain ({remedy})")
 
     def _is_move_dead(self, root: Element) -> bool:
         """Tell whether the command that has ordered a move is gone, and the cluster does no more for that."""
-        if move_constraint.held_node(root, self._name):
+        if move_constraint.held_node(root, self._name) or self._is_claimed():
             return False
+        return self._blocked is not None or (bool(self._nodes) and is_quiet(self._host, self._live))
+
+    def _is_claimed(self) -> bool:
+        """Tell whether another command, which lives, may be moving the guest."""
         try:
             with operate(self._host, self._options.command, self._name, kind=MIGRATE, is_dry_run=True):
-                return self._blocked is not None or (bool(self._nodes) and is_quiet(self._host, self._live))
+                return False
         except HeldError:
-            return False
+            return True
 
     def _refuse_other_site(self) -> None:
         """Raise UserError for a guest that another site may run; --override is for a cluster that has no standby."""

@@ -110,7 +110,7 @@ def _why_not_running(snapshot: ClusterSnapshot, resource: Resource) -> str | Non
         if lost:
             return f"{lost[0]} is lost and not fenced: it may still run there, and is started nowhere else"
         return why_not_started(snapshot, resource)
-    places = [node.name for node in snapshot.members if node.is_usable and _may_run(snapshot, resource.name, node.name)]
+    places = [node.name for node in snapshot.members if node.is_usable and may_run(snapshot, resource.name, node.name)]
     most = len(snapshot.members) if resource.clone_max is None else resource.clone_max
     idle = [name for name in places if name not in running]
     if len(running) >= min(most, len({*places, *running})):
@@ -130,7 +130,7 @@ def find_recovery_obstacle(snapshot: ClusterSnapshot, guest: Resource) -> str:
     if snapshot.is_quorate is False and snapshot.quorum_policy != "ignore":
         return "without quorum"
     others = [node for node in snapshot.members if node.name not in guest.nodes and node.is_online]
-    if others and not any(node.is_usable and _may_run(snapshot, guest.name, node.name) for node in others):
+    if others and not any(node.is_usable and may_run(snapshot, guest.name, node.name) for node in others):
         return "the other nodes are in standby or maintenance, or ban it"
     return ""
 
@@ -145,7 +145,7 @@ def is_running_on(snapshot: ClusterSnapshot, name: str) -> bool:
     return node is None or node.is_online
 
 
-def _may_run(snapshot: ClusterSnapshot, name: str, node: str) -> bool:
+def may_run(snapshot: ClusterSnapshot, name: str, node: str) -> bool:
     """Tell whether location constraints allow it; those of promoted instances and of replicas do not count."""
     scores = [
         0 if preference.disk else preference.score
@@ -253,7 +253,7 @@ def _scheduler_obstacles(snapshot: ClusterSnapshot, resource: Resource, node: No
     """Yield what the scheduler itself has against a node: a location rule, or utilization that is not left there."""
     if stale := [disk for disk in resource.disks if snapshot.replica_scores(disk).get(node.name) is None]:
         yield f"{node.name}: its replica of {', '.join(stale)} is without a promotion score", False
-    if not _may_run(snapshot, resource.name, node.name):
+    if not may_run(snapshot, resource.name, node.name):
         own = (each for each in snapshot.own_constraints if each.resource == resource.name and each.until is None)
         ban = next((each for each in own if (each.node == node.name) == (each.kind == EXCLUSION)), None)
         yield f"{node.name}: {ban.describe(None) if ban else f'a location constraint bans {resource.name}'}", False

@@ -187,7 +187,9 @@ def predict_fates(
             fate = _fate_without_fencing(fate, resource, dead)
         if fate.how == STAYS:
             fate = _predict_fate(fate, by_subject.get(name, []), planned.get(name), unreached - unfenced, boot)
-        if resource is not None and not resource.is_managed and set(fate.before) & set(outlook.lost):
+        # The block of a failed migration ends with its node.
+        is_left_alone = resource is not None and not resource.is_managed and not resource.has_failed_migration
+        if is_left_alone and set(fate.before) & set(outlook.lost):
             how = STOPS if fate.how == STOPS or set(fate.before) <= set(dead) else HELD
             fate = fate.replace(how=how, after=(), said="the cluster does not manage it, and starts it nowhere else")
         elif fate.how == STAYS and fate.before and set(fate.before) <= set(dead):

@@ -33,9 +33,11 @@ from kvmha.policy import (
 from kvmha.policy.claims import describe
 from kvmha.policy.formats import format_count
 from kvmha.policy.protection import BAD, NOT_ASKED, REDUCED, UNKNOWN, WELL, ProtectionPoint, drbd_roles
+from kvmha.policy.protection.guests import as_watched
 from kvmha.record import Record
 from kvmha.remedy import advise, join
 from kvmha.status import bookkeeping_status, check_table, guest_waits, power_status, split_status
+from kvmha.status.guest_agents import GuestAgents
 from kvmha.tools import alert_conf, drbd
 from kvmha.tools.pacemaker import attrd_updater, crm_mon, crm_simulate
 from kvmha.tools.pacemaker.cib import guest_order, node_status, own_properties, pool_disks
@@ -72,6 +74,7 @@ class SchedulerAnswers:
         """By node, the guests that its loss leaves down, with the reasons; None until it is asked."""
         self.domains = NodeDomains()
         """The nodes' libvirt daemons, whose answers are never kept."""
+        self.guest_agents = GuestAgents()
         self.answering: tuple[str, ...] = ()
         """The nodes whose libvirt answered for ``left_down``: that overrules their reports."""
         self._status: ClusterStatus | None = None
@@ -116,7 +119,7 @@ def gather_status(
         status = protection.judge_protection(
             snapshot, now=snapshot.at, losses=losses, starting=starting, answers=of_libvirt, here=here
         )
-        status = _with_losses(status, snapshot, scheduler, answers)
+        status = _with_losses(status, as_watched(snapshot, of_libvirt), scheduler, answers)
     after = guest_order.read_after(source.document.records)
     status = guest_waits.with_predicted_waits(status, snapshot, after)
     status = _with_check(host, libvirt_point.with_answers(status, snapshot, of_libvirt), snapshot, source, live.reports)
@@ -130,6 +133,8 @@ def gather_status(
         status = status.with_more(*live.local_drbd, *roles, *own, *_local_alerts(host), *live.commands)
         status = status.with_more(*lost_configurations.make_points(source.status))
         status = status.with_more(*bookkeeping_status.gather_points(host, _list_online(source)))
+        silent = answers.guest_agents.gather_points(host, source.document.records, source.status, of_libvirt)
+        status = status.with_more(*silent)
         status = status.replace(losses=_list_losses(host, snapshot, source, source.status))
     return snapshot, status
 

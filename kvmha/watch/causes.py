@@ -4,23 +4,30 @@ from __future__ import annotations
 
 from kvmha import PROMOTION_SCORE_PREFIX
 from kvmha.description import primary_role
+from kvmha.description.guest_sizes import can_migrate
 from kvmha.facts.records import GUEST_AGENT
 from kvmha.gather import fence_trials, node_bookkeeping
 from kvmha.policy import fencing_proof, guest_state
+from kvmha.policy.address_ranges import is_in_network
+from kvmha.policy.network_links import split_zone
 from kvmha.tools import drbd
 from kvmha.tools.drbd import commands, configuration
 from kvmha.tools.libvirt import LibvirtError
+from kvmha.tools.network import rtnetlink, service_probe
 from kvmha.tools.qemu import qemu_process
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Iterable, Iterator, Mapping
 
     from kvmha.facts import Facts
     from kvmha.migration.context import GuestResource, MigrationContext
     from kvmha.tools.pacemaker.cib import Resource
 
 LIBVIRT_TIMEOUT_S = 5.0
+SERVICE_TIMEOUT_S = 2.0
+
+ADDRESS_AGENT = "ocf:kvmha:FloatingIP"
 
 
 def why_no_start(context: MigrationContext, facts: Facts, resource: Resource) -> str:
@@ -32,7 +39,9 @@ def why_no_start(context: MigrationContext, facts: Facts, resource: Resource) ->
         return next(_list_lacks(context, facts, context.guest(resource.id), context.here), "") or _why_unwritable(
             context
         )
-    needed = [f"/sys/class/net/{resource.params['nic']}"] if resource.params.get("nic") else []
+    if resource.agent == ADDRESS_AGENT:
+        return _why_no_address(context, resource.params)
+    needed: list[str] = []
     if resource.agent == primary_role.REPLICA_AGENT:
         conf = resource.params.get("drbdconf", commands.DEFAULT_CONFIGURATION)
         try:
@@ -48,6 +57,9 @@ def why_no_migration(context: MigrationContext, facts: Facts, guest: GuestResour
     state = qemu_process.read_status(context.host, guest.identity)
     if state is not None and (state.state, state.reason) == guest_state.IO_ERROR:
         return f"it is {guest_state.PAUSED_BY_IO_ERROR}"
+    xml = qemu_process.parse_definition(qemu_process.read_status_xml(context.host, guest.identity))
+    if xml and not can_migrate(xml, guest.resource.params):
+        return "its devices or its migration_mode rule out a live migration"
     if not target:
         return "no other node can take it"
     for disk in primary_role.list_named(guest.resource):
@@ -63,6 +75,33 @@ def why_no_fencing(context: MigrationContext, facts: Facts, target: str) -> str:
     errors = _try_paths(context, facts, paths)
     is_possible = any(all(device.id not in errors for device in level) for level in facts.fencing_of(target))
     return "" if is_possible else "; ".join(errors.values()) or "it has no fence device"
+
+
+def _why_no_address(context: MigrationContext, params: Mapping[str, str]) -> str:
+    """Return what a floating IP lacks here: its link, a carrier, or its service. Raises OSError."""
+    if params.get("network_namespace"):
+        return ""
+    ip, zone = split_zone(params.get("ip", ""))
+    nic = params.get("nic") or zone
+    indexes = set() if nic else _find_networks(ip)
+    links = [link for link in rtnetlink.links() if link.name == nic or link.index in indexes]
+    if not links:
+        return f"{context.here} lacks {nic or f'a network for {ip}'}"
+    # The start sets a link up by itself.
+    if all(link.is_up and not link.has_carrier for link in links):
+        return f"{links[0].name} has no carrier"
+    probe = params.get("start_probe")
+    return service_probe.find_error(context.host, probe, SERVICE_TIMEOUT_S) if probe else ""
+
+
+def _find_networks(ip: str) -> set[int]:
+    """Return the numbers of the links that have an address in the same network."""
+    packed = rtnetlink.pack_address(ip) or b""
+    return {
+        each.index
+        for each in rtnetlink.addresses()
+        if is_in_network(packed, rtnetlink.pack_address(each.address) or b"", each.prefix)
+    }
 
 
 def _why_unwritable(context: MigrationContext) -> str:

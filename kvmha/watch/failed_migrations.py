@@ -1,10 +1,10 @@
 """See to the guests whose migration has failed, whoever began it.
 
 | the guest | what is done |
-| is on a node that shuts down | another node has it shut down, and started elsewhere |
+| is on a node that shuts down | it is shut down, and started elsewhere |
 | has ended, is to stop, or may stay | it is freed |
 | is drawn to another node | it is freed, and a constraint keeps it here until a retry is due |
-| is driven from this node, as by a standby | it stays blocked until a retry is due, or one of the above holds |
+| is driven from this node, as by a standby | it stays blocked until a retry is due; its monitors run from here |
 
 Only the block keeps a guest running on a node that it must leave, and still lets it fail over.
 """
@@ -15,6 +15,8 @@ import contextlib
 import functools
 
 from kvmha.changes.blocked_guest import BlockedGuest, find_maintenance, find_source, predict_departure
+from kvmha.errors import UserError
+from kvmha.host import CommandError
 from kvmha.migration.context import GUEST_AGENT, PRIMARY_AGENT, MigrationContext
 from kvmha.nodes.lock import HeldError
 from kvmha.operations.frame import operate
@@ -24,7 +26,7 @@ from kvmha.tools.pacemaker import cib, probes
 from kvmha.tools.pacemaker.cib import move_constraint, node_status, stay_constraint
 from kvmha.tools.pacemaker.quiet_edit import apply_when_quiet, is_quiet
 from kvmha.tools.qemu import qemu_process
-from kvmha.watch import causes
+from kvmha.watch import blocked_monitors, causes
 from kvmha.watch.dead_moves import is_claimed
 from kvmha.watch.paused_sources import is_paused_for_migration
 
@@ -33,9 +35,13 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from kvmha.facts import Facts
+    from kvmha.host import Host
     from kvmha.migration.context import GuestResource
     from kvmha.tools.pacemaker.cib import Element
     from kvmha.watch.retries import Retries
+
+
+SHUTDOWN_INTERVAL_S = 15.0
 
 
 def free_guests(context: MigrationContext, facts: Facts, retries: Retries, say: Callable[[str], None]) -> bool:
@@ -52,6 +58,15 @@ def free_guests(context: MigrationContext, facts: Facts, retries: Retries, say: 
     return not blocked
 
 
+def follow_shutdown(host: Host, pid: int, say: Callable[[str], None]) -> None:
+    """Lift the blocks that hold up a shutdown, until Pacemaker's process has ended. All timers may have stopped."""
+    while all(host.cmdline(pid) for _ in host.poll(SHUTDOWN_INTERVAL_S, 0.5)):
+        with contextlib.suppress(CommandError, UserError):
+            context = MigrationContext(host)
+            if context.status.has_majority:
+                _shut_down(context, say)
+
+
 def _find_blocked(context: MigrationContext) -> dict[str, str]:
     """Return the source of each blocked guest that is not in maintenance."""
     live = context.document
@@ -61,9 +76,11 @@ def _find_blocked(context: MigrationContext) -> dict[str, str]:
 
 
 def _shut_down(context: MigrationContext, say: Callable[[str], None]) -> None:
-    """Lift the blocks on the nodes that shut down; their own timers may have stopped."""
+    """Lift the blocks on the nodes that shut down."""
     leaving = {node.name for node in context.status.nodes if node.is_shutting_down}
     sources = {name: source for name, source in _find_blocked(context).items() if source in leaving}
+    if not sources:
+        return
 
     def lift(root: Element) -> None:
         for name, source in sources.items():
@@ -84,10 +101,14 @@ def _free(context: MigrationContext, facts: Facts, name: str, retries: Retries, 
     if _find_blocked(context).get(name) != context.here or is_paused_for_migration(guest) or not is_quiet(host):
         return
     blocked = BlockedGuest(host, context.document, name, context.here)
+    failure = _monitor(context, guest, say)
     state = qemu_process.read_status(host, guest.identity)
     is_gone = not qemu_process.find_processes(host, guest.identity)
     has_ended = is_gone or (state is not None and state.state in ("crashed", "shutdown"))
     target = None if has_ended else _find_forced_target(guest, blocked)
+    if failure and target:
+        _restart(blocked, guest, failure, say)
+        return
     subject = f"migration of {name}"
     if target is not None and not retries.is_due(subject, causes.why_no_migration(context, facts, guest, target)):
         return
@@ -101,6 +122,21 @@ def _free(context: MigrationContext, facts: Facts, name: str, retries: Retries, 
             retries.note_attempt(subject)
         blocked.free(is_gone=is_gone)
     say(f"{name}: cleared its failed migration, so the cluster watches it again")
+
+
+def _monitor(context: MigrationContext, guest: GuestResource, say: Callable[[str], None]) -> str:
+    try:
+        return blocked_monitors.find_failure(context, guest)
+    except (CommandError, OSError) as error:
+        say(f"{guest.name}: not monitored: {error}")
+        return ""
+
+
+def _restart(blocked: BlockedGuest, guest: GuestResource, failure: str, say: Callable[[str], None]) -> None:
+    with operate(guest.host, "cluster watch", guest.name, kind=MIGRATE, details="failed guest", is_background=True):
+        if _find_blocked(MigrationContext(guest.host)).get(guest.name) == guest.blocked_on:
+            blocked.shut_down()
+            say(f"{failure}; the cluster restarts it on another node")
 
 
 def _find_forced_target(guest: GuestResource, blocked: BlockedGuest) -> str | None:

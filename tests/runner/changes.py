@@ -50,6 +50,7 @@ TESTS = {
     "sim/held_roles",
     "kvmha/resources/floating_ip/": "contract/floating_ip_drills lab/floating_ip*",
     "kvmha/resources/virtual_domain/": "zoo/* contract/stalled_ceph lab/virtual_domain lab/stop lab/start_checks "
+    "contract/guest_resets "
     "lab/identity lab/health lab/needless_restarts lab/migration* lab/modular_libvirt lab/zoo lab/drbd/stock_*",
     "kvmha/site/": "site/* contract/nsupdate_hook backups/last_backup lab/*site* lab/drbd/second_site",
     "kvmha/snapshots/": "backups/image_snapshots backups/ceph_pool zoo/* lab/image_snapshots lab/drbd/snapshot*",

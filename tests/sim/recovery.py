@@ -6,7 +6,9 @@ The first two functions have the exceptions. The driver adds one: a trouble that
 
 from __future__ import annotations
 
+from kvmha.ocf import state_file
 from kvmha.tools.pacemaker import crm_mon
+from kvmha.watch import blocked_monitors
 from tests.sim import invariants
 from tests.sim.guests import STOP
 from tests.sim.tools import real_pacemaker
@@ -115,16 +117,29 @@ def list_troubles(world):
     return troubles
 
 
+def _is_driven_away(partition, cluster, qemu):
+    """Tell whether a standby or a ban would stop a guest on its node, so that only the block lets it run there."""
+    ban = f"configuration/constraints/*[@rsc='{qemu.name}'][@node='{qemu.node.name}'][@score='-INFINITY']"
+    return cluster.node(qemu.node.name).is_standby or bool(partition.cib.root.xpath(ban))
+
+
+def _is_monitored_by_watch(qemu):
+    """Tell whether kvmha cluster watch has just run its monitor, in the place of Pacemaker."""
+    file = qemu.node.files.find(state_file.path(blocked_monitors.STATE_FILE, qemu.name))
+    return bool(file) and qemu.world.wall_clock() - file.changed_at < 30
+
+
 def _find_trouble(partition, cluster, guest, qemu):
     failed = "[@op-status!=-1][@rc-code!=0][@operation!='monitor']"
     failures = partition.cib.root.xpath(f"status//lrm_resource[@id='{guest.name}']/*{failed}/@operation")
     cause = f"a failed {' and '.join(sorted(set(failures)))}" if failures else "no failed action"
     if qemu is None:
         return f"does not run, after {cause}"
-    if cluster.resource(guest.name).is_blocked:
-        return f"is blocked by {cause}"
     member = partition.find_member(qemu.node.name)
-    if not member or not any(call.action.resource == guest.name for call in member.executor.recurring):
+    if cluster.resource(guest.name).is_blocked:
+        if not (_is_driven_away(partition, cluster, qemu) and _is_monitored_by_watch(qemu)):
+            return f"is blocked by {cause}"
+    elif not member or not any(call.action.resource == guest.name for call in member.executor.recurring):
         return "has no monitor"
     if not is_whole(partition.world) or has_host_out_of_service(cluster):
         return ""

@@ -8,17 +8,20 @@ import re
 import pytest
 
 from kvmha.tools.pacemaker.cib import stay_constraint
-from tests.sim import clusters, invariants, pace, pair, recovery
+from tests.sim import clusters, faults, invariants, pace, pair, recovery
 from tests.sim.guests import END, STOP
 from tests.sim.moments import held
-from tests.sim.tools import libvirt_xml, timers
+from tests.sim.test_needless_restarts import served
+from tests.sim.tools import libvirt, libvirt_xml, timers
 from tests.sim.tools.libvirtd import Libvirtd
+from tests.sim.tools.services import Services
 
 WISH = "<rsc_location id='cli-prefer-web1' rsc='web1' node='n2' score='INFINITY'/>"
 
 SERIAL = "<serial type='dev'><source path='/dev/null'/></serial>"
 
 MOVE = ("cibadmin", "--create", "--scope", "constraints", "--xml-text", WISH)
+BAN = (*MOVE[:-1], "<rsc_location id='cli-ban-web1-on-n1' rsc='web1' node='n1' score='-INFINITY'/>")
 STANDBY = ("crm_attribute", "--node", "n1", "--name", "standby", "--update", "on")
 REBOOT = ("systemctl", "reboot")
 STOP_CLUSTER = ("systemctl", "stop", "--no-block", "pacemaker")
@@ -88,6 +91,34 @@ def test_a_guest_stays_in_a_standby_and_is_protected_when_that_ends(build):
     assert invariants.find_leftovers(world) == []
 
 
+@pytest.mark.parametrize(
+    ("build", "order"), [(clusters.three_nodes, BAN), (pair.pair, STANDBY)], ids=["ban", "standby"]
+)
+def test_a_guest_that_has_to_leave_and_cannot_is_protected_and_fails_over(build, order):
+    world = block(build(), order)
+    world.sleep(30)
+    expect_protection(world)
+    status = json.loads(world.kvmha("n2", "status --json").out)
+    (guest,) = (each for each in status["guests"] if each["name"] == "web1")
+    assert (guest["nodes"], guest["usual_s"] is not None) == (["n1"], True), guest
+    assert [each["said"] for each in status["points"] if each["name"] == "actions" and each["level"] == "bad"] == []
+    invariants.cut_power(world, world.nodes["n1"])
+    expect_restart_elsewhere(world)
+
+
+def test_such_a_guest_is_restarted_when_its_service_dies():
+    world = block(served(), STANDBY)
+    world.sleep(60)
+    world.skip_time(300)
+    world.part(Services).dead.add(find_qemu(world))
+    world.sleep(30)
+    world.guests.allow("web1", END)
+    world.sleep(60)
+    expect_restart_elsewhere(world)
+    expect_protection(world)
+    assert invariants.find_leftovers(world) == ["standby of n1"]
+
+
 def test_a_guest_that_crashes_meanwhile_is_restarted():
     world = block(clusters.three_nodes(), STANDBY)
     world.sleep(120)
@@ -131,6 +162,66 @@ def test_commands_work_on_a_blocked_guest_without_another_migration(order, line)
     assert invariants.find_places(world).get("web1") == ("n2" if "migrate" in line else None)
     assert count_failures(world) == 1
     assert not [name for name in invariants.find_leftovers(world) if name.startswith("kvmha-")]
+
+
+def test_a_reboot_behind_a_firewall_shuts_down_both_kinds_of_guests_that_cannot_migrate():
+    world = clusters.three_nodes()
+    clusters.add_guest(world, "n1", "print", "raw", fields="prefers=n1", devices=SERIAL)
+    faults.inject(world, faults.MIGRATION_PORTS, world.nodes["n1"])
+    world.events.clear()
+    for name in ("web1", "print"):
+        world.guests.allow(name, END)
+    assert world.run("n1", *REBOOT).rc == 0
+    expect_restart_elsewhere(world)
+    world.settle()
+    story = world.story(1000)
+    assert story.count("ends on n1 (shutdown)") == 2
+    assert not re.search("fences|migrate_to print", story)
+
+
+@both_clusters
+def test_a_blocked_guest_holds_up_no_shutdown_of_all_nodes(build):
+    world = block(build(), STANDBY)
+    for name in ("web1", "db1"):
+        world.guests.allow(name, END)
+    for name in world.nodes:
+        assert world.run(name, "systemctl", "poweroff").rc == 0
+    assert world.wait_until(lambda: not any(node.has_power for node in world.nodes.values()), 90), world.story()
+    assert "web1: ends on n1 (shutdown)" in world.story(1000)
+    for node in world.nodes.values():
+        node.power_on()
+    world.settle()
+    # It has the newest replica.
+    world.kvmha("n1", "undrain n1", rc=0)
+    expect_protection(world)
+    assert invariants.find_leftovers(world) == []
+
+
+@pytest.mark.parametrize("order", [("kvmha", "migrate", "web1", "n2"), STANDBY], ids=["command", "standby"])
+def test_a_stop_ends_a_live_migration(order):
+    world = pace.slow_down(pair.pair(), "migration_s")
+    world.events.clear()
+    command = world.start("n1", *order)
+    assert world.wait_until(lambda: find_qemu(world).job, 60)
+    world.guests.allow("web1", STOP)
+    world.kvmha("n2", "guest stop web1", rc=0)
+    assert "web1: ends on n1 (shutdown)" in world.story()
+    assert (invariants.find_places(world), command.is_alive) == ({}, False)
+    assert "kvmha-move-web1" not in invariants.find_leftovers(world)
+
+
+def test_a_guest_that_virsh_has_migrated_keeps_running_and_is_protected():
+    def migrate(_process):
+        domain = libvirt.open("qemu:///system").lookupByName("web1")
+        domain.migrate3(libvirt.open("qemu+tcp://n3/system"), {}, libvirt.VIR.MIGRATE_LIVE)
+
+    world = clusters.three_nodes()
+    world.events.clear()
+    world.nodes["n1"].spawn(("virsh", "migrate"), play=migrate)
+    world.sleep(30)
+    expect_protection(world)
+    assert "web1: has migrated to n3" in world.story(1000)
+    assert "web1: boots" not in world.story(1000)
 
 
 def test_a_guest_on_a_host_that_shuts_down_is_not_forgotten_there():
@@ -205,11 +296,14 @@ def test_a_guest_that_is_known_not_to_migrate_is_never_asked_to():
 
 
 @pytest.mark.parametrize(("field", "value"), [("", "false"), (", migrate: yes", "true")])
-def test_nor_is_one_of_cluster_yaml_unless_that_says_so(field, value):
+@pytest.mark.parametrize("source", ["definition", "config"])
+def test_nor_is_one_of_cluster_yaml_unless_that_says_so(source, field, value):
     world = clusters.empty_nodes()
     xml = clusters.DOMAIN.format(name="web1", uuid="686f6d65-0000-4000-8000-000000000001", disks=SERIAL)
-    world.nodes["n1"].files.put("/root/web1.xml", xml)
-    pair.apply(world, f"guests: [{{name: web1, definition: web1.xml{field}}}]\n")
+    for node in world.nodes.values():
+        node.files.put("/root/web1.xml", xml)
+    pair.apply(world, f"guests: [{{name: web1, {source}: /root/web1.xml{field}}}]\n")
     assert f'name="allow-migrate" value="{value}"' in world.run("n1", "cibadmin", "--query").out
-    world.kvmha("n1", "guest set web1 priority=3", rc=0)
+    if source == "definition":
+        world.kvmha("n1", "guest set web1 priority=3", rc=0)
     assert "migrate" not in world.kvmha("n1", "cluster diff /root/cluster.yaml").out

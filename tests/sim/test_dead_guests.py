@@ -7,7 +7,7 @@ import json
 import pytest
 
 from kvmha.tools.domain import new_machine
-from tests.sim import clusters, faults
+from tests.sim import clusters, faults, invariants
 from tests.sim.guests import END
 from tests.sim.test_needless_restarts import WEB, count_boots, find, pass_time
 from tests.sim.tools.services import Services
@@ -58,6 +58,23 @@ def test_a_guest_that_was_created_without_the_device_stays_as_it_is(monkeypatch)
         world.kvmha("n1", CREATE, rc=0)
     assert '"unchanged"' in world.kvmha("n1", f"{CREATE} --json", rc=0).out
     assert "<panic" not in world.kvmha("n1", "guest show new1 --xml", rc=0).out
+
+
+def test_a_silent_guest_agent_shows_in_status_and_not_in_the_cib():
+    def list_points():
+        return [(each["level"], each["said"]) for each in read_status(world)["points"] if each["name"] == "guests"]
+
+    world = with_agent()
+    world.sleep(30)
+    assert list_points() == []
+    (partition,) = invariants.find_partitions(world)
+    before = partition.cib.text_to_read
+    faults.inject(world, faults.PANIC, world.nodes["n3"])
+    assert list_points() == [("reduced", "shop: its guest agent does not answer")]
+    assert partition.cib.text_to_read == before
+    world.guests.allow("shop", END)
+    world.kvmha("n1", "guest restart shop --force", rc=0)
+    assert list_points() == []
 
 
 @pytest.mark.parametrize("death", ["service", "kernel"])

@@ -2,13 +2,21 @@
 
 from __future__ import annotations
 
+import re
+
 import pytest
 
 from tests.sim import clusters, faults, invariants, pair, silence
 from tests.sim.guests import STOP
+from tests.sim.programs import PROGRAMS
+from tests.sim.tools.drbd import Drbd
 from tests.sim.tools.libvirtd import Libvirtd
-from tests.sim.tools.links import HOST_BRIDGE
+from tests.sim.tools.links import HOST_BRIDGE, Links
 from tests.sim.tools.pacemaker import Pacemaker
+
+ADDRESS = """<primitive id='vip' class='ocf' provider='kvmha' type='FloatingIP'><instance_attributes id='vip-params'>
+<nvpair id='vip-ip' name='ip' value='192.0.2.9'/><nvpair id='vip-nic' name='nic' value='br7'/>
+</instance_attributes></primitive>"""
 
 
 def hide(world, path):
@@ -106,6 +114,49 @@ def test_a_start_that_fails_for_no_visible_cause_gets_one_more_round():
     assert silence.listen(world, 200) == []
     world.on_step = None
     world.kvmha("n1", "guest start web1", rc=0)
+
+
+def test_a_replica_starts_when_its_device_is_there():
+    world = pair.pair()
+    node = world.nodes["n2"]
+    world.kvmha("n1", "drain n2", rc=0)
+    text = next(entry.content.decode() for path, entry in node.files.walk("/etc/drbd.d") if "web1-vda" in path)
+    path = re.search(r'disk\s+"?(/dev/[^";]+)', text)[1]
+    device = node.files.get(path)
+    node.files.remove(path)
+    assert world.run("n1", "crm_attribute", "--node", "n2", "--name", "standby", "--delete").rc == 0
+    world.sleep(90)
+    assert "web1-vda" not in node.part(Drbd).replicas
+    assert silence.listen(world, 45) == []
+    node.files.put(path, device)
+    world.changed()
+    assert world.wait_until(lambda: "web1-vda" in node.part(Drbd).replicas, 60)
+
+
+def test_a_floating_ip_starts_when_its_link_is_there_and_has_a_carrier(monkeypatch):
+    """The simulation cannot run its agent, so a stand-in fails until then."""
+
+    def agent(process):
+        node = process.node
+        if process.argv[1] == "start":
+            if not node.part(Links).carriers.get("br7"):
+                return 1
+            started.add(node.name)
+        return 7 if process.argv[1] == "monitor" and node.name not in started else 0
+
+    started = set()
+    monkeypatch.setitem(PROGRAMS, "/usr/lib/ocf/resource.d/kvmha/FloatingIP", agent)
+    world = clusters.three_nodes()
+    assert world.run("n1", "cibadmin", "--create", "--scope", "resources", "--xml-text", ADDRESS).rc == 0
+    world.sleep(60)
+    world.events.clear()
+    links = world.nodes["n3"].part(Links)
+    links.add_bridge("br7")
+    links.carriers["br7"] = False
+    world.sleep(45)
+    assert "start vip" not in world.story()
+    links.carriers["br7"] = True
+    assert world.wait_until(lambda: started, 60)
 
 
 def test_a_fence_device_starts_when_its_controller_answers_again():

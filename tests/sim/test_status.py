@@ -311,7 +311,7 @@ def test_a_guest_that_a_failed_migration_has_blocked_runs_once_and_the_remedy_fr
     world.sleep(90)
     status = Status(world)
     assert (status.guests["web1"]["nodes"], status.guests["web1"]["run_state"]) == (["n1"], "blocked")
-    assert (status.values["double_runs"], status.levels) == ([], {("actions", "bad")})
+    assert (status.values["double_runs"], status.levels) == ([], {("actions", "reduced")})
     assert status.amiss[0]["remedy"].endswith("if not: kvmha guest start web1 (it only clears the failure)")
     world.kvmha("n1", "guest start web1", rc=0)
     assert (Status(world).guests["web1"]["run_state"], process.is_alive) == ("running", True)

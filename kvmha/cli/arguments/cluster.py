@@ -170,6 +170,9 @@ def _add_check(verbs: Any) -> None:
         "Pacemaker's history that would restart a guest. Exit code 0: done, or left for the next run; 1: it failed.",
     )
     watch.add_argument("--history", action="store_true", help="only remove the entries of migrations from this node")
+    watch.add_argument(
+        "--stopping", action="store_true", help="for pacemaker.service: free blocked guests while it stops"
+    )
     watch.set_defaults(handler=run_late("cluster_watch.handler"))
 
 

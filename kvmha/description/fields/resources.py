@@ -155,7 +155,7 @@ GUEST = (
           expects="a list of names of DRBD resources"),
     flag_field("migrate", default=True,
          help="Whether it may migrate live; otherwise it is shut down and started elsewhere. The default is no if "
-         "the definition that the cluster keeps has a device that cannot migrate."),
+         "its definition has a device that cannot migrate."),
     number_field("downtime_limit", "milliseconds", 1, 2_000_000,
            help="How long it may pause at the end of a live migration. Default: QEMU's own, 300."),
     number_field("recovery_limit", "seconds", 1, 86_400,

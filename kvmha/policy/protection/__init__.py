@@ -8,7 +8,7 @@ from __future__ import annotations
 from kvmha.policy import run_state, stopped_resources
 from kvmha.policy.protection.data_points import judge_backup, judge_disks, judge_firmware
 from kvmha.policy.protection.fencing_point import DAY_S, STALE_PROOF_S, judge_fencing
-from kvmha.policy.protection.guests import judge_guests, list_cluster_guests
+from kvmha.policy.protection.guests import as_watched, judge_guests, list_cluster_guests
 from kvmha.policy.protection.node_points import NODE_REMEDIES, judge_management, judge_nodes, judge_quorum, judge_split
 from kvmha.policy.protection.records import (
     BAD,
@@ -91,6 +91,6 @@ def judge_protection(
     copies = {guest.name: run_state.find_copies(guest, answers) for guest in seen if guest.has_failed_migration}
     guests = tuple(
         guest.replace(nodes=copies[guest.name]) if copies.get(guest.name) and answers.copies.get(guest.name) else guest
-        for guest in judge_guests(snapshot, down, states)
+        for guest in judge_guests(as_watched(snapshot, answers), down, states)
     )
     return ProtectionStatus(points=points, guests=guests, double_runs=tuple(guest.name for guest in twice))

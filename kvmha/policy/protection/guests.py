@@ -40,7 +40,27 @@ def judge_guests(
     if any(any(guest.missing.values()) for guest in snapshot.guests):
         cluster = placement.cluster_from_snapshot(snapshot)
         guests = tuple(_with_missing_files(cluster, guest) for guest in guests)
-    return tuple(_with_run_state(guest, *states[guest.name]) for guest in guests)
+    blocked = {guest.name for guest in snapshot.guests if guest.is_blocked}
+    return tuple(_with_run_state(guest, *states[guest.name], is_blocked=guest.name in blocked) for guest in guests)
+
+
+def as_watched(snapshot: ClusterSnapshot, answers: run_state.LibvirtAnswers) -> ClusterSnapshot:
+    """Return the cluster without the blocks that cost no protection: those of guests that run on after a migration.
+
+    Pacemaker forgets such a block with a lost node, and kvmha cluster watch runs the guest's monitors.
+    """
+    failed_stops = {failure.resource for failure in snapshot.failures if failure.operation == "stop"}
+
+    def unblock(guest: Resource) -> Resource:
+        copies = answers.copies.get(guest.name, {})
+        is_own = guest.agent.replace("::", ":").startswith("ocf:kvmha:")
+        is_watched = is_own and guest.is_blocked and guest.has_failed_migration and guest.name not in failed_stops
+        runs_once = [copy.state for copy in copies.values()] == ["running"] and {*guest.nodes} <= {*answers.answered}
+        if not is_watched or not runs_once:
+            return guest
+        return guest.replace(nodes=tuple(copies), is_blocked=False, is_failed=False, is_managed=True)
+
+    return snapshot.replace(resources=tuple(map(unblock, snapshot.resources)))
 
 
 def list_cluster_guests(snapshot: ClusterSnapshot) -> tuple[ClusterGuest, ...]:
@@ -62,9 +82,9 @@ def _is_lost(snapshot: ClusterSnapshot, guest: Resource) -> bool:
     return bool(guest.nodes) and not any(stopped_resources.is_running_on(snapshot, name) for name in guest.nodes)
 
 
-def _with_run_state(guest: GuestProtection, state: str, remark: str) -> GuestProtection:
+def _with_run_state(guest: GuestProtection, state: str, remark: str, *, is_blocked: bool) -> GuestProtection:
     guest = guest.replace(run_state=state, remark=remark)
-    if state not in (run_state.TWICE, run_state.GONE, run_state.BLOCKED):
+    if state not in (run_state.TWICE, run_state.GONE) and not (state == run_state.BLOCKED and is_blocked):
         return guest
     message = f"{NOT_PROTECTED}: {remark or 'a failure has blocked it'}"
     return guest.replace(usual_s=None, is_within=False if guest.limit_s is not None else None, said=message)

@@ -12,6 +12,7 @@ from kvmha.policy.cluster_snapshot import FENCING, GUEST, INFINITY, ClusterSnaps
 from kvmha.policy.cluster_snapshot import REDUCED as DEGRADED
 from kvmha.policy.guest_state import PAUSED_ON_PURPOSE
 from kvmha.policy.placement.node_attributes import has_unchecked_pages
+from kvmha.policy.protection.guests import as_watched
 from kvmha.policy.protection.records import (
     BAD,
     REDUCED,
@@ -146,8 +147,11 @@ def _advise_clearing(snapshot: ClusterSnapshot, name: str) -> str:
         condition = "kvmha frees it within a minute; if not:" if is_watched else ""
         drained = [node.name for node in snapshot.nodes if node.is_standby and node.name in resource.nodes]
         if drained:
-            keep = advise(f"kvmha undrain {drained[0]}", "keeps it there", condition=condition)
+            keep = advise(f"kvmha undrain {drained[0]}", "keeps it there")
             return keep + ", " + advise(f"kvmha migrate {name} --cold", "restarts it elsewhere", condition="or")
+        if not all(stopped_resources.may_run(snapshot, name, node) for node in resource.nodes):
+            condition = "kvmha tries again when the cause is over; if it cannot wait:"
+            return advise(f"kvmha migrate {name} --cold", "restarts it elsewhere", condition=condition)
     elif is_watched and not is_blocked and any(each.operation == "start" for each in failures):
         condition = "kvmha tries again when the cause is over; if not:"
     else:
@@ -205,4 +209,5 @@ def judge_actions(snapshot: ClusterSnapshot, twice: Sequence[ClusterGuest], answ
     for domain, node in _list_second_copies(twice[0], answers)[:1] if twice else ():
         destroy = advise(("virsh", "destroy", domain), node=node)
         remedies = ["at once, " + destroy, "then check the guest's file systems"]
-    return point.replace(level=BAD if twice or stuck else REDUCED, remedy=join("; ", filter(None, remedies)))
+    is_unwatched = any(resource.is_blocked for resource in as_watched(snapshot, answers).resources)
+    return point.replace(level=BAD if twice or is_unwatched else REDUCED, remedy=join("; ", filter(None, remedies)))

@@ -101,7 +101,7 @@ def _order_stop(agent: VirtualDomain) -> str:
     seen = status.resource(name)
     if not status.is_quorate:
         return "no quorum"
-    if seen is None or not seen.is_managed:
+    if seen is None or not (seen.is_managed or seen.is_blocked):
         # Somebody works on it by hand, and may start it again.
         return "it is not managed"
     limit = agent.time_left(1.0)

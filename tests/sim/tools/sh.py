@@ -161,7 +161,7 @@ def timeout(process):
 
 
 WRAPPERS = {
-    "nice": {"-n": 1}, "ionice": {"--class": 1}, "setsid": {"--wait": 0},
+    "nice": {"-n": 1}, "ionice": {"--class": 1}, "setsid": {"--wait": 0, "--fork": 0},
     "setpriv": {"--pdeathsig": 1, "--reuid": 0, "--regid": 0,
                 "--init-groups": 0, "--inh-caps": 0, "--ambient-caps": 0},
 }  # fmt: skip
@@ -170,7 +170,8 @@ WRAPPERS = {
 
 @program(*WRAPPERS)
 def wrapper(process):
-    name, *words = process.argv
+    path, *words = process.argv
+    name = path.rpartition("/")[2]
     while words[0].startswith("-"):
         option = words.pop(0).partition("=")[0]
         if option not in WRAPPERS[name]:
@@ -178,6 +179,9 @@ def wrapper(process):
         del words[: WRAPPERS[name][option]]
         if option == "--pdeathsig":
             process.parent.on_end.append(lambda _parent: process.end())
+    if process.argv[1] == "--fork":
+        process.node.spawn(words, env=process.env, streams=tuple(process.fds[fd] for fd in range(3)))
+        return 0
     if name == "setsid":
         process.leader = None
     return become(process, words)

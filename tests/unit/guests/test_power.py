@@ -14,6 +14,8 @@ from tests.unit.guests.commands import files_of, put, refuses, run
 
 VERBS = [("start",), ("stop",), ("stop", "--force"), ("restart",), ("restart", "--force")]
 
+STARTING_VERBS = [verb for verb in VERBS if "stop" not in verb]
+
 
 @pytest.fixture
 def demo(guest_cluster):
@@ -53,7 +55,7 @@ def test_nothing_is_left_for_the_end_of_a_maintenance(demo, capsys, verb):
     assert "not managed by the cluster: maintenance-mode is set" in refuses(demo, capsys, *verb, "db1")
 
 
-@pytest.mark.parametrize("verb", VERBS)
+@pytest.mark.parametrize("verb", STARTING_VERBS)
 def test_a_move_is_not_disturbed_until_its_time_is_over(demo, capsys, mocker, verb):
     mocker.patch("kvmha.guests.power.is_quiet", return_value=False)
     until = int(demo.wall_clock()) + 100
@@ -70,7 +72,7 @@ def test_a_restart_does_not_free_a_guest_from_the_only_node_on_which_its_disks_a
     assert "kvmha migrate db1 on n1 reverts" in refuses(demo, capsys, "restart", "db1")
 
 
-@pytest.mark.parametrize("verb", VERBS)
+@pytest.mark.parametrize("verb", STARTING_VERBS)
 def test_a_migration_is_not_disturbed(demo, capsys, verb):
     demo.set_status({"db1": "n1"}, role="Migrating")
     assert "db1: is migrating" in refuses(demo, capsys, *verb, "db1")
