@@ -86,7 +86,7 @@ SIMULATION = {
     ),
     "no crash point lies in a service that a timer has started": "the commands of the timers have cases of their own",
     "a QEMU that is killed on a frozen disk keeps its arguments": "a real one does with native I/O only",
-    "kvmha-after-fencing.service starts at the end of a fencing, and not at its decision": "until then it only waits",
+    "kvmha-after-fencing.service starts at the end of a fencing if the controller answers": "until then it only waits",
     "Pacemaker has no log: kvmha-incidents.service finds no trouble, and Silence asks crm_verify for errors": (
         "its daemons are played"
     ),

@@ -45,8 +45,9 @@ def _wait_for_fencing(host: Host) -> ClusterStatus | None:
         # Both sides of a split come here. The one that is fenced never gets further.
         if status is None or not any(node.is_unclean for node in status.nodes):
             return status
+        answer_s = host.now() - asked_at
         alerts.send_due(status)
-        host.sleep(lost_nodes.compute_pause(pause, host.now() - asked_at))
+        host.sleep(lost_nodes.compute_pause(pause, answer_s))
         pause = min(pause * 1.1, LAST_POLL_S)
 
 

@@ -5,17 +5,16 @@ is used up while no fence device can be reached, and both fence agents get throu
 to lose ends the agents that its fencer starts, until the other node has had its turn.
 
 Invariant: this only makes fencings fail, which Pacemaker takes for no proof of anything. It changes no setting, so
-it ends with its process. It begins only where no device could work anyway.
+it ends with its process. It begins only where no device can be reached.
 """
 
 from __future__ import annotations
 
 import contextlib
-import site
-import sys
 import threading
 
 from kvmha import system_log
+from kvmha.alert import silent_devices
 from kvmha.errors import UserError
 from kvmha.host import SIGKILL, CommandError
 from kvmha.nodes import fencing_request
@@ -37,6 +36,9 @@ if TYPE_CHECKING:
 HEAD_START_S = 180.0
 """From the return of the carrier: a switch may forward only a minute or two later, and an attempt takes up to one."""
 
+ANSWERED_HEAD_START_S = 90.0
+"""From the last silence of the devices, behind a switch that has kept the carrier."""
+
 AGENT_POLL_S = 0.1
 """An agent needs longer to start, to ask for the power's state, and to send its order."""
 
@@ -52,8 +54,7 @@ FENCER = "pacemaker-fenced"
 def give_way(host: Host) -> None:
     """Hold back this node's fencing of its peer, if and as long as that is needed. Never raises."""
     try:
-        if any(link.is_up and not link.has_carrier and not link.gathers for link in rtnetlink.links()):
-            _give_way_in_split(host)
+        _give_way_in_split(host)
     except (CommandError, UserError, OSError, ImportError) as error:
         _log(f"cannot hold back this node's fencing: {error}")
 
@@ -65,8 +66,15 @@ def _give_way_in_split(host: Host) -> None:
     lost = [node.name for node in members if node.is_unclean and not node.is_online]
     if (len(members), len(online), len(lost)) != (2, 1, 1):
         return
-    if devices := _find_cut_devices(host, online[0], lost[0]):
-        _hold_back(host, lost[0], devices)
+    if "2Node" not in corosync_quorumtool.query(host, timeout=TIMEOUT_S).flags:
+        return
+    facts = silent_devices.gather_facts(host)
+    devices = silent_devices.list_devices(facts, lost[0])
+    # If this node's own controller answers, the switch works, and the peer has lost its mains.
+    all_devices = [*devices, *silent_devices.list_devices(facts, online[0])]
+    is_cut_off = _are_cut(host, devices) or silent_devices.are_silent(host, all_devices)
+    if devices and is_cut_off and _may_lose(host, facts, online[0], lost[0]):
+        _hold_back(host, facts, lost[0])
 
 
 def is_to_lose(facts: Facts, snapshot: ClusterSnapshot, here: str, peer: str) -> bool:
@@ -81,30 +89,25 @@ def is_to_lose(facts: Facts, snapshot: ClusterSnapshot, here: str, peer: str) ->
     return rank(here, peer) > rank(peer, here)
 
 
-def _find_cut_devices(host: Host, here: str, peer: str) -> list[FenceDevice]:
-    """Return the peer's fence devices, if this node is to lose a race, and has no carrier towards any of them."""
-    if "2Node" not in corosync_quorumtool.query(host, timeout=TIMEOUT_S).flags:
-        return []
-    # lxml and psutil only now: an ordinary failover needs the processor.
-    if sys.flags.no_site:
-        site.main()
-    from kvmha.gather import cluster_source, fence_trials
+def _may_lose(host: Host, facts: Facts, here: str, peer: str) -> bool:
+    from kvmha.gather import cluster_source
     from kvmha.tools.pacemaker import cib
     from kvmha.tools.pacemaker.cib import node_status
 
-    facts = fence_trials.gather_facts(host)
-    devices = [device for level in facts.fencing_of(peer) for device in level]
-    if not all(_is_cut(host, device) for device in devices):
-        return []
     # Only the peer knows how its action has ended, and so it may count other priorities. Both may give way.
     results = node_status.operation_results(cib.query_document(host).root)
     is_unsure = any(each.rc == node_status.PENDING and each.node == peer and not each.interval_ms for each in results)
-    return devices if is_unsure or is_to_lose(facts, cluster_source.gather_live_snapshot(host), here, peer) else []
+    return is_unsure or is_to_lose(facts, cluster_source.gather_live_snapshot(host), here, peer)
+
+
+def _are_cut(host: Host, devices: Collection[FenceDevice]) -> bool:
+    has_dead_card = any(link.is_up and not link.has_carrier and not link.gathers for link in rtnetlink.links())
+    return has_dead_card and all(_is_cut(host, device) for device in devices)
 
 
 def _is_cut(host: Host, device: FenceDevice) -> bool:
     """Tell whether the way to a device has no carrier, or its route or its name server has gone with that."""
-    address = device.params.get("ip") or device.params.get("ipaddr", "")
+    address = silent_devices.get_address(device)
     if not address:
         return False
     if ":" not in address and not address.replace(".", "").isdecimal():
@@ -117,22 +120,45 @@ def _is_cut(host: Host, device: FenceDevice) -> bool:
     return not name or any(link.name == name and why_link_cut(link, links) for link in links)
 
 
-def _hold_back(host: Host, peer: str, devices: Collection[FenceDevice]) -> None:
+def _hold_back(host: Host, facts: Facts, peer: str) -> None:
     fencers = processes.find_by_program(FENCER)
-    _log(f"no carrier towards the fence devices of {peer}: holding back its fencing, so that only one node is fenced")
-    agents = {device.agent for device in devices}
+    _log(f"cannot reach the fence devices of {peer}: holding back its fencing, so that only one node is fenced")
+    agents = {device.agent for device in silent_devices.list_devices(facts, peer)}
     threading.Thread(target=_end_agents, args=(host, fencers, agents), daemon=True).start()
     try:
-        deadline = host.now() + HEAD_START_S
-        while host.now() < deadline and _is_undecided(host, peer):
-            host.sleep(POLL_S)
-            if all(_is_cut(host, device) for device in devices):
-                deadline = host.now() + HEAD_START_S
+        _wait_for_turn(host, facts, peer)
     finally:
         agents.clear()
     _log(f"no longer holding back the fencing of {peer}")
     # Pacemaker may have given up meanwhile.
     fencing_request.start(host)
+
+
+def _wait_for_turn(host: Host, facts: Facts, peer: str) -> None:
+    """Wait until the peer has had its head start from the return of the switch, or the race is over."""
+    devices = silent_devices.list_devices(facts, peer)
+    deadline = host.now() + ANSWERED_HEAD_START_S
+    was_cut_off = False
+    while host.now() < deadline and _is_undecided(host, peer):
+        if _are_cut(host, devices):
+            deadline = host.now() + HEAD_START_S
+        elif silent_devices.are_silent(host, devices):
+            if not _has_working_agent(host, facts, peer):
+                deadline = max(deadline, host.now() + ANSWERED_HEAD_START_S)
+            elif not was_cut_off and silent_devices.are_silent(host, devices):
+                # A firewall has made them seem silent.
+                return
+        was_cut_off = True
+        host.sleep(POLL_S)
+
+
+def _has_working_agent(host: Host, facts: Facts, peer: str) -> bool:
+    """Tell whether one of the peer's devices answers its agent."""
+    from kvmha.gather import fence_trials
+    from kvmha.policy.fencing_proof import FAILED
+
+    paths = [path for path in fence_trials.fence_paths(facts) if path.target == peer]
+    return not paths or any(trial.state != FAILED for trial in fence_trials.try_paths(host, facts, paths, count=1))
 
 
 def _is_undecided(host: Host, peer: str) -> bool:

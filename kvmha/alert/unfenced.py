@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 from kvmha import alert
+from kvmha.alert import silent_devices
+from kvmha.errors import UserError
+from kvmha.host import CommandError
 from kvmha.nodes import own_name
 
 TYPE_CHECKING = False
@@ -15,14 +18,18 @@ KIND = "node-not-fenced"
 OLDEST_FAILURE_S = 60.0
 """A fencing that has failed longer before the first look belongs to an earlier loss."""
 
+PROBE_AFTER_S = 2.0
+"""Until then an ordinary fencing has the processor."""
+
 
 class UnfencedAlerts:
-    """Sends one alert for each loss of a node, as soon as all its fencing levels have failed once."""
+    """Sends one alert for each loss of a node, as soon as its fence devices are silent, or have all failed once."""
 
     def __init__(self, host: Host) -> None:
         self._host = host
         self._lost_at: dict[str, float] = {}
         self._told: set[str] = set()
+        self._is_silent: dict[tuple[str, float], bool] = {}
 
     def send_due(self, status: ClusterStatus) -> None:
         """Look at the cluster, and send what is due. Never raises."""
@@ -32,10 +39,28 @@ class UnfencedAlerts:
         self._told.intersection_update(lost)
         failed_at = status.last_fencings("failed")
         due = [name for name in lost if name in failed_at and failed_at[name] >= self._lost_at[name] - OLDEST_FAILURE_S]
+        if status.is_quorate:
+            due += [name for name in lost if name not in due and self._has_silent_devices(name)]
         if not self._told.issuperset(due):
             self._told.update(due)
             here = own_name(self._host, [node.name for node in status.nodes])
             alert.tell(self._host, KIND, ", ".join(due), _describe(status, due, here))
+
+    def _has_silent_devices(self, node: str) -> bool:
+        """Tell whether nothing answers that could fence a node; that is tried once for each loss."""
+        loss = (node, self._lost_at[node])
+        if loss not in self._is_silent and self._host.wall_clock() - self._lost_at[node] >= PROBE_AFTER_S:
+            self._is_silent[loss] = _probe_devices(self._host, node)
+        return self._is_silent.get(loss, False)
+
+
+def _probe_devices(host: Host, node: str) -> bool:
+    try:
+        facts = silent_devices.gather_facts(host)
+    except (CommandError, UserError, ImportError):
+        return False
+    devices = silent_devices.list_devices(facts, node)
+    return not facts.has_watchdog_fencing(node) and silent_devices.are_silent(host, devices)
 
 
 def _describe(status: ClusterStatus, nodes: list[str], here: str) -> str:
@@ -47,6 +72,6 @@ def _describe(status: ClusterStatus, nodes: list[str], here: str) -> str:
         effect += f", and all guests with a DRBD replica on {names} stand still"
     command = " ".join(("kvmha cluster start", *(f"--without {node}" for node in nodes)))
     return (
-        f"{names}: lost, and cannot be fenced, as when a host has no mains. {effect}. "
+        f"{names}: lost, and cannot be fenced so far, as when a host has no mains. {effect}. "
         f"Make sure that {names} has no power, and only then run on {here}: {command}"
     )

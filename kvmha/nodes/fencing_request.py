@@ -107,20 +107,26 @@ def request(host: Host) -> None:
 
 
 def _fence(host: Host, fencing: PlannedFencing) -> None:
-    from kvmha.tools.systemd import systemctl
-
     _log(f"{fencing.node} is lost: requesting its fencing, as Pacemaker waits for the actions that run")
+    # Beside the request, which must not wait for systemd.
+    host.call_aside(lambda: _start_service(host))
     try:
         host.run(*fencing.argv, timeout=FENCING_S)
     except CommandError as error:
         _log(f"{fencing.node}: fencing failed: {error}")
         host.sleep(RETRY_S)
         return
-    # Its path unit hears only of the scheduler's own decisions.
+    _start_service(host)
+
+
+def _start_service(host: Host) -> None:
+    """Start the service that follows a fencing: its path unit hears only of the scheduler's own decisions."""
+    from kvmha.tools.systemd import systemctl
+
     try:
         systemctl.queue_start(host, "kvmha-after-fencing.service", timeout=ANSWER_S)
     except CommandError as error:
-        _log(f"{fencing.node} is fenced, but {error}")
+        _log(f"cannot start kvmha-after-fencing.service: {error}")
 
 
 @contextlib.contextmanager

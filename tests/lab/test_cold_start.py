@@ -362,7 +362,7 @@ def test_one_node_gives_way_when_the_only_switch_restarts(pair_lab):
     pair = Cluster(pair_lab, Host())
 
     def list_giving_way():
-        return [node for node in pair.nodes if "no carrier" in read_journal(pair, node, "KVMHA_EVENT=fence-race")]
+        return [node for node in pair.nodes if "cannot reach" in read_journal(pair, node, "KVMHA_EVENT=fence-race")]
 
     pair.settled()
     with watched(pair):

@@ -39,9 +39,9 @@ class Switch:
         monkeypatch.setitem(PROGRAMS, "crm_mon", functools.partial(self._show_pending, PROGRAMS["crm_mon"]))
         self.fencers = {name: node.add_process((FENCER,)) for name, node in world.nodes.items()}
 
-    def restart(self, seconds, *, blocked_s=0.0):
+    def restart(self, seconds, *, blocked_s=0.0, keeps_carrier=False):
         """Be away for a time; then have a carrier, and forward nothing yet, for ``blocked_s``."""
-        self._set_carrier(False)
+        self._set_carrier(keeps_carrier)
         self._set_forwarding(False)
         self.world.sleep(seconds)
         self._set_carrier(True)

@@ -75,7 +75,8 @@ def test_check_and_whatif_say_that_the_guests_of_the_other_host_stand_still():
 def test_one_alert_has_the_command_that_lets_all_guests_go_on(lost, left):
     world = mains.with_controllers()
     hit(world, faults.MAINS, lost)
-    assert world.wait_until(lambda: list_alerts(world), 40)
+    assert world.wait_until(lambda: list_alerts(world), 15)
+    assert "cannot fence" not in world.story()
     world.sleep(100)
     (text,) = list_alerts(world)
     assert "stand still" in text

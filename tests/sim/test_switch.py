@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.alert import fence_race
+from kvmha.alert import fence_race, silent_devices
 from tests.sim import clusters, faults, invariants, pace, pair
 from tests.sim.switch import Switch
 
@@ -13,13 +13,13 @@ def list_powered(world):
     return [name for name, node in world.nodes.items() if node.has_power]
 
 
-def restart_switch(world, monkeypatch, seconds, *, loser="n2", blocked_s=0):
+def restart_switch(world, monkeypatch, seconds, *, loser="n2", **how):
     """Restart the switch, and check that the other host stays on, and that the loser is back without a command."""
     (survivor,) = (node for name, node in world.nodes.items() if name != loser)
     boots = survivor.boots
     switch = Switch(world, monkeypatch)
     switch.excuse(loser)
-    switch.restart(seconds, blocked_s=blocked_s)
+    switch.restart(seconds, **how)
     world.sleep(60)
     assert list_powered(world) == ["n1", "n2"], world.story()
     assert survivor.boots == boots, world.story()
@@ -40,6 +40,22 @@ def test_pacemaker_alone_lets_both_hosts_switch_each_other_off(monkeypatch):
 @pytest.mark.parametrize("seconds", [*range(2, 15), 20, 27, 28, 32, 33, 35, 47, 48, 50, 53, 58, 75, 120, 450])
 def test_one_host_stays_on_and_the_other_comes_back(monkeypatch, seconds):
     restart_switch(clusters.empty_nodes(2), monkeypatch, seconds)
+
+
+@pytest.mark.parametrize("seconds", [6, 8, 9, 10, 11, 12, 14, 20, 28, 35, 50, 120, 450])
+def test_a_dead_switch_may_keep_the_carrier(monkeypatch, seconds):
+    restart_switch(clusters.empty_nodes(2), monkeypatch, seconds, keeps_carrier=True)
+
+
+@pytest.mark.parametrize("has_firewall", [False, True])
+def test_a_dead_host_whose_controller_works_is_fenced_without_a_wait(monkeypatch, has_firewall):
+    if has_firewall:
+        monkeypatch.setattr(silent_devices, "_is_silent", lambda host, _address: host.sleep(1.5) or True)
+    world = clusters.empty_nodes(2)
+    Switch(world, monkeypatch)
+    faults.inject(world, faults.POWER, world.nodes["n1"])
+    world.sleep(15)
+    assert "n2: fences n1" in world.story()
 
 
 @pytest.mark.parametrize("blocked_s", [30, 120])

@@ -31,6 +31,10 @@ def find_switched(world, options):
     return node if node is not None and node.has_controller else None
 
 
+def has_device_at(world, address):
+    return address == STRIP or find_switched(world, {"ip": address}) is not None
+
+
 class Fencing:
     """A request of a partition. ``end`` is called with the node that has acted, if any, and whether it has worked."""
 

@@ -256,6 +256,8 @@ class Partition:
         report = functools.partial(self._report_to_all, name, action)
         end = functools.partial(self._end_fencing, name, action, client, report)
         Fencing(self, name, action, end).try_device(delay)
+        if client == CONTROLLER and name in self.world.nodes and not self.world.nodes[name].has_controller:
+            self._fire_path_unit()
 
     def _report_to_all(self, name, action, has_worked):
         for report in self.requests.pop((name, action)):

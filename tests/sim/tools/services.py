@@ -9,7 +9,7 @@ from kvmha.tools.network import service_probe
 from tests.sim.files import Folder, error
 from tests.sim.programs import Exit, NotPlayed, program, replace, script
 from tests.sim.system_calls import current
-from tests.sim.tools import links, qemu
+from tests.sim.tools import fencing_levels, links, qemu
 
 BOOT_S = 60.0
 
@@ -41,6 +41,8 @@ class Services:
 
 
 def _probe(service, address, timeout):
+    if fencing_levels.has_device_at(current.process.world, address):
+        raise error(errno.ECONNREFUSED, None)
     services = current.process.world.part(Services)
     name = services.guests.get(address)
     guest = services.find_qemu(name)

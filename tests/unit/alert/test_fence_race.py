@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import os
 import signal
+import socket
 import subprocess
 import threading
 from types import SimpleNamespace
 
 import pytest
 
-from kvmha.alert import fence_race
+from kvmha.alert import fence_race, silent_devices
 from kvmha.facts.records import FenceDevice
 from kvmha.host import Host
 from kvmha.policy.cluster_snapshot import ClusterSnapshot, Node
@@ -37,6 +38,20 @@ def test_the_direct_cable_to_a_dead_peer_holds_back_no_fencing(monkeypatch, card
     host.commands[network_path.route_argv("10.77.9.12")] = f"10.77.9.12 dev {card} src 10.77.9.1 uid 0\n"
     assert fence_race._is_cut(host, DEVICE.replace(params={"ip": "10.77.9.12"})) == is_cut
     assert not fence_race._is_cut(host, DEVICE), "it needs no network, as sbd"
+
+
+def test_a_device_is_silent_only_if_it_neither_accepts_nor_refuses(monkeypatch):
+    devices = [DEVICE.replace(params={"ip": "127.0.0.1"})]
+    with socket.socket() as server:
+        server.bind(("127.0.0.1", 0))
+        monkeypatch.setattr(silent_devices, "PORT", server.getsockname()[1])
+        assert not silent_devices.are_silent(Host(), devices)
+        server.listen(0)
+        assert not silent_devices.are_silent(Host(), devices)
+        # That connection has filled the backlog.
+        monkeypatch.setattr(silent_devices, "ANSWER_S", 0.5)
+        assert silent_devices.are_silent(Host(), devices)
+        assert not silent_devices.are_silent(Host(), [*devices, DEVICE])
 
 
 def test_only_the_agents_among_the_fencer_s_children_are_ended():

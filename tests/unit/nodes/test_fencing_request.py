@@ -26,6 +26,7 @@ REBOOT = ("stonith_admin", "--reboot", "n2", *TIMES, "--tag", "kvmha-lost-node")
 def host(mocker):
     host = FakeHost()
     host.graph = GRAPH
+    host.call_aside = lambda call: call()
     host.commands[crm_mon.ARGV] = STATUS.format("")
     host.commands[corosync_quorumtool.ARGV] = "Quorate: Yes\n 1 1 n1 (local)\n"
     host.commands[REBOOT] = ""
@@ -44,6 +45,12 @@ def request(host):
 def test_a_lost_node_is_fenced_with_the_delay_of_the_scheduler(host):
     assert request(host) == [REBOOT]
     assert host.start_unit.call_args.args[1:] == ("kvmha-after-fencing.service",)
+
+
+def test_the_service_that_tells_people_starts_although_the_fencing_fails(host):
+    host.commands[REBOOT] = (1, "", "No route to host")
+    request(host)
+    assert host.start_unit.call_count == 1
 
 
 def test_not_if_only_the_cib_still_has_quorum(host):
