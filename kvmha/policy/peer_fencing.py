@@ -75,7 +75,7 @@ def decide_peer_fencing(
     ``node`` is what the cluster says of the peer, None where no cluster answers. ``excluded`` says that a constraint
     keeps this node itself from promotion for this peer's sake, and ``was_promoted`` that DRBD has asked about a loss,
     not about a promotion. The rest is for two promoted nodes. ``may_shoot`` says that the peer has had its time, and
-    ``peer_steps_down`` that it is known to have this table. ``guest`` is where a guest that holds its disk is:
+    ``peer_steps_down`` that it is known to have this table. ``guest`` is where the migrating guest is:
 
     - here: its memory is on this node, and on no other one as a whole
     - absent: this node has no QEMU for it, or one that was never told to run

@@ -13,6 +13,9 @@ if TYPE_CHECKING:
 
 SAMPLE_S = 2.0
 
+STANDBY = "until then, a standby of the source would shut these guests down"
+"""Pacemaker stops what no other node can run, and asks no agent before."""
+
 
 def gather_points(host: Host) -> tuple[ProtectionPoint, ...]:
     """Return one point while anything is resynchronised, which takes SAMPLE_S. Raises CommandError."""
@@ -33,4 +36,4 @@ def gather_points(host: Host) -> tuple[ProtectionPoint, ...]:
         message = f"not known when protection is back: {work}, and nothing was copied in {SAMPLE_S:.0f} s"
     running = [each.resource for each in after if not each.is_paused]
     turn = f"copying {format_first_three(running)}" if running else "all are paused"
-    return (ProtectionPoint(name="resync", level=REDUCED, said=f"{message}; {turn}"),)
+    return (ProtectionPoint(name="resync", level=REDUCED, said=f"{message}; {turn}; {STANDBY}"),)

@@ -59,6 +59,23 @@ def test_a_reboot_shuts_the_guests_down_if_the_resync_takes_too_long():
     pace.speed_up(world)
 
 
+def test_a_standby_shuts_the_guests_down_in_order_and_its_end_brings_them_back():
+    world = begin_resync(pair.pair(), 200)
+    assert "a standby of the source would shut" in world.kvmha("n2", "status --json").out
+    world.kvmha("n1", "drain n1", rc=2)
+    world.guests.allow("web1", END)
+    assert world.run("n1", "crm_attribute", "--node", "n1", "--name", "standby", "--update", "on").rc == 0
+    world.sleep(60)
+    assert not invariants.find_places(world)
+    said = world.kvmha("n2", "status --json").out
+    assert "kvmha undrain n1" in said
+    assert "accept-loss" not in said
+    pace.speed_up(world)
+    world.kvmha("n1", "undrain n1", rc=0)
+    expect_places(world, {"web1": "n1"})
+    assert not re.search(r"boots on n2|fences|ends on n1 \(power", world.story(1000))
+
+
 def test_a_stop_in_maintenance_does_not_wait():
     world = begin_resync(pair.pair(), 100)
     maintenance = ("crm_attribute", "--name", "maintenance-mode", "--update")

@@ -94,7 +94,8 @@ class Case:
         self.exclusion = constraints.between(self.own_node, self.peer_node)
         self.guest: migrating_guest.Place = "unknown"
         self._peer = peer
-        self._is_held = self.holder is not None and self.holder.is_held
+        self._side = dual_primary.migration_side(call.host, self.resource)
+        self.is_held = self.holder is not None and self.holder.is_held
         self._account = peer_data_store.read(call.host, self.resource)
         self._held_roles: dict[str, str] = {}
         self.node = self._gather_peer(status, constraints) if status else None
@@ -109,6 +110,9 @@ class Case:
                 return None
         nodes = cluster_nodes.nodes_in_status(self.call, self.resource, status, self._held_roles)
         node = find_node_view(self._peer, nodes)
+        if node and node.word == replica_state.STEPPED_DOWN and self._side == SOURCE and not self.is_held:
+            # The cluster has its DRBDPrimary there until the guest has stopped here, which needs its I/O.
+            return node.replace(is_promoted=False)
         return node.replace(is_promoted=True) if node and self.peer_node in constraints.leaving else node
 
     def _may_peer_hold_role(self) -> bool:
@@ -117,7 +121,7 @@ class Case:
             return self.holder is None or not self.holder.role
         # Beside this one only a migration can have done so.
         was_promoted = any(peer.role == PRIMARY for peer in self._account.peers)
-        return self._is_held and (was_promoted or dual_primary.is_marked(self.call.host, self.resource))
+        return self.is_held and (was_promoted or dual_primary.is_marked(self.call.host, self.resource))
 
     def _decide(self, *, is_quorate: bool) -> peer_fencing.PeerFencingStep:
         replica = self.replica
@@ -125,7 +129,7 @@ class Case:
         has_rival = is_excluded or (self.node is not None and self.node.is_promoted)
         may_shoot = False
         if replica is not None and replica.is_promoted and has_rival:
-            self.guest = migrating_guest.locate(self.call.host, replica) if self._is_held else "unknown"
+            self.guest = self._locate_guest(replica, is_excluded=is_excluded)
             may_shoot = self.call.host.now() - self.request.started_at >= self._compute_patience(replica)
         peers = replica.peers if replica else ()
         return peer_fencing.decide_peer_fencing(
@@ -141,11 +145,23 @@ class Case:
             peer_steps_down=self._held_roles.get(self.peer_node) == held_mark.PROMOTED,
         )
 
+    def _locate_guest(self, replica: Replica, *, is_excluded: bool) -> migrating_guest.Place:
+        """Return where the guest is, as far as this node may act on that.
+
+        Behind a DRBDPrimary only the target steps down, and only for a source that has excluded it, and so lives.
+        After a source's death the cluster would start the guest on the demoted replica.
+        """
+        if not self.is_held and not self._side:
+            return "unknown"
+        place = migrating_guest.locate(self.call.host, replica)
+        keeps_guest = self._side == SOURCE and place == "here"
+        gives_way = self._side == TARGET and place == "absent" and is_excluded
+        return place if self.is_held or keeps_guest or gives_way else "unknown"
+
     def _compute_patience(self, replica: Replica) -> float:
         """Return the seconds after which a peer that is promoted too is fenced."""
-        if self._is_held:
+        if self.is_held or self.guest == "here":
             return (self.request.deadline - self.request.started_at) * PATIENCE.get(self.guest, 1.0)
         # Only the cluster demotes the other node, and not while the guest's migration runs.
-        side = dual_primary.migration_side(self.call.host, self.resource)
-        has_left = side == SOURCE and not openers.describe_openers(self.call, replica)
-        return GUESTLESS_DELAY if has_left or side == TARGET else 0.0
+        has_left = self._side == SOURCE and not openers.describe_openers(self.call, replica)
+        return GUESTLESS_DELAY if has_left or self._side == TARGET else 0.0

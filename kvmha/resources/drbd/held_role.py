@@ -18,6 +18,7 @@ from kvmha.ocf.agent import OcfError
 from kvmha.ocf.env import OcfEnv
 from kvmha.policy.dual_primary_rules import SOURCE, TARGET, has_promoted_peer
 from kvmha.policy.peer_data import is_left_behind
+from kvmha.resources import run_folder
 from kvmha.resources.drbd import (
     cluster_nodes,
     demote,
@@ -26,6 +27,7 @@ from kvmha.resources.drbd import (
     migrating_guest,
     openers,
     peer_data_store,
+    peer_notice,
     promote,
     replica_state,
 )
@@ -68,6 +70,7 @@ def hold(host: Host, resource: str) -> Iterator[None]:
     Raises OcfError, CommandError, OSError.
     """
     role = HeldRole(host, resource)
+    run_folder.make_writable(role)
     try:
         with role.locked():
             replica = role.read_replica()
@@ -82,7 +85,7 @@ def step_down(agent: Agent, resources: list[str]) -> None:
     """Demote suspended replicas for a lost peer that has their guests. A failure is logged."""
     for resource in resources:
         if timeout := min(STEP_DOWN_LIMIT, agent.time_left(1.0)):
-            HeldRole(agent.host, resource, timeout=timeout).release(wait=0.0)
+            HeldRole(agent.host, resource, timeout=timeout).step_down()
 
 
 class HeldRole(DRBDPrimary):
@@ -266,6 +269,18 @@ class HeldRole(DRBDPrimary):
                     self._release(wait)
         except (OcfError, CommandError, OSError) as error:
             self._warn(f"stays promoted: {error}")
+
+    def step_down(self) -> None:
+        """Demote a suspended replica, also one that a DRBDPrimary has promoted as a target. A failure is logged."""
+        if held_mark.is_marked(self.host, self.resource):
+            self.release(wait=0.0)
+        elif dual_primary.migration_side(self.host, self.resource) == TARGET:
+            try:
+                demote.demote_replica(self, reserve=max(self.time_left() - CLOSE_LIMIT, 0.0))
+                if state := replica_state.gather_state(self, self.resource):
+                    peer_notice.update_notice(self, self.resource, state)
+            except (OcfError, CommandError, OSError) as error:
+                self._warn(f"stays promoted: {error}")
 
     def _awaits(self) -> bool:
         return dual_primary.awaits_guest(self.host, self.resource) and not self._is_given_up()

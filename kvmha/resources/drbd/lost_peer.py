@@ -61,7 +61,7 @@ class LostPeer:
         for case in stepping_down:
             self._end_qemus(case)
         for case in self._constrained:
-            if case.step.act == CLAIM and case.exclusion is None:
+            if case.step.act == CLAIM and case.is_held and case.exclusion is None:
                 # The monitor of an older target ends its QEMU when the source no longer says that it migrates.
                 held_mark.try_to_publish(case.call, case.resource)
         # Of two nodes that would fence each other, only the one that has written the constraint does.

@@ -37,6 +37,9 @@ UNCONFIGURED = "Unconfigured"
 SETTINGS = ("drbdconf", "node_map", "stale_data_guard", "adjust_master_score")
 """The parameters that a plain clone keeps in the state file, for whoever holds the Primary role."""
 
+STEPPED_DOWN = "stepped-down"
+"""The notice of a replica that was demoted while its I/O waited for a fencing. Older versions ignore it."""
+
 BOOT_ID = "/proc/sys/kernel/random/boot_id"
 
 
@@ -279,10 +282,12 @@ def own_node_name(agent: Agent) -> str:
 
 def make_notice(state: ReplicaState) -> str:
     """Return the notice for the other nodes about this replica while it is up."""
-    if not any(volume.disk == UP_TO_DATE for volume in state.replica.volumes):
-        # Without a current disk it has lost its data together with the peer, and writes nothing.
-        return ""
-    return peer_data.notice_for_peers(state.replica, state.known)
+    replica = state.replica
+    # Without a current disk it has lost its data together with the peer, and writes nothing.
+    has_data = any(volume.disk == UP_TO_DATE for volume in replica.volumes)
+    if has_data and (notice := peer_data.notice_for_peers(replica, state.known)):
+        return notice
+    return STEPPED_DOWN if "fencing" in replica.suspended and not replica.is_promoted else ""
 
 
 def has_new_notice(state: ReplicaState) -> bool:

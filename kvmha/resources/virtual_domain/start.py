@@ -7,10 +7,10 @@ recorded as starting, because libvirt may still carry out the call after this pr
 
 from __future__ import annotations
 
-from kvmha.host import CommandError
 from kvmha.ocf import codes
 from kvmha.ocf.agent import OcfError
 from kvmha.policy.guest_state import WAIT_META
+from kvmha.resources import run_folder
 from kvmha.resources.virtual_domain import (
     disk_copy_state,
     disk_record,
@@ -31,7 +31,6 @@ from kvmha.resources.virtual_domain.definition import parse_domain
 from kvmha.resources.virtual_domain.libvirt_retry import RETRY_INTERVAL, retry_of_action
 from kvmha.tools.domain import boot_order
 from kvmha.tools.libvirt import LibvirtError, LibvirtLost, LibvirtMissing, LibvirtSilent, LibvirtUnreachable
-from kvmha.tools.linux import run_space
 from kvmha.tools.qemu import qemu_process
 
 TYPE_CHECKING = False
@@ -78,7 +77,7 @@ class GuestStart:
         running = self._find_running()
         if running is not None:
             return self._adopt_running(running)
-        self._make_space()
+        run_folder.make_writable(agent)
         cluster_answer, definition = self._query_cluster_and_definition()
         guest = definition.guest
         if qemu_process.find_processes(self.host, guest):
@@ -91,14 +90,6 @@ class GuestStart:
             return self._check_and_launch(definition, cluster_answer)
         with agent.drbd_disks().promoted():
             return self._check_and_launch(definition, cluster_answer)
-
-    def _make_space(self) -> None:
-        report = self.agent.report
-        try:
-            if run_space.enlarge_if_full(self.host, timeout=self.agent.time_left() / 4):
-                report.log("/run is full: enlarged it a little, until the next boot", warning=True)
-        except (CommandError, OSError) as error:
-            report.log(f"cannot enlarge /run: {error}", warning=True)
 
     def _check_and_launch(self, definition: Definition, cluster_answer: ClusterAnswer | None) -> int:
         agent, guest = self.agent, definition.guest

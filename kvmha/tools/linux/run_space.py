@@ -1,4 +1,4 @@
-"""Space in /run, without which libvirt starts no guest: it keeps each guest's pid and status there."""
+"""A /run that can be written, without which libvirt starts no guest: it keeps each guest's pid and status there."""
 
 from __future__ import annotations
 
@@ -17,13 +17,22 @@ LEAST_BYTES = MIB
 ADDED_BYTES = 8 * MIB
 """Enough for dozens of guests, and so little that kvmha status still reports the folder as full."""
 
+LEAST_INODES = 100
 
-def enlarge_if_full(host: Host, *, timeout: float) -> bool:
-    """Raise the limit of that tmpfs until the next boot; tell whether it was full. Raises CommandError, OSError."""
+ADDED_INODES = 1000
+
+
+def make_writable(host: Host, *, timeout: float) -> str:
+    """Remount that tmpfs if it is full or read-only; return the new options, if any. Raises CommandError, OSError."""
     space = os.statvfs(FOLDER)
-    # One without a limit counts no blocks.
-    if not space.f_blocks or space.f_bavail * space.f_frsize >= LEAST_BYTES:
-        return False
-    size = space.f_blocks * space.f_frsize + ADDED_BYTES
-    host.run("mount", "-o", f"remount,size={size}", FOLDER, timeout=timeout)
-    return True
+    options = []
+    if space.f_flag & os.ST_RDONLY:
+        options.append("rw")
+    # One without a limit counts nothing.
+    if space.f_blocks and space.f_bavail * space.f_frsize < LEAST_BYTES:
+        options.append(f"size={space.f_blocks * space.f_frsize + ADDED_BYTES}")
+    if space.f_files and space.f_favail < LEAST_INODES:
+        options.append(f"nr_inodes={space.f_files + ADDED_INODES}")
+    if options:
+        host.run("mount", "-o", ",".join(("remount", *options)), FOLDER, timeout=timeout)
+    return ",".join(options)

@@ -56,4 +56,4 @@ def test_status_counts_the_disks_that_wait(mocker, host):
     play(mocker, host, 100, 3900)
     (point,) = resync_status.gather_points(host)
     assert point.said.startswith("protection is back in about 11 h")
-    assert point.said.endswith("MiB/s; copying r0")
+    assert "MiB/s; copying r0; " in point.said

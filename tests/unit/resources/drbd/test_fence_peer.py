@@ -272,17 +272,31 @@ def test_in_a_move_the_source_has_the_target_fenced(host, cluster, guest):
     assert stonith_admin.reboot_argv("n2") in host.ran
 
 
+@pytest.fixture
+def demotions(cluster, monkeypatch):
+    """Return the constraints that there were at each step down."""
+    seen = []
+
+    def step_down(_call, _resources):
+        seen.append(list(cluster.constraints))
+        cluster.role = "Secondary"
+
+    monkeypatch.setattr("kvmha.resources.drbd.held_role.step_down", step_down)
+    return seen
+
+
 @pytest.mark.parametrize("side", ["target", "source"])
-def test_in_a_move_the_side_without_the_guest_lets_the_other_act(host, cluster, side):
+def test_in_a_move_the_side_without_the_guest_lets_the_other_act(host, cluster, demotions, side):
     """On the source that is so once the guest has left it."""
     cluster.promoted = True
     host.files[dual_primary_mark("r1")] = f"{side} 990.0\n".encode()
     host.after(5.0, lambda: cluster.constraints.update({FENCE: cluster.exclusion("n2", "n1")}))
     assert fence(host) == 6
     assert stonith_admin.reboot_argv("n2") not in host.ran
+    assert demotions == ([[FENCE]] if side == "target" else [])
 
 
-def test_the_target_of_a_move_does_not_take_its_source_for_one_that_cannot_write(host, cluster):
+def test_the_target_of_a_move_does_not_take_its_source_for_one_that_cannot_write(host, cluster, demotions):
     """The cluster shows the right to write on the target alone, while the guest is still on the source."""
     cluster.leaving = "n2"
     host.files[dual_primary_mark("r1")] = b"target 990.0\n"
