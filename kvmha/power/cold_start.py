@@ -26,6 +26,7 @@ from kvmha.record import Record
 from kvmha.remedy import advise, with_remedy
 from kvmha.tools import ssh
 from kvmha.tools.corosync import corosync_cmapctl, corosync_quorumtool
+from kvmha.tools.linux import run_space
 from kvmha.tools.pacemaker import cib, crm_mon, crm_resource, stonith_admin
 from kvmha.tools.pacemaker.cib import guest_order
 from kvmha.tools.systemd import systemctl
@@ -76,6 +77,9 @@ class ColdStart:
         self._host, self._timeout, self._is_dry_run, self._report = host, timeout, is_dry_run, report
         self._nodes = ClusterNodes(host)
         self._access = NodeAccess(host, self._nodes.here)
+        with contextlib.suppress(CommandError, OSError):
+            if not is_dry_run and (options := run_space.make_writable(host, timeout=QUERY_TIMEOUT_S)):
+                report(f"/run cannot be written: remounted it with {options}")
         if lock.is_held(host):
             raise UserError("a drill or an update runs on this node (wait for its end)")
         self._refuse_shutdown()
@@ -139,9 +143,9 @@ class ColdStart:
         # Before DRBD starts, which forgets it.
         equal = lone_replicas.find_left_equal(self._host) if boot_wait.follows_shutdown(self._host) else set()
         losses = self._predict_losses(named)
-        harmless = {disk for disk in equal if all(loss.code == "newer-data" for loss in losses.get(disk, ()))}
-        is_refused = bool(losses.keys() - harmless) and not (accepts_loss or is_partial)
-        quoted = self._quote_losses(losses, harmless, named) if is_refused or self._is_dry_run else ()
+        left_equal = {disk for disk in equal if all(loss.code == "newer-data" for loss in losses.get(disk, ()))}
+        is_refused = bool(losses) and not (accepts_loss or is_partial)
+        quoted = self._quote_losses(losses, left_equal, named) if is_refused or self._is_dry_run else ()
         if is_refused:
             self._report(
                 f"{'would not start' if self._is_dry_run else 'not started'}, and nothing was changed (bring "
@@ -154,7 +158,7 @@ class ColdStart:
         for node in named:
             self._ensure_off(node, confirm)
         with self._changing():
-            result = self._go_on_without(named, equal, accepts_loss=accepts_loss)
+            result = self._go_on_without(named, accepts_loss=accepts_loss)
         return result.replace(may_be_lost=quoted + result.may_be_lost)
 
     def _predict_losses(self, named: Sequence[str]) -> dict[str, tuple[DataLoss, ...]]:
@@ -162,20 +166,20 @@ class ColdStart:
         return {} if saved is None else lone_replicas.predict_losses(self._host, saved, named)
 
     def _quote_losses(
-        self, losses: dict[str, tuple[DataLoss, ...]], harmless: Collection[str], named: Sequence[str]
+        self, losses: dict[str, tuple[DataLoss, ...]], left_equal: Collection[str], named: Sequence[str]
     ) -> tuple[str, ...]:
         quoted = []
         for disk, of_disk in losses.items():
             for loss in of_disk:
                 quoted.append(f"{disk} on {self._nodes.here}: {loss.sentence}")
                 self._report(quoted[-1])
-            if disk in harmless:
+            if disk in left_equal:
                 self._report(lone_replicas.describe_left_equal(disk, named))
-        if losses.keys() - harmless:
+        if losses.keys() - left_equal:
             self._report(f"guests and disks that {', '.join(named)} made or changed in that time would be missing too")
         return tuple(quoted)
 
-    def _go_on_without(self, named: Sequence[str], equal: Collection[str], *, accepts_loss: bool) -> StartResult:
+    def _go_on_without(self, named: Sequence[str], *, accepts_loss: bool) -> StartResult:
         if self._is_dry_run:
             self._report(f"would tell the cluster to go on without {', '.join(named)}")
             self._end_hold()
@@ -188,7 +192,7 @@ class ColdStart:
             self._end_hold()
             result = StartResult()
         losses = lone_replicas.promote_all(
-            self._access, named, equal=equal, accepts_loss=accepts_loss, is_dry_run=self._is_dry_run,
+            self._access, named, accepts_loss=accepts_loss, is_dry_run=self._is_dry_run,
             report=self._report,
         ) if self._query_status() is not None else ()  # fmt: skip
         stopped = result.stopped if self._is_dry_run else self._start_guests()

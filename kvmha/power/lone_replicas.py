@@ -1,6 +1,6 @@
 """Promote the replicas whose peer is dead, by ``kvmha drbd promote`` on their nodes.
 
-Invariant: a loss is accepted unasked only for a disk that a shutdown has left equal on all nodes.
+Invariant: no loss is accepted unasked. Also after a shutdown, the dead node may have been started alone.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from kvmha.tools.pacemaker.cib import is_true
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Sequence
+    from collections.abc import Callable, Sequence
 
     from kvmha.host import Host
     from kvmha.nodes.access import NodeAccess
@@ -52,17 +52,17 @@ def predict_losses(host: Host, saved: Cib, dead: Sequence[str]) -> dict[str, tup
 
 
 def describe_left_equal(disk: str, dead: Sequence[str]) -> str:
-    """Return why the loss of a disk is accepted unasked."""
+    """Return what a person has to know to accept the loss of such a disk."""
     return f"{disk}: nothing is lost, unless {', '.join(dead)} has run guests since the shutdown"
 
 
 def promote_all(
-    access: NodeAccess, dead: Sequence[str], *, equal: Collection[str], accepts_loss: bool, is_dry_run: bool,
+    access: NodeAccess, dead: Sequence[str], *, accepts_loss: bool, is_dry_run: bool,
     report: Callable[[str], None],
 ) -> tuple[str, ...]:  # fmt: skip
     """Say what each disk may lose, promote it where that is allowed, and return those sentences.
 
-    ``equal`` are the disks that a shutdown has left equal. Raises UserError, CommandError.
+    Raises UserError, CommandError.
     """
     snapshot, quoted = gather_live_snapshot(access.host), []
     for disk in sorted({replica.disk for replica in snapshot.replicas}):
@@ -80,10 +80,6 @@ def promote_all(
             for sentence in sentences:
                 quoted.append(f"{disk} on {node}: {sentence}")
                 report(quoted[-1])
-            is_equal = disk in equal and node == access.here
-            is_equal = is_equal and not check["excluded"] and all(loss["code"] == "newer-data" for loss in losses)
-            if is_equal:
-                report(describe_left_equal(disk, dead))
             if len(holders) > 1:
                 report(
                     with_remedy(
@@ -91,7 +87,7 @@ def promote_all(
                         advise(f"kvmha drbd promote {disk} --accept-loss", place="on the node with the best data"),
                     )
                 )
-            elif not is_equal and not accepts_loss:
+            elif not accepts_loss:
                 report(f"{disk}: not promoted (to accept that loss, run {without_command(dead)} --accept-loss)")
             elif is_dry_run:
                 report(f"{disk}: would be promoted on {node}")

@@ -16,6 +16,7 @@ from kvmha.errors import UserError
 from kvmha.facts import facts_from_files, guest_disks
 from kvmha.gather import node_bookkeeping
 from kvmha.gather.cluster import gather_definitions
+from kvmha.gather.cluster_source import QUERY_TIMEOUT_S
 from kvmha.gather.missing_files import publish_missing_files
 from kvmha.host import CommandError
 from kvmha.images import catch_up
@@ -23,7 +24,8 @@ from kvmha.migration.context import MigrationContext
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy import disk_places
 from kvmha.policy.disk_places import DiskRecord
-from kvmha.tools.pacemaker import rest
+from kvmha.tools.linux import run_space
+from kvmha.tools.pacemaker import lost_nodes, rest
 from kvmha.tools.pacemaker.cib import disk_records, node_status
 from kvmha.tools.pacemaker.quiet_edit import apply_when_quiet, is_quiet
 from kvmha.watch import (
@@ -80,7 +82,7 @@ def run_watch(host: Host, say: Callable[[str], None]) -> list[str]:
     except CommandError:
         # So the next run tries again.
         host.remove(SEEN)
-    lock = host.lock(LOCK, timeout=0.0)
+    lock = _take_lock(host, say)
     if lock is None:
         return []
     try:
@@ -88,6 +90,18 @@ def run_watch(host: Host, say: Callable[[str], None]) -> list[str]:
         return _run_steps(host, say)
     finally:
         host.unlock(lock)
+
+
+def _take_lock(host: Host, say: Callable[[str], None]) -> int | None:
+    """Return the lock if it is free. /run is remounted for it only while a fencing may have to be tried again."""
+    try:
+        return host.lock(LOCK, timeout=0.0)
+    except OSError:
+        if not lost_nodes.has_any(host, timeout=QUERY_TIMEOUT_S):
+            raise
+    if options := run_space.make_writable(host, timeout=QUERY_TIMEOUT_S):
+        say(f"/run cannot be written: remounted it with {options}")
+    return host.lock(LOCK, timeout=0.0)
 
 
 def _run_steps(host: Host, say: Callable[[str], None]) -> list[str]:

@@ -680,6 +680,14 @@ stepped-down-stays-down:
   tests:
     - unit/resources/drbd/test_fence_peer.py::test_a_node_that_is_demoted_meanwhile_does_not_go_on_alone
 
+promotion-asks-anew:
+  harm: a replica is promoted by an old answer that its peer is off
+  file: resources/drbd/replica_state.py
+  text: '        if asks_cluster:'
+  instead: '        if False:'
+  tests:
+    - unit/resources/drbd/test_shared_answer.py::test_a_promotion_takes_no_earlier_answer
+
 ended-qemu-never-ran:
   harm: the target kills a QEMU that libvirt has just told to run
   file: resources/drbd/migrating_guest.py
@@ -1872,10 +1880,10 @@ after-orders-no-starts:
 cold-start-accepts-loss:
   harm: cluster start --without promotes a stale replica without --accept-loss
   file: power/lone_replicas.py
-  text: 'elif not is_equal and not accepts_loss:'
+  text: 'elif not accepts_loss:'
   instead: 'elif False:'
   tests:
-    - unit/power/test_start_without.py::test_a_loss_is_accepted_unasked_only_after_a_shutdown
+    - unit/power/test_start_without.py::test_no_loss_is_accepted_unasked
 
 cold-start-node-answers:
   harm: cluster start --without declares a node dead that may run guests
@@ -2028,7 +2036,7 @@ old-host-starts-unasked:
 both-hosts-off:
   harm: the nodes of a pair switch each other off when their only switch comes back
   file: alert/fence_race.py
-  text: '        _hold_back(host, lost[0], devices)'
+  text: '        _hold_back(host, facts, lost[0])'
   instead: '        pass'
   tests:
     - sim/test_switch.py::test_one_host_stays_on_and_the_other_comes_back[20]

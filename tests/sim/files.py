@@ -20,6 +20,9 @@ class Volume:
     refusal = 0
     """The error that a guest meets in it: ENOSPC or EDQUOT where an image has to grow, or EIO for everything."""
 
+    is_read_only = False
+    """Files that are opened by a descriptor can still be written."""
+
     def __init__(self, number, size=500 * GIB):
         self.number, self.size, self.free, self._inodes = number, size, size, 0
 
@@ -196,12 +199,18 @@ class Files:
             entry.volume = volume
         self.world.changed()
 
+    def make_read_only(self, path):
+        self.fill(path, False)
+        self.get(path).volume.is_read_only = True
+
     def check_room(self, path, *, is_empty_file=False):
         """Raise OSError if a file or folder needs a block of a full file system, for itself or a folder above it."""
         above = os.path.dirname(path) or "/"
         folder = self.find(above)
         if folder is None:
             self.check_room(above)
+        elif folder.volume.is_read_only:
+            raise error(errno.EROFS, path)
         elif not folder.volume.free and not is_empty_file:
             raise error(errno.ENOSPC, path)
 

@@ -170,6 +170,9 @@ class NodeHost(Host):
         """Make the step of a change of a file. Raises OSError if the driver makes it fail."""
         if not is_scratch(path) and self.world.step(f"{verb} {path}"):
             raise error(errno.ENOSPC if verb == "write" else errno.EROFS, path)
+        entry = self.files.find(path, follow=False)
+        if entry and entry.volume.is_read_only:
+            raise error(errno.EROFS, path)
 
     def read_bytes(self, path, limit=8 << 20):
         return OpenFile(self.node, path, os.O_RDONLY).read(limit)

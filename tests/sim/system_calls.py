@@ -127,7 +127,6 @@ def _stat(process, target, *, follow_symlinks=True):
 
 
 on_files("lstat")(functools.partial(_stat, follow_symlinks=False))
-on_files("access")(lambda process, path, _mode: process.node.files.find(path) is not None)
 on_files("listdir")(lambda process, path: process.node.files.names(path))
 on_files("fsync", "posix_fadvise", "set_blocking", "utime")(lambda *_arguments, **_options: None)
 on_files("isatty")(lambda _process, _fd: False)
@@ -146,7 +145,14 @@ redirect((os, "symlink"))(lambda process, target, path: process.node.files.add(o
 def _statvfs(process, target):
     volume = _entry(process, target).volume
     blocks, free = volume.size // 4096, volume.free // 4096
-    return os.statvfs_result((4096, 4096, blocks, free, free, 1 << 20, 1 << 20, 1 << 20, 0, 255))
+    flags = os.ST_RDONLY if volume.is_read_only else 0
+    return os.statvfs_result((4096, 4096, blocks, free, free, 1 << 20, 1 << 20, 1 << 20, flags, 255))
+
+
+@on_files("access")
+def _access(process, path, mode):
+    entry = process.node.files.find(path)
+    return entry is not None and not (mode & os.W_OK and entry.volume.is_read_only)
 
 
 @on_files("readlink")

@@ -1,4 +1,4 @@
-"""/var or /run of a node is full."""
+"""/var or /run of a node is full or read-only."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from tests.sim import clusters, faults, pair
 from tests.sim.guests import STOP
 from tests.sim.test_long_actions import begin_slow_stop, expect_fencing
 from tests.sim.test_real_time import ALL_ON_N1, confirm_off, expect_places, hit
+from tests.sim.tools import timers
 
 
 def read_files_line(world, node):
@@ -62,6 +63,29 @@ def test_a_host_dies_while_run_of_the_other_is_full(fault):
     expect_places(world, ALL_ON_N1, 30)
     assert "/run is full" in read_files_line(world, "n1")
     world.nodes["n1"].files.fill("/run", False)
+
+
+@pytest.mark.parametrize("fault", [faults.POWER, faults.MAINS])
+def test_a_host_dies_while_run_of_the_other_is_read_only(fault):
+    """The watch would remount it first."""
+    world = timers.stop(pair.busy_pair())
+    world.nodes["n1"].files.make_read_only("/run")
+    hit(world, fault, "n2")
+    if fault == faults.MAINS:
+        world.sleep(150)
+        confirm_off(world)
+    expect_places(world, ALL_ON_N1, 30)
+
+
+def test_a_fencing_is_tried_again_while_run_is_read_only():
+    world = pair.pair()
+    world.nodes["n2"].files.make_read_only("/run")
+    assert "/run cannot be written" in read_files_line(world, "n1")
+    hit(world, faults.MAINS, "n1")
+    world.sleep(330)
+    assert "gives up fencing" in world.story(1000)
+    faults.repair_hosts(world)
+    expect_places(world, {"web1": "n2"}, 60)
 
 
 def test_a_fencing_is_requested_while_both_are_full():

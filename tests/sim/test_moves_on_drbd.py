@@ -204,7 +204,8 @@ def test_after_a_shutdown_either_node_starts_alone_and_loses_nothing(survivor):
     world.nodes[dead].is_broken = True
     world.nodes[survivor].power_on()
     world.settle()
-    assert "nothing is lost" in world.kvmha(survivor, f"cluster start --without {dead}", rc=0).out
+    assert "nothing is lost" in world.kvmha(survivor, f"cluster start --without {dead}", rc=1).out
+    world.kvmha(survivor, f"cluster start --without {dead} --accept-loss", rc=0)
     assert invariants.find_places(world) == {"web1": survivor}
     power.switch_all_on(world)
     assert Status(world).amiss == []

@@ -9,7 +9,7 @@ import pytest
 
 from kvmha.changes import lost_configurations
 from tests.sim import clusters, faults, invariants, pair
-from tests.sim.guests import END, REWIND
+from tests.sim.guests import END, REWIND, STOP
 from tests.sim.test_status import Status
 from tests.sim.tools import timers
 from tests.sim.tools.pacemaker import Pacemaker
@@ -104,6 +104,25 @@ def test_a_host_that_gets_quorum_with_old_data_does_not_win_with_its_configurati
     world.nodes["n2"].part(Pacemaker).partition.cib.root.set("epoch", "100000")
     timers.wait_for_watch(world)
     check_that_n1_has_won(world)
+
+
+def test_after_a_shutdown_of_both_the_other_host_may_have_gone_on_alone():
+    world = pair.pair()
+    world.guests.allow("web1", STOP)
+    world.kvmha("n1", "cluster shutdown --confirm demo", rc=0)
+    world.settle()
+    world.guests.orders.clear()
+    world.nodes["n2"].is_broken = True
+    world.nodes["n1"].power_on()
+    world.settle()
+    world.kvmha("n1", "cluster start --without n2 --accept-loss", rc=0)
+    invariants.write_records(world, 8)
+    lose(world, "n1")
+    world.nodes["n2"].is_broken = False
+    world.nodes["n2"].power_on()
+    world.settle()
+    assert "unless n1 has run guests since the shutdown" in world.kvmha("n2", WITHOUT, rc=1).out
+    assert not world.nodes["n2"].part(Pacemaker).is_running
 
 
 def test_a_host_that_has_worked_alone_is_not_refused():

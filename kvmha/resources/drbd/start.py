@@ -6,6 +6,7 @@ from kvmha.host import CommandError, CommandFailed, CommandMissing, CommandTimeo
 from kvmha.ocf import codes, state_file
 from kvmha.ocf.agent import OcfError
 from kvmha.policy.replica import DISK_PASSING, STANDALONE, Replica
+from kvmha.resources import run_folder
 from kvmha.resources.drbd import before_resync, demote, peer_notice, promotion_score, replica_state, validation
 from kvmha.storage import left_disks
 from kvmha.tools import drbd
@@ -60,6 +61,7 @@ def start_replica(agent: Agent) -> int:
 
 def _record_start(agent: Agent, resource: str, drbd_configuration: Configuration, *, is_new_life: bool) -> None:
     """Write the state file for stop and monitor, before anything is changed."""
+    run_folder.make_writable(agent)
     stored_values = state_file.read(agent.host, replica_state.STATE_FILE, resource)
     ended_life = stored_values.get("life") if is_new_life else None
     if is_new_life or "life" not in stored_values:

@@ -88,7 +88,8 @@ def test_after_a_shutdown_the_former_secondary_starts_alone_with_all_records(wri
     for node in pair.nodes:
         pair.lab.power(node, "dead")
     boot_alone(pair, alone, f"kvmha cluster start --without {dead}")
-    result = start_without(pair, alone, dead, ok=0)
+    assert start_without(pair, alone, dead, ok=1)["refused"]
+    result = start_without(pair, alone, dead, "--accept-loss", ok=0)
     assert "may hold newer data" in result["may_be_lost"][0]
     check_records(pair, customer)
     assert pair.replica(alone).role == "Primary"

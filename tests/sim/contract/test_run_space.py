@@ -1,4 +1,4 @@
-"""A full /run that is enlarged: the played one beside a real tmpfs."""
+"""A /run that is made writable: the played one beside a real tmpfs."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ pytestmark = pytest.mark.system
 
 def enlarge_twice(host):
     for _ in range(2):
-        was_full = run_space.enlarge_if_full(host, timeout=60)
+        was_full = bool(run_space.make_writable(host, timeout=60))
         space = os.statvfs(run_space.FOLDER)
         yield was_full, space.f_bavail * space.f_frsize
 
@@ -39,3 +39,20 @@ def test_it_grows_once(tmp_path, monkeypatch):
     finally:
         host.run("umount", folder, timeout=60)
     assert played == real == [(True, run_space.ADDED_BYTES), (False, run_space.ADDED_BYTES)]
+
+
+@pytest.mark.parametrize("options", ["ro", "nr_inodes=1", "ro,size=4k,nr_inodes=1"])
+def test_a_real_one_takes_a_file_afterwards(tmp_path, monkeypatch, options):
+    if os.geteuid() != 0:
+        pytest.skip("only root can mount")
+    monkeypatch.setattr(run_space, "FOLDER", str(tmp_path))
+    host = Host()
+    host.run("mount", "-t", "tmpfs", "-o", options, "none", str(tmp_path), timeout=60)
+    try:
+        with pytest.raises(OSError, match=r"Read-only|No space"):
+            (tmp_path / "mark").write_text("x")
+        assert run_space.make_writable(host, timeout=60)
+        (tmp_path / "mark").write_text("x")
+        assert not run_space.make_writable(host, timeout=60)
+    finally:
+        host.run("umount", str(tmp_path), timeout=60)

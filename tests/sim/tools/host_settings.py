@@ -50,7 +50,10 @@ def corosync(process):
 
 @program("mount")
 def mount(process):
-    """Change the size of the tmpfs at /run."""
+    """Change the size of the tmpfs at /run, or make it writable."""
+    if process.argv[1:] == ("-o", "remount,rw", "/run"):
+        process.node.files.get("/run").volume.is_read_only = False
+        return
     size = re.fullmatch(r"-o remount,size=(\d+) /run", " ".join(process.argv[1:]))
     if not size:
         raise NotPlayed(" ".join(process.argv))

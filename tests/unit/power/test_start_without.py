@@ -160,20 +160,9 @@ PROMOTE = ("kvmha", "drbd", "promote", "r0", "--json")
 ACCEPT = (*PROMOTE, "--accept-loss", "--confirm", "r0")
 
 
-@pytest.mark.parametrize(
-    ("code", "is_excluded", "equal", "accepts_loss", "is_promoted"),
-    [
-        ("newer-data", False, {"r0"}, False, True),
-        ("newer-data", False, set(), False, False),
-        ("newer-data", False, set(), True, True),
-        ("newer-data", True, {"r0"}, False, False),
-        ("disk", False, {"r0"}, False, False),
-        ("split-brain", False, {"r0"}, False, False),
-    ],
-)
-def test_a_loss_is_accepted_unasked_only_after_a_shutdown(
-    host, monkeypatch, code, is_excluded, equal, accepts_loss, is_promoted
-):
+@pytest.mark.parametrize("accepts_loss", [False, True])
+@pytest.mark.parametrize(("code", "is_excluded"), [("newer-data", False), ("newer-data", True), ("split-brain", False)])
+def test_no_loss_is_accepted_unasked(host, monkeypatch, code, is_excluded, accepts_loss):
     snapshot = ClusterSnapshot(
         nodes=(Node(name="n1"), Node(name="n2", is_online=False)),
         resources=(Resource(name="device", agent="a", kind=REPLICA, nodes=("n1",)),),
@@ -183,6 +172,6 @@ def test_a_loss_is_accepted_unasked_only_after_a_shutdown(
     check = {"promoted": False, "excluded": is_excluded, "may_be_lost": [{"code": code, "sentence": "all of it"}]}
     host.commands[PROMOTE], host.commands[ACCEPT] = (1, json.dumps(check), ""), ""
     quoted = lone_replicas.promote_all(
-        NodeAccess(host, "n1"), ["n2"], equal=equal, accepts_loss=accepts_loss, is_dry_run=False, report=print
+        NodeAccess(host, "n1"), ["n2"], accepts_loss=accepts_loss, is_dry_run=False, report=print
     )
-    assert (quoted, ACCEPT in host.ran) == (("r0 on n1: all of it",), is_promoted)
+    assert (quoted, ACCEPT in host.ran) == (("r0 on n1: all of it",), accepts_loss)
