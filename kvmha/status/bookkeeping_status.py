@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.gather import node_bookkeeping
+from kvmha.gather import unwritable_files
 from kvmha.policy.protection import REDUCED, ProtectionPoint
 from kvmha.remedy import advise, join
 
@@ -19,12 +19,12 @@ _RESTART = (
 )
 
 TEXTS = {
-    node_bookkeeping.FULL: ("{path} is full, so libvirt may start no guest there", "free space in {path} on {node}"),
-    node_bookkeeping.READ_ONLY: (
+    unwritable_files.FULL: ("{path} is full, so libvirt may start no guest there", "free space in {path} on {node}"),
+    unwritable_files.READ_ONLY: (
         "{path} cannot be written, so libvirt may start no guest there",
         advise("journalctl --dmesg", "says why", node="{node}"),
     ),
-    node_bookkeeping.OUTDATED: (
+    unwritable_files.OUTDATED: (
         "its saved configuration is older than the live one, as Pacemaker saves none after a failed write",
         join(", then ", _RESTART),
     ),
@@ -34,7 +34,7 @@ TEXTS = {
 
 def gather_points(host: Host, nodes: Collection[str]) -> tuple[ProtectionPoint, ...]:
     """Return one point with the faults of these nodes, and the remedy of the first; none if all is well."""
-    published = node_bookkeeping.query(host) if nodes else []
+    published = unwritable_files.query(host) if nodes else []
     faults = [(node, fault, path) for node, fault, path in published if node in nodes and fault in TEXTS]
     if not faults:
         return ()

@@ -6,7 +6,7 @@ from kvmha import PROMOTION_SCORE_PREFIX
 from kvmha.description import primary_role
 from kvmha.description.guest_sizes import can_migrate
 from kvmha.facts.records import GUEST_AGENT
-from kvmha.gather import fence_trials, node_bookkeeping
+from kvmha.gather import fence_trials, unwritable_files
 from kvmha.policy import fencing_proof, guest_state
 from kvmha.policy.address_ranges import is_in_network
 from kvmha.policy.network_links import split_zone
@@ -106,7 +106,7 @@ def _find_networks(ip: str) -> set[int]:
 
 def _why_unwritable(context: MigrationContext) -> str:
     """Return where libvirt cannot write. A start makes space in /run by itself."""
-    for word in node_bookkeeping.list_unwritable(context.host):
+    for word in unwritable_files.list_unwritable(context.host):
         fault, _, folder = word.partition(":")
         if folder.startswith("/var"):
             return f"{folder} is {fault}"

@@ -14,7 +14,7 @@ from kvmha.alert import transient_standby
 from kvmha.changes import restart_maintenance
 from kvmha.errors import UserError
 from kvmha.facts import facts_from_files, guest_disks
-from kvmha.gather import node_bookkeeping
+from kvmha.gather import unwritable_files
 from kvmha.gather.cluster import gather_definitions
 from kvmha.gather.cluster_source import QUERY_TIMEOUT_S
 from kvmha.gather.missing_files import publish_missing_files
@@ -78,7 +78,7 @@ def run_watch(host: Host, say: Callable[[str], None]) -> list[str]:
     """Do all that is due on this node, and return the errors. Raises CommandError if no cluster answers."""
     try:
         # First, as all else needs /run.
-        node_bookkeeping.publish(host)
+        unwritable_files.publish(host)
     except CommandError:
         # So the next run tries again.
         host.remove(SEEN)
