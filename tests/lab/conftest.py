@@ -154,9 +154,13 @@ class Cluster:
 
     def boot_id(self, guest):
         """Return the boot id that a guest tells a client, or nothing when it does not answer."""
+        return self.boot_id_at(self.plan.guest(guest).address)
+
+    def boot_id_at(self, address):
+        """Return the same for an address."""
         done = self.host.run(
             "nsenter", f"--net=/run/netns/{self.plan.netns}", "/usr/bin/python3", "-IS", "-c",
-            ASK, self.plan.guest(guest).address, timeout=10, ok=None,
+            ASK, address, timeout=10, ok=None,
         )  # fmt: skip
         return next((word[5:] for word in done.out.split() if word.startswith("boot=")), "")
 

@@ -67,7 +67,7 @@ def make_iso(folder):
         initrd = initramfs.cpio([*parts, *more, initramfs.file_entry("init", init, mode=0o755)])
         config = f"default vmlinuz initrd=initrd {guest.COMMAND_LINE}\n".encode()
         files = {"name.txt": BLANK, "syslinux.cfg": config, "vmlinuz": kernel, "initrd": gzip.compress(initrd, 1)}
-        return _make_disk(folder, files)
+        return make_boot_disk(folder, files)
 
     # The file is the first one, so its place does not depend on what the system says of it.
     offset = make_disk(SYSTEM, 0).index(BLANK)
@@ -89,7 +89,7 @@ def make_iso(folder):
     return folder / "small linux.iso"
 
 
-def _make_disk(folder, files):
+def make_boot_disk(folder, files):
     """Return a disk that boots, with these files in its one partition."""
     path, cylinders = folder / "partition.img", 4 * (4 + (sum(map(len, files.values())) >> 20))
     count = cylinders * HEADS * SECTORS - FIRST_SECTOR

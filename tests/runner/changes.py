@@ -25,7 +25,8 @@ TESTS = {
     "kvmha/firmware/": "lab/firmware zoo/*",
     "kvmha/gather/": "contract/status_generated lab/host_check lab/remedies",
     "kvmha/guest_data/": "backups/* zoo/* contract/backup_* lab/*backup* lab/image_snapshots lab/drbd/snapshot*",
-    "kvmha/guests/": "disks/* zoo/* backups/clone backups/renamed_guest lab/guest_* lab/disks lab/cluster_definitions",
+    "kvmha/guests/": "disks/* zoo/* backups/clone backups/renamed_guest lab/guest_* lab/disks lab/cluster_definitions "
+    "lab/ordinary_work",
     "kvmha/images/": "zoo/installation lab/guest_create",
     "kvmha/imports/": "contract/import_* lab/guest_import zoo/under_kvm",
     "kvmha/incidents/": "lab/incidents",
@@ -60,7 +61,7 @@ TESTS = {
     "kvmha/tools/drbd/": "lab/drbd/agent lab/drbd/commands",
     "kvmha/tools/restic/": "backups/* unit/backup/store",
     "kvmha/update/": "unit/update/report_page lab/update",
-    "kvmha/watch/": "lab/cluster_watch lab/silence lab/balance lab/drbd/full_pool",
+    "kvmha/watch/": "lab/cluster_watch lab/ordinary_work lab/silence lab/balance lab/drbd/full_pool",
     "kvmha/whatif/": "lab/whatif lab/scheduler/*",
     "agents/": "lab/acceptance",
     "cluster-templates/": "contract/templates lab/contract_in_node lab/failover lab/rendered_scripts",
