@@ -16,6 +16,7 @@ if TYPE_CHECKING:
 
     from kvmha.check.rule import RuleResult
     from kvmha.facts import Facts
+    from kvmha.facts.records import GuestFacts
 
 AREA = "guests"
 
@@ -178,12 +179,35 @@ def _check_start_files(facts: Facts) -> Iterator[RuleResult]:
                     subject=guest.id,
                     message=f"cannot start on {node}: missing {', '.join(missing)}",
                     chain=f"config {guest.identity}",
-                    by_hand=(
+                    by_hand=_advise_ejecting(facts, guest, missing)
+                    or (
                         f"provide the missing parts on {node} (share a disk that the guest writes, never copy it), or "
                         "remove them from the definition on every node",
                         advise_step("kvmha cluster facts --publish", "tells the other nodes at once", node=node),
                     ),
                 )
+
+
+def _advise_ejecting(facts: Facts, guest: GuestFacts, missing: tuple[str, ...]) -> tuple[str, ...]:
+    """Return the commands that empty a guest's CD drives, if it lacks nothing but their media."""
+    definitions = facts.definitions_of(guest.resource).values()
+    lacking = {drive: path for each in definitions for drive, path in each.media.items() if path in missing}
+    if set(lacking.values()) != set(missing) or not guest.resource.params.get("definition"):
+        return ()
+    command = f"kvmha guest cdrom {guest.id} --eject --drive"
+    return tuple(advise_step(f"{command} {drive}", "or bring the file back") for drive in sorted(lacking))
+
+
+def _check_endless_locks(facts: Facts) -> Iterator[RuleResult]:
+    yield from find_unknown_nodes(facts, "definitions")
+    for guest in facts.guests:
+        if any(each.has_endless_locks for each in facts.definitions_of(guest.resource).values()):
+            yield Problem(
+                subject=guest.id,
+                message="NFS 3 keeps the locks of a lost node: the guest stays down until that node has booted",
+                chain="a disk is on a mount with vers=3",
+                by_hand=("write vers=4.2 into /etc/fstab; then drain each node, and mount the export again",),
+            )
 
 
 def _check_autostart(facts: Facts) -> Iterator[RuleResult]:
@@ -334,6 +358,10 @@ RULES = (
          looks_at="On each node: the files, bridges, pools, secrets and networks that each guest's definition names, "
          "and that libvirt accepts the definition.",
          why="A guest keeps running without these parts, but its next start fails."),
+    Rule(id="endless-locks", severity=WARNING, area=AREA, needs=(CIB, NODES), find=_check_endless_locks,
+         reads=("has_endless_locks",),
+         looks_at="Disks on NFS 3.",
+         why="Its locks outlast a fencing."),
     Rule(id="autostart", severity=ERROR, area=AREA, needs=(CIB, NODES), find=_check_autostart,
          looks_at="libvirt's autostart of the cluster's guests.",
          why="A booting node would start a second copy before the cluster has checked."),

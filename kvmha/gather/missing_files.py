@@ -13,10 +13,11 @@ from kvmha.policy.vlan_bridges import find_needed
 from kvmha.storage.claims import read_claims
 from kvmha.storage.disks import POOL_FOLDERS, find_disks
 from kvmha.storage.image_files import read_named_files
-from kvmha.storage.locks import guest_lock_s
+from kvmha.storage.locks import guest_lock_s, has_disk_with_endless_locks
 from kvmha.storage.places import read_places
 from kvmha.tools.domain import find_attribute, parse_nvram, parse_tree
 from kvmha.tools.domain.disks import Disk, Image
+from kvmha.tools.domain.drives import list_drives
 from kvmha.tools.domain.start_needs import parse_start_needs
 from kvmha.tools.libvirt.connection import LibvirtError, LibvirtUnreachable
 from kvmha.tools.libvirt.start_objects import StartObjects
@@ -89,6 +90,8 @@ def _check_files(
     return definition.replace(
         missing=find_missing_files(host, xml, base, *others, made=made),
         lock_s=guest_lock_s(host, xml, parse_paths(xml).values()),
+        has_endless_locks=has_disk_with_endless_locks(host, xml),
+        media={drive.target: drive.source for drive in list_drives(xml) if drive.source},
         claims=read_claims(host, xml),
         places=read_places(host, xml),
         secrets=read_guest_secrets(host, xml),

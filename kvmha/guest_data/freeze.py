@@ -4,9 +4,12 @@ from __future__ import annotations
 
 import contextlib
 
+from kvmha.alert import frozen_guest
+from kvmha.host import CommandError
 from kvmha.tools.domain import has_connected_agent
 from kvmha.tools.libvirt import LibvirtError
 from kvmha.tools.libvirt.backup import thaw_later_argv
+from kvmha.tools.systemd import systemctl
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -20,6 +23,7 @@ FREEZE_LIMIT = 4
 FREEZE_LOCKS = "/run/kvmha/freeze"
 
 LOCK_TIMEOUT_S = 30.0
+SYSTEMD_TIMEOUT_S = 10.0
 
 
 def has_agent(libvirt: GuestBackup, guest: GuestIdentity) -> bool:
@@ -45,9 +49,8 @@ class FrozenGuest:
     def __enter__(self) -> None:
         # A backup and a snapshot may be due at the same time, and one would thaw what the other has frozen.
         self._lock = self._host.lock(f"{FREEZE_LOCKS}/{self._guest.uuid}", timeout=LOCK_TIMEOUT_S)
-        argv = thaw_later_argv(self._uri, self._guest.uuid, FREEZE_LIMIT)
         self._since = self._host.now()
-        self._timer = self._host.start(*argv, log="/dev/null")
+        self._timer = self._host.start(*self._timer_argv(FREEZE_LIMIT), log="/dev/null")
         with contextlib.suppress(LibvirtError):
             self._count = self._libvirt.freeze(self._guest)
 
@@ -55,7 +58,7 @@ class FrozenGuest:
         try:
             thawed = self._libvirt.thaw(self._guest)
         except LibvirtError:
-            # The timer goes on until the agent answers.
+            self._detach_timer()
             return
         finally:
             self._host.unlock(self._lock)
@@ -63,3 +66,14 @@ class FrozenGuest:
         # The timer may have been faster, and the disks are then from after it. The agent freezes none of a file system
         # that cannot be frozen, such as ZFS, and reports no error.
         self.was_frozen = bool(self._count) and thawed > 0
+
+    def _timer_argv(self, seconds: int) -> tuple[str, ...]:
+        return thaw_later_argv(self._uri, self._guest.uuid, seconds, frozen_guest.alert_argv(self._guest.label))
+
+    def _detach_timer(self) -> None:
+        """Have a unit of its own go on until the agent answers: systemd kills what a scheduled backup leaves behind."""
+        options = ("--description=Thaw a guest", "--property=TimeoutStopSec=1", "--property=StandardError=null")
+        argv = systemctl.transient_argv(f"kvmha-thaw-{self._guest.uuid}", *options, *self._timer_argv(0))
+        with contextlib.suppress(CommandError):
+            self._host.run(*argv, timeout=SYSTEMD_TIMEOUT_S)
+            self._host.end(self._timer)

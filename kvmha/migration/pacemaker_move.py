@@ -250,12 +250,22 @@ class PacemakerMove:
             # A cluster that does not leave it alone stops it in a moment, and starts it again.
             if self.keeps_running_on_failure and self._is_libvirt_idle() and not self._awaits_restart():
                 return self._set_final_state(STAYED)
-        elif failures and not nodes and self.keeps_running_on_failure:
+        elif failures and self.keeps_running_on_failure and (not nodes or self._has_ended_while_blocked(root)):
             return self._set_final_state(NOWHERE)
         elif (self.is_cold or not failures) and self._was_never_started(nodes):
             self.reason = self.reason or f"{ABORTED} before it began"
             return self._set_final_state(STAYED)
         return False
+
+    def _has_ended_while_blocked(self, root: Element) -> bool:
+        """Tell whether neither node has the guest any more. The cluster goes on listing a blocked guest as active."""
+        if not find_source(root, self.context.status.resource(self.guest.name)):
+            return False
+        try:
+            copies = [each.domain(self.guest.identity) for each in (self._source_libvirt, self._target_libvirt)]
+        except LibvirtError:
+            return False
+        return not any(copy is not None and copy.is_active for copy in copies)
 
     def _list_starts(self, root: Element) -> frozenset[int]:
         """Return the calls by which the source has started the guest, as far as the cluster remembers."""

@@ -9,7 +9,7 @@ from kvmha.errors import UserError
 from kvmha.gather import node_bridges, node_report
 from kvmha.host import CommandError
 from kvmha.migration import disks, path_check, placement_check
-from kvmha.policy import cut_networks, migration_devices
+from kvmha.policy import cut_networks, manual_bans, migration_devices
 from kvmha.policy.guest_claims import ON_NODE, REMEDIES, SAME_ON_NODE
 from kvmha.policy.migration_preflight import (
     LESS,
@@ -200,7 +200,7 @@ def _monitor_remark(context: MigrationContext, guest: GuestResource, source: str
 
 def _gather_nodes(context: MigrationContext, guest: GuestResource) -> tuple[ClusterNode, ...]:
     banned = {
-        location.node
+        location.id: location.node
         for location in context.cib.locations
         if location.resource == guest.name and location.node and location.score.lower() == "-infinity"
     }
@@ -211,7 +211,8 @@ def _gather_nodes(context: MigrationContext, guest: GuestResource) -> tuple[Clus
             is_standby=node.is_standby,
             is_unclean=node.is_unclean,
             is_maintenance=node.is_maintenance,
-            is_banned=node.name in banned,
+            is_banned=node.name in banned.values(),
+            has_manual_ban=manual_bans.format_id(guest.name, node.name) in banned,
         )
         for node in context.status.nodes
         if not node.is_guest

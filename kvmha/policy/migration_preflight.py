@@ -7,7 +7,7 @@ there before any memory flows, and a move that fails then leaves the guest runni
 
 from __future__ import annotations
 
-from kvmha.policy import migration_path
+from kvmha.policy import manual_bans, migration_path
 from kvmha.policy.formats import format_mib
 from kvmha.policy.guest_state import PAUSED_BY_IO_ERROR
 from kvmha.policy.migration_devices import (
@@ -104,7 +104,9 @@ def _cluster_reasons(view: PreflightContext) -> list[MigrationReason]:
             _make_refusal("target-maintenance", f"{target} is in maintenance: the cluster starts nothing there")
         )
     elif place.is_banned:
-        reasons.append(_make_refusal("target-banned", f"a constraint bans {guest.name} from {target}"))
+        remedy = manual_bans.advise_clearing(guest.name, target) if place.has_manual_ban else ""
+        problem = f"a constraint bans {guest.name} from {target}"
+        reasons.append(_make_refusal("target-banned", with_remedy(problem, remedy)))
     reasons += [
         _make_refusal("fencing-pending", f"{node.name} is to be fenced: until then it is not known what runs there")
         for node in view.places

@@ -87,6 +87,10 @@ class GuestDefinition(Record):
     cpu: Cpu | None = None
     running_cpu: Cpu | None = None
     """The processor with which the guest runs on this node."""
+    has_endless_locks: bool = False
+    """NFS 3: a server keeps its disks locked until its dead node has booted."""
+    media: Mapping[str, str] = {}
+    """By the target of each CD drive that is not empty, the path of its medium."""
 
 
 class SecretFile(Record):
@@ -199,7 +203,7 @@ ADDED_FIELDS = (
     "lock_s", "claims", "is_judged", "has_endless_locks", "missing_boolean", "is_refused_to_root", "backups_lack",
     "unattended_upgrades", "alert_mistakes", "drbd_max_peers", "round_trips", "servers", "has_cockpit_machines",
     "places", "secrets", "open_screens", "runs_with_open_screen", "has_libvirt_hook",
-    "has_kvm", "is_emulated", "runs_emulated", "cpu", "running_cpu", "guest_processor", "replica_disks",
+    "has_kvm", "is_emulated", "runs_emulated", "cpu", "running_cpu", "guest_processor", "replica_disks", "media",
 )  # fmt: skip
 """What format 2 has more. A release that knows only format 1 takes facts with an unknown field for none at all."""
 

@@ -30,6 +30,8 @@ class ClusterNode(Record):
     is_maintenance: bool = False
     is_banned: bool = False
     """A constraint of the configuration keeps the guest from it."""
+    has_manual_ban: bool = False
+    """A move by pcs, crm or crm_resource has left such a constraint."""
 
 
 class MigratingGuest(Record):

@@ -29,6 +29,7 @@ CHECK = "kvmha cluster check --live"
 
 WARNINGS = frozenset((
     "start-timeout", "monitor-timeout", "monitor-slow", "on-fail-idle", "cold-start", "cpu-lacking", "cpu-of-host",
+    "endless-locks",
 ))  # fmt: skip
 """The warnings and notes that count too, as reduced: with each of them a guest may stay down, or has to
 be restarted for a maintenance."""

@@ -33,6 +33,11 @@ def guest_lock_s(host: Host, xml: str, others: Iterable[str] = ()) -> int:
     return max((0, *times, *(PROTOCOLS_S.get(each.disk.image.protocol, 0) for each in disks)))
 
 
+def has_disk_with_endless_locks(host: Host, xml: str) -> bool:
+    """Tell whether a disk of a definition stays locked until its dead node has booted."""
+    return any(disk.mount is not None and has_endless_locks(disk.mount) for disk in find_written_disks(host, xml))
+
+
 def mount_lock_s(host: Host, mount: Mount) -> int:
     """Return the same for a file system. An unknown server is taken for one like NFS."""
     if not mount.may_hang or has_local_locks(mount):

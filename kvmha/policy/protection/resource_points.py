@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from kvmha.policy import (
+    manual_bans,
     own_constraints,
     placement,
     run_state,
@@ -47,6 +48,7 @@ def judge_room(snapshot: ClusterSnapshot, losses: int) -> ProtectionPoint:
     level = {True: WELL, False: BAD, None: UNKNOWN}[plans.holds]
     remedy = "set memory for nodes and guests in cluster.yaml (or hv_memory)" if level == UNKNOWN else ""
     stranded = _select_guests(snapshot, (each.guest for plan in plans.plans for each in plan.stranded))
+    remedy = manual_bans.find_remedy(snapshot, stranded) or remedy
     # Whether the nodes have the guests' networks, storage and processors is in their reports, and in the point check.
     if level == WELL and has_unchecked_pages(snapshot):
         message = f"{plans.said}; huge pages are not counted without hosts.hugepages in cluster.yaml"
@@ -125,7 +127,8 @@ def judge_resources(snapshot: ClusterSnapshot, down: tuple[StoppedResource, ...]
         return
     level = BAD if any(resource.code == stopped_resources.DOWN for resource in down) else REDUCED
     hold = stopped_resources.find_hold(snapshot, staying[0].name)
-    remedy = hold.remedy if hold else advise(f"kvmha log --guest {staying[0].name}", "shows its last actions")
+    remedy = hold.remedy if hold else manual_bans.find_remedy(snapshot, [staying[0].name])
+    remedy = remedy or advise(f"kvmha log --guest {staying[0].name}", "shows its last actions")
     yield point.replace(level=level, remedy="" if stopped_resources.is_start_delayed(snapshot) else remedy)
 
 

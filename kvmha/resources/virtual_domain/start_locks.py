@@ -33,6 +33,7 @@ class LockWait:
         self._agent, self._definition = agent, definition
         self._tpm_log = TPM_LOG.format(definition.guest.name)
         self._attempt_at, self._tpm_log_size, self._lock_s = 0.0, 0, 0
+        self._is_endless = False
 
     def note_attempt(self) -> None:
         """Note that libvirt is asked now."""
@@ -50,23 +51,29 @@ class LockWait:
             return False
         if not self._lock_s:
             from kvmha.firmware.paths import parse_paths
-            from kvmha.storage.locks import guest_lock_s
+            from kvmha.storage.locks import guest_lock_s, has_disk_with_endless_locks
 
             xml = self._definition.xml
             self._lock_s = guest_lock_s(agent.host, xml, parse_paths(xml).values())
             if not self._lock_s:
                 return False
-            text = f"{name}: waiting for its server, which keeps the locks of a lost node for {self._lock_s} s: {error}"
+            self._is_endless = has_disk_with_endless_locks(agent.host, xml)
+            text = (
+                f"{name}: waiting for its server, which keeps the locks of a lost node {self._format_time()}: {error}"
+            )
             agent.report.log(text, warning=True)
         if agent.time_left(RESERVE) < PAUSE + agent.host.now() - self._attempt_at:
             waited_s = agent.host.now() - agent.started_at
             raise OcfError(
                 codes.ERR_GENERIC,
                 f"{name}: disk still locked on its storage server after {waited_s:.0f} s "
-                f"(a lost node's locks last {self._lock_s} s): {error}",
+                f"(a lost node's locks last {self._format_time().removeprefix('for ')}): {error}",
             )
         agent.host.sleep(PAUSE)
         return True
+
+    def _format_time(self) -> str:
+        return "until it boots, on NFS 3" if self._is_endless else f"for {self._lock_s} s"
 
     def _is_tpm_locked(self) -> bool:
         try:

@@ -35,13 +35,24 @@ AGENT_LIMIT = 2 * AGENT_TIMEOUT + 1.0
 
 FREEZE, THAW = '{"execute":"guest-fsfreeze-freeze"}', '{"execute":"guest-fsfreeze-thaw"}'
 
+PING = '{"execute":"guest-ping"}'
+
+ALERT_AT_ATTEMPT = 15
+"""After about a minute. An agent that only refuses the thaw has refused the freeze too, and answers a ping."""
+
 # The agent hears nothing while it freezes, so the thaw is repeated until it is answered or the guest is gone.
 THAW_LATER = f"""\
 trap '' HUP INT TERM
+uri=$1
+uuid=$2
 sleep "$3"
-for _ in $(seq 300); do
-    virsh --quiet --connect "$1" qemu-agent-command "$2" --timeout {AGENT_TIMEOUT} '{THAW}' && exit
-    running=$(virsh --quiet --connect "$1" list --uuid) && case $running in *"$2"*) ;; *) exit ;; esac
+shift 3
+for attempt in $(seq 300); do
+    virsh --quiet --connect "$uri" qemu-agent-command "$uuid" --timeout {AGENT_TIMEOUT} '{THAW}' && exit
+    running=$(virsh --quiet --connect "$uri" list --uuid) && case $running in *"$uuid"*) ;; *) exit ;; esac
+    if [ "$attempt" = {ALERT_AT_ATTEMPT} ]; then
+        virsh --quiet --connect "$uri" qemu-agent-command "$uuid" --timeout {AGENT_TIMEOUT} '{PING}' || "$@"
+    fi
     sleep 1
 done
 """
@@ -218,9 +229,12 @@ def _list_running_jobs(domain: Any) -> list[str]:
     return [job["device"] for job in jobs if job["status"] in ("running", "paused")]
 
 
-def thaw_later_argv(uri: str, uuid: str, seconds: int) -> tuple[str, ...]:
-    """Return a command that thaws a guest's file systems after some seconds, whatever becomes of us."""
-    return ("sh", "-c", THAW_LATER, "kvmha-thaw", uri, uuid, str(seconds))
+def thaw_later_argv(uri: str, uuid: str, seconds: int, alert_argv: tuple[str, ...]) -> tuple[str, ...]:
+    """Return a command that thaws a guest's file systems after some seconds, whatever becomes of us.
+
+    It runs ``alert_argv`` once if the guest agent stays silent.
+    """
+    return ("sh", "-c", THAW_LATER, "kvmha-thaw", uri, uuid, str(seconds), *alert_argv)
 
 
 def socket_path(folder: str, prefix: str = PREFIX) -> str:

@@ -169,6 +169,8 @@ class Cib:
             "op-digest": digest(parameters),
             **{name: action.meta[name] for name in ("migrate_source", "migrate_target") if is_migration},
         }  # fmt: skip
+        if task == "stop":
+            _date_back_pending_monitors(history)
         for name in names:
             entry = child(history, "lrm_rsc_op", id=name)
             entry.attrib.update({name: str(value) for name, value in values.items()})
@@ -178,3 +180,10 @@ class Cib:
                 "op-restart-digest", digest({name: parameters[name] for name in restarts_for if name in parameters})
             )
         self.touch()
+
+
+def _date_back_pending_monitors(history):
+    """A monitor whose first run has failed stays pending. The scheduler orders such entries by their transition."""
+    for entry in history.xpath(f"lrm_rsc_op[@op-status={PENDING}][@interval!=0]"):
+        for name in ("transition-key", "transition-magic"):
+            entry.set(name, entry.get(name).replace("1:1:", "1:0:"))

@@ -186,7 +186,7 @@ def attrd_updater(process):
 @program("crm_resource")
 def crm_resource(process):
     words, resource = set(process.argv), option(process, "--resource", "-r")
-    if "--utilization" in words:
+    if {"--utilization", "--ban", "--clear"} & words:
         return _run_on_configuration(process)
     if "--show-metadata" in words:
         return _call_agent(process, "", option(process, "--show-metadata").split(":"), "meta-data", {})

@@ -357,6 +357,7 @@ BREAKS = {
     "cpu-lacking": ("three", older_processor(model="Westmere"), older_processor(model="Nehalem"), ("cpu-unequal",)),
     "cpu-of-host": ("three", older_processor(mode="host-model"), older_processor(), ("cpu-unequal",)),
     "cpu-unequal": ("three", older_processor(), definitions(cpu=Cpu(mode="host-passthrough")), ()),
+    "endless-locks": ("three", definitions(has_endless_locks=True), definitions(), ()),
     "autostart": ("three", fields(autostarted=("web1",)), fields(autostarted=("router",)), ()),
     "migration-network": (
         "three",
