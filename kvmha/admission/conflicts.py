@@ -18,6 +18,7 @@ from kvmha.policy.guest_claims import BELOW_DISK, READ_DISK, REMEDIES, SAME_DISK
 from kvmha.policy.node_facts import GuestDefinition
 from kvmha.policy.pool_users import list_names
 from kvmha.policy.pools import FIRST_MINOR, belongs_to
+from kvmha.remedy import join
 from kvmha.storage.claims import with_aliases
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import pool_disks
@@ -59,7 +60,7 @@ def find_objections(host: Host, before: str, after: str, *, warn: Callable[[str]
         else:
             objections.append(message)
     if errors:
-        raise UserError("\n".join((*errors, *objections)))
+        raise UserError(join("\n", (*errors, *objections)))
     return [*objections, *foreign]
 
 

@@ -123,7 +123,7 @@ class ApplyRun:
             "its DRBDPrimary resources have yet to be converted (run this again)" if plan.converts else ""
         )
         if reason:
-            raise ApplyError(f"the cluster was started, nothing else was changed: {reason}")
+            raise ApplyError("the cluster was started, nothing else was changed: " + reason)
 
     # ------------------------------------------------------------------- steps
 

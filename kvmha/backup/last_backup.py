@@ -168,7 +168,7 @@ def _choose_node(host: Host, snapshot: ClusterSnapshot, guest: str) -> str:
             nodes = [name for name in (*nodes, own_name(host), *current) if name in current]
         node = next((name for name in nodes if not backup_plan.node_obstacle(snapshot, name)), own_name(host))
     if obstacle:
-        raise UserError(f"{guest}: cannot be backed up now: {obstacle}")
+        raise UserError(f"{guest}: cannot be backed up now: " + obstacle)
     return node
 
 

@@ -12,6 +12,7 @@ from kvmha.errors import UserError
 from kvmha.migration.drain import Drain, claim_node, name_other_domains, plan_drain
 from kvmha.policy.formats import format_count
 from kvmha.record import plain
+from kvmha.remedy import join
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -47,7 +48,7 @@ def _drain(args: argparse.Namespace, context: MigrationContext) -> int:
             _print_verdict(planned, node, is_refused=is_refused)
         return 2 if is_refused else 0
     if planned.refusals and not args.override:
-        raise UserError("\n".join((*planned.refusals, f"{node}: not drained (--override drains it anyway)")))
+        raise UserError(join("\n", (*planned.refusals, f"{node}: not drained (--override drains it anyway)")))
     if planned.refusals:
         print(f"kvmha: {node}: drained with --override in spite of: {'; '.join(planned.refusals)}", file=sys.stderr)
     reporter = TerminalReporter(host, planned.predictions, is_quiet=args.json)

@@ -79,7 +79,7 @@ def _switch(args: argparse.Namespace, host: Host, options: ChangeOptions, report
     results = []
     for change in power.switch_guests(host, args.guests, args.verb, options, is_forced=is_forced):
         if change.result in (power.REFUSED, power.FAILED):
-            print_progress(f"kvmha: {change.error}")
+            print_progress("kvmha: " + change.error)
             results.append(plain(change))
         else:
             results.append(_print_switched(args, host, change, report))
@@ -155,7 +155,7 @@ def _undo(args: argparse.Namespace, host: Host, options: ChangeOptions, report: 
     _print_text(report, f"{'would be ' if args.dry_run else ''}taken back: {', '.join(restoration.guests)}")
     report.finish(**plain(restoration))
     for name, error in restoration.errors.items():
-        print_progress(f"kvmha: {name}: {error}")
+        print_progress(f"kvmha: {name}: " + error)
     return FAILED if restoration.errors else 0
 
 

@@ -102,7 +102,7 @@ def _print_plan(plan: PlannedMigration, prediction: MigrationPrediction | None, 
     print(f"{preflight.guest}: {verdict}, from {preflight.source} to {preflight.target}")
     for reason in preflight.reasons:
         if reason.effect != migration_devices.ALLOWS:
-            print(f"    {reason.said}")
+            print("    " + reason.said)
     for file in files:
         print(f"    {file.path}: copied, {format_bytes(file.allocated)}")
     print_prediction(prediction)

@@ -59,7 +59,7 @@ def _judge_definition(args: argparse.Namespace, host: Host) -> int:
     else:
         print(f"{args.domain_xml}: {VERDICTS[verdict]}")
         for reason in reasons:
-            print(f"    {reason.effect}: {reason.said}")
+            print(f"    {reason.effect}: " + reason.said)
     return EXIT_CODES[verdict]
 
 
@@ -67,7 +67,7 @@ def _print_preflight(preflight: Preflight, prediction: MigrationPrediction | Non
     print(f"{preflight.guest} to {preflight.target}: {VERDICTS[preflight.verdict]}")
     for reason in preflight.reasons:
         if reason.effect != migration_devices.ALLOWS:
-            print(f"    {reason.effect}: {reason.said}")
+            print(f"    {reason.effect}: " + reason.said)
     print_prediction(prediction)
     sys.stdout.flush()
 

@@ -300,7 +300,7 @@ def _confirm_note(host: Host, guest: str) -> None:
     except CommandError as error:
         reason = str(error)
     if reason:
-        raise UserError(f"{guest}: {reason}")
+        raise UserError(f"{guest}: " + reason)
 
 
 def keep_stopped(host: Host, guest: str, note: str) -> None:

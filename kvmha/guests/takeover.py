@@ -126,7 +126,7 @@ def _validated(host: Host, swap: Swap) -> Swap:
     """Return the swap. Raises UserError if the agent refuses the new parameters."""
     refusal = crm_resource.validation_error(host, swap.new_agent, dict(swap.new_params), timeout=VALIDATION_TIMEOUT_S)
     if refusal is not None:
-        raise UserError(f"{swap.resource}: {refusal}")
+        raise UserError(f"{swap.resource}: " + refusal)
     return swap
 
 

@@ -14,6 +14,7 @@ from kvmha.migration.preflight import choose_target
 from kvmha.migration.supervision import run_move
 from kvmha.policy import migration_devices, migration_preflight
 from kvmha.record import Record
+from kvmha.remedy import join
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -111,7 +112,7 @@ def refuse_impossible(preflight: Preflight, *, may_be_cold: bool) -> None:
     """Raise UserError for a move that would fail, and for one with downtime that nobody asked for."""
     if preflight.verdict == migration_devices.REFUSED:
         reasons = [reason for reason in preflight.reasons if reason.effect == migration_devices.RULES_OUT]
-        raise UserError("; ".join(reason.said for reason in reasons))
+        raise UserError(join("; ", (reason.said for reason in reasons)))
     if preflight.verdict == migration_devices.COLD and not may_be_cold:
         reasons = [reason for reason in preflight.reasons if reason.effect == migration_devices.FORBIDS]
         why = "; ".join(reason.said for reason in reasons)

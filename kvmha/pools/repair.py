@@ -129,7 +129,7 @@ class _PoolRepair:
         if any(self._bans.values()) if is_background else self._disks:
             try:
                 if lack := storage.on_each([node], storage.find_lack)[0]:
-                    raise UserError(f"pool {storage.pool.name}: {lack}")
+                    raise UserError(f"pool {storage.pool.name}: " + lack)
                 self._plan()
             except CommandError as error:
                 raise UserError(f"pool {storage.pool.name}: {error}") from None

@@ -7,6 +7,7 @@ from kvmha.guest_data import guest_disks
 from kvmha.guest_data.live_cluster import read_definition
 from kvmha.operations.frame import operate
 from kvmha.record import Record
+from kvmha.remedy import join
 from kvmha.repositories import repository, restore_checks, stored_disks
 from kvmha.repositories.stored_pieces import PieceReader, refuse_unreadable
 from kvmha.tools.pacemaker import cib
@@ -59,7 +60,7 @@ def restore_in_place(
         disks, is_whole = _find_disks(host, backup, targets, order), len(targets) == len(backup.disks)
         if objections and not order.override:
             choices = "give --as FOLDER to write the disks to files, or --override to restore in place anyway"
-            raise UserError("\n".join((*objections, choices)))
+            raise UserError(join("\n", (*objections, choices)))
         firmware = stored_disks.read_firmware(host, restic, backup) if is_whole else None
         plan = RestoredDisks(disks=disks, objections=objections)
         secret = [each.target for each in disks if each.disk.image.encryption]

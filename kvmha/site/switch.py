@@ -96,7 +96,7 @@ def _describe_new_name(link: Link, guests: Sequence[HomeGuest], replica: Replica
 
 def _check_at_home(link: Link, guests: Sequence[HomeGuest], replica: Replica) -> None:
     if problem := _describe_new_name(link, guests, replica):
-        raise UserError(f"{replica.guest}: {problem}")
+        raise UserError(f"{replica.guest}: " + problem)
     guest = next((each for each in guests if each.guest == replica.guest), None)
     if guest is None:
         raise UserError(

@@ -186,7 +186,7 @@ class UpdateRunner:
         if drill_gates.QUORUM not in self.run.despite and (member is None or member.is_online):
             problem = update_plan.find_quorum_problem(self.host, name)
             if problem:
-                raise UserError(f"{name}: {problem}")
+                raise UserError(f"{name}: " + problem)
         if drill_gates.MIGRATION not in self.run.despite:
             # One may have begun since the gates were passed.
             self.moves.wait_for_commands(name)
@@ -254,7 +254,7 @@ class UpdateRunner:
             if not was_reported:
                 self._report(f"{name}: waiting for DRBD: {problem}")
                 was_reported = True
-        raise UserError(f"{name}: {problem}")
+        raise UserError(f"{name}: " + problem)
 
     def _prove_way_back(self, node: NodeUpdate) -> None:
         """Prove that guests can migrate to the old version, and that its nodes can join again. Raises UserError."""

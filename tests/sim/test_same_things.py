@@ -10,7 +10,10 @@ import struct
 
 import pytest
 
+from kvmha.cli.remedy_commands import list_commands
 from kvmha.policy import disk_places
+from kvmha.policy.protection import ProtectionPoint
+from kvmha.stored_json import from_plain
 from kvmha.tools.qemu import qemu_img
 from tests.sim import clusters, invariants
 from tests.sim.files import Folder, Link
@@ -286,3 +289,21 @@ def test_a_secret_with_another_value_is_named_and_nothing_of_its_value_is_told(m
     world.nodes["n2"].files.put("/etc/corosync/authkey", "another key" * 32)
     told += [json.loads(world.kvmha("n2", "cluster facts --format 2", rc=0).out)["definitions"][0]["secrets"]]
     assert told[0][UUID] != told[1][UUID], "who lacks the cluster's key cannot try a passphrase"
+
+
+def test_the_remedy_for_a_file_that_n2_lacks_is_a_button_only_on_n2():
+    world = clusters.empty_nodes(2)
+    for node in world.nodes.values():
+        node.files.put("/var/lib/tools.iso", "iso")
+    drive = (
+        "<disk type='file' device='cdrom'><driver name='qemu' type='raw'/><source file='/var/lib/tools.iso'/>"
+        "<target dev='sda' bus='sata'/><readonly/></disk>"
+    )
+    clusters.add_guest(world, "n1", "web1", "raw", fields="prefers=n1", devices=drive)
+    world.nodes["n2"].files.remove("/var/lib/tools.iso")
+    world.kvmha("n2", "cluster watch", rc=0)
+    world.settle()
+    for node, expected in (("n1", []), ("n2", [["cluster", "facts", "--publish"]])):
+        points = [from_plain(ProtectionPoint, point) for point in status(world, node)["points"]]
+        (remedy,) = (point.remedy for point in points if "--publish" in point.remedy)
+        assert [command["words"] for command in list_commands(remedy, node)] == expected

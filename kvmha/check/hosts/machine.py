@@ -30,7 +30,7 @@ SHORTAGES = {
     "io": (
         "processes often wait for the disks: usual if one guest writes all the time; several such guests slow each "
         "other down",
-        "iotop -o   # on {node}: shows which guests write; if there are several, move one away",
+        advise_step("iotop -o", "shows which guests write; if there are several, move one away", node="{node}"),
     ),
 }
 """What a stall means and what to do, by resource."""

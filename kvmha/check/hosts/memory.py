@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from kvmha.check.hosts.host_rule import hosts_with
 from kvmha.check.rule import NODES, NOTE, WARNING, Problem, Rule
+from kvmha.remedy import SHELL, advise_step
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -63,8 +64,14 @@ def _check_huge_pages_unused(facts: Facts) -> Iterator[RuleResult]:
                     # What is rendered from it are pages of this size.
                     yaml=f"hosts: {{hugepages: {count}}}" if pool.size_kib == 2 * KIB_PER_MIB else "",
                     by_hand=(
-                        f"echo {count} > /sys/kernel/mm/hugepages/hugepages-{pool.size_kib}kB/nr_hugepages   # on "
-                        f"{node}; and the same in /etc/sysctl.d or on the kernel's command line",
+                        advise_step(
+                            (
+                                *SHELL,
+                                f"echo {count} > /sys/kernel/mm/hugepages/hugepages-{pool.size_kib}kB/nr_hugepages",
+                            ),
+                            "and the same in /etc/sysctl.d or on the kernel's command line",
+                            node=node,
+                        ),
                     ),
                 )
 
@@ -86,8 +93,11 @@ def _check_small_pages(facts: Facts) -> Iterator[RuleResult]:
                         chain=f"{share:.0%} of {held / KIB_PER_GIB:.1f} GiB in huge pages; transparent_hugepage="
                         f"{host.transparent_huge_pages}",
                         by_hand=(
-                            f"echo madvise > /sys/kernel/mm/transparent_hugepage/enabled   # on {node}, for guests "
-                            "that start afterwards"
+                            advise_step(
+                                (*SHELL, "echo madvise > /sys/kernel/mm/transparent_hugepage/enabled"),
+                                "for guests that start afterwards",
+                                node=node,
+                            )
                             if is_off
                             else f"<memoryBacking><hugepages/></memoryBacking> in the definition of {guest.guest}, "
                             "with huge pages reserved on all nodes",

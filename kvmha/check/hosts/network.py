@@ -94,8 +94,15 @@ def _check_tcp_buffers(facts: Facts) -> Iterator[RuleResult]:
                     chain=f"buffer of {window_kib:.0f} KiB / {path.round_trip_ms:g} ms round trip = {reached:.0f} "
                     f"MiB/s < {path.speed_mib_s:.0f} MiB/s",
                     by_hand=(
-                        f"sysctl net.ipv4.tcp_rmem='4096 131072 {wanted}' net.ipv4.tcp_wmem='4096 16384 {wanted}'   "
-                        "# on all nodes, and in /etc/sysctl.d",
+                        advise_step(
+                            (
+                                "sysctl",
+                                f"net.ipv4.tcp_rmem=4096 131072 {wanted}",
+                                f"net.ipv4.tcp_wmem=4096 16384 {wanted}",
+                            ),
+                            "and the same in /etc/sysctl.d",
+                            place="on all nodes",
+                        ),
                     ),
                 )
 
