@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import site
 import sys
 
 from kvmha import alert
@@ -81,11 +82,14 @@ def query_reason(host: Host, environ: Mapping[str, str]) -> str:
 
     Pacemaker passes it to no alert agent (lrmd_send_resource_alert), and keeps it in the CIB.
     """
-    from kvmha.tools.pacemaker import cib
-    from kvmha.tools.pacemaker.cib import node_status
-
+    if sys.flags.no_site:
+        # The agent starts without the folder that has lxml.
+        site.main()
     event = tuple(environ.get(f"CRM_alert_{name}") for name in ("node", "rsc", "task", "interval", "rc"))
-    with contextlib.suppress(CommandError, UserError, ValueError):
+    with contextlib.suppress(CommandError, UserError, ValueError, ImportError):
+        from kvmha.tools.pacemaker import cib
+        from kvmha.tools.pacemaker.cib import node_status
+
         at = int(environ.get("CRM_alert_timestamp_epoch", ""))
         for _ in host.poll(REASON_TIMEOUT_S, REASON_INTERVAL_S):
             results = node_status.operation_results(cib.query_document(host, timeout=REASON_TIMEOUT_S).root)

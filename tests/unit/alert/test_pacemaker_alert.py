@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import sys
+
 import pytest
 
 from kvmha import alert
 from kvmha.alert import pacemaker_alert
-from kvmha.host import CommandTimeout
+from kvmha.host import CommandTimeout, Host
 from kvmha.tools.pacemaker import cib
 from tests.fakes import FakeHost
 
@@ -51,3 +53,19 @@ def test_an_alert_has_the_reason_of_its_own_event(mocker, rc, answer, sentences)
     environ = dict(f"CRM_alert_{pair}".split("=") for pair in f"{event} timestamp_epoch={NOW}".split())
     assert pacemaker_alert.run(environ, host) == 0
     assert [call.args[1].sentence for call in send.call_args_list] == sentences
+
+
+WITHOUT_SITE = """\
+import sys, types
+sys.path.insert(0, sys.argv[1])
+from kvmha.alert.pacemaker_alert import query_reason
+answer = types.SimpleNamespace(out=sys.stdin.read())
+host = types.SimpleNamespace(poll=lambda *_: [0], run=lambda *_, **__: answer)
+print(query_reason(host, dict(f"CRM_alert_{pair}".split("=") for pair in sys.argv[2:])))
+"""
+
+
+def test_the_reason_is_read_by_a_python_that_is_started_as_the_agent_is(checkout):
+    event = f"node=n1 rsc=web1 task=monitor interval=10000 rc=1 timestamp_epoch={NOW}".split()
+    done = Host().run(sys.executable, "-IS", "-c", WITHOUT_SITE, str(checkout), *event, given=record(), timeout=60)
+    assert done.out == "its disk is gone\n"
