@@ -340,7 +340,7 @@ class ColdStart:
             self._report(f"expected votes: {votes.total} instead of {votes.expected}, until a node returns")
 
     def _wait_idle(self) -> tuple[str, ...]:
-        """Wait until the cluster is idle, or all runs but fence devices: a dead node's fails to start for minutes.
+        """Wait until the cluster is idle, or all runs but fence devices: a dead node's takes a minute to fail.
 
         Returns what does not run then, with the reasons.
         """

@@ -139,6 +139,11 @@ def crm_mon(process):
 def read_given_cib(process):
     """Run the real program on the CIB of its standard input, and put the files that it saves on the node."""
     given = without_version(process.read_input())
+    needs_var = (
+        process.argv[0] == "crm_simulate" and "--xml-pipe" in process.argv and "CIB_shadow_dir" not in process.env
+    )
+    if needs_var and not process.node.files.get("/var").volume.free:
+        raise Exit(74, "crm_simulate: Could not create '/var/lib/pacemaker/cib/shadow.1': Input/output error")
     saved = {os.path.basename(word): word for word in process.argv if word.endswith(".xml")}
     argv = tuple(os.path.basename(word) if word in saved.values() else word for word in process.argv)
     if argv[0] == "crm_simulate" and "--set-datetime" not in argv:

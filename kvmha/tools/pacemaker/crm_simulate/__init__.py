@@ -96,7 +96,9 @@ class Transition(Record):
 def simulate(host: Host, cib: str, *, timeout: float = 60.0) -> Transition:
     """Return what the scheduler would do with a CIB that holds the state of the nodes. Raises CommandError."""
     argv = ARGV if cib.count("<primitive ") < MANY_RESOURCES else PLAN_ARGV
-    transition = parse(host.run(*argv, given=cib, timeout=timeout).out, is_played=argv == ARGV)
+    with temporary_folder() as folder:
+        done = host.run(*argv, given=cib, timeout=timeout, env=_draft_environment(folder))
+    transition = parse(done.out, is_played=argv == ARGV)
     if transition is None:
         raise CommandError(argv, "printed no readable result")
     return transition
@@ -113,9 +115,12 @@ def adds_disruptions(host: Host, cib: str, planned: Transition) -> bool:
 def query_state(host: Host, cib: str, *, folder: str = "", timeout: float = 60.0) -> str:
     """Return, as XML, how the scheduler reads the status section of a CIB, in its part cluster_status.
 
-    ``folder`` is where its draft goes (CIB_shadow_dir); empty for Pacemaker's own place. Raises CommandError, and
+    ``folder`` is where its draft goes (CIB_shadow_dir); empty for a temporary one. Raises CommandError, and
     UserError for a CIB that this release of Pacemaker does not take.
     """
+    if not folder:
+        with temporary_folder() as temporary:
+            return query_state(host, cib, folder=temporary, timeout=timeout)
     return _run_scheduler(host, STATE_ARGV, cib, timeout=timeout, env=_draft_environment(folder)).out
 
 
@@ -245,6 +250,7 @@ def _is_refusal(done: Completed) -> bool:
 
 
 def _draft_environment(folder: str) -> dict[str, str]:
+    """Return where crm_simulate writes its copy of the CIB. Its own place is in /var, which may be full."""
     return {"CIB_shadow_dir": folder} if folder else {}
 
 
