@@ -153,6 +153,12 @@ def with_remedy(problem: str, *remedies: str) -> str:
     return problem + " (" + advice + ")" if advice else problem
 
 
+def with_condition(condition: str, text: str) -> str:
+    """Return a text whose remedies all have to wait for something."""
+    remedies = (each.replace(condition=each.condition or condition) for each in remedies_of(text))
+    return Advice(f"{condition} {text}", remedies)
+
+
 def remedies_of(*texts: str) -> tuple[Remedy, ...]:
     """Return the remedies that texts carry, each once."""
     return tuple(dict.fromkeys(remedy for text in texts if isinstance(text, Advice) for remedy in text.remedies))

@@ -254,9 +254,13 @@ def refuse_locked(host: Host, disks: Sequence[GuestDisk]) -> None:
 
 
 def write_disks(
-    host: Host, operation: Operation, guest: str, disks: Sequence[GuestDisk],
+    host: Host,
+    operation: Operation,
+    guest: str,
+    disks: Sequence[GuestDisk],
     write: Callable[[GuestDisk, Callable[[], None]], None],
-) -> None:  # fmt: skip
+    snapshot: str = "",
+) -> None:
     """Call ``write`` for each disk, with a function that raises if the guest is started.
 
     Until they are whole the cluster does not start the guest, whoever enables it, and also if this process dies.
@@ -264,9 +268,10 @@ def write_disks(
     """
     refuse_locked(host, disks)
     had_changed, watch = operation.has_changed, stopped_disks.StartWatch(host, guest, is_restore=True)
-    note = kept_stopped.read_stop_note(cib.query_document(host).root, guest)
+    before = cib.query_document(host).root
+    note = kept_stopped.read_stop_note(before, guest)
     try:
-        keep_stopped(host, guest, ",".join(disk.target for disk in disks))
+        keep_stopped(host, guest, ",".join(disk.target for disk in disks), snapshot)
     except CommandError as error:
         raise UserError(f"{guest}: cannot tell the cluster to keep it stopped: {error} (try again)") from None
     operation.note_change()
@@ -278,7 +283,7 @@ def write_disks(
             write(disks[0], watch.check)
         except UserError:
             held.close()
-            keep_stopped(host, guest, note)
+            keep_stopped(host, guest, note, kept_stopped.read_snapshot(before, guest))
             if not had_changed:
                 operation.note_reverted()
             raise
@@ -303,13 +308,13 @@ def _confirm_note(host: Host, guest: str) -> None:
         raise UserError(f"{guest}: " + reason)
 
 
-def keep_stopped(host: Host, guest: str, note: str) -> None:
+def keep_stopped(host: Host, guest: str, note: str, snapshot: str = "") -> None:
     """Have the cluster keep a guest stopped, with the disks that are not whole as the note; without one, no longer."""
 
     def edit(root: Element) -> None:
         kept_stopped.refuse_at_other_site(root, guest)
         kept_stopped.cancel_stop(root, [guest])
         if note:
-            kept_stopped.stop_resources(root, [guest], note=note)
+            kept_stopped.stop_resources(root, [guest], note=note, snapshot=snapshot)
 
     cib.apply_edit(host, edit)

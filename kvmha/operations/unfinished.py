@@ -141,12 +141,16 @@ def _read_stops(live: Document) -> Iterator[UnfinishedWork]:
                 kind=RESTORE,
                 verb="backup restore",
                 said=f"{note} may be half written by a restore",
-                remedy="restore them first: "
-                + advise(f"kvmha backup restore {guest}")
-                + ", or "
-                + advise(f"kvmha snapshot restore {guest}"),
+                remedy="restore them first: " + _advise_restore(live, guest),
                 disks=tuple(note.split(",")),
             )
+
+
+def _advise_restore(live: Document, guest: str) -> str:
+    if snapshot := kept_stopped.read_snapshot(live.root, guest):
+        return advise(f"kvmha snapshot restore {guest} {snapshot}")
+    # Older releases do not note their snapshot.
+    return advise(f"kvmha backup restore {guest}") + ", or " + advise(f"kvmha snapshot restore {guest}")
 
 
 def _read_renames(live: Document) -> Iterator[UnfinishedWork]:

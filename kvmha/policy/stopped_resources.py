@@ -33,6 +33,9 @@ ROOM_CODES = (MEMORY, CPUS, HUGE_PAGES, UTILIZATION)
 MOST_NODES = 4
 """For how many nodes it is said what speaks against each."""
 
+AFTER_DELAY = "when all nodes are back or fenced:"
+"""The condition of a remedy that is refused while ``is_start_delayed``."""
+
 
 class StoppedResource(Record):
     """A resource that should run and does not, or an instance of it that lacks."""

@@ -170,6 +170,8 @@ class _Restore:
         guest_disks.check_before_stop(host, guest, self._least_sizes)
         self._note = kept_stopped.read_stop_note(document.root, guest)
         """The disks that an earlier restore has left half written."""
+        self._earlier_order = kept_stopped.read_snapshot(document.root, guest)
+        self._order = f"{snapshot.id} {WITH_DEFINITION}" if earlier else snapshot.id
 
     def _refuse_other_disks(self) -> None:
         """Raise UserError unless the snapshot is of exactly the disks that the guest has."""
@@ -226,7 +228,7 @@ class _Restore:
                 if self._earlier is not None and disk is disks[-1]:
                     self._earlier.write()
 
-            guest_disks.write_disks(host, self._operation, guest, disks, write)
+            guest_disks.write_disks(host, self._operation, guest, disks, write, self._order)
         return sizes
 
     @contextlib.contextmanager
@@ -269,7 +271,8 @@ class _Restore:
         """Return the guest's disks once the cluster has stopped it; after an error the cluster may start it again."""
         host, guest = self._host, self._guest
         try:
-            guest_disks.keep_stopped(host, guest, self._note or ",".join([*self._origins, *self._images.disks]))
+            note = self._note or ",".join([*self._origins, *self._images.disks])
+            guest_disks.keep_stopped(host, guest, note, self._order)
             guest_watch.wait_until_stopped(host, guest, timeout=STOP_LIMIT_S, for_disks=True)
             # The agent writes it into the definition if the guest has come to other images.
             if GuestImages(host, cib.query_document(host), guest, as_defined=True).disks != self._defined:
@@ -279,7 +282,7 @@ class _Restore:
             return guest_disks.find_guest_disks(host, guest, self._least_sizes, without_layers=True)
         except BaseException:
             with Undisturbed():
-                guest_disks.keep_stopped(host, guest, self._note)
+                guest_disks.keep_stopped(host, guest, self._note, self._earlier_order)
             if not self._note:
                 self._operation.remedy = (
                     "its disks are as they were; the cluster starts it again, unless it is disabled"

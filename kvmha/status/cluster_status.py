@@ -35,7 +35,7 @@ from kvmha.policy.formats import format_count
 from kvmha.policy.protection import BAD, NOT_ASKED, REDUCED, UNKNOWN, WELL, ProtectionPoint, drbd_roles
 from kvmha.policy.protection.guests import as_watched
 from kvmha.record import Record
-from kvmha.remedy import advise, join
+from kvmha.remedy import advise, join, with_condition
 from kvmha.status import bookkeeping_status, check_table, guest_waits, power_status, split_status
 from kvmha.status.guest_agents import GuestAgents
 from kvmha.tools import alert_conf, drbd
@@ -316,6 +316,8 @@ def _commands(host: Host, source: Source) -> tuple[ProtectionPoint, ...]:
         return ()
     lines = [f"{', '.join(claim.guests)}: {describe(claim, host.wall_clock())}" for claim in held if claim.guests]
     left = unfinished.list_left((*unfinished.find(source.document), *unfinished.read_notes(host)), held)
+    if source.status and (not source.status.is_quorate or any(node.is_unclean for node in source.status.nodes)):
+        left = tuple(work.replace(remedy=with_condition(stopped_resources.AFTER_DELAY, work.remedy)) for work in left)
     claimed = tuple(guest for claim in held for guest in claim.guests)
     points = (
         ProtectionPoint(name="commands", level=WELL, said="; ".join(lines), guests=claimed),

@@ -42,6 +42,9 @@ FAILURES = "status//lrm_rsc_op[@op-status!=-1][@rc-code!=0][@rc-code!=8][@rc-cod
 DECISIONS = frozenset(("--lost", "cluster.yaml"))
 """The words of the remedies whose conditions the end of all faults does not fulfil."""
 
+UNPLAYED_VIEWS = ("journalctl", "systemctl status", "virsh list", "upsc")
+"""They only show something, and the simulation does not play what they print for people."""
+
 is_checked = True
 """False in the quick run, which has no time for it."""
 
@@ -122,6 +125,10 @@ def parse_remedies(values):
     ]
 
 
+def _list_steps(point):
+    return [remedy for remedy in parse_remedies(point) if not remedy.command.startswith(UNPLAYED_VIEWS)]
+
+
 def type_first(world, node, name):
     """Type the first remedy of the points of status with this name, in the world itself."""
     points = json.loads(world.kvmha(node, "status --json").out)["points"]
@@ -148,11 +155,9 @@ def type_remedy(world, remedy, printed_on):
 
 
 def _only_shows(remedy):
-    """Tell whether a command has no dry run: its exit code 1 then says that something is amiss."""
+    """Tell whether a command is a dry run, or has none: its exit code 1 then says that something is amiss."""
     program, *words = remedy.words
-    if program != "kvmha":
-        return program == "journalctl"
-    return not hasattr(main.make_parser(words).parse_args(words), "dry_run")
+    return program == "kvmha" and getattr(main.make_parser(words).parse_args(words), "dry_run", True)
 
 
 class Operator:
@@ -168,8 +173,11 @@ class Operator:
         while len(self.typed) < MOST_COMMANDS:
             self._wait_for_rest()
             points = self._read_points(node)
-            advised = [remedy for point in points for remedy in parse_remedies(point)]
-            new = [remedy for remedy in advised if remedy not in self.typed and self.can_type(remedy)]
+            # A remedy of several steps is finished first.
+            advised = sorted(map(_list_steps, points), key=self.typed.isdisjoint)
+            new = [
+                remedy for steps in advised for remedy in steps if remedy not in self.typed and self.can_type(remedy)
+            ]
             amiss = _list_amiss(points)
             if may_have_flaws:
                 amiss = [point for point in amiss if any(map(self._promises_change, parse_remedies(point)))]
@@ -179,7 +187,7 @@ class Operator:
                 return
             elif pauses:
                 self.world.sleep(pauses.pop(0))
-            elif any(remedy not in self.typed for point in amiss for remedy in parse_remedies(point)):
+            elif any(remedy not in self.typed for point in amiss for remedy in _list_steps(point)):
                 counts["left to a person"] += 1
                 return
             else:
@@ -213,7 +221,7 @@ class Operator:
 
     def can_type(self, remedy):
         """Tell whether a remedy is complete, and whether the operator knows that its condition holds."""
-        if remedy.blanks or (remedy.place and not remedy.node):
+        if remedy.command.startswith(UNPLAYED_VIEWS) or remedy.blanks or (remedy.place and not remedy.node):
             return False
         if not remedy.condition:
             return True

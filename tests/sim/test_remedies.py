@@ -8,7 +8,8 @@ from kvmha.errors import UserError
 from kvmha.policy.protection import REDUCED, ProtectionPoint
 from kvmha.remedy import advise
 from tests.sim import clusters, faults, invariants, pair, remedies, stories
-from tests.sim.refusals import assert_refused
+from tests.sim.guests import END, REWIND
+from tests.sim.refusals import assert_refused, kill_before
 from tests.sim.violation import Violation
 
 WRONG = {
@@ -67,3 +68,16 @@ def test_the_remedy_for_a_host_without_mains_starts_its_guest():
     faults.inject(world, faults.MAINS, world.nodes["n1"])
     remedies.Operator(world, is_whole=False).follow_status("n2")
     assert invariants.find_places(world) == {"web1": "n2"}
+
+
+def test_an_interrupted_restore_goes_on_with_its_own_snapshot_once_there_is_quorum():
+    world = clusters.three_nodes()
+    world.guests.allow("db1", END, REWIND)
+    world.kvmha("n2", "snapshot create db1", rc=0)
+    kill_before(world, "snapshot restore db1 --confirm db1", "cibadmin --patch", "qemu-img", node="n2")
+    assert invariants.find_leftovers(world) == ["db1 is kept stopped"]
+    faults.inject(world, faults.QUORUM, world.nodes["n3"])
+    remedies.check_status(world, is_whole=False)
+    faults.end_all(world)
+    remedies.type_first(world, "n1", "unfinished")
+    assert "db1" in invariants.find_places(world)

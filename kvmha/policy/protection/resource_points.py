@@ -158,7 +158,7 @@ def _advise_clearing(snapshot: ClusterSnapshot, name: str) -> str:
     elif is_watched and not is_blocked and any(each.operation == "start" for each in failures):
         condition = "kvmha tries again when the cause is over; if not:"
     else:
-        condition = "when all nodes are back or fenced:" if stopped_resources.is_start_delayed(snapshot) else ""
+        condition = stopped_resources.AFTER_DELAY if stopped_resources.is_start_delayed(snapshot) else ""
     remedy = advise(command, "(it only clears the failure)", condition=condition)
     return remedy if condition else "then " + remedy
 

@@ -16,7 +16,7 @@ from kvmha.policy.secret_names import is_secret
 from kvmha.record import Record
 from kvmha.tools.pacemaker.cib import records as cib
 from kvmha.tools.pacemaker.cib import values as words
-from kvmha.tools.pacemaker.cib.kept_stopped import LAST_BACKUP, LEAVING
+from kvmha.tools.pacemaker.cib.kept_stopped import LAST_BACKUP, LEAVING, SNAPSHOT
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -191,7 +191,7 @@ def _lasting_meta(resource: cib.Resource) -> dict[str, str]:
     """
     meta = resource.meta
     may_stop = LEAVING in meta or resource.agent.endswith(":VirtualDomain")
-    passing = (LEAVING, LAST_BACKUP, "target-role") if may_stop else ()
+    passing = (LEAVING, LAST_BACKUP, SNAPSHOT, "target-role") if may_stop else ()
     return {name: value for name, value in meta.items() if name not in passing}
 
 

@@ -24,13 +24,16 @@ SITE = "site:"
 LAST_BACKUP = "kvmha-last-backup"
 """The meta attribute with the id of the backup that has exactly what the disks of such a guest hold."""
 
+SNAPSHOT = "kvmha-restored-snapshot"
+"""The meta attribute with the arguments that continue an interrupted kvmha snapshot restore: its id, and an option."""
 
-def stop_resources(root: Element, names: Iterable[str], *, note: str = REMOVAL) -> None:
+
+def stop_resources(root: Element, names: Iterable[str], *, note: str = REMOVAL, snapshot: str = "") -> None:
     """Stop resources, by a block of their own that ``cancel_stop`` removes; ``note`` is kept there, and says why."""
     for name in names:
         element = editor.find_element(root, name)
         if element is not None and not is_kept_stopped(root, name):
-            values = {"target-role": "Stopped", LEAVING: note}
+            values = {"target-role": "Stopped", LEAVING: note, **({SNAPSHOT: snapshot} if snapshot else {})}
             editor.add_block(root, element, "meta_attributes", f"{name}-{LEAVING}", "INFINITY", values)
 
 
@@ -42,6 +45,12 @@ def is_kept_stopped(root: Element, name: str) -> bool:
 def read_stop_note(root: Element, name: str) -> str:
     """Return the note with which ``stop_resources`` has stopped a resource; nothing if it has not."""
     pair = editor.find_element(root, f"{name}-{LEAVING}-{LEAVING}")
+    return "" if pair is None else str(pair.get("value"))
+
+
+def read_snapshot(root: Element, name: str) -> str:
+    """Return the ``snapshot`` that ``stop_resources`` was given."""
+    pair = editor.find_element(root, f"{name}-{LEAVING}-{SNAPSHOT}")
     return "" if pair is None else str(pair.get("value"))
 
 
