@@ -35,12 +35,15 @@ def pytest_runtest_setup(item):
 def pytest_runtest_call(item):
     tried = getattr(sys.modules.get("tests.sim.driver"), "tried", Counter())
     tried.clear()
+    remedies = getattr(sys.modules.get("tests.sim.remedies"), "counts", Counter())
+    remedies.clear()
     try:
         result = yield
         end_stories(item)
         return result
     finally:
         item.user_properties += [("crash points", dict(tried))] if tried else []
+        item.user_properties += [("remedies", dict(remedies))] if remedies else []
 
 
 def end_stories(item):
@@ -52,10 +55,11 @@ def end_stories(item):
 
 
 def pytest_terminal_summary(terminalreporter):
-    total = Counter()
-    for outcome in ("passed", "failed"):
-        for report in terminalreporter.stats.get(outcome, ()):
-            total.update(dict(report.user_properties).get("crash points", {}))
-    if total:
-        kinds = ", ".join(f"{kind} {count}" for kind, count in total.most_common())
-        terminalreporter.write_line(f"the simulation tried {sum(total.values())} crash points: {kinds}")
+    for what in ("crash points", "remedies"):
+        total = Counter()
+        for outcome in ("passed", "failed"):
+            for report in terminalreporter.stats.get(outcome, ()):
+                total.update(dict(report.user_properties).get(what, {}))
+        if total:
+            kinds = ", ".join(f"{kind} {count}" for kind, count in total.most_common())
+            terminalreporter.write_line(f"the simulation tried {sum(total.values())} {what}: {kinds}")

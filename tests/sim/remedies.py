@@ -81,12 +81,17 @@ def may_be_amiss(world):
 
 def is_well(world, node):
     out = world.run(node, "kvmha", "status", "--json").out
-    return bool(out) and not _list_amiss(json.loads(out)["points"])
+    return bool(out) and not _list_amiss(_parse_points(out))
+
+
+def _parse_points(text):
+    """Return the points of status but that of the backups, whose timer the simulation leaves out."""
+    return [point for point in json.loads(text)["points"] if point["name"] != "backup"]
 
 
 def _list_amiss(points):
-    """The simulation leaves out the timers that make and pull backups."""
-    return [point for point in points if point["level"] != "well" and point["name"] not in ("backup", "site")]
+    """Without those backups a second site gets old too."""
+    return [point for point in points if point["level"] != "well" and point["name"] != "site"]
 
 
 def _try(world, follow):
@@ -155,8 +160,10 @@ def type_remedy(world, remedy, printed_on):
 
 
 def _only_shows(remedy):
-    """Tell whether a command is a dry run, or has none: its exit code 1 then says that something is amiss."""
+    """Tell whether a command only looks or tests: its exit code 1 then says that something is amiss."""
     program, *words = remedy.words
+    if words == ["fence", "prove"]:
+        return True
     return program == "kvmha" and getattr(main.make_parser(words).parse_args(words), "dry_run", True)
 
 
@@ -214,7 +221,7 @@ class Operator:
         """Return the points of status; none on a node that a lasting fault has taken out of the cluster."""
         done = self.world.nodes[node].is_up and self.world.run(node, "kvmha", "status", "--json")
         if done and done.out:
-            return json.loads(done.out)["points"]
+            return _parse_points(done.out)
         if self.is_whole:
             raise Violation(INVARIANT, f"{node} has no status: {done.err if done else 'it is off'}")
         return []

@@ -143,6 +143,7 @@ def sleep(process):
 def date(process):
     now = process.world.wall_clock()
     answers = {("+%s.%N",): f"{now:.9f}", ("+%s",): int(now), ("+%z",): "+0000"}
+    answers[('+{"at": %s.%N}',)] = f'{{"at": {now:.9f}}}'
     if process.argv[1:] not in answers:
         raise NotPlayed(" ".join(process.argv))
     return f"{answers[process.argv[1:]]}\n"
