@@ -77,9 +77,8 @@ class ColdStart:
         self._host, self._timeout, self._is_dry_run, self._report = host, timeout, is_dry_run, report
         self._nodes = ClusterNodes(host)
         self._access = NodeAccess(host, self._nodes.here)
-        with contextlib.suppress(CommandError, OSError):
-            if not is_dry_run and (options := run_space.make_writable(host, timeout=QUERY_TIMEOUT_S)):
-                report(f"/run cannot be written: remounted it with {options}")
+        if not is_dry_run:
+            run_space.try_to_make_writable(host, report, timeout=QUERY_TIMEOUT_S)
         if lock.is_held(host):
             raise UserError("a drill or an update runs on this node (wait for its end)")
         self._refuse_shutdown()

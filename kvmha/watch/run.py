@@ -99,8 +99,7 @@ def _take_lock(host: Host, say: Callable[[str], None]) -> int | None:
     except OSError:
         if not lost_nodes.has_any(host, timeout=QUERY_TIMEOUT_S):
             raise
-    if options := run_space.make_writable(host, timeout=QUERY_TIMEOUT_S):
-        say(f"/run cannot be written: remounted it with {options}")
+    run_space.try_to_make_writable(host, say, timeout=QUERY_TIMEOUT_S)
     return host.lock(LOCK, timeout=0.0)
 
 

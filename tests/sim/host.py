@@ -171,7 +171,7 @@ class NodeHost(Host):
         if not is_scratch(path) and self.world.step(f"{verb} {path}"):
             raise error(errno.ENOSPC if verb == "write" else errno.EROFS, path)
         entry = self.files.find(path, follow=False)
-        if entry and entry.volume.is_read_only:
+        if entry and entry.volume and entry.volume.is_read_only:
             raise error(errno.EROFS, path)
 
     def read_bytes(self, path, limit=8 << 20):

@@ -152,7 +152,7 @@ def _statvfs(process, target):
 @on_files("access")
 def _access(process, path, mode):
     entry = process.node.files.find(path)
-    return entry is not None and not (mode & os.W_OK and entry.volume.is_read_only)
+    return entry is not None and not (mode & os.W_OK and entry.volume and entry.volume.is_read_only)
 
 
 @on_files("readlink")

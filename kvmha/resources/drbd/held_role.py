@@ -18,7 +18,6 @@ from kvmha.ocf.agent import OcfError
 from kvmha.ocf.env import OcfEnv
 from kvmha.policy.dual_primary_rules import SOURCE, TARGET, has_promoted_peer
 from kvmha.policy.peer_data import is_left_behind
-from kvmha.resources import run_folder
 from kvmha.resources.drbd import (
     cluster_nodes,
     demote,
@@ -34,6 +33,7 @@ from kvmha.resources.drbd import (
 from kvmha.resources.drbd.held_mark import lock_path as lock_path
 from kvmha.resources.drbd.params import PARAMS
 from kvmha.resources.drbd.primary import DRBDPrimary
+from kvmha.tools.linux import run_space
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -70,7 +70,7 @@ def hold(host: Host, resource: str) -> Iterator[None]:
     Raises OcfError, CommandError, OSError.
     """
     role = HeldRole(host, resource)
-    run_folder.make_writable(role)
+    run_space.try_to_make_writable(role.host, role.report.log, timeout=role.time_left() / 4)
     try:
         with role.locked():
             replica = role.read_replica()

@@ -6,11 +6,11 @@ from kvmha.host import CommandError, CommandFailed, CommandMissing, CommandTimeo
 from kvmha.ocf import codes, state_file
 from kvmha.ocf.agent import OcfError
 from kvmha.policy.replica import DISK_PASSING, STANDALONE, Replica
-from kvmha.resources import run_folder
 from kvmha.resources.drbd import before_resync, demote, peer_notice, promotion_score, replica_state, validation
 from kvmha.storage import left_disks
 from kvmha.tools import drbd
 from kvmha.tools.drbd import commands, configuration
+from kvmha.tools.linux import run_space
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -61,7 +61,7 @@ def start_replica(agent: Agent) -> int:
 
 def _record_start(agent: Agent, resource: str, drbd_configuration: Configuration, *, is_new_life: bool) -> None:
     """Write the state file for stop and monitor, before anything is changed."""
-    run_folder.make_writable(agent)
+    run_space.try_to_make_writable(agent.host, agent.report.log, timeout=agent.time_left() / 4)
     stored_values = state_file.read(agent.host, replica_state.STATE_FILE, resource)
     ended_life = stored_values.get("life") if is_new_life else None
     if is_new_life or "life" not in stored_values:

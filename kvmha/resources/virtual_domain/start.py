@@ -10,7 +10,6 @@ from __future__ import annotations
 from kvmha.ocf import codes
 from kvmha.ocf.agent import OcfError
 from kvmha.policy.guest_state import WAIT_META
-from kvmha.resources import run_folder
 from kvmha.resources.virtual_domain import (
     disk_copy_state,
     disk_record,
@@ -31,6 +30,7 @@ from kvmha.resources.virtual_domain.definition import parse_domain
 from kvmha.resources.virtual_domain.libvirt_retry import RETRY_INTERVAL, retry_of_action
 from kvmha.tools.domain import boot_order
 from kvmha.tools.libvirt import LibvirtError, LibvirtLost, LibvirtMissing, LibvirtSilent, LibvirtUnreachable
+from kvmha.tools.linux import run_space
 from kvmha.tools.qemu import qemu_process
 
 TYPE_CHECKING = False
@@ -77,7 +77,7 @@ class GuestStart:
         running = self._find_running()
         if running is not None:
             return self._adopt_running(running)
-        run_folder.make_writable(agent)
+        run_space.try_to_make_writable(agent.host, agent.report.log, timeout=agent.time_left() / 4)
         cluster_answer, definition = self._query_cluster_and_definition()
         guest = definition.guest
         if qemu_process.find_processes(self.host, guest):

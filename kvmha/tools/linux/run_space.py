@@ -4,10 +4,13 @@ from __future__ import annotations
 
 import os
 
+from kvmha.host import CommandError
 from kvmha.policy.units import MIB
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from kvmha.host import Host
 
 FOLDER = "/run"
@@ -36,3 +39,12 @@ def make_writable(host: Host, *, timeout: float) -> str:
     if options:
         host.run("mount", "-o", ",".join(("remount", *options)), FOLDER, timeout=timeout)
     return ",".join(options)
+
+
+def try_to_make_writable(host: Host, log: Callable[[str], None], *, timeout: float) -> None:
+    """Do that, and log a remount or its failure."""
+    try:
+        if options := make_writable(host, timeout=timeout):
+            log(f"/run cannot be written: remounted it with {options}")
+    except (CommandError, OSError) as error:
+        log(f"cannot remount /run: {error}")
