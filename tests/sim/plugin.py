@@ -21,12 +21,16 @@ def pytest_addoption(parser):
 
 def pytest_configure(config):
     config.addinivalue_line("markers", "lasting_fault(what): the story ends before its fault does, so without Recovery")
+    config.addinivalue_line(
+        "markers", "forged(what): the story ends in a state that misleads kvmha, so without Remedies"
+    )
 
 
 def pytest_runtest_setup(item):
     if stories := sys.modules.get("tests.sim.stories"):
         stories.close_all()
-        stories.remedies.is_checked = not item.config.option.markexpr.startswith("quick")
+        is_quick_run = item.config.option.markexpr.startswith("quick")
+        stories.remedies.is_checked = not is_quick_run and not item.get_closest_marker("forged")
     if item.nodeid.startswith("tests/sim/") and not shutil.which("crm_simulate", path="/usr/sbin:/usr/bin"):
         pytest.skip("needs pacemaker-cli-utils")
 

@@ -46,7 +46,7 @@ UNPLAYED_VIEWS = ("journalctl", "systemctl status", "virsh list", "upsc")
 """They only show something, and the simulation does not play what they print for people."""
 
 is_checked = True
-"""False in the quick run, which has no time for it."""
+"""False in the quick run, which has no time for it, and in a story with the mark ``forged``."""
 
 counts = Counter()
 """What the operators of this process have done."""
@@ -55,12 +55,13 @@ counts = Counter()
 def check_status(world, *, is_whole, may_have_flaws=False):
     """Follow status on one of the nodes, which take turns. ``is_whole`` tells that all faults have ended.
 
-    A story may have built its cluster with flaws, such as small hosts: then only what status offers to mend must end.
+    A story may have built its cluster with flaws, such as small hosts. Then no condition is known to hold, and only
+    what status offers to mend must end.
     """
     nodes = [name for name, node in world.nodes.items() if node.is_up and node.part(Pacemaker).is_running]
     if is_checked and nodes:
         node = nodes[len(world.events) % len(nodes)]
-        _try(world, lambda: Operator(world, is_whole).follow_status(node, may_have_flaws))
+        _try(world, lambda: Operator(world, is_whole, may_have_flaws).follow_status(node))
 
 
 def check_refusal(world, node, done):
@@ -168,13 +169,14 @@ def _only_shows(remedy):
 
 
 class Operator:
-    def __init__(self, world, is_whole):
+    def __init__(self, world, is_whole, may_have_flaws=False):
         self.world = world
         self.is_whole = is_whole
         """Whether all faults have ended."""
+        self.may_have_flaws = may_have_flaws
         self.typed = set()
 
-    def follow_status(self, node, may_have_flaws=False):
+    def follow_status(self, node):
         """Type the first remedy that is new, until there is none."""
         pauses = list(PAUSES_S) if self.is_whole else []
         while len(self.typed) < MOST_COMMANDS:
@@ -186,7 +188,7 @@ class Operator:
                 remedy for steps in advised for remedy in steps if remedy not in self.typed and self.can_type(remedy)
             ]
             amiss = _list_amiss(points)
-            if may_have_flaws:
+            if self.may_have_flaws:
                 amiss = [point for point in amiss if any(map(self._promises_change, parse_remedies(point)))]
             if new:
                 self._type_until_change(new, node)
@@ -234,7 +236,7 @@ class Operator:
             return True
         if "--without" in remedy.words:
             return not any(node.has_power for name, node in self.world.nodes.items() if name in remedy.words)
-        return self.is_whole and DECISIONS.isdisjoint(remedy.words)
+        return self.is_whole and not self.may_have_flaws and DECISIONS.isdisjoint(remedy.words)
 
     def type(self, remedy, printed_on):
         self.typed.add(remedy)

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import re
 
-import pytest
-
 from kvmha.guests import power
 from kvmha.tools.pacemaker.cib import (
     guest_definitions,
@@ -35,7 +33,6 @@ def read_meta(world):
     return dict(read_cib(world).resource("db1").meta)
 
 
-@pytest.mark.lasting_fault("a hold without the record of its command")
 def test_stop_and_start_leave_nothing_behind_and_succeed_with_nothing_to_do():
     world = clusters.three_nodes()
     world.guests.allow("db1", STOP)

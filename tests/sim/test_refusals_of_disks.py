@@ -108,6 +108,7 @@ def test_a_target_that_is_another_disk_from_the_next_start_on_is_not_changed():
     images.create(world.nodes["n1"], other, "qcow2", 16 * MIB)
     # The guest is meant to lose its records with the next start.
     world.watchers.remove(invariants.check_disks)
+    world.guests.is_watched = False
     edit_definition(world, "db1", DISK_OF_DB1, other)
     for line in (MOVE, "disk grow db1 vda 32M"):
         assert_refused(world, line, f"is {DISK_OF_DB1} now, and {other} from its next start on")
@@ -143,6 +144,7 @@ def test_a_move_is_not_continued_with_a_disk_that_has_grown():
     kill_before(world, MOVE, "blockCopy")
     find_qemu(world, "db1").disks["vda"].image.resize(32 * MIB)
     assert_refused(world, MOVE, "has changed since its move began")
+    world.kvmha("n1", "disk move db1 vda --cancel", rc=0)
 
 
 def test_a_guest_that_migrates_before_its_copy_stays_on_its_disk():
@@ -196,6 +198,7 @@ def test_the_disks_of_a_guest_stay_as_they_are_during_a_block_job():
     assert_refused(world, "disk grow web1 vdb 32M", "a block job of vda is under way")
 
 
+@pytest.mark.forged("the mark of a restore, without a backup")
 def test_a_copy_of_a_disk_that_a_restore_may_have_written_is_not_used():
     world = stopped_guest()
     paths = find_defined(world, "web1").paths

@@ -44,6 +44,9 @@ def grow_disk(host: Host, name: str, word: str, size_text: str, options: ChangeO
         if made is not None:
             guest.pools.storage(made.pool).refuse_unready()
             size = guest.pools.storage(made.pool).round_size(size) if size > before else size
+        if begun and size == begun:
+            # Something else may have grown it further since, and the interrupted work must be able to end.
+            size = max(size, now)
         _refuse_size(guest, target, size, max(now, begun))
         is_grown = size > now or bool(begun)
         if is_grown and made is None:

@@ -92,7 +92,8 @@ class GuestDisks(LiveGuest):
             raise self.refusal(
                 target,
                 "is attached, but not in its definition",
-                "to store it there, run " + advise(f"kvmha guest take {self.name}"),
+                advise(f"kvmha guest take {self.name}", "stores it there", condition="if it was attached by hand,")
+                + "; otherwise it goes with the next start",
             )
         if disk is None:
             targets = [target for target, disk in self.defined.items() if not disk.is_drive]

@@ -140,7 +140,8 @@ def _plan(guest: GuestDisks, disk: Disk, pool: str, begun: PoolDisk | None) -> P
         problem = f"has {format_size(size)}, and a copy in {pool} would have {format_size(wanted)}"
         raise guest.refusal(disk.target, problem, "grow it to that size, or stop the guest first")
     if begun is not None and (begun.origin != name_source(disk) or (is_open and begun.size != wanted)):
-        raise guest.refusal(disk.target, "has changed since its move began", "give --cancel to cancel that move")
+        cancel = advise(f"kvmha disk move {guest.name} {disk.target} --cancel", "cancels that move")
+        raise guest.refusal(disk.target, "has changed since its move began", cancel)
     objections, needed = _inspect(guest, disk, image, size)
     if is_open and storage.pool.kind == "drbd":
         needed = wanted
