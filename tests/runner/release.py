@@ -12,20 +12,19 @@ VERBS = "verbs"
 
 STORIES = {
     "pair": (
-        "tests/lab/drbd/test_agent.py",
-        "tests/lab/drbd/test_getting_started_pair.py",
-        "tests/lab/drbd/test_played_tools.py",
-        "tests/lab/drbd/test_upgraded_pair.py",
+        "tests/lab/drbd/test_pair_data.py",
+        "tests/lab/drbd/test_pair_late_fencing.py",
+        "tests/lab/drbd/test_pair_resyncs.py",
     ),
     "pair-faults": (
-        "tests/lab/drbd/test_faults.py",
-        "tests/lab/drbd/test_stock_hosts.py",
-        "tests/lab/drbd/test_week.py",
+        "tests/lab/drbd/test_pair_migrations.py",
+        "tests/lab/drbd/test_pair_watchdogs.py",
+        "tests/lab/drbd/test_played_tools.py",
     ),
     "upgrade-and-sites": (
+        "tests/lab/drbd/test_upgraded_pair.py",
         "tests/lab/test_disaster.py",
         "tests/lab/test_release_upgrade.py",
-        "tests/lab/test_site_clusters.py",
     ),
     "guards-and-cockpit": (
         plans.GUARDS,
@@ -34,7 +33,7 @@ STORIES = {
     ),
     "debian-13": (plans.DEBIAN_13,),
 }
-"""The other parts, which run the slow tests of their files too."""
+"""The other parts, which run the slow tests of their files too. Getting started on the pair is in each run of CI."""
 
 PARTS = (VERBS, *STORIES)
 

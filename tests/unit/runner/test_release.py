@@ -33,7 +33,7 @@ def list_due(tested, checkout):
         ("docs/drbd.md", []),
         ("cockpit/main.js", ["verbs", "guards-and-cockpit"]),
         ("kvmha/resources/drbd/stop.py", ["verbs", "pair", "pair-faults"]),
-        ("tests/lab/drbd/test_week.py", ["pair-faults"]),
+        ("tests/lab/drbd/test_pair_watchdogs.py", ["pair-faults"]),
     ],
 )
 def test_a_result_stands_until_something_changes_that_is_mapped_to_its_part(tested, checkout, path, due):
