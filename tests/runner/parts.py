@@ -55,9 +55,14 @@ def _fill(seconds, limit):
     parts, used = [[]], 0
     for file, needed in seconds.items():
         # A file that is longer than the limit is a part by itself.
-        if parts[-1] and used + needed > limit:
+        if parts[-1] and used + needed > limit and not _is_first_lab(file, parts[-1]):
             parts.append([])
             used = 0
         parts[-1].append(file)
         used += needed
     return parts
+
+
+def _is_first_lab(file, part):
+    """Tell whether a file brings the lab beside which all others of a part can run."""
+    return plans.kind_of(file) == plans.CONTAINERS and plans.group_files(part)[0] == part
