@@ -215,6 +215,7 @@ def test_a_guest_of_a_file_keeps_the_file_and_its_domain_whatever_an_interrupted
 
 
 @pytest.mark.parametrize(("number", "note"), [(signal.SIGINT, ""), (signal.SIGHUP, ""), (0, ""), (0, "vda")])
+@pytest.mark.forged("the mark of a restore, without a backup")
 def test_a_removal_that_is_interrupted_or_fails_lifts_its_own_stop_and_not_that_of_a_restore(number, note):
     world = clusters.three_nodes()
     world.guests.allow("db1", STOP)
