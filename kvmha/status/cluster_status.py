@@ -132,7 +132,7 @@ def gather_status(
         roles = _judge_drbd_roles(host, snapshot, source.status)
         status = status.with_more(*live.local_drbd, *roles, *own, *_local_alerts(host), *live.commands)
         status = status.with_more(*lost_configurations.make_points(source.status))
-        status = status.with_more(*bookkeeping_status.gather_points(host, _list_online(source)))
+        status = status.with_more(*bookkeeping_status.gather_points(host, _list_online(source), snapshot, status))
         silent = answers.guest_agents.gather_points(host, source.document.records, source.status, of_libvirt)
         status = status.with_more(*silent)
         status = status.replace(losses=_list_losses(host, snapshot, source, source.status))

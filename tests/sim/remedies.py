@@ -175,6 +175,8 @@ class Operator:
         """Whether all faults have ended."""
         self.may_have_flaws = may_have_flaws
         self.typed = set()
+        self.mending = ""
+        """The name of the point whose remedy was typed last."""
 
     def follow_status(self, node):
         """Type the first remedy that is new, until there is none."""
@@ -183,10 +185,9 @@ class Operator:
             self._wait_for_rest()
             points = self._read_points(node)
             # A remedy of several steps is finished first.
-            advised = sorted(map(_list_steps, points), key=self.typed.isdisjoint)
-            new = [
-                remedy for steps in advised for remedy in steps if remedy not in self.typed and self.can_type(remedy)
-            ]
+            points.sort(key=lambda point: point["name"] != self.mending)
+            advised = [(point["name"], remedy) for point in points for remedy in _list_steps(point)]
+            new = [(name, remedy) for name, remedy in advised if remedy not in self.typed and self.can_type(remedy)]
             amiss = _list_amiss(points)
             if self.may_have_flaws:
                 amiss = [point for point in amiss if any(map(self._promises_change, parse_remedies(point)))]
@@ -207,8 +208,9 @@ class Operator:
     def _promises_change(self, remedy):
         return remedy in self.typed and not remedy.condition and not _only_shows(remedy)
 
-    def _type_until_change(self, remedies, node):
-        for remedy in dict.fromkeys(remedies):
+    def _type_until_change(self, advised, node):
+        for name, remedy in dict.fromkeys(advised):
+            self.mending = name
             self.type(remedy, node)
             if not _only_shows(remedy):
                 return

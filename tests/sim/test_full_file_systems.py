@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from tests.sim import clusters, faults, pair
+from tests.sim import clusters, faults, pair, remedies
 from tests.sim.guests import STOP
 from tests.sim.test_long_actions import begin_slow_stop, expect_fencing
 from tests.sim.test_real_time import ALL_ON_N1, confirm_off, expect_places, hit
@@ -35,11 +35,18 @@ def test_an_old_saved_configuration_is_reported_until_its_remedy_is_typed():
     world.kvmha("n1", "guest set web1 priority=5", rc=0)
     faults.repair_hosts(world)
     assert read_files_line(world, "n1").startswith("n3: its saved configuration is older than the live one")
-    world.kvmha("n1", "drain n3", rc=0)
-    assert world.run("n3", "systemctl", "restart", "pacemaker").rc == 0
-    world.settle()
-    world.kvmha("n1", "undrain n3", rc=0)
+    remedies.Operator(world, is_whole=True).follow_status("n1")
     assert not read_files_line(world, "n1")
+
+
+def test_the_last_host_is_not_told_to_drain_for_its_saved_configuration():
+    world = pair.pair()
+    hit(world, faults.FULL_VAR, "n1")
+    world.kvmha("n2", "guest set web1 priority=5", rc=0)
+    faults.repair_hosts(world)
+    hit(world, faults.POWER, "n2")
+    assert "its saved configuration is older" in read_files_line(world, "n1")
+    remedies.check_status(world, is_whole=False)
 
 
 def test_a_guest_on_drbd_stops_while_run_is_full_and_another_stays_unharmed():

@@ -145,7 +145,8 @@ def _advise_clearing(snapshot: ClusterSnapshot, name: str) -> str:
         command = f"crm_resource --cleanup --resource {name}"
     else:
         command = f"kvmha guest {'start' if resource.is_wanted else 'stop'} {name}"
-    is_watched = resource is not None and (resource.kind == FENCING or ":kvmha:" in resource.agent)
+    is_device = resource is not None and resource.kind == FENCING
+    is_watched = is_device or (resource is not None and ":kvmha:" in resource.agent)
     if resource is not None and is_blocked and resource.has_failed_migration:
         condition = "kvmha frees it within a minute; if not:" if is_watched else ""
         drained = [node.name for node in snapshot.nodes if node.is_standby and node.name in resource.nodes]
@@ -155,7 +156,7 @@ def _advise_clearing(snapshot: ClusterSnapshot, name: str) -> str:
         if not all(stopped_resources.may_run(snapshot, name, node) for node in resource.nodes):
             condition = "kvmha tries again when the cause is over; if it cannot wait:"
             return advise(f"kvmha migrate {name} --cold", "restarts it elsewhere", condition=condition)
-    elif is_watched and not is_blocked and any(each.operation == "start" for each in failures):
+    elif is_watched and not is_blocked and (is_device or any(each.operation == "start" for each in failures)):
         condition = "kvmha tries again when the cause is over; if not:"
     else:
         condition = stopped_resources.AFTER_DELAY if stopped_resources.is_start_delayed(snapshot) else ""
