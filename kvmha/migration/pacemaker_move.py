@@ -255,7 +255,19 @@ class PacemakerMove:
         elif (self.is_cold or not failures) and self._was_never_started(nodes):
             self.reason = self.reason or f"{ABORTED} before it began"
             return self._set_final_state(STAYED)
+        elif not failures and nodes == (self.source,) and self._has_lost_target():
+            self.reason = f"{self.target} went offline before the migration began"
+            return self._set_final_state(STAYED)
         return False
+
+    def _has_lost_target(self) -> bool:
+        """Tell whether the target is fenced or shut down, and nothing of the guest has set out for it."""
+        if self.is_cold or self.guest.has_primary_role or self.progress is not None:
+            return False
+        target = self.context.status.node(self.target)
+        if target is None or target.is_online or target.is_unclean or target.is_pending:
+            return False
+        return self._is_running(self._source_libvirt) and self._is_libvirt_idle()
 
     def _has_ended_while_blocked(self, root: Element) -> bool:
         """Tell whether neither node has the guest any more. The cluster goes on listing a blocked guest as active."""

@@ -7,7 +7,7 @@ import json
 import re
 import signal
 
-from tests.sim import clusters, driver, invariants
+from tests.sim import clusters, driver, faults, invariants
 from tests.sim.guests import END
 from tests.sim.moments import held
 from tests.sim.pair import edit_cib, pair
@@ -238,3 +238,12 @@ def test_a_drain_whose_next_move_cannot_begin_sees_those_under_way_to_their_end(
     assert invariants.find_leftovers(world) == []
     world.settle()
     assert list(invariants.find_places(world).values()).count("n1") == 1
+
+
+def test_a_move_whose_target_dies_before_it_begins_does_not_wait_for_its_timeout():
+    world = clusters.three_nodes()
+    with held(world, "migrate web1 n3", "cibadmin --patch") as move:
+        faults.inject(world, faults.POWER, world.nodes["n3"])
+    assert move.done.rc == 1
+    assert "n3 went offline before the migration began" in move.done.out + move.done.err
+    assert invariants.find_leftovers(world) == []
