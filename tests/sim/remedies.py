@@ -234,6 +234,9 @@ class Operator:
         """Tell whether a remedy is complete, and whether the operator knows that its condition holds."""
         if remedy.command.startswith(UNPLAYED_VIEWS) or remedy.blanks or (remedy.place and not remedy.node):
             return False
+        if remedy.words[0] == "pcs":
+            # It is not played.
+            return False
         if not remedy.condition:
             return True
         if "--without" in remedy.words:
