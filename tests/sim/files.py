@@ -9,6 +9,9 @@ import stat
 
 GIB = 1 << 30
 
+REWRITTEN = ("/run/kvmha/cold-start/", "/run/kvmha/drbd-fencing-wait/node/", "/run/kvmha/drbd-answers/")
+"""A node that waits for quorum, a fencing or its peer writes these again and again. The world may rest meanwhile."""
+
 
 def error(number, path):
     return OSError(number, os.strerror(number), path)
@@ -240,8 +243,7 @@ class Files:
         # The notes of a timer wake neither the monitors nor the other timers.
         if self.world.is_in_background and path.startswith(("/run/kvmha", "/var/lib/kvmha/pools")):
             return
-        # A node that waits for quorum or a fencing writes that again and again, and the world may rest meanwhile.
-        if not is_scratch(path) and path not in ("/run/kvmha/cold-start", "/run/kvmha/drbd-fencing-wait/node"):
+        if not is_scratch(path) and not f"{path}/".startswith(REWRITTEN):
             self.world.changed()
 
     def walk(self, path="/"):
