@@ -74,7 +74,7 @@ def with_problems(sample: PoolSample, live: Cib, disks: Collection[PoolDisk]) ->
             level=REDUCED,
             said=f"{node} {words} {name_first(each)}",
             remedy=f"{node} catches up by itself when it is back; "
-            + advise(f"kvmha pool repair {node}", "shows what delays that"),
+            + advise(f"kvmha pool repair {node}", "shows what delays that", condition="if not,"),
         )
         for (node, words), each in sorted(names.items())
     )

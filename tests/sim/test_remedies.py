@@ -81,3 +81,20 @@ def test_an_interrupted_restore_goes_on_with_its_own_snapshot_once_there_is_quor
     faults.end_all(world)
     remedies.type_first(world, "n1", "unfinished")
     assert "db1" in invariants.find_places(world)
+
+
+def test_an_interrupted_move_goes_on_and_names_the_snapshots_that_stay_behind():
+    world = clusters.three_nodes()
+    world.kvmha("n2", "snapshot create db1", rc=0)
+    assert_refused(world, "disk move db1 vda one", "has snapshots, which stay behind")
+    kill_before(world, "disk move db1 vda one --override", "blockCopy")
+    assert "has snapshots, which stay behind" in world.kvmha("n1", "disk move db1 vda one", rc=0).err
+
+
+def test_a_lost_host_is_not_to_be_repaired_before_it_is_back():
+    world = pair.pair()
+    faults.inject(world, faults.POWER, world.nodes["n2"])
+    world.settle()
+    world.kvmha("n1", "disk add web1 8M pool=fast", rc=0)
+    assert "kvmha pool repair n2" in world.kvmha("n1", "status --json").out
+    remedies.check_status(world, is_whole=False)

@@ -153,6 +153,9 @@ def _plan(guest: GuestDisks, disk: Disk, pool: str, begun: PoolDisk | None) -> P
                                needed=needed)  # fmt: skip
     else:
         new = begun
+        # The move was decided when it began, and status advises this command to end it.
+        while objections:
+            guest.options.warn(objections.pop())
     new = new.replace(size=wanted)
     guest.check_planned(_with_copy(guest, new), new, [*objections, *guest.find_saved_state()])
     return new
