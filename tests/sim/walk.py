@@ -284,6 +284,7 @@ class Walk(BaseWalk):
         if self.world.is_trial:
             return
         self._is_lasting = False
+        self.world.part(recovery.Countdown).restart()
         others = [each for each in self.world.nodes.values() if each is not node]
         are_others_well = all(each.is_up and not each.is_cut_off for each in others)
         if kind == REPLICATION:
