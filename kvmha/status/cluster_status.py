@@ -17,9 +17,7 @@ from kvmha.gather.cluster_source import ClusterFiles
 from kvmha.gather.node_domains import NodeDomains
 from kvmha.host import CommandError
 from kvmha.nodes import own_name
-from kvmha.nodes.access import NodeAccess
 from kvmha.nodes.parallel import run_parallel
-from kvmha.operations import claims, unfinished
 from kvmha.policy import (
     libvirt_point,
     node_losses,
@@ -28,15 +26,13 @@ from kvmha.policy import (
     server_room_losses,
     stopped_resources,
     timing,
-    unfinished_work,
 )
-from kvmha.policy.claims import describe
 from kvmha.policy.formats import format_count
 from kvmha.policy.protection import BAD, NOT_ASKED, REDUCED, UNKNOWN, WELL, ProtectionPoint, drbd_roles
 from kvmha.policy.protection.guests import as_watched
 from kvmha.record import Record
-from kvmha.remedy import advise, join, with_condition
-from kvmha.status import bookkeeping_status, check_table, guest_waits, power_status, split_status
+from kvmha.remedy import advise
+from kvmha.status import bookkeeping_status, check_table, command_status, guest_waits, power_status, split_status
 from kvmha.status.guest_agents import GuestAgents
 from kvmha.tools import alert_conf, drbd
 from kvmha.tools.pacemaker import attrd_updater, crm_mon, crm_simulate
@@ -52,6 +48,7 @@ if TYPE_CHECKING:
     from kvmha.gather.cluster_source import Source
     from kvmha.gather.node_report import NodeReport
     from kvmha.host import Host
+    from kvmha.policy.claims import Claim
     from kvmha.policy.cluster_snapshot import ClusterSnapshot
     from kvmha.policy.protection import ProtectionStatus
     from kvmha.policy.protection.records import NodeLoss
@@ -130,11 +127,14 @@ def gather_status(
         status = split_status.with_timer(host, status, snapshot, live.reports)
         own = find_own_definitions(host, source.document.records, source.status)
         roles = _judge_drbd_roles(host, snapshot, source.status)
-        status = status.with_more(*live.local_drbd, *roles, *own, *_local_alerts(host), *live.commands)
+        status = status.with_more(*live.local_drbd, *roles, *own, *_local_alerts(host))
         status = status.with_more(*lost_configurations.make_points(source.status))
         status = status.with_more(*bookkeeping_status.gather_points(host, _list_online(source), snapshot, status))
         silent = answers.guest_agents.gather_points(host, source.document.records, source.status, of_libvirt)
         status = status.with_more(*silent)
+        if live.claims is not None:
+            condition = command_status.find_condition(snapshot, status)
+            status = status.with_more(*command_status.gather_points(host, source.document, live.claims, condition))
         status = status.replace(losses=_list_losses(host, snapshot, source, source.status))
     return snapshot, status
 
@@ -157,25 +157,25 @@ class _LiveAnswers(Record):
     reports: dict[str, NodeReport]
     power: Sequence[ProtectionPoint]
     local_drbd: Sequence[ProtectionPoint]
-    commands: Sequence[ProtectionPoint]
+    claims: Sequence[Claim] | None
 
 
 def _query_all(host: Host, scheduler: _Scheduler, answers: SchedulerAnswers, folder: str) -> _LiveAnswers:
     """Ask the scheduler and the nodes at the same time."""
     source = scheduler.source
     is_changed = answers.is_outdated(source)
-    _, _, libvirt, reports, power, local_drbd, commands = run_parallel(
+    _, _, libvirt, reports, power, local_drbd, held = run_parallel(
         lambda: answers.update(host, source, folder),
         lambda: scheduler.prepare_losses() if is_changed else None,
         lambda: _query_libvirt(host, source, answers.domains),
         lambda: node_report.query_reports(host, _list_online(source)),
         lambda: power_status.gather_points(host, source),
         lambda: _local_drbd(host) if source.status is not None else (),
-        lambda: _commands(host, source) if source.status is not None else (),
+        lambda: command_status.query_claims(host) if source.status is not None else None,
     )
     if answers.answering != libvirt.answered:
         answers.answering, answers.left_down = libvirt.answered, None
-    return _LiveAnswers(libvirt=libvirt, reports=reports, power=power, local_drbd=local_drbd, commands=commands)
+    return _LiveAnswers(libvirt=libvirt, reports=reports, power=power, local_drbd=local_drbd, claims=held)
 
 
 def _with_losses(
@@ -306,29 +306,6 @@ def _starting_resources(scheduler: _Scheduler, snapshot: ClusterSnapshot) -> fro
     except CommandError:
         # What is not known to be starting is down.
         return frozenset()
-
-
-def _commands(host: Host, source: Source) -> tuple[ProtectionPoint, ...]:
-    """Return the commands that have claimed guests, and what interrupted ones have left. Neither hinders a failover."""
-    try:
-        held = claims.query(NodeAccess(host))
-    except CommandError:
-        return ()
-    lines = [f"{', '.join(claim.guests)}: {describe(claim, host.wall_clock())}" for claim in held if claim.guests]
-    left = unfinished.list_left((*unfinished.find(source.document), *unfinished.read_notes(host)), held)
-    if source.status and (not source.status.is_quorate or any(node.is_unclean for node in source.status.nodes)):
-        left = tuple(work.replace(remedy=with_condition(stopped_resources.AFTER_DELAY, work.remedy)) for work in left)
-    claimed = tuple(guest for claim in held for guest in claim.guests)
-    points = (
-        ProtectionPoint(name="commands", level=WELL, said="; ".join(lines), guests=claimed),
-        ProtectionPoint(
-            name="unfinished",
-            level=WELL,
-            said=join("; ", map(unfinished_work.describe, left)),
-            guests=tuple(work.guest for work in left),
-        ),
-    )
-    return tuple(point for point in points if point.said)
 
 
 def _local_alerts(host: Host) -> tuple[ProtectionPoint, ...]:

@@ -38,6 +38,7 @@ HARMLESS = (("guest", "start"), ("guest", "resume"))
 """Any other command may end the guests that it names, and change their disks."""
 
 FAILURES = "status//lrm_rsc_op[@op-status!=-1][@rc-code!=0][@rc-code!=8][@rc-code!=7 or @interval!=0]"
+"""The results in a CIB that are neither well, nor promoted, nor a probe's "not running"."""
 
 DECISIONS = frozenset(("--lost", "cluster.yaml"))
 """The words of the remedies whose conditions the end of all faults does not fulfil."""

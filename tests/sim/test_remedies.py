@@ -98,3 +98,10 @@ def test_a_lost_host_is_not_to_be_repaired_before_it_is_back():
     world.kvmha("n1", "disk add web1 8M pool=fast", rc=0)
     assert "kvmha pool repair n2" in world.kvmha("n1", "status --json").out
     remedies.check_status(world, is_whole=False)
+
+
+def test_an_interrupted_move_is_not_to_go_on_without_the_replication_link():
+    world = pair.pair()
+    world.cut_path("drbd")
+    assert "is unfinished" in world.kvmha("n1", "disk move web1 vda slow", rc=1).err
+    remedies.check_status(world, is_whole=False)
