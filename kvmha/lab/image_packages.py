@@ -10,7 +10,7 @@ from kvmha.lab.plan import HACLUSTER_PASSWORD
 PACKAGES = (
     # the system
     "systemd", "systemd-sysv", "dbus", "procps", "less", "iproute2", "iputils-ping", "iputils-arping", "nftables",
-    "kmod", "apparmor",
+    "kmod", "apparmor", "bridge-utils",
     # the cluster
     "corosync", "pacemaker", "pacemaker-cli-utils", "pcs", "crmsh", "resource-agents", "fence-agents", "ipmitool",
     "libxml2-utils", "sbd", "corosync-qdevice", "corosync-qnetd", "booth", "booth-pacemaker", "chrony",
@@ -36,9 +36,9 @@ PACKAGES = (
     "python3-prometheus-client",
 )  # fmt: skip
 
-GUEST_MODULES = ("virtio_pci", "virtio_net", "button", "evdev", "virtio_blk", "virtio_console")
-"""What the lab's guest needs of its kernel: its network, the power button as something that can be read, a disk, and
-the channel of the guest agent."""
+GUEST_MODULES = ("virtio_pci", "virtio_net", "button", "evdev", "virtio_blk", "virtio_console", "pvpanic_mmio")
+"""What the lab's guest needs of its kernel: its network, the power button as something that can be read, a disk,
+the channel of the guest agent, and the panic device."""
 
 REPLACEMENTS = {"trixie": {"fence-agents": "fence-agents-ipmilan"}}
 """Debian 13 has a package per agent, and the one for all of them brings a gigabyte for the clouds."""

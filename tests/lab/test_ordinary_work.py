@@ -3,23 +3,34 @@
 from __future__ import annotations
 
 import contextlib
+from pathlib import Path
 
 import pytest
 
 from kvmha.lab import guest
-from tests.lab import invariants, panicking_image, small_guests
+from kvmha.watch import retries
+from tests.lab import invariants, small_guests
 from tests.lab.new_guests import FOLDER, QUICK, kvmha, pool, remove_guests  # noqa: F401
-from tests.lab.node_packages import unpack_packages
 from tests.lab.shared_folder import share
+from tests.lab.small_installer import make_boot_disk
 from tests.lab.story_lab import note_time
 
 pytestmark = pytest.mark.slow(rare="ordinary mishaps, each with a guest of its own; the simulation has them too")
 
-on_gluster = pytest.mark.parametrize("pool", ["gluster"], indirect=True)
-
 GUEST = "new1"
 ON_BR0 = "10.77.0.61"
 ON_BR1 = "10.78.0.61"
+
+WATCH_S = 15
+
+# QEMU reads its console only once it has noticed a reader.
+PANIC = """\
+console=$(virsh ttyconsole "$0")
+timeout 6 cat "$console" &
+sleep 3
+echo 'echo c > /proc/sysrq-trigger' > "$console"
+wait
+"""
 
 FIREWALL = """\
 table inet site {
@@ -111,7 +122,6 @@ def add_second_bridge(cluster, undo):
     def ip(line):
         cluster.host.run("ip", "-netns", cluster.plan.netns, *line.split(), timeout=20)
 
-    unpack_packages(cluster.lab, cluster.nodes, "bridge-utils")
     ip("link add guests address 02:00:00:00:78:01 up type bridge")
     undo.callback(ip, "link delete guests")
     ip("address add 10.78.0.1/24 dev guests")
@@ -138,44 +148,46 @@ def test_the_network_of_a_host_is_restarted(cluster, undo):
     assert cluster.boot_id_at(ON_BR1) == boot
 
 
-@on_gluster
 def test_a_share_comes_late(cluster, pool, undo):  # noqa: F811
+    """The share is a mounted folder of this machine, which counts as local: so the guest has one node."""
     path = f"{FOLDER}/{GUEST}.qcow2"
     small_guests.make_image(cluster, "n1", path)
-    add_guest(cluster, "n1", small_guests.definition(GUEST, path), QUICK)
+    add_guest(cluster, "n1", small_guests.definition(GUEST, path), "nodes=n1", QUICK)
     cluster.run("n1", "pcs", "alert", "create", "path=/usr/lib/kvmha/pacemaker-alert", "id=kvmha")
     undo.callback(cluster.run, "n1", "cibadmin", "--delete", "--xml-text", "<alerts/>")
     since = cluster.host.wall_clock()
-
-    def is_waiting_everywhere():
-        lines = read_journal(cluster, since, "--unit=kvmha-watch")
-        return all(f"is tried again when this is over: {node} lacks {path}" in lines for node in cluster.nodes)
-
+    cluster.run("n1", "umount", "--lazy", FOLDER)
     try:
-        for node in cluster.nodes:
-            cluster.run(node, "umount", "--lazy", FOLDER)
         cluster.run("n1", "virsh", "destroy", GUEST)
-        cluster.wait("all starts have failed", is_waiting_everywhere)
-        invariants.check_silence(cluster.lab, idle_s=30)
+        line = f"is tried again when this is over: n1 lacks {path}"
+        cluster.wait("its starts have failed", lambda: line in read_journal(cluster, since, "--unit=kvmha-watch"))
+        cluster.settled()
+        waiting_since = cluster.host.wall_clock() + 1
+        cluster.host.sleep(retries.PATIENCE_S + WATCH_S)
+        assert f"operation for {GUEST}" not in read_journal(cluster, waiting_since, "--identifier=pacemaker-controld")
         assert cluster.settled()[GUEST] == ()
     finally:
-        for node in cluster.nodes:
-            share(pool, cluster.lab.leader(node), FOLDER)
+        share(pool, cluster.lab.leader("n1"), FOLDER)
     back_at = cluster.host.now()
     cluster.wait("the guest runs", lambda: cluster.guest_nodes().get(GUEST), limit=60)
     note_time("the start", cluster.host.now() - back_at, 60)
     invariants.check_recovery(cluster.lab)
-    assert "local-disk" not in cluster.run("n1", "kvmha", "status", ok=None).out
     assert f"{path}: No such file" in read_journal(cluster, since, "KVMHA_ALERT_KIND=operation-failed")
 
 
-@on_gluster
-def test_the_kernel_of_a_new_guest_panics(cluster, pool, tmp_path):  # noqa: F811
-    (pool / "linux.raw").write_bytes(panicking_image.make_image(cluster.lab, tmp_path, ON_BR0))
-    fields = ("memory=256", "vcpu=1", "disk=64M", "network=br0", f"image={FOLDER}/linux.raw", QUICK)
+def make_linux_image(cluster, folder):
+    """Return a disk with the lab's guest. As a stock Debian does, it stays where it is after a panic."""
+    own = Path(f"/proc/{cluster.lab.leader('n1')}/root{guest.FOLDER}")
+    options = f"{guest.COMMAND_LINE} panic=0 no_timer_check kvmha.address={ON_BR0}/24"
+    files = {name: (own / name).read_bytes() for name in ("vmlinuz", "initrd")}
+    return make_boot_disk(folder, {"syslinux.cfg": f"default vmlinuz initrd=initrd {options}\n".encode(), **files})
+
+
+def test_the_kernel_of_a_new_guest_panics(cluster, pool, tmp_path_factory):  # noqa: F811
+    (pool / "linux.raw").write_bytes(make_linux_image(cluster, tmp_path_factory.mktemp("linux")))
+    fields = ("memory=256", "vcpu=1", "disk=128M", "network=br0", f"image={FOLDER}/linux.raw", "nodes=n1")
     kvmha(cluster, "n1", "guest", "create", GUEST, *fields)
     boot = wait_for_answer(cluster, ON_BR0)
-    cluster.lab.story.touch(GUEST)
-    cluster.run("n1", "bash", "-c", f"read < /dev/tcp/{ON_BR0}/{panicking_image.PANIC_PORT}")
-    cluster.wait("the guest has booted again", lambda: cluster.boot_id_at(ON_BR0) not in ("", boot))
+    cluster.run("n1", "sh", "-c", PANIC, GUEST)
+    cluster.wait("the guest has booted again", lambda: cluster.boot_id_at(ON_BR0) not in ("", boot), limit=60)
     assert "its kernel or its QEMU has crashed" in cluster.run("n1", "kvmha", "status", "--json", ok=None).out
