@@ -67,6 +67,26 @@ def test_a_guest_stays_in_standby_too_and_is_freed_when_that_ends(slow):
     assert slow.qemu_pids(NODE, GUEST) == before
 
 
+SHUT_DOWN_IN_MIGRATION = """\
+kvmha migrate "$0" "$1" --json &
+until virsh domjobinfo "$0" | grep -q 'Memory processed'; do sleep 0.2; done
+console=$(virsh ttyconsole "$0")
+timeout 2 cat "$console" > /dev/null
+echo 'poweroff -f' > "$console"
+timeout 3 cat "$console" > /dev/null
+wait
+"""
+
+
+@pytest.mark.slow(rare="a guest that is shut down during its migration")
+def test_a_guest_that_ends_during_its_move_is_started_again(slow):
+    before = slow.wait("the guest answers", lambda: slow.boot_id(GUEST))
+    done = slow.run(NODE, "sh", "-c", SHUT_DOWN_IN_MIGRATION, GUEST, TARGET, timeout=120)
+    assert json.loads(done.out)["result"] == "nowhere"
+    slow.wait("it has booted again", lambda: slow.boot_id(GUEST) not in ("", before), limit=60)
+    assert remains(slow) == []
+
+
 # Runs a command, and interrupts it once libvirt moves the guest, and again while that is being undone.
 INTERRUPTED = """\
 import signal, subprocess, sys, time

@@ -154,12 +154,12 @@ def test_a_share_comes_late(cluster, pool, undo):  # noqa: F811
     small_guests.make_image(cluster, "n1", path)
     add_guest(cluster, "n1", small_guests.definition(GUEST, path), "nodes=n1", QUICK)
     cluster.run("n1", "pcs", "alert", "create", "path=/usr/lib/kvmha/pacemaker-alert", "id=kvmha")
-    undo.callback(cluster.run, "n1", "cibadmin", "--delete", "--xml-text", "<alerts/>")
+    undo.callback(cluster.run, "n1", "cibadmin", "--delete", "--xml-text", '<alert id="kvmha"/>')
     since = cluster.host.wall_clock()
     cluster.run("n1", "umount", "--lazy", FOLDER)
     try:
         cluster.run("n1", "virsh", "destroy", GUEST)
-        line = f"is tried again when this is over: n1 lacks {path}"
+        line = f"start of {GUEST}: is tried again when this is over: n1 lacks"
         cluster.wait("its starts have failed", lambda: line in read_journal(cluster, since, "--unit=kvmha-watch"))
         cluster.settled()
         waiting_since = cluster.host.wall_clock() + 1

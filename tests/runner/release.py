@@ -30,6 +30,7 @@ STORIES = {
         plans.GUARDS,
         "tests/contract/test_packages.py",
         "tests/lab/test_cockpit.py",
+        "tests/lab/test_ordinary_work.py",
     ),
     "debian-13": (plans.DEBIAN_13,),
 }
