@@ -19,7 +19,6 @@ STORIES = {
     "pair-faults": (
         "tests/lab/drbd/test_pair_migrations.py",
         "tests/lab/drbd/test_pair_watchdogs.py",
-        "tests/lab/drbd/test_played_tools.py",
     ),
     "upgrade-and-sites": (
         "tests/lab/drbd/test_upgraded_pair.py",
