@@ -28,7 +28,7 @@ from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
 from kvmha.policy import shutdown
 from kvmha.policy.power_agents import POWER_ON_NODES, power_on_error
-from kvmha.tools.pacemaker import crm_mon, stonith_admin
+from kvmha.tools.pacemaker import crm_mon, crm_node, stonith_admin
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -93,6 +93,18 @@ def find_reason_against(status: ClusterStatus, node: str) -> str:
     return NO_FENCING if last is None else ""
 
 
+def _without_stale_join(host: Host, status: ClusterStatus, node: str) -> ClusterStatus:
+    """Return the status without a node that is shown as joining, and is no member.
+
+    If a pair's links return during the fencing, the target may win an election just before it goes off. The survivor
+    then waits for it without end, and no coordinator records its loss (seen with 2.1.5). Its boot ends that.
+    """
+    seen = status.node(node)
+    if seen is None or not seen.is_pending or not crm_node.is_absent(host, node):
+        return status
+    return status.replace(nodes=tuple(each for each in status.nodes if each is not seen))
+
+
 def _find_last(status: ClusterStatus, node: str, *results: str) -> FenceEvent | None:
     events = [fencing for fencing in status.fencings if fencing.target == node and fencing.status in results]
     return max(events, key=lambda each: crm_mon.parse_time(each.completed) or 0.0, default=None)
@@ -136,7 +148,7 @@ def _ensure_power_on(host: Host, node: str) -> tuple[str, bool]:
             status = crm_mon.query(host, timeout=QUERY_TIMEOUT_S)
             if status is None:
                 return "", False
-            reason = find_reason_against(status, node)
+            reason = find_reason_against(_without_stale_join(host, status, node), node)
             if reason in (IS_BACK, UNDER_WAY, NO_FENCING):
                 error = ""
                 continue
@@ -239,7 +251,7 @@ def _power_on_noted(host: Host, node: str, timeout: float, *, is_dry_run: bool) 
             elif status.node(node) is None:
                 return "no longer a node of the cluster"
             # A cluster that was down as a whole has forgotten its fencings.
-            elif (reason := find_reason_against(status, node)) not in ("", NO_FENCING):
+            elif (reason := find_reason_against(_without_stale_join(host, status, node), node)) not in ("", NO_FENCING):
                 return reason if reason == UNDER_WAY else None
             else:
                 return _switch_on(host, status, node, is_dry_run=is_dry_run)

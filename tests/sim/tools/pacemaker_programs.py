@@ -261,6 +261,8 @@ def cpgtool(process):
 
 @program("crm_node")
 def crm_node(process):
+    if process.argv[1:] == ("--partition",):
+        return "".join(f"{member.node.name} " for member in connect(process).members) + "\n"
     if process.argv[1:] != ("--name",):
         raise NotPlayed(process.argv)
     connect(process)

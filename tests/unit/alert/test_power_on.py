@@ -13,7 +13,7 @@ from kvmha.cli.main import main
 from kvmha.description import cluster_yaml, render
 from kvmha.policy.power_agents import POWER_ON_ALERT, POWER_ON_NODES
 from kvmha.tools.corosync import corosync_quorumtool
-from kvmha.tools.pacemaker import cib, crm_mon, stonith_admin
+from kvmha.tools.pacemaker import cib, crm_mon, crm_node, stonith_admin
 from tests.fakes import FakeHost
 
 EVENT = {
@@ -353,3 +353,11 @@ def test_a_device_that_only_switches_off_always_has_somebody_to_switch_on(first,
 def test_a_handler_of_an_earlier_version_still_finds_its_agent(name):
     former = importlib.import_module(f"kvmha.observe.{name}")
     assert former is importlib.import_module(f"kvmha.alert.{name}")
+
+
+@pytest.mark.parametrize(("members", "is_switched_on"), [("n1 n2 \n", True), ("n1 n2 n3 \n", False), ("", False)])
+def test_a_node_that_is_shown_as_joining_is_back_only_if_it_is_a_member(host, members, is_switched_on):
+    host.commands[crm_mon.ARGV] = status(REBOOT, n3="true").replace('name="n3"', 'name="n3" pending="true"')
+    host.commands[crm_node.MEMBERS_ARGV] = members
+    assert power_on.run(EVENT, host) == 0
+    assert (ON in host.ran) is is_switched_on
