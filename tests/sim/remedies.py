@@ -19,6 +19,7 @@ from tests.sim import invariants, recovery
 from tests.sim.forks import call_in_fork
 from tests.sim.guests import DROP, END, REWIND, STOP
 from tests.sim.programs import NotPlayed
+from tests.sim.tools.firewall import Firewall
 from tests.sim.tools.pacemaker import Pacemaker
 from tests.sim.violation import Violation
 
@@ -51,6 +52,10 @@ is_checked = True
 
 counts = Counter()
 """What the operators of this process have done."""
+
+
+class HiddenFaultError(Exception):
+    """A drain was accepted, and has then met a firewall that status cannot see."""
 
 
 def check_status(world, *, is_whole, may_have_flaws=False):
@@ -108,6 +113,8 @@ def _try(world, follow):
         except Violation as violation:
             message = str(violation).removeprefix(f"{INVARIANT}: ")
             return counts, f"{message}\n{world.story(min(len(world.events) - begun, 30))}"
+        except HiddenFaultError:
+            counts["stopped by a firewall"] += 1
         except NotPlayed as lack:
             counts[f"not played: {str(lack)[:80]}"] += 1
         return counts, ""
@@ -156,6 +163,9 @@ def type_remedy(world, remedy, printed_on):
     done = world.finish(process)
     world.note_end(done)
     counts["typed"] += 1
+    has_firewall = any(each.part(Firewall).rejects_migrations for each in world.nodes.values())
+    if done.rc == 1 and has_firewall and remedy.words[:2] == ("kvmha", "drain"):
+        raise HiddenFaultError
     if done.rc == REFUSED or (done.rc and not _only_shows(remedy)):
         raise Violation(INVARIANT, f"{line}: exit {done.rc}: {done.err.strip() or done.out[-400:]}")
     return done
