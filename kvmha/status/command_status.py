@@ -7,7 +7,7 @@ from kvmha.nodes.access import NodeAccess
 from kvmha.operations import claims, unfinished
 from kvmha.policy import stopped_resources, unfinished_work
 from kvmha.policy.claims import describe
-from kvmha.policy.protection import WELL, ProtectionPoint
+from kvmha.policy.protection import BAD, WELL, ProtectionPoint
 from kvmha.remedy import join, with_condition
 
 TYPE_CHECKING = False
@@ -39,6 +39,8 @@ def find_condition(snapshot: ClusterSnapshot, status: ProtectionStatus) -> str:
     has_fault = any(point.level != WELL for point in status.points if point.name in NEEDED)
     if has_fault and all(node.is_usable for node in snapshot.members):
         return "if the nodes' links, storage and libvirt work:"
+    if any(point.name == "disks" and point.level == BAD for point in status.points):
+        return "if the guest's disks have a current replica:"
     return ""
 
 
