@@ -154,6 +154,9 @@ def timeout(process):
     _, seconds, *argv = process.argv
     if seconds.startswith("-"):
         raise NotPlayed(f"timeout {seconds}")
+    if argv[0] == "crmadmin":
+        # The simulated nodes lack it.
+        return 127
     child = start_child(process, argv)
     if process.world.wait_until(lambda: not child.is_alive, float(seconds)):
         return child.rc
