@@ -7,7 +7,7 @@ import io
 import os
 
 from kvmha.remedy import remedies_of
-from tests.sim.files import Device, File, Folder, error, is_scratch
+from tests.sim.files import REWRITTEN, Device, File, Folder, error, is_scratch
 
 BLOCK = 4096
 
@@ -91,6 +91,8 @@ class OpenFile:
 
     def _note_lock(self):
         """What recurs must not keep itself awake by its own locks."""
+        if self.path.startswith(REWRITTEN):
+            return
         world = self.node.world
         action = getattr(world.process, "action", None)
         if not world.is_in_background and not (action and action.interval_ms):
