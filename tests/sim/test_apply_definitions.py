@@ -21,7 +21,7 @@ LOCAL_DISK = "/var/lib/db.qcow2"
 
 
 def put(world, xml=XML, *, name="db1", devices=""):
-    text = xml.replace("db1", name).replace("<devices>", f"<devices>{devices}")
+    text = xml.replace(">db1<", f">{name}<").replace("<devices>", f"<devices>{devices}")
     world.nodes["n1"].files.put(f"/root/guests/{name}.xml", text)
 
 

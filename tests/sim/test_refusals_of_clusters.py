@@ -66,7 +66,8 @@ def test_a_pair_with_a_half_made_disk_is_not_converted():
 
 
 def test_a_pair_with_an_interrupted_migration_is_not_converted():
-    world = earlier_pair()
+    """The watch would remove the constraint within seconds."""
+    world = timers.stop(earlier_pair())
     with held(world, "migrate web1 n2", "cibadmin --patch", "crm_mon") as migrate:
         migrate.command.end()
     assert_refused(world, "drbd convert", "has a constraint of kvmha migrate")

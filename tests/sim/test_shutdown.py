@@ -191,6 +191,7 @@ def test_with_fencing_off_a_guest_starts_once_its_dead_node_is_named(restarted):
 
 
 @pytest.mark.parametrize(("start_s", "stop_s"), [(1, 3), (5, 5), (20, 5)])
+@pytest.mark.lasting_fault("each start of db1 fails")
 def test_a_cluster_start_does_not_take_a_failing_start_for_a_running_guest(start_s, stop_s):
     """Pacemaker shows the guest on a node while its start runs, and from the failure until the end of the stop."""
     world = power.one_node_left()

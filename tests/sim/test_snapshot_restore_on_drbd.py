@@ -73,6 +73,7 @@ def test_the_guest_is_stopped_gets_the_blocks_that_differ_and_starts_again(world
     assert [volume.device for volume in snapshots(world, "n1")] == [None, None]
 
 
+@pytest.mark.lasting_fault("a disk is detached by hand")
 def test_a_node_that_has_lost_its_disk_compares_all(world):
     assert world.run("n1", "drbdadm", "detach", VDA).rc == 0
     assert "restoring 16 MiB of vda" in world.kvmha("n1", RESTORE, rc=0).out
