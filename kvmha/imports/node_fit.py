@@ -9,7 +9,7 @@ from kvmha.changes import guest_ports, guest_processor
 from kvmha.policy.foreign_machine import SourceError, connect_cards
 from kvmha.tools.domain import imported_definition, new_machine
 from kvmha.tools.libvirt import LibvirtError, LibvirtUnreachable
-from kvmha.tools.network import bridges
+from kvmha.tools.network import bridges, guest_networks
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -43,7 +43,7 @@ def with_bridges(host: Host, machine: Machine, networks: Mapping[str, str]) -> M
 
 
 def _plug_in(host: Host, card: Card, old: str) -> Card:
-    link = f"{bridges.LINKS}/{card.network}"
+    link = f"{guest_networks.LINKS}/{card.network}"
     if not host.exists(f"{link}/bridge"):
         if bridges.query_kind(host, card.network) == bridges.OPEN_VSWITCH:
             return card.replace(is_on_open_vswitch=True)
