@@ -204,6 +204,7 @@ ADDED_FIELDS = (
     "unattended_upgrades", "alert_mistakes", "drbd_max_peers", "round_trips", "servers", "has_cockpit_machines",
     "places", "secrets", "open_screens", "runs_with_open_screen", "has_libvirt_hook",
     "has_kvm", "is_emulated", "runs_emulated", "cpu", "running_cpu", "guest_processor", "replica_disks", "media",
+    "bridges",
 )  # fmt: skip
 """What format 2 has more. A release that knows only format 1 takes facts with an unknown field for none at all."""
 
