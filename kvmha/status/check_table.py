@@ -97,8 +97,8 @@ def _make_well_point(facts: Facts, reports: Reports | None) -> ProtectionPoint:
     point = ProtectionPoint(name=POINT, level=WELL, said="kvmha cluster check finds no error")
     if reports is None:
         unchecked = "the nodes and corosync.conf" if facts.ring is None else "the nodes"
-        said = f"{point.said}; its rules about {unchecked} are not checked"
-        return point.replace(said=said, summary=f"no error; {unchecked} are not checked")
+        message = f"{point.said}; its rules about {unchecked} are not checked"
+        return point.replace(said=message, summary=f"no error; {unchecked} are not checked")
     nodes = ", ".join(node for node, age_s in reports.ages_s.items() if age_s is None)
     return point.replace(said=f"no error so far; no report from {nodes} yet") if nodes else point
 

@@ -215,7 +215,7 @@ def test_processes_that_wait_for_one_answer_share_the_next():
     answers = []
 
     def ask(process):
-        answers.append(shared_answer.ask(process.node.host, "status", crm_mon.ARGV, timeout=10))
+        answers.append(shared_answer.query(process.node.host, "status", crm_mon.ARGV, timeout=10))
 
     for _ in range(60):
         world.nodes["n1"].spawn(["asker"], play=ask)

@@ -34,7 +34,7 @@ def gather_nodes(agent: Agent, resource: str) -> tuple[NodeView, ...] | None:
     """Return the cluster's view of each node, or None if no cluster answers."""
     try:
         limit = min(LIMIT, agent.time_left() / 2 + 0.1)
-        xml = shared_answer.ask(agent.host, STATUS, crm_mon.ARGV, timeout=limit, ok=(0, crm_mon.DISCONNECTED))
+        xml = shared_answer.query(agent.host, STATUS, crm_mon.ARGV, timeout=limit, ok=(0, crm_mon.DISCONNECTED))
         status = crm_mon.parse(xml)
         return None if status is None else nodes_in_status(agent, resource, status)
     except CommandError as error:

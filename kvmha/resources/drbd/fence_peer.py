@@ -153,7 +153,7 @@ def release(call: HandlerCall, resource: str, peer: str) -> int:
 
     Raises CommandError, OSError, ValueError; the monitor of the promoted node then removes it.
     """
-    xml = shared_answer.ask(call.host, "cib", promotion_constraints.query_argv(), timeout=query_limit(call))
+    xml = shared_answer.query(call.host, "cib", promotion_constraints.query_argv(), timeout=query_limit(call))
     constraints = promotion_constraints.parse(xml, resource)
     holder = constraints.holder
     if holder is not None:

@@ -1,6 +1,6 @@
 """One question to the cluster for all replicas of a node: each has processes of its own, and all lose a peer together.
 
-Invariant: ``ask`` returns only what was asked after it was called. Without lock or file, each process asks itself.
+Invariant: ``query`` returns only what was asked after it was called. Without lock or file, each process asks itself.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 FOLDER = f"{state_file.FOLDER}/drbd-answers"
 
 
-def ask(host: Host, name: str, argv: Sequence[str], *, timeout: float, ok: tuple[int, ...] = (0,)) -> str:
+def query(host: Host, name: str, argv: Sequence[str], *, timeout: float, ok: tuple[int, ...] = (0,)) -> str:
     """Return a command's output; nothing if it ends with one of ``ok`` other than 0. Raises CommandError."""
     called_at = host.now()
     lock = None

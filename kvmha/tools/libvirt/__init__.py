@@ -12,7 +12,7 @@ from kvmha.tools.libvirt.connection import (
     LibvirtMissing,
     LibvirtSilent,
     LibvirtUnreachable,
-    ask_unless_gone,
+    call_unless_gone,
     find_domain,
     import_binding,
 )
@@ -109,7 +109,7 @@ class Libvirt(NodeQueries, ProcessorQueries, NodeFiles, GuestMigration, StartObj
 
         def query(libvirt: Any, connection: Any) -> Domain | None:
             domain = find_domain(libvirt, connection, guest)
-            return ask_unless_gone(libvirt, domain, _describe)
+            return call_unless_gone(libvirt, domain, _describe)
 
         return self._call(query, limit=limit)
 
@@ -120,7 +120,7 @@ class Libvirt(NodeQueries, ProcessorQueries, NodeFiles, GuestMigration, StartObj
             states = {}
             for domain in connection.listAllDomains(libvirt.VIR_CONNECT_LIST_DOMAINS_ACTIVE):
                 identity = GuestIdentity(name=domain.name(), uuid=domain.UUIDString().lower())
-                seen = ask_unless_gone(libvirt, domain, lambda domain: guest_state(*domain.state()))
+                seen = call_unless_gone(libvirt, domain, lambda domain: guest_state(*domain.state()))
                 if seen is not None and seen.state != "shutoff":
                     states[identity] = seen
             return states
@@ -150,7 +150,7 @@ class Libvirt(NodeQueries, ProcessorQueries, NodeFiles, GuestMigration, StartObj
         def start(libvirt: Any, connection: Any) -> Domain | None:
             flags = libvirt.VIR_DOMAIN_START_AUTODESTROY if ends_with_connection else 0
             flags |= libvirt.VIR_DOMAIN_START_PAUSED if is_paused else 0
-            return ask_unless_gone(libvirt, connection.createXML(xml, flags), _describe)
+            return call_unless_gone(libvirt, connection.createXML(xml, flags), _describe)
 
         return self._call(start, limit=None)
 
@@ -203,7 +203,7 @@ class Libvirt(NodeQueries, ProcessorQueries, NodeFiles, GuestMigration, StartObj
         def query(libvirt: Any, connection: Any) -> dict[str, str]:
             definitions = {}
             for domain in connection.listAllDomains(libvirt.VIR_CONNECT_LIST_DOMAINS_ACTIVE):
-                xml = ask_unless_gone(libvirt, domain, lambda domain: str(domain.XMLDesc(0)))
+                xml = call_unless_gone(libvirt, domain, lambda domain: str(domain.XMLDesc(0)))
                 if xml is not None:
                     definitions[domain.name()] = xml
             return definitions

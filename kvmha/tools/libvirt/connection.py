@@ -70,7 +70,7 @@ class Connection:
 
         def call(libvirt: Any, connection: Any) -> T | None:
             domain = find_domain(libvirt, connection, guest)
-            return ask_unless_gone(libvirt, domain, lambda domain: act(libvirt, domain))
+            return call_unless_gone(libvirt, domain, lambda domain: act(libvirt, domain))
 
         return self._call(call, limit=limit)
 
@@ -228,10 +228,10 @@ def find_domain(libvirt: Any, connection: Any, guest: GuestIdentity) -> Any:
         raise
 
 
-def ask_unless_gone(libvirt: Any, domain: Any, ask: Callable[[Any], T]) -> T | None:
+def call_unless_gone(libvirt: Any, domain: Any, call: Callable[[Any], T]) -> T | None:
     """Return the answer about a domain, or None without one. A transient domain can go between any two calls."""
     try:
-        return None if domain is None else ask(domain)
+        return None if domain is None else call(domain)
     except libvirt.libvirtError as error:
         if error.get_error_code() == libvirt.VIR_ERR_NO_DOMAIN:
             return None
