@@ -54,7 +54,7 @@ def test_the_service_check_restarts_no_installer():
     installer.reboot()
     assert (world.finish(command).rc, list_media(world)) == (0, [[""]] * 2)
     world.guests.allow("new1", END, STOP)
-    assert world.wait_until(lambda: not installer.process.is_alive, 600)
+    assert world.wait_until(lambda: not installer.process.is_alive, 600), world.story(30)
 
 
 def test_another_password_is_reported_and_not_set():

@@ -101,7 +101,7 @@ class Domain:
             return
         for channel in qemu.definition.findall(AGENT_CHANNEL):
             channel.set("state", "connected" if qemu.has_agent else "disconnected")
-        definition = qemu.definition
+        definition = self.node.part(Links).plug(self.name, qemu.definition)
         if definition.find(AGENT_CHANNEL) is not None:
             definition = copy.deepcopy(definition)
             path = f"{CHANNEL_FOLDER}/domain-{self.number}-{self.name[:20]}/org.qemu.guest_agent.0"
@@ -110,7 +110,6 @@ class Domain:
         operation = qemu.job.operation if qemu.job else "start" if self.is_starting else ""
         phase = f" phase='{qemu.job.phase}'" if hasattr(qemu.job, "phase") else ""
         job = f"  <job type='none' async='{operation}'{phase}/>\n" if operation else ""
-        definition = self.node.part(Links).plug(self.name, qemu.definition)
         status = (
             f"{WARNING}<domstatus state='{self.state}' reason='{self.reason}' pid='{qemu.process.pid}'>\n"
             f"  <monitor path='{self.folder}/monitor.sock' type='unix'/>\n{job}  <libDir path='{self.folder}'/>\n"

@@ -31,6 +31,7 @@ MAY_USE_HOST_NAME = {
     "copies/copy_watch.py",
     "cli/backup_restore.py",
     "cli/guest_console.py",
+    "drill/node_observer.py",
     "gather/host_facts.py",
     "gather/replica_disks.py",
     "guests/console.py",
