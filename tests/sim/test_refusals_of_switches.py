@@ -271,8 +271,9 @@ def test_the_data_that_were_to_be_kept_are_not_set_aside_if_the_home_has_just_ta
 
     world = switched()
     world.guests.allow("web1", END, STOP)
-    monkeypatch.setattr(Link, "request", answer_as_taken_back)
-    assert "--keep standby is not applied" in world.kvmha("b1", f"{BACK} --keep standby", rc=1).err
+    with monkeypatch.context() as patch:
+        patch.setattr(Link, "request", answer_as_taken_back)
+        assert "--keep standby is not applied" in world.kvmha("b1", f"{BACK} --keep standby", rc=1).err
     assert not any(backup.is_aside for backup, _records in sites.read_backups(world, STANDBY))
     assert sites.list_defined(world, STANDBY)
 
