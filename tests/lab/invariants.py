@@ -24,6 +24,9 @@ RESYNC_LIMIT_S = 1200.0
 IDLE_S = 65.0
 """Each of the frequent timers fires in this time."""
 
+GROWTH_STEPS = 6
+"""After a boot each slower timer makes its files in /run once, so a folder that grows twice need not be a leak."""
+
 TIMER_ROUNDS = 10
 """The timers may have work left from a story, and each change that they make gives them one more run."""
 
@@ -171,13 +174,19 @@ def check_silence(lab, idle_s=0.0):
             break
     if idle_s and not errors:
         samples = [last]
-        for _ in range(2):
+        while needs_sample(samples):
             lab.host.sleep(idle_s / 2)
             samples.append(_take_sample(lab, node, samples[-1]))
         errors = silence_errors(samples)
         lab.has_idled = lab.has_idled or idle_s >= IDLE_S
     if errors:
         raise Violation("Silence", errors)
+
+
+def needs_sample(samples):
+    """Tell whether the idle time is not over, or a folder has grown at each step and may yet come to rest."""
+    steps = len(samples) - 1
+    return steps < 2 or (steps < GROWTH_STEPS and bool(_list_growing(samples)))
 
 
 def _take_sample(lab, asked, before=None):
@@ -198,14 +207,17 @@ def _take_sample(lab, asked, before=None):
 
 def silence_errors(samples):
     """Return the writes, elections and errors between samples, and the folders that grew from each one to the next."""
-    steps = list(zip(samples, samples[1:]))
     errors = []
-    for before, after in steps:
+    for before, after in zip(samples, samples[1:]):
         errors += _write_errors(ElementTree.fromstring(before.cib), ElementTree.fromstring(after.cib))
         errors += filter(ALARM.search, after.log)
+    return errors + [f"{folder} grows" for folder in _list_growing(samples)]
+
+
+def _list_growing(samples):
+    steps = list(zip(samples, samples[1:]))
     folders = (folder for folder in samples[-1].entries if not folder.endswith(LIMITED_FOLDERS))
-    growing = (folder for folder in folders if all(new.entries[folder] > old.entries[folder] for old, new in steps))
-    return errors + [f"{folder} grows" for folder in growing]
+    return [folder for folder in folders if all(new.entries[folder] > old.entries[folder] for old, new in steps)]
 
 
 def _write_errors(before, after):

@@ -11,7 +11,7 @@ import pytest
 from kvmha.host import Host
 from kvmha.lab.plan import make_plan
 from tests.lab import invariants, node_views
-from tests.lab.invariants import Sample, bystander_errors, recovery_errors, silence_errors
+from tests.lab.invariants import Sample, bystander_errors, needs_sample, recovery_errors, silence_errors
 from tests.lab.judge import Judge
 from tests.lab.node_views import NodeView
 from tests.lab.story_lab import StoryLab
@@ -136,9 +136,12 @@ def test_elections_and_errors_break_the_silence(line):
     assert silence_errors([SILENT, SILENT.replace(log=("notice: High CPU load", line))]) == [line]
 
 
-@pytest.mark.parametrize(("counts", "errors"), [((0, 1, 2), ["/run grows"]), ((0, 1, 1), [])])
+@pytest.mark.parametrize(("counts", "errors"), [(range(7), ["/run grows"]), ((0, 1, 1), []), ((0, 2, 3, 3), [])])
 def test_a_folder_may_not_keep_growing(counts, errors):
-    assert silence_errors([SILENT.replace(entries=Counter({"/run": count})) for count in counts]) == errors
+    samples = [SILENT.replace(entries=Counter({"/run": count})) for count in counts]
+    assert needs_sample(samples[:-1])
+    assert not needs_sample(samples)
+    assert silence_errors(samples) == errors
 
 
 def test_a_violation_fails_its_test(lab):
