@@ -25,6 +25,10 @@ FAILED_TEST = re.compile(r"^(?:FAILED|ERROR) tests/.*", re.MULTILINE)
 MOST_FAILURES = 10
 """Of each stage, so many are repeated at the end."""
 
+ERROR_LINE = re.compile(r"^(?:E | +\| (?! ))\s*\S.*", re.MULTILINE)
+"""The text of an exception, as pytest prints it alone or in a group."""
+MOST_ERROR_LINES = 30
+
 LEFT_BEHIND = ("build", "dist", ".hypothesis", ".mypy_cache", ".pytest_cache", ".ruff_cache")
 
 
@@ -150,6 +154,8 @@ def format_summary(results, seconds):
         failures = FAILED_TEST.findall(result.output) or result.output.splitlines()[-5:] or ["no output"]
         if len(failures) > MOST_FAILURES:
             failures[MOST_FAILURES:] = [f"and {len(failures) - MOST_FAILURES} more"]
+        # A service for continuous integration may keep only the end of the output.
+        failures += ERROR_LINE.findall(result.output)[:MOST_ERROR_LINES]
         lines += [f"{result.stage.name}: {line[:240]}" for line in failures]
     # A stage that has failed without a failed test, such as lint, counts as one.
     failures = sum(max(1, sum(each.counts[word] for word in ("failed", "error", "errors"))) for each in failed)

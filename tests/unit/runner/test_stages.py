@@ -55,6 +55,15 @@ def test_the_last_lines_have_the_minutes_the_failures_and_the_sum():
     ]
 
 
+def test_the_summary_repeats_all_lines_of_an_error():
+    output = "E   Error: a warning\nE     the cause\n    |   File a.py\n    | Failed: left\nFAILED tests/a.py::b\n"
+    assert format_summary([Result(Stage("lab", ()), 1, 0, output)], 0).splitlines()[3:-1] == [
+        "lab: E   Error: a warning",
+        "lab: E     the cause",
+        "lab:     | Failed: left",
+    ]
+
+
 def test_a_stage_of_ci_fails_without_tests(checkout):
     stages = plans.list_stages(plans.plan_ci(plans.list_test_files(checkout)))
     assert not any(Result(stage, 5, 0).has_passed for stage in stages)
