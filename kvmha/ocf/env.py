@@ -38,7 +38,7 @@ class OcfEnv(Record):
     @property
     def is_probe(self) -> bool:
         """Tell whether this is a probe, which asks whether the resource runs here, and not how well."""
-        return self.action in ("monitor", "status") and not self.interval
+        return self.action == "monitor" and not self.interval
 
     @property
     def is_plain_clone(self) -> bool:
@@ -68,8 +68,10 @@ class OcfEnv(Record):
         }
         meta = {key[len(_META) :]: value for key, value in environ.items() if key.startswith(_META)}
         timeout_ms = _parse_number(environ.get(f"{_META}timeout"))
+        action = arguments[0] if arguments else ""
         return cls(
-            action=arguments[0] if arguments else "",
+            # The shell agents also answer to the monitor's name from before OCF.
+            action="monitor" if action == "status" else action,
             instance=environ.get("OCF_RESOURCE_INSTANCE") or "default",
             params=params,
             interval=_parse_number(environ.get(f"{_META}interval")) / 1000,

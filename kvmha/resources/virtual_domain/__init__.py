@@ -59,6 +59,8 @@ class VirtualDomain(Agent):
         Action(name="validate-all", timeout=10),
         Action(name="meta-data", timeout=5),
     )
+    is_definition_absent = False
+    """This action has looked for the file ``config``, and there is none."""
 
     # ----------------------------------------------------------------- actions
 
@@ -224,7 +226,7 @@ class VirtualDomain(Agent):
         target = self.env.migrate_target
         if not target:
             raise OcfError(codes.ERR_ARGS, "migrate_to: no target given (only Pacemaker calls this action)")
-        guest = self.find_guest() or guest_name.find_by_file_name(self)
+        guest = self.find_guest() or guest_name.find_without_definition(self)
         if guest is None:
             raise OcfError(codes.ERR_GENERIC, f"{self.source}: not readable, so the guest to migrate is unknown")
         GuestMigration(self, guest_name.current_identity(self, guest), target).run()
@@ -313,15 +315,19 @@ class VirtualDomain(Agent):
         """Return the identity that the parameters give; None if the definition is missing or wrong."""
         if not self.source:
             return None
-        if self.param("domain") and not self.param("config"):
-            from kvmha.resources.virtual_domain import definition
+        from kvmha.resources.virtual_domain import definition
 
+        if self.param("domain") and not self.param("config"):
             # Exactly that name, or exactly that UUID, needs no libvirt to be found.
             return qemu_process.complete_identity(self.host, definition.parse_domain(self.param("domain")))
         try:
-            return self.read_definition().guest
-        except OcfError:
+            guest = self.read_definition().guest
+        except OcfError as error:
+            self.is_definition_absent = isinstance(error, definition.NoSuchDefinition)
             return None
+        if self.env.is_probe:
+            definition.record_known_guest(self, guest)
+        return guest
 
     def libvirt(self, reserve: float = 0.0) -> Libvirt:
         """Return a new connection to libvirt whose calls end with the action, less a reserve."""

@@ -12,6 +12,7 @@ from kvmha.ocf import codes
 from kvmha.ocf.agent import OcfError
 from kvmha.policy.guest import GuestIdentity
 from kvmha.record import Record
+from kvmha.resources.virtual_domain import started_domains
 from kvmha.tools.domain import DomainXmlError, parse_identity
 
 TYPE_CHECKING = False
@@ -21,6 +22,13 @@ if TYPE_CHECKING:
 
 READ_LIMIT = 10.0
 """Seconds for reading a file, which may lie on a file server that does not answer."""
+
+KNOWN_FOLDER = "/var/lib/kvmha/VirtualDomain"
+"""For each resource, the guest that its file defined when this node last read it. That outlasts a stop and a reboot."""
+
+
+class NoSuchDefinition(OcfError):
+    """The file does not exist, as on each node where the cluster has not mounted its file system."""
 
 
 class Definition(Record):
@@ -94,9 +102,31 @@ def read_file(agent: VirtualDomain) -> bytes:
         return agent.host.call_with_timeout(lambda: agent.host.read_bytes(path), what=path, timeout=timeout)
     except OSError as error:
         # The file system may not be mounted yet, which is not a fault of the installation.
-        raise OcfError(codes.ERR_GENERIC, f"config={path}: {error.strerror}") from None
+        kind = NoSuchDefinition if isinstance(error, (FileNotFoundError, NotADirectoryError)) else OcfError
+        raise kind(codes.ERR_GENERIC, f"config={path}: {error.strerror}") from None
     except CommandTimeout:
         raise OcfError(codes.ERR_GENERIC, f"config={path} could not be read within {timeout:.0f} s") from None
+
+
+def read_known_guest(agent: VirtualDomain) -> GuestIdentity | None:
+    """Return the guest that the file ``config`` defined when this node last read it; None if it never has."""
+    try:
+        known = started_domains.parse(agent.host.read(f"{KNOWN_FOLDER}/{agent.env.instance}"))
+    except OSError:
+        return None
+    return known.guest if known is not None and known.source == agent.source else None
+
+
+def record_known_guest(agent: VirtualDomain, guest: GuestIdentity) -> None:
+    """Record which guest the file ``config`` defines, if that is new; a failure is only logged."""
+    if not agent.param("config") or read_known_guest(agent) == guest:
+        return
+    path = f"{KNOWN_FOLDER}/{agent.env.instance}"
+    text = f"source={agent.source}\nname={guest.name}\nuuid={guest.uuid}\n"
+    try:
+        agent.host.call_with_timeout(lambda: agent.host.write(path, text), what=path, timeout=agent.time_left() * 0.1)
+    except (OSError, CommandTimeout) as error:
+        agent.report.log(f"{guest.label}: cannot record its name and UUID: {error}", warning=True)
 
 
 def parse_domain(text: str) -> GuestIdentity:

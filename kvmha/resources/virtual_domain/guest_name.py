@@ -1,12 +1,16 @@
 """Find a guest's domain when its state file or definition is missing or out of date.
 
-Invariant: a stop of an unidentified guest succeeds only if no process can be that guest: there is none, other resources
-started them all, or the stop follows a start that was refused.
+A definition on a file system of the cluster is absent wherever that is not mounted, and other guests run there. So an
+absent file alone is no reason for doubt.
+
+Invariant: an unidentified guest counts as not running only if nothing points from its resource to a running guest: no
+record of this node, no name, no file beside the definition. A file that is here and that this node has never understood
+points to every guest that no other resource has started.
 
 A typing error in a path must not cause fencing. Pacemaker answers a probe of 1 with a stop, and a stop of 1 with
-fencing, on every node that runs a guest which is not the cluster's. So a probe returns 5 there: Pacemaker then keeps
-the resource off that node, and does nothing to it (seen with crm_simulate 2.1.5). It takes 5 for "not here", so a start
-on another node looks for this reason among the failed probes (peer_check.py).
+fencing. So a probe in doubt returns 5: Pacemaker then keeps the resource off that node, and does nothing to it (seen
+with crm_simulate 2.1.5). It takes 5 for "not here", so a start on another node looks for this reason among the failed
+probes (peer_check.py).
 """
 
 from __future__ import annotations
@@ -14,7 +18,7 @@ from __future__ import annotations
 from kvmha.ocf import codes, state_file
 from kvmha.ocf.agent import OcfError
 from kvmha.policy.guest import GuestIdentity
-from kvmha.resources.virtual_domain import started_domains
+from kvmha.resources.virtual_domain import definition, started_domains
 from kvmha.tools.qemu import qemu_process
 
 TYPE_CHECKING = False
@@ -26,6 +30,9 @@ DOUBT = "cannot tell whether the guest runs here"
 
 NOT_STARTED = "VirtualDomain-not-begun"
 """The state file that exists while the last start of a resource here was refused."""
+
+ID_AFFIXES = frozenset({"p", "prim", "res", "rsc", "vm", "kvm", "virt", "guest", "dom", "domain", "virtualdomain"})
+"""Words that administrators add to a guest's name to make the id of its resource, as in p_vm_web1."""
 
 
 def current_identity(agent: VirtualDomain, guest: GuestIdentity) -> GuestIdentity:
@@ -53,22 +60,19 @@ def current_identity(agent: VirtualDomain, guest: GuestIdentity) -> GuestIdentit
     return namesake
 
 
-def find_by_file_name(agent: VirtualDomain) -> GuestIdentity | None:
-    """Return the guest that runs here under the name of its definition's file, if no other resource started it."""
-    name = agent.param("config").rpartition("/")[2]
-    running = qemu_process.complete_identity(
-        agent.host, GuestIdentity(name=name[:-4] if name.endswith(".xml") else name)
-    )
-    return (
-        running
-        if running.uuid and not any(qemu_process.is_same_guest(running, other) for other in _other_guests(agent))
-        else None
-    )
+def find_without_definition(agent: VirtualDomain) -> GuestIdentity | None:
+    """Return the running guest that the file defined when it was last read, or else the one with the file's name."""
+    running = _find_unclaimed(agent).values()
+    for wanted in (definition.read_known_guest(agent), GuestIdentity(name=_file_name(agent).removesuffix(".xml"))):
+        for guest in running:
+            if wanted is not None and qemu_process.is_same_guest(wanted, guest):
+                return guest
+    return None
 
 
 def monitor_unidentified(agent: VirtualDomain) -> int:
     """Return the exit code for a guest that its definition does not identify."""
-    running = find_by_file_name(agent)
+    running = find_without_definition(agent)
     if running is not None:
         return agent.degraded(f"{running.name} runs, but could not start again: {agent.source} is not readable")
     reason = _why_not_absent(agent)
@@ -79,7 +83,7 @@ def monitor_unidentified(agent: VirtualDomain) -> int:
 
 def stop_unidentified(agent: VirtualDomain) -> None:
     """Stop a guest that its definition does not identify. Raises OcfError unless it is certainly absent."""
-    running = find_by_file_name(agent)
+    running = find_without_definition(agent)
     if running is not None:
         from kvmha.resources.virtual_domain.stop import GuestStop
 
@@ -108,14 +112,50 @@ def _why_not_absent(agent: VirtualDomain) -> str | None:
     if not agent.source:
         # Neither a state file nor a parameter names a guest.
         return None
-    others = _other_guests(agent)
-    for pid in qemu_process.find_guests_and_proofs(agent.host)[0]:
-        if not any(qemu_process.is_process_of_guest(agent.host, pid, other) for other in others):
-            return f"{DOUBT}: {agent.source} is not readable, and process {pid} may be it"
+    for pid, guest in _find_unclaimed(agent).items():
+        if _may_be_ours(agent, guest):
+            return f"{DOUBT}: {agent.source} is not readable, and {guest.name} (process {pid}) may be it"
     return None
 
 
-def _other_guests(agent: VirtualDomain) -> list[GuestIdentity]:
-    """Return the guests that other resources started here, from other definitions than ours."""
+def _may_be_ours(agent: VirtualDomain, guest: GuestIdentity) -> bool:
+    """Tell whether something points from the resource to a running guest, though not enough to stop that."""
+    host = agent.host
+    # The resource has started it from another path, or under another id.
+    records = [started_domains.read(host, agent.env.instance), *started_domains.read_others(host, agent.env.instance)]
+    if any(record is not None and qemu_process.is_same_guest(record.guest, guest) for record in records):
+        return True
+    known = definition.read_known_guest(agent)
+    if known is not None:
+        return known.name == guest.name
+    if not agent.is_definition_absent:
+        return True
+    names = (agent.env.instance.partition(":")[0], _file_name(agent).rpartition(".")[0])
+    if any(_strip_affixes(name) == _strip_affixes(guest.name) for name in names):
+        return True
+    # The file was deleted, or its file system was detached while the guest has its disks open (umount --lazy).
+    folder = agent.source.rpartition("/")[0]
+    return bool(folder) and f"='{folder}/" in qemu_process.read_disks(host, guest)
+
+
+def _strip_affixes(name: str) -> list[str]:
+    words = name.lower().replace("_", "-").split("-")
+    return [word for word in words if word not in ID_AFFIXES] or words
+
+
+def _file_name(agent: VirtualDomain) -> str:
+    return str(agent.param("config")).rpartition("/")[2]
+
+
+def _find_unclaimed(agent: VirtualDomain) -> dict[int, GuestIdentity]:
+    """Return the running guests by process, but for those that other resources started from other definitions."""
     started = started_domains.read_others(agent.host, agent.env.instance)
-    return [other.guest for other in started if other.source != agent.source]
+    claimed = [other.guest for other in started if other.source != agent.source]
+    running = {pid: qemu_process.guest_of_process(agent.host, pid) for pid in agent.host.pids()}
+    return {
+        pid: guest
+        for pid, guest in running.items()
+        if guest is not None
+        and not guest.is_proof
+        and not any(qemu_process.is_same_guest(guest, other) for other in claimed)
+    }

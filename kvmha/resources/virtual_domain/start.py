@@ -26,7 +26,7 @@ from kvmha.resources.virtual_domain import (
     utilization,
     validation,
 )
-from kvmha.resources.virtual_domain.definition import parse_domain
+from kvmha.resources.virtual_domain.definition import parse_domain, record_known_guest
 from kvmha.resources.virtual_domain.libvirt_retry import RETRY_INTERVAL, retry_of_action
 from kvmha.tools.domain import boot_order
 from kvmha.tools.libvirt import LibvirtError, LibvirtLost, LibvirtMissing, LibvirtSilent, LibvirtUnreachable
@@ -304,6 +304,7 @@ class GuestStart:
         agent.record_started(
             identified, digest=saved_state.definition_digest(agent, identified, self.libvirt), disks=disks
         )
+        record_known_guest(agent, guest)
         firmware.trust(agent, identified)
         code = self._adopt_running(identified)
         if code == codes.SUCCESS:

@@ -65,9 +65,7 @@ def reasons(capfd):
 # ---------------------------------------------------------------------- actions
 
 
-@pytest.mark.parametrize(
-    "action", ["", "status", "usage", "Start", "_do", "param", "__init__", "reload_agent", "validate_all"]
-)
+@pytest.mark.parametrize("action", ["", "usage", "Start", "_do", "param", "__init__", "reload_agent", "validate_all"])
 def test_an_action_that_the_table_lacks_is_unimplemented_even_if_a_method_has_its_name(action, capfd):
     assert call(action) == codes.ERR_UNIMPLEMENTED
     assert reasons(capfd)[0].startswith(f'no such action: "{action}" (actions: demote, migrate_from, ')

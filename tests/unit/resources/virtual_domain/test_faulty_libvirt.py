@@ -121,7 +121,7 @@ class TestBrokenDefinition:
 
     def test_without_memory_the_guest_has_the_name_of_its_file(self, host, libvirt, broken, capfd):
         libvirt.run_guest("web10", OTHER, pid=735)
-        assert monitor(host, interval=0.0) == codes.ERR_INSTALLED
+        assert monitor(host, interval=0.0) == (codes.NOT_RUNNING if broken is None else codes.ERR_INSTALLED)
         libvirt.run_guest()
         for interval in (0.0, 10.0, 10.0):
             assert monitor(host, interval=interval) == codes.DEGRADED
@@ -133,7 +133,7 @@ class TestBrokenDefinition:
         self, host, libvirt, broken, capfd
     ):
         # Pacemaker answers 1 to a probe with a stop, and 1 to a stop with fencing: of every node, for a wrong path.
-        libvirt.run_guest("mail", OTHER)
+        libvirt.run_guest("vm-web1" if broken is None else "mail", OTHER)
         assert monitor(host, interval=0.0) == codes.ERR_INSTALLED
         assert "cannot tell whether the guest runs here" in reason(capfd)
         assert monitor(host) == codes.ERR_GENERIC
@@ -145,7 +145,7 @@ class TestBrokenDefinition:
     def test_a_start_that_began_nothing_leaves_nothing_to_stop(self, host, libvirt, broken, params):
         params = {"config": CONFIG, **params}
         assert Called(host, "start", params).code != codes.SUCCESS
-        libvirt.run_guest("mail", OTHER)
+        libvirt.run_guest("vm-web1", OTHER)
         assert Called(host, "stop", params).code == codes.SUCCESS
         assert host.processes
         # What has come since then is another matter.

@@ -5,11 +5,13 @@ from __future__ import annotations
 import pytest
 
 from kvmha.ocf import codes
+from kvmha.resources.virtual_domain.definition import KNOWN_FOLDER
 from kvmha.tools.pacemaker import crm_attribute
 from kvmha.tools.qemu.qemu_process import STATUS_FOLDER
 from tests.fakes import HANGS, LOST, UNREACHABLE, qemu_cmdline
 from tests.unit.resources.virtual_domain.calls import CONFIG, OTHER, REMEMBERED, UUID, call, definition, reason
 
+KNOWN = f"{KNOWN_FOLDER}/web1"
 BY = pytest.mark.parametrize("domain", ["web1", UUID, UUID.upper()], ids=["name", "uuid", "capitals"])
 GONE = pytest.mark.parametrize("trouble", [HANGS, UNREACHABLE, LOST])
 
@@ -124,16 +126,16 @@ class TestNotStartedByUs:
         assert call(host, "stop") == codes.SUCCESS
         assert not host.processes
 
-    def test_it_is_written_down_once_and_by_no_probe(self, host, libvirt, config, monkeypatch):
+    def test_it_is_written_down_once(self, host, libvirt, config, monkeypatch):
         written = []
         monkeypatch.setattr(host, "write", lambda path, text, mode=0: written.append(path) or put(path, text))
         put = type(host).write.__get__(host)
         libvirt.run_guest()
         assert call(host, "monitor") == codes.SUCCESS
-        assert written == []
+        assert written == [KNOWN]
         for _ in range(3):
             assert call(host, "monitor", interval=10.0) == codes.SUCCESS
-        assert written == [REMEMBERED]
+        assert written == [KNOWN, REMEMBERED]
 
     def test_a_node_that_cannot_write_it_down_has_a_healthy_guest_all_the_same(
         self, host, libvirt, config, monkeypatch, capfd
@@ -276,6 +278,63 @@ def test_a_definition_on_a_file_system_that_hangs_costs_its_share_of_the_time(ho
     assert call(host, "monitor") == codes.SUCCESS
     assert call(host, "stop") == codes.SUCCESS
     assert not host.processes
+
+
+class TestDefinitionOnAMount:
+    """The cluster mounts the definition's file system, and has not done so here."""
+
+    PATH = "/vma/machine.xml"
+
+    def answers(self, host):
+        return [call(host, action, config=self.PATH) for action in ("monitor", "stop")]
+
+    def run_on_disk(self, host, libvirt, name, disk):
+        libvirt.run_guest(name, OTHER, pid=900)
+        element = f"<devices><disk type='file'><source file='{disk}'/><target dev='vda'/></disk></devices></domain>"
+        status = f"{STATUS_FOLDER}/{name}.xml"
+        host.files[status] = host.files[status].replace(b"  </domain>", element.encode())
+
+    @pytest.mark.parametrize("name", ["scratch", "web10", "web1-old", "web", "vm"])
+    @pytest.mark.parametrize("trouble", ["", UNREACHABLE])
+    def test_it_is_not_running_beside_a_guest_that_nobody_knows(self, host, libvirt, name, trouble):
+        self.run_on_disk(host, libvirt, name, "/vmab/disk.img")
+        libvirt.trouble[""] = trouble
+        assert self.answers(host) == [codes.NOT_RUNNING, codes.SUCCESS]
+        assert list(host.processes) == [900]
+
+    @pytest.mark.parametrize(
+        ("name", "disk"), [("web1", "/a.img"), ("VM_web1", "/a.img"), ("Machine", "/a.img"), ("mail", "/vma/x/a.img")]
+    )
+    def test_a_guest_with_its_name_or_on_its_mount_is_neither_missed_nor_stopped(self, host, libvirt, name, disk):
+        self.run_on_disk(host, libvirt, name, disk)
+        assert self.answers(host) == [codes.ERR_INSTALLED, codes.ERR_GENERIC]
+        assert list(host.processes) == [900]
+
+    def test_a_guest_that_was_started_from_another_path_is_not_missed(self, host, libvirt):
+        host.files[CONFIG] = definition("mail").encode()
+        assert call(host, "start") == codes.SUCCESS
+        assert self.answers(host) == [codes.ERR_INSTALLED, codes.ERR_GENERIC]
+
+    @pytest.mark.parametrize("actions", ["monitor", "start stop"])
+    @pytest.mark.parametrize("uuid", [UUID, ""])
+    @pytest.mark.parametrize("file", [FileNotFoundError(2, "No such file or directory"), HANGS])
+    def test_a_node_that_has_read_it_once_knows_the_guest_among_others(self, host, libvirt, actions, uuid, file):
+        host.files[self.PATH] = definition("mail", uuid).encode()
+        for action in actions.split():
+            call(host, action, config=self.PATH)
+        host.files[self.PATH] = file
+        self.run_on_disk(host, libvirt, "scratch", "/vma/scratch.img")
+        assert self.answers(host) == [codes.NOT_RUNNING, codes.SUCCESS]
+        libvirt.run_guest("mail")
+        assert self.answers(host) == [codes.DEGRADED, codes.SUCCESS]
+        assert list(host.processes) == [900]
+
+    def test_what_another_file_defined_does_not_count(self, host, libvirt):
+        host.files[CONFIG] = definition("mail").encode()
+        assert call(host, "monitor") == codes.NOT_RUNNING
+        libvirt.run_guest("mail")
+        assert self.answers(host) == [codes.NOT_RUNNING, codes.SUCCESS]
+        assert host.processes
 
 
 class TestNoUuid:
