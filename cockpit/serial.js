@@ -14,8 +14,12 @@ const KEYS = {
     PageUp: "\x1b[5~", PageDown: "\x1b[6~",
 };
 
-/** Among the last words of kvmha, or of virsh, if somebody else has the console. */
-const TAKEN = /--take-over|Active console session exists/;
+/** With this variable, kvmha exits with that code if somebody else has the console. */
+const REPORT_TAKEN = "KVMHA_REPORT_TAKEN=1";
+const TAKEN_CODE = 3;
+
+/** What libvirt says if that person has not come by kvmha. */
+const TAKEN_BY_VIRSH = "Active console session exists";
 
 /**
  * Return what a key sends; nothing for letters, which come as input, and for the browser's own.
@@ -74,7 +78,7 @@ export function serialConsole(guest) {
         element: el("div", {class: "stack"}, el("div", {class: "terminal"}, text, keys), help),
         connect({takesOver, opened, closed, taken}) {
             const options = {pty: true, window: {rows: ROWS, cols: COLUMNS}, superuser: "require", err: undefined};
-            const argv = ["kvmha", "guest", "console", guest, ...takesOver ? ["--take-over"] : []];
+            const argv = ["env", REPORT_TAKEN, "kvmha", "guest", "console", guest, ...takesOver ? ["--take-over"] : []];
             const own = channel = openCommand(argv, options);
             let tail = "", isStopped = false;
             own.addEventListener("message", (_event, data) => {
@@ -86,7 +90,8 @@ export function serialConsole(guest) {
             // The command's own words are in the terminal.
             own.addEventListener("close", (_event, end) => {
                 if (isStopped) return;
-                if (end["exit-status"] !== 0 && TAKEN.test(tail)) taken();
+                const code = end["exit-status"];
+                if (code === TAKEN_CODE || (code !== 0 && tail.includes(TAKEN_BY_VIRSH))) taken();
                 else closed(end.problem ?? "");
             });
             return () => {

@@ -162,3 +162,8 @@ def with_condition(condition: str, text: str) -> str:
 def remedies_of(*texts: str) -> tuple[Remedy, ...]:
     """Return the remedies that texts carry, each once."""
     return tuple(dict.fromkeys(remedy for text in texts if isinstance(text, Advice) for remedy in text.remedies))
+
+
+def printed_remedies(text: str) -> tuple[Remedy, ...]:
+    """Return those that a text spells out, and that may so be sent with it: "run it again" can hide a password."""
+    return tuple(remedy for remedy in remedies_of(text) if remedy.command in text)

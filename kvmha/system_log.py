@@ -25,6 +25,7 @@ FIELDS = {
     "ALERT_KIND": "of an alert: its kind",
     "ALERT_SUBJECT": "of an alert: the resource, guest or node that it is about",
     "ALERT_TEXT": "of an alert: the whole message",
+    "ALERT_REMEDIES": "of an alert that advises commands: its `remedies`, as JSON",
 }
 """The fields, without their prefix, with what each holds."""
 

@@ -51,9 +51,12 @@ def measured(tmp_path, html, *, width):
     (tmp_path / "measured.html").write_text(html.replace("</body>", MEASURE))
     frame = tmp_path / "frame.html"
     frame.write_text(FRAME % width)
-    done = _run(
-        tmp_path, f"--window-size={width + 300},1000", "--virtual-time-budget=5000", "--dump-dom", frame.as_uri()
-    )
+    return read_result(tmp_path, frame, f"--window-size={width + 300},1000")
+
+
+def read_result(tmp_path, page, *flags):
+    """Open a file, and return the JSON that its scripts have made its title."""
+    done = _run(tmp_path, *flags, "--virtual-time-budget=5000", "--dump-dom", page.as_uri())
     found = re.search(r"<title>(.*?)</title>", done.stdout, re.DOTALL)
     if found is None:
         pytest.fail(f"chromium left with {done.returncode} and showed nothing: {done.stderr[-400:]}")

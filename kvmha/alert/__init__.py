@@ -9,7 +9,8 @@ from __future__ import annotations
 
 from kvmha import system_log
 from kvmha.host import CommandError
-from kvmha.record import Record
+from kvmha.record import Record, plain
+from kvmha.remedy import Advice, printed_remedies
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -35,7 +36,7 @@ class Alert(Record):
     subject: str
     """The name of the resource, guest or node that it is about."""
     sentence: str
-    """The whole message, for a person who reads nothing else."""
+    """The whole message, for a person who reads nothing else. It carries its remedies."""
     facts: dict[str, str] = {}  # noqa: RUF012 (nobody changes it)
     """Details, by names that can be those of environment variables."""
     report: str = ""
@@ -96,7 +97,7 @@ def _make_alert_readable(alert: Alert) -> Alert:
     return alert.replace(
         kind=make_readable(alert.kind),
         subject=make_readable(alert.subject),
-        sentence=make_readable(alert.sentence),
+        sentence=Advice(make_readable(alert.sentence), printed_remedies(alert.sentence)),
         facts=facts,
         report=make_readable(alert.report),
     )
@@ -148,6 +149,10 @@ def make_environment(alert: Alert) -> dict[str, str]:
         "KVMHA_ALERT_SUBJECT": alert.subject,
         "KVMHA_ALERT_TEXT": alert.sentence,
     }
+    if remedies := printed_remedies(alert.sentence):
+        import json
+
+        variables["KVMHA_ALERT_REMEDIES"] = json.dumps(plain(remedies))
     return {**variables, **{f"KVMHA_ALERT_{name.upper()}": value for name, value in alert.facts.items()}}
 
 

@@ -8,6 +8,8 @@ from __future__ import annotations
 
 from kvmha.host import CommandError
 from kvmha.policy.secret_names import hide_addresses
+from kvmha.record import plain
+from kvmha.remedy import printed_remedies
 from kvmha.tools.alert_conf import Channels, ascii_address, is_address, is_url
 
 TYPE_CHECKING = False
@@ -285,10 +287,16 @@ def render_payload(host: Host, alert: Alert, held_back: int) -> str:
 
     return json.dumps(
         {
-            "kind": alert.kind, "subject": alert.subject, "text": alert.sentence, "node": _own_name(host),
-            "at": round(host.wall_clock(), 3), "facts": dict(alert.facts), "held_back": held_back,
+            "kind": alert.kind,
+            "subject": alert.subject,
+            "text": alert.sentence,
+            "node": _own_name(host),
+            "at": round(host.wall_clock(), 3),
+            "facts": dict(alert.facts),
+            "held_back": held_back,
+            "remedies": plain(printed_remedies(alert.sentence)),
         }
-    )  # fmt: skip
+    )
 
 
 def _own_name(host: Host) -> str:

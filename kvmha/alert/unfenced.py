@@ -7,6 +7,7 @@ from kvmha.alert import silent_devices
 from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.nodes import own_name
+from kvmha.remedy import advise
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -71,7 +72,5 @@ def _describe(status: ClusterStatus, nodes: list[str], here: str) -> str:
     ):
         effect += f", and all guests with a DRBD replica on {names} stand still"
     command = " ".join(("kvmha cluster start", *(f"--without {node}" for node in nodes)))
-    return (
-        f"{names}: lost, and cannot be fenced so far, as when a host has no mains. {effect}. "
-        f"Make sure that {names} has no power, and only then run on {here}: {command}"
-    )
+    remedy = advise(command, node=here, condition=f"Make sure that {names} has no power, and only then run")
+    return f"{names}: lost, and cannot be fenced so far, as when a host has no mains. {effect}. " + remedy

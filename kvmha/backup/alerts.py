@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from kvmha import alert
 from kvmha.copies.copy_lines import format_proof
+from kvmha.remedy import advise, with_remedy
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -19,14 +20,15 @@ def send_for_backup(host: Host, outcome: BackupOutcome) -> None:
     if outcome.is_alert_due and outcome.record is not None:
         alert.tell(host, "backup-unusual", guest, f"{guest}: backup: {outcome.record.warning}")
     elif outcome.is_alert_due:
-        sentence = f"{guest}: its newest backup is too old, and a new backup has failed: {outcome.failure}"
+        sentence = f"{guest}: its newest backup is too old, and a new backup has failed: " + outcome.failure
         alert.tell(host, "backup-failed", guest, sentence)
 
 
 def send_for_maintenance(host: Host, problem: MaintenanceProblem) -> None:
     """Send the alert about a damaged repository, if one is due."""
     if problem.is_alert_due:
-        alert.tell(host, "backup-damaged", problem.address, f"{problem.sentence} (see kvmha backup status)")
+        sentence = with_remedy(problem.sentence, "see " + advise("kvmha backup status"))
+        alert.tell(host, "backup-damaged", problem.address, sentence)
 
 
 def send_for_proof(host: Host, outcome: ProofOutcome) -> None:

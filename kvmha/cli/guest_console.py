@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import functools
+import os
 import sys
 
 from kvmha.errors import UserError
-from kvmha.guests import console
+from kvmha.guests import console, console_holder
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -19,6 +20,16 @@ VNC_PORT = 5900
 
 def run(args: argparse.Namespace, host: Host) -> int:
     """Connect a person or a program with a guest."""
+    try:
+        return _connect(args, host)
+    except console_holder.TakenError as error:
+        if not os.environ.get(console_holder.REPORT_TAKEN):
+            raise
+        print(f"kvmha: {error}", file=sys.stderr)
+        return console_holder.TAKEN_CODE
+
+
+def _connect(args: argparse.Namespace, host: Host) -> int:
     if args.at_node:
         return console.open_here(host, args.guest, args.at_node, takes_over=args.take_over)
     if args.take_over and (args.vnc or args.stdio):

@@ -57,9 +57,11 @@ def open_console(host: Host, name: str, kind: str, *, stdio: int | None = None, 
     if node == access.here and stdio is None:
         return open_here(host, name, kind, takes_over=takes_over)
     if kind == SERIAL:
-        # A node of an older release would refuse an option for the name.
-        as_user = ("env", f"SUDO_USER={find_author(host).name}")
-        code = access.run_in_terminal(node, *as_user, *_at_node(name, kind), *["--take-over"] * takes_over)
+        # A node of an older release would refuse options for these.
+        variables = [f"SUDO_USER={find_author(host).name}"]
+        if os.environ.get(console_holder.REPORT_TAKEN):
+            variables.append(f"{console_holder.REPORT_TAKEN}=1")
+        code = access.run_in_terminal(node, "env", *variables, *_at_node(name, kind), *["--take-over"] * takes_over)
     else:
         code = host.run_interactive(*access.argv(node, *_at_node(name, kind)), stdio=stdio)
     if code == UNREACHED:

@@ -21,6 +21,15 @@ if TYPE_CHECKING:
 
 FOLDER, FORMAT = "/run/kvmha/consoles", 1
 
+REPORT_TAKEN = "KVMHA_REPORT_TAKEN"
+"""With this variable set, a TakenError has an exit code of its own: in a terminal, that is all a program can read."""
+
+TAKEN_CODE = 3
+
+
+class TakenError(UserError):
+    """Somebody else has the console."""
+
 
 class Holder(Record):
     """The command that has a console."""
@@ -42,15 +51,12 @@ def _read_holder(host: Host, path: str) -> Holder | None:
 
 @contextlib.contextmanager
 def holding(host: Host, name: str, uuid: str, *, takes_over: bool) -> Iterator[None]:
-    """Be named as the holder. Raises UserError if somebody else is, or has become it meanwhile.
-
-    The page in Cockpit knows both errors by the option that they name.
-    """
+    """Be named as the holder. Raises TakenError if somebody else is, or has become it meanwhile."""
     path = f"{FOLDER}/{uuid}"
     remedy = advise(f"kvmha guest console {name} --take-over")
     if not takes_over and (other := _read_holder(host, path)) is not None:
         age = format_duration(host.wall_clock() - other.since)
-        raise UserError(f"{name}: {other.user} has had its serial console for {age}", "take it with " + remedy)
+        raise TakenError(f"{name}: {other.user} has had its serial console for {age}", "take it with " + remedy)
     own = Holder(user=find_author(host).name, pid=os.getpid(), since=host.wall_clock(), argv=host.cmdline(os.getpid()))
     # Neither a full /run nor a user who is not root loses a console for the sake of a name.
     with contextlib.suppress(OSError):
@@ -61,4 +67,4 @@ def holding(host: Host, name: str, uuid: str, *, takes_over: bool) -> Iterator[N
         if (other := _read_holder(host, path)) == own:
             host.remove(path)
     if other is not None and other.since > own.since:
-        raise UserError(f"{name}: {other.user} has taken its serial console", "take it back with " + remedy)
+        raise TakenError(f"{name}: {other.user} has taken its serial console", "take it back with " + remedy)

@@ -22,6 +22,7 @@ from kvmha.nodes import journals, own_name
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy.protection import WELL
 from kvmha.record import plain
+from kvmha.remedy import advise, with_remedy
 from kvmha.status.cluster_status import gather_status
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.pacemaker import crm_mon, crm_simulate
@@ -171,11 +172,11 @@ def _write_report(host: Host, status: ClusterStatus, trouble: tuple[ClusterEvent
         path = ""
         incident = incident.replace(notes=(*incident.notes, f"the report cannot be kept: {error.strerror}"))
     drill = f"drill {incident.drill}: " if incident.drill else ""
-    where = f" (kvmha incidents {incident.id})" if path else ""
+    where = advise(f"kvmha incidents {incident.id}") if path else ""
     alert.send(
         host,
         Alert(
-            kind="incident", subject=incident.subjects[0], sentence=f"{drill}{incident.title}{where}",
+            kind="incident", subject=incident.subjects[0], sentence=with_remedy(drill + incident.title, where),
             facts={"report": path}, report=page.render_text(incident), page=page.render_html(incident),
         ),
         seconds=ALERT_TIMEOUT_S,

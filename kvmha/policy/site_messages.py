@@ -8,6 +8,7 @@ import re
 
 from kvmha.policy.site_switch import Absence, Taken
 from kvmha.record import Record, plain
+from kvmha.remedy import Remedy
 from kvmha.stored_json import from_plain
 
 TYPE_CHECKING = False
@@ -100,6 +101,8 @@ class Reply(Record):
     """The standby has recorded that a guest is active at both sites."""
     has_moved: bool = False
     """A guest that the request has named stays at the standby for good, and is a guest there."""
+    remedies: tuple[Remedy, ...] = ()
+    """Those of the error."""
 
 
 def format_message(message: Record) -> str:

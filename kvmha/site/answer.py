@@ -8,12 +8,13 @@ import shlex
 import sys
 
 from kvmha.description import site_yaml
-from kvmha.errors import UserError
+from kvmha.errors import UserError, describe_error
 from kvmha.gather.site_state import read_watch
 from kvmha.host import CommandError
 from kvmha.policy import sent_changes
 from kvmha.policy import site_messages as messages
 from kvmha.policy.site_messages import Reply, Request
+from kvmha.remedy import printed_remedies
 from kvmha.site import watch
 from kvmha.site.link import COMMAND, Link
 
@@ -78,7 +79,8 @@ def answer(host: Host, text: str, say: Callable[[str], None]) -> Reply:
             raise UserError(f"not a request: {error}") from None
         reply = _answer(host, request, say).replace(site=request.receiver)
     except (UserError, CommandError, OSError) as error:
-        reply = Reply(error=str(error), is_refused=isinstance(error, UserError))
+        message = describe_error(error)
+        reply = Reply(error=message, is_refused=isinstance(error, UserError), remedies=printed_remedies(message))
     return reply.replace(now=host.wall_clock())
 
 

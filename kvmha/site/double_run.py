@@ -70,7 +70,7 @@ def _record(standby: Standby, seen: Replica, **changes: object) -> None:
     if seen.replace(**changes) != seen:
         standby.change_state(change)
     if is_news:
-        alert.tell(standby.host, "site-twice", guest, f"{guest}: {site_switch.format_twice(guest, standby.name)}")
+        alert.tell(standby.host, "site-twice", guest, f"{guest}: " + site_switch.format_twice(guest, standby.name))
 
 
 def find_at_home(guests: Iterable[HomeGuest], replica: Replica) -> HomeGuest | None:

@@ -12,7 +12,7 @@ from kvmha.nodes.access import UNREACHED, NodeAccess
 from kvmha.policy import sent_changes
 from kvmha.policy.site_messages import CLOCK, Reply, Request, clean_text, format_message, parse_message
 from kvmha.record import Record
-from kvmha.remedy import join, with_remedy
+from kvmha.remedy import Advice, join, with_remedy
 from kvmha.tools import ssh
 
 TYPE_CHECKING = False
@@ -120,14 +120,17 @@ class Link:
         if last["reply"] is None:
             reason = last["words"] or ("connection lost" if code == UNREACHED else f"exit code {code}")
             raise SiteError(f"{self.other}: no answer from {self._chosen}: {reason}")
-        return self._accept(last["reply"])
+        return self._accept(last["reply"], self._chosen)
 
     def _format(self, question: str, fields: dict[str, Any]) -> str:
         return format_message(Request(question=question, sender=self._own, receiver=self.other, **fields))
 
-    def _accept(self, reply: Reply) -> Reply:
+    def _accept(self, reply: Reply, sender: str) -> Reply:
         if reply.error:
-            raise UserError(reply.error) if reply.is_refused else SiteError(reply.error)
+            # A remedy without a place is for the host that has given it.
+            remedies = (each if each.node or each.place else each.replace(node=sender) for each in reply.remedies)
+            message = Advice(reply.error, remedies)
+            raise UserError(message) if reply.is_refused else SiteError(message)
         if reply.site != self.other:
             raise UserError(f"this host belongs to {reply.site or 'no site'} (expected {self.other}: check site.hosts)")
         return reply
@@ -139,7 +142,7 @@ class Link:
         if done.rc == UNREACHED:
             return Contact(host=name, state=ssh.judge_unreached(done.err), problem=words)
         try:
-            reply = self._accept(parse_message(Reply, done.out.strip().rpartition("\n")[2]))
+            reply = self._accept(parse_message(Reply, done.out.strip().rpartition("\n")[2]), name)
         except (ValueError, UserError, SiteError) as error:
             return Contact(host=name, state=ANSWERS, problem=str(error) if done.out.strip() else words)
         ahead_s = (reply.now - self._host.wall_clock(), reply.now - asked_at)

@@ -10,6 +10,7 @@ from kvmha.policy import site_pull
 from kvmha.policy.site import REPLICA, TAKING
 from kvmha.policy.site_status import NOT_BACKED_UP
 from kvmha.policy.site_switch import format_continuation
+from kvmha.remedy import advise, with_remedy
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -42,7 +43,9 @@ def send_alerts(standby: Standby) -> None:
 def _tell_unfinished(standby: Standby, guest: str) -> None:
     replica = standby.read_state().replicas.get(guest)
     if replica is not None and site_pull.is_switch_stuck(replica, standby.host.wall_clock()):
-        ways = f"at {standby.name}, run {format_continuation(replica)} to continue"
-        ways += f", or kvmha site back {guest} to revert" * (replica.state == TAKING)
-        alert.tell(standby.host, "site-switch-unfinished", guest, f"{guest}: its switch is not finished ({ways})")
+        ways = f"at {standby.name}, run " + format_continuation(replica) + " to continue"
+        if replica.state == TAKING:
+            ways += ", or " + advise(f"kvmha site back {guest}", "to revert")
+        sentence = with_remedy(f"{guest}: its switch is not finished", ways)
+        alert.tell(standby.host, "site-switch-unfinished", guest, sentence)
         standby.update(guest, alerted_turn=replica.turn)

@@ -149,11 +149,11 @@ def test_a_question_that_goes_on_ends_with_its_input():
 class Visit(contextlib.AbstractContextManager):
     """kvmha guest console in a terminal."""
 
-    def __init__(self, user, *options):
+    def __init__(self, user, *options, **variables):
         self.terminal, inside = pty.openpty()
         self.process = subprocess.Popen(
             ["setsid", "--ctty", "kvmha", "guest", "console", "db1", *options], stdin=inside, stdout=inside,
-            stderr=inside, env={**os.environ, "SUDO_USER": user},
+            stderr=inside, env={**os.environ, "SUDO_USER": user, **variables},
         )  # fmt: skip
         os.close(inside)
 
@@ -182,6 +182,9 @@ def test_a_serial_console_names_its_holder_and_is_taken_only_on_purpose():
         with Visit("bob") as bob:
             assert "db1: ann has had its serial console for" in bob.read("--take-over")
             assert (bob.process.wait(60), ann.process.poll()) == (2, None)
+        with Visit("bob", KVMHA_REPORT_TAKEN="1") as page:
+            assert "db1: ann has had its serial console for" in page.read("--take-over")
+            assert page.process.wait(60) == 3
         with Visit("bob", "--take-over") as bob:
             assert "db1: bob has taken its serial console" in ann.read("--take-over")
             assert (ann.process.wait(60), bob.process.poll()) == (2, None)

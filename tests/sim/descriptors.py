@@ -211,6 +211,7 @@ class TextOutput(io.TextIOBase):
             if getattr(self._process.fds[self._fd], "is_broken", False) and self._process.argv[0] == "kvmha":
                 raise error(errno.EPIPE, None)
             self._process.remedies[self._fd] += remedies_of(text)
+            self._process.origin.all_remedies += remedies_of(text)
             self._process.fds[self._fd].write(text.encode("utf-8", "replace"))
         return len(text)
 

@@ -10,6 +10,7 @@ import traceback
 
 import greenlet
 
+from kvmha.remedy import Advice
 from tests.sim.descriptors import RawStream, TextOutput
 from tests.sim.programs import Exit, NotPlayed
 
@@ -60,6 +61,8 @@ class Process:
         self.draws = 0
         self.remedies = {1: [], 2: []}
         """Those that it has printed, by descriptor."""
+        self.all_remedies = []
+        """Of an origin: also those that its descendants have printed, as on another node."""
         node.processes[self.pid] = self
 
     def __repr__(self):
@@ -86,6 +89,12 @@ class Process:
         opened.holders -= 1
         if not opened.holders:
             opened.closed()
+
+    def read_output(self, fd):
+        """Return what a command has printed, with its own remedies and those that it has passed on."""
+        text = (self.out if fd == 1 else self.err).text()
+        relayed = (remedy for remedy in self.all_remedies if str(remedy) in text)
+        return Advice(text, (*self.remedies[fd], *relayed))
 
     def read_input(self):
         """Return the standard input to its end, as text."""

@@ -54,6 +54,15 @@ def test_a_refusal_whose_remedy_is_refused_fails_its_story(monkeypatch):
         assert_refused(clusters.three_nodes(), "status", "not now", node="n2")
 
 
+def test_the_remedy_of_a_refusal_that_ssh_relays_is_typed_where_it_is_read(monkeypatch):
+    def refuse(*_arguments, **_options):
+        raise UserError("not now", advise("kvmha undrain n9"))
+
+    monkeypatch.setattr("kvmha.snapshots.new_snapshot.snapshot_guest", refuse)
+    with pytest.raises(Violation, match=r"^Remedies: n3# kvmha undrain n9: exit 2"):
+        assert_refused(clusters.three_nodes(), "snapshot create db1", "not now", node="n3")
+
+
 def test_the_operator_leaves_the_story_as_it_is():
     world = clusters.three_nodes()
     world.kvmha("n1", "drain n3", rc=0)

@@ -15,7 +15,6 @@ import sys
 import greenlet
 
 from kvmha.host import Completed
-from kvmha.remedy import Advice
 from tests.sim import programs, system_calls
 from tests.sim.bystanders import Bystanders
 from tests.sim.files import Volume
@@ -313,9 +312,7 @@ class World(Parts):
         """Wait for the end of a process, and return what it did; its texts carry the remedies that it has printed."""
         if not self.wait_until(lambda: not process.is_alive, timeout):
             raise Violation("every command ends", f"{process} still runs after {timeout:.0f} s")
-        out = Advice(process.out.text(), process.remedies[1])
-        err = Advice(process.err.text(), process.remedies[2])
-        return Completed(argv=process.argv, rc=process.rc, out=out, err=err)
+        return Completed(argv=process.argv, rc=process.rc, out=process.read_output(1), err=process.read_output(2))
 
     def run(self, node, *argv, given="", env=None):
         return self.finish(self.start(node, *argv, given=given, env=env))

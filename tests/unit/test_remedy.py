@@ -10,7 +10,7 @@ from kvmha.errors import UserError, describe_error
 from kvmha.host import CommandError
 from kvmha.policy.unfinished_work import UnfinishedWork
 from kvmha.record import plain
-from kvmha.remedy import SHELL, Remedy, advise, advise_step, join, remedies_of
+from kvmha.remedy import SHELL, Advice, Remedy, advise, advise_step, join, printed_remedies, remedies_of
 from kvmha.stored_json import from_plain
 
 STOP = advise("kvmha guest stop web1", "stops it", node="n2")
@@ -62,3 +62,8 @@ def test_json_has_the_value_beside_the_text_that_older_nodes_send_and_read():
     del sent["remedies"]
     older = from_plain(UnfinishedWork, sent)
     assert (older.remedy, older.remedies) == (work.remedy, ())
+
+
+def test_a_command_line_that_a_text_does_not_show_is_not_sent_with_it():
+    again = Advice("run the command again", [Remedy(words=("kvmha", "image", "add", "https://ann:secret@nas/a.iso"))])
+    assert printed_remedies(STOP + ", then " + again) == (VALUE,)

@@ -15,6 +15,7 @@ from kvmha import SPLIT_BRAIN_MARKS, alert
 from kvmha.alert import Alert
 from kvmha.host import Host
 from kvmha.ocf.report import Report
+from kvmha.remedy import advise
 from kvmha.resources.drbd import handler_call, lasting_file, peer_data_store
 
 TYPE_CHECKING = False
@@ -110,7 +111,7 @@ def make_alert(host: Host, resource: str, node: str, peer: str, *, reason: str =
         kind=KIND,
         subject=resource,
         sentence=f"DRBD resource {resource}: split brain: {problem}, and nothing is copied between them any "
-        f"more. To see both sides: kvmha drbd heal {resource}",
+        "more. To see both sides: " + advise(f"kvmha drbd heal {resource}"),
         facts={"node": node, "peer": peer, "role": role},
     )
 

@@ -219,11 +219,12 @@ def _report_findings(
         report.log(f"{check.resource}: since its migration to {check.target}: {problems}", warning=True)
         return
     from kvmha import alert
+    from kvmha.remedy import advise, with_remedy
 
     command = f"kvmha migrate {check.resource} {check.source}"
     problem = f"{check.resource}: not reachable since its migration to {check.target}: {problems}"
     report.log(problem, warning=True)
-    sentence = f"{problem} (to take it back: {command})"
+    sentence = with_remedy(problem, "to take it back: " + advise(command))
     facts = {"node": check.target, "source": check.source, "command": command}
     alert.send(
         host, alert.Alert(kind="guest-unreachable", subject=check.resource, sentence=sentence, facts=facts),

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import json
 import stat
 
 import pytest
 
 from kvmha import alert, system_log
-from kvmha.alert import Alert
+from kvmha.alert import Alert, channels
 from kvmha.host import CommandMissing, CommandTimeout, Host
+from kvmha.remedy import advise
 from tests.fakes import FakeHost
 
 SPLIT = Alert(kind="drbd-split-brain", subject="r0", sentence="r0: both were written", facts={"peer": "n2"})
@@ -86,6 +88,15 @@ def test_every_program_hears_of_it_in_the_order_of_their_names(host, logged):
         "KVMHA_ALERT_TEXT": "r0: both were written",
         "KVMHA_ALERT_PEER": "n2",
     }
+
+
+def test_programs_and_webhooks_get_the_remedies_as_values(host, logged):
+    host.program("pager")
+    advised = SPLIT.replace(sentence="r0: split\x1b: " + advise("kvmha drbd heal r0", node="n2"))
+    (program,) = alert.send(host, advised, seconds=30)
+    (remedy,) = json.loads(host.environments[(program,)]["KVMHA_ALERT_REMEDIES"])
+    assert (remedy["words"], remedy["node"]) == (["kvmha", "drbd", "heal", "r0"], "n2")
+    assert json.loads(channels.render_payload(host, advised, 0))["remedies"] == [remedy]
 
 
 @pytest.mark.parametrize("name", ["mail~", "mail.dpkg-old", ".mail.swp", "README.md"])

@@ -14,6 +14,7 @@ from kvmha.policy.site import SiteSettings
 from kvmha.policy.site_messages import Reply, Request, format_message, parse_message
 from kvmha.policy.site_records import format_record
 from kvmha.policy.site_switch import WATCH, Taken, Watch
+from kvmha.remedy import advise, remedies_of
 from kvmha.site import answer, arrival, watch
 from kvmha.site.link import COMMAND, Link, refuse_alive
 from kvmha.tools import ssh
@@ -142,3 +143,18 @@ def test_a_hook_that_fails_is_reported_and_the_service_is_still_waited_for(monke
     assert host.environments["/hook",] == {
         "KVMHA_GUEST": "web1", "KVMHA_SITE": "lyon", "KVMHA_FROM": "demo", "KVMHA_NODE": "b1", "KVMHA_REASON": "lost",
     }  # fmt: skip
+
+
+def test_a_refusal_arrives_with_its_remedies_and_each_has_its_place(monkeypatch):
+    def refuse(*_arguments):
+        raise UserError("web1: runs", advise("kvmha guest stop web1"), advise("kvmha site pull", place="at lyon"))
+
+    monkeypatch.setattr(answer, "_answer", refuse)
+    host = FakeHost()
+    request = format_message(Request(question=messages.CLOCK, sender="lyon", receiver="demo"))
+    script(host, "a1", answer.answer(host, request, print))
+    (contact,) = Link(host, "lyon", "demo", ["a1"], print).contact_all(messages.CLOCK)
+    assert [(each.command, each.node, each.place) for each in remedies_of(contact.problem)] == [
+        ("kvmha guest stop web1", "a1", ""),
+        ("kvmha site pull", "", "at lyon"),
+    ]
