@@ -83,18 +83,39 @@ def to_kvmha(
 
 
 def to_shell(
-    agent: str, params: Mapping[str, str], parameter_names: frozenset[str], *, clone: Mapping[str, str] | None = None
+    agent: str,
+    params: Mapping[str, str],
+    parameter_names: frozenset[str],
+    *,
+    clone: Mapping[str, str] | None = None,
+    restored: Mapping[str, str | None] | None = None,
 ) -> Translation:
     """Return the parameters of one of kvmha's agents for the shell agent, which has the parameters ``parameter_names``.
 
-    ``clone`` are the meta attributes of the clone around it, None for none.
+    ``clone`` are the meta attributes of the clone around it, None for none. ``restored`` is from ``find_restored``.
     """
-    translator = _Translator(params)
+    restored = restored or {}
+    translator = _Translator({name: value for name, value in params.items() if name not in restored})
     TRANSLATORS_TO_SHELL[agent](translator)
-    translator.refusals += shell_agent_errors(agent, params, clone or {})
     for name in sorted(translator.params.keys() - parameter_names):
         translator.drop(name, "the shell agent has no such parameter")
+    translator.params.update({name: value for name, value in restored.items() if value is not None})
+    translator.refusals += shell_agent_errors(agent, {**params, **translator.params}, clone or {})
     return translator.result()
+
+
+def find_restored(
+    original: Mapping[str, str], adopted: Mapping[str, str], now: Mapping[str, str]
+) -> dict[str, str | None]:
+    """Return the original of each parameter that is still as the adoption has left it; None for one that it added."""
+    changed = {name for name in (*adopted, *now) if adopted.get(name) != now.get(name)}
+    for names in TRANSLATED_TOGETHER:
+        if changed & names:
+            changed |= names
+    return {name: original.get(name) for name in (*original, *adopted) if name not in changed}
+
+
+TRANSLATED_TOGETHER = ({"nic", "iflabel"}, {"migrateport", "migration_network_suffix"})
 
 
 def _guest_to_kvmha(translator: _Translator) -> None:

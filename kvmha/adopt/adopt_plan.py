@@ -67,7 +67,7 @@ class AdoptPlan(Record):
     @property
     def refusals(self) -> tuple[str, ...]:
         """Everything that prevents it, a message each."""
-        return tuple(f"{swap.resource}: {refusal}" for swap in self.swaps for refusal in swap.refusals)
+        return tuple(f"{swap.resource}: " + refusal for swap in self.swaps for refusal in swap.refusals)
 
 
 def maintenance_id(resource: str) -> str:
@@ -130,11 +130,10 @@ def _plan_swap(
     translation = adopt_parameters.Translation(params=resource.params)
     clone = _clone_meta(live, resource)
     refusals: list[str] = []
-    names = parameter_names(new_agent)
-    if names is None:
+    if parameter_names(new_agent) is None:
         refusals.append(f"agent not installed on this node: {new_agent}")
     elif not is_done:
-        translation = _translate(live, resource, direction, names, originals)
+        translation = _translate(live, resource, direction, parameter_names, originals)
     if any(field == "params" for field, _block in resource.conditional):
         refusals.append("parameters with a rule cannot be translated (remove the rule first)")
     if resource.template:
@@ -175,11 +174,13 @@ def _with_utilization(
 
 
 def _translate(
-    live: cib.Cib, resource: cib.Resource, direction: str, names: frozenset[str],
+    live: cib.Cib, resource: cib.Resource, direction: str, parameter_names: ParameterNames,
     originals: Mapping[str, tuple[str, Mapping[str, str]]],
 ) -> adopt_parameters.Translation:  # fmt: skip
+    clone = _clone_meta(live, resource)
+    own_names = parameter_names(adopt_parameters.KVMHA_AGENTS.get(resource.agent, resource.agent)) or frozenset()
     if direction == TO_KVMHA:
-        return adopt_parameters.to_kvmha(resource.agent, resource.params, names, clone=_clone_meta(live, resource))
+        return adopt_parameters.to_kvmha(resource.agent, resource.params, own_names, clone=clone)
     if resource.params.get("definition"):
         # The file that it had before may be older than the guest's last run.
         remedy = advise(
@@ -187,18 +188,15 @@ def _translate(
         )
         refusal = with_remedy("the cluster keeps its definition", remedy)
         return adopt_parameters.Translation(params=resource.params, refusals=(refusal,))
-    agent, params = originals.get(resource.id, ("", {}))
-    if agent != adopt_parameters.SHELL_AGENTS[resource.agent]:
-        return adopt_parameters.to_shell(resource.agent, resource.params, names, clone=_clone_meta(live, resource))
-    # What was set since the adoption is lost, and what was translated has its old value again.
-    translated = adopt_parameters.to_kvmha(agent, params, frozenset((*resource.params, *params))).params
-    changed = [name for name in resource.params if resource.params[name] != translated.get(name)]
-    warning = "was set after the adoption, and is not translated back"
-    return adopt_parameters.Translation(
-        params=params,
-        notes=tuple(f"{name}={resource.params[name]} {warning}" for name in changed),
-        refusals=tuple(adopt_parameters.shell_agent_errors(resource.agent, params, _clone_meta(live, resource) or {})),
-    )
+    shell_agent = adopt_parameters.SHELL_AGENTS[resource.agent]
+    names = parameter_names(shell_agent) or frozenset()
+    agent, original = originals.get(resource.id, ("", {}))
+    if agent != shell_agent:
+        return adopt_parameters.to_shell(resource.agent, resource.params, names, clone=clone)
+    adopted = adopt_parameters.to_kvmha(agent, original, own_names).params
+    adopted = adopt_utilization.to_kvmha(live, resource, adopted).params
+    restored = adopt_parameters.find_restored(original, adopted, resource.params)
+    return adopt_parameters.to_shell(resource.agent, resource.params, names, clone=clone, restored=restored)
 
 
 def _clone_meta(live: cib.Cib, resource: cib.Resource) -> Mapping[str, str] | None:

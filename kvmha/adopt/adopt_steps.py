@@ -2,8 +2,9 @@
 
 Invariant: from the first change to the last one the cluster starts and stops nothing that is adopted. Before that
 change every resource is in maintenance, by a block of its own in the configuration. That block is removed only when
-the new agents have found everything where the old ones had it, every guest has the same QEMU process, and the
-scheduler, asked beforehand, would change nothing. In every other case the old agents come back.
+the new agents have found everything where the old ones had it, every guest has the same QEMU process, no probe has
+cost a resource a node, and the scheduler, asked beforehand, would change nothing. In every other case the old agents
+come back.
 
 Only the resources themselves are in maintenance, not the whole cluster: a node that dies meanwhile is fenced, and
 everything else is recovered. Each step may be repeated: an interrupted run leaves its state in the configuration, and
@@ -15,10 +16,12 @@ from __future__ import annotations
 import json
 
 from kvmha.adopt import adopt_parameters, adopt_plan
+from kvmha.adopt.start_places import StartPlaces
 from kvmha.gather import guest_processes
 from kvmha.host import CommandError
 from kvmha.record import Record, plain
 from kvmha.remedy import advise, join, with_remedy
+from kvmha.resources.virtual_domain.guest_name import DOUBT
 from kvmha.stored_json import from_plain
 from kvmha.tools.pacemaker import cib, crm_resource, crm_simulate
 from kvmha.tools.pacemaker.cib import node_status
@@ -127,6 +130,7 @@ class Adoption:
         self._report_progress("wait until the cluster is idle")
         crm_resource.wait_idle(self._host, timeout=IDLE_TIMEOUT_S)
         self._record_initial_state()
+        old_bans = self._query_old_bans()
         self._save_originals()
         self._report_progress(f"put {', '.join(self._names)} into maintenance, and nothing else")
         cib.apply_edit(self._host, lambda root: adopt_plan.start_maintenance(root, self._plan))
@@ -136,6 +140,7 @@ class Adoption:
             cib.apply_edit(self._host, lambda root: adopt_plan.replace_agents(root, self._plan))
             self._probe_again({swap.resource: swap.new_agent for swap in self._plan.swaps})
             self._require_no_change()
+            self._require_no_new_ban(old_bans)
         except (AdoptError, CommandError) as error:
             self._revert(error)
         self._end_maintenance()
@@ -246,6 +251,31 @@ class Adoption:
             )
             raise AdoptError(f"at the end of the maintenance mode, the cluster would {actions}")
 
+    def _query_old_bans(self) -> set[tuple[str, str]]:
+        """Return resource and node of each ban that no adoption has caused, not an interrupted one either."""
+        return {(name, node) for name, node in _find_bans(cib.query(self._host)) if name not in self._list_replaced()}
+
+    def _list_replaced(self) -> list[str]:
+        """Return the resources that have got kvmha's agent from an interrupted run."""
+        is_forth = self._plan.direction == adopt_plan.TO_KVMHA
+        return [swap.resource for swap in self._plan.swaps if swap.is_done and is_forth]
+
+    def _require_no_new_ban(self, old_bans: set[tuple[str, str]]) -> None:
+        """Raise AdoptError if a probe has taken a node from a resource. Pacemaker shows that as no failure."""
+        text = cib.query(self._host)
+        bans = {key: why for key, why in _find_bans(text).items() if key[0] in self._names and key not in old_bans}
+        if not bans:
+            return
+        places = StartPlaces(text, guest_processes.query_status(self._host))
+        errors = [
+            f"{name}: banned from {node} by its probe: {why}"
+            for (name, node), why in bans.items()
+            # A doubt on any node can keep a guest from all the others.
+            if node in places.list_nodes(name) or why.startswith(DOUBT)
+        ]
+        if errors:
+            raise AdoptError("; ".join(errors))
+
     def _end_maintenance(self) -> None:
         self._report_progress("end the maintenance")
         cib.apply_edit(self._host, lambda root: adopt_plan.end_maintenance(root, self._plan))
@@ -266,6 +296,10 @@ class Adoption:
             todo = "remove the cause, then run the same command again"
             raise AdoptError(f"{error}; the old agents could not be restored: {second}; {state} ({todo})") from None
         self._end_maintenance()
+        if replaced := self._list_replaced():
+            remedy = advise(("kvmha", "adopt", *replaced, "--back"), "takes that back")
+            state = f"{error}; {', '.join(replaced)}: still adopted, by the interrupted run"
+            raise AdoptError(with_remedy(state, remedy)) from None
         outcome = f"the cluster recovers what ran on {', '.join(lost)}" if lost else "goes on running"
         raise AdoptError(f"{error}; everything has its old agent again, and {outcome}") from None
 
@@ -327,6 +361,17 @@ class Adoption:
             if result.resource.partition(":")[0] == proof.resource and result.can_reload
         }
         return proof.replace(restarts_on=tuple(node for node, _role in proof.after if node not in reloadable))
+
+
+def _find_bans(text: str) -> dict[tuple[str, str], str]:
+    """Return, by resource and node, the reason of each failed probe or start in a CIB."""
+    return {
+        (result.resource.partition(":")[0], result.node): result.reason or f"exit code {result.rc}"
+        for result in node_status.operation_results(cib.parse_tree(text))
+        if result.operation in ("monitor", "start")
+        and not result.interval_ms
+        and result.rc not in (*node_status.PROBE_ANSWERS, node_status.PENDING)
+    }
 
 
 def _format_places(nodes: tuple[tuple[str, str], ...]) -> str:

@@ -5,13 +5,17 @@ from __future__ import annotations
 import functools
 
 from kvmha.adopt import adopt_plan, adopt_steps
+from kvmha.adopt.start_places import StartPlaces
+from kvmha.adopt.start_proof import StartProof
+from kvmha.gather import guest_processes
 from kvmha.host import CommandError
+from kvmha.nodes.access import NodeAccess
 from kvmha.tools.pacemaker import cib, crm_resource
 from kvmha.tools.pacemaker.pacemaker_errors import no_answer_error
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from kvmha.adopt.adopt_plan import AdoptPlan, Swap
+    from kvmha.adopt.adopt_plan import AdoptPlan
     from kvmha.host import Host
 
 QUERY_TIMEOUT_S = 60.0
@@ -20,7 +24,7 @@ QUERY_TIMEOUT_S = 60.0
 def make_plan(host: Host, resources: tuple[str, ...], direction: str) -> AdoptPlan:
     """Return the plan for these resources, or without any for all. Raises UserError, CommandError."""
     try:
-        live = cib.parse(cib.query(host))
+        text = cib.query(host)
     except CommandError as error:
         raise no_answer_error(error) from None
 
@@ -29,15 +33,9 @@ def make_plan(host: Host, resources: tuple[str, ...], direction: str) -> AdoptPl
         return crm_resource.parameters(host, agent, timeout=QUERY_TIMEOUT_S)
 
     before = adopt_steps.read_originals(host), adopt_steps.read_original_utilization(host)
-    plan = adopt_plan.make_plan(live, resources, direction, parameters_of, *before)
-    return plan.replace(swaps=tuple(_validated(host, swap) for swap in plan.swaps))
-
-
-def _validated(host: Host, swap: Swap) -> Swap:
-    """Return the swap with the new agent's errors about the parameters, before anything is changed."""
-    if swap.refusals or swap.is_done:
-        return swap
-    refusal = crm_resource.validation_error(
-        host, swap.new_agent, {**swap.new_params, **swap.around}, timeout=QUERY_TIMEOUT_S
+    plan = adopt_plan.make_plan(cib.parse(text), resources, direction, parameters_of, *before)
+    proof = StartProof(NodeAccess(host), StartPlaces(text, guest_processes.query_status(host)))
+    # A refusal would leave what an interrupted run has replaced in maintenance.
+    return plan.replace(
+        swaps=tuple(swap if swap.refusals or swap.is_done else proof.check(swap) for swap in plan.swaps)
     )
-    return swap if refusal is None else swap.replace(refusals=(f"{swap.new_agent} refuses its parameters: {refusal}",))

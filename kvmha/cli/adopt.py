@@ -45,7 +45,7 @@ def handler(args: argparse.Namespace, host: Host) -> int:
             proofs = adopt_steps.Adoption(host, plan, report.step, predict).run()
         except adopt_steps.AdoptError as error:
             # It says itself what is reverted.
-            raise UnfinishedError(str(error)) from None
+            raise UnfinishedError(error.args[0]) from None
     _print_proofs(proofs, plan, report)
     return 0
 
@@ -54,7 +54,7 @@ def _print_plan(plan: AdoptPlan) -> None:
     for swap in plan.swaps:
         print(f"{swap.resource}: {swap.old_agent} -> {swap.new_agent}{_format_progress(swap)}")
         for note in swap.notes:
-            print(f"    {note}")
+            print("    " + note)
 
 
 def _format_progress(swap: Swap) -> str:

@@ -850,6 +850,14 @@ node-add-needs-members:
   tests:
     - sim/test_node_join.py::test_a_third_node_comes_last_and_needs_both_members
 
+adopt-would-start:
+  harm: a guest is adopted, and never starts again on a node
+  file: resources/virtual_domain/dry_start.py
+  text: 'self._check_domain(definition)'
+  instead: 'pass'
+  tests:
+    - unit/resources/virtual_domain/test_dry_start.py::test_this_libvirt_is_judged_by_the_definition_of_another_node
+
 adopt-lost-node:
   harm: a guest whose node is lost during its adoption stays down in maintenance
   file: adopt/adopt_steps.py

@@ -197,18 +197,17 @@ def test_a_run_that_was_killed_is_finished_by_another_node_in_either_direction(s
 
 
 @pytest.mark.slow(rare="a node without the agent")
-def test_an_agent_that_does_not_find_its_guest_gives_it_back(shell):
+def test_a_node_without_the_agent_is_found_before_any_change(shell):
     processes = shell.processes()
     home = shell.guest_nodes()["web2"][0]
     starter = next(node for node in shell.nodes if node != home)
     agent = "/usr/lib/ocf/resource.d/kvmha/VirtualDomain"
     shell.run(home, "mv", agent, f"{agent}.away")
     try:
-        done = shell.adopt(starter, "web2", ok=(1,))
+        done = shell.adopt(starter, "web2", ok=(2,))
     finally:
         shell.run(home, "mv", f"{agent}.away", agent)
-    assert "web2: was" in done.err
-    assert "everything has its old agent again, and goes on running" in done.err
+    assert f"web2: would not start on {home}: agent not installed" in done.err
     assert shell.agents()["web2"] == "ocf:heartbeat:VirtualDomain"
     assert (shell.held(), shell.processes()) == ([], processes)
 

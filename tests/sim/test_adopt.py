@@ -16,7 +16,7 @@ from tests.sim.moments import held
 from tests.sim.pair import edit_cib
 from tests.sim.plugin import judge
 from tests.sim.tools.kvmha import own_program
-from tests.sim.verbs.adopt import BACK, CONFIG, FORTH, check_original, has_agent, with_shell_agent
+from tests.sim.verbs.adopt import BACK, CONFIG, DISK, FORTH, check_original, has_agent, with_shell_agent
 
 SHELL = "ocf:heartbeat:VirtualDomain"
 
@@ -62,6 +62,63 @@ def test_an_agent_that_does_not_find_its_guest_gives_it_back(monkeypatch):
     assert "old1: was started on n2, now nowhere" in err
     assert "everything has its old agent again, and goes on running" in err
     check_original(world)
+
+
+def break_probe(monkeypatch, node):
+    def agent(process):
+        return 5 if (process.argv[1], process.node.name) == ("monitor", node) else own_program(process)
+
+    monkeypatch.setitem(programs.PROGRAMS, "/usr/lib/ocf/resource.d/kvmha/VirtualDomain", agent)
+
+
+def ban(world, node):
+    text = f'<rsc_location id="old1-not-{node}" rsc="old1" node="{node}" score="-INFINITY"/>'
+    assert world.run("n1", "cibadmin", "--create", "--scope", "constraints", "--xml-text", text).rc == 0
+    world.settle()
+
+
+def test_a_probe_that_costs_the_guest_a_node_takes_the_adoption_back(monkeypatch):
+    world = with_shell_agent()
+    break_probe(monkeypatch, "n3")
+    err = world.kvmha("n1", "adopt old1", rc=1).err
+    assert "old1: banned from n3 by its probe: exit code 5; everything has its old agent again" in err
+    check_original(world)
+    ban(world, "n3")
+    world.kvmha("n1", "adopt old1", rc=0)
+    world.kvmha("n1", "adopt old1 --back", rc=0)
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "reason"),
+    [
+        ("</devices>", "<tpm><backend type='emulator' version='2.0'/></tpm></devices>", "its TPM would lose"),
+        (DISK, f"{DISK}.gone", f"disk {DISK}.gone: No such file"),
+    ],
+    ids=["tpm", "disk"],
+)
+def test_a_guest_that_would_not_start_again_is_refused_before_any_change(old, new, reason):
+    world = with_shell_agent()
+    xml = world.run("n1", "cat", CONFIG).out
+    world.nodes["n1"].files.put(CONFIG, xml.replace(old, new))
+    assert f"old1: would not start on n1, n2, n3: {reason}" in unchanged(world, "adopt old1", rc=2)
+    world.nodes["n1"].files.put(CONFIG, xml)
+
+
+@pytest.mark.parametrize("has_login", [True, False], ids=["ssh", "libvirt"])
+def test_a_namesake_on_another_node_is_found(monkeypatch, has_login):
+    def refuse(_process):
+        raise programs.Exit(255, "Permission denied (publickey).")
+
+    world = with_shell_agent()
+    world.nodes["n3"].files.put("/root/other.xml", world.run("n1", "cat", CONFIG).out.replace("00aa", "00bb"))
+    assert world.run("n3", "virsh", "--quiet", "define", "/root/other.xml").rc == 0
+    with monkeypatch.context() as patch:
+        if not has_login:
+            patch.setitem(programs.PROGRAMS, "ssh", refuse)
+        assert "old1: would not start on n3: libvirt has the domain old1" in unchanged(world, "adopt old1", rc=2)
+        assert world.run("n3", "virsh", "--quiet", "undefine", "old1").rc == 0
+        out = world.kvmha("n1", "adopt old1", rc=0).out
+    assert ("n3: files not checked: Permission denied" in out) != has_login
 
 
 def stays_in_maintenance(world):

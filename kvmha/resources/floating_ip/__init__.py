@@ -55,6 +55,16 @@ class FloatingIP(Agent):
 
         return validation.parameter_errors(self)
 
+    def validate_all(self) -> int:
+        """Check at level 20 that this node has a link for the address, unless another resource may bring it."""
+        if self.env.check_level >= 20 and self.env.meta.get("kvmha_awaited") != "/":
+            from kvmha.resources.floating_ip import start
+
+            if self.namespace and not self.enter_namespace(self.namespace):
+                raise OcfError(codes.ERR_GENERIC, f"no such network namespace: {self.namespace}")
+            start.choose_link(self, self.ip)
+        return codes.SUCCESS
+
     def monitor(self) -> int:
         """Return whether the address is configured here, on the right link, and can be reached."""
         ip = self.ip

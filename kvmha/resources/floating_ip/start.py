@@ -40,7 +40,7 @@ def start_address(agent: FloatingIP) -> int:
     places = agent.places(address)
     if places:
         return _adopt_address(agent, places)
-    link, prefix = _choose_link(agent, address)
+    link, prefix = choose_link(agent, address)
     _wait_for_service(agent)
     link = _bring_link_up(agent, link)
     # One port for all that follows: it keeps a late answer, and the kernel takes 10 ms and more to close one.
@@ -145,7 +145,7 @@ def _record_start(agent: FloatingIP, link: Link) -> None:
     agent.update_record(started=f"{agent.host.now():.3f}", trouble="", **agent.describe_place(link))
 
 
-def _choose_link(agent: FloatingIP, text: str) -> tuple[Link, int]:
+def choose_link(agent: FloatingIP, text: str) -> tuple[Link, int]:
     """Return the link and prefix length: the parameters, or those of the smallest network with the address."""
     address = rtnetlink.pack_address(text) or b""
     nic, prefix = agent.nic, agent.param("cidr_netmask")

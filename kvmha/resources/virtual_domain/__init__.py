@@ -70,6 +70,10 @@ class VirtualDomain(Agent):
 
         if self.env.check_level < 10:
             validation.warn_of_definition(self)
+        elif self.env.check_level >= 20:
+            from kvmha.resources.virtual_domain.dry_start import DryStart
+
+            DryStart(self).run()
         else:
             definition = self.read_definition()
             validation.check_node(self)

@@ -46,7 +46,7 @@ def read_definition(agent: VirtualDomain) -> Definition:
     The definition of a persistent domain comes from libvirt; raises LibvirtError if libvirt cannot be asked.
     """
     if agent.param("config"):
-        return _parse_file(agent.param("config"), read_file(agent))
+        return parse_file(agent.param("config"), read_file(agent))
     if agent.param("definition"):
         from kvmha.resources.virtual_domain import cluster_definition
 
@@ -63,7 +63,7 @@ def restart_error(agent: VirtualDomain, guest: GuestIdentity) -> str:
     if not agent.param("config"):
         return _cluster_restart_error(agent, guest) if agent.param("definition") else ""
     try:
-        defined = _parse_file(agent.param("config"), read_file(agent)).guest
+        defined = parse_file(agent.param("config"), read_file(agent)).guest
     except OcfError as error:
         return error.reason
     reason = identity_error(defined, guest)
@@ -138,7 +138,8 @@ def parse_domain(text: str) -> GuestIdentity:
     return GuestIdentity(name=text)
 
 
-def _parse_file(path: str, xml: bytes) -> Definition:
+def parse_file(path: str, xml: bytes) -> Definition:
+    """Return the definition in the content of a file. Raises OcfError."""
     try:
         return Definition(guest=parse_identity(xml), xml=xml.decode())
     except UnicodeDecodeError:

@@ -45,6 +45,14 @@ def claim_disks(agent: VirtualDomain, definition: Definition) -> None:
             raise OcfError(codes.ERR_GENERIC, f"{name}: cannot tell whether its disks are here: {error}") from None
 
 
+def list_own_disks(agent: VirtualDomain, definition: Definition) -> list[str]:
+    """Return the disks of a guest that this node alone has, and the cluster does not mount. Raises CommandError."""
+    places = read_places_within(agent.host, definition.xml, min(LIMIT_S, agent.time_left() / 4))
+    if OWN in places.values():
+        places = _query_cluster(agent, definition.guest.uuid or definition.guest.name, places)[0]
+    return [path for path, place in places.items() if place == OWN]
+
+
 def _refuse_left_disks(agent: VirtualDomain, definition: Definition) -> None:
     marks = left_disks.find(agent.host, definition.xml) if agent.param("definition") else []
     if not marks:

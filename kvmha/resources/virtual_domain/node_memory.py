@@ -44,6 +44,11 @@ def claim_memory(agent: VirtualDomain, guest: GuestIdentity, needs: GuestMemory)
         host.unlock(lock)
 
 
+def gather_memory(host: Host, needs: GuestMemory) -> list[MemoryNeed]:
+    """Return each kind of memory that a guest needs with what is free on this node, and claim nothing."""
+    return [free for need in _needed_memory(host, needs) if (free := _with_available(host, need, {})) is not None]
+
+
 def release_claim(agent: VirtualDomain) -> None:
     """Remove the claim. A claim that is left behind ends with the process that made it."""
     agent.host.remove(f"{qemu_memory.CLAIMS}/{agent.env.instance}")

@@ -11,6 +11,8 @@ from kvmha.resources.virtual_domain.stop import shutdown_mode_errors
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from kvmha.policy.guest import GuestIdentity
     from kvmha.resources.virtual_domain import VirtualDomain
     from kvmha.resources.virtual_domain.definition import Definition
@@ -100,8 +102,8 @@ def _image_errors(agent: VirtualDomain) -> list[str]:
     return errors
 
 
-def check_node(agent: VirtualDomain) -> None:
-    """Raise OcfError if this node lacks a program or path that the parameters need."""
+def check_node(agent: VirtualDomain, is_awaited: Callable[[str], bool] = lambda _path: False) -> None:
+    """Raise OcfError if this node lacks a program or path that the parameters need, but for paths that come later."""
     from kvmha.resources.virtual_domain import overlay
     from kvmha.tools.pacemaker import csync2
 
@@ -120,7 +122,7 @@ def check_node(agent: VirtualDomain) -> None:
         (agent.param("backingfile"), "backingfile"),
         *((folder, "copyindirs") for folder in agent.param("copyindirs").split()),
     ]:
-        if path and not _exists(agent, path):
+        if path and not is_awaited(path) and not _exists(agent, path):
             raise OcfError(codes.ERR_GENERIC, f"{parameter}={path} does not exist")
 
 

@@ -7,6 +7,7 @@ import pytest
 from kvmha.adopt import adopt_plan
 from kvmha.errors import UserError
 from kvmha.tools.pacemaker import cib
+from kvmha.tools.pacemaker.cib import editor
 from tests.unit.adopt.adopt_cluster import CLUSTER, changed, make
 
 
@@ -87,15 +88,53 @@ def test_all_the_way_forth_and_back_leaves_the_document_as_it_was():
     assert cib.parse(shell) == cib.parse(CLUSTER)
 
 
-def test_what_was_set_since_is_named_on_the_way_back():
-    plan = make()
-    ours = changed(CLUSTER, (adopt_plan.replace_agents, plan)).replace(
-        'name="config"', 'name="migration_speed" value="9"/><nvpair id="x" name="config"'
-    )
-    originals = {"web1": (plan.swaps[0].old_agent, plan.swaps[0].old_params)}
-    back = make(ours, ("web1",), adopt_plan.TO_SHELL, originals)
-    assert any("migration_speed=9" in note for note in back.swaps[0].notes)
-    assert back.swaps[0].new_params == plan.swaps[0].old_params
+GUEST = {"config": "/old.xml", "migration_transport": "ssh", "unset_utilization_cpu": "true", "unheard_of": "1"}
+ADDRESS = {"ip": "192.0.2.9", "nic": "br0:web", "cidr_netmask": "255.255.255.0"}
+
+
+def set_parameters(text, name, values):
+    root = cib.parse_tree(text)
+    for key, value in values.items():
+        editor.set_value(root, editor.find_element(root, name), "instance_attributes", key, value)
+    return cib.format_tree(root)
+
+
+def plan_way_back(name, original, since):
+    before = set_parameters(CLUSTER, name, original)
+    plan = make(before, (name,))
+    now = set_parameters(changed(before, (adopt_plan.replace_agents, plan)), name, since)
+    return make(now, (name,), adopt_plan.TO_SHELL, {name: (plan.swaps[0].old_agent, original)}).swaps[0]
+
+
+@pytest.mark.parametrize(
+    ("name", "original", "since", "other"),
+    [
+        ("web1", GUEST, {}, {}),
+        ("web1", GUEST, {"config": "/new.xml", "hypervisor": "qemu:///system"}, {}),
+        ("web1", GUEST, {"migration_transport": None}, {}),
+        ("web1", {**GUEST, "autoset_utilization_host_memory": "true", "migrateport": "49200"}, {}, {}),
+        ("vip", ADDRESS, {"ip": "192.0.2.10"}, {}),
+        ("vip", ADDRESS, {"cidr_netmask": "25"}, {}),
+        ("vip", ADDRESS, {"nic": "br1"}, {"iflabel": "web"}),
+        ("vip", ADDRESS, {"iflabel": "www"}, {"nic": "br0"}),
+    ],
+)
+def test_the_way_back_keeps_what_was_changed_since_and_restores_the_rest(name, original, since, other):
+    swap = plan_way_back(name, original, since)
+    assert swap.new_params == {key: value for key, value in {**original, **since, **other}.items() if value}
+    assert swap.notes == ()
+
+
+def test_the_way_back_names_what_the_shell_agent_does_not_understand():
+    swap = plan_way_back("web1", GUEST, {"peer_check": "false"})
+    assert swap.new_params == GUEST
+    assert swap.notes == ("peer_check=false is dropped: the shell agent has no such parameter",)
+
+
+@pytest.mark.parametrize("since", [{"drbd_resources": "r0"}, {"domain": "web1", "config": None}])
+def test_the_way_back_puts_no_original_in_the_place_of_what_the_guest_needs_now(since):
+    (refusal,) = plan_way_back("web1", GUEST, since).refusals
+    assert refusal.startswith(tuple(since))
 
 
 def test_maintenance_is_a_block_of_its_own_and_comes_once():

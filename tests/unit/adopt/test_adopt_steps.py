@@ -79,7 +79,7 @@ class ScriptedNode(FakeHost):
             self.commands[crm_resource.metadata_argv(agent)] = f"<agent><parameters>{listed}</parameters></agent>"
 
     def run(self, *argv, **options):
-        if argv[:2] in (("crm_resource", "--validate"), ("crm_resource", "--wait")):
+        if argv[0] in ("ssh", "env", "cat") or argv[:2] in (("crm_resource", "--validate"), ("crm_resource", "--wait")):
             self.commands[argv] = ""
         return super().run(*argv, **options)
 
