@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import re
 
 import pytest
 
@@ -15,8 +16,12 @@ pytestmark = pytest.mark.slow(rare="a reboot during a resynchronisation")
 
 COMMON = "/etc/drbd.d/global_common.conf"
 
-# At this rate, what FILL writes to a disk takes 100 s.
-SLOW_DOWN = f"sed -i.fast -E 's/resync-rate .*;/resync-rate 80k;/; s/c-plan-ahead .*;/c-plan-ahead 0;/' {COMMON}"
+PRIORITIES = {"web2": 20, "web1": 10}
+ORDER = ("web2", "web1", "db1")
+"""Neither by name nor by minor number."""
+
+# At DRBD's least rate, what FILL writes to a disk takes 200 s.
+SLOW_DOWN = f"sed -i.fast -E 's/resync-rate .*;/resync-rate 40k;/; s/c-plan-ahead .*;/c-plan-ahead 0;/' {COMMON}"
 SPEED_UP = f"mv {COMMON}.fast {COMMON}"
 
 FILL = 'dd if=/dev/urandom of="$(drbdadm sh-dev {disk})" bs=1M seek=8 count=8 iflag=fullblock oflag=direct status=none'
@@ -39,16 +44,21 @@ def slow_resyncs(pair):
 def test_a_host_is_rebooted_while_the_other_catches_up_and_its_guests_migrate(writing):
     """With three disks: after the loss of the peer, their monitors and handlers take all of such a node's processor."""
     pair = writing
+    for guest, priority in PRIORITIES.items():
+        pair.type("n1", f"kvmha guest set {guest} priority={priority}")
     pair.place(web1="n1", db1="n1", web2="n2")
     before = pair.look()
 
     with slow_resyncs(pair):
         pair.lab.power("n2", "dead")
         alone = pair.assert_went_on(before, restarted=("web2",))
-        for volume in pair.find_volumes().values():
-            pair.type("n1", FILL.format(disk=volume.rpartition("/")[2]))
+        volumes = pair.find_volumes()
+        disks = [volumes[guest].rpartition("/")[2] for guest in ORDER]
+        minors = [pair.run("n1", "drbdadm", "sh-minor", disk).out.strip() for disk in disks]
+        for disk in disks:
+            pair.type("n1", FILL.format(disk=disk))
         pair.back("n2")
-        pair.wait("one disk catches up, and others wait", lambda: is_in_order(pair.ask("n2", "cat", "/proc/drbd")))
+        pair.wait("the first disk catches up, and the others wait", lambda: is_in_order(pair, minors))
         invariants.check_bystanders(pair.lab)
 
         boot = read_boot(pair, "n1")
@@ -58,6 +68,7 @@ def test_a_host_is_rebooted_while_the_other_catches_up_and_its_guests_migrate(wr
         pair.type("n2", "grep cs:SyncTarget /proc/drbd")
         pair.assert_went_on(alone)
         pair.run("n2", *WAKE_LIBVIRT)
+        assert finish_resyncs(pair, minors) == minors
 
     leader = pair.lab.leader("n1")
     pair.wait("n1 boots again", lambda: read_boot(pair, "n1") not in ("", boot))
@@ -68,8 +79,18 @@ def test_a_host_is_rebooted_while_the_other_catches_up_and_its_guests_migrate(wr
     assert {guest.node for guest in after.values()} == {"n2"}
 
 
-def is_in_order(states):
-    return states.count("cs:SyncTarget") == 1 and "cs:PausedSyncT" in states
+def is_in_order(pair, minors):
+    states = dict(re.findall(r"(\d+): cs:(\w+)", pair.ask("n2", "cat", "/proc/drbd")))
+    return [states.get(minor) for minor in minors] == ["SyncTarget", "PausedSyncT", "PausedSyncT"]
+
+
+def finish_resyncs(pair, minors):
+    """Raise the rate, the last disk's first, and return the minor numbers in the order in which they are done."""
+    for minor in reversed(minors):
+        pair.type("n2", f"drbdsetup disk-options {minor} --resync-rate=2M")
+    pair.wait("all disks have caught up", lambda: "Inconsistent" not in pair.run("n2", "cat", "/proc/drbd").out)
+    done = re.findall(r"drbd(\d+)[^:]*: Resync done", pair.type("n2", "dmesg | grep 'Resync done'"))
+    return [minor for minor in done if minor in minors]
 
 
 def read_boot(pair, node):
