@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kvmha import HELD_ROLE_PREFIX
-from kvmha.resources.drbd import lasting_file, peer_data_store, shared_answer
+from kvmha.resources.drbd import cluster_nodes, lasting_file, peer_data_store, shared_answer
 from kvmha.tools.pacemaker import crm_mon
 from tests.sim import clusters, faults, held_roles, invariants, pace, pair
 from tests.sim.guests import END, STOP
@@ -192,6 +192,23 @@ def test_the_disks_of_a_node_ask_the_cluster_together():
     expect_places(world, PLACES, 15)
     asked = [name.split()[0] for node, program, name in steps if node == "n1" and program.endswith("drbd-fence-peer")]
     assert [asked.count(name) for name in ("crm_mon", "cibadmin", "attrd_updater")] == [1, 3, 0]
+
+
+def test_unpromoted_replicas_ask_together_about_a_live_peer():
+    world = pair.busy_pair()
+    for name in ("db1", "mail", "shop"):
+        world.guests.allow(name, END, STOP)
+        world.kvmha("n1", f"guest stop {name}", rc=0)
+    steps = list_steps(world)
+    world.cut_path("drbd")
+    world.sleep(60)
+    asked = [name.split()[0] for node, program, name in steps if node == "n2" and program.endswith("/DRBD")]
+    assert "attrd_updater" not in asked
+    assert 0 < asked.count("crm_mon") <= 60 / cluster_nodes.RECENT_S + 1
+    for name, standing in ((VDA, "ahead"), ("mail-vda", "equal")):
+        account = peer_data_store.parse(world.nodes["n2"].files.read(peer_data_store.path(name)).decode())
+        assert account.of("n1").standing == standing
+    world.cut_path("drbd", False)
 
 
 def test_while_a_fencing_is_pending_no_disk_has_questions_of_its_own():

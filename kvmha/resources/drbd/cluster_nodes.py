@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from kvmha import HELD_ROLE_PREFIX, PROMOTION_SCORE_PREFIX
 from kvmha.host import CommandError
-from kvmha.policy.peer_data import NodeView, find_node_view
+from kvmha.policy.peer_data import SURE_AFTER_S, WENT_ON, NodeView, find_node_view
 from kvmha.resources.drbd import shared_answer
+from kvmha.tools import drbd
 from kvmha.tools.pacemaker import attrd_updater, crm_mon
 from kvmha.tools.pacemaker.crm_attribute import Attribute, is_no_cluster
 
@@ -14,6 +15,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from kvmha.ocf.agent import Agent
+    from kvmha.policy.peer_data import PeerDataAccount
     from kvmha.policy.replica import Replica
     from kvmha.tools.pacemaker.crm_mon import ClusterStatus, ResourceStatus
 
@@ -23,20 +25,20 @@ LIMIT = 15.0
 STATUS = "status"
 """The name of crm_mon's shared answer."""
 
-ABSENCE_S = 8.0
-"""Seconds for which one answer that a node is away serves all replicas; less than from one monitor to the next."""
+RECENT_S = 8.0
+"""Seconds for which one answer may serve all replicas; less than from one monitor to the next."""
 
 PROMOTED_ROLES = ("Promoted", "Master")
 """What crm_mon calls a promoted instance; the second before Pacemaker 2.1."""
 
 
-def gather_nodes(agent: Agent, resource: str) -> tuple[NodeView, ...] | None:
+def gather_nodes(agent: Agent, resource: str, held: Mapping[str, str] | None = None) -> tuple[NodeView, ...] | None:
     """Return the cluster's view of each node, or None if no cluster answers."""
     try:
         limit = min(LIMIT, agent.time_left() / 2 + 0.1)
         xml = shared_answer.query(agent.host, STATUS, crm_mon.ARGV, timeout=limit, ok=(0, crm_mon.DISCONNECTED))
         status = crm_mon.parse(xml)
-        return None if status is None else nodes_in_status(agent, resource, status)
+        return None if status is None else nodes_in_status(agent, resource, status, held)
     except CommandError as error:
         agent.report.log(f"{resource}: {error}", warning=True)
         return None
@@ -47,12 +49,53 @@ def gather_recent_nodes(agent: Agent, replica: Replica) -> tuple[NodeView, ...] 
 
     An old answer that a peer is online would not do: a peer that has died since would seem to have gone on alone.
     """
-    status = crm_mon.parse(shared_answer.read(agent.host, STATUS, after=agent.host.now() - ABSENCE_S))
-    nodes = nodes_in_status(agent, replica.resource, status, {}) if status else None
-    views = [find_node_view(peer.name, nodes) for peer in replica.peers if not peer.is_client]
-    if views and all(view is not None and not view.is_online for view in views):
+    nodes = _read_nodes(agent, replica, RECENT_S)
+    return nodes if _are_peers_away(replica, nodes) else gather_nodes(agent, replica.resource)
+
+
+def gather_shared_nodes(agent: Agent, replica: Replica, account: PeerDataAccount) -> tuple[NodeView, ...] | None:
+    """Return that view for a monitor's record, from one question for all replicas; None if the answer tells nothing.
+
+    An answer about a live peer is shared only with DRBD's fencing resource-and-stonith. That peer writes nothing before
+    a constraint excludes this replica, so a record that comes one monitor later lets nothing be promoted. The peer's
+    notice then stands for ``query_held``.
+    """
+    nodes = _read_nodes(agent, replica, RECENT_S)
+    if _are_peers_away(replica, nodes):
         return nodes
-    return gather_nodes(agent, replica.resource)
+    if not _fences_peer(agent, replica.resource):
+        return gather_nodes(agent, replica.resource)
+    if nodes is None:
+        return gather_nodes(agent, replica.resource, {})
+    # An answer from before the loss, or from just after it, may show a dead peer as one that has gone on alone.
+    away = [account.of(peer.name) for peer in replica.peers if not peer.agrees]
+    now = agent.host.wall_clock()
+    lost_for_s = min(abs(now - peer.lost) if peer and peer.lost else 0.0 for peer in away)
+    if not all(view and view.word == WENT_ON for view in _list_peer_views(replica, nodes)):
+        lost_for_s -= SURE_AFTER_S
+    return nodes if lost_for_s >= RECENT_S else _read_nodes(agent, replica, lost_for_s)
+
+
+def _fences_peer(agent: Agent, resource: str) -> bool:
+    limit = min(drbd.TIMEOUT, agent.time_left() / 4 + 0.1)
+    try:
+        return drbd.fences_peer(agent.host.run(*drbd.show_argv(resource), timeout=limit).out)
+    except CommandError:
+        return False
+
+
+def _read_nodes(agent: Agent, replica: Replica, max_age_s: float) -> tuple[NodeView, ...] | None:
+    status = crm_mon.parse(shared_answer.read(agent.host, STATUS, after=agent.host.now() - max_age_s))
+    return nodes_in_status(agent, replica.resource, status, {}) if status else None
+
+
+def _list_peer_views(replica: Replica, nodes: tuple[NodeView, ...] | None) -> list[NodeView | None]:
+    return [find_node_view(peer.name, nodes) for peer in replica.peers if not peer.is_client]
+
+
+def _are_peers_away(replica: Replica, nodes: tuple[NodeView, ...] | None) -> bool:
+    views = _list_peer_views(replica, nodes)
+    return bool(views) and all(view is not None and not view.is_online for view in views)
 
 
 def nodes_in_status(

@@ -107,6 +107,8 @@ def gather_state(agent: Agent, resource: str, *, asks_cluster: bool = False) -> 
 
         if asks_cluster:
             nodes = cluster_nodes.gather_nodes(agent, resource)
+        elif agent.env.interval:
+            nodes = cluster_nodes.gather_shared_nodes(agent, replica, previous)
         else:
             nodes = cluster_nodes.gather_recent_nodes(agent, replica)
     life, trouble, went_on = stored_values["life"], "", False
