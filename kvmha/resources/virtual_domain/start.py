@@ -30,7 +30,7 @@ from kvmha.resources.virtual_domain.definition import parse_domain, record_known
 from kvmha.resources.virtual_domain.libvirt_retry import RETRY_INTERVAL, retry_of_action
 from kvmha.tools.domain import boot_order
 from kvmha.tools.libvirt import LibvirtError, LibvirtLost, LibvirtMissing, LibvirtSilent, LibvirtUnreachable
-from kvmha.tools.linux import run_space
+from kvmha.tools.linux import run_space, var_space
 from kvmha.tools.qemu import qemu_process
 
 TYPE_CHECKING = False
@@ -78,6 +78,7 @@ class GuestStart:
         if running is not None:
             return self._adopt_running(running)
         run_space.try_to_make_writable(agent.host, agent.report.log, timeout=agent.time_left() / 4)
+        var_space.free_reserve(agent.host, agent.report.log)
         cluster_answer, definition = self._query_cluster_and_definition()
         guest = definition.guest
         if qemu_process.find_processes(self.host, guest):

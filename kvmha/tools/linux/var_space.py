@@ -1,0 +1,31 @@
+"""Room on a full /var, without which libvirt starts no guest: it keeps each guest's key and log there."""
+
+from __future__ import annotations
+
+import os
+
+from kvmha.policy.units import MIB
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from kvmha.host import Host
+
+RESERVE = "/var/lib/kvmha/reserve"
+"""Each start of Pacemaker makes it (pacemaker.conf). It is so small that status still reports the folder as full."""
+
+LEAST_BYTES = MIB
+
+
+def free_reserve(host: Host, log: Callable[[str], None]) -> None:
+    """Remove the reserve if its file system is full, and log that or its failure."""
+    if not host.exists(RESERVE):
+        return
+    try:
+        space = os.statvfs(os.path.dirname(RESERVE))
+        if space.f_bavail * space.f_frsize < LEAST_BYTES:
+            host.remove(RESERVE)
+            log(f"/var is full: removed {RESERVE}")
+    except OSError as error:
+        log(f"cannot free the reserve of /var: {error}")
