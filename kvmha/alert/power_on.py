@@ -28,6 +28,7 @@ from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
 from kvmha.policy import shutdown
 from kvmha.policy.power_agents import POWER_ON_NODES, power_on_error
+from kvmha.remedy import advise
 from kvmha.tools.pacemaker import crm_mon, crm_node, stonith_admin
 
 TYPE_CHECKING = False
@@ -97,12 +98,24 @@ def _without_stale_join(host: Host, status: ClusterStatus, node: str) -> Cluster
     """Return the status without a node that is shown as joining, and is no member.
 
     If a pair's links return during the fencing, the target may win an election just before it goes off. The survivor
-    then waits for it without end, and no coordinator records its loss (seen with 2.1.5). Its boot ends that.
+    then waits for it without end, and no coordinator records its loss (seen with 2.1.5). Its boot ends that, or
+    power/lost_election.py.
     """
-    seen = status.node(node)
-    if seen is None or not seen.is_pending or not crm_node.is_absent(host, node):
+    if not _is_stale_join(host, status, node):
         return status
-    return status.replace(nodes=tuple(each for each in status.nodes if each is not seen))
+    return status.replace(nodes=tuple(each for each in status.nodes if each.name != node))
+
+
+def _is_stale_join(host: Host, status: ClusterStatus, node: str) -> bool:
+    seen = status.node(node)
+    return seen is not None and seen.is_pending and crm_node.is_absent(host, node)
+
+
+def _tell_of_wait(host: Host, status: ClusterStatus, node: str) -> None:
+    here = own_name(host, (each.name for each in status.nodes))
+    problem = f"{node}: fenced, but Pacemaker waits for its return. No guest starts, and guests on DRBD stand still. "
+    remedy = advise(f"kvmha cluster start --without {node}", node=here, condition=f"If {node} does not boot, run")
+    alert.tell(host, "node-awaited", node, problem + remedy)
 
 
 def _find_last(status: ClusterStatus, node: str, *results: str) -> FenceEvent | None:
@@ -177,6 +190,8 @@ def _switch_on(host: Host, status: ClusterStatus, node: str, *, is_dry_run: bool
     # Imported only by the coordinator: it takes processor time from the guests that are being started.
     from kvmha.gather import fence_trials
 
+    if not is_dry_run and _is_stale_join(host, status, node):
+        _tell_of_wait(host, status, node)
     facts = fence_trials.gather_facts(host)
     if node not in fence_trials.nodes_powered_on_later(facts) or is_set_aside(host, status, facts.cib, node):
         return None

@@ -20,7 +20,7 @@ from kvmha.operations.frame import UnfinishedError
 from kvmha.policy import cold_start, stopped_resources
 from kvmha.policy.cluster_snapshot import FENCING
 from kvmha.policy.fencing_proof import OFF, ON
-from kvmha.power import boot_wait, lone_replicas, shutdown
+from kvmha.power import boot_wait, lone_replicas, lost_election, shutdown
 from kvmha.power.missing_nodes import ClusterNodes, NoDeviceAnswers
 from kvmha.record import Record
 from kvmha.remedy import advise, with_remedy
@@ -307,6 +307,11 @@ class ColdStart:
         Before the election too: with quorum the coordinator would fence them itself, which switches them on again.
         """
         status = self._wait_for("answer of Pacemaker", lambda _: True)
+        if joining := [node.name for node in status.nodes if node.is_pending and node.name in named]:
+            lost_election.end_wait(self._host, self._nodes, self._report, timeout=self._timeout)
+            # A new controller has never seen them, and would leave them as joining.
+            self._send_confirmations(joining, named)
+            status = self._wait_for("end of the fencing", lambda now: not any(n.is_pending for n in now.nodes))
         if not _has_coordinator(status):
             self._host.sleep(JOIN_S)
             self._send_confirmations(named, named)

@@ -21,6 +21,7 @@ from kvmha.lab.process_watch import ProcessWatch
 from kvmha.policy.blackout import find_problems
 from kvmha.policy.cold_start import WAIT_S
 from kvmha.policy.guest_state import WAIT_META
+from kvmha.tools.pacemaker import crmadmin
 from tests.lab.conftest import Cluster
 from tests.lab.story_lab import LONG_TOKEN_MS, StoryLab, note_time
 from tests.lab.test_shutdown import begin, ignore_power_button
@@ -379,4 +380,46 @@ def test_one_node_gives_way_when_the_only_switch_restarts(pair_lab):
         pair.settled(survivor)
         pair.wait("both are online", lambda: all(node.is_online for node in pair.status(survivor).nodes))
         assert not pair.status(survivor).losses_of_power(survivor)
+        assert_guests_answer(pair)
+
+
+@contextlib.contextmanager
+def slow_fence_agents(pair):
+    for node in pair.nodes:
+        pair.run("n1", "crm_resource", "-r", f"fence-{node}", "--set-parameter", "delay", "-v", "25")
+    pair.settled()
+    try:
+        yield
+    finally:
+        here = next(filter(pair.lab.leader, pair.nodes))
+        for node in pair.nodes:
+            pair.run(here, "crm_resource", "-r", f"fence-{node}", "--delete-parameter", "delay")
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(900)
+def test_one_command_ends_the_wait_for_a_node_that_has_won_the_election_as_it_died(pair_lab):
+    pair = Cluster(pair_lab, Host())
+
+    def is_fencing(node):
+        return any(each.status == "pending" for each in pair.status(node).fencings)
+
+    def list_waiting():
+        nodes = filter(pair.lab.leader, pair.nodes)
+        return [node for node in nodes if crmadmin.PENDING in pair.run(node, *crmadmin.status_argv(node)).out]
+
+    with watched(pair), slow_fence_agents(pair):
+        pair.lab.cut("n2")
+        pair.wait("each node fences the other", lambda: all(map(is_fencing, pair.nodes)))
+        pair.lab.heal("n2")
+        (survivor,) = pair.wait("a node loses the election", list_waiting)
+        (winner,) = set(pair.nodes) - {survivor}
+        pair.lab.power(winner, "dead")
+        command = (*START, "--without", winner)
+        told = f"If {winner} does not boot, run on {survivor}: {' '.join(command)}"
+        pair.wait("people are told", lambda: told in read_journal(pair, survivor, "-t", "kvmha"))
+        assert " ".join(command) in " ".join(pair.run(survivor, "kvmha", "status", ok=None).out.split())
+        assert list_waiting() == [survivor]
+
+        assert "restarting pacemaker-controld" in pair.run(survivor, *command, timeout=300).out
         assert_guests_answer(pair)

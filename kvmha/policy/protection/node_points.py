@@ -45,7 +45,7 @@ NODE_REMEDIES = {
     "offline": with_remedy(
         "bring {node} back", advise("kvmha log --node {node}", "shows its log", condition="if it can be reached,")
     ),
-    "pending": "wait until {node} has joined",
+    "pending": advise(_START_WITHOUT, condition="wait until {node} has joined; if it is dead:"),
     "in maintenance": advise("pcs node unmaintenance {node}", condition=_AFTER_WORK),
     "shutting down": "wait until the guests have left {node}",
     "in standby": advise("kvmha undrain {node}"),

@@ -17,10 +17,15 @@ DC_ARGV = (PROGRAM, "--dc_lookup", "--output-as=xml")
 
 IDLE = "S_IDLE"
 
+PENDING = "S_PENDING"
+"""The state in which a controller waits for a coordinator."""
+
 AT_WORK = ("S_POLICY_ENGINE", "S_TRANSITION_ENGINE")
 """The states in which it plans a transition, and carries it out."""
 
 POLL_S, ANSWER_TIMEOUT_S = 0.2, 2.0
+
+STATE_TIMEOUT_S = 10.0
 
 BEGIN_S = 0.3
 """After a change the controller stays idle for the transition-delay, which is 250 ms in the templates."""
@@ -29,6 +34,14 @@ BEGIN_S = 0.3
 def status_argv(node: str) -> tuple[str, ...]:
     """Return the command that prints the state of a node's controller."""
     return (PROGRAM, f"--status={node}", "--output-as=xml")
+
+
+def query_state(host: Host, node: str) -> str:
+    """Return the state of a node's controller; nothing if it does not answer."""
+    try:
+        return _query(host, status_argv(node), "state", timeout=STATE_TIMEOUT_S)
+    except CommandError:
+        return ""
 
 
 def wait_until_idle(host: Host, *, timeout: float) -> bool:
@@ -51,6 +64,6 @@ def wait_until_idle(host: Host, *, timeout: float) -> bool:
     return False
 
 
-def _query(host: Host, argv: tuple[str, ...], attribute: str) -> str:
-    match = re.search(rf' {attribute}="([^"]*)"', host.run(*argv, timeout=ANSWER_TIMEOUT_S).out)
+def _query(host: Host, argv: tuple[str, ...], attribute: str, *, timeout: float = ANSWER_TIMEOUT_S) -> str:
+    match = re.search(rf' {attribute}="([^"]*)"', host.run(*argv, timeout=timeout).out)
     return match[1] if match else ""
