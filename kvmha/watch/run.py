@@ -42,6 +42,7 @@ from kvmha.watch import (
 from kvmha.watch.failed_fencings import retry_fencings
 from kvmha.watch.failed_migrations import end_stays, free_guests
 from kvmha.watch.failed_starts import retry_starts
+from kvmha.watch.outdated_coordinator import update_coordinator
 from kvmha.watch.paused_sources import unblock_paused_sources
 from kvmha.watch.resync_order import order_resyncs
 from kvmha.watch.retries import Retries
@@ -118,6 +119,7 @@ def _run_steps(host: Host, say: Callable[[str], None]) -> list[str]:
     facts = facts_from_files(cib=text, nodes=nodes, now=host.wall_clock())
     steps: tuple[Callable[[], bool], ...] = (
         functools.partial(full_pools.guard_thin_pools, context, say),
+        functools.partial(update_coordinator, context, say),
         end_restart,
         functools.partial(_note_standby, context),
         functools.partial(configurations.follow_configuration, context, say),

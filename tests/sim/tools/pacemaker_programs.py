@@ -81,7 +81,7 @@ def cibadmin(process):
         raise Exit(TIMED_OUT, "Call cib_query failed (-62): Timer expired")
     if words == ("--query",):
         return cib.text
-    if words == ("--query", "--no-children"):
+    if words[:2] == ("--query", "--no-children"):
         return cib.text.partition(">")[0] + "/>\n"
     found = cib.root.xpath(option(process, "--xpath") or f"//{option(process, '--scope')}")
     if len(found) > 1:
