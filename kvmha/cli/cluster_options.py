@@ -13,7 +13,7 @@ def add_options(parser: argparse.ArgumentParser) -> None:
     """Add the options that choose the cluster."""
     parser.add_argument(
         "--cib", metavar="FILE",
-        help="a saved cluster instead of the running one: the output of cibadmin --query, or a report of pcs cluster "
+        help="a saved cluster instead of the running one: the output of cibadmin --query, or a cluster "
         "report, packed or not",
     )  # fmt: skip
     parser.add_argument(

@@ -70,6 +70,8 @@ def gather_cluster_facts(
         else:
             return _with_defined_memory(host, facts_from_description(wanted).replace(nodes=nodes)), ()
     except corosync_conf.CorosyncConfError as error:
+        if sources.cib and not sources.corosync_conf and not sources.is_live:
+            raise UserError(f"{sources.cib}: its corosync.conf: {error}", "give another with --corosync-conf") from None
         path = sources.corosync_conf or corosync_conf.PATH
         raise UserError(f"{path}: {error} (corosync -t -c {path} has the details)") from None
     except DrbdConfError as error:
@@ -135,7 +137,11 @@ def _read_saved_facts(host: Host, sources: CheckSources, nodes: tuple[NodeFacts,
     conf = read_text_file(host, sources.corosync_conf) if sources.corosync_conf else None
     if conf is not None and not corosync_conf.parse(conf).section("totem").values:
         raise UserError(f"{sources.corosync_conf}: not a corosync.conf: no totem section")
-    cib = cluster_report.read(host, sources.cib).cib if sources.cib else None
+    cib = None
+    if sources.cib:
+        saved = cluster_report.read(host, sources.cib)
+        cib = saved.cib
+        conf = conf or saved.conf
     return facts_from_files(conf=conf, cib=cib, nodes=nodes, cib_source=sources.cib or "", now=host.wall_clock())
 
 

@@ -119,7 +119,9 @@ def _add_check(verbs: Any) -> None:
     )  # fmt: skip
     check.add_argument("--live", action="store_true", help="check the running cluster, on one of its nodes")
     check.add_argument("--corosync-conf", metavar="FILE", help="check this corosync.conf")
-    check.add_argument("--cib", metavar="FILE", help="check this CIB (the output of cibadmin --query)")
+    check.add_argument(
+        "--cib", metavar="FILE", help="check this CIB (the output of cibadmin --query) or cluster report"
+    )
     check.add_argument(
         "--facts", metavar="FILE", action="append", default=[],
         help="the output of `kvmha cluster facts` on a node; once for each node",

@@ -1,8 +1,10 @@
-"""A report of a cluster, as `pcs cluster report` and crm_report make it: the CIB and corosync.conf that it holds.
+"""A report of crm_report, `pcs cluster report` or `crm report`: the CIB and corosync.conf that it holds.
 
-A report is an archive or an unpacked folder, with a folder for each node in it; each has the node's cib.xml and
-corosync.conf (Pacemaker's tools/crm_report.in, getconfig). Any other compressed file holds one CIB alone, as
-the inputs of the scheduler do that Pacemaker keeps (/var/lib/pacemaker/pengine).
+A report is an archive or a folder, with a folder for each node. crm_report, which pcs calls, copies cib.xml from the
+disk, and writes the CIB with the state of the nodes to cib.xml.live (Pacemaker's report.collector). crmsh has that in
+cib.xml, if the node runs. Any other compressed file holds one CIB alone, as the inputs of the scheduler do.
+
+Nothing is unpacked to disk, and of an archive only these files are kept in memory.
 """
 
 from __future__ import annotations
@@ -22,13 +24,23 @@ from kvmha.record import Record
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
+    from typing import Any
 
     from kvmha.host import Host
 
 MAX_BYTES = 256 * 1024 * 1024
-CIB, CONF = "cib.xml", "corosync.conf"
+"""Of the file that is given, and of all that is kept of it."""
+MAX_UNPACKED_BYTES = 4 << 30
+MAX_MEMBERS = 200_000
+"""Of an archive with all its logs."""
+UNPACK = "if it is a report, unpack it and give its folder"
+
+CONF = "corosync.conf"
+NAMES = ("cib.xml", "cib.xml.live", CONF)
 GZIP, BZIP2, XZ = b"\x1f\x8b", b"BZh", b"\xfd7zXZ"
 """How compressed files begin."""
+OTHER_FORMATS = {b"\x28\xb5\x2f\xfd": "zstd", b"PK\x03\x04": "zip"}
+"""None of the three tools makes these."""
 
 TAR, TAR_AT = b"ustar", 257
 """What an archive has in its first header, and where (tar(5))."""
@@ -49,15 +61,16 @@ def read(host: Host, path: str) -> SavedCluster:
         content = host.read_bytes(path, MAX_BYTES + 1)
     except OSError as error:
         raise cannot_read(path, error) from error
+    _check_size(path, len(content), MAX_BYTES)
+    if content[:4] in OTHER_FORMATS:
+        raise UserError(f"{path}: cannot read: packed with {OTHER_FORMATS[content[:4]]}", UNPACK)
     try:
-        content = _decompress(content)
-        if len(content) > MAX_BYTES:
-            raise UserError(f"{path}: cannot read: larger than {MAX_BYTES >> 20} MiB")
-        if not content.startswith(TAR, TAR_AT):
-            return SavedCluster(cib=_decode(content, path))
-        with tarfile.open(fileobj=io.BytesIO(content), mode="r:") as archive:
-            return _select_newest(path, _files_in_archive(archive))
-    except (tarfile.TarError, EOFError, OSError, lzma.LZMAError, zlib.error) as error:
+        if _decompress(content).read(tarfile.BLOCKSIZE).startswith(TAR, TAR_AT):
+            return _select_newest(path, _files_in_archive(path, _BoundedStream(path, _decompress(content))))
+        content = _decompress(content).read(MAX_BYTES + 1)
+        _check_size(path, len(content), MAX_BYTES)
+        return SavedCluster(cib=_decode(content, path))
+    except (tarfile.TarError, EOFError, OSError, ValueError, lzma.LZMAError, zlib.error) as error:
         message = " ".join(str(error).split())
         raise UserError(f"{path}: damaged archive or compressed file: {message}") from None
 
@@ -69,43 +82,83 @@ def _decode(content: bytes, path: str) -> str:
         raise cannot_read(path, error) from None
 
 
-def _decompress(content: bytes) -> bytes:
+def _check_size(path: str, size: int, limit: int) -> None:
+    if size > limit:
+        raise UserError(f"{path}: cannot read: larger than {limit >> 20} MiB", UNPACK)
+
+
+def _decompress(content: bytes) -> io.BufferedIOBase:
     packed = io.BytesIO(content)
     if content.startswith(GZIP):
-        return gzip.GzipFile(fileobj=packed).read(MAX_BYTES + 1)
+        return gzip.GzipFile(fileobj=packed)
     if content.startswith(BZIP2):
-        return bz2.BZ2File(packed).read(MAX_BYTES + 1)
-    return lzma.LZMAFile(packed).read(MAX_BYTES + 1) if content.startswith(XZ) else content
+        return bz2.BZ2File(packed)
+    return lzma.LZMAFile(packed) if content.startswith(XZ) else packed
+
+
+class _BoundedStream:
+    """An archive for tarfile, which reads and skips as much as any header says."""
+
+    def __init__(self, path: str, stream: io.BufferedIOBase) -> None:
+        self._path = path
+        self._stream = stream
+        self.tell = stream.tell
+        self.seekable = stream.seekable
+
+    def read(self, size: int) -> bytes:
+        if size < 0:
+            raise tarfile.ReadError("invalid header")
+        _check_size(self._path, size, MAX_BYTES)
+        _check_size(self._path, self.tell(), MAX_UNPACKED_BYTES)
+        return self._stream.read(size)
+
+    def seek(self, position: int) -> int:
+        _check_size(self._path, position, MAX_UNPACKED_BYTES)
+        return self._stream.seek(position)
 
 
 def _files_in_folder(host: Host, path: str) -> Iterator[tuple[str, str]]:
-    """Yield folder and text of each file that matters, in the folder itself and in those of the nodes."""
+    """Yield path and text of each file that matters, in the folder itself and in those of the nodes."""
     for folder in (path, *(f"{path}/{name}" for name in host.list_names(path))):
-        for name in (CIB, CONF):
-            if host.exists(f"{folder}/{name}") and host.kind(folder) == "folder":
-                yield f"{folder}/{name}", host.read_bytes(f"{folder}/{name}", MAX_BYTES).decode("utf-8", "replace")
+        for name in NAMES:
+            file = f"{folder}/{name}"
+            # crm_report copies a link as it is, and here it leads to the file of another cluster.
+            is_foreign = name == CONF and folder != path and host.link(file).startswith("/")
+            if host.exists(file) and host.kind(file) == "file" and not is_foreign:
+                yield file, host.read_bytes(file, MAX_BYTES).decode("utf-8", "replace")
 
 
-def _files_in_archive(archive: tarfile.TarFile) -> Iterator[tuple[str, str]]:
-    for member in archive:
-        opened = archive.extractfile(member) if member.isfile() and member.size <= MAX_BYTES else None
-        if opened is not None and member.name.rpartition("/")[2] in (CIB, CONF):
-            yield member.name, opened.read(MAX_BYTES).decode("utf-8", "replace")
+def _files_in_archive(path: str, stream: Any) -> Iterator[tuple[str, str]]:
+    kept = 0
+    with tarfile.open(fileobj=stream, mode="r:") as archive:
+        for count, member in enumerate(archive):
+            if count >= MAX_MEMBERS:
+                raise UserError(f"{path}: cannot read: more than {MAX_MEMBERS} files", UNPACK)
+            if member.isfile() and member.name.rpartition("/")[2] in NAMES and (opened := archive.extractfile(member)):
+                kept += member.size
+                _check_size(path, kept, MAX_BYTES)
+                yield member.name, opened.read().decode("utf-8", "replace")
+    # tarfile takes a damaged or missing header for the end. Only zeros follow the real one, and then the checksum.
+    rest = stream.read(MAX_BYTES)
+    if not rest or rest.strip(b"\0"):
+        raise tarfile.ReadError("invalid header" if rest else "unexpected end of data")
 
 
 def _select_newest(path: str, files: Iterator[tuple[str, str]]) -> SavedCluster:
-    """Return the latest CIB of all nodes, and the corosync.conf of that node, or else of any."""
+    """Return the latest CIB, if possible with the state of the nodes, and that node's corosync.conf, or else any."""
     cibs: dict[str, str] = {}
     confs: dict[str, str] = {}
     for name, text in files:
         folder, _, last = name.rpartition("/")
-        (cibs if last == CIB else confs)[folder] = text
+        if last != CONF:
+            cibs[name] = text
+        elif "totem" in text:
+            # crm_report 2.1.5 takes the first file of that name on the whole node.
+            confs[folder] = text
     if not cibs:
-        raise UserError(
-            f"{path}: contains no cib.xml (expected a report of pcs cluster report, or the output of cibadmin --query)"
-        )
-    best = max(sorted(cibs), key=lambda folder: cib_version(cibs[folder]))
-    return SavedCluster(cib=cibs[best], conf=confs.get(best, next(iter(confs.values()), None)))
+        raise UserError(f"{path}: contains no cib.xml (expected a cluster report, or the output of cibadmin --query)")
+    best = max(sorted(cibs), key=lambda name: ("<node_state" in cibs[name], cib_version(cibs[name])))
+    return SavedCluster(cib=cibs[best], conf=confs.get(best.rpartition("/")[0], next(iter(confs.values()), None)))
 
 
 def cib_version(cib: str) -> tuple[int, ...]:
