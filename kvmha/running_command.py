@@ -13,6 +13,9 @@ operation: ContextVar[Any] = ContextVar("operation", default=None)
 words: ContextVar[tuple[str, ...]] = ContextVar("words", default=())
 """The command line. It may have a password, so it is neither printed nor stored."""
 
+CALLER_TRACES = "KVMHA_CALLER_TRACES"
+"""The variable that asks a kvmha for its trace. An older one ignores it, where it would refuse an option."""
+
 
 def note_change() -> None:
     """Have the operation, if there is one, know that something has changed, or may have."""

@@ -56,7 +56,8 @@ def find_candidates(words: Sequence[str], host: Host, make_parser: MakeParser) -
         return _options(place.parser, unfinished, before)
     if place.argument is None:
         return _options(place.parser, unfinished, before) if not unfinished else []
-    names = _values(place, before[0] if before else "", host)
+    verb = next((word for word in before if not word.startswith("-")), "")
+    names = _values(place, verb, host)
     if names is None:
         return None
     return [name for name in names if name.startswith(value)]

@@ -86,6 +86,9 @@ COMPLETE = "--complete"
 ASK = "--ask"
 """What stands before the words of somebody who may only watch."""
 
+DEBUG = "--debug"
+DEBUG_HELP = "print each program and call of libvirt on standard error"
+
 FAILED, BAD_INPUT, INTERRUPTED, NO_READER = 1, 2, 130, 128 + SIGPIPE
 
 # What the machine refuses to anybody; any other OSError is a mistake of ours and keeps its traceback.
@@ -132,13 +135,9 @@ def _run(argv: list[str], host: Host) -> int:
             return watcher.answer(argv[1:], lambda words: _run(words, host))
         args = make_parser(argv).parse_args(argv)
         running_command.words.set(("kvmha", *argv))
-        try:
-            code: int = args.handler(args, host)
-        finally:
-            # A verb that has not loaded it has logged in nowhere, and its start is not made longer.
-            if access := sys.modules.get("kvmha.nodes.access"):
-                access.log_out(host)
-        return code
+        if "debug" in args or running_command.CALLER_TRACES in os.environ:
+            return _run_traced(args, host)
+        return _run_verb(args, host)
     except UserError as error:
         return _print_error(describe_error(error), BAD_INPUT)
     except CommandError as error:
@@ -158,6 +157,27 @@ def _run(argv: list[str], host: Host) -> int:
         if error.errno not in REFUSALS:
             raise
         return _print_error(f"{error.filename or 'a file'}: {error.strerror}", FAILED)
+
+
+def _run_verb(args: argparse.Namespace, host: Host) -> int:
+    try:
+        code: int = args.handler(args, host)
+    finally:
+        # A verb that has not loaded it has logged in nowhere, and its start is not made longer.
+        if access := sys.modules.get("kvmha.nodes.access"):
+            access.log_out(host)
+    return code
+
+
+def _run_traced(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.nodes import own_name
+    from kvmha.trace.traced_host import trace_command
+
+    traced = trace_command(host, own_name(host))
+    try:
+        return _run_verb(args, traced)
+    finally:
+        traced.trace.close()
 
 
 def _report_command_error(error: CommandError) -> int:
@@ -183,6 +203,11 @@ class Parser(argparse.ArgumentParser):
         """Do as argparse does, and give the last argument its words also where they follow an option."""
         parsed, rest = super().parse_known_args(args, namespace)
         end = rest.index("--") if "--" in rest else len(rest)
+        if DEBUG in rest[:end]:
+            # As an option of each verb it would make abbreviations such as --de ambiguous.
+            parsed.debug = True
+            rest.remove(DEBUG)
+            end -= 1
         words, arguments = rest[:end] + rest[end + 1 :], self._get_positional_actions()
         if not words or not arguments or any(word.startswith("-") for word in rest[:end]):
             return parsed, rest
@@ -220,6 +245,7 @@ class _MainParser(Parser):
             formatter.add_arguments(choices[verb] for verb in verbs if verb in choices)
             formatter.end_section()
         formatter.add_text("kvmha VERB --help explains a verb and its options.")
+        formatter.add_text(f"Add {DEBUG} to {DEBUG_HELP}.")
         return formatter.format_help()
 
     def hint(self) -> str:
@@ -237,6 +263,7 @@ def make_parser(argv: list[str]) -> argparse.ArgumentParser:
     parser = _MainParser(prog="kvmha", description=kvmha.__doc__)
     parser.verb = next((argument for argument in argv if not argument.startswith("-")), "")
     parser.add_argument("--version", action="version", version=f"kvmha {kvmha.__version__}")
+    parser.add_argument(DEBUG, action="store_true", default=argparse.SUPPRESS, help=DEBUG_HELP)
     subparsers = parser.add_subparsers(title="verbs", metavar="VERB", required=True, parser_class=Parser)
     if parser.verb in VERBS:
         add_verbs(subparsers, [parser.verb])

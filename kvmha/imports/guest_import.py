@@ -23,6 +23,7 @@ from kvmha.policy import boot_choice, vmware_devices
 from kvmha.policy.backup_records import ProofRecord
 from kvmha.policy.boot_choice import BIOS, NETWORK, NOTHING, UEFI, BootChoice, CardOrder, Choice
 from kvmha.policy.foreign_machine import SourceError, not_valid, printable
+from kvmha.policy.secret_names import hide_logins
 from kvmha.policy.vmware_devices import AS_IS, EMULATED, VIRTIO
 from kvmha.record import Record
 from kvmha.remedy import advise, with_remedy
@@ -77,7 +78,7 @@ def import_guest(host: Host, order: ImportOrder, options: ChangeOptions) -> Impo
             operate(host, options.command, details=order.source, is_dry_run=options.is_dry_run)
         )
         store = GuestStore(host, query_cluster(host), options)
-        with _refusing(order.source):
+        with _refusing(hide_logins(order.source)):
             source = sources.open_source(
                 host, order.source, stack, lambda line: options.report(printable(f"{order.source}: {line}"))
             )

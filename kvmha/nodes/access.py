@@ -98,11 +98,12 @@ class NodeAccess:
         One that ``is_awaited`` saves the login by the shared connection; ssh then tells no reason if that breaks.
         """
         argv = (self.shared_argv if is_awaited else self.argv)(node, *words)
-        pid, fd = self.host.start_streaming(*argv, given=given)
+        traced: Any = self.host if hasattr(self.host, "trace") else None
+        pid, fd = self.host.start_streaming(*(traced.with_trace(argv) if traced else argv), given=given)
         code = None
         try:
             with open(fd, encoding="utf-8", errors="replace") as output:
-                for line in output:
+                for line in traced.trace.take_from_stream(output) if traced else output:
                     on_line(line.rstrip("\n"))
             code = self.host.wait(pid, timeout=ssh.CONNECT_LIMIT)
         finally:

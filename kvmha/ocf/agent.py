@@ -177,13 +177,22 @@ def main(cls: type[Agent], *, beside: Callable[[Host], None] | None = None) -> N
 
     It leaves by _exit, because a thread that waits in a hung library must not keep the process alive.
     """
-    try:
-        env = OcfEnv.from_environ(sys.argv[1:], _read_environment())
-        host = Host()
+
+    def run(host: Host) -> int:
         is_plain_monitor = env.interval and not env.check_level
         if beside is not None and env.node and not is_plain_monitor:
             host.call_aside(lambda: beside(host))
-        code = run_action(cls, env, host)
+        return run_action(cls, env, host)
+
+    try:
+        environ = _read_environment()
+        env = OcfEnv.from_environ(sys.argv[1:], environ)
+        if env.params.get("trace_ra", "0") != "0" or "OCF_TRACE_RA" in environ:
+            from kvmha.ocf.tracing import run_traced
+
+            code = run_traced(cls.name, env, environ, Host(), run)
+        else:
+            code = run(Host())
     except Exception:
         from kvmha.ocf.report import Report
 

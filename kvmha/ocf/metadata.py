@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from kvmha import __version__
 from kvmha.ocf.spec import Action, Param
+from kvmha.ocf.tracing import TRACE_PARAMS
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -31,7 +32,7 @@ def render_metadata(agent: type[Agent], *, has_doctype: bool = True) -> str:
         f'  <longdesc lang="en">{_join_paragraphs(agent.longdesc)}</longdesc>',
         f'  <shortdesc lang="en">{_escape(agent.shortdesc)}</shortdesc>',
         "  <parameters>",
-        *(line for param in agent.params for line in _render_param(param)),
+        *(line for param in (*agent.params, *TRACE_PARAMS) for line in _render_param(param)),
         "  </parameters>",
         "  <actions>",
         *(_render_action(action) for action in agent.actions),

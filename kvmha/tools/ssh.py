@@ -32,6 +32,29 @@ def argv(node: str, *command: str) -> tuple[str, ...]:
     )  # fmt: skip
 
 
+def parse_argv(command: tuple[str, ...]) -> tuple[str, tuple[str, ...]]:
+    """Return the node and the command in a command line of ``argv``; of any other, no node and that line itself."""
+    start = _find_command(command)
+    if not start:
+        return "", command
+    try:
+        return command[start - 1], (*shlex.split(command[start]), *command[start + 1 :])
+    except ValueError:
+        return "", command
+
+
+def with_launcher(command: tuple[str, ...], *launcher: str) -> tuple[str, ...]:
+    """Return a command line of ``argv`` with words before its command."""
+    start = _find_command(command)
+    return (*command[:start], f"{shlex.join(launcher)} {command[start]}", *command[start + 1 :])
+
+
+def _find_command(command: tuple[str, ...]) -> int:
+    """Return the position of the command in a command line of ``argv``; 0 for any other."""
+    is_ours = command[0] == "ssh" and "BatchMode=yes" in command and "-l" in command[:-3]
+    return command.index("-l") + 3 if is_ours else 0
+
+
 def with_master(command: tuple[str, ...], prefix: str) -> tuple[str, ...]:
     """Return a command line of ``argv`` that uses the connection of an earlier one with this prefix, or leaves its own.
 

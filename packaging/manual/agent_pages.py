@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from kvmha.ocf.tracing import TRACE_PARAMS
+
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.ocf.agent import Agent
@@ -22,7 +24,7 @@ def man(agent: type[Agent], *, version: str, see_also: str = "kvmha(8), pacemake
         ".SH PARAMETERS",
         "Given as instance attributes of the resource.",
     ]
-    for param in agent.params:
+    for param in (*agent.params, *TRACE_PARAMS):
         lines += [
             ".TP",
             f".B {escape_roff(param.name)}",

@@ -149,7 +149,7 @@ def test_every_default_is_a_value_of_its_parameter(agent, document):
             parameter.parse(parameter.default)
         assert parameter.name == parameter.name.strip()
     names = [parameter.get("name") for parameter in ElementTree.fromstring(document).iter("parameter")]
-    assert names == [parameter.name for parameter in AGENTS[agent].params]
+    assert names == [parameter.name for parameter in AGENTS[agent].params] + ["trace_ra", "trace_dir", "trace_file"]
     assert len(set(names)) == len(names)
 
 

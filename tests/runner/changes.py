@@ -60,6 +60,7 @@ TESTS = {
     "kvmha/tools/": "zoo/* lab/contract_in_node lab/debian_13",
     "kvmha/tools/drbd/": "lab/drbd/agent lab/drbd/commands",
     "kvmha/tools/restic/": "backups/* unit/backup/store",
+    "kvmha/trace/": "contract/trouble_tools sim/debug",
     "kvmha/update/": "unit/update/report_page lab/update",
     "kvmha/watch/": "lab/cluster_watch lab/ordinary_work lab/silence lab/balance lab/drbd/full_pool",
     "kvmha/whatif/": "lab/whatif lab/scheduler/*",

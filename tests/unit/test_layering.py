@@ -24,7 +24,9 @@ FLOORS = (
     {"errors"},
     {"host", "stored_json", "data_files"},
     {"policy"},
-    {"tools", "ocf"},
+    {"tools"},
+    {"trace"},
+    {"ocf"},
     {"nodes", "storage", "description", "installation"},
     {"facts", "firmware", "decision_journal", "outages"},
     {"gather", "check", "pages"},
@@ -42,6 +44,7 @@ FLOORS = (
 )
 MAY_IMPORT = {name: set().union(*FLOORS[:number]) for number, floor in enumerate(FLOORS) for name in floor}
 MAY_IMPORT["policy"] = {"record", "remedy", "stored_json"}
+MAY_IMPORT["ocf"] -= {"tools"}
 MAY_IMPORT["resources"] -= {"description", "facts", "gather", "check", "whatif", "outages", "pages"}
 
 # A feature may use the verbs of another, and never its plumbing: what two of them need lies in a room below.
@@ -92,10 +95,7 @@ IMPURE = {"os", "time", "subprocess", "datetime", "random", "socket", "pathlib",
 
 ONLY_IN = {
     "libvirt": {"kvmha.tools.libvirt.connection", "kvmha.tools.libvirt.shutdown_watch"},
-    "libvirt_qemu": {
-        f"kvmha.tools.libvirt{name}"
-        for name in ("", ".backup", ".device_changes", ".memory_bitmaps", ".kept_shutdown", ".shutdown_watch")
-    },
+    "libvirt_qemu": {"kvmha.tools.libvirt.traced_binding", "kvmha.tools.libvirt.shutdown_watch"},
     "lxml": {"kvmha.tools.pacemaker.cib"},
     "psutil": {"kvmha.tools.linux.capacity", "kvmha.tools.linux.processes", "kvmha.tools.network.cards"},
     **{name: {"kvmha.host"} for name in ("subprocess", "multiprocessing", "pty", "_posixsubprocess", "asyncio")},

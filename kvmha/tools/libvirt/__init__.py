@@ -55,6 +55,7 @@ __all__ = [
     "is_waiting_for_memory",
     "import_binding",
 ]
+from kvmha.tools.libvirt.traced_binding import qemu_binding
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -219,8 +220,7 @@ class Libvirt(NodeQueries, ProcessorQueries, NodeFiles, GuestMigration, StartObj
         """
 
         def query(libvirt: Any, domain: Any) -> str:
-            import libvirt_qemu
-
+            libvirt_qemu = qemu_binding(domain)
             try:
                 libvirt_qemu.qemuAgentCommand(domain, '{"execute":"guest-ping"}', AGENT_PING_TIMEOUT, 0)
             except libvirt.libvirtError as error:
@@ -244,8 +244,7 @@ class Libvirt(NodeQueries, ProcessorQueries, NodeFiles, GuestMigration, StartObj
         def query(libvirt: Any, domain: Any) -> float | None:
             import json
 
-            import libvirt_qemu
-
+            libvirt_qemu = qemu_binding(domain)
             try:
                 answer = libvirt_qemu.qemuAgentCommand(domain, '{"execute":"guest-get-time"}', AGENT_PING_TIMEOUT, 0)
                 return int(json.loads(answer)["return"]) / 1e9
@@ -366,8 +365,7 @@ class Libvirt(NodeQueries, ProcessorQueries, NodeFiles, GuestMigration, StartObj
         """Tell whether a guest was ever resumed since its paused start. This marks it as tainted by custom-monitor."""
 
         def query(_libvirt: Any, domain: Any) -> bool:
-            import libvirt_qemu
-
+            libvirt_qemu = qemu_binding(domain)
             return '"prelaunch"' not in libvirt_qemu.qemuMonitorCommand(domain, '{"execute":"query-status"}', 0)
 
         return self._on_domain(guest, query, limit=limit) is not False

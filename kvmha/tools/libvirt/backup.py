@@ -14,6 +14,7 @@ from __future__ import annotations
 from kvmha.record import Record
 from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.libvirt import Libvirt, LibvirtError
+from kvmha.tools.libvirt.traced_binding import qemu_binding
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -210,8 +211,7 @@ class GuestBackup(Libvirt):
         def act(_libvirt: Any, domain: Any) -> int:
             import json
 
-            import libvirt_qemu
-
+            libvirt_qemu = qemu_binding(domain)
             # libvirt's own calls for this wait without an end for an agent that hangs, and let nobody else ask it.
             return int(json.loads(libvirt_qemu.qemuAgentCommand(domain, command, AGENT_TIMEOUT, 0))["return"])
 
@@ -222,8 +222,7 @@ def _list_running_jobs(domain: Any) -> list[str]:
     """Return the names of QEMU's block jobs that have not begun to end."""
     import json
 
-    import libvirt_qemu
-
+    libvirt_qemu = qemu_binding(domain)
     jobs = json.loads(libvirt_qemu.qemuMonitorCommand(domain, '{"execute":"query-block-jobs"}', 0)).get("return", ())
     # QEMU pauses a job for a moment whenever it drains a disk.
     return [job["device"] for job in jobs if job["status"] in ("running", "paused")]

@@ -8,6 +8,7 @@ say nothing about any guest.
 from __future__ import annotations
 
 from kvmha.host import CommandError, CommandMissing, CommandTimeout
+from kvmha.tools.libvirt.traced_binding import with_trace
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -84,7 +85,7 @@ class Connection:
         timeout = self._left() if limit is None else min(limit, self._left())
 
         def body() -> T:
-            libvirt = binding()
+            libvirt = with_trace(self._host, binding())
             try:
                 if self._connection is None:
                     open_connection = libvirt.openReadOnly if self.is_read_only else libvirt.open

@@ -9,6 +9,7 @@ import json
 from kvmha.tools.domain import disk_elements, find_attribute, has_connected_agent
 from kvmha.tools.libvirt.connection import LibvirtError
 from kvmha.tools.libvirt.disk_changes import DiskChanges
+from kvmha.tools.libvirt.traced_binding import qemu_binding
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -75,8 +76,7 @@ class DeviceChanges(DiskChanges):
         """
 
         def query(libvirt: Any, domain: Any) -> list[tuple[object, object]]:
-            import libvirt_qemu
-
+            libvirt_qemu = qemu_binding(domain)
             # The guest writes the answer.
             with contextlib.suppress(libvirt.libvirtError, ValueError, KeyError, TypeError, AttributeError):
                 if has_connected_agent(running):

@@ -14,6 +14,7 @@ from kvmha.host import ending_with_us
 from kvmha.tools.libvirt import CALL_LIMIT, LibvirtError
 from kvmha.tools.libvirt.backup import GuestBackup
 from kvmha.tools.libvirt.connection import binding
+from kvmha.tools.libvirt.traced_binding import qemu_binding
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -78,10 +79,8 @@ class KeptShutdown(GuestBackup):
         """Ask the guest agent for a shutdown, past libvirt, which would then end QEMU. Nobody tells if it comes."""
 
         def act(libvirt: Any, domain: Any) -> None:
-            import libvirt_qemu
-
             with contextlib.suppress(libvirt.libvirtError):
-                libvirt_qemu.qemuAgentCommand(domain, POWER_DOWN, AGENT_TIMEOUT, 0)
+                qemu_binding(domain).qemuAgentCommand(domain, POWER_DOWN, AGENT_TIMEOUT, 0)
 
         self._on_domain(guest, act, limit=CALL_LIMIT)
 

@@ -12,6 +12,7 @@ import json
 
 from kvmha.tools.libvirt import Libvirt, LibvirtError
 from kvmha.tools.libvirt.connection import CALL_LIMIT
+from kvmha.tools.libvirt.traced_binding import qemu_binding
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -72,8 +73,7 @@ class MemoryBitmaps(Libvirt):
         words = {name.replace("_", "-"): value for name, value in arguments.items()}
 
         def act(_libvirt: Any, domain: Any) -> Any:
-            import libvirt_qemu
-
+            libvirt_qemu = qemu_binding(domain)
             return libvirt_qemu.qemuMonitorCommand(domain, json.dumps({"execute": command, "arguments": words}), 0)
 
         answer = json.loads(self._on_domain(guest, act, self.limit_s) or "{}")

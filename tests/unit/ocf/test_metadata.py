@@ -52,7 +52,8 @@ def test_a_long_description_keeps_its_paragraphs_and_loses_its_line_ends():
 
 
 def test_what_names_the_resource_is_unique_and_not_reloadable():
-    ip, count = tree().findall("parameters/parameter")
+    ip, count, *of_trace = tree().findall("parameters/parameter")
+    assert {parameter.get("reloadable") for parameter in of_trace} == {"1"}
     assert ip.attrib == {"name": "ip", "required": "1", "reloadable": "0", "unique-group": "address"}
     assert count.attrib == {"name": "count", "required": "0", "reloadable": "1"}
 
